@@ -115,7 +115,7 @@ impl<M: StateMachine> Builder<M> {
     /// most 24 h. This protects what they guard from a client that does not know yet that it has
     /// lost them. Locks that are released, or whose client is closed, are free at once.
     ///
-    /// Without servers that support the feature level 2, such a client gets no session.
+    /// Without servers that support the feature level 3, such a client gets no session.
     #[must_use]
     pub fn lock_delay(mut self, delay: Duration) -> Self {
         self.lock_delay = delay;

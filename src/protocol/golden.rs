@@ -110,8 +110,8 @@ fn commands() -> Vec<Command> {
         },
         Command::Touch { key: text("k"), ttl_ms: 300, condition: Condition::Always },
         Command::Transaction {
-            condition: Predicate::All(second_level_conditions()),
-            then: second_level_operations(),
+            condition: Predicate::All(third_level_conditions()),
+            then: third_level_operations(),
             otherwise: Vec::new(),
             max_bytes: 0,
         },
@@ -151,7 +151,7 @@ fn scan() -> Scan {
     }
 }
 
-fn second_level_conditions() -> Vec<Predicate> {
+fn third_level_conditions() -> Vec<Predicate> {
     let key = || text("k");
     vec![
         Predicate::VersionBetween { key: key(), above: Some(7), below: None },
@@ -161,7 +161,7 @@ fn second_level_conditions() -> Vec<Predicate> {
     ]
 }
 
-fn second_level_operations() -> Vec<Operation> {
+fn third_level_operations() -> Vec<Operation> {
     vec![
         Operation::PutEphemeral {
             key: text("k"),

@@ -269,12 +269,12 @@ impl Command {
             | Self::Returning { .. }
             | Self::Add { .. }
             | Self::Create { .. }
-            | Self::Touch { .. } => 2,
+            | Self::Touch { .. } => 3,
             Self::Transaction { condition, then, otherwise, .. } => {
                 let operations = then.iter().chain(otherwise).map(Operation::level);
                 operations.fold(condition.level(), u32::max)
             }
-            Self::Claim { .. } | Self::SetLockValue { .. } => 2,
+            Self::Claim { .. } | Self::SetLockValue { .. } => 3,
             Self::Batch(commands) => commands.iter().map(Self::level).max().unwrap_or(1),
             Self::Guarded { command, .. } => command.level(),
         }
@@ -444,7 +444,7 @@ impl Predicate {
             Self::VersionBetween { .. }
             | Self::ValueBetween { .. }
             | Self::NumberBetween { .. }
-            | Self::Empty { .. } => 2,
+            | Self::Empty { .. } => 3,
         }
     }
 }
@@ -519,7 +519,7 @@ impl Operation {
             Self::PutEphemeral { .. }
             | Self::Add { .. }
             | Self::DeleteRange { .. }
-            | Self::List(_) => 2,
+            | Self::List(_) => 3,
         }
     }
 }
@@ -819,7 +819,7 @@ impl Query {
             | Self::Count { .. }
             | Self::LockState { .. }
             | Self::LockStates { .. }
-            | Self::LockDelay { .. } => 2,
+            | Self::LockDelay { .. } => 3,
         }
     }
 }

@@ -14,17 +14,19 @@ pub const MEMBERS: usize = 64;
 /// The first release that adds something raises this number, and the version of the peer protocol
 /// with it:
 ///
-/// - 1: everything that servers with version 5 of the peer protocol know. They are the oldest that
-///   can be members, so the commands added since version 0.1.0 are always allowed.
-/// - 2: priorities of members; commands on ranges of keys, numbers, lifetimes and generated keys, and
-///   those that return previous values; permits, values and delays of locks.
-pub const LEVEL: u32 = 2;
+/// - 1: everything else.
+/// - 2: priorities of members.
+/// - 3: commands on ranges of keys, numbers, lifetimes and generated keys, and those that return
+///   previous values; permits, values and delays of locks.
+///
+/// `tests/upgrade/previous` names a commit of the level before.
+pub const LEVEL: u32 = 3;
 
 /// The feature level that priorities need.
 pub const PRIORITIES: u32 = 2;
 
 /// The feature level that lock delays of sessions need.
-pub const LOCK_DELAYS: u32 = 2;
+pub const LOCK_DELAYS: u32 = 3;
 
 /// The highest priority of a member. 0 is the lowest.
 pub const HIGHEST_PRIORITY: u8 = 9;

@@ -63,7 +63,7 @@ pub(super) struct Wish {
 }
 
 /// What a session has of a lock, or waits for, beside the mode. Stored separately in snapshots,
-/// since those of feature level 1 do not have it.
+/// since those of feature level 2 do not have it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Claim {
     /// Number of permits; 0 if the lock is not a semaphore.

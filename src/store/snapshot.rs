@@ -108,7 +108,7 @@ impl FrozenStore {
 }
 
 impl FrozenStore {
-    /// Returns whether there is anything that servers of feature level 1 do not know.
+    /// Returns whether there is anything that servers of feature level 2 do not know.
     fn has_more(&self) -> bool {
         self.locks.values().any(Lock::has_more)
             || self.parts.values().any(|part| part.lock_delay_ms > 0)

@@ -134,14 +134,14 @@ fn level_is_lowered_until_it_is_used() {
     assert_eq!(server.submit(2), refused(ConfigurationError::LevelTooLow(2)));
     assert_eq!(server.set(LEVEL + 1), refused(ConfigurationError::LevelUnsupported(1)));
     assert_eq!(server.set(2), Ok(()));
-    assert_eq!(server.level(), (2, 1, false));
+    assert_eq!(server.level(), (2, 1, true));
     // The log first says that the level is in use. The request desk submits the command again.
     assert_eq!(server.submit(2), Err(Unserved::NotLeader { leader: None }));
-    assert_eq!(server.level(), (2, 2, false));
+    assert_eq!(server.level(), (2, 2, true));
     assert_eq!(server.submit(2), Ok(()));
     assert_eq!(server.set(1), refused(ConfigurationError::LevelInUse(2)));
     drop(server);
     let mut server = Server::start(&disk);
-    assert_eq!(server.level(), (2, 2, false));
+    assert_eq!(server.level(), (2, 2, true));
     assert_eq!(server.set(1), refused(ConfigurationError::LevelInUse(2)));
 }

@@ -24,7 +24,7 @@ use copycat_protocol::Request;
 /// and is greeted again in that version ([`greet`]). So the layouts of [`Hello`] and of
 /// [`Rejection::Version`] never change. Frames only get new variants, and no server gets a variant
 /// that is newer than its version.
-pub(crate) const WIRE_VERSION: u16 = 6;
+pub(crate) const WIRE_VERSION: u16 = 7;
 /// The oldest version that this release speaks: that of the release before it.
 const OLDEST: u16 = WIRE_VERSION - 1;
 
@@ -196,7 +196,8 @@ impl std::fmt::Display for Rejection {
             Self::WrongServer(theirs) => {
                 write!(
                     f,
-                    "at that address is server {theirs}: correct the addresses in --bootstrap"
+                    "at that address is server {theirs}: unless servers have just moved, correct \
+                     the addresses in --bootstrap"
                 )
             }
             Self::NotAdmitted => f.write_str(
@@ -260,7 +261,7 @@ pub(crate) enum Frame {
     Reply { id: RequestId, result: wire::Answer },
     /// A ping, which is answered with a byte.
     Ping,
-    /// A question about the server that gets it. From here on, the frames are of version 6.
+    /// A question about the server that gets it. From here on, the frames are of version 7.
     Question { id: RequestId, question: Question },
     /// The answer to a question: text or an encoded value, or nothing if there is no answer.
     Answer { id: RequestId, answer: Vec<u8> },
@@ -285,7 +286,7 @@ impl Frame {
     pub(crate) fn is_known_to(&self, version: u16) -> bool {
         match self {
             Self::Consensus(_) | Self::Request { .. } | Self::Reply { .. } | Self::Ping => true,
-            Self::Question { .. } | Self::Answer { .. } | Self::Stages { .. } => version >= 6,
+            Self::Question { .. } | Self::Answer { .. } | Self::Stages { .. } => version >= 7,
         }
     }
 }

@@ -194,10 +194,8 @@ impl Hall {
                 }
                 let welcome = async {
                     // Otherwise, all members would dial it in vain, and it would be told that it
-                    // has joined. Earlier versions do not answer before they are members.
-                    let looks = hello.version >= WIRE_VERSION;
-                    if looks && !answers(&*self.transport, &hello, &door.hello(Purpose::Look)).await
-                    {
+                    // has joined.
+                    if !answers(&*self.transport, &hello, &door.hello(Purpose::Look)).await {
                         return Ok(Welcome::Rejected(Rejection::Unreachable));
                     }
                     Ok(introduce(hello, member_type, &self.inbox).await)

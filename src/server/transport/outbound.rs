@@ -29,6 +29,12 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time for which a peer must be unreachable before this is logged. Servers that start together
 /// are not up at the same moment.
 const TELL_AFTER: Duration = Duration::from_secs(1);
+/// The number of connections in a row, each shorter than [`BRIEF`], after which they are reported
+/// together instead of one by one.
+const FLAPS: u32 = 10;
+const BRIEF: Duration = Duration::from_secs(2);
+const FLAPPING: &str = "it ends each connection at once: if a second server runs on a copy of this \
+                        directory, stop the copy";
 
 /// The sending side of a connection to a peer.
 #[derive(Clone, Debug)]
@@ -174,10 +180,10 @@ fn verdict(ways: &[Way]) -> Option<Refused> {
 impl Link {
     /// Dials the peer and sends frames until the queue is closed.
     async fn run(self) {
-        let (mut backoff, mut ways) = (BACKOFF_FIRST, Vec::new());
+        let (mut backoff, mut ways, mut flaps) = (BACKOFF_FIRST, Vec::new(), 0);
         while !self.frames.is_closed() {
             self.look_up(&mut ways);
-            if self.connect(&mut ways).await {
+            if self.connect(&mut ways, &mut flaps).await {
                 backoff = BACKOFF_FIRST;
                 ways.iter_mut().for_each(|way| *way = Way::new(way.address.clone()));
             }
@@ -204,12 +210,26 @@ impl Link {
     }
 
     /// Tries each address once. Returns true after a connection has ended, and false if there was
-    /// none.
-    async fn connect(&self, ways: &mut [Way]) -> bool {
+    /// none. `flaps` counts the brief connections in a row.
+    async fn connect(&self, ways: &mut [Way], flaps: &mut u32) -> bool {
         for way in &mut *ways {
             match io::timeout(DIAL_TIMEOUT, self.dial(&way.address)).await {
                 Ok(Ok((stream, peer, http))) => {
-                    self.serve(stream, &way.address, peer, http).await;
+                    let (me, id, at) = (self.door.me.id, self.id, &way.address);
+                    if *flaps < FLAPS {
+                        info!("server {me}: connected to server {id} at {at}");
+                    }
+                    let since = clock::monotonic();
+                    let why = self.serve(stream, at, peer, http).await;
+                    let is_brief = clock::monotonic() < since + BRIEF;
+                    *flaps = if is_brief { flaps.saturating_add(1) } else { 0 };
+                    match *flaps {
+                        ..FLAPS => info!("server {me}: the connection to server {id} ended: {why}"),
+                        FLAPS => {
+                            warn!("server {me}: cannot stay connected to server {id}: {FLAPPING}");
+                        }
+                        _ => self.door.unreached.note(id, at, FLAPPING.into()),
+                    }
                     return true;
                 }
                 Ok(Err(refused)) => self.refused(way, refused),
@@ -240,10 +260,9 @@ impl Link {
         self.door.unreached.note(self.id, &way.address, why.to_string());
     }
 
-    /// Sends frames to a peer that was reached, until the connection ends.
-    async fn serve(&self, stream: Connection, address: &str, peer: Judged, http: String) {
-        let (me, id) = (self.door.me.id, self.id);
-        info!("server {me}: connected to server {id} at {address}");
+    /// Sends frames to a peer that was reached, until the connection ends. Returns why it has.
+    async fn serve(&self, stream: Connection, address: &str, peer: Judged, http: String) -> String {
+        let id = self.id;
         self.door.unreached.forget(id);
         self.frames.clear();
         self.connected.store(true, Ordering::Release);
@@ -255,8 +274,7 @@ impl Link {
         self.frames.clear();
         self.inbox.bring(Event::Disconnected { id }).await;
         self.door.monitor.disconnected(id);
-        let why = end.map_or_else(|e| e.to_string(), |()| "closed".into());
-        info!("server {me}: the connection to server {id} ended: {why}");
+        end.map_or_else(|e| e.to_string(), |()| "closed".into())
     }
 
     /// Connects to an address, and proves that the peer is there. Returns the peer's HTTP address,
@@ -593,7 +611,7 @@ mod tests {
         let request =
             |change| Frame::Request { id: 9, request: Request::Change(change), timeout_ms: 1000 };
         let mut buffer = Vec::new();
-        link.put(&mut buffer, request(Change::Level(2)), frame::WIRE_VERSION - 1);
+        link.put(&mut buffer, request(Change::Level(2)), frame::WIRE_VERSION - 2);
         assert!(buffer.is_empty());
         let refused = Refusal::Configuration(ConfigurationError::LevelTooLow(2));
         assert!(matches!(arriving.take(), Some(Event::ForwardReply { from: 2, id: 9, result })

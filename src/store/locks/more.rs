@@ -1,4 +1,4 @@
-//! The parts of locks that servers of feature level 1 do not know: permits, values and delays.
+//! The parts of locks that servers of feature level 2 do not know: permits, values and delays.
 //! Snapshots contain them after everything else, and only if there are any, so that such servers
 //! read snapshots as long as they can be members.
 //!

@@ -41,7 +41,7 @@ fn the_limits_of_all_parts_of_a_command_add_up() {
         (delete(10_001), false),
         (Command::Batch(vec![delete(5000), guarded(delete(5001))]), false),
     ];
-    let cases = cases.into_iter().chain(cases_of_the_second_level(delete, guarded));
+    let cases = cases.into_iter().chain(cases_of_the_third_level(delete, guarded));
     for (case, (command, is_accepted)) in cases.enumerate() {
         assert_eq!(accepted(&command), is_accepted, "case {case}");
     }
@@ -60,7 +60,7 @@ fn the_limits_of_all_parts_of_a_command_add_up() {
     }
 }
 
-fn cases_of_the_second_level(
+fn cases_of_the_third_level(
     delete: impl Fn(u64) -> Command,
     guarded: impl Fn(Command) -> Command,
 ) -> Vec<(Command, bool)> {

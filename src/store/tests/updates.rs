@@ -182,20 +182,20 @@ fn no_more_is_deleted_than_returned() {
 }
 
 #[test]
-fn new_commands_need_the_second_level() {
+fn new_commands_need_the_third_level() {
     let commands =
         [add("a", 1), touch("a", 1), create("a", ""), returning(delete_prefix("", 1), 1)];
     for command in commands {
-        assert_eq!(Store::level(&command), 2, "{command:?}");
-        assert_eq!(Store::level(&Command::Batch(vec![delete_prefix("", 1), command])), 2);
+        assert_eq!(Store::level(&command), 3, "{command:?}");
+        assert_eq!(Store::level(&Command::Batch(vec![delete_prefix("", 1), command])), 3);
     }
     let transaction =
         |condition, then| Command::Transaction { condition, then, otherwise: vec![], max_bytes: 0 };
     let always = || Predicate::All(vec![]);
     assert_eq!(Store::level(&transaction(always(), vec![get("a")])), 1);
     let add = Operation::Add { key: b"a".to_vec(), by: 1 };
-    assert_eq!(Store::level(&transaction(always(), vec![get("a"), add])), 2);
+    assert_eq!(Store::level(&transaction(always(), vec![get("a"), add])), 3);
     let empty = Predicate::Empty { range: KeyRange::default(), empty: true };
     let condition = Predicate::Any(vec![always(), Predicate::Not(Box::new(empty))]);
-    assert_eq!(Store::level(&transaction(condition, vec![])), 2);
+    assert_eq!(Store::level(&transaction(condition, vec![])), 3);
 }

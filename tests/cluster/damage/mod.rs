@@ -381,6 +381,8 @@ impl Lane {
             wait_for("the copy to serve", || is_ready(clones[0].0).then_some(()));
         } else {
             wait_for("the copies to be reported", || (!self.says().is_empty()).then_some(()));
+            let knows = |(_, clone): &(_, Process)| clone.output().contains("stop the copy");
+            wait_for("a copy to report it", || clones.iter().any(knows).then_some(()));
         }
         let says = self.says();
         drop(clones);

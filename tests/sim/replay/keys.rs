@@ -44,7 +44,7 @@ fn number(random: &mut Random) -> i64 {
     i64::try_from(random.below(9)).unwrap() - 4
 }
 
-/// Returns a command that only the second feature level has.
+/// Returns a command that only the third feature level has.
 fn second(random: &mut Random, depth: u32) -> Command {
     match random.below(6) {
         0 => Command::DeleteRange { range: range(random), limit: random.below(3) },
