@@ -298,8 +298,8 @@ pub enum Bug {
     /// A start that finds no log where there was one deletes the snapshot and begins with an empty
     /// state. It is planted by opening the storage with `Storage::open_discarding_snapshot`.
     StartDiscardsSnapshot,
-    /// A member whose disk is full never stores the committed entries that it lacks, even if nothing
-    /// can be committed without it.
+    /// A member whose disk is full never stores the committed entries that it lacks, even if
+    /// nothing can be committed without it.
     FullBehindForEver,
     /// A leader appends entries of its own after it has told its successor to take over.
     EntriesAfterTransfer,
@@ -315,6 +315,16 @@ pub enum Bug {
     ReturnsWhatStays,
     /// A key keeps its lifetime when it is given a new one.
     TouchKeepsTimer,
+    /// A member on an older copy of its directory keeps voting until an append matches its log.
+    LossAcceptedLate,
+    /// A leader looks only at the room on its own disk.
+    FullFollowersIgnored,
+    /// Deletes are refused like other writes while disks are full.
+    DeletesNeedRoom,
+    /// The new address of a member is not recorded.
+    MoveIgnored,
+    /// A leader does not hand over to a voter with a higher priority.
+    PriorityIgnored,
 }
 
 #[cfg(feature = "planted-bugs")]
@@ -396,21 +406,16 @@ impl Bug {
         Self::CreatesByTime,
         Self::ReturnsWhatStays,
         Self::TouchKeepsTimer,
+        Self::QuorumOfTheRemembered,
+        Self::FeedByOldMatch,
+        Self::StaysWithoutRoom,
+        Self::PromisesForgotten,
+        Self::LossAcceptedLate,
+        Self::FullFollowersIgnored,
+        Self::DeletesNeedRoom,
+        Self::MoveIgnored,
+        Self::PriorityIgnored,
     ];
-    /// Returns whether only commands of feature level 2 show this bug.
-    #[must_use]
-    pub fn is_of_level_2(self) -> bool {
-        matches!(
-            self,
-            Self::PermitsOverdrawn
-                | Self::FewerPermitsOvertake
-                | Self::LockDelayIgnored
-                | Self::CreatesByTime
-                | Self::ReturnsWhatStays
-                | Self::TouchKeepsTimer
-        )
-    }
-
     /// Bugs of the request desk, which the simulator's clients do not use. `tests/sim/desk` finds
     /// all but one of them.
     pub const DESK: &[Self] = &[
@@ -440,10 +445,6 @@ impl Bug {
         Self::FullByPromise,
         Self::ReserveByPromise,
         Self::CandidateDropsSnapshot,
-        Self::QuorumOfTheRemembered,
-        Self::FeedByOldMatch,
-        Self::StaysWithoutRoom,
-        Self::PromisesForgotten,
         Self::LeaseByNewTimeoutAtOnce,
         Self::FullBehindForEver,
         Self::EntriesAfterTransfer,

@@ -28,8 +28,8 @@ impl<D: Disk> Engine<D> {
         let removed = self.configurations.committed().1.has_removed(identity);
         let ignored = planted!(self.options, IdentityIgnored)
             && self.configuration().members.contains_key(&from);
-        let own = ignored
-            || cluster != 0 && cluster == self.storage.meta().cluster && message.is_for_followers();
+        let own =
+            ignored || cluster != 0 && cluster == self.cluster() && message.is_for_followers();
         if removed || !(own || self.configuration().admits(from, identity)) {
             self.outputs.push(Output::Refused { peer: from, identity, removed });
             return Ok(());
@@ -140,6 +140,22 @@ impl<D: Disk> Engine<D> {
             | Message::Vote { .. } => {}
         }
         Ok(())
+    }
+
+    /// Returns the id of this server's cluster, or 0 if it is not known yet.
+    ///
+    /// An initial member that was away until a later member leads cannot learn the id from the log,
+    /// since it would refuse that leader. It takes the id of the voters that have let it in, if the
+    /// rest of them are too few to begin another cluster.
+    pub fn cluster(&self) -> u128 {
+        let stored = self.storage.meta().cluster;
+        if stored != 0 {
+            return stored;
+        }
+        let of = |voter| self.met.get(&voter).map_or(0, |met| met.cluster);
+        let all = || self.configuration().voters().map(of);
+        let is_certain = |id| all().filter(|&other| other != id).count() < self.quorum();
+        all().find(|&id| id != 0 && is_certain(id)).unwrap_or(0)
     }
 
     pub(super) fn peer(&mut self, id: ServerId, met: Met) {

@@ -251,12 +251,12 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Stops voting after the leader has reported that this server lacks entries that it had
-    /// acknowledged, which its own files do not show. It votes again once it has them.
-    pub(super) fn accept_loss(&mut self) {
-        if let RoleState::Follower(f) = &self.role
-            && let Some(index) = f.recover_to
+    /// acknowledged, which its own files do not show. It votes again once it has the log through
+    /// `recover_to`. `has` is the index through which it may have that log now.
+    pub(super) fn accept_loss(&mut self, recover_to: Option<Index>, has: Index) {
+        if let Some(index) = recover_to
             && !self.storage.meta().lost
-            && f.verified.min(self.storage.durable_index()) < index
+            && has < index
         {
             let mut meta = self.storage.meta().clone();
             meta.lost = true;

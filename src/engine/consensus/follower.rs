@@ -80,6 +80,11 @@ impl<D: Disk> Engine<D> {
         self.check_committed(previous_index, previous_term)?;
         if let Err((term, index)) = self.agree(previous_index, previous_term) {
             self.learn_commit(commit);
+            // No append matches while this server fetches a snapshot, and it must not vote
+            // meanwhile.
+            if !planted!(self.options, LossAcceptedLate) {
+                self.accept_loss(recover_to, self.storage.last_index());
+            }
             self.reject_append(from, previous_index, term, index);
             return Ok(());
         }
@@ -107,7 +112,8 @@ impl<D: Disk> Engine<D> {
             f.feed.from = None;
         }
         f.recover_to = recover_to;
-        self.accept_loss();
+        let has = f.verified.min(self.storage.durable_index());
+        self.accept_loss(recover_to, has);
         self.recover_lost_log();
         Ok(())
     }
@@ -236,15 +242,15 @@ impl<D: Disk> Engine<D> {
         Ok(through)
     }
 
-    /// Returns the index through which this server's log was committed when it was last stopped.
+    /// Returns the index through which this server's log was recorded as committed.
     /// That says nothing about a log that was lost since.
     fn known_committed(&self) -> Index {
         let meta = self.storage.meta();
         if meta.lost { 0 } else { meta.committed }
     }
 
-    /// Compares the term of a leader's entry with that of one that was committed when this server
-    /// was last stopped. They differ only if the leader was elected by servers on older copies of
+    /// Compares the term of a leader's entry with that of one that is recorded as committed
+    /// here. They differ only if the leader was elected by servers on older copies of
     /// their directories.
     ///
     /// # Errors

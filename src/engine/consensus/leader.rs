@@ -198,8 +198,8 @@ impl<D: Disk> Engine<D> {
         heard.count() >= self.quorum()
     }
 
-    /// Returns whether this leader has told its successor to take over. An entry appended after that
-    /// would make the successor's log too short to win.
+    /// Returns whether this leader has told its successor to take over. An entry appended after
+    /// that would make the successor's log too short to win.
     pub(super) fn has_handed_over(&self) -> bool {
         matches!(&self.role, RoleState::Leader(leader) if leader.successor().flatten().is_some())
             && !planted!(self.options, EntriesAfterTransfer)
@@ -318,10 +318,8 @@ impl<D: Disk> Engine<D> {
         p.wants = wants;
         let matched = if let AppendOutcome::Matched(index) = outcome { index } else { 0 };
         // A reserve member has given its log up, and has none to recover.
-        if !reserve && lost {
-            p.lost(last);
-        } else if !reserve {
-            p.whole(matched);
+        if !reserve {
+            p.reported(round.min(leader.round), lost, matched, last);
         }
         let mut broken = None;
         match outcome {

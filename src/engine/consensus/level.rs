@@ -63,6 +63,17 @@ impl<D: Disk> Engine<D> {
         level
     }
 
+    /// Returns the reason why a leader calls a command malformed. One that runs the release before
+    /// cannot know that the command is of a higher feature level.
+    pub(crate) fn why_malformed(&self, operation: &[u8]) -> Refusal {
+        match self.machine.mode(operation) {
+            Some((_, level)) if level > self.configuration().feature_level.allowed => {
+                Refusal::Configuration(ConfigurationError::LevelTooLow(level))
+            }
+            _ => Refusal::Malformed,
+        }
+    }
+
     /// Returns the reason why a command of this feature level cannot be logged now, if there is
     /// one. The first command of a level waits until the level is marked as used.
     pub(super) fn lacks_level(&mut self, level: u32) -> Option<Unserved> {

@@ -50,6 +50,12 @@ impl<D: Disk> Engine<D> {
 
     /// Queues a requested configuration change.
     pub(super) fn ask_for_change(&mut self, id: RequestId, change: Change) {
+        if planted!(self.options, MoveIgnored)
+            && let Change::Join { id: member, peer, .. } = &change
+            && self.configuration().members.get(member).is_some_and(|known| known.peer != *peer)
+        {
+            return self.decline(id, Refusal::Configuration(ConfigurationError::NumberTaken));
+        }
         let Some(leader) = self.leading().filter(|l| l.successor().is_none()) else {
             return self.decline(id, Unserved::NotLeader { leader: self.leader });
         };
@@ -70,6 +76,13 @@ impl<D: Disk> Engine<D> {
         if !(self.serves_reads() || early)
             || !(settled || planted!(self.options, ChangesAtOnce))
             || self.has_handed_over()
+        {
+            return;
+        }
+        // A removed server is notified by its identity, so that must be recorded first.
+        if self.removes_unidentified()
+            && let Some(next) = self.learned_of_members(now)
+            && self.propose(now, next, false).is_some()
         {
             return;
         }
@@ -107,6 +120,17 @@ impl<D: Disk> Engine<D> {
         {
             self.propose(now, next, true);
         }
+    }
+
+    /// Returns whether a queued change removes a member whose identity this leader has learned, but
+    /// not yet recorded.
+    fn removes_unidentified(&self) -> bool {
+        let RoleState::Leader(leader) = &self.role else { return false };
+        leader.changes.iter().any(|(_, change)| {
+            let Change::Remove { id, .. } = change else { return false };
+            let member = self.configuration().members.get(id);
+            member.is_some_and(|member| member.identity.is_none()) && self.met.contains_key(id)
+        })
     }
 
     /// Returns whether this server became the leader less than T ago and a voter has not answered

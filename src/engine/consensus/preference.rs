@@ -3,6 +3,8 @@
 //! No preference stands in the way of a leader. A server that should not lead lets the others stand
 //! for election first, once, and a leader hands over only to a voter that is in step.
 
+#[allow(unused_imports)] // without planted bugs the macro expands to `false`
+use super::planted;
 use super::{Engine, RoleState};
 use copycat_protocol::Now;
 use copycat_storage::Disk;
@@ -23,6 +25,7 @@ impl<D: Disk> Engine<D> {
             || now.monotonic < leader.prefer_at
             || leader.successor().is_some()
             || !self.serves_reads()
+            || planted!(self.options, PriorityIgnored)
         {
             return;
         }

@@ -50,6 +50,8 @@ pub(super) struct Progress {
     promised: Index,
     /// True if the member has less than it acknowledged, and has not yet reported that it knows so.
     lapsed: bool,
+    /// The latest round in which the member reported a complete log.
+    whole_in: Option<u64>,
     /// The member's latest known start, and the leader's round when it was first heard.
     start: Option<(u64, u64)>,
 }
@@ -71,6 +73,7 @@ impl Progress {
             lost_until: None,
             promised: 0,
             lapsed: false,
+            whole_in: None,
             start: None,
         }
     }
@@ -133,16 +136,28 @@ impl Progress {
         self.inflight.clear();
     }
 
+    /// Records what a reply to `round` says about the member's log. A report of a loss that was
+    /// overtaken by that of the recovery is ignored: the member would be told to stop voting again.
+    /// A new loss is reported again in the next round.
+    pub(super) fn reported(&mut self, round: u64, lost: bool, matched: Index, leader_last: Index) {
+        if !lost {
+            self.whole_in = self.whole_in.max(Some(round));
+            self.whole(matched);
+        } else if self.lost_until.is_some() || self.whole_in < Some(round) {
+            self.lost(leader_last);
+        }
+    }
+
     /// Records that the member lost its log. It counts again once it holds the log through
     /// `leader_last`.
-    pub(super) fn lost(&mut self, leader_last: Index) {
+    fn lost(&mut self, leader_last: Index) {
         (self.promised, self.lapsed) = (0, false);
         self.lost_until.get_or_insert(leader_last);
     }
 
     /// Records that the member reports a complete log, which matches durably through `matched`. The
     /// member may not know yet that it lacks entries.
-    pub(super) fn whole(&mut self, matched: Index) {
+    fn whole(&mut self, matched: Index) {
         self.lapsed &= self.lost_until.is_some_and(|until| matched < until);
         if !self.lapsed {
             self.lost_until = None;
@@ -152,7 +167,7 @@ impl Progress {
     /// Checks whether a member whose log does not agree at `previous` lacks entries that it
     /// acknowledged. Within the term of one leader, this is possible only if the member's directory
     /// is an older copy, or if its disk lost flushed data. `end` is the index after the member's
-    /// last entry, if its log ends before `previous`. Returns the acknowledged index if entries are
+    /// last entry, if it names that. Returns the acknowledged index if entries are
     /// missing. The member then does not count until it holds the log through `leader_last`.
     pub(super) fn breaks_promise(
         &mut self,
@@ -161,8 +176,8 @@ impl Progress {
         leader_last: Index,
     ) -> Option<Index> {
         let promised = self.promised;
-        if previous > promised && end.is_none_or(|end| end > promised) || self.lost_until.is_some()
-        {
+        // A late append of an earlier term is rejected at any index, with the end of the log.
+        if end.unwrap_or(previous) > promised || self.lost_until.is_some() {
             return None;
         }
         // Entries that matched since this start are still there.
@@ -272,6 +287,7 @@ mod tests {
         assert!(p.is_of_last_start(77, 1, 1));
         p.matched(10);
         assert_eq!(p.breaks_promise(14, Some(11), 14), None, "it has all that it acknowledged");
+        assert_eq!(p.breaks_promise(0, Some(11), 14), None, "an append of an earlier term");
         assert!(p.is_of_last_start(22, 2, 2), "its directory is put back from an older copy");
         assert_eq!(p.breaks_promise(14, Some(6), 14), Some(10));
         p.whole(5);
@@ -290,6 +306,18 @@ mod tests {
         );
         p.whole(20);
         assert_eq!(p.lost_until, None, "it was fed before it was told");
+    }
+
+    #[test]
+    fn late_report_of_a_recovered_loss_is_ignored() {
+        let mut p = Progress::new(10, Duration::ZERO);
+        p.reported(1, true, 0, 10);
+        assert_eq!(p.lost_until, Some(10));
+        p.reported(1, false, 10, 12);
+        p.reported(1, true, 5, 14);
+        assert_eq!(p.lost_until, None);
+        p.reported(2, true, 10, 14);
+        assert_eq!(p.lost_until, Some(14), "it says so after it was whole");
     }
 
     #[test]

@@ -99,7 +99,7 @@ impl<D: Disk> Engine<D> {
         if self.has_handed_over() {
             return;
         }
-        let room = !self.quorum_is_full(now);
+        let room = !self.quorum_is_full(now) || planted!(self.options, FullFollowersIgnored);
         let Some(leader) = self.leading() else { return };
         let had = std::mem::replace(&mut leader.room, room);
         if room && !had {
@@ -142,6 +142,7 @@ impl<D: Disk> Engine<D> {
             Submit::Register { .. } | Submit::RegisterWithLockDelay { .. } => (0, None),
             Submit::KeepAlive(_) | Submit::Unregister { .. } => return false,
         };
+        let operation = operation.filter(|_| !planted!(self.options, DeletesNeedRoom));
         let (room, fits) = (leader.room, self.storage.fits(bytes, Keep::Reserve));
         if room && !self.room.is_full && fits || operation.is_some_and(|o| self.machine.frees(o)) {
             return false;

@@ -363,6 +363,15 @@ impl<C: Caller> Desk<C> {
             {
                 self.lose(engine, now, id);
             }
+            Err(Refusal::Malformed) => {
+                let refusal = match &pending.request {
+                    Request::Submit(Submit::Command { operation, .. }) => {
+                        engine.why_malformed(operation)
+                    }
+                    _ => Refusal::Malformed,
+                };
+                self.finish(id, Err(refusal));
+            }
             result => self.finish(id, result),
         }
     }

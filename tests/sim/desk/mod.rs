@@ -18,7 +18,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use world::{Report, Setup, run};
 
-const SEEDS: u64 = 100;
+const SEEDS: u64 = 500;
 
 fn setting(name: &str) -> Option<u64> {
     std::env::var(name)

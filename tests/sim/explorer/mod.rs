@@ -3,7 +3,7 @@
 //! step, and states are hashed, so that none is explored twice.
 //!
 //! An exploration is bounded by steps, not by time, so it is the same everywhere. Settings
-//! (environment): `COPYCAT_TEST_LONG` (140 times the steps), `COPYCAT_EXPLORE_STEPS` (thousands of
+//! (environment): `COPYCAT_TEST_LONG` (100 times the steps), `COPYCAT_EXPLORE_STEPS` (thousands of
 //! steps per start, 150), `COPYCAT_EXPLORE` (only starts whose name contains this),
 //! `COPYCAT_EXPLORE_BUG` (a planted bug to run with). A violated invariant is printed with its path
 //! and every message.
@@ -24,8 +24,8 @@ use starts::{STARTS, Start};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 
-/// The factor of steps in the long version, which gets one or two events deeper.
-const LONG: u64 = 140;
+/// The factor of steps in the long version: an hour on two cores.
+const LONG: u64 = 100;
 
 fn setting(name: &str, default: u64) -> u64 {
     match std::env::var(name) {

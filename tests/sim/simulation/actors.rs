@@ -95,8 +95,6 @@ pub(crate) struct Actors {
     pub(crate) counts: BTreeMap<&'static str, u64>,
     /// True if event queues are so small that sessions end because of them.
     pub(crate) limited: bool,
-    /// See [`Setup::newest`](crate::simulation::world::Setup::newest).
-    pub(crate) newest: bool,
     stopped: bool,
     /// The server that was last reported as the leader.
     pub(crate) leader: Option<u64>,
@@ -175,7 +173,7 @@ impl Actors {
             self.next_value += 1;
             let key = format!("register-{at}-{}", self.next_value);
             let timeout_ms = rng.range(1000, LONGEST_TIMEOUT);
-            let delays = self.newest && rng.chance(1, 3);
+            let delays = rng.chance(1, 3);
             let lock_delay_ms = if delays { rng.range(1, LONGEST_DELAY) } else { 0 };
             let what = What::Register { timeout_ms, key, lock_delay_ms };
             return vec![self.request(at, Intent { session: 0, what, since: time })];
@@ -268,7 +266,7 @@ impl Actors {
     }
 
     fn command(&mut self, at: usize, rng: &mut Rng) -> Command {
-        match rng.below(if self.newest { 12 } else { 8 }) {
+        match rng.below(12) {
             8.. => {
                 self.next_value += 1;
                 let command = tally(self.next_value, rng);
@@ -277,7 +275,7 @@ impl Actors {
             }
             0 => self.put(format!("{EPHEMERAL}{at}"), true),
             1 | 2 => {
-                let which = rng.below(self.locks()) as usize;
+                let which = rng.below(LOCKS.len() as u64) as usize;
                 let lock = LOCKS[which];
                 // The last token that it had, whether it is still valid or not.
                 let token = self.all[at].tokens.get(&which).copied().unwrap_or(1);
@@ -288,13 +286,8 @@ impl Actors {
         }
     }
 
-    /// Returns the number of locks in use. The last one is a semaphore.
-    fn locks(&self) -> u64 {
-        LOCKS.len() as u64 - u64::from(!self.newest)
-    }
-
     fn lock(&mut self, at: usize, rng: &mut Rng) -> What {
-        let which = rng.below(self.locks()) as usize;
+        let which = rng.below(LOCKS.len() as u64) as usize;
         let lock: Vec<u8> = LOCKS[which].into();
         let held = self.all[at].tokens.get(&which).copied();
         let command = if held.is_some() && rng.chance(1, 2) {

@@ -7,6 +7,11 @@ use crate::simulation::workload::PATIENCE;
 use crate::simulation::world::{Event, World};
 use copycat_engine::{Refusal, Reply, RequestId};
 
+/// Names in reports of the requests that a leader refused for lack of room, and of the deletes
+/// among them that were sent after the faults had healed.
+pub(crate) const WITHOUT_ROOM: &str = "refused without room";
+pub(crate) const DELETE_WITHOUT_ROOM: &str = "delete refused without room";
+
 impl World {
     /// Sends an actor's request to a server, and sometimes to two.
     pub(crate) fn ask(&mut self, request: RequestId, wait: u64) {
@@ -131,7 +136,14 @@ impl World {
                 return Err("MALFORMED: an operation of ours was refused".into());
             }
             Err(refusal) if refusal.is_uncertain() => self.client_gives_up(client, request),
-            Err(_) => {
+            Err(refusal) => {
+                if refusal == Refusal::StorageFull {
+                    self.count(WITHOUT_ROOM);
+                    let since = self.workload.handed_over(client, request).map(|(_, since)| since);
+                    if self.workload.deletes(client) && since > Some(self.healed_at) {
+                        self.count(DELETE_WITHOUT_ROOM);
+                    }
+                }
                 self.workload.clients[client].server = None;
                 self.workload.refused(client, request, time);
                 self.count("requests refused");

@@ -4,7 +4,7 @@
 use crate::simulation::actors::FIRST;
 use crate::simulation::members::OPERATOR;
 use crate::simulation::oracles::Cue;
-use crate::simulation::server::{Place, Server, SimInput};
+use crate::simulation::server::{Place, Server, SimEngine, SimInput};
 use crate::simulation::world::{ELECTION_TIMEOUT, Event, LONGEST_HANG, World};
 use copycat_engine::{Fatal, Input, Output, Role, Work};
 
@@ -58,7 +58,15 @@ impl World {
         let knows = |s: &Server| {
             s.engine.as_ref().is_some_and(|e| e.committed_configuration().has_removed(identity))
         };
-        if self.servers.iter().any(knows) {
+        // Nobody can notify a server that was removed before any leader knew its identity. Its
+        // operator stops it.
+        let (server, last) = (&self.servers[at], || self.configuration());
+        let is_unaware = |e: &SimEngine| e.committed_configuration().admits(server.id, identity);
+        let is_forgotten = self.healed
+            && server.joined.is_none()
+            && server.engine.as_ref().is_some_and(is_unaware)
+            && !last().admits(server.id, identity);
+        if is_forgotten || self.servers.iter().any(knows) {
             let delay = self.rng.below(200_000);
             self.schedule(delay, Event::Stop { at, life });
         }
@@ -110,6 +118,7 @@ impl World {
         let Some(engine) = &self.servers[at].engine else { return Ok(()) };
         let status = engine.status();
         self.invariants.oracles.stepped(&self.servers, at, &status, &cue, self.time)?;
+        self.servers[at].owes.take_if(|owed| status.durable_index.min(status.commit) >= *owed);
         self.note(&[at as u8, status.role as u8]);
         self.note(&status.term.to_le_bytes());
         self.note(&status.commit.to_le_bytes());

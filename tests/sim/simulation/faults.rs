@@ -34,6 +34,10 @@ pub(crate) const KINDS: &[&str] = &[
     "leader demoted or removed",
     "election timeout changed",
     "log away at a start",
+    "directory copied",
+    "directory rolled back",
+    "directory cloned",
+    "server moved",
 ];
 
 /// The probabilities of one run, drawn from its seed. Some runs are calm in some respect.
@@ -81,12 +85,15 @@ pub(crate) struct Profile {
     pub limited: bool,
     /// Maximum duration of a flush that does not hang, in microseconds.
     pub flush_max: u64,
+    /// True if most faults hit directories. Those need three whole voters, which the other faults
+    /// and the operator seldom leave.
+    pub on_directories: bool,
 }
 
 impl Profile {
     pub(crate) fn draw(rng: &mut Rng, voters: Option<u64>) -> Self {
         let pick = |rng: &mut Rng, from: &[u64]| from[rng.below(from.len() as u64) as usize];
-        Self {
+        let profile = Self {
             servers: voters.unwrap_or_else(|| pick(rng, &[3, 3, 3, 3, 5, 2, 2, 1, 4, 3])),
             spares: pick(rng, &[0, 0, 1, 2, 3]),
             operator_every: pick(rng, &[300_000, 1_000_000, 4_000_000]),
@@ -111,13 +118,19 @@ impl Profile {
             think: pick(rng, &[1_000, 10_000, 50_000]),
             segment: pick(rng, &[4096, 8192, 32_768]) as u32,
             flush_max: pick(rng, &[300, 3_000, 20_000]),
+            on_directories: rng.chance(1, 4),
+        };
+        if !profile.on_directories {
+            return profile;
         }
+        Self { operator_every: 8_000_000, early_demotion: 0, aimed: 0, ..profile }
     }
 }
 
 impl World {
     pub(crate) fn send(&mut self, from: usize, to: ServerId, message: &Message) {
         self.promises(from, to, message);
+        self.check_lapse(from, to, message);
         // The next moment is the dangerous one: the old leader may not hear of the new one.
         if matches!(message, Message::TimeoutNow { .. }) && !self.healed && self.rng.chance(1, 2) {
             self.slow_down(from, 400_000);
@@ -187,7 +200,7 @@ impl World {
         } else {
             self.servers[at].disk.restart();
         }
-        self.servers[at].paused_until = 0;
+        self.servers[at].paused_until = self.time;
         self.unschedule_wake(at);
         self.invariants.oracles.down(at, power);
         // The connected servers notice this at once. After a power cut, they notice it later or
@@ -210,7 +223,11 @@ impl World {
 
     pub(crate) fn inject(&mut self) -> Result<(), String> {
         let at = self.rng.below(self.servers.len() as u64) as usize;
-        match self.rng.below(18) {
+        let kind = match self.profile.on_directories && self.rng.chance(29, 30) {
+            true => [12, 15][self.rng.below(2) as usize],
+            false => self.rng.below(20),
+        };
+        match kind {
             0 | 1 => {
                 if self.servers[at].is_up() {
                     self.count("kill");
@@ -288,7 +305,7 @@ impl World {
             12 => match self.rng.below(4) {
                 0 => self.lose_disk(at),
                 1 => self.lose_log(at),
-                2 => self.log_away(at)?,
+                2 if !self.profile.on_directories => self.log_away(at)?,
                 _ => self.flip_bytes(at),
             },
             13 | 14 => {
@@ -297,6 +314,8 @@ impl World {
                 let delay = self.rng.range(50_000, 1_500_000);
                 self.slow_down(at, delay);
             }
+            15 => self.copy_directory(at),
+            16 => self.move_server(at),
             _ => {
                 if self.rng.chance(1, 3) {
                     self.count("disk full");
@@ -400,14 +419,13 @@ impl World {
         kept.map_err(|why| format!("LOST BY A START: server {}: {why}", at + 1))
     }
 
-    /// Ends all faults.
+    /// Ends all faults. Pauses end by themselves.
     pub(crate) fn heal(&mut self) -> Result<(), String> {
-        self.healed = true;
+        (self.healed, self.healed_at) = (true, self.time);
         self.links.heal();
         for at in 0..self.servers.len() {
             self.servers[at].disk.set_capacity(None);
             self.servers[at].disk.fail_flushes(0);
-            self.servers[at].paused_until = 0;
             if self.servers[at].place == Place::Stranger {
                 self.send_away(at);
             }
@@ -417,6 +435,20 @@ impl World {
         }
         // Only now is everybody up who may know it.
         (0..self.servers.len()).for_each(|at| self.tell_if_removed(at));
+        // Servers that were cut off since the beginning reach the others for the first time.
+        let has_begun = self.configuration().cluster != 0;
+        for at in 0..self.servers.len() {
+            if has_begun && self.servers[at].is_up() && self.servers[at].cluster() == 0 {
+                let delay = self.servers[at].paused_until.saturating_sub(self.time);
+                for other in (0..self.servers.len()).filter(|&other| other != at) {
+                    let (id, identity) = (self.servers[other].id, self.servers[other].identity());
+                    let life = self.servers[at].life;
+                    if self.servers[other].is_up() {
+                        self.schedule(delay, Event::Met { at, life, id, identity });
+                    }
+                }
+            }
+        }
         Ok(())
     }
 }

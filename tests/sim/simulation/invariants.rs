@@ -370,8 +370,8 @@ impl Invariants {
         Ok(())
     }
 
-    /// Checks the index that changes are based on. If types, addresses or settings change, it moves
-    /// to the index of the new entry. Otherwise it stays.
+    /// Checks the index that changes are based on. If types, addresses, priorities or settings
+    /// change, it moves to the index of the new entry. Otherwise it stays.
     fn check_shape(&mut self, entry: EntryRef<'_>) -> Result<(), String> {
         if entry.kind != Kind::Configuration as u8 {
             return Ok(());
@@ -380,7 +380,7 @@ impl Invariants {
         let shape = |c: &Configuration| -> Vec<_> {
             c.members
                 .iter()
-                .map(|(&id, m)| (id, m.member_type, m.peer.clone(), m.becoming))
+                .map(|(&id, m)| (id, m.member_type, m.peer.clone(), m.becoming, c.priority_of(id)))
                 .collect()
         };
         // The first leader's settings do not count as a change.

@@ -1,5 +1,4 @@
-//! The operator: servers join, are promoted, demoted and removed, and disks are wiped. Also checks
-//! clusters in which some link stays cut for good.
+//! The operator: servers join, are promoted, demoted and removed, and disks are wiped.
 
 use crate::simulation::server::{Place, Server, SimEngine};
 use crate::simulation::world::{Event, World};
@@ -13,11 +12,6 @@ use std::collections::BTreeMap;
 
 /// The lowest request id of the operator.
 pub(crate) const OPERATOR: RequestId = 1 << 50;
-/// Simulated time in microseconds within which the cluster must make progress, with one server deaf
-/// or one feeder cut off.
-const STUBBORN: u64 = 30_000_000;
-/// Number of events within which the same must happen. More than that is a storm.
-const STUBBORN_EVENTS: u64 = 500_000;
 
 /// A request of the operator.
 #[derive(Clone, Debug)]
@@ -43,7 +37,8 @@ fn any_type(rng: &mut Rng) -> MemberType {
 }
 
 impl World {
-    fn leader(&self) -> Option<usize> {
+    /// Returns the leader of the highest term.
+    pub(crate) fn leader(&self) -> Option<usize> {
         let term = |s: &Server| {
             s.engine
                 .as_ref()
@@ -65,7 +60,7 @@ impl World {
         latest.map(|e| e.committed_configuration().clone()).unwrap_or_default()
     }
 
-    fn at(id: ServerId) -> usize {
+    pub(crate) fn at(id: ServerId) -> usize {
         id as usize - 1
     }
 
@@ -106,6 +101,11 @@ impl World {
         let Some(&id) = members.get(self.rng.below(members.len().max(1) as u64) as usize) else {
             return;
         };
+        if self.rng.chance(1, 8) {
+            let (priority, configuration) = ([0, 5, 9][self.rng.below(3) as usize], current.index);
+            self.count("priority changed");
+            return self.ask_for(Change::Priority { id, priority, configuration });
+        }
         self.change(leader, id);
     }
 
@@ -125,8 +125,9 @@ impl World {
         };
         if force {
             self.count("change by force");
+            self.invariants.oracles.forced.insert(configuration);
         }
-        self.operate(Wish::Change(change), None);
+        self.ask_for(change);
     }
 
     /// Demotes or removes the leader. Sometimes, a voter dies at the same moment and soon returns.
@@ -148,7 +149,7 @@ impl World {
                 if self.rng.chance(1, 3) { MemberType::Reserve } else { MemberType::Passive };
             Change::Type { id, member_type, configuration, force: false }
         };
-        self.operate(Wish::Change(change), None);
+        self.ask_for(change);
         let others: Vec<ServerId> = current.voters().filter(|&v| v != id).collect();
         let other = others[self.rng.below(others.len() as u64) as usize];
         match self.rng.below(4) {
@@ -178,15 +179,16 @@ impl World {
         let ms = [100, 250, 500, 1000, 2500][self.rng.below(5) as usize];
         self.count("election timeout changed");
         let named = [(Setting::ElectionTimeout, ms)].into_iter().collect();
-        self.operate(Wish::Change(Change::Settings { named, configuration }), None);
+        self.ask_for(Change::Settings { named, configuration });
     }
 
     /// Returns true if the configuration refers to this server, and the server has its log.
-    fn is_whole(&self, id: ServerId, configuration: &Configuration) -> bool {
+    pub(crate) fn is_whole(&self, id: ServerId, configuration: &Configuration) -> bool {
         let server = &self.servers[Self::at(id)];
         let sound = |e: &SimEngine| !e.status().lost_log;
         server.is_meant_by(configuration)
             && !server.flipped
+            && server.owes.is_none()
             && server.engine.as_ref().map_or(!server.log_gone && !server.lost_when_down, sound)
     }
 
@@ -200,11 +202,25 @@ impl World {
     fn ask_to_join(&mut self, at: usize) {
         let Place::Joining(member_type) = self.servers[at].place else { return };
         let (id, identity) = (self.servers[at].id, self.servers[at].identity());
-        let (peer, http) = (format!("s{id}:1"), format!("s{id}:2"));
+        let (peer, http) = (self.servers[at].address(), format!("s{id}:2"));
         self.operate(
             Wish::Change(Change::Join { id, identity, peer, http, member_type }),
             Some(at),
         );
+    }
+
+    /// Requests a change of the configuration.
+    pub(crate) fn ask_for(&mut self, change: Change) {
+        self.operate(Wish::Change(change), None);
+    }
+
+    /// Returns true if the voters of this leader may change without a further request.
+    pub(crate) fn may_change(&self, leader: usize) -> bool {
+        let engine = self.servers[leader].engine();
+        self.profile.auto_replace
+            || !self.operator.open.is_empty()
+            || engine.committed_configuration() != engine.configuration()
+            || engine.configuration().members.values().any(|m| m.becoming.is_some())
     }
 
     fn operate(&mut self, wish: Wish, joins: Option<usize>) {
@@ -274,10 +290,7 @@ impl World {
                         // The member with the wiped disk must be removed first.
                         let configuration = self.configuration().index;
                         let id = self.servers[at].id;
-                        self.operate(
-                            Wish::Change(Change::Remove { id, configuration, force: false }),
-                            None,
-                        );
+                        self.ask_for(Change::Remove { id, configuration, force: false });
                     }
                     Some(ConfigurationError::Removed) => {
                         let mut rng = self.rng.fork();
@@ -400,96 +413,5 @@ impl World {
             && self.servers.iter().filter(|s| s.is_meant_by(&configuration)).all(Server::is_up)
             && first.is_some_and(|a| a >= self.invariants.committed())
             && stateful.iter().all(same)
-    }
-
-    /// Lets time pass until a condition holds. Fails after [`STUBBORN`] or [`STUBBORN_EVENTS`].
-    fn until(&mut self, what: &str, holds: impl Fn(&Self) -> bool) -> Result<(), String> {
-        let (end, most) = (self.time + STUBBORN, self.work + STUBBORN_EVENTS);
-        while !holds(self) {
-            if self.time > end || self.work > most {
-                let states: Vec<_> = self
-                    .servers
-                    .iter()
-                    .filter_map(|s| s.engine.as_ref().map(SimEngine::status))
-                    .collect();
-                return Err(format!("STUCK {what}: {states:#?}"));
-            }
-            self.next()?;
-        }
-        Ok(())
-    }
-
-    /// In some runs, the leader hears no other server, though all hear it. The others must make
-    /// progress (one-way links, Cloudflare 2020-11-02).
-    pub(crate) fn with_one_deaf(&mut self) -> Result<(), String> {
-        let goal = self.workload.acknowledged + 5;
-        if !self.rng.chance(1, 5) {
-            return Ok(());
-        }
-        self.until("after everything healed", |w| {
-            w.workload.acknowledged >= goal && w.leader().is_some()
-        })?;
-        let Some(leader) = self.leader() else { return Ok(()) };
-        let current = self.servers[leader].engine().configuration();
-        let sound = |e: &SimEngine| !e.status().lost_log;
-        let heard = |&v: &ServerId| {
-            let server = &self.servers[Self::at(v)];
-            server.is_meant_by(current) && server.engine.as_ref().is_some_and(sound)
-        };
-        let others =
-            current.voters().filter(|&v| v != self.servers[leader].id).filter(heard).count();
-        // If a change left two voters, they could not spare one.
-        let committed = self.servers[leader].engine().committed_configuration();
-        let changing = self.profile.auto_replace
-            || !self.operator.open.is_empty()
-            || committed != current
-            || current.members.values().any(|m| m.becoming.is_some());
-        if changing || others < current.voters().count() / 2 + 1 {
-            return Ok(());
-        }
-        self.count("deaf leader");
-        let id = self.servers[leader].id;
-        for other in 0..self.servers.len() as u64 {
-            self.links.cut(other + 1, id, u64::MAX);
-        }
-        let goal = self.workload.acknowledged + 10;
-        self.until("while the leader is deaf", |w| {
-            w.workload.acknowledged >= goal && w.leader() != Some(leader)
-        })?;
-        self.links.heal();
-        Ok(())
-    }
-
-    /// In some runs, a passive member's feeder cannot reach it any more. It must still be fed.
-    pub(crate) fn with_one_hungry(&mut self) -> Result<(), String> {
-        if !self.rng.chance(1, 2) {
-            return Ok(());
-        }
-        let Some(leader) = self.leader() else { return Ok(()) };
-        let leads = self.servers[leader].id;
-        let committed = self.servers[leader].engine().committed_configuration().clone();
-        let up = |id: &ServerId| {
-            self.servers[Self::at(*id)].is_up()
-                && self.servers[Self::at(*id)].is_meant_by(&committed)
-        };
-        let Some(passive) = committed.of_type(MemberType::Passive).find(up) else { return Ok(()) };
-        let feeder = committed.feeders_of(passive, leads)[0];
-        if feeder == leads {
-            return Ok(());
-        }
-        self.count("hungry member");
-        self.links.cut(feeder, passive, u64::MAX);
-        self.links.cut(passive, feeder, u64::MAX);
-        let goal = self.invariants.committed() + 10;
-        self.until("of a passive member that its feeder cannot reach", |w| {
-            let moved = w.configuration().index != committed.index || w.leader() != Some(leader);
-            moved
-                || w.servers[Self::at(passive)]
-                    .engine
-                    .as_ref()
-                    .is_some_and(|e| e.status().applied >= goal)
-        })?;
-        self.links.heal();
-        Ok(())
     }
 }

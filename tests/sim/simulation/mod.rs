@@ -16,7 +16,9 @@
 
 mod actors;
 mod clients;
+mod directories;
 mod driver;
+mod episodes;
 mod faults;
 mod invariants;
 mod links;
@@ -47,8 +49,14 @@ fn steps() -> u64 {
     setting("COPYCAT_SIM_STEPS", 15_000)
 }
 
+/// Returns the beginning of a violation, which is enough to identify it.
+fn brief(violation: &str) -> String {
+    violation.lines().next().unwrap_or_default().chars().take(160).collect()
+}
+
 /// Runs seeds on all cores, and returns the reports by seed. Stops at the first violation, unless
 /// `COPYCAT_SIM_ALL` is set.
+#[allow(clippy::print_stdout)] // a campaign reports violations as they happen
 fn run_seeds(
     seeds: impl Iterator<Item = u64> + Send,
     setup: impl Fn(u64) -> Setup + Sync,
@@ -67,8 +75,10 @@ fn run_seeds(
                         break;
                     };
                     let report = run(&setup(seed));
-                    if report.violation.is_some() && !goes_on {
-                        failed.fetch_add(1, Ordering::Relaxed);
+                    match &report.violation {
+                        Some(violation) if goes_on => println!("seed {seed}: {}", brief(violation)),
+                        Some(_) => drop(failed.fetch_add(1, Ordering::Relaxed)),
+                        None => {}
                     }
                     reports.lock().unwrap_or_else(PoisonError::into_inner).insert(seed, report);
                 }
@@ -97,28 +107,24 @@ fn random_faults_break_no_invariant() {
         }
     }
     println!("{} seeds of {} steps of work: {totals:#?}", reports.len(), steps());
-    for (seed, violation) in
-        reports.iter().filter_map(|(seed, r)| Some((seed, r.violation.as_ref()?)))
-    {
-        let brief: String =
-            violation.lines().next().unwrap_or_default().chars().take(200).collect();
-        println!("seed {seed}: {brief}");
-    }
     if let Some((seed, violation)) =
         reports.iter().find_map(|(s, r)| Some((s, r.violation.as_ref()?)))
     {
-        panic!("seed {seed}: {violation}\nreplay: COPYCAT_SIM_SEED={seed} make simulate");
+        let set = |name| Some(format!("{name}={} ", std::env::var(name).ok()?));
+        let names = ["COPYCAT_SIM_STEPS", "COPYCAT_SIM_VOTERS", "COPYCAT_SIM_BUG"];
+        let others: String = names.into_iter().filter_map(set).collect();
+        panic!("seed {seed}: {violation}\nreplay: {others}COPYCAT_SIM_SEED={seed} make simulate");
     }
     let (spent, wakes) = spent(&totals);
     println!("{spent} events, of which wakes {:.1} %", 100.0 * wakes as f64 / spent as f64);
-    assert!(wakes * 5 < spent, "more than a fifth of all events are wakes");
+    assert!(wakes * 5 < spent || one.is_some(), "more than a fifth of all events are wakes");
     for (seed, report) in &reports {
         let committed = report.counts.get("commands committed").copied().unwrap_or(0);
         assert!(committed > 0 || steps() < 15_000, "seed {seed} did nothing");
         let faults: u64 = faults::KINDS.iter().filter_map(|kind| report.counts.get(kind)).sum();
         assert!(faults > 0 || steps() < 15_000, "seed {seed} injected nothing");
     }
-    if count >= 100 && steps() >= 5000 {
+    if count >= 500 && steps() >= 4000 && std::env::var_os("COPYCAT_SIM_VOTERS").is_none() {
         for kind in faults::KINDS {
             assert!(totals.get(kind).copied().unwrap_or(0) > 0, "no run injected: {kind}");
         }

@@ -29,13 +29,24 @@ pub(crate) struct Cue {
     reply: Option<(ServerId, Term, u64)>,
     /// The voters at the arrival of the input. The step may change them.
     voters: Vec<ServerId>,
+    /// The index through which the leader says that this server must get its log back.
+    recover_to: Option<Index>,
 }
 
 impl Cue {
     pub(crate) fn of(server: &Server, input: Option<&SimInput>) -> Self {
-        let mut cue = Self { leads: None, transfer: false, reply: None, voters: Vec::new() };
+        let mut cue = Self {
+            leads: None,
+            transfer: false,
+            reply: None,
+            voters: Vec::new(),
+            recover_to: None,
+        };
         let Some(Input::Message { from, message, .. }) = input else { return cue };
         let own = server.engine.as_ref().map_or(0, |e| e.storage().meta().term);
+        if let Message::Append { recover_to, .. } = *message {
+            cue.recover_to = recover_to;
+        }
         match *message {
             Message::Append { term, .. } | Message::Configure { term, .. } if term >= own => {
                 cue.leads = Some((*from, term));
@@ -82,6 +93,8 @@ struct Rounds {
     confirmed: Vec<(u64, u64)>,
     /// The times at which the leader was the only voter, so that it needed no replies.
     alone: BTreeSet<u64>,
+    /// The index of the last decided change, and the voters after it.
+    voters: Option<(Index, Vec<ServerId>)>,
 }
 
 #[derive(Debug)]
@@ -95,6 +108,8 @@ pub(crate) struct Oracles {
     rounds: BTreeMap<Term, Rounds>,
     /// The terms of the log of each term's leader when it was elected, by index.
     logs: BTreeMap<Term, Vec<Term>>,
+    /// The configurations on which a change was requested by force.
+    pub forced: BTreeSet<Index>,
 }
 
 impl Oracles {
@@ -112,6 +127,7 @@ impl Oracles {
             asked: BTreeMap::new(),
             rounds: BTreeMap::new(),
             logs: BTreeMap::new(),
+            forced: BTreeSet::new(),
         }
     }
 
@@ -120,6 +136,8 @@ impl Oracles {
         let w = &mut self.watched[server.id as usize - 1];
         (w.term, w.vote, w.role) = (status.term, status.vote, Some(status.role));
         (w.started, w.fresh) = (now, status.term == 0 && !status.lost_log);
+        // An empty directory knows of no leader, and nobody counts its vote.
+        w.heard.take_if(|_| w.fresh);
     }
 
     /// Handles the end of a server's process, or a power cut.
@@ -198,9 +216,11 @@ impl Oracles {
             .watched
             .get(at)
             .is_some_and(|w| w.role == Some(Role::Leader) && w.term == status.term);
+        self.abstains(at, cue, status)?;
         self.early(at, led, cue.transfer, status, (alone, t), now)?;
         if status.role == Role::Leader || was_leader {
             self.leads(&servers[at], time, cue);
+            self.keeps_quorum(&servers[at], status.term)?;
         }
         let term_of_last = engine.storage().last_term();
         if term_of_last > status.term {
@@ -211,6 +231,41 @@ impl Oracles {
             ));
         }
         self.leases(servers, time)
+    }
+
+    /// Checks that a server which lacks entries that it acknowledged knows so once its leader has
+    /// said it, and that it does not vote meanwhile.
+    fn abstains(&self, at: usize, cue: &Cue, status: &Status) -> Result<(), String> {
+        let (w, id) = (&self.watched[at], status.id);
+        if status.lost_log && status.vote != 0 && (status.term, status.vote) != (w.term, w.vote) {
+            return Err(format!("VOTED WITHOUT ITS LOG: server {id} in term {}", status.term));
+        }
+        let follows = cue.leads == status.leader.map(|leader| (leader, status.term));
+        let owed = cue.recover_to.filter(|_| follows && cue.leads.is_some());
+        let votes = status.member_type == Some(MemberType::Active) && !status.lost_log;
+        if votes && owed > Some(status.last_index) {
+            return Err(format!("LOSS IGNORED: server {id} was told {owed:?}: {status:?}"));
+        }
+        Ok(())
+    }
+
+    /// Checks that a leader changes the voters only if a majority of the new ones has answered it
+    /// in its term, unless it is forced to.
+    fn keeps_quorum(&mut self, server: &Server, term: Term) -> Result<(), String> {
+        let (current, rounds) =
+            (server.engine().configuration(), self.rounds.entry(term).or_default());
+        if rounds.voters.as_ref().is_some_and(|(index, _)| *index == current.index) {
+            return Ok(());
+        }
+        let voters: Vec<ServerId> = current.voters().collect();
+        let Some((index, before)) = rounds.voters.replace((current.index, voters.clone())) else {
+            return Ok(());
+        };
+        let there = voters.iter().filter(|&v| *v == server.id || rounds.replies.contains_key(v));
+        if before == voters || self.forced.contains(&index) || there.count() > voters.len() / 2 {
+            return Ok(());
+        }
+        Err(format!("QUORUM GIVEN UP: {before:?} became {voters:?}, heard {:?}", rounds.replies))
     }
 
     /// Checks that a server casts no vote, not even for itself, and does not stand within T of a

@@ -1,5 +1,6 @@
 //! A simulated server: the shipped engine on a simulated disk, with its own clocks.
 
+use crate::simulation::directories::Lapse;
 use crate::simulation::nodes::Waiter;
 use copycat_engine::machine::{Executor, MachineType};
 use copycat_engine::node::Desk;
@@ -71,6 +72,13 @@ pub(crate) struct Server {
     pub damage: Option<Corrupt>,
     /// True if a start found damage and gave up the log.
     pub repaired: bool,
+    /// The last index that it had before an older copy replaced its directory, until it has that
+    /// again.
+    pub owes: Option<u64>,
+    /// The part of that which a leader must miss, until it does.
+    pub lapse: Option<Lapse>,
+    /// Number of times that its address has changed.
+    pub moves: u32,
     /// The same as `durable_when_down` for its earlier disks, by their identity.
     lost_disks: BTreeMap<u64, Vec<(u64, u64)>>,
 }
@@ -104,6 +112,9 @@ impl Server {
             flipped: false,
             damage: None,
             repaired: false,
+            owes: None,
+            lapse: None,
+            moves: 0,
             lost_disks: BTreeMap::new(),
         }
     }
@@ -275,7 +286,7 @@ impl Server {
         (self.log_gone, self.lost_when_down, self.flipped, self.damage) =
             (false, false, false, None);
         self.seed = rng.next_u64();
-        self.joined = None;
+        (self.joined, self.owes, self.lapse) = (None, None, None);
     }
 
     /// Returns true if an earlier disk with this identity held the entry durably. Its
@@ -288,6 +299,11 @@ impl Server {
     /// Returns the identity of its directory, even before that exists.
     pub(crate) fn identity(&self) -> u64 {
         self.seed | 1
+    }
+
+    /// Returns the address at which its peers reach it.
+    pub(crate) fn address(&self) -> String {
+        format!("s{}:{}", self.id, 1 + 10 * self.moves)
     }
 
     pub(crate) fn cluster(&self) -> u128 {

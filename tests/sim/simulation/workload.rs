@@ -148,8 +148,6 @@ pub(crate) struct Client {
 }
 
 pub(crate) struct Workload {
-    /// See [`Setup::newest`](crate::simulation::world::Setup::newest).
-    pub(crate) newest: bool,
     /// True if clocks jump, so that leases mean nothing.
     jumps: bool,
     pub clients: Vec<Client>,
@@ -174,7 +172,6 @@ impl Workload {
         };
         Self {
             jumps: profile.jumps,
-            newest: false,
             clients: (0..profile.clients).map(|_| client()).collect(),
             keys: (0..profile.keys).map(|k| format!("key-{k}").into_bytes()).collect(),
             history: History::new(),
@@ -196,6 +193,12 @@ impl Workload {
     pub(crate) fn stays(&self, client: usize) -> bool {
         let client = &self.clients[client];
         client.loyal && client.waiting.as_ref().is_some_and(|w| matches!(w.what, What::Get { .. }))
+    }
+
+    /// Returns true if this client waits for a delete.
+    pub(crate) fn deletes(&self, client: usize) -> bool {
+        let waiting = self.clients[client].waiting.as_ref();
+        waiting.is_some_and(|w| matches!(w.what, What::Write(Write { value: None, .. })))
     }
 
     /// Returns the bytes of a waiting write, if no other write has the same.
@@ -247,7 +250,7 @@ impl Workload {
             10 | 11 => What::Write(Write { key, value: None, condition, form }),
             12 => {
                 let (key, ttl_ms) = (rng.below(3), rng.range(20, LONGEST_TTL));
-                What::Brief { key, ttl_ms, touches: self.newest && rng.chance(1, 2) }
+                What::Brief { key, ttl_ms, touches: rng.chance(1, 2) }
             }
             13..16 => What::Get { key, consistency: Consistency::Linearizable },
             16 | 17 if !self.jumps => What::Get { key, consistency: Consistency::Lease },

@@ -1,6 +1,7 @@
 //! The simulated world: its time, its beginning and end, and its events.
 
 use crate::simulation::actors::{Actors, LONGEST_TIMEOUT};
+use crate::simulation::directories::Image;
 use crate::simulation::faults::{KINDS, Profile};
 use crate::simulation::invariants::{Invariants, brief_keys};
 use crate::simulation::links::Links;
@@ -38,10 +39,6 @@ pub(crate) struct Setup {
     pub steps: u64,
     /// Initial number of voters, or `None` for a random one.
     pub voters: Option<u64>,
-    /// True if clients also use what is new in feature level 2: counters, queues, semaphores, lock
-    /// delays. Runs without it make the same choices as before, so that the seeds of older planted
-    /// bugs remain valid.
-    pub newest: bool,
     #[cfg(feature = "planted-bugs")]
     pub bug: Option<copycat_engine::Bug>,
 }
@@ -52,24 +49,21 @@ impl Setup {
             seed,
             steps,
             voters: None,
-            newest: false,
             #[cfg(feature = "planted-bugs")]
             bug: None,
         }
     }
 
-    /// Like [`Self::new`], with a planted bug, and with the commands that show it.
+    /// Like [`Self::new`], with a planted bug.
     #[cfg(feature = "planted-bugs")]
     pub(crate) fn planted(bug: copycat_engine::Bug, seed: u64, steps: u64) -> Self {
-        Self { bug: Some(bug), newest: bug.is_of_level_2(), ..Self::new(seed, steps) }
+        Self { bug: Some(bug), ..Self::new(seed, steps) }
     }
-}
 
-impl Setup {
     /// Like [`Self::new`], with the voters of `COPYCAT_SIM_VOTERS` and the bug that
     /// `COPYCAT_SIM_BUG` names.
     pub(crate) fn from_environment(seed: u64, steps: u64) -> Self {
-        let mut setup = Self { newest: seed % 2 == 1, ..Self::new(seed, steps) };
+        let mut setup = Self::new(seed, steps);
         setup.voters = std::env::var("COPYCAT_SIM_VOTERS")
             .ok()
             .map(|n| n.parse().expect("a number of voters"));
@@ -144,6 +138,16 @@ pub(crate) enum Event {
         life: u64,
     },
     Fault,
+    /// A copy of a server's directory takes its place, if the cluster survives that now.
+    PutBack {
+        at: usize,
+        image: Image,
+        attempts: u32,
+    },
+    /// Its peers look whether a server is at the address that the configuration has.
+    Moved {
+        at: usize,
+    },
     /// A client's turn, in which it begins a request.
     Client {
         client: usize,
@@ -223,6 +227,8 @@ impl Event {
             | Self::Kill { .. }
             | Self::PowerCut { .. }
             | Self::Stop { .. }
+            | Self::PutBack { .. }
+            | Self::Moved { .. }
             | Self::Fault => "event: fault or start",
             Self::Client { .. }
             | Self::Request { .. }
@@ -262,6 +268,7 @@ pub(crate) struct World {
     pub wakes: u64,
     pub trace: u64,
     pub healed: bool,
+    pub healed_at: u64,
     /// True if every message and event is printed.
     pub talkative: bool,
     pub initial: Configuration,
@@ -320,9 +327,8 @@ impl World {
         }
         let initial =
             Configuration::bootstrap((1..=profile.servers).map(|id| (id, format!("s{id}:1"))));
-        let mut workload = Workload::new(&profile, &mut rng);
-        let mut actors = Actors::new(profile.actors, profile.limited);
-        (workload.newest, actors.newest) = (setup.newest, setup.newest);
+        let workload = Workload::new(&profile, &mut rng);
+        let actors = Actors::new(profile.actors, profile.limited);
         let oracles = Oracles::new(servers.len(), options.settings.election_timeout, profile.jumps);
         let mut invariants = Invariants::new(oracles, &initial, workload.keys.clone(), &options);
         invariants.model.jumps = profile.jumps;
@@ -343,6 +349,7 @@ impl World {
             wakes: 0,
             trace: 0xcbf2_9ce4_8422_2325,
             healed: false,
+            healed_at: u64::MAX,
             talkative: std::env::var_os("COPYCAT_SIM_TRACE").is_some(),
             initial,
         };
@@ -377,6 +384,11 @@ impl World {
         }
     }
 
+    /// Returns how often something has happened so far.
+    pub(crate) fn counted(&self, what: &str) -> u64 {
+        self.counts.get(what).copied().unwrap_or(0)
+    }
+
     #[allow(clippy::print_stdout)] // only on request
     pub(crate) fn say(&self, what: impl FnOnce() -> String) {
         if self.talkative {
@@ -408,6 +420,17 @@ impl World {
         self.heal()?;
         self.with_one_deaf()?;
         self.with_one_hungry()?;
+        self.with_full_disks()?;
+        self.recover()?;
+        self.with_all_in_place()?;
+        self.come_to_rest()?;
+        self.with_one_emptied()?;
+        self.come_to_rest()?;
+        self.check_end()
+    }
+
+    /// Waits until the cluster has served some more requests, and all servers agree.
+    fn recover(&mut self) -> Result<(), String> {
         let (end, goal) = (self.time + RECOVERY, self.workload.acknowledged + 20);
         let most = self.work + RECOVERY_EVENTS;
         while !(self.workload.acknowledged >= goal && self.agree()) {
@@ -432,10 +455,14 @@ impl World {
             }
             self.next()?;
         }
-        // Nobody writes any more, but log time must still advance. (A flush that hung before may
-        // hang on for a while.)
         self.workload.stopped = true;
         self.actors.stop();
+        Ok(())
+    }
+
+    /// Waits until all sessions and keys with a TTL have ended. Nobody writes any more, but log
+    /// time must still advance. (A flush that hung before may hang on for a while.)
+    fn come_to_rest(&mut self) -> Result<(), String> {
         let end = self.time + (LONGEST_TTL.max(LONGEST_TIMEOUT) + 1000) * 1000 + LONGEST_HANG;
         loop {
             let stateful = self.stateful();
@@ -444,7 +471,7 @@ impl World {
             let sessions = executors().any(|e| !e.sessions().is_empty());
             // Members without a vote learn of the last entry one heartbeat later.
             if !brief && !sessions && executors().count() == stateful.len() && self.agree() {
-                break;
+                return Ok(());
             }
             if self.time > end {
                 let what = match (brief, sessions) {
@@ -456,6 +483,9 @@ impl World {
             }
             self.next()?;
         }
+    }
+
+    fn check_end(&mut self) -> Result<(), String> {
         self.invariants.check_end(&self.stateful())?;
         let configuration = self.configuration();
         let members = self
@@ -500,12 +530,13 @@ impl World {
                     && !self.postponed(at)
                 {
                     let http = format!("s{id}:2");
-                    // There is only one cluster here. A wiped server knows none, which the engine
-                    // treats alike.
+                    // During the faults, connections may be older than the cluster's id.
+                    let cluster =
+                        if self.healed { self.servers[Self::at(id)].cluster() } else { 0 };
                     self.reconnected(
                         at,
                         id,
-                        Input::Peer { id, identity, cluster: 0, http, level: LEVEL },
+                        Input::Peer { id, identity, cluster, http, level: LEVEL },
                     )?;
                 }
             }
@@ -556,6 +587,8 @@ impl World {
                     self.schedule(delay, Event::Fault);
                 }
             }
+            Event::PutBack { at, image, attempts } => self.put_back(at, image, attempts),
+            Event::Moved { at } => self.look_for_moved(at),
             Event::Actor { actor } => {
                 let time = self.time;
                 for request in self.actors.turn(actor, time, &mut self.rng) {
