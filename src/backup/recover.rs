@@ -76,7 +76,7 @@ impl Survivor {
         // The latest configuration in the log is in force, even if it is not committed. The stored
         // configuration is the last one known to be committed, so only entries through its index
         // are known to be committed, too.
-        let committed = from.max(stored.0.min(archive.last_index()));
+        let committed = from.max(stored.0.max(meta.committed).min(archive.last_index()));
         let (mut configuration, mut time) =
             (stored.1, snapshot.map_or(0, |snapshot| snapshot.time));
         for index in from + 1..=archive.last_index() {

@@ -193,8 +193,8 @@ impl ClusterMember {
     /// only while no other can. A value above 9 counts as 9.
     ///
     /// # Errors
-    /// Returns an error if the members have changed since they were looked at, if some member runs a
-    /// release without priorities, or if there is no reply within a minute. In the last case the
+    /// Returns an error if the members have changed since they were looked at, if some member runs
+    /// a release without priorities, or if there is no reply within a minute. In the last case the
     /// change may still happen.
     pub async fn set_priority(&self, priority: u8) -> Result<Cluster, Error> {
         let (id, configuration) = (self.id, self.cluster.index());

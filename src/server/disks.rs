@@ -185,8 +185,8 @@ fn look_at_small_files(settings: &Settings, storage: &Storage<AnyDisk>) -> Resul
     Ok(())
 }
 
-/// Refuses a directory with files of two clusters. A server on it would belong to neither, and would
-/// wait for a leader in vain.
+/// Refuses a directory with files of two clusters. A server on it would belong to neither, and
+/// would wait for a leader in vain.
 fn look_for_mixed_files(
     settings: &Settings,
     storage: &Storage<AnyDisk>,

@@ -109,6 +109,29 @@ impl Rest {
     }
 }
 
+/// A record on disk of how far the log is committed, renewed once a second. With it, a server that
+/// was killed still refuses to replace committed entries with those of a leader that was elected on
+/// an older copy of a directory.
+#[derive(Debug, Default)]
+pub(super) struct CommitRecord {
+    due: Duration,
+}
+
+impl CommitRecord {
+    /// Each renewal costs two flushes.
+    const INTERVAL: Duration = Duration::from_secs(1);
+
+    /// Renews the record if that is due and more is committed. Only for the level `always`: at the
+    /// others, committed entries may not be on this disk yet.
+    pub(super) fn look<D: Disk>(&mut self, now: Duration, commit: u64, storage: &mut Storage<D>) {
+        let committed = commit.min(storage.durable_index());
+        if now >= self.due && committed > storage.meta().committed {
+            self.due = now + Self::INTERVAL;
+            storage.set_meta(Meta { committed, ..storage.meta().clone() });
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

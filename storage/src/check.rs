@@ -196,8 +196,8 @@ fn check_meta<D: Disk>(disk: &D, names: &[String], report: &mut Report) -> Optio
 /// The snapshot of a directory, if there is one, and its log.
 type Read<F> = (Option<SnapshotFile<F>>, Plan<F>);
 
-/// Reads snapshot and log of a directory that cannot be opened. Returns `None`, and checks the files
-/// of the log one by one, if the log is inconsistent.
+/// Reads snapshot and log of a directory that cannot be opened. Returns `None`, and checks the
+/// files of the log one by one, if the log is inconsistent.
 fn read_log<D: Disk>(disk: &D, names: &[String], report: &mut Report) -> Option<Read<D::File>> {
     let snapshot = match read_snapshot(disk, names) {
         Ok(snapshot) => snapshot,

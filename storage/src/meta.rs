@@ -67,7 +67,7 @@ pub struct Meta {
     /// Last entry at the time of a clean shutdown; 0 if there was none or the server is running. It
     /// stays while `lost` is set because the log ends before it.
     pub promised: u64,
-    /// An index through which the entries are known to be committed, as of a clean shutdown.
+    /// An index through which the entries are known to be committed. It may be behind.
     pub committed: u64,
 }
 

@@ -427,9 +427,9 @@ impl<D: Disk> Storage<D> {
         };
         let rename = self.commit();
         let forget = std::mem::take(&mut self.snapshots.forget);
-        // A snapshot may take effect only after the log that it covers is really durable, and a file
-        // may be deleted only after the one that replaces it is. Without a flush, a full disk would
-        // keep both.
+        // A snapshot may take effect only after the log that it covers is really durable, and a
+        // file may be deleted only after the one that replaces it is. Without a flush, a full disk
+        // would keep both.
         let log = log || rename.is_some() || self.log.is_anew() || self.log.has_replaced();
         let configuration =
             std::mem::take(&mut self.configuration_dirty).then(|| self.configuration.clone());

@@ -236,3 +236,16 @@ fn server_reports_what_pins_the_log() {
         (&value!("active"), &value!(1), &value!(0))
     );
 }
+
+#[test]
+fn snapshot_of_a_follower_has_the_last_acknowledged_write() {
+    let _turn = beside();
+    let cluster = Cluster::start();
+    let follower = &cluster.servers[(cluster.leader() + 1) % 3];
+    for _ in 0..5 {
+        let version = put(follower.http, "last", b"1");
+        let taken = json(&ask(follower.http, "POST", "/v1/snapshots", &[], b""));
+        let has_warned = || follower.process().output().contains("may lack the latest writes");
+        assert!(taken["index"].as_u64() >= Some(version) || has_warned(), "{version}: {taken}");
+    }
+}

@@ -617,3 +617,20 @@ fn passive_members_cost_the_leader_little() {
     println!("two passive members: {ratio:.3} of the leader's time for a put");
     assert!(ratio < 1.1, "{ratio}");
 }
+
+#[test]
+fn initial_member_that_starts_late_follows_a_leader_that_joined() {
+    let _turn = turn();
+    let mut shape = Shape::start(0, &[]);
+    let list = shape.bootstrap(3);
+    (1..=2).for_each(|id| shape.run(id, &["--bootstrap", &list]));
+    (1..=2).for_each(|id| shape.wait_until_ready(id));
+    shape.join(4, &[1, 2], "active");
+    shape.wait_for_member(1, 4, Some("active available"));
+    wait_for("server 4 to lead", || {
+        shape.cli(1, &["transfer", "4"]).status.success().then_some(())
+    });
+    shape.run(3, &["--bootstrap", &list]);
+    shape.wait_until_ready(3);
+    shape.wait_for_member(3, 3, Some("active available"));
+}

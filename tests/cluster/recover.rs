@@ -273,3 +273,42 @@ fn a_start_that_fails_leaves_no_directory_behind() {
     );
     assert!(!directory.join("some").exists(), "it is left behind");
 }
+
+/// A member that forgot a write and one that never had it elect a leader. Only the third knows
+/// better, and it was not stopped in order.
+#[test]
+fn killed_server_keeps_a_write_that_an_older_copy_forgot() {
+    let _turn = turn();
+    let mut cluster = Cluster::start();
+    let leader = cluster.leader();
+    let (http, older, behind) = (cluster.servers[leader].http, (leader + 1) % 3, (leader + 2) % 3);
+    put(http, "before", b"1");
+    cluster.wait_until_caught_up();
+    let (whole, data) = (cluster.servers[leader].data.clone(), cluster.servers[older].data.clone());
+    let kept = data.with_extension("older");
+    cluster.servers[older].kill();
+    copy(&data, &kept);
+    cluster.servers[older].start();
+    cluster.wait_until_ready();
+    cluster.servers[behind].kill();
+    let index = wait_for("a write", || {
+        json(&ask(http, "PUT", "/v1/kv/forgotten", &[], b"1"))["index"].as_u64()
+    });
+    // See docs/file-format.md.
+    wait_for("the commit to be recorded", || {
+        let meta = fs::read(whole.join("meta-1")).ok()?;
+        (u64::from_le_bytes(*meta[120..].first_chunk()?) >= index).then_some(())
+    });
+    cluster.servers[leader].kill();
+    cluster.servers[older].kill();
+    copy(&kept, &data);
+    cluster.servers[older].start();
+    cluster.servers[behind].start();
+    put_many(cluster.servers[cluster.leader()].http, 0..10);
+    let server = &mut cluster.servers[leader];
+    server.start();
+    wait_for("the server to end", || server.has_ended().then_some(()));
+    assert!(server.process().output().contains("was committed, and the leader has another one"));
+    let found = recover(&[whole.to_str().unwrap()]);
+    assert!(found["directories"][0]["commit_index"].as_u64() >= Some(index), "{found}");
+}

@@ -2,13 +2,15 @@
 
 use super::ServerBackend;
 use crate::backup::Encoder;
+use crate::engine::Consistency;
+use crate::engine::machine::Ask;
 use crate::server::inbox::{ChoreRefusal, Event};
-use crate::server::port::Port;
+use crate::server::port::{Port, Read};
 use copycat_http::{Backup, Compaction, Refusal, SnapshotTaken};
 use copycat_storage::{Entry, MappedFile, SnapshotStream};
 use futures_lite::{StreamExt, stream};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The maximum number of snapshot or entry bytes in one piece of a backup. A larger entry gets a
 /// piece of its own.
@@ -17,6 +19,8 @@ const PIECE: usize = 256 * 1024;
 const ENTRIES: usize = 1024;
 /// The timeout for reading entries, which has to wait while the driver is busy.
 const PATIENCE: Duration = Duration::from_secs(10);
+/// The time for which a snapshot waits for the leader, and then for the entries that it lacks.
+const CATCH_UP: Duration = Duration::from_secs(1);
 
 fn refused(refusal: ChoreRefusal) -> Refusal {
     match refusal {
@@ -43,7 +47,23 @@ impl ServerBackend {
         Ok(Compaction { compacted, segments, bytes_before, bytes_after })
     }
 
+    /// Waits until this server has applied all writes that were acknowledged before the call.
+    async fn catch_up(&self, timeout: Duration) -> Result<(), Refusal> {
+        let ask = || Ask::Sessions { after: 0, limit: 1 };
+        let read = Read { consistency: Consistency::Linearizable, index: 0, timeout };
+        let index = self.port.query(ask(), read).await?.index;
+        let own = Read { consistency: Consistency::Sequential, index, timeout };
+        self.port.query(ask(), own).await.map(drop)
+    }
+
     pub(super) async fn snapshot(&self, timeout: Duration) -> Result<SnapshotTaken, Refusal> {
+        let begun = Instant::now();
+        // A server that is cut off must still be able to save what it has.
+        if let Err(why) = self.catch_up(CATCH_UP.min(timeout / 4)).await {
+            let id = self.port.id();
+            tracing::warn!("server {id}: the requested snapshot may lack the latest writes: {why}");
+        }
+        let timeout = timeout.saturating_sub(begun.elapsed());
         let taken = self
             .port
             .hear(timeout, |reply| Event::TakeSnapshot { reply })

@@ -101,8 +101,8 @@ impl Driver {
     /// Flushes everything and records on disk that the whole log is durable, so that a bad tail
     /// that is found later is known to be disk corruption. Blocks until these last writes are done.
     pub(super) fn close(&mut self, inbox: &Arriving) -> Result<(), Stopped> {
-        // A meta record that reached the disk before the last entries would make this directory look
-        // like an older copy after a power failure.
+        // A meta record that reached the disk before the last entries would make this directory
+        // look like an older copy after a power failure.
         if !self.flush_all(inbox)? {
             return Ok(());
         }

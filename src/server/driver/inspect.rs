@@ -27,8 +27,9 @@ impl Driver {
             tracing::info!("server {id}: {whose} has room again");
         } else if member == id {
             tracing::warn!(
-                "server {id}: its disk is full: {} MiB are free, and {} MiB are kept for deletes, \
-                 snapshots and compaction: make room, or delete keys",
+                "server {id}: its disk is full: {} MiB are free, too little for the next log file \
+                 and the {} MiB that are kept for deletes, snapshots and compaction: make room, or \
+                 delete keys",
                 storage.available().unwrap_or(0) >> 20,
                 mib(storage.reserve())
             );

@@ -12,7 +12,7 @@ mod requests;
 
 use super::alarm::Alarm;
 use super::clock;
-use super::durability::{Durability, Rest};
+use super::durability::{CommitRecord, Durability, Rest};
 use super::error::ServerErrorKind;
 use super::feed::Feeds;
 use super::flusher::Flusher;
@@ -206,6 +206,7 @@ struct Progress {
     /// The time at which writing the configuration file is retried, if it failed.
     save_at: Option<Duration>,
     rest: Rest,
+    commit_record: CommitRecord,
 }
 
 impl Driver {
@@ -444,6 +445,10 @@ impl Driver {
             self.engine.storage_mut().mark_idle();
         }
         self.state.rest.look(self.durability, self.state.idle_marked, self.engine.storage_mut());
+        if self.durability == Durability::Always {
+            let commit = self.engine.commit_index();
+            self.state.commit_record.look(now.monotonic, commit, self.engine.storage_mut());
+        }
         self.save_again(now);
         let whole = match self.durability {
             Durability::Always => true,
@@ -590,7 +595,7 @@ impl Driver {
         let status = self.engine.status();
         self.measure(&status);
         let committed = self.engine.committed_configuration();
-        let news = self.door.update(status.cluster, self.engine.configuration(), committed);
+        let news = self.door.update(self.engine.cluster(), self.engine.configuration(), committed);
         if news {
             self.links.follow(now.monotonic, self.engine.configuration(), committed);
         }

@@ -44,8 +44,8 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The maximum number of bytes in one write, give or take a frame.
 const WRITE_BYTES: usize = 256 * 1024;
-/// The range of session timeouts in milliseconds. Other values are clamped to it. A lock delay is at
-/// most as long.
+/// The range of session timeouts in milliseconds. Other values are clamped to it. A lock delay is
+/// at most as long.
 const TIMEOUTS_MS: std::ops::RangeInclusive<u64> = 1000..=24 * 3600 * 1000;
 /// The maximum length of a session's name, and of a registration's key, in bytes.
 const NAME: usize = 255;
