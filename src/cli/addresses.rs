@@ -43,7 +43,10 @@ pub(super) fn host_name(text: &str) -> Result<String, String> {
 }
 
 fn is_wildcard(address: &str) -> bool {
-    sockets(address).iter().any(|socket| socket.ip().is_unspecified())
+    // Resolvers also take `0` and `0.0` for 0.0.0.0.
+    let is_zero = |host: &str| host.split('.').all(|part| part.parse() == Ok(0_u32));
+    address.rsplit_once(':').is_some_and(|(host, _)| is_zero(host))
+        || sockets(address).iter().any(|socket| socket.ip().is_unspecified())
 }
 
 /// Parses a `HOST:PORT` that others can dial.

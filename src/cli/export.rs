@@ -3,7 +3,7 @@
 use super::client::{Call, Client};
 use super::keys::{PATH, shown};
 use super::lease::{ATTEMPT, PATIENCE};
-use super::{Failure, Target, out};
+use super::{Failure, Target, destination, out};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
@@ -13,6 +13,7 @@ use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, Seek, Write};
 use std::os::unix::ffi::OsStringExt;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -148,25 +149,26 @@ impl Export {
         }
         let place = self.file.display();
         let failed = |e: std::io::Error| Failure::new(format!("{place}: {e}"));
-        if !self.force && self.file.exists() {
-            return Err(Failure::new(format!(
-                "{place} is there already: choose another name, or say --force"
-            )));
-        }
-        let mut part = self.file.clone().into_os_string();
-        part.push(".part");
-        let part = PathBuf::from(part);
+        let part = destination::part_of(&self.file, self.force)?;
         if !self.resume && part.exists() {
             return Err(Failure::new(format!(
-                "{} is there, from an interrupted export: say --resume to continue it, or delete it",
+                "{} is there, from an interrupted export: say --resume to continue it, or \
+                 delete it",
                 part.display()
             )));
         }
         let (mut file, last) = if self.resume && part.exists() {
             reopen(&part).map_err(failed)?
         } else {
-            (File::create_new(&part).map_err(failed)?, None)
+            let mut private = File::options();
+            private.write(true).create_new(true).mode(0o600);
+            (private.open(&part).map_err(failed)?, None)
         };
+        if last.as_ref().is_some_and(|last| !last.starts_with(&pages.prefix)) {
+            let text =
+                format!("{} is of another --prefix: name that, or delete it", part.display());
+            return Err(Failure::with_code(text, 2));
+        }
         let written = write(pages, last.as_deref(), |lines| file.write_all(lines).map_err(failed));
         let (keys, left_out) = written.map_err(|failure| {
             if file.metadata().is_ok_and(|part| part.len() == 0) {

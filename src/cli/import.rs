@@ -22,11 +22,11 @@ const BATCH_PATIENCE: Duration = Duration::from_secs(30);
 #[command(
     after_help = "The file is that of `copycat export`: one JSON object per line, with the fields \
                   of the `put` of POST /v1/commands. A list that was fetched with `Accept: \
-                  application/x-ndjson` is taken too.\n\nKeys that exist are replaced, so an import \
-                  can be repeated. If it is interrupted, it says how many lines are done; --skip \
-                  leaves them out the next time.\n\nExamples:\n  copycat import keys.ndjson\n  \
-                  copycat import keys.ndjson --create --skip 12000\n  zcat keys.ndjson.gz | copycat \
-                  import -"
+                  application/x-ndjson` is taken too.\n\nKeys that exist are replaced, so an \
+                  import can be repeated. If it is interrupted, it says how many lines are done; \
+                  --skip leaves them out the next time.\n\nExamples:\n  copycat import \
+                  keys.ndjson\n  copycat import keys.ndjson --create --skip 12000\n  zcat \
+                  keys.ndjson.gz | copycat import -"
 )]
 pub(super) struct Import {
     /// File to read; `-` is standard input
@@ -82,7 +82,13 @@ fn parse(line: &[u8]) -> Result<Line, String> {
     Ok(Line::Put(put))
 }
 
-/// What an import has done.
+/// Returns whether a line is an item of a list from the API. Unlike an export, such a list has a
+/// last line that says it is complete.
+fn is_listed(line: &[u8]) -> bool {
+    serde_json::from_slice::<Value>(line).is_ok_and(|item| item.get("version").is_some())
+}
+
+/// The progress of an import.
 #[derive(Default)]
 struct Done {
     /// The number of lines whose keys are imported.
@@ -136,6 +142,7 @@ impl Importer {
     fn run(&mut self, from: impl Read, skip: u64, bar: &ProgressBar) -> Result<(), Failure> {
         let mut lines = BufReader::new(from);
         let (mut batch, mut bytes, mut number) = (Vec::new(), 0, 0);
+        let mut is_cut = false;
         loop {
             let mut line = Vec::new();
             let read = lines.by_ref().take(LINE).read_until(b'\n', &mut line);
@@ -148,6 +155,9 @@ impl Importer {
             if number <= skip {
                 self.done.lines = number;
                 continue;
+            }
+            if !line.trim_ascii().is_empty() {
+                is_cut = is_listed(&line);
             }
             let wrong = |why| Failure::new(format!("line {number}: {why}"));
             match parse(&line).map_err(wrong)? {
@@ -169,6 +179,12 @@ impl Importer {
         }
         self.send(&batch)?;
         self.done.lines = number;
+        if number < skip {
+            return Err(Failure::with_code(format!("--skip {skip}: there are {number} lines"), 2));
+        }
+        if is_cut {
+            return Err(Failure::new(r#"the list is incomplete: it lacks {"end":true}"#));
+        }
         Ok(())
     }
 }

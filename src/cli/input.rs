@@ -1,6 +1,7 @@
 //! Input that is sent to a server as a whole.
 
 use super::Failure;
+use std::fs::File;
 use std::io::{Read, Stdin, stdin};
 
 /// Reads at most `limit` bytes. A server would refuse more and close the connection while they are
@@ -27,6 +28,11 @@ pub(super) fn standard(what: &str) -> Result<Stdin, Failure> {
 /// Reads standard input like [`read`].
 pub(super) fn read_standard(limit: u64, what: &str) -> Result<Vec<u8>, Failure> {
     read(standard(what)?.lock(), limit, what)
+}
+
+/// Returns a standard input for another process of this program, which takes it for closed.
+pub(super) fn closed() -> std::io::Result<File> {
+    File::options().read(true).write(true).open("/dev/null")
 }
 
 /// Returns whether standard input was closed when this program began. In that case Rust has opened

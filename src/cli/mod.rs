@@ -7,6 +7,7 @@ mod client;
 mod cluster;
 mod completions;
 mod config;
+mod destination;
 mod dev;
 mod doctor;
 mod elect;
@@ -258,7 +259,7 @@ pub(crate) fn run() -> ExitCode {
         Command::Log(c) => c.run(),
         Command::Bench(c) => c.run(),
         Command::Shell(c) => c.run(),
-        Command::Config(c) => c.run(),
+        Command::Config(c) => c.run(server::Server::check_addresses),
         Command::Doctor(c) => c.run(),
         Command::Check(c) => c.run(),
         Command::Recover(c) => c.run(),

@@ -62,8 +62,8 @@ fn lacks(remains: &Remains) -> String {
                          acknowledged may be missing: bring back another directory if you can"
             .into(),
         (false, false) => format!(
-            "nothing that was acknowledged is missing: without servers {} the others are still \
-             enough for a majority to be seen",
+            "nothing that was acknowledged is missing, unless one of these directories is an older \
+             copy: servers {} alone are no majority",
             missing.join(", ")
         ),
         (false, true) => format!(
@@ -170,6 +170,16 @@ impl Recover {
                 return Err(Failure::new(format!(
                     "nothing was made: {why}; if you are sure of the others, name only them"
                 )));
+            }
+            let inside = |one: &&Survivor| {
+                let place = std::path::absolute(&to).ok();
+                let place =
+                    place.and_then(|to| to.ancestors().find_map(|at| at.canonicalize().ok()));
+                place.zip(one.path.canonicalize().ok()).is_some_and(|(to, of)| to.starts_with(of))
+            };
+            if let Some(one) = remains.survivors.iter().find(inside) {
+                let text = format!("--to is inside {}: name a place beside it", one.path.display());
+                return Err(Failure::with_code(text, 2));
             }
             let made = remains.recover(Path::new(&to), &list.0)?;
             found["made"] = made

@@ -12,9 +12,9 @@ use std::time::Duration;
     after_help = "CMD runs as under copycat lock, whose help says how it is ended, what its \
                   environment has, and what the exit codes mean. Permits are given in the order of \
                   the requests, whatever their number. All must name the same limit as long as the \
-                  semaphore is in use.\n\nExamples:\n  copycat semaphore downloads --limit 5 --wait \
-                  10m -- ./download.sh\n  copycat semaphore memory --limit 64 --permits 16 -- \
-                  ./build.sh"
+                  semaphore is in use.\n\nExamples:\n  copycat semaphore downloads --limit 5 \
+                  --wait 10m -- ./download.sh\n  copycat semaphore memory --limit 64 --permits 16 \
+                  -- ./build.sh"
 )]
 pub(super) struct Semaphore {
     /// Name of the semaphore, which is that of its lock
@@ -23,7 +23,8 @@ pub(super) struct Semaphore {
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=LOCK_PERMITS))]
     limit: u64,
     /// Number of permits to take, together
-    #[arg(long, default_value = "1", value_parser = clap::value_parser!(u64).range(1..=LOCK_PERMITS))]
+    #[arg(long, default_value = "1",
+          value_parser = clap::value_parser!(u64).range(1..=LOCK_PERMITS))]
     permits: u64,
     /// Wait at most this long, behind earlier requests; without it, fail at once if the permits are
     /// not free

@@ -257,13 +257,12 @@ impl Server {
         &self.logs
     }
 
-    pub(super) fn run(self) -> Result<(), Failure> {
-        self.logs.start()?;
-        limits::raise_open_files();
+    /// Checks the addresses. Returns the peer address that other servers are given.
+    pub(super) fn check_addresses(&self) -> Result<String, Failure> {
         let client = self.client.as_deref().map(|client| ("--client", client));
         let own = [("--http", &*self.http), ("--peer", &*self.peer)];
         self.tuning.allow(&own.into_iter().chain(client).collect::<Vec<_>>())?;
-        let advertised = Addresses {
+        Addresses {
             id: self.id,
             http: &self.http,
             peer: &self.peer,
@@ -273,7 +272,13 @@ impl Server {
             bootstrap: self.bootstrap.as_ref(),
             join: &self.join,
         }
-        .advertised()?;
+        .advertised()
+    }
+
+    pub(super) fn run(self) -> Result<(), Failure> {
+        self.logs.start()?;
+        limits::raise_open_files();
+        let advertised = self.check_addresses()?;
         let server = copycat::server::Server::<Store>::builder(self.id)
             .storage(Storage::Mapped(self.data))
             .http_address(&self.http)
@@ -282,7 +287,7 @@ impl Server {
             .advertise_peer(advertised)
             .member_type(self.member_type.into());
         let mut server = self.tuning.apply(server);
-        if let Some((_, client)) = client {
+        if let Some(client) = &self.client {
             server = server.client_address(client);
         }
         if let Some(advertised) = self.advertise_http {

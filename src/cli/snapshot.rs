@@ -1,7 +1,7 @@
 //! `copycat snapshot`
 
 use super::client::Call;
-use super::{Failure, Format, Target, addresses, out};
+use super::{Failure, Format, Target, addresses, destination, out};
 use clap::{Args, Subcommand};
 use copycat::backup::{Contents, Header, Reader, Restore as Job};
 use std::fs::{self, File};
@@ -167,14 +167,7 @@ impl Save {
             return Ok(());
         }
         let place = self.file.display();
-        if !self.force && self.file.exists() {
-            return Err(Failure::new(format!(
-                "{place} is there already: choose another name, or say --force"
-            )));
-        }
-        let mut part = self.file.clone().into_os_string();
-        part.push(".part");
-        let part = PathBuf::from(part);
+        let part = destination::part_of(&self.file, self.force)?;
         let done = self.download(&part);
         if done.is_err() {
             let _ = fs::remove_file(&part);

@@ -12,10 +12,10 @@ use std::path::PathBuf;
 #[command(
     after_help = "The file has the JSON of POST /v1/transactions. The first line of the output \
                   says whether the condition held; one line follows for each operation. The exit \
-                  code is 4 if the condition did not hold and `else` was carried out.\n\nExample:\n  \
-                  copycat txn - <<'END'\n  {\"if\": {\"key\": \"a\", \"value\": \"1\"},\n   \
-                  \"then\": [{\"put\": {\"key\": \"a\", \"value\": \"2\"}}],\n   \"else\": \
-                  [{\"get\": {\"key\": \"a\"}}]}\n  END"
+                  code is 4 if the condition did not hold and `else` was carried \
+                  out.\n\nExample:\n  copycat txn - <<'END'\n  {\"if\": {\"key\": \"a\", \
+                  \"value\": \"1\"},\n   \"then\": [{\"put\": {\"key\": \"a\", \"value\": \
+                  \"2\"}}],\n   \"else\": [{\"get\": {\"key\": \"a\"}}]}\n  END"
 )]
 pub(super) struct Txn {
     /// File with the transaction; `-` for standard input

@@ -1,5 +1,5 @@
-//! A server as a service manager runs it: its configuration, its notifications, SIGHUP, and its exit
-//! codes.
+//! A server as a service manager runs it: its configuration, its notifications, SIGHUP, and its
+//! exit codes.
 
 use crate::harness::{
     BINARY, Directory, beside, copycat, free_ports, is_ready, local, server_arguments, wait_for,
@@ -120,4 +120,19 @@ fn exit_codes_tell_whether_a_restart_helps() {
     assert!(first.said().status.success());
     let other = copycat(&line(port, port + 1, &["--election-timeout", "5s"]));
     assert_eq!(other.status.code(), Some(2), "{}", other.err);
+}
+
+#[test]
+fn config_check_refuses_the_addresses_that_a_start_refuses() {
+    let directory = Directory::new();
+    let file = directory.join("copycat.toml").display().to_string();
+    for (more, why) in [
+        ("bootstrap = ['2=localhost:3']", "does not list server 1"),
+        ("join = ['localhost:3']\nadvertise-http = '0:1'", "nobody can be reached"),
+    ] {
+        let own = "id = 1\ndata = 'd'\nhttp = 'localhost:1'\npeer = 'localhost:2'\n";
+        fs::write(&file, [own, more].concat()).unwrap();
+        let said = copycat(&["config", "check", &file]);
+        assert!(said.status.code() == Some(2) && said.err.contains(why), "{}", said.err);
+    }
 }

@@ -89,11 +89,34 @@ fn shell_carries_out_the_lines_of_its_input() {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    let lines = b"put 'a b' \"c d\"\n\ncopycat get 'a b'\nget none\nexit\nput e f\n";
+    let lines = b"put 'a b' \"c d\"\n\nput 'a b'\ncopycat get 'a b'\nget none\nexit\nput e f\n";
     shell.stdin.take().unwrap().write_all(lines).unwrap();
     let said = shell.wait_with_output().unwrap();
     let (out, err) = (String::from_utf8_lossy(&said.stdout), String::from_utf8_lossy(&said.stderr));
     assert!(out.ends_with("c d") && err.contains("key_not_found"), "{out}{err}");
     assert_eq!(said.status.code(), Some(3), "that of the last command: {err}");
     assert_eq!(get(http, "/v1/kv/e").status, 404, "the shell had ended");
+}
+
+#[test]
+fn incomplete_lists_and_special_files_are_refused() {
+    let _turn = beside();
+    let directory = Directory::new();
+    let (_server, http) = server(&directory);
+    let path = |name: &str| directory.join(name).display().to_string();
+    let (file, pipe, endpoint) = (path("keys"), path("pipe"), http.to_string());
+    fs::write(&file, "{\"key\":\"a\",\"value\":\"b\",\"version\":3}\n").unwrap();
+    fs::copy(&file, path("keys.part")).unwrap();
+    assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+    let cases: [(&[&str], &str); 5] = [
+        (&["import", &file], "the list is incomplete"),
+        (&["import", &file, "--skip", "2"], "there are 1 lines"),
+        (&["export", &file, "--force", "--resume", "--prefix", "z"], "another --prefix"),
+        (&["export", &pipe, "--force"], "not a regular file"),
+        (&["snapshot", "save", &pipe, "--force"], "not a regular file"),
+    ];
+    for (words, why) in cases {
+        let said = copycat(&[words, &["--endpoint", &endpoint]].concat());
+        assert!(!said.status.success() && said.err.contains(why), "{words:?}: {}", said.err);
+    }
 }

@@ -1,8 +1,8 @@
 //! The precedence of the sources: flags, then variables, then the file, then the defaults.
 //!
 //! A source also beats what a lower one says of an option that it contradicts: with the flag
-//! `--join`, neither `COPYCAT_BOOTSTRAP` nor the file's `bootstrap` counts. The file's settings that
-//! are left are put into the command line, so that clap treats them like all others.
+//! `--join`, neither `COPYCAT_BOOTSTRAP` nor the file's `bootstrap` counts. The file's settings
+//! that are left are put into the command line, so that clap treats them like all others.
 
 use super::file::File;
 use super::{FILE, PRINT, SERVERS, options};

@@ -10,7 +10,9 @@ mod print;
 
 use super::{Cli, Failure, out};
 use clap::builder::BoolishValueParser;
-use clap::{Arg, ArgAction, Args, Command, CommandFactory, Subcommand, value_parser};
+use clap::{
+    Arg, ArgAction, Args, Command, CommandFactory, FromArgMatches, Subcommand, value_parser,
+};
 use file::File;
 use std::path::PathBuf;
 
@@ -117,8 +119,23 @@ struct Check {
     file: Option<PathBuf>,
 }
 
+/// Returns the server that a file describes, or `None` if flags must complete it.
+fn described<S: FromArgMatches>(command: Command, file: &File) -> Option<S> {
+    let server = command.find_subcommand("server")?;
+    let is_known = |key: &str| options(server).any(|arg| arg.get_long() == Some(key));
+    let entries = file.entries.iter().filter(|entry| is_known(&entry.key));
+    let mut line = vec!["copycat".to_string(), "server".to_string()];
+    line.extend(entries.map(|entry| format!("--{}={}", entry.key, entry.value)));
+    let matches = command.try_get_matches_from(line).ok()?;
+    S::from_arg_matches(matches.subcommand_matches("server")?).ok()
+}
+
 impl Config {
-    pub(super) fn run(self) -> Result<(), Failure> {
+    /// Checks the file. `check` makes those checks of a start that concern several options.
+    pub(super) fn run<S: FromArgMatches>(
+        self,
+        check: fn(&S) -> Result<String, Failure>,
+    ) -> Result<(), Failure> {
         let Subcommands::Check(Check { file }) = self.command;
         let Some(file) = File::find(file, true)? else {
             let text = format!("there is no {}: name a file", file::PLACES.join(" and no "));
@@ -131,6 +148,12 @@ impl Config {
             return Err(Failure::with_code(last, 2));
         }
         layers::contradictions(&command, &file)?;
+        if let Some(server) = described(command, &file) {
+            let place = file.path.display();
+            let named =
+                |wrong: Failure| Failure { text: format!("{place}: {}", wrong.text), ..wrong };
+            check(&server).map_err(named)?;
+        }
         let count = file.entries.len();
         let settings = if count == 1 { "1 setting" } else { &format!("{count} settings") };
         out::line(format_args!("{}: {settings}, all right", file.path.display()))

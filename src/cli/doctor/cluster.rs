@@ -191,8 +191,8 @@ fn clocks(seen: &[Seen]) -> Finding {
     Finding::advice("clock", text, remedy)
 }
 
-/// Returns findings about addresses that clients on other machines cannot use, and about voters that
-/// fail together.
+/// Returns findings about addresses that clients on other machines cannot use, and about voters
+/// that fail together.
 fn addresses(seen: &[Seen]) -> Option<Finding> {
     let host = |one: &Seen| {
         let at = one.member["http"].as_str()?;

@@ -177,7 +177,9 @@ impl Seeker {
                 "the lock {name} was not obtained: a session that held it has expired, and its \
                  lock delay is not over"
             ),
-            [] => format!("the lock {name} was not obtained: others came first"),
+            [] => format!(
+                "the lock {name} was not obtained: others came first, or a lock delay is not over"
+            ),
             _ => format!("the lock {name} was not obtained: it is held by {}", holders.join(", ")),
         };
         Failure::with_code(text, NOT_OBTAINED)

@@ -2,7 +2,7 @@
 
 mod complete;
 
-use super::{Endpoints, Failure, config, guarded, out, signals};
+use super::{Endpoints, Failure, config, guarded, input, out, signals};
 use clap::Args;
 use complete::Completion;
 use rustyline::error::ReadlineError;
@@ -18,12 +18,12 @@ const WRONG: u8 = 2;
 #[derive(Args)]
 #[command(
     after_help = "Each line is a command as after `copycat`, with the quotes of a shell. `help` \
-                  lists them, Tab completes commands, flags, keys, members, sessions and locks, and \
-                  Ctrl-D or `exit` ends the shell. Ctrl-C ends the command that runs.\n\nLines are \
-                  kept in ~/.copycat_history, except those that begin with a blank. Without a \
-                  terminal, the lines of standard input are carried out, and the exit code is that \
-                  of the last one.\n\nExamples:\n  copycat shell --endpoint http://127.0.0.1:8701\n  \
-                  printf 'put a 1\\nget a\\n' | copycat shell"
+                  lists them, Tab completes commands, flags, keys, members, sessions and locks, \
+                  and Ctrl-D or `exit` ends the shell. Ctrl-C ends the command that \
+                  runs.\n\nLines are kept in ~/.copycat_history, except those that begin with a \
+                  blank. Without a terminal, the lines of standard input are carried out, and the \
+                  exit code is that of the last one.\n\nExamples:\n  copycat shell --endpoint \
+                  http://127.0.0.1:8701\n  printf 'put a 1\\nget a\\n' | copycat shell"
 )]
 pub(super) struct Shell {
     #[command(flatten)]
@@ -76,8 +76,13 @@ impl Shell {
             }
             Line::Run(words) => words,
         };
-        let ran = guarded::own_program()
-            .and_then(|mut own| own.args(words).envs(self.cluster.variables()).status());
+        let ran = guarded::own_program().and_then(|mut own| {
+            // The rest of a script is not the value of a `put`.
+            if !out::is_interactive() {
+                own.stdin(input::closed()?);
+            }
+            own.args(words).envs(self.cluster.variables()).status()
+        });
         match ran {
             Ok(status) => Some(code(status)),
             Err(e) => {
