@@ -1,7 +1,7 @@
 //! `copycat dev`: a cluster in one process, for first steps.
 
 use crate::harness::{
-    Directory, Process, alone, ask, copycat, free_ports, get, is_ready, json, local, long,
+    Directory, Process, alone, ask, copycat, free_ports, get, is_ready, json, local,
     server_arguments, turn, wait_for,
 };
 use rustix::process::Signal;
@@ -194,15 +194,15 @@ fn dev_refuses_the_directory_of_a_server() {
     assert!(!said.status.success(), "an empty one is not sound");
 }
 
-/// An idle cluster uses almost no CPU time. This is asserted in the long version only, because it
-/// takes a quiet machine.
+/// An idle cluster uses almost no CPU time.
 #[test]
+#[ignore = "it takes a quiet machine: make campaign"]
 fn idle_dev_uses_little() {
     let _turn = alone();
     let directory = Directory::new();
     let dev = start(&directory, free_ports(3));
     thread::sleep(Duration::from_secs(3));
-    let time = Duration::from_secs(if long() { 30 } else { 10 });
+    let time = Duration::from_secs(30);
     let (begin, (cpu, memory)) = (Instant::now(), dev.usage());
     thread::sleep(time);
     let (cpu_after, memory_after) = dev.usage();
@@ -210,9 +210,7 @@ fn idle_dev_uses_little() {
     println!(
         "idle dev, three servers: {share:.2} % of a core; memory {memory} -> {memory_after} bytes"
     );
-    if long() {
-        assert!(share < 2.0, "{share:.2} % of a core");
-        // The allocator may still settle; a leak per heartbeat would be larger.
-        assert!(memory_after <= memory + 512 * 1024, "memory grows: {memory} -> {memory_after}");
-    }
+    assert!(share < 2.0, "{share:.2} % of a core");
+    // The allocator may still settle; a leak per heartbeat would be larger.
+    assert!(memory_after <= memory + 512 * 1024, "memory grows: {memory} -> {memory_after}");
 }

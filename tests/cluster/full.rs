@@ -87,7 +87,7 @@ pub(crate) fn cluster_of(size: &str, more: &[&str]) -> Option<(Cluster, Mounts)>
 }
 
 /// Segments of 2 MiB, and entries of at most 1 MiB.
-const SMALL: [&str; 4] = ["--segment-size", "2097152", "--largest-entry", "1048576"];
+pub(crate) const SMALL: [&str; 4] = ["--segment-size", "2097152", "--largest-entry", "1048576"];
 
 fn write_status(server: SocketAddr) -> u16 {
     ask(server, "PUT", "/v1/kv/full", &[], b"1").status
@@ -203,8 +203,8 @@ fn deletes_free_space_in_a_full_cluster() {
         }
         refused = None;
         keys += 1;
-        // Room for one log segment and one compaction. The snapshot is small here. A compaction that
-        // is under way uses some of it until it ends.
+        // Room for one log segment and one compaction. The snapshot is small here. A compaction
+        // that is under way uses some of it until it ends.
         let is_kept = || mounts.0.iter().all(|at| free(at) >= 2 * 2_097_152);
         wait_for("the reserve to be free", || is_kept().then_some(()));
     }
@@ -255,10 +255,13 @@ fn leader_with_a_full_disk_transfers_leadership() {
     let leader = cluster.leader();
     let http = cluster.servers[(leader + 1) % 3].http;
     mounts.fill_one(leader, 0);
+    let filled = Instant::now();
     let other = wait_for("another leader", || {
         put(http, "key", b"never refused while a majority has room");
         cluster.some_leader().filter(|&at| at != leader)
     });
+    put(http, "key", b"written by the new leader");
+    println!("full leader: another one takes writes after {:?}", filled.elapsed());
     let id = leader as u64 + 1;
     wait_for("it to be known", || (full(cluster.servers[other].http) == [id]).then_some(()));
     put_many(http, 0..50);

@@ -61,7 +61,7 @@ fn restore_onto(disk: &Path, backup: &str) {
 }
 
 /// Restarts a follower without entries that the others have compacted, so that it needs a snapshot.
-fn leave_behind(cluster: &mut Cluster, at: usize) {
+pub fn leave_behind(cluster: &mut Cluster, at: usize) {
     cluster.servers[at].kill();
     let others = [(at + 1) % 3, (at + 2) % 3].map(|other| cluster.servers[other].http);
     for _ in 0..4 {

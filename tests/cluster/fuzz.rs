@@ -7,16 +7,15 @@ use crate::handmade::{
     Client, Peer, client_hello, command_request, frame, number, numbers, query_request,
     register_request, text,
 };
-use crate::harness::{Cluster, alone, ask, get, long};
+use crate::harness::{Cluster, alone, ask, get, long, turn};
 use copycat_testkit::Mutator;
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// Memory that a server may use beyond twice its idle usage. A small machine's allocator keeps
-/// about that much.
-const MORE: u64 = 64 << 20;
+/// Duration of the long version for each protocol, in seconds.
+const LONG: u64 = 3600;
 
 /// Encodes a put of a small value.
 fn put(key: &[u8]) -> Vec<u8> {
@@ -96,12 +95,14 @@ fn memory(cluster: &Cluster) -> Vec<u64> {
 
 /// Sends changed frames for a while, then checks that everything works as before.
 fn fuzz(greetings: impl FnOnce(u128) -> Vec<(Vec<u8>, Vec<Vec<u8>>)>) {
+    // The long versions run side by side, and without other tests.
+    let _turn = if long() { turn() } else { alone() };
     let mut cluster = Cluster::start();
     let at = cluster.addresses();
     assert_eq!(ask(at[0], "PUT", "/v1/kv/kept", &[], b"kept").status, 201);
     let greetings = greetings(Client::new(port(&cluster.servers[0])).cluster);
     let idle = memory(&cluster);
-    let time = Duration::from_secs(if long() { 600 } else { 10 });
+    let time = Duration::from_secs(if long() { LONG } else { 10 });
     let (thrown, most) = thread::scope(|scope| {
         let thrower = scope.spawn(|| throw_for(&cluster, time, &greetings));
         let mut most = idle.clone();
@@ -114,7 +115,7 @@ fn fuzz(greetings: impl FnOnce(u128) -> Vec<(Vec<u8>, Vec<Vec<u8>>)>) {
     println!("{thrown} connections; memory {idle:?} -> at most {most:?}");
     assert!(thrown > 100);
     for (idle, most) in idle.iter().zip(&most) {
-        assert!(*most < 2 * idle + MORE, "memory {idle} -> {most}");
+        assert!(*most < 2 * idle, "memory {idle} -> {most}");
     }
     // This fails if a server has ended.
     cluster.wait_until_ready();
@@ -126,13 +127,11 @@ fn fuzz(greetings: impl FnOnce(u128) -> Vec<(Vec<u8>, Vec<Vec<u8>>)>) {
 
 #[test]
 fn servers_survive_changed_client_frames() {
-    let _turn = alone();
     fuzz(|_| vec![(client_hello(), client_frames())]);
 }
 
 #[test]
 fn servers_survive_changed_peer_frames() {
-    let _turn = alone();
     fuzz(|cluster| {
         let ours = Peer::to(1).hello(cluster);
         vec![

@@ -101,10 +101,13 @@ impl Process {
 
     /// Starts the program through a wrapper command that replaces itself with it.
     pub fn start_within(wrapper: &[&str], log: PathBuf, arguments: &[String]) -> Self {
+        Self::start_as(&[wrapper, &[BINARY]].concat(), log, arguments)
+    }
+
+    fn start_as(command: &[&str], log: PathBuf, arguments: &[String]) -> Self {
         let output = File::options().create(true).append(true).open(&log).unwrap();
-        let mut words = wrapper.iter().copied().chain([BINARY]);
-        let child = Command::new(words.next().unwrap())
-            .args(words)
+        let child = Command::new(command[0])
+            .args(&command[1..])
             .args(arguments)
             .stdin(Stdio::null())
             .stdout(output.try_clone().unwrap())
@@ -248,6 +251,8 @@ pub struct Server {
     pub id: u64,
     pub data: PathBuf,
     pub http: SocketAddr,
+    /// The program of its next start.
+    pub program: String,
     /// A proxy in front of the peer port. Cutting it stops the messages to this server.
     proxy: Proxy,
     arguments: Vec<String>,
@@ -270,7 +275,7 @@ impl Server {
 
     pub fn start(&mut self) {
         assert!(self.process.is_none(), "server {} runs already", self.id);
-        self.process = Some(Process::start(self.log.clone(), &self.arguments));
+        self.process = Some(Process::start_as(&[&self.program], self.log.clone(), &self.arguments));
     }
 
     pub fn kill(&mut self) {
@@ -334,6 +339,16 @@ impl Cluster {
 
     /// Like [`Self::start_with`], with `count` servers.
     pub fn start_some(count: u16, more: &[&str], prepare: impl Fn(u64, &Path, &str)) -> Self {
+        Self::start_as(BINARY, count, more, prepare)
+    }
+
+    /// Like [`Self::start_some`], with another build of the program.
+    pub fn start_as(
+        program: &str,
+        count: u16,
+        more: &[&str],
+        prepare: impl Fn(u64, &Path, &str),
+    ) -> Self {
         let directory = Directory::new();
         let first = free_ports(3 * count);
         let listed = |i: u16| local(first + 2 * count + i);
@@ -348,7 +363,16 @@ impl Cluster {
             arguments.extend(more.iter().map(ToString::to_string));
             let log = directory.join(&format!("server-{id}.log"));
             let proxy = Proxy::start(listed(i), peer).unwrap();
-            Server { id, data, http, proxy, arguments, log, process: None }
+            Server {
+                id,
+                data,
+                http,
+                program: program.to_string(),
+                proxy,
+                arguments,
+                log,
+                process: None,
+            }
         });
         let mut cluster = Self { servers: servers.collect(), _directory: directory };
         cluster.servers.iter_mut().for_each(Server::start);

@@ -1,7 +1,7 @@
 //! Requests end soon, whatever happens to the leader: they are answered, repeated, or reported as
 //! of unknown outcome.
 
-use crate::harness::{Cluster, Server, alone, ask, get, json, long};
+use crate::harness::{Cluster, Server, alone, ask, get, json, long, turn};
 use copycat_testkit::http::Client;
 use copycat_testkit::proxy::Link;
 use rustix::process::Signal;
@@ -148,7 +148,7 @@ fn requests_end_soon_when_connections_to_a_follower_break() {
 /// announce this poll: that would end the one that the client has since begun elsewhere.
 #[test]
 fn abandoned_poll_does_not_end_a_newer_one() {
-    let _turn = alone();
+    let _turn = turn();
     let cluster = Cluster::start();
     let leader = cluster.leader();
     let (sleeper, other) = (&cluster.servers[(leader + 1) % 3], &cluster.servers[(leader + 2) % 3]);
@@ -183,7 +183,7 @@ fn session(server: SocketAddr) -> String {
 /// at the end of the wait says so.
 #[test]
 fn queued_session_keeps_its_place_after_a_later_wait() {
-    let _turn = alone();
+    let _turn = turn();
     let cluster = Cluster::start();
     let server = cluster.servers[0].http;
     let (holder, waiter) = (session(server), session(server));
@@ -203,7 +203,7 @@ fn queued_session_keeps_its_place_after_a_later_wait() {
 /// A stream ends when the session is polled at another server.
 #[test]
 fn a_stream_ends_when_its_session_is_polled_elsewhere() {
-    let _turn = alone();
+    let _turn = turn();
     let cluster = Cluster::start();
     let (here, there) = (cluster.servers[0].http, cluster.servers[1].http);
     let path = format!("/v1/sessions/{}/events", session(here));

@@ -24,7 +24,7 @@ fn register(server: SocketAddr, timeout: &str) -> u64 {
 }
 
 /// A client that sends requests to any server, and repeats them until they are answered.
-struct Caller {
+pub struct Caller {
     servers: Vec<SocketAddr>,
     rng: Rng,
     client: Client,
@@ -32,7 +32,7 @@ struct Caller {
 }
 
 impl Caller {
-    fn new(servers: &[SocketAddr], seed: u64) -> Self {
+    pub fn new(servers: &[SocketAddr], seed: u64) -> Self {
         let client = Client::new(servers[0], Duration::from_secs(3));
         let mut caller =
             Self { servers: servers.to_vec(), rng: Rng::new(seed), client, asked_again: 0 };
@@ -46,7 +46,7 @@ impl Caller {
     }
 
     /// Repeats a request until a reply reports its outcome.
-    fn until_sure(
+    pub fn until_sure(
         &mut self,
         method: &str,
         path: &str,
@@ -278,7 +278,7 @@ fn repeats_are_known_everywhere_and_after_restarts() {
 
 /// Sets a flag when dropped. This stops the threads beside a test even if it panics, or it would
 /// hang.
-struct Ends<'a>(&'a AtomicBool);
+pub struct Ends<'a>(pub &'a AtomicBool);
 
 impl Drop for Ends<'_> {
     fn drop(&mut self) {
@@ -336,7 +336,7 @@ fn follow(servers: &[SocketAddr], session: u64, end: &AtomicBool) -> Vec<Value> 
 /// Writes until `stop` is set. Each command creates a new key, on the condition that it does not
 /// exist, so a command that is applied twice fails the second time. Returns the numbers of commands
 /// and of repeated requests.
-fn count_up(servers: &[SocketAddr], number: u64, stop: &AtomicBool) -> (u64, u64) {
+pub fn count_up(servers: &[SocketAddr], number: u64, stop: &AtomicBool) -> (u64, u64) {
     let mut caller = Caller::new(servers, 7000 + number);
     let key = format!("session-{number}");
     let body = value!({ "timeout": "60s" }).to_string();
@@ -407,7 +407,7 @@ fn fifty_sessions_count_to_exactly_the_number_of_commands() {
 }
 
 /// Takes a lock again and again, and writes its token to a key that the lock guards.
-fn contend(servers: &[SocketAddr], number: u64, stop: &AtomicBool, grants: &AtomicU64) {
+pub fn contend(servers: &[SocketAddr], number: u64, stop: &AtomicBool, grants: &AtomicU64) {
     let mut caller = Caller::new(servers, 9000 + number);
     let mut session = 0;
     while !stop.load(Ordering::SeqCst) {

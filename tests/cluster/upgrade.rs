@@ -1,0 +1,181 @@
+//! Earlier releases: directories that version 0.1.0 wrote, and a cluster that is upgraded and
+//! downgraded while it serves. `tests/upgrade/README.md` describes both.
+
+use crate::chaos::watched;
+use crate::full::SMALL;
+use crate::full_rounds::leave_behind;
+use crate::harness::{BINARY, Cluster, alone, ask, beside, copycat, get, json, peek, wait_for};
+use crate::load::{Load, assert_kept, read_all};
+use crate::sessions::{Caller, Ends, contend, count_up};
+use copycat::engine::LEVEL;
+use serde_json::json as value;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::thread;
+
+const ARCHIVE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/upgrade/0.1.0.tar.gz");
+/// A command that the previous release does not know.
+const NEW: &str = "/v1/kv/counter?add=1";
+
+fn unpack(id: u64, data: &Path, _: &str) {
+    let mut tar = Command::new("tar");
+    tar.args(["-xzf", ARCHIVE, "-C"]).arg(data.parent().unwrap()).arg(format!("server-{id}"));
+    assert!(tar.status().unwrap().success());
+    let checked = copycat(&["check", data.to_str().unwrap()]);
+    assert!(checked.status.success(), "{}{}", checked.out, checked.err);
+}
+
+/// Checks the state that `tests/upgrade/record` has left, below the snapshot and above it.
+fn assert_recorded(http: SocketAddr) {
+    let session = json(&get(http, "/v1/sessions"))["sessions"][0]["session"].as_u64().unwrap();
+    for (part, number) in [("below", "1"), ("above", "2")] {
+        assert_eq!(get(http, &format!("/v1/kv/{part}/small")).text(), part);
+        assert_eq!(get(http, &format!("/v1/kv/{part}/large")).text(), format!("{part:>1000}"));
+        assert_eq!(get(http, &format!("/v1/kv/{part}/deleted")).status, 404);
+        assert_eq!(
+            json(&get(http, &format!("/v1/locks/{part}")))["holders"][0]["session"],
+            session
+        );
+        let path = format!("/v1/kv/{part}/once?session={session}&ephemeral");
+        let repeat = ask(http, "PUT", &path, &[("Copycat-Sequence", number)], b"1");
+        assert_eq!(repeat.status, 201, "a repeat gets the first answer: {}", repeat.text());
+        let events = get(http, &format!("/v1/sessions/{session}/events")).text();
+        assert!(events.contains(&format!("{part}/small")), "{events}");
+    }
+}
+
+fn wait_for_level(cluster: &Cluster, level: u32) {
+    for http in cluster.addresses() {
+        let has = || peek(http, "/v1/cluster/level").filter(|found| found["level"] == level);
+        wait_for("the feature level", has);
+    }
+}
+
+#[test]
+fn directories_of_version_0_1_0_serve() {
+    let _turn = beside();
+    let mut cluster = Cluster::start_on(unpack);
+    cluster.addresses().into_iter().for_each(assert_recorded);
+    wait_for_level(&cluster, LEVEL);
+    assert_eq!(json(&ask(cluster.servers[0].http, "POST", NEW, &[], b""))["value"], 1);
+    for server in &mut cluster.servers {
+        assert_eq!(ask(server.http, "POST", "/v1/snapshots", &[], b"").status / 100, 2);
+        server.kill();
+        server.start();
+    }
+    cluster.wait_until_ready();
+    cluster.addresses().into_iter().for_each(assert_recorded);
+}
+
+/// Makes a server the leader.
+fn lead(cluster: &Cluster, at: usize) {
+    let (http, body) = (cluster.servers[at].http, value!({ "member": at + 1 }).to_string());
+    wait_for("a transfer", || {
+        ask(http, "POST", "/v1/cluster/leader", &[], body.as_bytes());
+        (cluster.leader() == at).then_some(())
+    });
+}
+
+/// Lets a server of one release send its snapshot to one of the other, and then lose its leadership
+/// by a crash.
+fn mix(cluster: &mut Cluster, leader: usize, follower: usize) {
+    lead(cluster, leader);
+    for server in cluster.servers.iter().filter(|server| server.program == BINARY) {
+        let mut caller = Caller::new(&[server.http], 1);
+        let refused = caller.until_sure("POST", NEW, &[], b"");
+        assert_eq!(json(&refused)["code"], "level_too_low", "{}", refused.text());
+        for path in ["/v1/locks", "/v1/sessions", "/v1/kv?prefix=none", "/v1/cluster"] {
+            let answer = caller.until_sure("GET", path, &[], b"");
+            assert_eq!(answer.status, 200, "{path}: {}", answer.text());
+        }
+        let status = copycat(&["status", "--endpoint", &format!("http://{}", server.http)]);
+        assert!(status.status.success(), "{}{}", status.out, status.err);
+    }
+    leave_behind(cluster, follower);
+    wait_for("a snapshot to be installed", || {
+        let feed = peek(cluster.servers[follower].http, "/v1/cluster/events?after=0")?;
+        feed["events"].as_array()?.iter().any(|event| event["type"] == "install").then_some(())
+    });
+    cluster.wait_until_ready();
+    cluster.servers[leader].kill();
+    cluster.leader();
+    cluster.servers[leader].start();
+    cluster.wait_until_ready();
+}
+
+/// Restarts the servers with a program, one at a time.
+fn roll(cluster: &mut Cluster, program: &str) {
+    for at in 0..3 {
+        assert!(cluster.servers[at].stop().success());
+        cluster.servers[at].program = program.to_string();
+        cluster.servers[at].start();
+        cluster.wait_until_ready();
+        if at < 2 {
+            mix(cluster, at, 2);
+            mix(cluster, 2, at);
+        }
+    }
+}
+
+fn set_level(cluster: &Cluster, level: u32) -> u16 {
+    let body = value!({ "level": level }).to_string();
+    let mut caller = Caller::new(&cluster.addresses(), 1);
+    caller.until_sure("PUT", "/v1/cluster/level", &[], body.as_bytes()).status
+}
+
+fn up_down_and_up(cluster: &mut Cluster, previous: &str) {
+    wait_for_level(cluster, LEVEL - 1);
+    roll(cluster, BINARY);
+    wait_for_level(cluster, LEVEL);
+    assert_eq!(set_level(cluster, LEVEL - 1), 200);
+    wait_for_level(cluster, LEVEL - 1);
+    roll(cluster, previous);
+    roll(cluster, BINARY);
+    wait_for("the level to be raised", || (set_level(cluster, LEVEL) == 200).then_some(()));
+    wait_for_level(cluster, LEVEL);
+    assert_eq!(json(&ask(cluster.servers[0].http, "POST", NEW, &[], b""))["value"], 1);
+    assert_eq!(set_level(cluster, LEVEL - 1), 409, "there is no way back now");
+}
+
+#[test]
+#[ignore = "it needs a build of the previous release: make upgrade"]
+fn cluster_is_upgraded_and_downgraded_under_load() {
+    let _turn = alone();
+    let previous = std::env::var("COPYCAT_PREVIOUS").expect("the path of the previous release");
+    let mut cluster = Cluster::start_as(&previous, 3, &SMALL, |_, _, _| {});
+    let (servers, stop, grants) = (cluster.addresses(), AtomicBool::new(false), AtomicU64::new(0));
+    let load = Load::start("plain", 1, &servers);
+    let (history, (commands, repeats)) = thread::scope(|scope| {
+        let stopped = Ends(&stop);
+        let counter = scope.spawn(|| count_up(&servers, 0, &stop));
+        scope.spawn(|| contend(&servers, 0, &stop, &grants));
+        scope.spawn(|| contend(&servers, 1, &stop, &grants));
+        let history = watched(&servers, &servers, || up_down_and_up(&mut cluster, &previous));
+        drop(stopped);
+        (history, counter.join().unwrap())
+    });
+    let acknowledged = load.finish();
+    servers.iter().for_each(|&server| assert_kept(server, "plain", &acknowledged));
+    assert_eq!(read_all(servers[0], "count/").len() as u64, commands);
+    let stats = history.check().unwrap_or_else(|violation| panic!("NOT LINEARIZABLE: {violation}"));
+    let (kept, grants) = (acknowledged.len(), grants.into_inner());
+    println!(
+        "{kept} writes kept, {commands} numbered, {repeats} repeats, {grants} grants, {stats:?}"
+    );
+    assert!(kept > 100 && commands > 100 && repeats > 0 && grants > 10, "too little happened");
+
+    // The previous release must not misread what it does not know.
+    cluster.wait_until_caught_up();
+    let server = &mut cluster.servers[0];
+    assert!(server.stop().success());
+    server.program = previous;
+    server.start();
+    wait_for("the previous release to end", || server.has_ended().then_some(()));
+    assert!(server.process().output().contains("a later release has written it"));
+    server.kill();
+    server.program = BINARY.to_string();
+    server.start();
+    cluster.wait_until_ready();
+}
