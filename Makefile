@@ -10,24 +10,34 @@ SHELL := /bin/bash
 
 CARGO ?= cargo
 # How many simulated runs `campaign` makes, how many more begin with two voters, and how long each is.
+# 4,200 steps in which a server gets input are some 15,000 events.
 SEEDS ?= 50000
 SEEDS_OF_TWO ?= 10000
-STEPS ?= 15000
+STEPS ?= 4200
 # All tests are built once, with the bugs that some of them plant: switched off, those cost a comparison each.
 # Always of the whole workspace: another choice of packages chooses other features, and builds nearly everything anew.
 TEST = $(CARGO) test --profile quick --workspace --features planted-bugs
 PROGRAM = "$${CARGO_TARGET_DIR:-target}/quick/copycat"
 
-.PHONY: help run test verify build unit simulate seeds cluster browser screenshots cost fuzz campaign compare curve restart bench dist fix tools
+.PHONY: help run test verify build unit simulate seeds cluster browser screenshots cost fuzz upgrade campaign long-seeds long-explorer long-cluster long-fuzz compare curve restart bench dist fix tools
 
 help: ## this list
-	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z]+):.*## /\1\t/' | expand -t 12
+	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 15
 
 run: ## a cluster of three in one process, at http://127.0.0.1:8700
 	@$(CARGO) run --release -- dev
 
-test: verify unit simulate cluster browser fuzz ## everything: verify, unit tests, simulator, real processes, a browser
-	@echo "make test: all passed"
+# Tests of real servers mostly wait. The parts that only compute get the time that those leave.
+test: build ## everything: verify, unit tests, simulator, real processes, a browser
+	@mkdir -p target
+	nice -n 19 $(MAKE) --no-print-directory -j 2 --output-sync verify simulate >target/beside.log 2>&1 &
+	status=0
+	$(MAKE) --no-print-directory cluster || status=$$?
+	$(MAKE) --no-print-directory -j 2 --output-sync fuzz unit browser || status=$$?
+	wait $$! || status=$$?
+	cat target/beside.log
+	[ $$status = 0 ] || { echo "make test: failed; the part is named above, after 'make[1]: ***'" >&2; exit $$status; }
+	echo "make test: all passed"
 
 verify: ## format, lints, docs, dependencies, imports in circles; writes nothing
 	@$(CARGO) fmt --all -- --check
@@ -42,7 +52,7 @@ verify: ## format, lints, docs, dependencies, imports in circles; writes nothing
 	mkdir -p target && rustc --edition 2024 .ci/circles.rs -o target/circles && target/circles
 	$(CARGO) fmt --all --manifest-path benches/compare/Cargo.toml -- --check --config-path rustfmt.toml
 	$(CARGO) tree --locked --quiet --depth 0 --manifest-path benches/compare/Cargo.toml >/dev/null
-	if LC_ALL=C.UTF-8 grep -rnE '.{101}' --include='*.js' --include='*.mjs' --exclude-dir={vendor,node_modules} web-ui tests/browser; then
+	if LC_ALL=C.UTF-8 grep -rnE '.{101}' --include='*.'{rs,js,mjs} --exclude-dir={vendor,node_modules,target} .; then
 		echo "error: these lines are longer than 100 columns" >&2
 		exit 1
 	fi
@@ -87,15 +97,32 @@ cost: ## what an open dashboard costs its server, and what its first page weighs
 fuzz: build ## all endpoints as /openapi.json has them, and as it has not, on a running cluster
 	@.ci/fuzz $(PROGRAM)
 
-campaign: ## the long versions: SEEDS=50000 simulated runs, SEEDS_OF_TWO=10000 with two voters, an hour of the explorer, longer cluster tests
-	@export COPYCAT_TEST_LONG=1 COPYCAT_SIM_SEEDS=$(SEEDS) COPYCAT_SIM_STEPS=$(STEPS)
-	$(TEST) --test sim -- --nocapture explorer::no_order
-	COPYCAT_SIM_VOTERS=2 COPYCAT_SIM_FIRST=1000000 COPYCAT_SIM_SEEDS=$(SEEDS_OF_TWO) \
-		$(TEST) --test sim -- --nocapture simulation::random_faults
-	COPYCAT_DESK_SEEDS=10000 $(TEST) --test sim -- --nocapture desk::every_request
-	$(TEST) --test sim -- --nocapture --include-ignored simulation::
-	$(TEST) --lib -- --nocapture fuzz
-	$(TEST) --test cluster -- --nocapture --test-threads 16
+upgrade: build ## a rolling upgrade from the commit in tests/upgrade/previous, and back, under load
+	@COPYCAT_PREVIOUS=$$(tests/upgrade/build "$$(<tests/upgrade/previous)")
+	export COPYCAT_PREVIOUS
+	$(TEST) --test cluster -- --nocapture --ignored upgrade::
+
+campaign: long-seeds long-explorer long-cluster upgrade long-fuzz ## the long versions, some four hours: upgrade and the four below
+
+SIMULATE = $(CARGO) test --release -p copycat-sim --features planted-bugs -- --nocapture
+
+long-seeds: ## SEEDS=50000 simulated runs, SEEDS_OF_TWO=10000 with two voters, 10,000 of the request desk
+	@export COPYCAT_SIM_STEPS=$(STEPS)
+	COPYCAT_SIM_ALL=1 COPYCAT_SIM_SEEDS=$(SEEDS) $(SIMULATE) simulation::random_faults
+	COPYCAT_SIM_ALL=1 COPYCAT_SIM_SEEDS=$(SEEDS_OF_TWO) COPYCAT_SIM_VOTERS=2 COPYCAT_SIM_FIRST=1000000 \
+		$(SIMULATE) simulation::random_faults
+	COPYCAT_DESK_SEEDS=10000 $(SIMULATE) desk::every_request
+	$(SIMULATE) --ignored simulation::planted::search
+
+long-explorer: ## an hour of the explorer
+	@COPYCAT_TEST_LONG=1 $(SIMULATE) explorer::no_order
+
+long-cluster: build ## real processes: more rounds, every damaged directory, and limits of time; needs a quiet machine
+	@.ci/hosts
+	COPYCAT_TEST_LONG=1 $(TEST) --test cluster -- --nocapture --test-threads 16 --include-ignored --skip upgrade:: --skip fuzz::
+
+long-fuzz: build ## an hour of changed frames for each protocol, the codec, and more calls over HTTP
+	@COPYCAT_TEST_LONG=1 $(TEST) --lib --test cluster -- --nocapture --test-threads 2 fuzz
 	.ci/fuzz $(PROGRAM) 500
 
 # Where the parts of the comparison are built.

@@ -217,8 +217,8 @@ pub(crate) struct DismissDone {
 #[derive(Serialize, ToSchema)]
 pub(crate) struct NotDone {
     /// `version_mismatch`, `lock_token_stale`, `lock_not_found`, `lock_held`, `would_deadlock`,
-    /// `limit_mismatch`, `key_not_found`, `not_a_number`, `session_expired` if a put names a session
-    /// that is not open, `too_many_requests` if the session has too many watches, or
+    /// `limit_mismatch`, `key_not_found`, `not_a_number`, `session_expired` if a put names a
+    /// session that is not open, `too_many_requests` if the session has too many watches, or
     /// `body_too_large` if the command would read too much.
     code: &'static str,
     /// The current version of the key.

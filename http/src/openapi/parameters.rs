@@ -345,7 +345,10 @@ pub(super) fn answer_headers() -> Value {
                             durably, `apply` until it was applied.",
             "schema": text(),
         },
-        "ETag": { "description": "The version of the key or of the lock, in quotes.", "schema": text() },
+        "ETag": {
+            "description": "The version of the key or of the lock, in quotes.",
+            "schema": text(),
+        },
         "Link": { "description": "The next page, as `rel=\"next\"`.", "schema": text() },
         "Retry-After": { "description": "Seconds to wait before the next try.",
         "schema": number() },

@@ -18,8 +18,8 @@ const DESCRIPTION: Duration = Duration::from_secs(1);
 const DESCRIBED: u64 = 100;
 
 /// Returns the lock in an answer with what is known of its sessions: their names, permits and
-/// values. An answer that is kept for repeats stays as it is, because its repeats must be equal even
-/// if the sessions have ended.
+/// values. An answer that is kept for repeats stays as it is, because its repeats must be equal
+/// even if the sessions have ended.
 pub(super) async fn described(app: &App, view: &LockView, index: u64, known: bool) -> LockState {
     let mut lock = LockState::from(view.clone());
     if !known && let Some(later) = look(app, &view.lock, index).await {

@@ -25,10 +25,10 @@ pub(super) fn all() -> Vec<Operation> {
         .about(
             "Atomically, at one index. A later operation sees what the earlier ones did. At \
                  most 128 operations, as many parts of the condition, and 4 MiB of values read, or \
-                 64 KiB with an `Idempotency-Key`, whose answer is kept. Only the last is found out \
-                 when it is carried out: such a 413 has `Copycat-Index`, and uses up the number of \
-                 the command. If an addition is not possible (422) or the session of an ephemeral \
-                 key is not open (410), no operation is carried out.",
+                 64 KiB with an `Idempotency-Key`, whose answer is kept. Only the last is found \
+                 out when it is carried out: such a 413 has `Copycat-Index`, and uses up the \
+                 number of the command. If an addition is not possible (422) or the session of an \
+                 ephemeral key is not open (410), no operation is carried out.",
         )
         .takes(commands::PARAMS, COMMAND)
         .body(JSON, shape("Transaction"))
@@ -52,10 +52,10 @@ pub(super) fn all() -> Vec<Operation> {
                  the same session or none, and only the first may have a `sequence`. Its `lock` \
                  and `token` hold for each of its commands; where they stop all of them, it is a \
                  412. A `lock` that is sent alone may wait, as `PUT /v1/locks/{name}` does; one \
-                 that is not granted is a 409.\n\nA server that runs another state machine takes that machine's commands \
-                 here, one at a time, as `{\"command\": …, \"session\", \"sequence\"}`, and \
-                 answers `{\"index\", \"output\"}`; it has no keys, transactions, watches and \
-                 locks: 404 `no_such_endpoint`.",
+                 that is not granted is a 409.\n\nA server that runs another state machine takes \
+                 that machine's commands here, one at a time, as `{\"command\": …, \"session\", \
+                 \"sequence\"}`, and answers `{\"index\", \"output\"}`; it has no keys, \
+                 transactions, watches and locks: 404 `no_such_endpoint`.",
         )
         .takes(commands::PARAMS, COMMAND)
         .body(JSON, one_or_several("CommandRequest", 1))
