@@ -49,7 +49,7 @@ verify: ## format, lints, docs, dependencies, imports in circles; writes nothing
 	fi
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --features planted-bugs --no-deps --quiet
 	.ci/no-tokio
-	mkdir -p target && rustc --edition 2024 .ci/circles.rs -o target/circles && target/circles
+	mkdir -p target && MAKEFLAGS= rustc --edition 2024 .ci/circles.rs -o target/circles && target/circles
 	$(CARGO) fmt --all --manifest-path benches/compare/Cargo.toml -- --check --config-path rustfmt.toml
 	$(CARGO) tree --locked --quiet --depth 0 --manifest-path benches/compare/Cargo.toml >/dev/null
 	if LC_ALL=C.UTF-8 grep -rnE '.{101}' --include='*.'{rs,js,mjs} --exclude-dir={vendor,node_modules,target} .; then
