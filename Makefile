@@ -111,8 +111,8 @@ long-seeds: ## SEEDS=50000 simulated runs, SEEDS_OF_TWO=10000 with two voters, 1
 	COPYCAT_SIM_ALL=1 COPYCAT_SIM_SEEDS=$(SEEDS) $(SIMULATE) simulation::random_faults
 	COPYCAT_SIM_ALL=1 COPYCAT_SIM_SEEDS=$(SEEDS_OF_TWO) COPYCAT_SIM_VOTERS=2 COPYCAT_SIM_FIRST=1000000 \
 		$(SIMULATE) simulation::random_faults
-	COPYCAT_DESK_SEEDS=10000 $(SIMULATE) desk::every_request
 	$(SIMULATE) --ignored simulation::planted::search
+	COPYCAT_DESK_SEEDS=10000 $(SIMULATE) desk::every_request
 
 long-explorer: ## an hour of the explorer
 	@COPYCAT_TEST_LONG=1 $(SIMULATE) explorer::no_order
