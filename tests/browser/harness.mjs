@@ -39,9 +39,9 @@ async function isFree(port) {
   });
 }
 
-/** Below those that the system hands out, so that they stay free while a server is down. */
+/** Below those of the system and of the other tests, so that they stay free for their server. */
 async function freePorts(count) {
-  for (let first = 20_000 + (process.pid % 900) * 10; first < 32_000; first += count) {
+  for (let first = 11_000 + (process.pid % 200) * 20; first < 16_000; first += count) {
     const all = await Promise.all([...Array(count).keys()].map((i) => isFree(first + i)));
     if (all.every(Boolean)) return first;
   }

@@ -1,15 +1,16 @@
 //! Real servers: processes, ports, directories, and a link in front of each that can be cut.
 
 use copycat_testkit::http::{Answer, Client};
+pub use copycat_testkit::ports::free_ports;
 use copycat_testkit::proxy::{Link, Proxy};
 pub use copycat_testkit::turn::{alone, beside, turn};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use serde_json::Value;
 use std::fs::{self, File};
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicU16, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -63,25 +64,6 @@ impl Drop for Directory {
             let _ = fs::remove_dir_all(&self.0);
         }
     }
-}
-
-/// Returns the first of `count` consecutive free ports on loopback. They are below those that the
-/// system assigns to connections, so they stay free while their server is down. Only every other
-/// thousand is used, because `copycat dev` takes the ports 1,000 above for peers.
-pub fn free_ports(count: u16) -> u16 {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let start = u16::try_from(std::process::id() % 5000).unwrap_or_default();
-    for _ in 0..5000 {
-        let next = (start + NEXT.fetch_add(count, Ordering::Relaxed)) % 5000;
-        let (thousand, port) = (next / 1000, next % 1000);
-        let first = 20_000 + thousand * 2000 + port;
-        if port + count <= 1000
-            && (first..first + count).all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok())
-        {
-            return first;
-        }
-    }
-    panic!("no free ports from 20000 on");
 }
 
 pub fn local(port: u16) -> SocketAddr {

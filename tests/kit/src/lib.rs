@@ -5,6 +5,7 @@ pub mod http;
 pub mod linearizability;
 pub mod metrics;
 mod mutator;
+pub mod ports;
 pub mod proxy;
 mod rng;
 pub mod turn;

@@ -6,15 +6,11 @@ use async_std::task::block_on;
 use copycat::client::{Client, Keys};
 use copycat::store::Store;
 use copycat::{Server, Storage};
+use copycat_testkit::ports::free_address;
 use futures_lite::{AsyncReadExt, AsyncWriteExt};
-use std::net::TcpListener;
-
-fn free() -> String {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
-}
 
 fn server(client: Option<&str>) -> (Server<Store>, String) {
-    let peer = free();
+    let peer = free_address();
     let mut builder = Server::<Store>::builder(1)
         .storage(Storage::Memory)
         .segment_size(1 << 20)
@@ -67,7 +63,7 @@ fn invalid_clients_are_refused_without_harm_to_others() {
 #[test]
 fn clients_find_a_separate_client_port() {
     let _turn = turn();
-    let own = free();
+    let own = free_address();
     let (server, peer) = server(Some(&format!("0.0.0.0:{}", own.rsplit_once(':').unwrap().1)));
     block_on(within(60, async {
         // At the peers' address, clients are told their own address and nothing else.

@@ -5,12 +5,8 @@ use copycat::engine::{Event, MemberChange, MemberType, Role};
 use copycat::store::Store;
 use copycat::{Server, Storage};
 use copycat_testkit::http::Client;
-use std::net::TcpListener;
+use copycat_testkit::ports::free_address;
 use std::time::Duration;
-
-fn free() -> String {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string()
-}
 
 /// Returns the next event that matches. Panics after 30 seconds.
 fn next(events: &async_channel::Receiver<Event>, is: impl Fn(&Event) -> bool) -> Event {
@@ -28,7 +24,7 @@ fn next(events: &async_channel::Receiver<Event>, is: impl Fn(&Event) -> bool) ->
 #[test]
 fn events_report_elections_and_membership_changes() {
     let _turn = turn();
-    let (peer, second, directory) = (free(), free(), Directory::new("hears"));
+    let (peer, second, directory) = (free_address(), free_address(), Directory::new("hears"));
     let server = |id| {
         Server::<Store>::builder(id)
             .storage(Storage::Mapped(directory.of(id)))
@@ -66,8 +62,9 @@ fn events_report_elections_and_membership_changes() {
 #[test]
 fn event_feed_reports_the_shutdown_of_its_server() {
     let _turn = turn();
-    for round in 0..5 {
-        let address = free();
+    let mut reported = 0;
+    for round in 0..30 {
+        let address = free_address();
         let server = Server::<Store>::builder(1)
             .storage(Storage::Memory)
             .segment_size(1 << 20)
@@ -93,7 +90,16 @@ fn event_feed_reports_the_shutdown_of_its_server() {
         std::thread::sleep(Duration::from_millis(300));
         server.shutdown().unwrap();
         let told = waiting.join().unwrap();
+        // A new cluster may have an event of its own just then, which ends the wait.
+        if told.status == 200 && told.text().contains(r#""events":[{"#) {
+            continue;
+        }
         assert_eq!(told.status, 503, "round {round}: {}", told.text());
         assert!(told.text().contains("shutting down"), "{}", told.text());
+        reported += 1;
+        if reported == 5 {
+            return;
+        }
     }
+    panic!("only {reported} waits were ended by the shutdown");
 }
