@@ -181,6 +181,8 @@ impl Core {
                 About::Register { at },
                 Ok(Reply { output: Outcome::Registered { session, timeout_ms }, .. }),
             ) => {
+                // A registration may wait for an election. That says nothing against the server.
+                self.connected = self.connected.map(|_| now);
                 self.open(session, Duration::from_millis(timeout_ms), at);
             }
             (
