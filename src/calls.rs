@@ -4,6 +4,7 @@
 use crate::engine::node::Refusal;
 use crate::engine::sessions::{EndReason, SessionError};
 use crate::engine::{ConfigurationError, Consistency, Index, SessionId};
+use copycat_protocol::access::AccessError;
 use std::time::Duration;
 
 /// The default timeout of a call, the same as a session's.
@@ -99,6 +100,9 @@ pub enum Error {
     /// A change of the cluster's members, settings or leader was refused. Not applied.
     #[error("{0}")]
     Configuration(ConfigurationError),
+    /// The client has no live token, or the token lacks a right. Not applied.
+    #[error("{0}")]
+    Access(AccessError),
 }
 
 /// The reason why a session was lost.
@@ -177,6 +181,7 @@ impl From<Refusal> for Error {
             Refusal::ShuttingDown => Self::Closed,
             Refusal::Stateless => Self::Unreachable(refusal.to_string()),
             Refusal::Session(error) => Self::SessionLost(error.into()),
+            Refusal::Access(error) => Self::Access(error),
             Refusal::Configuration(error) => Self::Configuration(error),
         }
     }

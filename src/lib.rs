@@ -62,6 +62,7 @@ mod fuzz;
 pub mod prelude;
 #[cfg(test)]
 mod scenarios;
+mod secret;
 pub mod server;
 pub mod transport;
 mod wire;
@@ -69,6 +70,7 @@ mod wire;
 pub use calls::{Error, Outcome, Reply};
 pub use client::{Client, Keys};
 pub use copycat_engine as engine;
+pub use copycat_protocol::access;
 pub use copycat_store as store;
 pub use engine::machine::{
     Bincode, Codec, Commit, CompactionMode, Context, Frozen, Held, Json, SnapshotError,

@@ -9,8 +9,11 @@
 use crate::budget::{Budget, Share};
 use crate::engine::sessions::{Batch, SessionError};
 use crate::engine::{Consistency, DecodeError, Index, ServerId, SessionId, decode, encode};
+use crate::secret::Secret;
 use async_std::io::{self, ReadExt};
-use bincode::{Decode, Encode};
+use bincode::de::{Decoder, read::Reader};
+use bincode::enc::Encoder;
+use bincode::{Decode, Encode, error};
 use copycat_protocol::{Refusal, Reply};
 
 /// The version of the protocol between clients and servers. A server replies to a client of another
@@ -29,20 +32,37 @@ pub(crate) const ANSWER_LIMIT: u32 = 32 * 1024 * 1024;
 pub(crate) const OPERATION_LIMIT: usize = 4 * 1024 * 1024;
 
 /// A client's greeting.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Hello {
     pub(crate) magic: u32,
     pub(crate) version: u16,
+    /// The client's token. Without one, the greeting ends before it, as that of older clients does.
+    pub(crate) token: Option<Secret>,
+}
+
+impl Encode for Hello {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), error::EncodeError> {
+        (self.magic, self.version).encode(encoder)?;
+        self.token.iter().try_for_each(|token| token.encode(encoder))
+    }
+}
+
+impl<C> Decode<C> for Hello {
+    fn decode<D: Decoder<Context = C>>(decoder: &mut D) -> Result<Self, error::DecodeError> {
+        let (magic, version) = Decode::decode(decoder)?;
+        let has_token = decoder.reader().peek_read(1).is_some();
+        Ok(Self { magic, version, token: has_token.then(|| Secret::decode(decoder)).transpose()? })
+    }
 }
 
 impl Hello {
     pub(crate) fn new() -> Self {
-        Self { magic: MAGIC, version: VERSION }
+        Self { magic: MAGIC, version: VERSION, token: None }
     }
 
     /// Returns whether the greeting is from a client of this version.
     pub(crate) fn is_ours(&self) -> bool {
-        *self == Self::new()
+        (self.magic, self.version) == (MAGIC, VERSION)
     }
 }
 
@@ -63,6 +83,8 @@ pub(crate) enum Welcome {
     Version(u16),
     /// The server has no room for another client.
     Full,
+    /// The client's token is not accepted, or cannot be checked now.
+    Refused(Refusal),
 }
 
 /// A cluster, as a server knows it.

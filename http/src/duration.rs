@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-/// Parses a duration such as `1500ms`, `30s`, `5m` or `2h`: a whole number and its unit. Returns
-/// `None` for anything else.
+/// Parses a duration such as `1500ms`, `30s`, `5m`, `2h` or `7d`: a whole number and its unit.
+/// Returns `None` for anything else.
 #[must_use]
 pub fn parse_duration(text: &str) -> Option<Duration> {
     let digits = text.bytes().take_while(u8::is_ascii_digit).count();
@@ -14,6 +14,7 @@ pub fn parse_duration(text: &str) -> Option<Duration> {
         "s" => 1000,
         "m" => 60_000,
         "h" => 3_600_000,
+        "d" => 86_400_000,
         _ => return None,
     };
     number.checked_mul(ms).map(Duration::from_millis)

@@ -74,10 +74,10 @@ mod timing;
 mod value;
 
 pub use backend::{
-    Answer, Backend, Backup, Batch, Caller, Change, ClusterEvent, Command, Compaction, Condition,
-    ConfigurationError, Consistency, DelayState, Distribution, EndReason, EntryView, Event,
-    EventPage, Feed, Figures, FollowerStages, HolderState, Item, KeptAlive, KeyRange, Keys, Listed,
-    Listing, LockHolder, LockMode, LockOutput, LockRequest, LockState, LockValue, LockView,
+    Answer, Auth, Backend, Backup, Batch, Caller, Change, ClusterEvent, Command, Compaction,
+    Condition, ConfigurationError, Consistency, DelayState, Distribution, EndReason, EntryView,
+    Event, EventPage, Feed, Figures, FollowerStages, HolderState, Item, KeptAlive, KeyRange, Keys,
+    Listed, Listing, LockHolder, LockMode, LockOutput, LockRequest, LockState, LockValue, LockView,
     LockWaiter, MemberType, NamedSettings, Operation, OperationOutput, Output, Permits, Poll,
     Predicate, Process, Query, Read, Refusal, Registered, Reply, Report, Scan, SessionError,
     SessionInfo, SessionPage, SessionView, Setting, SnapshotTaken, Stages, Target, Told,

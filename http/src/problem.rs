@@ -3,6 +3,7 @@
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use copycat_protocol::access::AccessError;
 use copycat_protocol::sessions::SessionError;
 use copycat_protocol::{Code, CommandOutcome as Outcome, ConfigurationError, Refusal};
 use serde_json::{Map, Value, json};
@@ -179,11 +180,25 @@ impl Problem {
             Refusal::Configuration(ConfigurationError::OutOfRange(setting)) => {
                 problem.with("field", setting.name())
             }
+            Refusal::Access(error) => problem.of_access(error),
             Refusal::Internal => Self::internal(),
             Refusal::TooLarge
             | Refusal::Malformed
             | Refusal::Superseded
             | Refusal::Configuration(_) => problem,
+        }
+    }
+
+    fn of_access(self, error: AccessError) -> Self {
+        let (challenge, text) = (header::WWW_AUTHENTICATE, HeaderValue::from_static);
+        match error {
+            AccessError::NoToken => self
+                .about(format!("{error}: send the header Authorization: Bearer ct_..."))
+                .with_header(challenge, text("Bearer")),
+            AccessError::BadToken => self.with_header(challenge, text("Bearer")),
+            AccessError::TooFast => self.retry_after_a_second(),
+            AccessError::TooManyConnections => self.retry_after_a_second().closing(),
+            _ => self,
         }
     }
 

@@ -3,11 +3,13 @@
 
 use super::contents::parts;
 use super::{Encoder, Restore, Restored};
-use crate::engine::machine::{Executor, operation};
+use crate::engine::machine::{CompactionMode, Executor, operation};
 use crate::engine::{Configuration, Index, Kind, ServerId, Term, decode, encode};
+use crate::secret;
 use crate::server::{ServerError, is_unflushed};
 use crate::store::Store;
-use copycat_storage::{Archive, DirectoryError, Disk, FileDisk, Seed, Snapshot, Storage};
+use copycat_protocol::access::{AccessChange, Hash, MEMBER, NewToken};
+use copycat_storage::{Archive, DirectoryError, Disk, Entry, FileDisk, Seed, Snapshot, Storage};
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -112,7 +114,12 @@ impl Survivor {
     }
 
     /// Writes a backup of the state after the last entry: a snapshot and the entries that it needs.
-    fn save(&self, work: &Path, configuration: &Configuration) -> Result<PathBuf, ServerError> {
+    fn save(
+        &self,
+        work: &Path,
+        configuration: &Configuration,
+        admin: Option<Hash>,
+    ) -> Result<PathBuf, ServerError> {
         let (copy, backup) = (work.join("log"), work.join("backup"));
         let failed = |e: &dyn std::fmt::Display| at(work, e);
         fs::DirBuilder::new().mode(0o700).create(&copy).map_err(|e| failed(&e))?;
@@ -128,18 +135,29 @@ impl Survivor {
         };
         let mut storage = Storage::open(disk, copycat_storage::Options::default(), seed)
             .map_err(|e| failed(&e))?;
+        if let Some(hash) = admin {
+            let entry = Entry {
+                index: storage.last_index() + 1,
+                term: self.last.1,
+                time: self.time,
+                session: 0,
+                sequence: MEMBER,
+                kind: Kind::Access as u8,
+                mode: CompactionMode::Release as u8,
+                data: encode(&AccessChange::CreateToken(NewToken::admin(hash))),
+            };
+            storage.append(&entry).map_err(|e| failed(&e))?;
+            flush(&mut storage).map_err(|e| failed(&e))?;
+        }
         let last = storage.last_index();
         if storage.snapshot().map_or(0, |snapshot| snapshot.index) < last {
-            let snapshot = self.state(&storage, configuration)?;
+            let snapshot = self.state(&storage, configuration, admin)?;
             let job = storage
                 .take_snapshot(snapshot)
                 .ok_or_else(|| failed(&"no snapshot can be taken"))?;
             storage.snapshotted(job.run()).map_err(|e| failed(&e))?;
         }
-        while let Some(job) = storage.flush() {
-            let persisted = job.run().map_err(|e| failed(&e))?;
-            storage.persisted(persisted);
-        }
+        flush(&mut storage).map_err(|e| failed(&e))?;
         write_backup(&mut storage, &backup).map_err(|e| at(&backup, e))?;
         drop(storage);
         fs::remove_dir_all(&copy).map_err(|e| failed(&e))?;
@@ -152,6 +170,7 @@ impl Survivor {
         &self,
         storage: &Storage<FileDisk>,
         configuration: &Configuration,
+        admin: Option<Hash>,
     ) -> Result<Snapshot, ServerError> {
         let failed = |e: &dyn std::fmt::Display| at(&self.path, e);
         let mut executor = Executor::new(Store::default());
@@ -168,6 +187,9 @@ impl Survivor {
             let entry = entry.ok_or_else(|| failed(&format!("entry {index} is not there")))?;
             executor.apply(entry).map_err(|e| failed(&e))?;
         }
+        if admin.is_some_and(|hash| executor.access().find(&hash).is_none()) {
+            return Err(failed(&"tokens are off in this cluster: it needs none"));
+        }
         let (index, time) = (executor.applied(), executor.time());
         let (state, references) = executor.freeze().write();
         let configuration = encode(&(index, configuration.clone()));
@@ -175,6 +197,13 @@ impl Survivor {
         let payload = [&length.to_le_bytes()[..], &configuration, &state].concat();
         Ok(Snapshot { index, time, references, payload })
     }
+}
+
+fn flush(storage: &mut Storage<FileDisk>) -> io::Result<()> {
+    while let Some(job) = storage.flush() {
+        storage.persisted(job.run()?);
+    }
+    Ok(())
 }
 
 fn write_backup(storage: &mut Storage<FileDisk>, to: &Path) -> io::Result<()> {
@@ -214,6 +243,8 @@ pub struct Remains {
     /// True if the missing voters are so many that they may have acknowledged writes that are lost,
     /// or if the voters are not known.
     pub may_lack: bool,
+    /// The hash of a further token for the new cluster.
+    admin: Option<Hash>,
 }
 
 impl Remains {
@@ -237,7 +268,23 @@ impl Remains {
         let missing: BTreeSet<ServerId> = voters.difference(&whole).copied().collect();
         // The missing voters could have formed a majority without any of these directories.
         let may_lack = voters.is_empty() || missing.len() > voters.len() / 2;
-        Ok(Self { survivors, best, missing, may_lack })
+        Ok(Self { survivors, best, missing, may_lack, admin: None })
+    }
+
+    /// Gives the new cluster a further token with the role `admin`. Returns its secret.
+    ///
+    /// # Errors
+    /// Returns an error if the directories are not those of a majority, and so may lack writes.
+    pub fn add_admin(&mut self) -> Result<String, ServerError> {
+        if self.may_lack {
+            return Err(ServerError::new(
+                "these are too few directories to have all writes: name those of a majority",
+            ));
+        }
+        let random = |e| ServerError::new(format!("no random numbers: {e}"));
+        let (secret, hash) = secret::generate().map_err(random)?;
+        self.admin = Some(hash);
+        Ok(secret)
     }
 
     /// Creates the data directories of a new cluster: `to` itself for one member, `to/server-N` for
@@ -282,7 +329,7 @@ impl Remains {
         bootstrap: &[(ServerId, String)],
     ) -> Result<Vec<(ServerId, PathBuf, Restored)>, ServerError> {
         let configuration = Configuration::bootstrap(bootstrap.iter().cloned());
-        let backup = self.survivors[self.best].save(work, &configuration)?;
+        let backup = self.survivors[self.best].save(work, &configuration, self.admin)?;
         let place = |id: ServerId| {
             if bootstrap.len() == 1 { to.to_owned() } else { to.join(format!("server-{id}")) }
         };

@@ -3,7 +3,9 @@
 
 use super::strategy::{ConnectionStrategy, ServerSelection};
 use super::trouble::Trouble;
-use crate::engine::ServerId;
+use crate::calls::Error;
+use crate::engine::{Refusal, ServerId};
+use crate::secret::Secret;
 use crate::transport::{Connection, Transport};
 use crate::wire::{self, Cluster, Hello, ToClient, ToServer, Welcome};
 use async_channel::{Receiver, Sender};
@@ -56,6 +58,7 @@ impl Drop for Link {
 #[derive(Clone, Debug)]
 pub(super) struct Search {
     pub(super) transport: Arc<dyn Transport>,
+    pub(super) token: Option<Secret>,
     pub(super) seeds: Vec<String>,
     pub(super) cluster: Cluster,
     pub(super) strategy: ConnectionStrategy,
@@ -86,16 +89,19 @@ impl Search {
     /// Searches until a server is found.
     ///
     /// # Errors
-    /// Returns the causes of the last round if the strategy allows no further one.
-    pub(super) async fn run(mut self) -> Result<(Link, Cluster), String> {
+    /// Returns the causes of the last round if the strategy allows no further one, or the refusal
+    /// of the token.
+    pub(super) async fn run(mut self) -> Result<(Link, Cluster), Error> {
         let mut pauses = self.strategy.pauses();
         loop {
-            let causes = match self.round().await {
+            let causes = match self.round().await? {
                 Ok(found) => return Ok(found),
                 Err(causes) => causes,
             };
             causes.iter().for_each(|why| self.trouble.note(why));
-            let Some(pause) = pauses.next() else { return Err(causes.join("; ")) };
+            let Some(pause) = pauses.next() else {
+                return Err(Error::Unreachable(causes.join("; ")));
+            };
             // All clients of a lost server search at the same time. Random pauses spread them.
             task::sleep(pause.mul_f64(0.5 + 0.5 * (random() % 1024) as f64 / 1024.0)).await;
             self.left = None;
@@ -105,8 +111,8 @@ impl Search {
     /// Tries each address once.
     ///
     /// # Errors
-    /// Returns the cause for each address.
-    async fn round(&self) -> Result<(Link, Cluster), Vec<String>> {
+    /// The inner error has the cause for each address. The outer one ends the search.
+    async fn round(&self) -> Result<Result<(Link, Cluster), Vec<String>>, Error> {
         let mut addresses = self.selection.order(&self.seeds, &self.cluster, random());
         let members = &self.cluster.members;
         let left = self
@@ -114,16 +120,21 @@ impl Search {
             .and_then(|left| members.iter().find(|(id, _)| *id == left).map(|(_, at)| at.clone()));
         addresses.sort_by_key(|address| Some(address) == left.as_ref());
         if addresses.is_empty() {
-            return Err(vec!["no address of a server is given".into()]);
+            return Ok(Err(vec!["no address of a server is given".into()]));
         }
         let mut causes = Vec::new();
         for address in addresses {
             match self.reach(&address).await {
-                Ok((link, cluster)) => return Ok(self.improve(&address, link, cluster).await),
-                Err(e) => causes.push(format!("{address}: {e}")),
+                Ok((link, cluster)) => return Ok(Ok(self.improve(&address, link, cluster).await)),
+                Err(e) => match e.get_ref().and_then(|cause| cause.downcast_ref()) {
+                    Some(&Refusal::Access(error)) if !error.is_passing() => {
+                        return Err(Error::Access(error));
+                    }
+                    _ => causes.push(format!("{address}: {e}")),
+                },
             }
         }
-        Err(causes)
+        Ok(Err(causes))
     }
 
     /// Moves to a better server if the cluster information from this one names one.
@@ -152,6 +163,7 @@ impl Search {
                     );
                     return Err(io::Error::other(text));
                 }
+                (Welcome::Refused(refusal), ..) => return Err(io::Error::other(refusal)),
                 (Welcome::Full, ..) => {
                     return Err(io::Error::other("it has reached its maximum number of clients"));
                 }
@@ -163,7 +175,7 @@ impl Search {
     async fn greet(&self, address: &str) -> io::Result<(Welcome, Reader, Writer)> {
         let Connection { reader, mut writer } = self.transport.dial(address).await?;
         let mut bytes = Vec::new();
-        put(&mut bytes, &Hello::new(), wire::HELLO_LIMIT);
+        put(&mut bytes, &Hello { token: self.token.clone(), ..Hello::new() }, wire::HELLO_LIMIT);
         writer.write_all(&bytes).await?;
         let mut reader = BufReader::with_capacity(READ_BUFFER, reader);
         Ok((wire::read(&mut reader, wire::ANSWER_LIMIT).await?, reader, writer))

@@ -61,6 +61,7 @@ use self::core::{Answered, Operation, Settings};
 use crate::calls::TIMEOUT;
 use crate::engine::machine::{Codec, StateMachine, decode_output, decode_query_output};
 use crate::engine::{ServerId, SessionId};
+use crate::secret::Secret;
 use crate::transport::{Tcp, Transport};
 use crate::wire;
 use async_channel::Sender;
@@ -84,6 +85,7 @@ const NAME: usize = 255;
 pub struct Builder<M> {
     servers: Vec<String>,
     name: String,
+    token: Option<Secret>,
     session_timeout: Duration,
     lock_delay: Duration,
     connection: ConnectionStrategy,
@@ -100,6 +102,14 @@ impl<M: StateMachine> Builder<M> {
     #[must_use]
     pub fn name(mut self, name: impl Into<String>) -> Self {
         self.name = name.into();
+        self
+    }
+
+    /// Sets the secret of the client's token, for a cluster whose tokens are on. The token needs
+    /// the right to have sessions. If it is revoked or expires, the client is closed.
+    #[must_use]
+    pub fn token(mut self, secret: impl Into<String>) -> Self {
+        self.token = Some(Secret(secret.into()));
         self
     }
 
@@ -170,6 +180,9 @@ impl<M: StateMachine> Builder<M> {
             let why = format!("the session's name has {length} bytes: give at most {NAME}");
             return Err(Error::Unreachable(why));
         }
+        if self.token.as_ref().is_some_and(|secret| secret.0.len() > NAME) {
+            return Err(Error::Access(crate::access::AccessError::BadToken));
+        }
         let mut nonce = [0; 16];
         getrandom::fill(&mut nonce)
             .map_err(|e| Error::Unreachable(format!("no random numbers: {e}")))?;
@@ -183,6 +196,7 @@ impl<M: StateMachine> Builder<M> {
         let trouble = Trouble::default();
         let search = Search {
             transport: self.transport,
+            token: self.token,
             seeds: self.servers,
             cluster: wire::Cluster::default(),
             strategy: self.connection,
@@ -265,6 +279,7 @@ impl<M: StateMachine> Client<M> {
         Builder {
             servers: servers.into_iter().map(Into::into).collect(),
             name: String::new(),
+            token: None,
             session_timeout: Duration::from_secs(30),
             lock_delay: Duration::ZERO,
             connection: ConnectionStrategy::default(),

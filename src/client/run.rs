@@ -36,7 +36,7 @@ enum Happened {
     Told(ToClient),
     /// The connection has ended.
     Ended,
-    Found(Result<(Link, Cluster), String>),
+    Found(Result<(Link, Cluster), Error>),
     Wished(Wish),
     /// No handle is left.
     Dropped,
@@ -51,7 +51,7 @@ pub(super) struct Task {
     nudges: Receiver<()>,
     search: Search,
     link: Option<Link>,
-    searching: Option<JoinHandle<Result<(Link, Cluster), String>>>,
+    searching: Option<JoinHandle<Result<(Link, Cluster), Error>>>,
     /// The callers that wait for answers, in the order of submission, each with the size of its
     /// operation in bytes.
     pending: VecDeque<(Sender<Result<Answered, Error>>, usize)>,
@@ -178,7 +178,7 @@ impl Task {
             }
             Happened::Found(Err(why)) => {
                 self.searching = None;
-                self.core.end(Error::Unreachable(why));
+                self.core.end(why);
             }
             Happened::Wished(Wish::Operate(operation, reply)) => {
                 let (Operation::Command { bytes, .. } | Operation::Query { bytes, .. }) =

@@ -315,6 +315,8 @@ pub enum Bug {
     ReturnsWhatStays,
     /// A key keeps its lifetime when it is given a new one.
     TouchKeepsTimer,
+    /// The rights of a command are checked before it is logged, and not when it is applied.
+    JudgedByLeaderOnly,
     /// A member on an older copy of its directory keeps voting until an append matches its log.
     LossAcceptedLate,
     /// A leader looks only at the room on its own disk.
@@ -419,6 +421,7 @@ impl Bug {
     /// Bugs of the request desk, which the simulator's clients do not use. `tests/sim/desk` finds
     /// all but one of them.
     pub const DESK: &[Self] = &[
+        Self::JudgedByLeaderOnly,
         Self::ForwardedForgotten,
         Self::FormerLeaderTrusted,
         Self::PlainAskedAgain,

@@ -7,18 +7,23 @@ pub enum Code {
     BadRequest,
     BadConsistency,
     BadDuration,
+    Unauthenticated,
+    Forbidden,
     ForeignHost,
     ForeignOrigin,
     KeyNotFound,
     SessionNotFound,
     LockNotFound,
     MemberNotFound,
+    RoleNotFound,
+    TokenNotFound,
     NoSuchEndpoint,
     MethodNotAllowed,
     BodyTimeout,
     LockHeld,
     WouldDeadlock,
     ConfigurationConflict,
+    AuthConflict,
     LevelTooLow,
     SequenceGap,
     SequenceAcknowledged,
@@ -74,6 +79,10 @@ impl Code {
                 "`consistency` is none of linearizable, lease, sequential.",
             ),
             Self::BadDuration => (400, "bad_duration", "No duration, or not in its range."),
+            Self::Unauthenticated => {
+                (401, "unauthenticated", "Tokens are on, and the request has no live one.")
+            }
+            Self::Forbidden => (403, "forbidden", "The token lacks a right, which it names."),
             Self::ForeignHost => (403, "foreign_host", "`Host` is no name of this server."),
             Self::ForeignOrigin => {
                 (403, "foreign_origin", "A browser sent it from a page of another site.")
@@ -90,6 +99,8 @@ impl Code {
             Self::MemberNotFound => {
                 (404, "member_not_found", "The cluster has no member with this number.")
             }
+            Self::RoleNotFound => (404, "role_not_found", "There is no role with this name."),
+            Self::TokenNotFound => (404, "token_not_found", "There is no token with this id."),
             Self::NoSuchEndpoint => (404, "no_such_endpoint", "There is nothing at this path."),
             Self::MethodNotAllowed => {
                 (405, "method_not_allowed", "The path does not take the method.")
@@ -106,6 +117,9 @@ impl Code {
                 "configuration_conflict",
                 "The configuration has changed meanwhile, or the change would cost the quorum.",
             ),
+            Self::AuthConflict => {
+                (409, "auth_conflict", "The change does not fit the roles and tokens that exist.")
+            }
             Self::LevelTooLow => (
                 409,
                 "level_too_low",
@@ -164,7 +178,7 @@ impl Code {
             Self::TooManyRequests => (
                 429,
                 "too_many_requests",
-                "One address has too many connections, or one session too much that is open.",
+                "An address, a token or a session has reached one of its limits.",
             ),
             Self::HeadersTooLarge => (431, "headers_too_large", "The header block is too long."),
             Self::Internal => (500, "internal", "A fault of the server."),

@@ -27,6 +27,8 @@ pub enum Kind {
     Unregister = 7,
     /// An operation of the state machine with an idempotency key.
     KeyedCommand = 8,
+    /// A change of roles and tokens.
+    Access = 9,
 }
 
 impl Kind {
@@ -41,6 +43,7 @@ impl Kind {
             Self::Register => "register",
             Self::KeepAlive => "keep_alive",
             Self::Unregister => "unregister",
+            Self::Access => "access",
         }
     }
 
@@ -56,6 +59,7 @@ impl Kind {
             6 => Some(Self::KeepAlive),
             7 => Some(Self::Unregister),
             8 => Some(Self::KeyedCommand),
+            9 => Some(Self::Access),
             _ => None,
         }
     }

@@ -789,6 +789,12 @@ pub enum Query {
         /// The session.
         session: SessionId,
     },
+    /// Reads one key, and the name of the token that changed it last.
+    Meta {
+        /// The key.
+        #[serde(with = "serde_bytes")]
+        key: Vec<u8>,
+    },
 }
 
 impl Query {
@@ -816,6 +822,7 @@ impl Query {
             | Self::Stays { .. }
             | Self::Place { .. } => 1,
             Self::Scan(_)
+            | Self::Meta { .. }
             | Self::Count { .. }
             | Self::LockState { .. }
             | Self::LockStates { .. }
@@ -936,4 +943,11 @@ pub enum Answer {
     },
     /// The lock delay of the session in milliseconds; 0 if it has none.
     LockDelay(u64),
+    /// A key and its author.
+    Meta {
+        /// The key; `None` if it does not exist.
+        item: Option<Item>,
+        /// The name of the token that changed the key last; `None` if there was none.
+        changed_by: Option<String>,
+    },
 }

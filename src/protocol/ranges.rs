@@ -23,11 +23,45 @@ impl KeyRange {
         Self { prefix, ..Self::default() }
     }
 
+    /// Returns the bounds of the range.
+    #[must_use]
+    pub fn span(&self) -> Span {
+        let first = (&self.prefix).max(&self.start).clone();
+        let behind = behind(&self.prefix).into_iter().chain(self.end.clone()).min();
+        Span { first, behind }
+    }
+
     /// Returns whether the range has no other bound than its prefix. Commands of the first feature
     /// level can then name it.
     #[must_use]
     pub fn is_prefix(&self) -> bool {
         self.start.is_empty() && self.end.is_none()
+    }
+}
+
+/// Returns the first possible key after all keys with this prefix, or `None` if there can be none.
+#[must_use]
+pub fn behind(prefix: &[u8]) -> Option<Vec<u8>> {
+    let last = prefix.iter().rposition(|&b| b != u8::MAX)?;
+    let mut next = prefix[..=last].to_vec();
+    next[last] += 1;
+    Some(next)
+}
+
+/// The bounds of a range of keys. The end may lie before the start.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Span {
+    /// The first possible key in the range.
+    pub first: Vec<u8>,
+    /// The first possible key behind the range, if there is one.
+    pub behind: Option<Vec<u8>>,
+}
+
+impl Span {
+    /// Returns whether a key lies within the bounds.
+    #[must_use]
+    pub fn contains(&self, key: &[u8]) -> bool {
+        *key >= *self.first && self.behind.as_deref().is_none_or(|behind| key < behind)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Reasons to refuse a request. A single enum covers everything from the engine's reply to the
 //! error code in the HTTP API.
 
+use crate::access::AccessError;
 use crate::code::Code;
 use crate::members::ConfigurationError;
 use crate::sessions::SessionError;
@@ -10,7 +11,7 @@ use bincode::{Decode, Encode};
 
 /// The reason why a request was not carried out.
 ///
-/// The first nine variants are exchanged between servers and native clients, and are encoded in
+/// The first ten variants are exchanged between servers and native clients, and are encoded in
 /// this order. The others are encoded as one of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Decode, thiserror::Error)]
 pub enum Refusal {
@@ -48,6 +49,9 @@ pub enum Refusal {
     /// The configuration was not changed, or leadership was not transferred.
     #[error("{0}")]
     Configuration(ConfigurationError),
+    /// The caller lacks a token or a right, or roles and tokens were not changed. Not applied.
+    #[error("{0}")]
+    Access(AccessError),
     /// The leader was lost before it replied. The command may or may not take effect.
     #[error("the leader was lost before it replied")]
     LeaderLost,
@@ -129,6 +133,7 @@ impl Refusal {
             Self::Configuration(ConfigurationError::OutOfRange(_)) => Code::BadRequest,
             Self::Configuration(ConfigurationError::LevelTooLow(_)) => Code::LevelTooLow,
             Self::Configuration(_) => Code::ConfigurationConflict,
+            Self::Access(error) => error.code(),
             Self::Superseded => Code::Superseded,
             Self::Stateless => Code::NotReady,
             Self::Internal => Code::Internal,
@@ -151,6 +156,7 @@ impl Encode for Refusal {
             Self::Session(error) => (6_u32, error).encode(encoder),
             Self::SessionBusy => 7_u32.encode(encoder),
             Self::Configuration(error) => (8_u32, error).encode(encoder),
+            Self::Access(error) => (9_u32, error).encode(encoder),
         }
     }
 }

@@ -1,13 +1,14 @@
 //! Client requests and their replies.
 
+use crate::access::{self, ANONYMOUS, AccessChange, TokenId};
 use crate::entries::{CompactionMode, KeepAlive};
 use crate::ids::{Consistency, Index, ServerId, SessionId, Term};
 use crate::members::{Change, LOCK_DELAYS};
 use crate::sessions::Outcome;
-use bincode::de::Decoder;
+use bincode::de::{BorrowDecoder, Decoder, read::Reader};
 use bincode::enc::Encoder;
 use bincode::error::{DecodeError, EncodeError};
-use bincode::{Decode, Encode, impl_borrow_decode};
+use bincode::{BorrowDecode, Decode, Encode, impl_borrow_decode};
 use std::time::Duration;
 
 /// A client request. It is also sent between servers: only ever add variants at the end.
@@ -37,8 +38,17 @@ impl Request {
         match self {
             Self::Change(change) => change.level(),
             Self::Submit(Submit::RegisterWithLockDelay { .. }) => LOCK_DELAYS,
+            Self::Submit(Submit::Access(_) | Submit::By(..))
+            | Self::Query { ask: Ask::Access { .. } | Ask::By(..), .. } => access::LEVEL,
             Self::Submit(_) | Self::Query { .. } | Self::Transfer(_) => 1,
         }
+    }
+
+    /// Returns the encoded operation if the request is a command.
+    #[must_use]
+    pub fn command(&self) -> Option<&[u8]> {
+        let Self::Submit(submit) = self else { return None };
+        if let Submit::Command { operation, .. } = submit.inner() { Some(operation) } else { None }
     }
 
     /// Returns whether the request can be repeated safely, since a repeat is recognised or changes
@@ -53,6 +63,32 @@ impl Request {
             | Self::Transfer(_) => true,
             Self::Change(_) => false,
         }
+    }
+}
+
+/// The number of the variants [`Submit::By`] and [`Ask::By`] in their encoding.
+const BY: u8 = 6;
+
+/// A request inside of one with a token. It has no token itself: the decoder does not limit the
+/// depth of recursion.
+#[derive(Clone, Debug, PartialEq, Eq, Encode)]
+pub struct Inner<T>(Box<T>);
+
+impl<C, T: Decode<C>> Decode<C> for Inner<T> {
+    fn decode<D: Decoder<Context = C>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        match decoder.reader().peek_read(1) {
+            // From 251 on, the number follows in several bytes.
+            Some(&[variant]) if variant != BY && variant < 251 => Box::decode(decoder).map(Self),
+            _ => Err(DecodeError::Other("a request with a token inside of another")),
+        }
+    }
+}
+
+impl<'de, C, T: Decode<C>> BorrowDecode<'de, C> for Inner<T> {
+    fn borrow_decode<D: BorrowDecoder<'de, Context = C>>(
+        from: &mut D,
+    ) -> Result<Self, DecodeError> {
+        Self::decode(from)
     }
 }
 
@@ -100,9 +136,57 @@ pub enum Submit {
         /// The delay in milliseconds of log time.
         lock_delay_ms: u64,
     },
+    /// A change of roles and tokens.
+    Access(Box<AccessChange>),
+    /// Another request, by a caller whose token a member has recognised. See [`by`](Self::by).
+    By(TokenId, Inner<Submit>),
 }
 
 impl Submit {
+    /// Adds the caller's token. Each token has its own idempotency keys, so that no caller gets the
+    /// answer that is kept for another.
+    #[must_use]
+    pub fn by(mut self, token: TokenId) -> Self {
+        if token == ANONYMOUS {
+            return self;
+        }
+        if let Self::Command { key: Some(key), .. }
+        | Self::Register { key: Some(key), .. }
+        | Self::RegisterWithLockDelay { key: Some(key), .. } = &mut self
+        {
+            *key = format!("{token} {key}");
+        }
+        Self::By(token, Inner(Box::new(self)))
+    }
+
+    /// Returns the caller's token.
+    #[must_use]
+    pub fn token(&self) -> TokenId {
+        if let Self::By(token, _) = self { *token } else { ANONYMOUS }
+    }
+
+    /// Returns the request without its token.
+    #[must_use]
+    pub fn inner(&self) -> &Self {
+        if let Self::By(_, Inner(inner)) = self { inner } else { self }
+    }
+
+    /// Removes the token.
+    #[must_use]
+    pub fn into_inner(self) -> Self {
+        if let Self::By(_, Inner(inner)) = self { *inner } else { self }
+    }
+
+    /// Returns the session that the request refers to; 0 for none.
+    #[must_use]
+    pub fn session(&self) -> SessionId {
+        match self.inner() {
+            Self::Command { session, .. } | Self::Unregister { session } => *session,
+            Self::KeepAlive(item) => item.session,
+            _ => 0,
+        }
+    }
+
     /// Creates a command without a session. Its repeats are not recognised.
     #[must_use]
     pub fn command(operation: Vec<u8>, mode: CompactionMode) -> Self {
@@ -116,7 +200,8 @@ impl Submit {
             Self::Command { session, sequence, .. } => *session == 0 && *sequence != 0,
             Self::KeepAlive(item) => item.session == 0,
             Self::Unregister { session } => *session == 0,
-            Self::Register { .. } | Self::RegisterWithLockDelay { .. } => false,
+            Self::Register { .. } | Self::RegisterWithLockDelay { .. } | Self::Access(_) => false,
+            Self::By(_, Inner(inner)) => inner.lacks_session(),
         }
     }
 
@@ -128,6 +213,8 @@ impl Submit {
             Self::Command { sequence, key, .. } => *sequence != 0 || key.is_some(),
             Self::Register { key, .. } | Self::RegisterWithLockDelay { key, .. } => key.is_some(),
             Self::KeepAlive(_) | Self::Unregister { .. } => true,
+            Self::Access(_) => false,
+            Self::By(_, Inner(inner)) => inner.is_repeatable(),
         }
     }
 }
@@ -163,17 +250,42 @@ pub enum Ask {
         /// The encoded query.
         operation: Vec<u8>,
     },
+    /// Returns the log time, followed by the roles and tokens. Only members ask this.
+    Access {
+        /// The index of the table that the member has. The same table is not sent again.
+        known: Option<Index>,
+    },
+    /// Another query, by a caller whose token a member has recognised.
+    By(TokenId, Inner<Ask>),
 }
 
 impl Ask {
+    /// Adds the caller's token.
+    #[must_use]
+    pub fn by(self, token: TokenId) -> Self {
+        if token == ANONYMOUS { self } else { Self::By(token, Inner(Box::new(self))) }
+    }
+
+    /// Returns the caller's token.
+    #[must_use]
+    pub fn token(&self) -> TokenId {
+        if let Self::By(token, _) = self { *token } else { ANONYMOUS }
+    }
+
+    /// Returns the request without its token.
+    #[must_use]
+    pub fn inner(&self) -> &Self {
+        if let Self::By(_, Inner(inner)) = self { inner } else { self }
+    }
+
     /// Returns the session that the query refers to.
     #[must_use]
     pub fn session(&self) -> Option<SessionId> {
-        match *self {
+        match *self.inner() {
             Self::Session(session)
             | Self::Events { session, .. }
             | Self::OfSession { session, .. } => Some(session),
-            Self::Machine(_) | Self::Sessions { .. } => None,
+            Self::Machine(_) | Self::Sessions { .. } | Self::Access { .. } | Self::By(..) => None,
         }
     }
 }

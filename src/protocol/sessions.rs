@@ -1,6 +1,7 @@
 //! Outcomes of commands and queries, and descriptions of sessions. They are the same on every
 //! server.
 
+use crate::access::AccessError;
 use crate::ids::{Index, ServerId, SessionId, Term};
 use bincode::{Decode, Encode};
 
@@ -35,6 +36,8 @@ pub enum Outcome {
     Sessions(Vec<SessionInfo>),
     /// Nothing was done, since the answers that are kept for repeats leave no room for another.
     Overloaded,
+    /// Nothing was done, since the caller lacks a token or a right.
+    Denied(AccessError),
 }
 
 impl Outcome {

@@ -7,6 +7,7 @@
 //! ```
 
 mod alarm;
+mod audit;
 #[cfg(feature = "http")]
 mod backend;
 mod builder;
@@ -20,6 +21,7 @@ mod feed;
 mod flusher;
 #[cfg(test)]
 pub(crate) mod fuzzed;
+mod gate;
 mod inbox;
 mod lag;
 mod listeners;

@@ -41,6 +41,9 @@ pub(super) struct Settings {
     pub(super) advertise_http: Option<String>,
     /// The cluster settings that are named explicitly.
     pub(super) given: NamedSettings,
+    pub(super) await_tokens: bool,
+    pub(super) token_connections: usize,
+    pub(super) audit: Option<PathBuf>,
     pub(super) auto_replace: bool,
     pub(super) hold_level: u32,
     pub(super) machine_thread: bool,

@@ -120,8 +120,21 @@ impl<M: StateMachine> Server<M> {
     /// had an effect.
     pub async fn submit(&self, command: M::Command) -> Result<Reply<M::Output>, Error> {
         let timeout = self.parts.timeout;
-        let (answered, output) = self.port.operate(command, Caller::default(), timeout).await?;
+        let port = Typed::<M>::new(self.port.own().await);
+        let (answered, output) = port.operate(command, Caller::default(), timeout).await?;
         Ok(self.reply(&answered, output))
+    }
+
+    /// Turns tokens on, and returns the secret of the first one, which has all rights. Returns
+    /// `None` if they are on already. The future waits for a leader as long as that takes.
+    ///
+    /// [`submit`](Self::submit) and [`query`](Self::query) never need a token.
+    ///
+    /// # Errors
+    /// Returns an error if the server ends, or the cluster's feature level is too low.
+    pub fn enable_tokens(&self) -> impl Future<Output = Result<Option<String>, Error>> + use<M> {
+        let port = self.parts.port.clone();
+        async move { Ok(port.enable_tokens().await?) }
     }
 
     /// Runs a query with the given consistency. Even a sequential query sees everything that this
@@ -157,7 +170,7 @@ impl<M: StateMachine> Server<M> {
         let ask = Ask::Machine(M::Codec::encode(&query));
         drop(query);
         let read = Read { consistency, index, timeout: self.parts.timeout };
-        let (answered, output) = Typed::<M>::answer(self.parts.port.query(ask, read).await?)?;
+        let (answered, output) = Typed::<M>::answer(self.port.own().await.query(ask, read).await?)?;
         Ok(self.reply(&answered, output))
     }
 
@@ -304,7 +317,7 @@ impl<M: StateMachine> Server<M> {
     /// # Errors
     /// Returns an error if the server had to stop by itself.
     pub fn wait(self) -> Result<(), ServerError> {
-        let Parts { driving, http_done, listeners, .. } = self.parts;
+        let Parts { driving, http_done, listeners, port, .. } = self.parts;
         let result = task::block_on(driving);
         task::block_on(async {
             // All callers have been answered. The HTTP server sends these replies and ends.
@@ -318,6 +331,7 @@ impl<M: StateMachine> Server<M> {
             };
             let _ = future::timeout(CLOSING, closing).await;
         });
+        port.audit.iter().for_each(super::audit::Audit::drain);
         match result {
             Ok(result) => result.map_err(|stopped| ServerError::of_kind(stopped.kind(), &stopped)),
             Err(panic) => {

@@ -1,5 +1,6 @@
 //! The start of a server: its storage, its addresses, its cluster and its threads.
 
+use super::audit::Audit;
 use super::clock;
 use super::descriptors::Descriptors;
 use super::disks::{self, Kept, Traces, place, random};
@@ -7,6 +8,7 @@ use super::driver::{self, Driver, Wiring};
 use super::durability;
 use super::feed::Feeds;
 use super::flusher::Flusher;
+use super::gate::Gate;
 use super::inbox::{Event, Inbox};
 use super::machine::MachineThread;
 use super::native::Clients;
@@ -220,13 +222,13 @@ fn lose_unflushed(settings: &Settings, engine: &mut Engine<AnyDisk>) {
     tracing::warn!("server {}: {}: {said}", settings.id, place(settings));
 }
 
-/// Creates the engine on this storage.
+/// Creates the engine on this storage, and the gate for the tokens in it.
 fn engine(
     settings: &Settings,
     initial: &Configuration,
     kept: Kept,
     machine: &MachineType,
-) -> Result<Engine<AnyDisk>, ServerError> {
+) -> Result<(Engine<AnyDisk>, Gate), ServerError> {
     let own = crate::engine::Settings::default().with(&settings.given);
     let mut options = crate::engine::Options::with_settings(own);
     options.auto_replace = settings.auto_replace;
@@ -238,7 +240,9 @@ fn engine(
     let start = |mut storage: Storage<AnyDisk>| {
         fit_segments(settings, &own, &mut storage);
         let (options, now, machine) = (options.clone(), clock::now(), machine.clone());
-        Engine::new(settings.id, options, seed, now, storage, machine, initial.clone())
+        let engine =
+            Engine::new(settings.id, options, seed, now, storage, machine, initial.clone())?;
+        Ok((engine.logged_access()?, engine))
     };
     let Kept { storage, mut unflushed } = kept;
     let engine = match start(storage) {
@@ -250,7 +254,8 @@ fn engine(
         }
         started => started,
     };
-    let mut engine = engine.map_err(|e| ServerError::new(format!("{}: {e}", place(settings))))?;
+    let (access, mut engine) =
+        engine.map_err(|e| ServerError::new(format!("{}: {e}", place(settings))))?;
     let (committed, current) = (engine.committed_configuration(), engine.configuration());
     if let Some(line) = differing(&settings.given, committed, current) {
         let text = format!("server {}: {line}", settings.id);
@@ -267,7 +272,14 @@ fn engine(
             place(settings)
         );
     }
-    Ok(engine)
+    Ok((engine, Gate::new(access, settings.await_tokens, settings.token_connections)))
+}
+
+/// Opens the audit log, if there is one.
+fn audit(settings: &Settings) -> Result<Option<Audit>, ServerError> {
+    let Some(path) = &settings.audit else { return Ok(None) };
+    let failed = |e| ServerError::new(format!("cannot open the audit log {}: {e}", path.display()));
+    Audit::start(settings.id, path.clone()).map(Some).map_err(failed)
 }
 
 /// Starts a server: opens its storage, binds its addresses, joins its cluster.
@@ -290,6 +302,7 @@ pub(super) fn start(
     let initial = Configuration::bootstrap(settings.bootstrap.iter().cloned());
     // Before anything is created, so that a start at a port in use leaves no trace.
     let doors = Doors::open(&settings, &peer)?;
+    let audit = audit(&settings)?;
     let mut traces = Traces::of(&settings);
     let mut kept = disks::open(&settings, &mut traces)?;
     let http = doors.http.as_ref().map(|&(_, at)| at);
@@ -305,7 +318,7 @@ pub(super) fn start(
     // From here on, other servers may know this directory.
     traces.stay();
     let cluster = kept.storage.meta().cluster;
-    let engine = engine(&settings, &initial, kept, &machine)?;
+    let (engine, gate) = engine(&settings, &initial, kept, &machine)?;
     let door = Door::new(me, cluster, engine.configuration().clone());
     door.list(settings.bootstrap.iter().cloned());
     let (inbox, events) = Inbox::new();
@@ -332,13 +345,21 @@ pub(super) fn start(
         waiters: waiters.clone(),
         feeds: feeds.clone(),
         flags,
+        gate: gate.clone(),
     };
     let driver =
         Arc::new(Mutex::new(Some(Driver::new(engine, wiring, settings.durability, random()?))));
     let woken = (waiters, feeds.clone());
     let monitor = door.monitor.clone();
-    let port =
-        Arc::new(Port::new((id, machine), inbox.clone(), driver.clone(), views, woken, monitor));
+    let port = Arc::new(Port::new(
+        (id, machine),
+        inbox.clone(),
+        driver.clone(),
+        views,
+        woken,
+        monitor,
+        (gate, audit),
+    ));
     // Open as long as the driver runs. The tasks that serve sockets end when it is closed.
     let (running, ended) = async_channel::bounded::<()>(1);
     let descriptors = Descriptors::of_process();

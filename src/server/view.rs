@@ -141,6 +141,11 @@ impl Views {
         self.lock().1.status.clock
     }
 
+    /// Returns whether a leader is known.
+    pub(crate) fn has_leader(&self) -> bool {
+        self.lock().1.status.leader.is_some()
+    }
+
     /// Returns the latest view.
     pub(crate) fn get(&self) -> View {
         let view = self.lock().1.clone();

@@ -7,6 +7,7 @@
 //! - The session of an ephemeral key is open, and `parts` names the key.
 //! - A session without keys, watches, locks and a lock delay has no part.
 
+mod access;
 mod bounds;
 mod list;
 mod locks;
@@ -35,6 +36,7 @@ use copycat_engine::machine::{
 };
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use copycat_engine::planted_here;
+use copycat_protocol::access::{AccessError, Need, Rights, Visible};
 use imbl::{OrdMap, OrdSet};
 use locks::{Lock, Wish};
 use removed::{Local, Removed};
@@ -68,6 +70,8 @@ struct Record {
     expiry: Option<Expiry>,
     /// The session that the key is bound to; 0 if there is none.
     session: SessionId,
+    /// The name of the token of the last put.
+    author: Option<Arc<String>>,
 }
 
 /// A running TTL.
@@ -254,6 +258,7 @@ impl Store {
             place,
             expiry,
             session,
+            author: context.author().cloned(),
         });
         self.watches.tell(&key, &Change::Put { record: &record, created }, context);
         self.sizes.add(&record);
@@ -387,7 +392,7 @@ impl Store {
                 OperationOutput::Value(self.keys.get(key.as_slice()).map(|r| r.item(&key, true)))
             }
             Operation::List(scan) => {
-                let (items, next) = list::page(&self.keys, &scan);
+                let (items, next) = list::page(&self.keys, &scan, &Visible::ALL);
                 OperationOutput::Page { items, next }
             }
             Operation::Add { key, by } => {
@@ -510,10 +515,11 @@ impl Store {
         }
     }
 
-    fn list_locks(&self, after: Option<&[u8]>, limit: u64) -> Answer {
+    fn list_locks(&self, after: Option<&[u8]>, limit: u64, visible: &Visible) -> Answer {
         let start = after.map_or(Bound::Unbounded, Bound::Excluded);
         let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-        let mut rest = self.locks.range::<_, [u8]>((start, Bound::Unbounded));
+        let rest = self.locks.range::<_, [u8]>((start, Bound::Unbounded));
+        let mut rest = rest.filter(|(name, _)| visible.has(name));
         let (mut locks, mut listed) = (Vec::<LockView>::new(), 0);
         while locks.len() < limit
             && listed < LISTED
@@ -593,6 +599,10 @@ impl StateMachine for Store {
 
     fn level(command: &Command) -> u32 {
         command.level()
+    }
+
+    fn needs(command: &Command, need: &mut dyn FnMut(Need<'_>)) {
+        command.needs(need);
     }
 
     fn frees(command: &Command) -> bool {
@@ -695,6 +705,30 @@ impl StateMachine for Store {
     }
 
     fn query(&self, query: Query) -> Answer {
+        self.answer(query, &Visible::ALL)
+    }
+
+    fn query_with(&self, query: Query, sessions: &Sessions) -> Answer {
+        let mut answer = self.query(query);
+        locks::add_names(&mut answer, sessions);
+        answer
+    }
+
+    fn query_as(
+        &self,
+        query: Query,
+        sessions: &Sessions,
+        rights: Rights<'_>,
+    ) -> Result<Answer, AccessError> {
+        let mut answer = self.answer_as(query, rights)?;
+        locks::add_names(&mut answer, sessions);
+        Ok(answer)
+    }
+}
+
+impl Store {
+    /// Answers a query. Lists contain only the visible names.
+    fn answer(&self, query: Query, visible: &Visible) -> Answer {
         match query {
             Query::Get { key } => match self.keys.get(key.as_slice()) {
                 Some(record) => {
@@ -702,14 +736,19 @@ impl StateMachine for Store {
                 }
                 None => Answer::Value { item: None, changed: self.removed.last(&key) },
             },
-            Query::List(listing) => self.list(listing),
-            Query::Scan(scan) => self.scan(scan),
-            Query::Count { range, from } => self.count(&range, from),
+            Query::Meta { key } => {
+                let record = self.keys.get(key.as_slice());
+                let changed_by = record.and_then(|record| record.author.as_deref().cloned());
+                Answer::Meta { item: record.map(|record| record.item(&key, true)), changed_by }
+            }
+            Query::List(listing) => self.list(listing, visible),
+            Query::Scan(scan) => self.scan(scan, visible),
+            Query::Count { range, from } => self.count(&range, from, visible),
             Query::Lock { lock } => {
                 Answer::Lock(self.locks.get(&lock).map(|found| found.view(&lock)))
             }
             Query::Locks { after, limit } => {
-                self.list_locks(after.as_deref(), limit.min(list::ITEMS))
+                self.list_locks(after.as_deref(), limit.min(list::ITEMS), visible)
             }
             Query::Holdings { session, limit } => {
                 let limit = usize::try_from(limit.min(list::ITEMS)).unwrap_or(usize::MAX);
@@ -733,18 +772,12 @@ impl StateMachine for Store {
             }
             Query::LockState { lock, most } => self.lock_state(&lock, most),
             Query::LockStates { after, limit } => {
-                self.list_lock_states(after.as_deref(), limit.min(list::ITEMS))
+                self.list_lock_states(after.as_deref(), limit.min(list::ITEMS), visible)
             }
             Query::LockDelay { session } => {
                 Answer::LockDelay(self.parts.get(&session).map_or(0, |part| part.lock_delay_ms))
             }
         }
-    }
-
-    fn query_with(&self, query: Query, sessions: &Sessions) -> Answer {
-        let mut answer = self.query(query);
-        locks::add_names(&mut answer, sessions);
-        answer
     }
 }
 

@@ -1,6 +1,8 @@
 //! Ranges of keys: paginated lists in both directions, and counts.
 
 use super::{Answer, KeyRange, Keys, Listed, Listing, Record, Scan, Store};
+use copycat_protocol::access::Visible;
+use copycat_protocol::ranges::{Span, behind};
 use imbl::ordmap::RangedIter;
 use imbl::shared_ptr::DefaultSharedPtr;
 use std::ops::Bound;
@@ -12,52 +14,30 @@ pub(super) const ITEMS: u64 = 16 * 1024;
 const PAGE_BYTES: u64 = 4 * 1024 * 1024;
 /// Maximum number of keys that one query counts, which takes some 10 ms. The answer then says where
 /// to go on.
-const COUNTED: usize = 1_000_000;
-
-/// Returns the first possible key after all keys with this prefix, or `None` if there can be none.
-fn behind(prefix: &[u8]) -> Option<Vec<u8>> {
-    let last = prefix.iter().rposition(|&b| b != u8::MAX)?;
-    let mut next = prefix[..=last].to_vec();
-    next[last] += 1;
-    Some(next)
-}
+const COUNTED: u64 = 1_000_000;
 
 /// The keys in a range, in order. A list replaces this iterator to skip folded keys.
 type Found<'a> = RangedIter<'a, Arc<[u8]>, Arc<Record>, DefaultSharedPtr>;
 
-/// The bounds of a range of keys: the first possible key in it, and the first one behind it.
-struct Span {
-    first: Vec<u8>,
-    behind: Option<Vec<u8>>,
-}
-
-impl Span {
-    fn of(range: &KeyRange) -> Self {
-        let first = (&range.prefix).max(&range.start).clone();
-        let behind = behind(&range.prefix).into_iter().chain(range.end.clone()).min();
-        Self { first, behind }
-    }
-
-    /// Returns the keys in the range.
-    fn keys<'a>(&self, keys: &'a Keys) -> Found<'a> {
-        // The end may lie before the start.
-        let behind = self.behind.as_ref().map(|behind| behind.max(&self.first).as_slice());
-        let end = behind.map_or(Bound::Unbounded, Bound::Excluded);
-        keys.range::<_, [u8]>((Bound::Included(self.first.as_slice()), end))
-    }
+/// Returns the keys between two bounds.
+fn between<'a>(keys: &'a Keys, span: &Span) -> Found<'a> {
+    // The end may lie before the start.
+    let behind = span.behind.as_ref().map(|behind| behind.max(&span.first).as_slice());
+    let end = behind.map_or(Bound::Unbounded, Bound::Excluded);
+    keys.range::<_, [u8]>((Bound::Included(span.first.as_slice()), end))
 }
 
 /// Returns the keys in a range, in order.
 pub(super) fn within<'a>(keys: &'a Keys, range: &KeyRange) -> Found<'a> {
-    Span::of(range).keys(keys)
+    between(keys, &range.span())
 }
 
 /// Returns a page of keys, and the key at which the next one begins. Transactions contain lists, so
 /// no other bounds than those of `scan` apply here.
-pub(super) fn page(keys: &Keys, scan: &Scan) -> (Vec<Listed>, Option<Vec<u8>>) {
+pub(super) fn page(keys: &Keys, scan: &Scan, visible: &Visible) -> (Vec<Listed>, Option<Vec<u8>>) {
     let Scan { range, descending, separator, values, .. } = scan;
     let (mut items, mut bytes) = (Vec::new(), 0);
-    let mut span = Span::of(range);
+    let mut span = range.span();
     match &scan.from {
         // The next key in the order of bytes. `from` itself belongs to the page.
         Some(from) if *descending => {
@@ -67,8 +47,17 @@ pub(super) fn page(keys: &Keys, scan: &Scan) -> (Vec<Listed>, Option<Vec<u8>>) {
         Some(from) => span.first = span.first.max(from.clone()),
         None => {}
     }
-    let mut rest = span.keys(keys);
+    let mut rest = between(keys, &span);
     while let Some((key, record)) = if *descending { rest.next_back() } else { rest.next() } {
+        if let Some(hidden) = visible.hides(key) {
+            match &hidden.behind {
+                _ if *descending => span.behind = Some(hidden.first.clone()),
+                Some(next) => span.first.clone_from(next),
+                None => break,
+            }
+            rest = between(keys, &span);
+            continue;
+        }
         let folded = separator.as_ref().filter(|s| !s.is_empty()).and_then(|separator| {
             let level = range.prefix.len();
             let found = key[level..].windows(separator.len()).position(|w| w == separator)?;
@@ -91,44 +80,56 @@ pub(super) fn page(keys: &Keys, scan: &Scan) -> (Vec<Listed>, Option<Vec<u8>>) {
             Some(next) => span.first = next,
             None => break,
         }
-        rest = span.keys(keys);
+        rest = between(keys, &span);
     }
     (items, None)
 }
 
 impl Store {
     /// Answers a query for keys with a prefix.
-    pub(super) fn list(&self, listing: Listing) -> Answer {
+    pub(super) fn list(&self, listing: Listing, visible: &Visible) -> Answer {
         let Listing { prefix, start, limit, max_bytes, separator, values } = listing;
         let range = KeyRange::of_prefix(prefix);
-        self.scan(Scan {
-            range,
-            from: start,
-            descending: false,
-            limit,
-            max_bytes,
-            separator,
-            values,
-        })
+        let scan =
+            Scan { range, from: start, descending: false, limit, max_bytes, separator, values };
+        self.scan(scan, visible)
     }
 
     /// Answers a query for the keys in a range.
-    pub(super) fn scan(&self, mut scan: Scan) -> Answer {
+    pub(super) fn scan(&self, mut scan: Scan, visible: &Visible) -> Answer {
         (scan.limit, scan.max_bytes) = (scan.limit.min(ITEMS), scan.max_bytes.min(PAGE_BYTES));
-        let (items, next) = page(&self.keys, &scan);
+        let (items, next) = page(&self.keys, &scan, visible);
         Answer::Page { items, next }
     }
 
     /// Counts the keys in a range from this one on.
-    pub(super) fn count(&self, range: &KeyRange, from: Option<Vec<u8>>) -> Answer {
-        if *range == KeyRange::default() && from.is_none() {
+    pub(super) fn count(
+        &self,
+        range: &KeyRange,
+        from: Option<Vec<u8>>,
+        visible: &Visible,
+    ) -> Answer {
+        if *range == KeyRange::default() && from.is_none() && *visible == Visible::ALL {
             return Answer::Count { count: self.keys.len() as u64, next: None };
         }
-        let mut span = Span::of(range);
+        let mut span = range.span();
         span.first = span.first.max(from.unwrap_or_default());
-        let mut rest = span.keys(&self.keys);
-        let count = rest.by_ref().take(COUNTED).count() as u64;
-        Answer::Count { count, next: rest.next().map(|(key, _)| key.to_vec()) }
+        let mut rest = between(&self.keys, &span);
+        let mut count = 0;
+        while let Some((key, _)) = rest.next() {
+            match visible.hides(key).map(|hidden| &hidden.behind) {
+                None if count == COUNTED => {
+                    return Answer::Count { count, next: Some(key.to_vec()) };
+                }
+                None => count += 1,
+                Some(None) => break,
+                Some(Some(next)) => {
+                    span.first.clone_from(next);
+                    rest = between(&self.keys, &span);
+                }
+            }
+        }
+        Answer::Count { count, next: None }
     }
 }
 

@@ -3,6 +3,7 @@
 
 use super::{Context, Event, Keys, Listed, Operation, Output, Record, SessionId, Store};
 use super::{list, updates};
+use copycat_protocol::access::Visible;
 use std::sync::Arc;
 
 /// Returns a record with a value and nothing else, which is all that the rehearsal looks at.
@@ -16,6 +17,7 @@ fn drafted(value: &[u8]) -> Arc<Record> {
         place: 0,
         expiry: None,
         session: 0,
+        author: None,
     })
 }
 
@@ -85,7 +87,7 @@ impl Store {
                 Operation::Get { key } => {
                     keys.get(key.as_slice()).map_or(0, |record| record.value.len() as u64)
                 }
-                Operation::List(scan) => bytes_of(&list::page(&keys, scan).0),
+                Operation::List(scan) => bytes_of(&list::page(&keys, scan, &Visible::ALL).0),
             };
             left = left.checked_sub(read).ok_or(Output::ResultTooLarge)?;
         }

@@ -20,12 +20,12 @@ use copycat_engine::machine::{
 };
 use imbl::OrdMap;
 use serde_bytes::{ByteBuf, Bytes};
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 /// Version of the encoding, in the first byte. Snapshots of version 0.1.0 have a 1 here and end
-/// before the waits for locks. Those with a 2 end after them.
-const VERSION: u8 = 3;
+/// before the waits for locks. Those with a 2 end after them. Only with a 4, keys have authors.
+const VERSION: u8 = 4;
 
 /// Returns the number of puts among these operations.
 pub(super) fn puts_of(operations: &[Operation]) -> u32 {
@@ -137,7 +137,8 @@ type OwnedHead = (String, u64, u64, SessionId, Option<(u64, TimerId)>, bool);
 
 impl Frozen for FrozenStore {
     fn write(&self, writer: &mut SnapshotWriter) {
-        let version = if self.has_more() { VERSION } else { 2 };
+        let has_authors = self.keys.values().any(|record| record.author.is_some());
+        let version = if has_authors { VERSION } else { 2 + u8::from(self.has_more()) };
         writer.write(&(version, self.last_token, self.last_watch, self.keys.len() as u64));
         for (key, record) in &self.keys {
             let expiry = record.expiry.map(|Expiry { ttl_ms, timer }| (ttl_ms, timer));
@@ -145,6 +146,9 @@ impl Frozen for FrozenStore {
             let head: Head<'_> =
                 (content_type, *version, *created_index, *session, expiry, held.is_some());
             writer.write(&(Bytes::new(key), head));
+            if has_authors {
+                writer.write(&record.author.as_deref());
+            }
             if let Some(held) = held {
                 writer.write_reference(held);
                 writer.write(&record.place);
@@ -177,7 +181,7 @@ impl Frozen for FrozenStore {
         for (name, (place, wait)) in waits() {
             writer.write(&(Bytes::new(name), place, wait));
         }
-        if version == VERSION {
+        if version >= 3 {
             self.write_more(writer);
         }
     }
@@ -232,16 +236,30 @@ pub(super) fn read(reader: &mut SnapshotReader<'_>) -> Result<Store, SnapshotErr
         return Err(SnapshotError::Version(version));
     }
     let (mut records, mut wanted) = (Vec::new(), Vec::new());
+    let (has_authors, mut authors) = (version >= 4, BTreeMap::new());
     for _ in 0..count {
         let (key, head): (ByteBuf, OwnedHead) = reader.read()?;
         let (content_type, version, created_index, session, expiry, in_log) = head;
+        let author: Option<String> = if has_authors { reader.read()? } else { None };
+        let author = author.map(|name| {
+            Arc::clone(authors.entry(name).or_insert_with_key(|name| Arc::new(name.clone())))
+        });
         let held = if in_log { Some(reader.read_reference()?) } else { None };
         let value = if in_log { Vec::new() } else { reader.read::<ByteBuf>()?.into_vec() };
         let place = reader.read()?;
         wanted.extend(held.clone().map(|held| Wanted { held, place, at: records.len() }));
         let expiry = expiry.map(|(ttl_ms, timer)| Expiry { ttl_ms, timer });
-        let record =
-            Record { value, content_type, version, created_index, held, place, expiry, session };
+        let record = Record {
+            value,
+            content_type,
+            version,
+            created_index,
+            held,
+            place,
+            expiry,
+            session,
+            author,
+        };
         records.push((Arc::from(key.into_vec()), record));
     }
     fetch(wanted, &mut records, reader)?;
@@ -282,7 +300,7 @@ pub(super) fn read(reader: &mut SnapshotReader<'_>) -> Result<Store, SnapshotErr
             lock.restore_wait(place, wait);
         }
     }
-    if version == VERSION {
+    if version >= 3 {
         for _ in 0..reader.read::<u64>()? {
             let (name, more): (ByteBuf, More) = reader.read()?;
             if let Some(lock) = store.locks.get_mut(name.as_slice()) {

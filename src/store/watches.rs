@@ -66,6 +66,9 @@ impl Watches {
         let is_old = context.settings().is_none();
         let mut tell = |watchers: &Watchers| {
             for (&session, &watcher) in watchers {
+                if !context.may_read(session, key) {
+                    continue;
+                }
                 let fits = context.event_bytes() + change.value_bytes() <= VALUE_BYTES;
                 let values = watcher.values && (fits || is_old);
                 let watcher = Watcher { values, ..watcher };

@@ -28,7 +28,10 @@ pub use snapshots::{Backup, Compaction, SnapshotTaken};
 
 use crate::status::{Checks, ClusterView, SegmentView, ServerView, SettingsView};
 use async_trait::async_trait;
+use copycat_protocol::access::{Access, AccessChange, ClusterRight, Hash, Token, TokenId};
+use copycat_protocol::audit::Record;
 use serde_json::Value;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// A command or an event of any state machine.
@@ -100,6 +103,46 @@ pub trait Keys: Send + Sync {
     ) -> Result<Reply<WatchedLock>, Refusal>;
 }
 
+/// The interface to tokens, roles and the audit log. The rules of [`Backend`] apply here too.
+#[async_trait]
+pub trait Auth: Send + Sync {
+    /// Returns whether a caller without a token is certain to be let in.
+    fn is_open(&self) -> bool;
+
+    /// Recognises a caller by its secret, and checks its rate and its right to the cluster. Returns
+    /// its token, if that is known, and the verdict.
+    async fn admit(
+        &self,
+        secret: Option<&str>,
+        need: ClusterRight,
+    ) -> (Option<Arc<Token>>, Result<(), Refusal>);
+
+    /// Returns a backend whose requests are those of a token. It counts as a connection of that
+    /// token until it is dropped.
+    ///
+    /// # Errors
+    /// If the token has too many connections.
+    fn acting(&self, token: TokenId) -> Result<Arc<dyn Backend>, Refusal>;
+
+    /// Returns the roles and tokens as this server knows them, and the log time.
+    fn table(&self) -> (Arc<Access>, u64);
+
+    /// Changes roles or tokens.
+    async fn change(&self, change: AccessChange, timeout: Duration) -> Result<Reply<()>, Refusal>;
+
+    /// Returns a new secret and its hash.
+    ///
+    /// # Errors
+    /// If the system has no random numbers.
+    fn new_secret(&self) -> Result<(String, Hash), Refusal>;
+
+    /// Returns whether there is an audit log.
+    fn is_audited(&self) -> bool;
+
+    /// Adds a record to the audit log, without blocking.
+    fn audit(&self, record: &Record);
+}
+
 /// The interface to the backend that stores the data.
 ///
 /// Every future that is given a timeout completes within it by itself: this crate adds no second
@@ -110,6 +153,9 @@ pub trait Backend: Send + Sync + 'static {
     /// Returns the interface to keys and locks, or `None` if the state machine has none. Without
     /// it, the API has no endpoints for them.
     fn keys(&self) -> Option<&dyn Keys>;
+    /// Returns the interface to tokens, or `None` if the backend has none and is open to everybody.
+    fn auth(&self) -> Option<&dyn Auth>;
+
     /// Carries out a command of any state machine.
     async fn command(
         &self,

@@ -150,6 +150,17 @@ pub(crate) struct Key<'a> {
     /// The session that an ephemeral key belongs to.
     #[schema(required)]
     session: Option<u64>,
+    /// The name of the token that changed the key last. Only in the answer to `?meta` without
+    /// `wait`, while tokens are on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    changed_by: Option<String>,
+}
+
+impl Key<'_> {
+    pub(crate) fn by(self, changed_by: Option<String>) -> Self {
+        Self { changed_by, ..self }
+    }
 }
 
 impl<'a> From<&'a Item> for Key<'a> {
@@ -166,6 +177,7 @@ impl<'a> From<&'a Item> for Key<'a> {
             created_index: item.created_index,
             ttl_ms: Some(item.ttl_ms).filter(|&ms| ms > 0),
             session: Some(item.session).filter(|&session| session != 0),
+            changed_by: None,
         }
     }
 }

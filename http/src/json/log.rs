@@ -39,13 +39,17 @@ pub(crate) struct Entry {
     term: u64,
     /// Log time in milliseconds since the Unix epoch.
     time_ms: u64,
-    /// One of `initialize`, `configuration`, `command`, `tick`, `register`, `keep_alive` and
-    /// `unregister`.
+    /// One of `initialize`, `configuration`, `command`, `tick`, `register`, `keep_alive`,
+    /// `unregister` and `access`.
     kind: &'static str,
     /// The entry's compaction mode, such as `release` or `tombstone`.
     mode: &'static str,
     /// Size of the entry's data in bytes.
     bytes: u64,
+    /// The id of the token that submitted an entry without a session.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    token_id: Option<u64>,
     /// The command, if the entry holds one.
     #[schema(required, value_type = Option<Said>)]
     command: Option<Shown>,
@@ -53,9 +57,9 @@ pub(crate) struct Entry {
 
 impl From<&EntryView> for Entry {
     fn from(entry: &EntryView) -> Self {
-        let EntryView { index, term, time_ms, kind, mode, bytes, command } = entry;
+        let EntryView { index, term, time_ms, kind, mode, bytes, token_id, ref command } = *entry;
         let command = command.as_ref().and_then(encode::shown);
-        Self { index: *index, term: *term, time_ms: *time_ms, kind, mode, bytes: *bytes, command }
+        Self { index, term, time_ms, kind, mode, bytes, token_id, command }
     }
 }
 

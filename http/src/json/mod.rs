@@ -2,6 +2,7 @@
 //! inside the cluster can change without them.
 
 mod answers;
+pub(crate) mod auth;
 mod command;
 mod cond;
 mod dashboard;

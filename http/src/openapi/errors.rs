@@ -12,8 +12,13 @@ pub(super) const PLAIN: &[Code] = &[
     Code::Internal,
     Code::Overloaded,
 ];
-/// Errors of every request below `/v1`.
-pub(super) const API: &[Code] = &[Code::ForeignOrigin];
+/// Errors of every request below `/v1`, and for the metrics.
+pub(super) const API: &[Code] =
+    &[Code::Unauthenticated, Code::Forbidden, Code::ForeignOrigin, Code::NoLeader];
+/// Errors of changes of roles and tokens.
+pub(super) const AUTH: &[Code] = &[Code::AuthConflict, Code::LevelTooLow];
+pub(super) const NO_ROLE: &[Code] = &[Code::RoleNotFound];
+pub(super) const NO_TOKEN: &[Code] = &[Code::TokenNotFound];
 /// Errors of the backend.
 pub(super) const BACKEND: &[Code] = &[
     Code::BadRequest,
@@ -167,6 +172,7 @@ mod tests {
     use super::*;
     use crate::backend::{ConfigurationError, EndReason, Refusal, SessionError, Setting};
     use crate::problem::Problem;
+    use copycat_protocol::access::AccessError;
 
     /// Returns the refusal after this one in a hand-written sequence of all refusals.
     fn next(refusal: Option<Refusal>) -> Option<Refusal> {
@@ -214,7 +220,10 @@ mod tests {
                 C::LevelUnsupported(_) => Refusal::Configuration(C::LevelInUse(2)),
                 C::LevelInUse(_) => Refusal::Stateless,
             },
-            Refusal::Stateless => Refusal::Malformed,
+            Refusal::Stateless => Refusal::Access(AccessError::NoSuchRole),
+            Refusal::Access(AccessError::NoSuchRole) => Refusal::Access(AccessError::NoSuchToken),
+            Refusal::Access(AccessError::NoSuchToken) => Refusal::Access(AccessError::LastAdmin),
+            Refusal::Access(_) => Refusal::Malformed,
             Refusal::Malformed => Refusal::Internal,
             Refusal::Internal => return None,
         })
@@ -223,7 +232,9 @@ mod tests {
     #[test]
     fn every_backend_refusal_is_documented() {
         let (mut failure, mut told) = (next(None), Vec::new());
-        let known = [BACKEND, SESSION, NUMBERED, KEYED, POLLED, MEMBERS, READY].concat();
+        let known =
+            [BACKEND, SESSION, NUMBERED, KEYED, POLLED, MEMBERS, READY, AUTH, NO_ROLE, NO_TOKEN]
+                .concat();
         while let Some(one) = failure {
             for problem in [Problem::of_command(one, false), Problem::of_query(one)] {
                 assert!(known.contains(&problem.code()), "{one:?}");

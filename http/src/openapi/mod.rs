@@ -66,7 +66,13 @@ fn document(has_keys: bool) -> Value {
             "license": { "name": "Apache-2.0", "identifier": "Apache-2.0" },
         },
         "paths": paths,
-        "components": { "schemas": schemas, "headers": parameters::answer_headers() },
+        // The empty alternative is for a cluster whose tokens are off.
+        "security": [{ "token": [] }, {}],
+        "components": {
+            "schemas": schemas,
+            "headers": parameters::answer_headers(),
+            "securitySchemes": { "token": { "type": "http", "scheme": "bearer" } },
+        },
     })
 }
 

@@ -269,6 +269,11 @@ pub(super) fn path(name: &str) -> Value {
             json!({ "type": "string", "minLength": 1, "maxLength": 255 }),
         ),
         "session" => ("The session.", from_one()),
+        "id" => ("The token's id.", number()),
+        "role" => (
+            "The role's name.",
+            json!({ "type": "string", "pattern": "^[A-Za-z0-9][-_.@A-Za-z0-9]{0,63}$" }),
+        ),
         "watch" => ("The watch.", number()),
         "member" => ("The member's number.", number()),
         _ => ("", text()),

@@ -68,6 +68,15 @@ pub(super) fn all(has_keys: bool) -> Value {
     add::<json::NewCompaction>(&mut schemas);
     add::<json::Compaction>(&mut schemas);
     add::<json::Snapshot>(&mut schemas);
+    add::<json::auth::AuthSwitch>(&mut schemas);
+    add::<json::auth::AuthSwitched>(&mut schemas);
+    add::<json::auth::AuthChanged>(&mut schemas);
+    add::<json::auth::NewRole>(&mut schemas);
+    add::<json::auth::Roles>(&mut schemas);
+    add::<json::auth::NewToken>(&mut schemas);
+    add::<json::auth::CreatedToken>(&mut schemas);
+    add::<json::auth::Tokens>(&mut schemas);
+    add::<json::auth::Principal>(&mut schemas);
     schemas.sort_by(|(a, _), (b, _)| a.cmp(b));
     let named = |(name, schema)| (name, serde_json::to_value(schema).unwrap_or_default());
     let mut all: Map<String, Value> = schemas.into_iter().map(named).collect();

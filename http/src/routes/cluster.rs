@@ -1,13 +1,13 @@
 //! `/v1/cluster` and `/v1/server`: the state that this server knows without asking others, and
 //! changes of the cluster.
 
-use super::{App, Shared, number_in_path, of_server, stamped};
+use super::{Acting, App, number_in_path, of_server, stamped};
 use crate::backend::Change;
 use crate::json;
 use crate::params::Params;
 use crate::problem::Problem;
 use crate::value::read_json;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use copycat_protocol::HIGHEST_PRIORITY;
@@ -36,10 +36,7 @@ async fn carry_out(app: &App, change: Change, timeout: Duration) -> Result<Respo
     Ok(stamped(json::response(StatusCode::OK, &answer.output), &answer))
 }
 
-pub(super) async fn change(
-    State(app): State<Shared>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn change(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let uri = request.uri().clone();
     let (timeout, json::NewMemberType { kind, configuration, force }) = read(&app, request).await?;
     let id = number_in_path(&uri, 4, "member")?;
@@ -47,10 +44,7 @@ pub(super) async fn change(
     carry_out(&app, change, timeout).await
 }
 
-pub(super) async fn prefer(
-    State(app): State<Shared>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn prefer(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let uri = request.uri().clone();
     let (timeout, json::NewPriority { priority, configuration }) = read(&app, request).await?;
     let id = number_in_path(&uri, 4, "member")?;
@@ -59,16 +53,13 @@ pub(super) async fn prefer(
     carry_out(&app, Change::Priority { id, priority, configuration }, timeout).await
 }
 
-pub(super) async fn level(State(app): State<Shared>, uri: Uri) -> Result<Response, Problem> {
+pub(super) async fn level(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     Params::parse(uri.query(), READ)?.timeout()?;
     let level = json::Level::from(&app.backend.cluster());
     Ok(of_server(json::response(StatusCode::OK, &level), &app.backend.server()))
 }
 
-pub(super) async fn set_level(
-    State(app): State<Shared>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn set_level(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (timeout, json::NewLevel { level }) = read(&app, request).await?;
     let change = Change::Level(u32::try_from(level).unwrap_or(u32::MAX));
     let answer = app.backend.change_member(change, timeout).await;
@@ -76,7 +67,7 @@ pub(super) async fn set_level(
     Ok(stamped(json::response(StatusCode::OK, &json::Level::from(&answer.output)), &answer))
 }
 
-pub(super) async fn remove(State(app): State<Shared>, uri: Uri) -> Result<Response, Problem> {
+pub(super) async fn remove(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     let params = Params::parse(uri.query(), REMOVE)?;
     let (timeout, force) = (params.timeout()?, params.flag("force")?);
     let id = number_in_path(&uri, 4, "member")?;
@@ -90,24 +81,22 @@ pub(super) async fn remove(State(app): State<Shared>, uri: Uri) -> Result<Respon
     carry_out(&app, Change::Remove { id, configuration, force }, timeout).await
 }
 
-pub(super) async fn transfer(
-    State(app): State<Shared>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn transfer(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (timeout, json::NewLeader { member }) = read(&app, request).await?;
+    app.note(|subjects| subjects.add("member", member.to_string().as_bytes()));
     let answer = app.backend.transfer(member, timeout).await;
     let answer = answer.map_err(|failure| Problem::of_command(failure, true))?;
     let body = json::Leading { leader: answer.output, term: answer.term };
     Ok(stamped(json::response(StatusCode::OK, &body), &answer))
 }
 
-pub(super) async fn settings(State(app): State<Shared>, uri: Uri) -> Result<Response, Problem> {
+pub(super) async fn settings(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     Params::parse(uri.query(), READ)?.timeout()?;
     let server = app.backend.server();
     Ok(of_server(json::response(StatusCode::OK, &app.backend.settings()), &server))
 }
 
-pub(super) async fn set(State(app): State<Shared>, request: Request) -> Result<Response, Problem> {
+pub(super) async fn set(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (timeout, new) = read::<json::NewSettings>(&app, request).await?;
     let (named, configuration) = new.named()?;
     let answer = app.backend.change_settings(named, configuration, timeout).await;
@@ -116,13 +105,13 @@ pub(super) async fn set(State(app): State<Shared>, request: Request) -> Result<R
     Ok(stamped(json::response(StatusCode::OK, &answer.output), &answer))
 }
 
-pub(super) async fn cluster(State(app): State<Shared>, uri: Uri) -> Result<Response, Problem> {
+pub(super) async fn cluster(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     Params::parse(uri.query(), READ)?.timeout()?;
     let server = app.backend.server();
     Ok(of_server(json::response(StatusCode::OK, &app.backend.cluster()), &server))
 }
 
-pub(super) async fn server(State(app): State<Shared>, uri: Uri) -> Result<Response, Problem> {
+pub(super) async fn server(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     Params::parse(uri.query(), READ)?.timeout()?;
     let view = app.backend.server();
     Ok(of_server(json::response(StatusCode::OK, &view), &view))

@@ -2,7 +2,7 @@
 
 use super::holders::{named, stale};
 use super::submit::{at, internal, submit};
-use super::{App, Shared, locks, machine, stamped};
+use super::{Acting, App, locks, machine, stamped};
 use crate::backend::{Caller, Command, LockRequest, Output, Reply};
 use crate::caller::{Claims, is_known};
 use crate::fence::Fence;
@@ -11,7 +11,7 @@ use crate::json::{self, CommandAnswer, CommandRequest, Names, Object, Transactio
 use crate::params::Params;
 use crate::problem::Problem;
 use crate::value::read_json;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
 use copycat_protocol::Code;
@@ -44,7 +44,7 @@ fn large(problem: Problem) -> Problem {
 }
 
 pub(super) async fn transactions(
-    State(app): State<Shared>,
+    Acting(app): Acting,
     request: Request,
 ) -> Result<Response, Problem> {
     let (Asked { timeout, claims, fence }, body) = read(&app, request).await?;
@@ -61,10 +61,7 @@ pub(super) async fn transactions(
     Ok(stamped(json::response(StatusCode::OK, &body), &answer))
 }
 
-pub(super) async fn commands(
-    State(app): State<Shared>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn commands(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     if app.backend.keys().is_none() {
         return machine::command(&app, request).await;
     }

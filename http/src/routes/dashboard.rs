@@ -5,12 +5,12 @@
 //! twice a second and once for each event.
 
 use super::sse::{self, Said};
-use super::{Shared, accept, cluster, of_server};
+use super::{Acting, Shared, accept, cluster, of_server};
 use crate::backend::{Feed, Refusal};
 use crate::json::{self, Dashboard, DashboardDelta, DashboardState, FeedEvent};
 use crate::params::Params;
 use crate::problem::Problem;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use serde_json::{Map, Value};
@@ -29,10 +29,7 @@ struct Told {
     point: u64,
 }
 
-pub(super) async fn dashboard(
-    State(app): State<Shared>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn dashboard(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     Params::parse(request.uri().query(), cluster::READ)?.timeout()?;
     // Read before the state, so that an event in between is reported twice rather than never.
     let (last_event, _) = events(&app, None, Duration::ZERO).await.map_err(Problem::of_query)?;

@@ -1,23 +1,20 @@
 //! `GET /v1/sessions/{session}/events`: the events of a session, as a long poll or as a stream.
 
 use super::sse::{self, Said};
-use super::{App, InFlight, Shared, accept, sessions, stamped, wait};
+use super::{Acting, App, InFlight, Shared, accept, sessions, stamped, wait};
 use crate::backend::{Batch, Event, EventPage, Poll, Told};
 use crate::caller::Claims;
 use crate::json;
 use crate::params::Params;
 use crate::problem::Problem;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use std::time::Duration;
 
 pub(crate) const PARAMS: &[&str] = &["after", "wait", "timeout"];
 
-pub(super) async fn events(
-    State(app): State<Shared>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn events(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let headers = request.headers();
     let params = Params::parse(request.uri().query(), PARAMS)?;
     let session = sessions::in_path(request.uri())?;

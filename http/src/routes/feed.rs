@@ -1,12 +1,12 @@
 //! `GET /v1/cluster/events`: the events that this server saw, as a long poll or as a stream.
 
 use super::sse::{self, Said};
-use super::{Shared, accept, of_server, wait};
+use super::{Acting, accept, of_server, wait};
 use crate::backend::{ClusterEvent, Feed, Refusal};
 use crate::json;
 use crate::params::Params;
 use crate::problem::Problem;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use copycat_protocol::Code;
@@ -14,7 +14,7 @@ use std::time::Duration;
 
 pub(crate) const PARAMS: &[&str] = &["after", "wait", "timeout"];
 
-pub(super) async fn feed(State(app): State<Shared>, request: Request) -> Result<Response, Problem> {
+pub(super) async fn feed(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let headers = request.headers();
     let params = Params::parse(request.uri().query(), PARAMS)?;
     params.timeout()?;

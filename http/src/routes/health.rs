@@ -1,9 +1,8 @@
 //! `/livez`, `/readyz`, `/openapi.json`, and the home page.
 
-use super::{Shared, page};
+use super::{Acting, page};
 use crate::params::Params;
 use crate::problem::Problem;
-use axum::extract::State;
 use axum::http::{HeaderMap, HeaderName, Uri, header};
 use axum::response::{IntoResponse, Response};
 use copycat_protocol::Code;
@@ -17,7 +16,7 @@ pub(super) async fn live() -> &'static str {
 pub(crate) const READY: &[&str] = &["verbose", "timeout"];
 
 /// Returns `ok`, or an error that says what is missing. `?verbose` lists every check.
-pub(super) async fn ready(State(app): State<Shared>, uri: Uri) -> Result<String, Problem> {
+pub(super) async fn ready(Acting(app): Acting, uri: Uri) -> Result<String, Problem> {
     let params = Params::parse(uri.query(), READY)?;
     params.timeout()?;
     let verbose = params.flag("verbose")?;
@@ -42,14 +41,14 @@ pub(super) async fn ready(State(app): State<Shared>, uri: Uri) -> Result<String,
 
 /// Returns the OpenAPI document.
 pub(super) async fn openapi(
-    State(app): State<Shared>,
+    Acting(app): Acting,
 ) -> ([(HeaderName, &'static str); 1], &'static str) {
     ([(header::CONTENT_TYPE, "application/json")], (app.openapi)(app.backend.keys().is_some()))
 }
 
 /// Returns the dashboard to browsers. Other clients get a short introduction with examples, which
 /// use the address that the client itself used.
-pub(super) async fn home(State(app): State<Shared>, headers: HeaderMap) -> Response {
+pub(super) async fn home(Acting(app): Acting, headers: HeaderMap) -> Response {
     if page::wants_page(&headers) {
         return page::home(&app, &headers);
     }

@@ -1,18 +1,17 @@
 //! `GET /v1/server/history`: the figures of this server for the last minutes.
 
-use super::{Shared, compress, of_server};
+use super::{Acting, compress, of_server};
 use crate::history::KEPT;
 use crate::json;
 use crate::params::Params;
 use crate::problem::Problem;
-use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
 
 pub(crate) const PARAMS: &[&str] = &["after", "limit", "timeout"];
 
 pub(super) async fn history(
-    State(app): State<Shared>,
+    Acting(app): Acting,
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {

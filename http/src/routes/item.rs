@@ -26,10 +26,18 @@ pub(super) fn not_modified(version: Option<u64>, from: &Reply<()>) -> Response {
 }
 
 /// Returns a key's value or, with `meta`, everything about the key.
-pub(super) fn found(item: Item, meta: bool, from: &Reply<()>) -> Response {
+pub(super) fn found(
+    item: Item,
+    meta: bool,
+    changed_by: Option<String>,
+    from: &Reply<()>,
+) -> Response {
     let version = item.version;
-    let mut response =
-        if meta { json::response(StatusCode::OK, &json::Key::from(&item)) } else { raw(item) };
+    let mut response = if meta {
+        json::response(StatusCode::OK, &json::Key::from(&item).by(changed_by))
+    } else {
+        raw(item)
+    };
     response.headers_mut().insert(header::ETAG, etag(version));
     stamped(response, from)
 }

@@ -1,7 +1,7 @@
 //! `/v1/kv/{key}`, and `/v1/kv?key=…` for keys whose path a client would normalise: single keys.
 
 use super::submit::{at, internal, mismatch, returned, submit};
-use super::{App, Shared, item, list, locate, post, remove, stamped, wait};
+use super::{Acting, App, item, list, locate, post, remove, stamped, wait};
 use crate::backend::{Answer, Command, Output, Query};
 use crate::caller::Claims;
 use crate::conditions::{self, Found, ReadConditions, etag};
@@ -12,7 +12,7 @@ use crate::key;
 use crate::params::Params;
 use crate::problem::Problem;
 use crate::value::{content_type, read_value};
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
@@ -73,10 +73,7 @@ pub(super) async fn by_path(app: &App, request: Request) -> Result<Response, Pro
 }
 
 /// Handles `/v1/kv?key=…` and `/v1/kv?prefix=…`.
-pub(super) async fn by_query(
-    State(app): State<Shared>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn by_query(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let allowed = [READ_NAMED, PUT_NAMED, DELETE_NAMED, post::NAMED];
     let allowed = self::allowed(request.method(), allowed)?;
     let params = Params::parse(request.uri().query(), allowed)?;
@@ -204,15 +201,20 @@ async fn get(
         return Err(Problem::bad_request("after", "needs wait"));
     }
     let conditions = ReadConditions::parse(headers)?;
-    let answer = app.keys()?.query(Query::Get { key }, read).await.map_err(Problem::of_query)?;
+    let query = if meta && app.token.is_some() { Query::Meta { key } } else { Query::Get { key } };
+    let answer = app.keys()?.query(query, read).await.map_err(Problem::of_query)?;
     let (output, from) = answer.split();
-    let Answer::Value { item, .. } = output else { return Err(Problem::internal()) };
+    let (item, changed_by) = match output {
+        Answer::Value { item, .. } => (item, None),
+        Answer::Meta { item, changed_by } => (item, changed_by),
+        _ => return Err(Problem::internal()),
+    };
     let Some(item) = item else { return Ok(item::missing(&from)) };
     Ok(match conditions.of(item.version) {
         Found::Mismatch => {
             at(conditions::explained(mismatch(Some(item.version)), headers), &from).into_response()
         }
         Found::NotModified => item::not_modified(Some(item.version), &from),
-        Found::Send => item::found(item, meta, &from),
+        Found::Send => item::found(item, meta, changed_by, &from),
     })
 }

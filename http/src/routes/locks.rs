@@ -3,7 +3,7 @@
 use super::holders::{described, held, limit_mismatch, lock_not_found, stale, would_deadlock};
 use super::paging::{self, Page};
 use super::submit::{at, internal, submit};
-use super::{App, Shared, item, sessions, stamped, wait};
+use super::{Acting, App, item, sessions, stamped, wait};
 use crate::backend::{
     Answer, Caller, Command, LockMode, LockOutput, LockRequest, LockState, Output, Permits, Query,
     Read, Reply, WatchedLock,
@@ -16,7 +16,7 @@ use crate::name;
 use crate::params::Params;
 use crate::problem::Problem;
 use crate::value::read_lock_value;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use std::time::Duration;
@@ -46,10 +46,7 @@ fn permits(params: &Params) -> Result<Option<Permits>, Problem> {
         .map_err(Problem::from)
 }
 
-pub(super) async fn acquire(
-    State(app): State<Shared>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn acquire(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
     let params = Params::parse(parts.uri.query(), ACQUIRE)?;
     let name = name::from_path(parts.uri.path())?;
@@ -92,6 +89,7 @@ pub(super) async fn ask(
     let known = is_known(&caller);
     // The wait is a part of the command. A server that shortened it to another limit would take a
     // repeat for another command.
+    app.note(|subjects| subjects.add("lock", &request.lock));
     let most = if known { Duration::MAX } else { app.config.wait };
     let wait = request.wait.map(|wait| wait.min(most)).filter(|wait| !wait.is_zero());
     let answer = app.keys()?.lock(LockRequest { wait, ..request }, caller, timeout).await;
@@ -123,10 +121,7 @@ pub(super) async fn not_granted(
     })
 }
 
-pub(super) async fn set_value(
-    State(app): State<Shared>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn set_value(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
     let params = Params::parse(parts.uri.query(), VALUE)?;
     let name = name::from_path(parts.uri.path())?;
@@ -141,7 +136,7 @@ pub(super) async fn set_value(
 }
 
 pub(super) async fn release(
-    State(app): State<Shared>,
+    Acting(app): Acting,
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
@@ -156,7 +151,7 @@ pub(super) async fn release(
 }
 
 pub(super) async fn revoke(
-    State(app): State<Shared>,
+    Acting(app): Acting,
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
@@ -170,7 +165,7 @@ pub(super) async fn revoke(
 }
 
 pub(super) async fn dismiss(
-    State(app): State<Shared>,
+    Acting(app): Acting,
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
@@ -185,7 +180,7 @@ pub(super) async fn dismiss(
 }
 
 pub(super) async fn list(
-    State(app): State<Shared>,
+    Acting(app): Acting,
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
@@ -204,7 +199,7 @@ pub(super) async fn list(
 }
 
 pub(super) async fn one(
-    State(app): State<Shared>,
+    Acting(app): Acting,
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
@@ -261,7 +256,7 @@ fn missing(from: &Reply<()>) -> Response {
 }
 
 pub(super) async fn verify(
-    State(app): State<Shared>,
+    Acting(app): Acting,
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {

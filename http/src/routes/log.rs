@@ -1,13 +1,12 @@
 //! `GET /v1/log` and `GET /v1/log/entries`: this server's own log, read without asking others.
 
 use super::paging::limit;
-use super::{Shared, cluster, of_server};
+use super::{Acting, cluster, of_server};
 use crate::backend::Refusal;
 use crate::json;
 use crate::params::Params;
 use crate::problem::Problem;
 use async_io::Timer;
-use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use futures_lite::FutureExt;
@@ -30,7 +29,7 @@ async fn within<T>(
     read.or(late).await.map_err(Problem::of_query)
 }
 
-pub(super) async fn log(State(app): State<Shared>, uri: Uri) -> Result<Response, Problem> {
+pub(super) async fn log(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     let timeout = Params::parse(uri.query(), cluster::READ)?.timeout()?;
     let segments = within(timeout, app.backend.segments()).await?;
     let server = app.backend.server();
@@ -38,7 +37,7 @@ pub(super) async fn log(State(app): State<Shared>, uri: Uri) -> Result<Response,
     Ok(of_server(response, &server))
 }
 
-pub(super) async fn entries(State(app): State<Shared>, uri: Uri) -> Result<Response, Problem> {
+pub(super) async fn entries(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     let params = Params::parse(uri.query(), ENTRIES)?;
     let (limit, timeout) = (limit(&params)?, params.timeout()?);
     let from = params.number("from")?.unwrap_or(0).max(1);

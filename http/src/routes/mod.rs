@@ -2,6 +2,7 @@
 
 mod accept;
 mod admission;
+mod auth;
 pub(crate) mod cluster;
 pub(crate) mod commands;
 mod compress;
@@ -31,6 +32,7 @@ pub(crate) mod snapshots;
 mod sse;
 mod stream;
 mod submit;
+pub(crate) mod visit;
 mod wait;
 pub(crate) mod watches;
 
@@ -49,11 +51,13 @@ use crate::timing::Arrival;
 use admission::{Admission, InFlight};
 use axum::Router;
 use axum::body::Body;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, any, delete, get, post, put};
 use copycat_protocol::Code;
+use copycat_protocol::access::Token;
+use copycat_protocol::audit::Subjects;
 use futures_lite::FutureExt;
 use http_body::Body as _;
 use observe::Observed;
@@ -61,9 +65,10 @@ use std::collections::hash_map::RandomState;
 use std::hash::BuildHasher;
 use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 use tower::Service;
+use visit::{Acting, Visit, Visitor};
 
 const INDEX: HeaderName = HeaderName::from_static("copycat-index");
 const TERM: HeaderName = HeaderName::from_static("copycat-term");
@@ -77,12 +82,17 @@ const RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resour
 /// Maximum length of a request id that is accepted from a client, in bytes.
 const REQUEST_ID_BYTES: usize = 128;
 
-/// The state that handlers share.
+/// The state that handlers share. A connection with a token or an audit log has its own copy.
+#[derive(Clone)]
 pub(crate) struct App {
     pub(crate) backend: Arc<dyn Backend>,
-    pub(crate) config: HttpConfig,
+    /// The token with which the backend acts.
+    token: Option<Arc<Token>>,
+    /// The subjects of the current request, if there is an audit log.
+    subjects: Option<Arc<Mutex<Subjects>>>,
+    pub(crate) config: Arc<HttpConfig>,
     /// Generates the numbers of event streams.
-    pub(crate) streams: Numbers,
+    pub(crate) streams: Arc<Numbers>,
     pub(crate) history: Arc<History>,
     slow: Arc<Slow>,
     budget: Arc<Budget>,
@@ -114,6 +124,7 @@ type Shared = Arc<App>;
 #[derive(Clone)]
 pub(crate) struct Api {
     router: Router,
+    anonymous: Shared,
     backend: Arc<dyn Backend>,
     guard: Arc<Guard>,
     ids: Arc<Numbers>,
@@ -138,20 +149,33 @@ impl Api {
         let slow = Arc::new(Slow::new(config.slow));
         let has_keys = backend.keys().is_some();
         let routes = routes().into_iter().filter(|(path, _)| has_keys || !is_of_keys(path));
+        let anonymous = Arc::new(App {
+            backend: backend.clone(),
+            token: None,
+            subjects: None,
+            config: Arc::new(config),
+            streams: Arc::default(),
+            history: history.clone(),
+            slow: slow.clone(),
+            budget,
+            openapi,
+        });
         let router = routes
             .fold(Router::new(), |router, (path, methods)| router.route(path, methods))
             .fallback(other)
             .method_not_allowed_fallback(async || Problem::method_not_allowed())
-            .with_state(Arc::new(App {
-                backend: backend.clone(),
-                config,
-                streams: Numbers::default(),
-                history: history.clone(),
-                slow: slow.clone(),
-                budget,
-                openapi,
-            }));
-        Self { router, backend, guard, ids: Arc::default(), served_by, admission, history, slow }
+            .with_state(anonymous.clone());
+        Self {
+            router,
+            anonymous,
+            backend,
+            guard,
+            ids: Arc::default(),
+            served_by,
+            admission,
+            history,
+            slow,
+        }
     }
 
     /// Checks whether a request is allowed, and returns its slot. Probes are always answered:
@@ -177,14 +201,19 @@ impl Api {
         mut request: Request,
         share: &Share,
         arrival: &Arrival,
+        visitor: &Visitor,
     ) -> Response {
         let id = self.ids.id(request.headers());
         let mut observed = Observed::new(&request);
         let command = !request.method().is_safe() && request.uri().path() != queries::PATH;
         let is_api = is_api(request.uri().path());
-        let checked = self
+        let mut visit = Visit::new((&self.anonymous, visitor), &request, &id, || observed.key());
+        let mut checked = self
             .admit(&request)
             .and_then(|place| observed.take_trace(&mut request).map(|()| place));
+        if is_api && checked.is_ok() {
+            checked = visit.admit(&mut request).await.and(checked);
+        }
         let mut response = match checked {
             Ok(place) => {
                 // A clone for responses that continue after the handler has returned.
@@ -206,6 +235,7 @@ impl Api {
             let policy = HeaderValue::from_static("same-origin");
             response.headers_mut().insert(RESOURCE_POLICY, policy);
         }
+        visit.end(&response);
         self.account(observed, arrival, &id, &mut response).await;
         self.sign(&mut response, id);
         response
@@ -275,6 +305,12 @@ fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
         ("/readyz", get(health::ready)),
         ("/openapi.json", get(health::openapi)),
         (METRICS, get(monitoring::metrics)),
+        ("/v1/auth", post(auth::switch)),
+        ("/v1/auth/self", get(auth::own)),
+        ("/v1/auth/roles", get(auth::roles)),
+        ("/v1/auth/roles/{role}", get(auth::role).put(auth::put_role).delete(auth::delete_role)),
+        ("/v1/auth/tokens", get(auth::tokens).post(auth::create_token)),
+        ("/v1/auth/tokens/{id}", get(auth::token).delete(auth::revoke)),
         ("/v1/cluster", get(cluster::cluster)),
         ("/v1/cluster/events", get(feed::feed)),
         ("/v1/cluster/view", get(monitoring::view)),
@@ -343,7 +379,7 @@ fn panicked(command: bool, id: &HeaderValue) -> Response {
 
 /// Handles requests that match no route. Keys are among them, because the router would decode and
 /// match them in its own way.
-async fn other(State(app): State<Shared>, request: Request) -> Response {
+async fn other(Acting(app): Acting, request: Request) -> Response {
     if request.uri().path().starts_with("/v1/")
         && let Err(problem) = app.keys()
     {

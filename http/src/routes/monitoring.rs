@@ -1,6 +1,6 @@
 //! Pages for monitoring: `/metrics`, `/v1/server/slow` and `/v1/cluster/view`.
 
-use super::{App, Shared, accept, compress, of_server};
+use super::{Acting, App, accept, compress, of_server};
 use crate::backend::{Refusal, Report};
 use crate::json::{self, ClusterReport, ServerReport};
 use crate::metrics::{self, Format};
@@ -9,7 +9,6 @@ use crate::problem::Problem;
 use crate::slow::KEPT;
 use crate::timing::micros;
 use async_io::Timer;
-use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::Response;
 use serde_json::Value;
@@ -27,7 +26,7 @@ const PAUSE: Duration = Duration::from_millis(50);
 const SILENCE: Duration = Duration::from_secs(1);
 
 /// Returns the measurements of this server in one of Prometheus's text formats.
-pub(super) async fn metrics(State(app): State<Shared>, headers: HeaderMap) -> Response {
+pub(super) async fn metrics(Acting(app): Acting, headers: HeaderMap) -> Response {
     let open = accept::names(&headers, metrics::OPEN_METRICS);
     let format = if open { Format::OpenMetrics } else { Format::Prometheus };
     let text = metrics::text(&*app.backend, &app.history, format);
@@ -38,7 +37,7 @@ pub(super) async fn metrics(State(app): State<Shared>, headers: HeaderMap) -> Re
 }
 
 pub(super) async fn slow(
-    State(app): State<Shared>,
+    Acting(app): Acting,
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
@@ -54,7 +53,7 @@ pub(super) async fn slow(
     Ok(of_server(response, &app.backend.server()))
 }
 
-pub(super) async fn view(State(app): State<Shared>, uri: Uri) -> Result<Response, Problem> {
+pub(super) async fn view(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     let params = Params::parse(uri.query(), VIEW)?;
     let (timeout, all) = (params.timeout()?, params.flag("all")?);
     let until = Instant::now() + timeout;

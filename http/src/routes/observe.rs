@@ -68,7 +68,7 @@ impl Observed {
     }
 
     /// Returns the key or the lock that the URL names.
-    fn key(&self) -> Option<Vec<u8>> {
+    pub(super) fn key(&self) -> Option<Vec<u8>> {
         let path = self.uri.path();
         if path.starts_with(key::PATH) {
             return key::from_path(path).ok();

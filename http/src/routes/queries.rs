@@ -1,24 +1,21 @@
 //! `POST /v1/queries`: queries as JSON.
 
 use super::listing::Listing;
-use super::{Shared, count, machine, stamped};
+use super::{Acting, count, machine, stamped};
 use crate::backend::{Answer, Query};
 use crate::json::decode;
 use crate::json::{self, Object, QueryAnswer, QueryRequest};
 use crate::params::Params;
 use crate::problem::Problem;
 use crate::value::read_json;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
 
 pub(crate) const PATH: &str = "/v1/queries";
 pub(crate) const PARAMS: &[&str] = &["timeout"];
 
-pub(super) async fn queries(
-    State(app): State<Shared>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn queries(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     if app.backend.keys().is_none() {
         return machine::query(&app, request).await;
     }

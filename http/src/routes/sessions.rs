@@ -1,7 +1,7 @@
 //! `/v1/sessions`: registers, lists, keeps alive and ends sessions.
 
 use super::paging::{self, Page};
-use super::{Shared, locate, number_in_path, stamped};
+use super::{Acting, locate, number_in_path, stamped};
 use crate::backend::SessionView;
 use crate::caller::{Claims, real};
 use crate::cursor;
@@ -10,7 +10,7 @@ use crate::json;
 use crate::params::{Params, bad_duration};
 use crate::problem::Problem;
 use crate::value::read_json;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
 use std::ops::RangeInclusive;
@@ -44,10 +44,7 @@ pub(super) fn at_place(uri: &Uri, place: usize) -> Result<u64, Problem> {
     real("session", Some(session)).map(|_| session)
 }
 
-pub(super) async fn register(
-    State(app): State<Shared>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn register(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
     let params = Params::parse(parts.uri.query(), COMMAND)?;
     let timeout = params.timeout()?;
@@ -96,7 +93,7 @@ fn session_timeout(given: Option<&str>) -> Result<Duration, Problem> {
 }
 
 pub(super) async fn list(
-    State(app): State<Shared>,
+    Acting(app): Acting,
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
@@ -119,7 +116,7 @@ pub(super) async fn list(
 }
 
 pub(super) async fn one(
-    State(app): State<Shared>,
+    Acting(app): Acting,
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
@@ -137,10 +134,7 @@ fn unnumbered(uri: &Uri, headers: &HeaderMap) -> Result<(u64, Duration), Problem
     Ok((session, params.timeout()?))
 }
 
-pub(super) async fn keep_alive(
-    State(app): State<Shared>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn keep_alive(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
     let (session, timeout) = unnumbered(&parts.uri, &parts.headers)?;
     let body = read_json(&app.config, &parts.headers, body).await?;
@@ -151,7 +145,7 @@ pub(super) async fn keep_alive(
 }
 
 pub(super) async fn unregister(
-    State(app): State<Shared>,
+    Acting(app): Acting,
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {

@@ -1,12 +1,12 @@
 //! `/v1/snapshots` and `/v1/log/compactions`: the snapshots and the log of this server.
 
-use super::{INDEX, InFlight, Shared, TERM, cluster, locate, of_server};
+use super::{Acting, INDEX, InFlight, TERM, cluster, locate, of_server};
 use crate::backend::Refusal;
 use crate::json;
 use crate::params::Params;
 use crate::problem::Problem;
 use axum::body::Body;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use bytes::Bytes;
@@ -18,10 +18,7 @@ pub(crate) const PARAMS: &[&str] = &["timeout"];
 pub(crate) const LATEST: &str = "/v1/snapshots/latest";
 pub(crate) const KIND: &str = "application/octet-stream";
 
-pub(super) async fn compact(
-    State(app): State<Shared>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn compact(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (timeout, json::NewCompaction { kind }) = cluster::read(&app, request).await?;
     let done =
         app.backend.compact(kind == json::CompactionKind::Major, timeout).await.map_err(problem)?;
@@ -29,7 +26,7 @@ pub(super) async fn compact(
     Ok(of_server(response, &app.backend.server()))
 }
 
-pub(super) async fn take(State(app): State<Shared>, request: Request) -> Result<Response, Problem> {
+pub(super) async fn take(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let timeout = Params::parse(request.uri().query(), PARAMS)?.timeout()?;
     let taken = app.backend.take_snapshot(timeout).await.map_err(problem)?;
     let status = if taken.new { StatusCode::CREATED } else { StatusCode::OK };
@@ -44,10 +41,7 @@ pub(super) async fn take(State(app): State<Shared>, request: Request) -> Result<
 
 /// Streams the backup as fast as the client reads it. The request's slot is released with the body.
 /// If the backup fails midway, the connection is closed, and the backup lacks its end.
-pub(super) async fn latest(
-    State(app): State<Shared>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn latest(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let timeout = Params::parse(request.uri().query(), PARAMS)?.timeout()?;
     app.check_room()?;
     let place = request.extensions().get::<InFlight>().cloned();

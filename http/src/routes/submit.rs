@@ -18,6 +18,7 @@ pub(super) async fn submit(
     caller: Caller,
     timeout: Duration,
 ) -> Result<Reply<Output>, Problem> {
+    app.note_command(&command);
     if reads(&command) {
         app.check_room()?;
     }

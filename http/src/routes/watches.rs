@@ -1,7 +1,7 @@
 //! `/v1/sessions/{session}/watches`: the changes that a session is notified of.
 
 use super::submit::{internal, submit};
-use super::{Shared, locate, number_in_path, sessions, stamped};
+use super::{Acting, locate, number_in_path, sessions, stamped};
 use crate::backend::{Command, Output};
 use crate::caller::Claims;
 use crate::json::decode;
@@ -9,16 +9,13 @@ use crate::json::{self, Object};
 use crate::params::Params;
 use crate::problem::Problem;
 use crate::value::read_json;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
 
 pub(crate) const PARAMS: &[&str] = &["timeout"];
 
-pub(super) async fn watch(
-    State(app): State<Shared>,
-    request: Request,
-) -> Result<Response, Problem> {
+pub(super) async fn watch(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();
     let params = Params::parse(parts.uri.query(), PARAMS)?;
     let session = sessions::in_path(&parts.uri)?;
@@ -37,7 +34,7 @@ pub(super) async fn watch(
 }
 
 pub(super) async fn unwatch(
-    State(app): State<Shared>,
+    Acting(app): Acting,
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {

@@ -6,6 +6,7 @@ use super::timer::HeadTimer;
 use super::unread;
 use super::watch::{Order, Place};
 use crate::routes::Api;
+use crate::routes::visit::Visitor;
 use async_std::net::TcpStream;
 use axum::body::Body;
 use axum::http::{HeaderValue, header};
@@ -38,6 +39,7 @@ fn matters(request: &Request<Incoming>) -> bool {
 pub(super) async fn run(stream: TcpStream, api: Api, place: Place) {
     let watched = place.watched.clone();
     let _connected = api.history.connect();
+    let visitor = &Visitor::new(place.address);
     let service = service_fn(|request: Request<Incoming>| {
         let (api, watched) = (api.clone(), watched.clone());
         // Set before hyper reads on, which it does before it first polls the future below.
@@ -50,7 +52,8 @@ pub(super) async fn run(stream: TcpStream, api: Api, place: Place) {
                 true => Body::empty(),
                 false => Body::new(TimedBody { inner, watched, ended: false }),
             });
-            let mut response = api.handle(request, &connection.share, &connection.arrival).await;
+            let mut response =
+                api.handle(request, &connection.share, &connection.arrival, visitor).await;
             // The client may still be sending the body, so the next request cannot be found.
             if connection.unread.load(Ordering::Relaxed) {
                 response

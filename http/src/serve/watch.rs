@@ -157,7 +157,7 @@ impl Connections {
 #[derive(Debug)]
 pub(super) struct Place {
     id: u64,
-    address: IpAddr,
+    pub(super) address: IpAddr,
     connections: Arc<Connections>,
     pub(super) watched: Arc<Watched>,
 }

@@ -183,6 +183,10 @@ impl Keys for Fake {
 
 #[async_trait]
 impl Backend for Fake {
+    fn auth(&self) -> Option<&dyn copycat_http::Auth> {
+        None
+    }
+
     fn keys(&self) -> Option<&dyn Keys> {
         (!self.keyless).then_some(self)
     }

@@ -83,6 +83,9 @@ impl Core {
             Err(refusal) if command => self.command_refused(now, place, refusal),
             Err(Refusal::Malformed) => self.answered(place, 0, Err(Error::Malformed)),
             Err(Refusal::TooLarge) => self.answered(place, 0, Err(Error::TooLarge)),
+            Err(Refusal::Access(error)) if !error.is_passing() => {
+                self.answered(place, 0, Err(Error::Access(error)));
+            }
             Err(refusal) => {
                 self.order.unsent(place);
                 self.queries.insert(place);
@@ -122,6 +125,13 @@ impl Core {
                 // has its number.
                 payload.uncertain = false;
                 self.failing.insert(place, Error::Malformed);
+                return;
+            }
+            Refusal::Access(error) if error.is_passing() => {}
+            Refusal::Access(_) | Refusal::Configuration(_) => {
+                // An earlier attempt may have been applied before the token lost its right.
+                let error = if payload.uncertain { Error::Unknown } else { refusal.into() };
+                self.failing.insert(place, error);
                 return;
             }
             Refusal::StorageFull if !payload.uncertain => {

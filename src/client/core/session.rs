@@ -198,6 +198,10 @@ impl Core {
             }
             (About::Unregister, Ok(_) | Err(Refusal::Session(_))) => self.end(Error::Closed),
             (About::KeepAlive { .. }, Err(Refusal::Session(error))) => self.lose(error.into()),
+            (_, Err(Refusal::Access(error))) if !error.is_passing() => {
+                self.end(Error::Access(error));
+            }
+            (_, Err(Refusal::Configuration(error))) => self.end(Error::Configuration(error)),
             (_, refused) => {
                 match &mut self.phase {
                     Phase::Absent { asked } => *asked = false,

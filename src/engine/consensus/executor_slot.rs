@@ -7,10 +7,12 @@
 //! executor waits. Entries count as applied only when it is back.
 
 use super::{Applied, Engine, Fatal, Refusal, RoleState};
-use crate::machine::{ApplyError, Executor, Live, Replica, StateMachine};
+use crate::machine::{ApplyError, Executor, Live, Replica, StateMachine, changed_access};
 use crate::sessions::{Sessions, Submit};
+use copycat_protocol::access::Access;
 use copycat_protocol::{Index, Now, RequestId};
 use copycat_storage::{Disk, Entry};
+use std::sync::Arc;
 
 /// The part of the state that is also known while the executor is out.
 #[derive(Clone, Copy, Debug, Default)]
@@ -125,6 +127,31 @@ impl<D: Disk> Engine<D> {
         self.executor_slot.resident().map(Replica::sessions)
     }
 
+    /// Returns the roles and tokens, or `None` while they are lent out.
+    pub fn access(&self) -> Option<&Arc<Access>> {
+        self.executor_slot.resident().map(Replica::access)
+    }
+
+    /// Returns the roles and tokens at the end of the log, whether or not that is committed. A
+    /// server that starts without a majority knows by them whom to show its state.
+    ///
+    /// # Errors
+    /// Returns an error if the log cannot be read.
+    ///
+    /// # Panics
+    /// Panics if the executor is lent out.
+    pub fn logged_access(&self) -> Result<Access, Fatal> {
+        let (mut access, mut time) = (Access::clone(self.state().access()), self.state().time());
+        for index in self.applied() + 1..=self.storage.last_index() {
+            let Some(entry) = self.storage.get(index)? else { continue };
+            time = time.max(entry.time);
+            if let Some(Ok(changed)) = changed_access(&access, &entry, time) {
+                access = changed;
+            }
+        }
+        Ok(access)
+    }
+
     /// Returns the [figures](StateMachine::figures) of the state machine, or `None` while it is
     /// lent out.
     pub fn figures(&self) -> Option<Vec<(&'static str, u64)>> {
@@ -233,7 +260,7 @@ impl<D: Disk> Engine<D> {
 
     /// Returns whether this leader can judge sequence numbers, idempotency keys and sessions. For
     /// that, the executor must be here and have applied everything that earlier leaders logged.
-    fn can_check_sessions(&self) -> bool {
+    pub(super) fn can_check_sessions(&self) -> bool {
         let RoleState::Leader(leader) = &self.role else { return false };
         self.executor_slot
             .resident()

@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) enum Task {
     /// Answer a question.
     Ask(Ask),
-    /// Judge a submission again, because its session was not known.
+    /// Judge a submission again, because its session was not known or its caller not allowed.
     Submit(Submit),
 }
 
@@ -179,7 +179,9 @@ impl<D: Disk> Engine<D> {
             return None;
         }
         let state = self.executor_slot.resident()?;
-        let output = state.ask(ask).filter(|output| !matches!(output, Outcome::Refused(_)))?;
+        let output = state
+            .ask(ask)
+            .filter(|output| !matches!(output, Outcome::Refused(_) | Outcome::Denied(_)))?;
         let (consistency, event_index) = (Some(Consistency::Sequential), state.event_index(ask));
         Some(Reply { event_index, consistency, ..self.answer_of(applied, output) })
     }
@@ -272,6 +274,7 @@ impl<D: Disk> Engine<D> {
         };
         let result = match self.state().ask(&ask) {
             Some(Outcome::Refused(error)) => Err(Refusal::Session(error).into()),
+            Some(Outcome::Denied(error)) => Err(Refusal::Access(error).into()),
             Some(output) => {
                 let (consistency, event_index) =
                     (Some(consistency), self.state().event_index(&ask));

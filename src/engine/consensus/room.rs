@@ -137,10 +137,14 @@ impl<D: Disk> Engine<D> {
     /// or end ownership are always accepted.
     pub(super) fn lacks_room(&mut self, now: Now, submit: &Submit) -> bool {
         let RoleState::Leader(leader) = &self.role else { return false };
-        let (bytes, operation) = match submit {
+        let (bytes, operation) = match submit.inner() {
             Submit::Command { operation, .. } => (operation.len(), Some(operation)),
             Submit::Register { .. } | Submit::RegisterWithLockDelay { .. } => (0, None),
-            Submit::KeepAlive(_) | Submit::Unregister { .. } => return false,
+            // A token that fills the disk must be revocable.
+            Submit::KeepAlive(_)
+            | Submit::Unregister { .. }
+            | Submit::Access(_)
+            | Submit::By(..) => return false,
         };
         let operation = operation.filter(|_| !planted!(self.options, DeletesNeedRoom));
         let (room, fits) = (leader.room, self.storage.fits(bytes, Keep::Reserve));

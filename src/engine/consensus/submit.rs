@@ -23,6 +23,7 @@ use crate::sessions::{
     Admission, Answer, KeepAlive, Keyed, Outcome, Register, Session, SessionError, Submit, hash,
     hash_of,
 };
+use copycat_protocol::access::{self, TokenId};
 use copycat_protocol::{Index, LOCK_DELAYS, Now, RequestId, SessionId, Setting, Settings};
 use copycat_storage::{Disk, Entry};
 
@@ -92,8 +93,29 @@ impl<D: Disk> Engine<D> {
         full.then_some(Refusal::Overloaded.into())
     }
 
-    /// Handles a submission. `looked` is true if a check has confirmed that its session is not
-    /// known.
+    /// Checks that all members can read a submission. Returns the compaction mode of its entry.
+    fn mode_of(&mut self, submit: &Submit) -> Result<u8, Unserved> {
+        let (mode, level) = match submit {
+            // The server that accepted the command has checked it, too, but it may run another
+            // version, or not be a server at all. The mode follows from the operation, whatever the
+            // sender claims.
+            Submit::Command { operation, mode, .. } => match self.machine.mode(operation) {
+                Some((mode, level)) => (mode as u8, level),
+                None if planted!(self.options, MalformedApplied) => return Ok(*mode),
+                None => return Err(Refusal::Malformed.into()),
+            },
+            Submit::RegisterWithLockDelay { .. } => (MODE, LOCK_DELAYS),
+            Submit::Access(change) if change.is_valid() => (MODE, access::LEVEL),
+            Submit::Access(_) | Submit::By(..) => return Err(Refusal::Malformed.into()),
+            Submit::Register { .. } | Submit::KeepAlive(_) | Submit::Unregister { .. } => {
+                return Ok(MODE);
+            }
+        };
+        self.lacks_level(level).map_or(Ok(mode), Err)
+    }
+
+    /// Handles a submission. `looked` is true if a check has confirmed that this server leads,
+    /// so that it may report an unknown session or a missing right.
     pub(super) fn submit(
         &mut self,
         now: Now,
@@ -105,42 +127,32 @@ impl<D: Disk> Engine<D> {
             self.decline(id, Refusal::Session(SessionError::NotFound));
             return Ok(());
         }
-        let Some(mut submit) = self.defer(id, submit) else { return Ok(()) };
+        let Some(submit) = self.defer(id, submit) else { return Ok(()) };
         let time = self.key_time(now);
-        if let Some(refusal) = self.refusal(now, &submit, time) {
+        if let Some(refusal) = self.refusal(now, submit.inner(), time) {
             self.decline(id, refusal);
             return Ok(());
         }
-        if let Submit::Command { operation, mode, .. } = &mut submit {
-            // The server that accepted the command has checked it, too, but it may run another
-            // version, or not be a server at all. The mode follows from the operation, whatever the
-            // sender claims.
-            match self.machine.mode(operation) {
-                Some((of_operation, level)) => {
-                    *mode = of_operation as u8;
-                    if let Some(why) = self.lacks_level(level) {
-                        self.decline(id, why);
-                        return Ok(());
-                    }
-                }
-                None if planted!(self.options, MalformedApplied) => {}
-                None => {
-                    self.decline(id, Refusal::Malformed);
-                    return Ok(());
-                }
-            }
-        }
-        if let Submit::RegisterWithLockDelay { .. } = &submit
-            && let Some(why) = self.lacks_level(LOCK_DELAYS)
+        // A plain command does not wait for the state. It is judged when it is applied.
+        if self.can_check_sessions()
+            && self.state().access().is_enabled()
+            && let Err(error) =
+                self.state().authorize(&submit, self.is_repeat(submit.inner(), time), time)
         {
-            self.decline(id, why);
+            match looked {
+                true => self.decline(id, Refusal::Access(error)),
+                false => self.look(id, Task::Submit(submit)),
+            }
             return Ok(());
         }
-        let session = match &submit {
-            Submit::Command { session, .. } | Submit::Unregister { session } => *session,
-            Submit::KeepAlive(item) => item.session,
-            Submit::Register { .. } | Submit::RegisterWithLockDelay { .. } => 0,
+        let mode = match self.mode_of(submit.inner()) {
+            Ok(mode) => mode,
+            Err(why) => {
+                self.decline(id, why);
+                return Ok(());
+            }
         };
+        let session = submit.session();
         if session != 0 && !self.state().sessions().is_open(session) {
             if looked {
                 let error = self.state().sessions().missing(session, self.applied());
@@ -150,13 +162,20 @@ impl<D: Disk> Engine<D> {
             }
             return Ok(());
         }
-        match submit {
-            Submit::Command { operation, mode, session, sequence: 0, key: None } => {
+        self.accept(now, id, submit, mode)
+    }
+
+    /// Appends a submission that has passed all checks, unless it is a repeat or must wait.
+    fn accept(&mut self, now: Now, id: RequestId, submit: Submit, mode: u8) -> Result<(), Fatal> {
+        // An entry without a session has its token in the place of the sequence number.
+        let token = if submit.session() == 0 { submit.token() } else { 0 };
+        match submit.into_inner() {
+            Submit::Command { operation, session, sequence: 0, key: None, .. } => {
                 let draft =
-                    Draft { kind: Kind::Command, mode, session, sequence: 0, data: operation };
+                    Draft { kind: Kind::Command, mode, session, sequence: token, data: operation };
                 self.append_for(now, &[id], draft).map(drop)
             }
-            Submit::Command { operation, mode, session, sequence: 0, key: Some(key) } => {
+            Submit::Command { operation, session, sequence: 0, key: Some(key), .. } => {
                 let hash = hash(session, &operation);
                 let data =
                     Keyed { key: key.clone(), operation, window_ms: self.window_ms() }.encode();
@@ -164,15 +183,28 @@ impl<D: Disk> Engine<D> {
                     now,
                     id,
                     (key, hash),
-                    Draft { kind: Kind::KeyedCommand, mode, session, sequence: 0, data },
+                    Draft { kind: Kind::KeyedCommand, mode, session, sequence: token, data },
                 )
             }
-            Submit::Command { .. } => self.numbered(now, id, submit),
+            Submit::Command { operation, session, sequence, key, .. } => {
+                self.numbered(now, id, Submit::Command { operation, mode, session, sequence, key })
+            }
+            Submit::Access(change) => {
+                let draft = Draft {
+                    kind: Kind::Access,
+                    mode,
+                    session: 0,
+                    sequence: token,
+                    data: encode(&change),
+                };
+                self.append_for(now, &[id], draft).map(drop)
+            }
+            Submit::By(..) => unreachable!("`mode_of` refuses a token inside of another"),
             Submit::Register { timeout_ms, name, key } => {
-                self.register(now, id, (timeout_ms, name, key), 0)
+                self.register(now, id, (timeout_ms, name, key), 0, token)
             }
             Submit::RegisterWithLockDelay { timeout_ms, name, key, lock_delay_ms } => {
-                self.register(now, id, (timeout_ms, name, key), lock_delay_ms)
+                self.register(now, id, (timeout_ms, name, key), lock_delay_ms, token)
             }
             Submit::KeepAlive(item) => {
                 if let Some(leader) = self.leading() {
@@ -198,6 +230,7 @@ impl<D: Disk> Engine<D> {
         id: RequestId,
         (timeout_ms, name, key): (u64, String, Option<String>),
         lock_delay_ms: u64,
+        token: TokenId,
     ) -> Result<(), Fatal> {
         let register = Register {
             timeout_ms,
@@ -208,7 +241,7 @@ impl<D: Disk> Engine<D> {
             lock_delay_ms,
         };
         let (hash, data) = (hash_of(&register), register.encode());
-        let draft = Draft { kind: Kind::Register, mode: MODE, session: 0, sequence: 0, data };
+        let draft = Draft { kind: Kind::Register, mode: MODE, session: 0, sequence: token, data };
         match key {
             Some(key) => self.keyed(now, id, (key, hash), draft),
             None => self.append_for(now, &[id], draft).map(drop),
@@ -302,6 +335,7 @@ impl<D: Disk> Engine<D> {
         let Answer { index, term, event_index, outcome } = answer;
         match outcome {
             Outcome::Refused(error) => self.decline(id, Refusal::Session(error)),
+            Outcome::Denied(error) => self.decline(id, Refusal::Access(error)),
             Outcome::Overloaded => self.decline(id, Refusal::Overloaded),
             output => self.reply(id, Reply { term, event_index, ..self.answer_of(index, output) }),
         }

@@ -3,6 +3,7 @@
 use super::StateMachine;
 use crate::consensus::configuration::Configuration;
 use crate::sessions::{KeepAlive, Keyed, Register, Unregister};
+use copycat_protocol::access::AccessChange;
 use copycat_protocol::limited;
 use copycat_protocol::{DecodeError, Kind, decode};
 use copycat_storage::EntryRef;
@@ -129,6 +130,7 @@ pub fn unreadable<M: StateMachine>(entry: &EntryRef<'_>) -> Option<String> {
         Some(Kind::KeepAlive) => of(decode::<Vec<KeepAlive>>(entry.data).map(drop)),
         Some(Kind::Unregister) => of(decode::<Vec<Unregister>>(entry.data).map(drop)),
         Some(Kind::Configuration) => of(decode::<Configuration>(entry.data).map(drop)),
+        Some(Kind::Access) => of(decode::<AccessChange>(entry.data).map(drop)),
         Some(Kind::Initialize | Kind::Tick) => None,
     }
 }

@@ -1,6 +1,8 @@
 //! The input of a state machine's callbacks, and the operations that they may use.
 
+use super::principals::{Principal, Principals};
 use crate::sessions::{CommandName, Sessions};
+use copycat_protocol::access::{ANONYMOUS, AccessError, Right, Space, TokenId};
 use copycat_protocol::{Index, SessionId, Settings};
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
@@ -102,6 +104,9 @@ pub struct Context<E> {
     event_bytes: u64,
     encode: fn(&E) -> Vec<u8>,
     pub(super) sessions: Sessions,
+    pub(super) principals: Principals,
+    /// The token of the entry being applied.
+    pub(super) token: TokenId,
     /// See [`settings`](Self::settings).
     pub(super) settings: Option<Settings>,
     /// The session of the command being applied, and the identity by which its repeats are
@@ -131,6 +136,8 @@ impl<E> Context<E> {
             event_bytes: 0,
             encode,
             sessions: Sessions::default(),
+            principals: Principals::default(),
+            token: ANONYMOUS,
             settings: Some(Settings::default()),
             repeatable: None,
             answers: Vec::new(),
@@ -265,6 +272,29 @@ impl<E> Context<E> {
 
     pub(super) fn take_touched(&mut self) -> Vec<Topic> {
         std::mem::take(&mut self.touched)
+    }
+
+    /// Returns the caller with this token at a log time.
+    pub(super) fn principal(
+        &self,
+        token: TokenId,
+        time: u64,
+    ) -> Result<Principal<'_>, AccessError> {
+        self.principals.get(&self.sessions, token, time)
+    }
+
+    /// Returns the name of the token that submitted the command being applied, if it has one.
+    #[must_use]
+    pub fn author(&self) -> Option<&Arc<String>> {
+        self.principals.access.token(self.token).map(|token| &token.name)
+    }
+
+    /// Returns whether the owner of a session may read a key now. Rights change, so an event about
+    /// a key needs this check even if the command that asked for it was allowed.
+    #[must_use]
+    pub fn may_read(&self, session: SessionId, key: &[u8]) -> bool {
+        let rights = self.principals.access.rights(self.principals.owner(session), self.time);
+        rights.and_then(|rights| rights.check(Space::Keys, key, Right::Read)).is_ok()
     }
 
     /// Returns whether a session is open.

@@ -11,6 +11,7 @@
 
 use super::commit::{Commit, Context, Later, Published, Timer, TimerId, Timers, Topic};
 use super::live::{Live, Origin};
+use super::principals::changed_access;
 use super::{Codec, CompactionMode, StateMachine};
 use crate::consensus::configuration::Configuration;
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
@@ -19,7 +20,8 @@ use crate::sessions::{
     Admission, Answer, CommandName, EndReason, KeepAlive, Keyed, Outcome, Register, Session,
     Sessions, Unregister, hash, hash_of,
 };
-use copycat_protocol::{Ask, DecodeError, Kind, Settings, decode, encode};
+use copycat_protocol::access::{ANONYMOUS, AccessError};
+use copycat_protocol::{DecodeError, Kind, Settings, decode, encode};
 use copycat_protocol::{Index, SessionId, Term};
 use copycat_storage::EntryRef;
 use imbl::OrdMap;
@@ -242,6 +244,7 @@ impl<M: StateMachine> Executor<M> {
             .ok_or(ApplyError::UnknownKind { index: entry.index, kind: entry.kind })?;
         let time = self.time.max(entry.time);
         self.context.turn_to(entry.index, time);
+        self.context.token = self.context.principals.token_of(&entry);
         self.term = entry.term;
         // An unreadable entry changes nothing on any server, except that log time advances. If it
         // were an error, the server would fail at every start, and so would all others.
@@ -273,6 +276,7 @@ impl<M: StateMachine> Executor<M> {
                 }
                 vec![Self::answer(&entry, None, Outcome::Output(entry.data.to_vec()))]
             }
+            Kind::Access => vec![Self::answer(&entry, None, self.change_access(&entry, time))],
             Kind::Tick => Vec::new(),
         };
         self.applied = entry.index;
@@ -306,11 +310,38 @@ impl<M: StateMachine> Executor<M> {
         Answer { index: entry.index, term: entry.term, event_index, outcome }
     }
 
+    fn change_access(&mut self, entry: &EntryRef<'_>, time: u64) -> Outcome {
+        let access = &mut self.context.principals.access;
+        match changed_access(access, entry, time) {
+            Some(Ok(changed)) => *access = changed.into(),
+            Some(Err(error)) => return Outcome::Denied(error),
+            None => return Outcome::Malformed,
+        }
+        Outcome::Output(Vec::new())
+    }
+
+    /// Checks the rights of the entry being applied. The leader has checked them too, but without
+    /// the entries that it had not applied yet.
+    fn judge(&self, session: SessionId, command: &M::Command) -> Result<(), AccessError> {
+        let context = &self.context;
+        if !context.principals.access.is_enabled() || planted_here!(context, JudgedByLeaderOnly) {
+            return Ok(());
+        }
+        let caller = context.principal(context.token, context.time())?;
+        if session != 0 {
+            caller.check_own(session)?;
+        }
+        caller.check::<M>(command)
+    }
+
     /// Applies an operation of the state machine.
     fn operate(&mut self, session: SessionId, time: u64, operation: &[u8]) -> Outcome {
         let Some(operation) = M::Codec::decode::<M::Command>(operation) else {
             return Outcome::Malformed;
         };
+        if let Err(error) = self.judge(session, &operation) {
+            return Outcome::Denied(error);
+        }
         let commit = Commit { index: self.context.index(), time, session, operation };
         let next_timer = self.context.next_timer;
         let output = self.machine.apply(commit, &mut self.context);
@@ -358,6 +389,10 @@ impl<M: StateMachine> Executor<M> {
                 let outcome = self.operate(session, time, entry.data);
                 self.context.repeatable = None;
                 let answer = Self::answer(entry, event_index, outcome);
+                // Like a refusal before the log, it uses up no number.
+                if let Outcome::Denied(_) = answer.outcome {
+                    return answer;
+                }
                 let evict = planted_here!(self.context, AnswersEvicted);
                 if let Some(session) = self.context.sessions.get_mut(session) {
                     session.keep(sequence, hash, answer.clone(), evict);
@@ -394,6 +429,9 @@ impl<M: StateMachine> Executor<M> {
                 let outcome = self.operate(session, time, &keyed.operation);
                 self.context.repeatable = None;
                 let answer = Self::answer(entry, event_index, outcome);
+                if let Outcome::Denied(_) = answer.outcome {
+                    return answer;
+                }
                 self.context.sessions.keys.keep(
                     keyed.key,
                     hash,
@@ -415,6 +453,13 @@ impl<M: StateMachine> Executor<M> {
                 }
                 Admission::New => {}
             }
+        }
+        let token = self.context.token;
+        if let Err(error) = self.context.principal(token, time).and_then(|it| it.check_own(0)) {
+            return Self::answer(entry, None, Outcome::Denied(error));
+        }
+        if token != ANONYMOUS {
+            self.context.principals.owners.insert(entry.index, token);
         }
         let end = time.saturating_add(register.window_ms);
         self.context.lock_delay_ms = register.lock_delay_ms;
@@ -462,6 +507,7 @@ impl<M: StateMachine> Executor<M> {
             answers.push(Self::answer(entry, None, outcome));
         }
         for Unregister { session, reason, .. } in ended {
+            self.context.principals.owners.remove(&session);
             self.context.touch_session(session);
             if reason == EndReason::QueueFull {
                 self.overflowed.push(session);
@@ -577,41 +623,5 @@ impl<M: StateMachine> Executor<M> {
                 self.digests.pop_front();
             }
         }
-    }
-
-    /// Answers a query. Returns `None` if the machine cannot decode it.
-    pub fn ask(&self, ask: &Ask) -> Option<Outcome> {
-        let sessions = &self.context.sessions;
-        Some(match ask {
-            Ask::Machine(operation) | Ask::OfSession { operation, .. } => {
-                Outcome::Output(self.query(operation)?)
-            }
-            Ask::Session(session) => match sessions.info(*session) {
-                Some(info) => Outcome::Sessions(vec![info]),
-                None => Outcome::Refused(sessions.missing(*session, self.applied)),
-            },
-            Ask::Sessions { after, limit } => {
-                Outcome::Sessions(sessions.list(*after, *limit as usize))
-            }
-            Ask::Events { session, after, bytes } => {
-                match sessions.events(*session, *after, *bytes as usize, self.applied) {
-                    Ok(page) => Outcome::Events(page),
-                    Err(error) => Outcome::Refused(error),
-                }
-            }
-        })
-    }
-
-    /// Returns the index of the last event of the session whose client sends the query, or 0 if it
-    /// had none. Returns `None` for all other queries.
-    pub fn event_index(&self, ask: &Ask) -> Option<Index> {
-        let Ask::OfSession { session, .. } = ask else { return None };
-        self.context.sessions.get(*session).map(Session::event_index)
-    }
-
-    /// Answers a query of the state machine. Returns `None` if the bytes do not encode one.
-    pub fn query(&self, operation: &[u8]) -> Option<Vec<u8>> {
-        let query = M::Codec::decode(operation)?;
-        Some(M::Codec::encode(&self.machine.query_with(query, &self.context.sessions)))
     }
 }

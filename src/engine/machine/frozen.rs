@@ -12,6 +12,7 @@
 
 use super::commit::{Commit, TimerId, Timers};
 use super::live::{Live, Origin};
+use super::principals::Principals;
 use super::snapshot::{Frozen, Resolve, SnapshotError, SnapshotReader, SnapshotWriter};
 use super::{Codec, Executor, StateMachine};
 use crate::sessions::{FrozenSessions, Sessions};
@@ -22,8 +23,9 @@ use imbl::OrdMap;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The version of the encoding, which is its first byte. Snapshots of version 0.1.0 have a 1 here,
-/// and lack the settings.
-const VERSION: u8 = 2;
+/// and lack the settings. Those of a cluster that never had tokens have a 2, so that servers of
+/// feature level 2 read them. The others end with roles, tokens and the owners of sessions.
+const VERSION: u8 = 3;
 
 /// The position of an executor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
@@ -48,6 +50,7 @@ pub struct FrozenExecutor {
     live: Live,
     timers: Timers,
     sessions: FrozenSessions,
+    principals: Principals,
     machine: FrozenMachine,
 }
 
@@ -89,7 +92,8 @@ impl FrozenExecutor {
     #[must_use]
     pub fn write(self) -> (Vec<u8>, Vec<Index>) {
         let mut to = Encoder::default();
-        to.put(&VERSION);
+        let had_tokens = self.principals.access.index() > 0;
+        to.put(&if had_tokens { VERSION } else { 2 });
         to.put(&self.place);
         to.put(&self.settings);
         to.put_all(self.digests.iter());
@@ -117,6 +121,9 @@ impl FrozenExecutor {
                 to.put(&false);
                 to.put_all(origins.iter());
             }
+        }
+        if had_tokens {
+            self.principals.save(&mut to);
         }
         (to.finish(), self.live.indexes().collect())
     }
@@ -176,6 +183,7 @@ impl<M: StateMachine> Executor<M> {
             live: self.live.clone(),
             timers: self.timers.clone(),
             sessions: self.context.sessions.freeze(),
+            principals: self.context.principals.clone(),
             machine: match self.machine.freeze() {
                 Some(machine) => FrozenMachine::Whole(machine),
                 None => FrozenMachine::Entries(self.origins.clone()),
@@ -233,6 +241,10 @@ impl<M: StateMachine> Executor<M> {
             self.apply_again(&origins, resolve)?;
             self.origins = origins;
         }
+        self.context.principals = match bytes.first() {
+            Some(3..) => Principals::load(&mut from)?,
+            _ => Principals::default(),
+        };
         from.end()?;
         let Place { applied, term, time, digest, next_timer } = place;
         (self.applied, self.term, self.time, self.digest) = (applied, term, time, digest);

@@ -6,6 +6,8 @@ mod commit;
 mod executor;
 mod frozen;
 mod live;
+mod principals;
+mod queries;
 pub mod replay;
 mod replica;
 mod snapshot;
@@ -21,11 +23,14 @@ pub use commit::{Commit, Context, Held, Later, Timer, TimerId, Topic};
 pub use executor::{Applied, ApplyError, Executor};
 pub use frozen::{FrozenExecutor, sessions_and_machine};
 pub(crate) use live::Live;
+pub(crate) use principals::changed_access;
 pub use replica::MachineType;
 pub(crate) use replica::Replica;
 pub use snapshot::{Frozen, Resolve, SnapshotError, SnapshotReader, SnapshotWriter, operation};
 
 pub use crate::sessions::Sessions;
+use copycat_protocol::access::{AccessError, Need, Right, Rights};
+use copycat_protocol::ranges::KeyRange;
 pub use copycat_protocol::{Ask, CompactionMode, Outcome, SessionId};
 use serde::{Serialize, de::DeserializeOwned};
 
@@ -55,8 +60,9 @@ pub const HELD_BYTES: &str = "held_bytes";
 ///   unless it has the same effect without the condition once it was carried out.
 /// - The machine may hold entries in `apply` only. Timers and ending sessions may change the state
 ///   only by releasing entries, and only by what is undone when those entries are gone.
-/// - `apply` must not check whether a session is open, and not use [`Context::settings`] or
-///   [`Context::event_bytes`]. Whether [`Context::publish_with`] creates an event must not matter.
+/// - `apply` must not check whether a session is open, and not use [`Context::settings`],
+///   [`Context::event_bytes`] or [`Context::author`]. Whether [`Context::publish_with`] creates an
+///   event must not matter.
 ///
 /// [`replay`] finds machines that break these rules; [`testing`] drives a machine by hand.
 ///
@@ -131,6 +137,14 @@ pub trait StateMachine: Send + 'static {
         Self::mode(command) == CompactionMode::Tombstone
     }
 
+    /// Calls `need` with each right that a command needs while tokens are on. By default, this is
+    /// the right to write all keys. A machine may use names of its own as keys.
+    ///
+    /// The command is judged when it is applied, so the needs of a logged command never change.
+    fn needs(_command: &Self::Command, need: &mut dyn FnMut(Need<'_>)) {
+        need(Need::Range(&KeyRange::default(), Right::Write));
+    }
+
     /// Applies a command. If the machine does not hold the entry here, the entry counts as
     /// released.
     fn apply(
@@ -146,6 +160,20 @@ pub trait StateMachine: Send + 'static {
     /// their names. By default, this is [`query`](Self::query).
     fn query_with(&self, query: Self::Query, _sessions: &Sessions) -> Self::Answer {
         self.query(query)
+    }
+
+    /// Answers a query while tokens are on. By default, it needs the right to read all keys.
+    ///
+    /// # Errors
+    /// Returns the right that the caller lacks.
+    fn query_as(
+        &self,
+        query: Self::Query,
+        sessions: &Sessions,
+        rights: Rights<'_>,
+    ) -> Result<Self::Answer, AccessError> {
+        rights.check_range(&KeyRange::default(), Right::Read)?;
+        Ok(self.query_with(query, sessions))
     }
 
     /// Called when a timer set by [`Context::schedule`] is due.

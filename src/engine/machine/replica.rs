@@ -6,16 +6,20 @@ use super::{
     SnapshotError, StateMachine, Topic, is_command, is_query,
 };
 use crate::sessions::Sessions;
-use copycat_protocol::{Ask, Index, Outcome};
+use copycat_protocol::access::{Access, AccessError};
+use copycat_protocol::audit::Subjects;
+use copycat_protocol::{Ask, Index, Outcome, Submit};
 use copycat_storage::EntryRef;
 use std::any::Any;
 use std::sync::Arc;
 
 /// The interface of an [`Executor`] that the engine uses. Its methods are those of the executor.
 pub(crate) trait Replica: Any + Send {
+    fn access(&self) -> &Arc<Access>;
     fn apply(&mut self, entry: EntryRef<'_>) -> Result<Applied, ApplyError>;
     fn applied(&self) -> Index;
     fn ask(&self, ask: &Ask) -> Option<Outcome>;
+    fn authorize(&self, submit: &Submit, is_repeat: bool, time: u64) -> Result<(), AccessError>;
     fn digest(&self) -> u32;
     fn digest_at(&self, index: Index) -> Option<u32>;
     fn event_index(&self, ask: &Ask) -> Option<Index>;
@@ -37,6 +41,10 @@ pub(crate) trait Replica: Any + Send {
 }
 
 impl<M: StateMachine> Replica for Executor<M> {
+    fn access(&self) -> &Arc<Access> {
+        Self::access(self)
+    }
+
     fn apply(&mut self, entry: EntryRef<'_>) -> Result<Applied, ApplyError> {
         Self::apply(self, entry)
     }
@@ -46,6 +54,10 @@ impl<M: StateMachine> Replica for Executor<M> {
     fn ask(&self, ask: &Ask) -> Option<Outcome> {
         Self::ask(self, ask)
     }
+    fn authorize(&self, submit: &Submit, is_repeat: bool, time: u64) -> Result<(), AccessError> {
+        Self::authorize(self, submit, is_repeat, time)
+    }
+
     fn digest(&self) -> u32 {
         Self::digest(self)
     }
@@ -110,6 +122,7 @@ pub struct MachineType {
     create: Arc<dyn Fn() -> Box<dyn Replica> + Send + Sync>,
     mode: fn(&[u8]) -> Option<(CompactionMode, u32)>,
     frees: fn(&[u8]) -> bool,
+    subjects: fn(&[u8], &mut Subjects),
     is_command: fn(&[u8]) -> bool,
     is_query: fn(&[u8]) -> bool,
 }
@@ -133,6 +146,11 @@ impl MachineType {
             frees: |operation| {
                 M::Codec::decode(operation).is_some_and(|command| M::frees(&command))
             },
+            subjects: |operation, subjects| {
+                if let Some(command) = M::Codec::decode(operation) {
+                    M::needs(&command, &mut |need| subjects.add_need(need));
+                }
+            },
             is_command: is_command::<M>,
             is_query: is_query::<M>,
         }
@@ -154,6 +172,11 @@ impl MachineType {
     #[must_use]
     pub fn frees(&self, operation: &[u8]) -> bool {
         (self.frees)(operation)
+    }
+
+    /// Adds the keys and locks that a command is about.
+    pub fn add_subjects(&self, operation: &[u8], subjects: &mut Subjects) {
+        (self.subjects)(operation, subjects);
     }
 
     /// Returns whether the bytes encode a command that the machine accepts.

@@ -23,7 +23,6 @@ pub use table::Origin;
 
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use super::options::planted;
-use super::sessions::Submit;
 use super::{Engine, Fatal, Input, Now, Query, RequestId, Role, ServerId, Unserved};
 use copycat_storage::Disk;
 use returns::Returns;
@@ -80,6 +79,8 @@ pub struct Desk<C> {
     closing: bool,
     /// The time since which a stopping server has had no request.
     idle_since: Option<Duration>,
+    /// The time until which others may take this server for their leader, if it is none any more.
+    addressed_until: Duration,
     /// True if the engine has received input and must be polled.
     stepped: bool,
     effects: Vec<Effect<C>>,
@@ -101,6 +102,7 @@ impl<C: Caller> Desk<C> {
             leads: false,
             closing: false,
             idle_since: None,
+            addressed_until: Duration::ZERO,
             stepped: false,
             effects: Vec::new(),
             #[cfg(feature = "planted-bugs")]
@@ -122,7 +124,7 @@ impl<C: Caller> Desk<C> {
     ) -> Result<(), Fatal> {
         let deadline = now.monotonic.saturating_add(timeout);
         // The leader would refuse it, too.
-        if let Request::Submit(Submit::Command { operation, .. }) = &request
+        if let Some(operation) = request.command()
             && operation.len() as u64 > engine.largest_entry()
         {
             self.answer(origin, Err(Refusal::TooLarge), deadline);
@@ -289,6 +291,8 @@ impl<C: Caller> Desk<C> {
         let leader = engine.leader();
         let news = leader.is_some() && leader != self.leader;
         if led && !leads {
+            // A server that has just started hears of the successor only once that has dialed it.
+            self.addressed_until = now.monotonic + engine.election_timeout() / 4;
             // The next leader may or may not commit the requests submitted here. The engine replies
             // to queries by itself.
             let until = now.monotonic + engine.election_timeout() * PATIENCE;
@@ -364,12 +368,8 @@ impl<C: Caller> Desk<C> {
                 self.lose(engine, now, id);
             }
             Err(Refusal::Malformed) => {
-                let refusal = match &pending.request {
-                    Request::Submit(Submit::Command { operation, .. }) => {
-                        engine.why_malformed(operation)
-                    }
-                    _ => Refusal::Malformed,
-                };
+                let command = pending.request.command();
+                let refusal = command.map_or(Refusal::Malformed, |it| engine.why_malformed(it));
                 self.finish(id, Err(refusal));
             }
             result => self.finish(id, result),
@@ -511,7 +511,7 @@ impl<C: Caller> Desk<C> {
             self.idle_since = None;
             return false;
         }
-        now >= *self.idle_since.get_or_insert(now) + LINGER
+        now >= *self.idle_since.get_or_insert(now.max(self.addressed_until)) + LINGER
     }
 
     /// Refuses all remaining requests, since the server has stopped.

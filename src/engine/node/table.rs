@@ -68,6 +68,7 @@ impl<C> Pending<C> {
             | StorageFull
             | ShuttingDown
             | SessionBusy
+            | Refusal::Access(_)
             | Refusal::Session(SessionError::SequenceGap { .. })
                 if self.uncertain && matches!(self.request, Request::Submit(_)) =>
             {

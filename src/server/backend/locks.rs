@@ -94,7 +94,11 @@ impl StoreKeys {
             // Only the last reply shows the lock.
             let query = store::Query::Place { lock: lock.clone(), session, mode, view: now >= end };
             // The command is in the log. A failed query says nothing about its outcome.
-            let Ok((seen, store::Answer::Place(place))) = self.port.look(&query, read).await else {
+            let looked = self.port.look(&query, read).await;
+            if let Err(Refusal::Access(_)) = looked {
+                return Err(Refusal::Timeout { maybe_applied: true });
+            }
+            let Ok((seen, store::Answer::Place(place))) = looked else {
                 task::sleep(AGAIN).await;
                 continue;
             };

@@ -1,11 +1,12 @@
 //! Commands, queries and events of any state machine, in their serde JSON form.
 
 use crate::engine::machine::{Ask, Codec, StateMachine};
-use crate::server::port::Typed;
+use crate::server::port::{Port, Typed};
 use async_trait::async_trait;
 use copycat_http::{Caller, Read, Refusal, Reply, Told, Unanswered};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
+use std::sync::Arc;
 use std::time::Duration;
 
 fn read<T: DeserializeOwned>(json: Value) -> Result<T, Unanswered> {
@@ -23,6 +24,9 @@ fn shown<T: Serialize>(output: &T) -> Result<Value, Unanswered> {
 /// The operations of a state machine, whatever its type.
 #[async_trait]
 pub(super) trait Operations: Send + Sync {
+    /// Returns the same operations on another port.
+    fn on(&self, port: Arc<Port>) -> Box<dyn Operations>;
+
     async fn command(
         &self,
         command: Value,
@@ -35,6 +39,10 @@ pub(super) trait Operations: Send + Sync {
 
 #[async_trait]
 impl<M: StateMachine> Operations for Typed<M> {
+    fn on(&self, port: Arc<Port>) -> Box<dyn Operations> {
+        Box::new(Self::new(port))
+    }
+
     async fn command(
         &self,
         command: Value,

@@ -1,6 +1,7 @@
 //! The backend of the HTTP API. It converts requests into those of the port, and views into JSON
 //! structures.
 
+mod auth;
 mod feed;
 mod keys;
 mod locks;
@@ -23,7 +24,7 @@ use crate::engine::sessions::{Batch, SessionInfo};
 use crate::store::Store;
 use async_trait::async_trait;
 use copycat_http::{
-    Backend, Backup, Caller, Change, Checks, ClusterView, Command, Compaction, Consistency,
+    Auth, Backend, Backup, Caller, Change, Checks, ClusterView, Command, Compaction, Consistency,
     EntryView, Event as Published, EventPage, Feed, Figures, FollowerStages, KeptAlive, Keys,
     NamedSettings, Poll, Read, Refusal, Registered, Reply, Report, SegmentView, ServerView,
     SessionPage, SessionView, SettingsView, SnapshotTaken, Stages, Told, Unanswered,
@@ -81,6 +82,10 @@ impl ServerBackend {
 impl Backend for ServerBackend {
     fn keys(&self) -> Option<&dyn Keys> {
         self.keys.as_ref().map(|keys| keys as &dyn Keys)
+    }
+
+    fn auth(&self) -> Option<&dyn Auth> {
+        Some(self)
     }
 
     async fn command(

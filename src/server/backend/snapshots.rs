@@ -53,7 +53,9 @@ impl ServerBackend {
         let read = Read { consistency: Consistency::Linearizable, index: 0, timeout };
         let index = self.port.query(ask(), read).await?.index;
         let own = Read { consistency: Consistency::Sequential, index, timeout };
-        self.port.query(ask(), own).await.map(drop)
+        // A server that is far behind forwards the query.
+        let is_own = self.port.query(ask(), own).await?.served_by == self.port.id();
+        if is_own { Ok(()) } else { Err(Refusal::Timeout { maybe_applied: false }) }
     }
 
     pub(super) async fn snapshot(&self, timeout: Duration) -> Result<SnapshotTaken, Refusal> {

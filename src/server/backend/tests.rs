@@ -58,6 +58,7 @@ impl Stage {
             views,
             (waiters.clone(), Feeds::new()),
             Arc::default(),
+            (crate::server::gate::Gate::new(Default::default(), false, 1), None),
         );
         Self { keys: StoreKeys::new(Typed::new(Arc::new(port))), waiters, requests }
     }

@@ -98,7 +98,7 @@ async fn give_up(port: Typed<Store>, lock: Vec<u8>, session: u64, asked: Asked, 
     let command = Command::Dismiss { lock, session, wait };
     while let Some(left) = until.checked_sub(clock::monotonic()).filter(|left| !left.is_zero()) {
         match port.operate(command.clone(), Caller::default(), left).await {
-            Ok(_) | Err(Refusal::ShuttingDown) => return,
+            Ok(_) | Err(Refusal::ShuttingDown | Refusal::Access(_)) => return,
             Err(_) => task::sleep(AGAIN).await,
         }
     }

@@ -12,6 +12,7 @@ use crate::engine::machine::{MachineType, StateMachine};
 use crate::engine::{LEVEL, MemberType, NamedSettings, ServerId, Setting};
 use crate::transport::{Tcp, Transport};
 use std::marker::PhantomData;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 #[cfg(feature = "http")]
@@ -71,6 +72,9 @@ impl<M: StateMachine> Builder<M> {
             http: None,
             advertise_http: None,
             given: NamedSettings::default(),
+            await_tokens: false,
+            token_connections: super::gate::CONNECTIONS,
+            audit: None,
             auto_replace: false,
             hold_level: LEVEL,
             machine_thread: false,
@@ -215,6 +219,24 @@ impl<M: StateMachine> Builder<M> {
     /// 10 minutes. This is a cluster setting: see [`election_timeout`](Self::election_timeout).
     pub fn idempotency_window(self, window: Duration) -> Self {
         self.with(|s| s.given.set_time(Setting::IdempotencyWindow, window))
+    }
+
+    /// Sets whether the server refuses all clients until tokens are on. Together with
+    /// [`Server::enable_tokens`], this leaves no moment in which a new cluster is open.
+    pub fn await_tokens(self, closed: bool) -> Self {
+        self.with(|s| s.await_tokens = closed)
+    }
+
+    /// Sets the maximum number of connections that one token may have to this server. The default
+    /// is 4,096.
+    pub fn connections_per_token(self, most: usize) -> Self {
+        self.with(|s| s.token_connections = most)
+    }
+
+    /// Appends one line of JSON to this file for each mutation and refusal of this server's
+    /// clients.
+    pub fn audit(self, file: impl Into<PathBuf>) -> Self {
+        self.with(|s| s.audit = Some(file.into()))
     }
 
     /// Sets the member type that the server gets when it joins. The default is active. The server

@@ -16,6 +16,7 @@ use super::durability::{CommitRecord, Durability, Rest};
 use super::error::ServerErrorKind;
 use super::feed::Feeds;
 use super::flusher::Flusher;
+use super::gate::Gate;
 use super::inbox::{Arriving, Event};
 use super::machine::MachineThread;
 use super::maintenance::Maintenance;
@@ -94,6 +95,7 @@ pub(crate) struct Wiring {
     pub(crate) waiters: Waiters,
     pub(crate) feeds: Feeds,
     pub(crate) flags: Flags,
+    pub(crate) gate: Gate,
 }
 
 /// A driver, until it has ended. Between two batches it is free for readers
@@ -183,6 +185,7 @@ pub(crate) struct Driver {
     desk: Desk<ReplyTo>,
     maintenance: Maintenance,
     flags: Flags,
+    gate: Gate,
     durability: Durability,
     measured: Measured,
     state: Progress,
@@ -216,8 +219,18 @@ impl Driver {
         durability: Durability,
         first_request: RequestId,
     ) -> Self {
-        let Wiring { flusher, worker, machine, mut links, door, views, waiters, feeds, flags } =
-            wiring;
+        let Wiring {
+            flusher,
+            worker,
+            machine,
+            mut links,
+            door,
+            views,
+            waiters,
+            feeds,
+            flags,
+            gate,
+        } = wiring;
         let id = door.me.id;
         let desk = Desk::new(id, first_request);
         let state = Progress::default();
@@ -237,6 +250,7 @@ impl Driver {
             desk,
             maintenance,
             flags,
+            gate,
             durability,
             measured: Measured::default(),
             state,
@@ -268,6 +282,7 @@ impl Driver {
         self.record_progress(began, now.monotonic);
         self.waiters.wake(&self.engine.take_touched(), self.engine.applied());
         more |= self.flush(now)?;
+        self.publish_access();
         if let Some(work) = self.engine.work() {
             self.record_work(now.monotonic, &work);
             self.worker.start(work);
@@ -581,6 +596,16 @@ impl Driver {
                 self.door.monitor.leader_changes.fetch_add(1, Ordering::Relaxed);
                 info!("server {}: server {leader} leads term {term}", self.id);
             }
+        }
+    }
+
+    /// Passes the applied roles and tokens to the gate, before the executor is lent out again.
+    fn publish_access(&self) {
+        let status = self.engine.status();
+        if matches!(status.member_type, None | Some(MemberType::Reserve)) {
+            self.gate.lose_state();
+        } else if let Some(access) = self.engine.access() {
+            self.gate.follow(access, status.ready, status.clock);
         }
     }
 

@@ -7,11 +7,13 @@
 
 mod gauge;
 mod push;
+mod trail;
 
 use super::descriptors::Descriptors;
 use super::port::Port;
 use super::requests::{Refusal, Reply, ReplyTo, Request};
 use crate::budget::{Budget, Share};
+use crate::clock;
 use crate::engine::machine::Ask;
 use crate::engine::sessions::{KeepAlive, SessionError, Submit};
 use crate::engine::{ServerId, SessionId};
@@ -19,11 +21,13 @@ use crate::wire::{self, Cluster, ToClient, ToServer, Welcome};
 use async_channel::{Receiver, Sender};
 use async_std::io::{self, Read, Write, WriteExt, timeout};
 use async_std::task;
+use copycat_protocol::access::ClusterRight;
 use futures_lite::future::or;
 use gauge::Gauge;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
+use trail::Trail;
 
 /// The maximum number of clients, if there are enough descriptors. Further clients are told that
 /// the server is full.
@@ -88,20 +92,43 @@ impl Clients {
         Self { elsewhere: Some(address.into()), ..self.clone() }
     }
 
+    /// Returns a port that acts with the client's token.
+    async fn admit(
+        &self,
+        hello: &wire::Hello,
+        trail: &mut Trail<'_>,
+    ) -> Result<Arc<Port>, Refusal> {
+        let secret = hello.token.as_ref().map(|secret| secret.0.as_str());
+        let (token, verdict) = self.port.admit(secret, ClusterRight::None).await;
+        trail.token = token;
+        let port = verdict.and_then(|()| match &trail.token {
+            Some(token) => self.port.acting(token.id),
+            None => Ok(self.port.clone()),
+        });
+        port.inspect_err(|&refusal| trail.refuse(refusal))
+    }
+
     /// Serves a client from its greeting to the end of its connection.
     pub(crate) async fn serve(
         &self,
         mut reader: impl Read + Unpin,
         mut writer: impl Write + Unpin,
-        hello: &wire::Hello,
+        (hello, address): (&wire::Hello, &str),
         budget: &Budget,
     ) -> io::Result<()> {
         let place = Place::take(&self.count).filter(|_| self.descriptors.has_room());
+        let (mut port, mut trail) = (self.port.clone(), Trail::new(&self.port, address));
         let welcome = match &self.elsewhere {
             Some(address) => Welcome::Elsewhere(address.to_string()),
             _ if !hello.is_ours() => Welcome::Version(wire::VERSION),
             _ if place.is_none() => Welcome::Full,
-            _ => Welcome::Accepted { server: self.port.id(), cluster: cluster(&self.port) },
+            _ => match self.admit(hello, &mut trail).await {
+                Ok(acting) => {
+                    port = acting;
+                    Welcome::Accepted { server: port.id(), cluster: cluster(&port) }
+                }
+                Err(refusal) => Welcome::Refused(refusal),
+            },
         };
         let mut bytes = Vec::new();
         if !wire::put(&mut bytes, &welcome, wire::ANSWER_LIMIT) {
@@ -113,11 +140,11 @@ impl Clients {
         let (pushes, pushed) = async_channel::bounded(PUSHED);
         let (follow, followed) = async_channel::bounded(PUSHED);
         let client =
-            Client { port: &self.port, budget, gauge: Gauge::default(), answers, pushes, follow };
+            Client { port: &port, trail, budget, gauge: Gauge::default(), answers, pushes, follow };
         let read = client.read(&mut reader);
         let write = client.write(&mut writer, answered, pushed);
         let news = push::news(&self.port, cluster, client.pushes.clone());
-        let events = push::events(&self.port, followed, client.pushes.clone());
+        let events = push::events(&port, followed, client.pushes.clone());
         let ended = or(or(read, write), or(news, events)).await;
         drop(place);
         ended
@@ -217,6 +244,7 @@ fn put(buffer: &mut Vec<u8>, frame: ToClient) -> io::Result<()> {
 /// A connection of a client.
 struct Client<'a> {
     port: &'a Port,
+    trail: Trail<'a>,
     /// The memory for long requests, until they are answered.
     budget: &'a Budget,
     gauge: Gauge,
@@ -278,6 +306,7 @@ impl Client<'_> {
         request: wire::Request,
         (bytes, share): (usize, Share),
     ) -> io::Result<usize> {
+        let described = self.trail.describe(id, &request);
         let way = self.way(request);
         let (answered, expected) = match &way {
             Way::Back(result) => (size(result), 0),
@@ -286,6 +315,7 @@ impl Client<'_> {
             Way::Driver(_) => (0, 0),
         };
         let number = self.gauge.enter(id, bytes + answered + expected, share);
+        self.trail.begin(number, described);
         let reply = ReplyTo::Numbered(number, self.answers.clone());
         match way {
             Way::Back(result) => reply.answer(result),
@@ -302,6 +332,13 @@ impl Client<'_> {
     }
 
     fn way(&self, request: wire::Request) -> Way {
+        // A client that is slowed down must not lose its session for that.
+        if let Some(token) = &self.trail.token
+            && !matches!(request, wire::Request::KeepAlive { .. })
+            && let Err(error) = self.port.gate.count(token, clock::monotonic())
+        {
+            return Way::Back(Err(Refusal::Access(error)));
+        }
         match understood(self.port.id(), request) {
             // Checked before the request costs other servers anything. The server that logs or
             // answers it checks it again.
@@ -361,6 +398,7 @@ impl Client<'_> {
     }
 
     fn reply(&self, number: u64, result: Result<Reply, Refusal>) -> ToClient {
+        self.trail.end(number, &result);
         let id = self.gauge.leave(number, size(&result));
         ToClient::Reply { id, result }
     }

@@ -85,6 +85,8 @@ async fn follow(
                 pushes.send(ToClient::Ended { session, error }).await.map_err(io::Error::other)?;
                 return std::future::pending().await;
             }
+            // The client learns of this from its next keep-alive.
+            Err(Refusal::Access(_)) => task::sleep(LOOK).await,
             Err(Refusal::ShuttingDown) => return Err(ended()),
             // No leader is known, or the server is overloaded. The state may be recent enough
             // later.

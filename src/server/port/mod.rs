@@ -5,6 +5,7 @@
 //! driver keeps its timeout. A future may be dropped earlier, which ends the wait but never a
 //! command that was submitted.
 
+mod access;
 mod poll;
 mod polls;
 mod typed;
@@ -14,9 +15,11 @@ pub(crate) use copycat_protocol::{Caller, Poll, Read};
 pub(crate) use poll::Polled;
 pub(crate) use typed::Typed;
 
+use super::audit::Audit;
 use super::clock;
 use super::driver::Shared;
 use super::feed::{Feeds, Page};
+use super::gate::{Connected, Gate};
 use super::inbox::{Event, Inbox};
 use super::monitor::Monitor;
 use super::requests::{Refusal, Reply, ReplyTo, Request};
@@ -28,6 +31,7 @@ use crate::engine::sessions::{EventPage, KeepAlive, SessionError, Submit};
 use crate::engine::{Consistency, Index, ServerId, SessionId};
 use async_channel::{Receiver, Sender};
 use async_std::future;
+use copycat_protocol::access::{ANONYMOUS, ClusterRight, TokenId};
 use polls::Polls;
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,7 +43,8 @@ const EVENT_BYTES: u32 = 1024 * 1024;
 /// The result of a request.
 type Answered = Result<Reply, Refusal>;
 
-/// The entry point of a server.
+/// The entry point of a server, for the callers with one token.
+#[derive(Clone)]
 pub(crate) struct Port {
     id: ServerId,
     machine: MachineType,
@@ -50,6 +55,10 @@ pub(crate) struct Port {
     polls: Polls,
     feeds: Feeds,
     monitor: Arc<Monitor>,
+    pub(crate) gate: Gate,
+    pub(crate) audit: Option<Audit>,
+    token: TokenId,
+    _connected: Option<Arc<Connected>>,
 }
 
 impl Port {
@@ -60,8 +69,23 @@ impl Port {
         views: Views,
         (waiters, feeds): (Waiters, Feeds),
         monitor: Arc<Monitor>,
+        (gate, audit): (Gate, Option<Audit>),
     ) -> Self {
-        Self { id, machine, inbox, driver, views, waiters, polls: Polls::default(), feeds, monitor }
+        Self {
+            id,
+            machine,
+            inbox,
+            driver,
+            views,
+            waiters,
+            polls: Polls::default(),
+            feeds,
+            monitor,
+            gate,
+            audit,
+            token: ANONYMOUS,
+            _connected: None,
+        }
     }
 
     /// Returns the server's id.
@@ -115,12 +139,12 @@ impl Port {
         timeout: Duration,
         reply: ReplyTo,
     ) -> Result<(), Refusal> {
-        self.inbox.try_offer(Event::Request { request, timeout, reply })
+        self.inbox.try_offer(Event::Request { request: self.sign(request)?, timeout, reply })
     }
 
     /// Sends a request to the driver and waits for the reply.
     pub(crate) async fn ask(&self, request: Request, timeout: Duration) -> Answered {
-        self.inbox.ask(request, timeout).await
+        self.inbox.ask(self.sign(request)?, timeout).await
     }
 
     /// Logs and applies a submission.
@@ -148,7 +172,13 @@ impl Port {
         if consistency != Consistency::Sequential {
             return None;
         }
-        self.driver.try_lock().ok()?.as_ref()?.query_now(index, ask)
+        let answer = |index, ask| self.driver.try_lock().ok()?.as_ref()?.query_now(index, ask);
+        if self.token == ANONYMOUS {
+            return answer(index, ask);
+        }
+        let signed = self.sign(Request::Query { consistency, index, ask: ask.clone() }).ok()?;
+        let Request::Query { index, ask, .. } = &signed else { return None };
+        answer(*index, ask)
     }
 
     /// Returns a session's events after an index, or after the acknowledged one if it is `None`.
@@ -279,6 +309,8 @@ impl Port {
     /// # Errors
     /// Returns an error if there are too many waiters or the server has ended.
     pub(crate) async fn feed(&self, after: Option<u64>, wait: Duration) -> Result<Page, Refusal> {
+        // A stream outlives the check of its request.
+        self.check(ClusterRight::Read)?;
         let waiter = self.feeds.wait().ok_or(Refusal::Overloaded)?;
         let found = self.feeds.behind(after);
         if !wait.is_zero()

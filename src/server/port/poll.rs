@@ -1,15 +1,16 @@
 //! Long polls: requests for a session's events that are held until there are any.
 
 use super::polls::Ticket;
-use super::{Answered, Poll, Port};
+use super::{Answered, Poll, Port, Read};
 use crate::clock;
-use crate::engine::Index;
-use crate::engine::machine::Topic;
+use crate::engine::machine::{Ask, Topic};
 use crate::engine::sessions::{EventPage, KeepAlive, SessionError, Submit};
+use crate::engine::{Consistency, Index};
 use crate::server::requests::{Refusal, Reply, Request};
 use crate::server::waiters::Waiter;
 use async_channel::{Receiver, RecvError};
 use async_std::future;
+use copycat_protocol::access::ANONYMOUS;
 use futures_lite::future::or;
 use std::time::Duration;
 
@@ -69,6 +70,14 @@ impl Port {
     /// this or another server.
     pub(crate) async fn poll(&self, poll: Poll, timeout: Duration) -> Result<Polled, Refusal> {
         let session = poll.session;
+        // A poll supersedes others at once, which only the session's owner may do.
+        if self.token != ANONYMOUS {
+            let ask = Ask::Events { session, after: Some(Index::MAX), bytes: 0 };
+            let read = Read { consistency: Consistency::Sequential, index: 0, timeout };
+            if self.query(ask.clone(), read).await.is_err() {
+                self.query(ask, Read { consistency: Consistency::Linearizable, ..read }).await?;
+            }
+        }
         let ticket = self.polls.begin(session, poll.stream).ok_or(Refusal::Superseded)?;
         let topic = Topic::Session(session);
         if ticket.new {

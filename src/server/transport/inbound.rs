@@ -151,7 +151,7 @@ impl Hall {
                 // Clients have places of their own.
                 drop(place);
                 let _open = Open::count(&self.door.monitor.clients);
-                self.clients.serve(reader, writer, &hello, &self.others).await
+                self.clients.serve(reader, writer, (&hello, ""), &self.others).await
             }
             Greeting::Peer(_) if !self.peers => {
                 Err(io::Error::other("a server at the address of the clients"))

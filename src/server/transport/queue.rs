@@ -43,7 +43,7 @@ pub(super) struct Leaving {
 }
 
 fn is_keep_alive(request: &Request) -> bool {
-    matches!(request, Request::Submit(Submit::KeepAlive(_)))
+    matches!(request, Request::Submit(submit) if matches!(submit.inner(), Submit::KeepAlive(_)))
 }
 
 /// Returns whether a frame goes before requests and replies.
@@ -61,9 +61,7 @@ fn is_urgent(frame: &Frame) -> bool {
 /// Returns the size of a request or a reply, as far as it may be large.
 fn size(frame: &Frame) -> u64 {
     match frame {
-        Frame::Request { request: Request::Submit(Submit::Command { operation, .. }), .. } => {
-            operation.len() as u64
-        }
+        Frame::Request { request, .. } => request.command().map_or(0, |bytes| bytes.len() as u64),
         Frame::Reply { result: Ok(reply), .. } => reply.output.bytes(),
         _ => 0,
     }

@@ -3,6 +3,7 @@
 use super::{Holder, Lock, Waiter};
 use crate::{Answer, HolderState, LISTED, LockState, LockValue, Store, WaiterState};
 use copycat_engine::machine::Sessions;
+use copycat_protocol::access::Visible;
 use std::ops::Bound;
 
 /// Maximum total size of the values in the state of a lock, in bytes. Further values are left out.
@@ -63,10 +64,16 @@ impl Store {
         }
     }
 
-    pub(crate) fn list_lock_states(&self, after: Option<&[u8]>, limit: u64) -> Answer {
+    pub(crate) fn list_lock_states(
+        &self,
+        after: Option<&[u8]>,
+        limit: u64,
+        visible: &Visible,
+    ) -> Answer {
         let start = after.map_or(Bound::Unbounded, Bound::Excluded);
         let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-        let mut rest = self.locks.range::<_, [u8]>((start, Bound::Unbounded));
+        let rest = self.locks.range::<_, [u8]>((start, Bound::Unbounded));
+        let mut rest = rest.filter(|(name, _)| visible.has(name));
         let (mut locks, mut listed, mut bytes) = (Vec::<LockState>::new(), 0, 0);
         while locks.len() < limit
             && listed < LISTED

@@ -19,6 +19,13 @@ pub(crate) struct Client {
     left: Arc<AtomicBool>,
 }
 
+impl Client {
+    /// Returns a caller whose replies are not checked.
+    pub(crate) fn unchecked() -> Self {
+        Self { number: usize::MAX, left: Arc::default() }
+    }
+}
+
 impl Caller for Client {
     fn has_left(&self) -> bool {
         self.left.load(Ordering::Relaxed)
@@ -53,6 +60,8 @@ pub(crate) struct Asked {
 
 #[derive(Debug, Default)]
 pub(crate) struct Clients {
+    /// The token of all requests.
+    pub(crate) token: u64,
     pub(crate) asked: Vec<Asked>,
     /// The requests that still wait.
     open: BTreeSet<usize>,
@@ -94,12 +103,15 @@ impl Clients {
                 };
                 let (operation, mode) = (encode_operation(&put), Store::mode(&put) as u8);
                 let key = (kind == Kind::Keyed).then(|| format!("i{number}"));
-                Request::Submit(Submit::Command { operation, mode, session: 0, sequence: 0, key })
+                Request::Submit(
+                    Submit::Command { operation, mode, session: 0, sequence: 0, key }
+                        .by(self.token),
+                )
             }
             Kind::Read(consistency) => {
                 let ask =
                     Ask::Machine(encode_operation(&Query::Get { key: key.clone().into_bytes() }));
-                Request::Query { consistency, index: 0, ask }
+                Request::Query { consistency, index: 0, ask: ask.by(self.token) }
             }
         };
         let floor = floor.unwrap_or(0);
@@ -122,7 +134,7 @@ impl Clients {
 
     /// Disconnects a client. `unread` means that its server has not read the request yet.
     pub(crate) fn hang_up(&mut self, number: usize, time: u64, unread: bool) {
-        let asked = &mut self.asked[number];
+        let Some(asked) = self.asked.get_mut(number) else { return };
         if asked.ended.is_none() {
             asked.client.left.store(true, Ordering::Relaxed);
             (asked.ended, asked.unread) = (Some(time), unread);
@@ -149,7 +161,7 @@ impl Clients {
         time: u64,
         result: Result<Reply, Refusal>,
     ) -> Result<(), String> {
-        let asked = &mut self.asked[number];
+        let Some(asked) = self.asked.get_mut(number) else { return Ok(()) };
         if asked.ended.is_some() {
             return Ok(());
         }

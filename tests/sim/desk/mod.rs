@@ -11,6 +11,7 @@
 
 mod clients;
 mod returns;
+mod tokens;
 mod world;
 
 use std::collections::BTreeMap;
@@ -74,7 +75,7 @@ fn every_request_ends_in_time_and_truthfully() {
         );
     }
     if one.is_none() {
-        for kind in world::KINDS {
+        for kind in world::KINDS.into_iter().chain(tokens::KINDS) {
             assert!(totals.get(kind).copied().unwrap_or(0) > 0, "no run had: {kind}");
         }
     }

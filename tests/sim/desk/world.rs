@@ -6,6 +6,7 @@ mod trouble;
 pub(crate) use trouble::KINDS;
 
 use crate::desk::clients::{Asked, Client, Clients};
+use crate::desk::tokens;
 use copycat_engine::machine::{MachineType, decode_operation, operation};
 use copycat_engine::node::{Desk, Effect, Origin, Request};
 use copycat_engine::{Configuration, Engine, Input, Now, Options, Output, Role, ServerId};
@@ -217,6 +218,10 @@ impl World {
         {
             world.setup.bug = setup.bug;
         }
+        // Every fourth run has tokens.
+        if setup.seed.is_multiple_of(4) {
+            world.clients.token = copycat_protocol::access::MEMBER;
+        }
         for at in 0..NODES {
             world.schedule(at as u64 * 1000, Event::Start { at });
         }
@@ -268,7 +273,7 @@ impl World {
         self.check_log()
     }
 
-    fn check_log(&self) -> Result<(), String> {
+    fn check_log(&mut self) -> Result<(), String> {
         let engines = self.nodes.iter().filter_map(|node| node.engine.as_ref());
         let engine =
             engines.max_by_key(|engine| engine.status().commit).ok_or("no server is up")?;
@@ -281,6 +286,7 @@ impl World {
                 logged.entry(value).or_default().push(index);
             }
         }
+        self.counts.extend(tokens::KINDS.into_iter().zip(tokens::check(engine)?));
         let calm = |asked: &Asked| {
             let (since, until) =
                 (asked.since.saturating_sub(FELT), asked.ended.unwrap_or(u64::MAX));

@@ -1,5 +1,6 @@
 //! The operations of the API, with their parameters and responses.
 
+mod auth;
 mod keys;
 mod locks;
 mod posted;
@@ -55,7 +56,7 @@ impl Operation {
         summary: &'static str,
     ) -> Self {
         let mut codes = vec![PLAIN];
-        if path.starts_with("/v1") {
+        if crate::guard::is_api(path) {
             codes.push(API);
         }
         Self {
@@ -136,6 +137,7 @@ pub(super) fn all(has_keys: bool) -> Vec<Operation> {
     all.extend(sessions::all());
     all.extend(locks::all());
     all.extend(views::all());
+    all.extend(auth::all());
     all.extend(views::pages());
     all.retain(|operation| has_keys || !is_of_keys(operation.path));
     all

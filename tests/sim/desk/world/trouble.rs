@@ -1,7 +1,8 @@
 //! The events that affect the nodes: client requests and faults.
 
 use super::{Event, NODES, World};
-use crate::desk::clients::Kind;
+use crate::desk::clients::{Client, Kind};
+use crate::desk::tokens;
 use copycat_engine::{Consistency, Input, Role};
 
 /// The kinds of fault.
@@ -36,6 +37,15 @@ impl World {
             self.schedule(delay, Event::HangsUp { number: client.number });
         }
         self.schedule(20, Event::Asks { at, client, request, timeout });
+        if self.clients.token != 0
+            && self.rng.chance(1, 8)
+            && let Some(known) = self.nodes[at].engine.as_ref().and_then(|it| it.access())
+        {
+            for request in tokens::requests(known, &mut self.rng) {
+                let (delay, client) = (self.rng.below(2000), Client::unchecked());
+                self.schedule(delay, Event::Asks { at, client, request, timeout });
+            }
+        }
     }
 
     /// Injects a fault, or asks a server to stop.

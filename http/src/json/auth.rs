@@ -1,0 +1,295 @@
+//! Shapes of roles and tokens.
+
+use super::object::Object;
+use super::text::{self, Encoding};
+use crate::duration::parse_duration;
+use crate::params::bad_duration;
+use crate::problem::Problem;
+use copycat_protocol::access::{
+    self, ANONYMOUS, Access, AccessError, Hash, NAME_BYTES, PREFIX_BYTES, ROLES_OF_TOKEN, RULES,
+};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// Maximum lifetime of a token that has one, in milliseconds.
+const LONGEST_TTL: u64 = 3650 * 24 * 3600 * 1000;
+
+/// Checks the name of a role or a token.
+pub(crate) fn name(field: &str, name: String) -> Result<String, Problem> {
+    let hint = || format!("give 1 to {NAME_BYTES} letters, digits and, except first, - _ . @");
+    if access::is_name(&name) { Ok(name) } else { Err(Problem::bad_request(field, hint())) }
+}
+
+/// A request to turn tokens on or off.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct AuthSwitch {
+    /// False deletes all roles and tokens, and opens the cluster to everybody.
+    pub(crate) enabled: bool,
+}
+
+/// The result of turning tokens on or off.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct AuthSwitched {
+    pub(crate) enabled: bool,
+    /// The id of the first token.
+    #[schema(required)]
+    pub(crate) id: Option<u64>,
+    /// Its secret, which is told only this once. It has the role `admin`.
+    #[schema(required)]
+    pub(crate) token: Option<String>,
+    pub(crate) index: u64,
+}
+
+/// The result of a deletion.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct AuthChanged {
+    /// The index from which on it is in force.
+    pub(crate) index: u64,
+}
+
+/// A right to keys or locks. Writing includes reading.
+#[derive(Clone, Copy, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum Right {
+    None,
+    Read,
+    Write,
+}
+
+/// A right to the cluster. `admin` is for members, settings, the log, snapshots, roles and tokens.
+#[derive(Clone, Copy, Default, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum ClusterRight {
+    #[default]
+    None,
+    Read,
+    Admin,
+}
+
+/// Implements the conversions between a shape and the type of the same name and variants.
+macro_rules! alike {
+    ($name:ident: $($variant:ident),*) => {
+        impl From<$name> for access::$name {
+            fn from(right: $name) -> Self {
+                match right { $($name::$variant => Self::$variant),* }
+            }
+        }
+
+        impl From<access::$name> for $name {
+            fn from(right: access::$name) -> Self {
+                match right { $(access::$name::$variant => Self::$variant),* }
+            }
+        }
+    };
+}
+alike!(Right: None, Read, Write);
+alike!(ClusterRight: None, Read, Admin);
+
+/// The rights below a prefix. Within a role, the longest prefix that names a right decides.
+#[derive(Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct Rule {
+    /// The prefix of keys and of names of locks; empty for all.
+    prefix: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    prefix_encoding: Option<Encoding>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    keys: Option<Right>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    locks: Option<Right>,
+}
+
+/// The rights of a role. It has none that are left out.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NewRole {
+    /// The name in the path, so that a role can be sent back as it was read.
+    name: Option<String>,
+    /// At most 64 rules.
+    #[serde(default)]
+    #[schema(value_type = Vec<Rule>)]
+    rules: Vec<Object<Rule>>,
+    /// True to allow sessions, which locks, watches and native clients need.
+    #[serde(default)]
+    sessions: bool,
+    #[serde(default)]
+    cluster: ClusterRight,
+}
+
+impl NewRole {
+    pub(crate) fn checked(self, name: &str) -> Result<access::Role, Problem> {
+        if self.name.is_some_and(|own| own != name) {
+            return Err(Problem::bad_request("name", "it and the path differ"));
+        }
+        if self.rules.len() > RULES {
+            return Err(Problem::bad_request("rules", format!("give at most {RULES}")));
+        }
+        let mut rules: Vec<access::Rule> = Vec::new();
+        for (at, Object(rule)) in self.rules.into_iter().enumerate() {
+            let wrong = |detail: &str| Problem::bad_request(&format!("rules[{at}]"), detail);
+            let prefix = text::bytes(rule.prefix, rule.prefix_encoding).map_err(wrong)?;
+            let (keys, locks) = (rule.keys.map(Into::into), rule.locks.map(Into::into));
+            if prefix.len() > PREFIX_BYTES {
+                return Err(wrong(&format!("a prefix has at most {PREFIX_BYTES} bytes")));
+            }
+            if keys.is_none() && locks.is_none() {
+                return Err(wrong("name a right for keys, for locks, or both"));
+            }
+            let mut same = rules.iter().filter(|other| other.prefix == prefix);
+            if same.any(|other| other.keys.and(keys).or(other.locks.and(locks)).is_some()) {
+                return Err(wrong("an earlier rule names this right for the same prefix"));
+            }
+            rules.push(access::Rule { prefix, keys, locks });
+        }
+        Ok(access::Role { rules, sessions: self.sessions, cluster: self.cluster.into() })
+    }
+}
+
+/// A named set of rights.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct Role {
+    name: String,
+    rules: Vec<Rule>,
+    sessions: bool,
+    cluster: ClusterRight,
+}
+
+impl From<(&str, &access::Role)> for Role {
+    fn from((name, role): (&str, &access::Role)) -> Self {
+        let rules = role.rules.iter().map(|rule| {
+            let (prefix, prefix_encoding) = text::owned(&rule.prefix);
+            let (keys, locks) = (rule.keys.map(Into::into), rule.locks.map(Into::into));
+            Rule { prefix, prefix_encoding, keys, locks }
+        });
+        let (sessions, cluster) = (role.sessions, role.cluster.into());
+        Self { name: name.into(), rules: rules.collect(), sessions, cluster }
+    }
+}
+
+/// All roles, in the order of their names.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct Roles {
+    pub(crate) roles: Vec<Role>,
+}
+
+/// A request for a token.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NewToken {
+    /// The name in audit logs and in `changed_by`.
+    name: String,
+    /// At most 16 roles. The token has the highest right that any of them gives.
+    roles: Vec<String>,
+    /// The lifetime, such as `90d`. Without it, the token lasts until it is revoked.
+    ttl: Option<String>,
+    /// The maximum rate at each server.
+    #[schema(minimum = 1)]
+    requests_per_second: Option<u32>,
+}
+
+impl NewToken {
+    pub(crate) fn checked(self, hash: Hash) -> Result<access::NewToken, Problem> {
+        if self.roles.len() > ROLES_OF_TOKEN {
+            return Err(Problem::bad_request("roles", format!("give at most {ROLES_OF_TOKEN}")));
+        }
+        if self.requests_per_second == Some(0) {
+            return Err(Problem::bad_request("requests_per_second", "give 1 or more"));
+        }
+        let ttl_ms = self.ttl.map_or(Some(0), |ttl| {
+            let ms = u64::try_from(parse_duration(&ttl)?.as_millis()).ok();
+            ms.filter(|ms| (1..=LONGEST_TTL).contains(ms))
+        });
+        let roles = self.roles.into_iter().map(|role| name("roles", role));
+        Ok(access::NewToken {
+            name: name("name", self.name)?,
+            hash,
+            roles: roles.collect::<Result<_, _>>()?,
+            ttl_ms: ttl_ms.ok_or_else(|| bad_duration("ttl", "give 1ms to 3650d"))?,
+            requests_per_second: self.requests_per_second.unwrap_or(0),
+        })
+    }
+}
+
+/// A new token.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct CreatedToken {
+    pub(crate) id: u64,
+    /// The secret, which is told only this once.
+    pub(crate) token: String,
+    pub(crate) index: u64,
+}
+
+/// A token, without its secret.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct Token {
+    id: u64,
+    name: String,
+    roles: Vec<String>,
+    /// The rest of its lifetime in milliseconds; null if it has no end.
+    #[schema(required)]
+    expires_in_ms: Option<u64>,
+    #[schema(required)]
+    requests_per_second: Option<u32>,
+}
+
+impl Token {
+    pub(crate) fn new(token: &access::Token, time: u64) -> Self {
+        Self {
+            id: token.id,
+            name: token.name.to_string(),
+            roles: token.roles.clone(),
+            expires_in_ms: token.end.map(|end| end.saturating_sub(time)),
+            requests_per_second: Some(token.requests_per_second).filter(|&rate| rate > 0),
+        }
+    }
+}
+
+/// All live tokens, in the order of their ids.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct Tokens {
+    pub(crate) tokens: Vec<Token>,
+}
+
+/// The caller and its rights.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct Principal {
+    /// False if tokens are off. Everybody then has all rights.
+    enabled: bool,
+    /// The id of the caller's token.
+    #[schema(required)]
+    id: Option<u64>,
+    #[schema(required)]
+    name: Option<String>,
+    roles: Vec<String>,
+    /// The rest of the token's lifetime in milliseconds; null if it has no end.
+    #[schema(required)]
+    expires_in_ms: Option<u64>,
+    sessions: bool,
+    cluster: ClusterRight,
+    /// The rights of each of its roles.
+    rights: Vec<Role>,
+}
+
+impl Principal {
+    pub(crate) fn new(
+        access: &Access,
+        token: Option<&access::Token>,
+        time: u64,
+    ) -> Result<Self, AccessError> {
+        let id = token.map(|token| token.id);
+        let all = access.rights(id.unwrap_or(ANONYMOUS), time)?;
+        let roles = token.map_or_else(Vec::new, |token| token.roles.clone());
+        let rights = roles.iter().filter_map(|name| Some((&**name, access.role(name)?).into()));
+        Ok(Self {
+            enabled: access.is_enabled(),
+            id,
+            name: token.map(|token| token.name.to_string()),
+            rights: rights.collect(),
+            roles,
+            expires_in_ms: token.and_then(|token| token.end).map(|end| end.saturating_sub(time)),
+            sessions: all.sessions(),
+            cluster: all.cluster().into(),
+        })
+    }
+}

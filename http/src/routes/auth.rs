@@ -1,0 +1,120 @@
+//! `/v1/auth`: roles and tokens.
+
+use super::cluster::{CHANGE, READ, read};
+use super::{Acting, App, locate, number_in_path, of_server, stamped};
+use crate::backend::{Auth, Refusal, Reply};
+use crate::json::{self, Object, auth as shapes};
+use crate::key;
+use crate::params::Params;
+use crate::problem::Problem;
+use axum::extract::Request;
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use copycat_protocol::access::{Access, AccessChange, AccessError};
+use serde::Serialize;
+use std::sync::Arc;
+use std::time::Duration;
+
+type Answered = Result<Response, Problem>;
+
+fn auth(app: &App) -> Result<&dyn Auth, Problem> {
+    app.backend.auth().ok_or_else(Problem::no_such_endpoint)
+}
+
+/// Returns the table for a read, and the log time.
+fn table(app: &App, uri: &Uri) -> Result<(Arc<Access>, u64), Problem> {
+    Params::parse(uri.query(), READ)?.timeout()?;
+    Ok(auth(app)?.table())
+}
+
+fn found(app: &App, body: Result<impl Serialize, AccessError>) -> Answered {
+    let body = body.map_err(|error| Problem::of_query(Refusal::Access(error)))?;
+    Ok(of_server(json::response(StatusCode::OK, &body), &app.backend.server()))
+}
+
+async fn change(app: &App, change: AccessChange, timeout: Duration) -> Result<Reply<()>, Problem> {
+    auth(app)?.change(change, timeout).await.map_err(|refusal| Problem::of_command(refusal, false))
+}
+
+async fn delete(app: &App, uri: &Uri, deletion: AccessChange) -> Answered {
+    let reply = change(app, deletion, Params::parse(uri.query(), CHANGE)?.timeout()?).await?;
+    let body = shapes::AuthChanged { index: reply.index };
+    Ok(stamped(json::response(StatusCode::OK, &body), &reply))
+}
+
+fn role_in_path(uri: &Uri) -> Result<String, Problem> {
+    let name = key::decoded("role", uri.path().rsplit('/').next().unwrap_or_default().as_bytes())?;
+    shapes::name("role", String::from_utf8_lossy(&name).into())
+}
+
+pub(super) async fn switch(Acting(app): Acting, request: Request) -> Answered {
+    let (timeout, Object(shapes::AuthSwitch { enabled })) = read(&app, request).await?;
+    app.note(|subjects| subjects.add("enabled", enabled.to_string().as_bytes()));
+    let (secret, hash) = auth(&app)?.new_secret().map_err(Problem::of_query)?;
+    let asked = if enabled { AccessChange::Enable(hash) } else { AccessChange::Disable };
+    let reply = change(&app, asked, timeout).await?;
+    let (id, token) = enabled.then_some((reply.index, secret)).unzip();
+    let body = shapes::AuthSwitched { enabled, id, token, index: reply.index };
+    Ok(stamped(json::response(StatusCode::OK, &body), &reply))
+}
+
+pub(super) async fn own(Acting(app): Acting, uri: Uri) -> Answered {
+    let (access, time) = table(&app, &uri)?;
+    found(&app, shapes::Principal::new(&access, app.token.as_deref(), time))
+}
+
+pub(super) async fn roles(Acting(app): Acting, uri: Uri) -> Answered {
+    let (access, _) = table(&app, &uri)?;
+    found(&app, Ok(shapes::Roles { roles: access.roles().map(Into::into).collect() }))
+}
+
+pub(super) async fn role(Acting(app): Acting, uri: Uri) -> Answered {
+    let ((access, _), name) = (table(&app, &uri)?, role_in_path(&uri)?);
+    let role = access.role(&name).map(|role| shapes::Role::from((&*name, role)));
+    found(&app, role.ok_or(AccessError::NoSuchRole))
+}
+
+pub(super) async fn put_role(Acting(app): Acting, request: Request) -> Answered {
+    let name = role_in_path(request.uri())?;
+    let (timeout, Object(new)) = read::<Object<shapes::NewRole>>(&app, request).await?;
+    let role = new.checked(&name)?;
+    let body = shapes::Role::from((&*name, &role));
+    let reply = change(&app, AccessChange::PutRole(name, role), timeout).await?;
+    Ok(stamped(json::response(StatusCode::OK, &body), &reply))
+}
+
+pub(super) async fn delete_role(Acting(app): Acting, uri: Uri) -> Answered {
+    delete(&app, &uri, AccessChange::DeleteRole(role_in_path(&uri)?)).await
+}
+
+pub(super) async fn tokens(Acting(app): Acting, uri: Uri) -> Answered {
+    let (access, time) = table(&app, &uri)?;
+    let live = access.tokens().filter(|token| token.is_live(time));
+    let tokens = live.map(|token| shapes::Token::new(token, time)).collect();
+    found(&app, Ok(shapes::Tokens { tokens }))
+}
+
+pub(super) async fn token(Acting(app): Acting, uri: Uri) -> Answered {
+    let (access, time) = table(&app, &uri)?;
+    let token = access.token(number_in_path(&uri, 4, "id")?).filter(|token| token.is_live(time));
+    found(&app, token.map(|token| shapes::Token::new(token, time)).ok_or(AccessError::NoSuchToken))
+}
+
+pub(super) async fn create_token(Acting(app): Acting, request: Request) -> Answered {
+    let (timeout, Object(new)) = read::<Object<shapes::NewToken>>(&app, request).await?;
+    let (token, hash) = auth(&app)?.new_secret().map_err(Problem::of_query)?;
+    let new = new.checked(hash)?;
+    app.note(|subjects| {
+        subjects.add("name", new.name.as_bytes());
+        new.roles.iter().for_each(|role| subjects.add("role", role.as_bytes()));
+    });
+    let reply = change(&app, AccessChange::CreateToken(new), timeout).await?;
+    let body = shapes::CreatedToken { id: reply.index, token, index: reply.index };
+    let mut response = json::response(StatusCode::CREATED, &body);
+    locate(&mut response, &format!("/v1/auth/tokens/{}", reply.index));
+    Ok(stamped(response, &reply))
+}
+
+pub(super) async fn revoke(Acting(app): Acting, uri: Uri) -> Answered {
+    delete(&app, &uri, AccessChange::Revoke(number_in_path(&uri, 4, "id")?)).await
+}

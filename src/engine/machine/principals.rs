@@ -1,0 +1,129 @@
+//! The replicated state of access control: roles and tokens, and the owners of sessions.
+//!
+//! # Invariants
+//! - An entry of a session acts with the token that registered the session. The leader logs it only
+//!   for that token, and ownership never changes.
+//! - An entry without a session has its token in the place of the sequence number.
+//! - A command is judged by the table at its own index, so none takes effect behind the revocation
+//!   or the end of its token.
+
+use super::StateMachine;
+use crate::sessions::Sessions;
+use copycat_protocol::access::{
+    ANONYMOUS, Access, AccessError, ClusterRight, Need, Rights, Space, TokenId,
+};
+use copycat_protocol::codec::{DecodeError, Decoder, Encoder};
+use copycat_protocol::{Kind, SessionId, decode};
+use copycat_storage::EntryRef;
+use imbl::OrdMap;
+use std::sync::Arc;
+
+/// Roles and tokens, and the owners of the open sessions.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Principals {
+    pub(super) access: Arc<Access>,
+    pub(super) owners: OrdMap<SessionId, TokenId>,
+}
+
+/// Returns the table after an entry that is applied at this log time, or `None` if the entry is no
+/// change of it.
+pub(crate) fn changed_access(
+    access: &Access,
+    entry: &EntryRef<'_>,
+    time: u64,
+) -> Option<Result<Access, AccessError>> {
+    if entry.kind != Kind::Access as u8 {
+        return None;
+    }
+    Some(access.changed(decode(entry.data).ok()?, entry.sequence, (entry.index, time)))
+}
+
+impl Principals {
+    pub(super) fn owner(&self, session: SessionId) -> TokenId {
+        self.owners.get(&session).copied().unwrap_or(ANONYMOUS)
+    }
+
+    /// Returns the token that an entry acts with.
+    pub(super) fn token_of(&self, entry: &EntryRef<'_>) -> TokenId {
+        match entry.session {
+            _ if !self.access.is_enabled() => ANONYMOUS,
+            0 => entry.sequence,
+            session => self.owner(session),
+        }
+    }
+
+    /// Returns the caller with this token at a log time.
+    pub(super) fn get<'a>(
+        &'a self,
+        sessions: &'a Sessions,
+        token: TokenId,
+        time: u64,
+    ) -> Result<Principal<'a>, AccessError> {
+        Ok(Principal { token, rights: self.access.rights(token, time)?, all: self, sessions })
+    }
+
+    pub(super) fn save(&self, to: &mut Encoder) {
+        self.access.save(to);
+        to.put_all(self.owners.iter());
+    }
+
+    pub(super) fn load(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        let access = Arc::new(Access::load(from)?);
+        Ok(Self { access, owners: from.take_all(|owner: (SessionId, TokenId)| owner)? })
+    }
+}
+
+/// A caller with a live token, or any caller while tokens are off.
+pub(super) struct Principal<'a> {
+    token: TokenId,
+    pub(super) rights: Rights<'a>,
+    all: &'a Principals,
+    sessions: &'a Sessions,
+}
+
+impl Principal<'_> {
+    /// Returns whether a session is open, and belongs to another token.
+    fn is_foreign(&self, session: SessionId) -> bool {
+        self.all.access.is_enabled()
+            && self.sessions.is_open(session)
+            && self.all.owner(session) != self.token
+    }
+
+    /// Checks that the caller may act in a session; 0 for a new one.
+    pub(super) fn check_own(&self, session: SessionId) -> Result<(), AccessError> {
+        if !self.rights.sessions() {
+            return Err(AccessError::Sessions);
+        }
+        if self.is_foreign(session) { Err(AccessError::ForeignSession) } else { Ok(()) }
+    }
+
+    /// Checks that a session is the caller's, or that the caller has this right to the cluster.
+    pub(super) fn check_own_or(
+        &self,
+        session: SessionId,
+        right: ClusterRight,
+    ) -> Result<(), AccessError> {
+        if self.is_foreign(session) { self.rights.check_cluster(right) } else { Ok(()) }
+    }
+
+    /// Returns the caller's sessions with ids above `after`, in order.
+    pub(super) fn own_sessions(&self, after: SessionId) -> impl Iterator<Item = SessionId> {
+        let later = self.all.owners.range(after.saturating_add(1)..);
+        later.filter(|&(_, &owner)| owner == self.token).map(|(&session, _)| session)
+    }
+
+    /// Checks all rights that a command needs.
+    pub(super) fn check<M: StateMachine>(&self, command: &M::Command) -> Result<(), AccessError> {
+        let mut verdict = Ok(());
+        M::needs(command, &mut |need| {
+            verdict = verdict.and_then(|()| match need {
+                Need::Key(key, right) => self.rights.check(Space::Keys, key, right),
+                Need::Lock(lock, right) => self.rights.check(Space::Locks, lock, right),
+                Need::Range(range, right) => self.rights.check_range(range, right),
+                Need::Part(range) => self.rights.visible(Space::Keys, range).map(drop),
+                Need::Session(session) => self.check_own_or(session, ClusterRight::Admin),
+            });
+        });
+        verdict
+    }
+}

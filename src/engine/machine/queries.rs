@@ -1,0 +1,111 @@
+//! The questions that an executor answers without changing: queries, and whether a caller may
+//! submit something.
+
+use super::executor::Executor;
+use super::{Codec, StateMachine};
+use crate::sessions::Session;
+use copycat_protocol::access::{Access, AccessError, ClusterRight, TokenId};
+use copycat_protocol::codec::Encoder;
+use copycat_protocol::{Ask, Index, Outcome, Submit};
+use std::sync::Arc;
+
+impl<M: StateMachine> Executor<M> {
+    /// Returns the roles and tokens.
+    pub fn access(&self) -> &Arc<Access> {
+        &self.context.principals.access
+    }
+
+    /// Checks that a submission may be logged at this log time. A repeat gets its first answer even
+    /// if the token has lost the right to its keys since.
+    pub(crate) fn authorize(
+        &self,
+        submit: &Submit,
+        is_repeat: bool,
+        time: u64,
+    ) -> Result<(), AccessError> {
+        if !self.access().is_enabled() {
+            return Ok(());
+        }
+        let caller = self.context.principal(submit.token(), time)?;
+        match submit.inner() {
+            Submit::Command { operation, session, .. } => {
+                if *session != 0 {
+                    caller.check_own(*session)?;
+                }
+                let command = M::Codec::decode(operation).filter(|_| !is_repeat);
+                command.filter(M::accepts).map_or(Ok(()), |command| caller.check::<M>(&command))
+            }
+            Submit::Register { .. } | Submit::RegisterWithLockDelay { .. } => caller.check_own(0),
+            Submit::KeepAlive(item) => caller.check_own(item.session),
+            Submit::Unregister { session } => caller.check_own_or(*session, ClusterRight::Admin),
+            Submit::Access(_) | Submit::By(..) => caller.rights.check_cluster(ClusterRight::Admin),
+        }
+    }
+
+    /// Answers a query. Returns `None` if the machine cannot decode it.
+    pub fn ask(&self, ask: &Ask) -> Option<Outcome> {
+        self.ask_as(ask.token(), ask.inner()).unwrap_or_else(|error| Some(Outcome::Denied(error)))
+    }
+
+    fn ask_as(&self, token: TokenId, ask: &Ask) -> Result<Option<Outcome>, AccessError> {
+        let (sessions, caller) = (self.sessions(), self.context.principal(token, self.time));
+        Ok(Some(match ask {
+            Ask::Machine(operation) | Ask::OfSession { operation, .. } => {
+                if !self.access().is_enabled() {
+                    return Ok(self.query(operation).map(Outcome::Output));
+                }
+                let caller = caller?;
+                ask.session().map_or(Ok(()), |session| caller.check_own(session))?;
+                let Some(query) = M::Codec::decode(operation) else { return Ok(None) };
+                let answer = self.machine.query_as(query, sessions, caller.rights)?;
+                Outcome::Output(M::Codec::encode(&answer))
+            }
+            Ask::Session(session) => {
+                caller?.check_own_or(*session, ClusterRight::Read)?;
+                match sessions.info(*session) {
+                    Some(info) => Outcome::Sessions(vec![info]),
+                    None => Outcome::Refused(sessions.missing(*session, self.applied)),
+                }
+            }
+            Ask::Sessions { after, limit } => {
+                let (caller, limit) = (caller?, *limit as usize);
+                if caller.rights.cluster() >= ClusterRight::Read {
+                    return Ok(Some(Outcome::Sessions(sessions.list(*after, limit))));
+                }
+                caller.check_own(0)?;
+                let own = caller.own_sessions(*after).take(limit);
+                Outcome::Sessions(own.filter_map(|session| sessions.info(session)).collect())
+            }
+            Ask::Events { session, after, bytes } => {
+                caller?.check_own(*session)?;
+                match sessions.events(*session, *after, *bytes as usize, self.applied) {
+                    Ok(page) => Outcome::Events(page),
+                    Err(error) => Outcome::Refused(error),
+                }
+            }
+            Ask::Access { known } => {
+                let mut to = Encoder::default();
+                to.put(&self.time);
+                if *known != Some(self.access().index()) {
+                    self.access().save(&mut to);
+                }
+                Outcome::Output(to.finish())
+            }
+            Ask::By(..) => return Ok(None),
+        }))
+    }
+
+    /// Returns the index of the last event of the session whose client sends the query, or 0 if it
+    /// had none. Returns `None` for all other queries.
+    pub fn event_index(&self, ask: &Ask) -> Option<Index> {
+        let Ask::OfSession { session, .. } = ask.inner() else { return None };
+        self.context.sessions.get(*session).map(Session::event_index)
+    }
+
+    /// Answers a query of the state machine with all rights. Returns `None` if the bytes do not
+    /// encode one.
+    pub fn query(&self, operation: &[u8]) -> Option<Vec<u8>> {
+        let query = M::Codec::decode(operation)?;
+        Some(M::Codec::encode(&self.machine.query_with(query, &self.context.sessions)))
+    }
+}

@@ -1,0 +1,41 @@
+//! Access control: tokens, roles, and the rights that they give.
+//!
+//! The [`Access`] table is replicated state. Only applied entries change it, so all servers judge a
+//! logged command alike.
+
+mod error;
+mod needs;
+mod rights;
+mod table;
+#[cfg(test)]
+mod tests;
+
+pub use error::{AccessError, ClusterRight, Right};
+pub use needs::Need;
+pub use rights::{Rights, Role, Rule, Space, Visible};
+pub use table::{ADMIN, Access, AccessChange, NewToken, Token, is_name};
+
+/// The id of a token: the index of the entry that created it.
+pub type TokenId = u64;
+/// The SHA-256 hash of a token's secret. Servers keep nothing else of it.
+pub type Hash = [u8; 32];
+
+/// Stands for a caller without a token.
+pub const ANONYMOUS: TokenId = 0;
+/// Stands for a member itself, and for the program that embeds it. It has all rights.
+pub const MEMBER: TokenId = TokenId::MAX;
+
+/// The feature level that tokens need.
+pub const LEVEL: u32 = 3;
+/// Maximum number of tokens.
+pub const TOKENS: usize = 4096;
+/// Maximum number of roles.
+pub const ROLES: usize = 256;
+/// Maximum number of roles of one token.
+pub const ROLES_OF_TOKEN: usize = 16;
+/// Maximum number of rules of one role.
+pub const RULES: usize = 64;
+/// Maximum length of a rule's prefix in bytes.
+pub const PREFIX_BYTES: usize = 255;
+/// Maximum length of the name of a role or a token in bytes.
+pub const NAME_BYTES: usize = 64;

@@ -1,0 +1,101 @@
+//! The rights that commands need.
+
+use super::error::Right::{self, Read, Write};
+use crate::ids::SessionId;
+use crate::keys::{Command, Operation, Predicate, Target};
+use crate::ranges::KeyRange;
+
+/// One of the rights that a command needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Need<'a> {
+    /// A right to one key.
+    Key(&'a [u8], Right),
+    /// A right to all possible keys in a range.
+    Range(&'a KeyRange, Right),
+    /// The right to read some keys in a range. The caller learns nothing of the others.
+    Part(&'a KeyRange),
+    /// A right to one lock.
+    Lock(&'a [u8], Right),
+    /// Ownership of a session, or the right to administer the cluster.
+    Session(SessionId),
+}
+
+impl Command {
+    /// Calls `need` with each right that the command needs, whichever of its parts are executed.
+    pub fn needs(&self, need: &mut dyn FnMut(Need<'_>)) {
+        match self {
+            Self::Put { key, .. }
+            | Self::Delete { key, .. }
+            | Self::Add { key, .. }
+            | Self::Touch { key, .. } => need(Need::Key(key, Write)),
+            Self::DeletePrefix { prefix, .. } => {
+                need(Need::Range(&KeyRange::of_prefix(prefix.clone()), Write));
+            }
+            Self::DeleteRange { range, .. } => need(Need::Range(range, Write)),
+            Self::Create { prefix, .. } => {
+                // The key continues with 20 digits of a 64-bit number.
+                let [start, end] = [b"0", b"2"].map(|digit| [prefix.as_slice(), digit].concat());
+                let range = KeyRange { prefix: prefix.clone(), start, end: Some(end) };
+                need(Need::Range(&range, Write));
+            }
+            Self::Transaction { condition, then, otherwise, .. } => {
+                condition.needs(need);
+                then.iter().chain(otherwise).for_each(|operation| operation.needs(need));
+            }
+            Self::Batch(commands) => commands.iter().for_each(|command| command.needs(need)),
+            Self::Guarded { lock, command, .. } => {
+                need(Need::Lock(lock, Read));
+                command.needs(need);
+            }
+            Self::Returning { command, .. } => command.needs(need),
+            Self::Watch { target: Target::Key(key), .. } => need(Need::Key(key, Read)),
+            Self::Watch { target: Target::Prefix(prefix), .. } => {
+                need(Need::Part(&KeyRange::of_prefix(prefix.clone())));
+            }
+            Self::Unwatch { .. } => {}
+            Self::Lock { lock, .. }
+            | Self::Unlock { lock, .. }
+            | Self::Acquire { lock, .. }
+            | Self::Claim { lock, .. }
+            | Self::SetLockValue { lock, .. } => need(Need::Lock(lock, Write)),
+            Self::Revoke { lock, session } | Self::Dismiss { lock, session, .. } => {
+                need(Need::Lock(lock, Write));
+                need(Need::Session(*session));
+            }
+        }
+    }
+}
+
+impl Predicate {
+    fn needs(&self, need: &mut dyn FnMut(Need<'_>)) {
+        match self {
+            Self::All(list) | Self::Any(list) => list.iter().for_each(|one| one.needs(need)),
+            Self::Not(not) => not.needs(need),
+            Self::Version { key, .. }
+            | Self::Exists { key, .. }
+            | Self::Value { key, .. }
+            | Self::VersionBetween { key, .. }
+            | Self::ValueBetween { key, .. }
+            | Self::NumberBetween { key, .. } => need(Need::Key(key, Read)),
+            Self::Lock { lock, .. } => need(Need::Lock(lock, Read)),
+            Self::Empty { range, .. } => need(Need::Range(range, Read)),
+        }
+    }
+}
+
+impl Operation {
+    fn needs(&self, need: &mut dyn FnMut(Need<'_>)) {
+        match self {
+            Self::Put { key, .. } | Self::Delete { key } | Self::Add { key, .. } => {
+                need(Need::Key(key, Write));
+            }
+            Self::PutEphemeral { key, session, .. } => {
+                need(Need::Key(key, Write));
+                need(Need::Session(*session));
+            }
+            Self::Get { key } => need(Need::Key(key, Read)),
+            Self::DeleteRange { range, .. } => need(Need::Range(range, Write)),
+            Self::List(scan) => need(Need::Range(&scan.range, Read)),
+        }
+    }
+}

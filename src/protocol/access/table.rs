@@ -1,0 +1,274 @@
+//! The table of roles and tokens, and its changes.
+
+use super::error::{AccessError, ClusterRight};
+use super::rights::{IndexedRole, Rights, Role};
+use super::{
+    ANONYMOUS, Hash, MEMBER, NAME_BYTES, PREFIX_BYTES, ROLES, ROLES_OF_TOKEN, RULES, TOKENS,
+    TokenId,
+};
+use crate::codec::{DecodeError, Decoder, Encoder};
+use crate::ids::Index;
+use bincode::{Decode, Encode};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The name of the role that has all rights, and of the first token.
+pub const ADMIN: &str = "admin";
+
+/// Returns whether a role or a token may have this name.
+#[must_use]
+pub fn is_name(name: &str) -> bool {
+    name.len() <= NAME_BYTES
+        && name.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.@".contains(&b))
+}
+
+/// The properties of a token that is to be created.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct NewToken {
+    /// The name in audit logs. Several tokens may have the same one.
+    pub name: String,
+    /// The hash of the secret.
+    pub hash: Hash,
+    /// The names of its roles.
+    pub roles: Vec<String>,
+    /// Its lifetime in milliseconds of log time; 0 if it does not expire.
+    pub ttl_ms: u64,
+    /// Its maximum rate at each server; 0 if there is none.
+    pub requests_per_second: u32,
+}
+
+impl NewToken {
+    /// Returns a token that has all rights and no end.
+    #[must_use]
+    pub fn admin(hash: Hash) -> Self {
+        let (name, roles) = (ADMIN.into(), vec![ADMIN.into()]);
+        Self { name, hash, roles, ttl_ms: 0, requests_per_second: 0 }
+    }
+}
+
+/// A token, without its secret.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct Token {
+    /// The id.
+    pub id: TokenId,
+    /// The name in audit logs.
+    pub name: Arc<String>,
+    /// The names of its roles.
+    pub roles: Vec<String>,
+    /// The log time from which on it is refused.
+    pub end: Option<u64>,
+    /// Its maximum rate at each server; 0 if there is none.
+    pub requests_per_second: u32,
+    hash: Hash,
+}
+
+impl Token {
+    /// Returns whether the token has not expired at this log time.
+    #[must_use]
+    pub fn is_live(&self, time: u64) -> bool {
+        self.end.is_none_or(|end| time < end)
+    }
+
+    fn has(&self, role: &str) -> bool {
+        self.roles.iter().any(|name| name == role)
+    }
+}
+
+/// A change of the table. It is in the log: only ever add variants at the end.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum AccessChange {
+    /// Turns tokens on, and creates the first one with this hash.
+    Enable(Hash),
+    /// Turns tokens off, and deletes all of them and all roles.
+    Disable,
+    /// Creates or replaces the role with this name.
+    PutRole(String, Role),
+    /// Deletes the role with this name.
+    DeleteRole(String),
+    /// Creates a token.
+    CreateToken(NewToken),
+    /// Revokes a token.
+    Revoke(TokenId),
+}
+
+impl AccessChange {
+    /// Returns whether the change is within the bounds, and may be logged.
+    #[must_use]
+    pub fn is_valid(&self) -> bool {
+        match self {
+            Self::PutRole(name, Role { rules, .. }) => {
+                let are_short = rules.iter().all(|rule| rule.prefix.len() <= PREFIX_BYTES);
+                is_name(name) && rules.len() <= RULES && are_short
+            }
+            Self::DeleteRole(name) => is_name(name),
+            Self::CreateToken(new) => is_name(&new.name) && new.roles.len() <= ROLES_OF_TOKEN,
+            Self::Enable(_) | Self::Disable | Self::Revoke(_) => true,
+        }
+    }
+}
+
+/// A token and its roles.
+type Linked = (Arc<Token>, Arc<[Arc<IndexedRole>]>);
+
+/// All roles and tokens.
+///
+/// # Invariants
+/// - Tokens are on exactly if there is one. One of them then has the role `admin` and no end.
+/// - Every role of a token exists.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Access {
+    index: Index,
+    roles: BTreeMap<String, Arc<IndexedRole>>,
+    tokens: BTreeMap<TokenId, Linked>,
+    by_hash: BTreeMap<Hash, TokenId>,
+}
+
+impl Access {
+    /// Returns the index of the last change; 0 if tokens were never on.
+    #[must_use]
+    pub fn index(&self) -> Index {
+        self.index
+    }
+
+    /// Returns whether callers need a token.
+    #[must_use]
+    pub fn is_enabled(&self) -> bool {
+        !self.tokens.is_empty()
+    }
+
+    /// Returns the roles in the order of their names.
+    pub fn roles(&self) -> impl ExactSizeIterator<Item = (&str, &Role)> {
+        self.roles.iter().map(|(name, one)| (name.as_str(), &one.role))
+    }
+
+    /// Returns the role with this name.
+    #[must_use]
+    pub fn role(&self, name: &str) -> Option<&Role> {
+        self.roles.get(name).map(|one| &one.role)
+    }
+
+    /// Returns the tokens in the order of their ids. Expired ones stay until the next change.
+    pub fn tokens(&self) -> impl ExactSizeIterator<Item = &Arc<Token>> {
+        self.tokens.values().map(|(token, _)| token)
+    }
+
+    /// Returns the token with this id.
+    #[must_use]
+    pub fn token(&self, id: TokenId) -> Option<&Arc<Token>> {
+        self.tokens.get(&id).map(|(token, _)| token)
+    }
+
+    /// Returns the token whose secret has this hash.
+    #[must_use]
+    pub fn find(&self, hash: &Hash) -> Option<&Arc<Token>> {
+        self.token(*self.by_hash.get(hash)?)
+    }
+
+    /// Returns the rights of a caller at a log time.
+    ///
+    /// # Errors
+    /// If tokens are on, and the caller has no live one.
+    pub fn rights(&self, id: TokenId, time: u64) -> Result<Rights<'_>, AccessError> {
+        if !self.is_enabled() || id == MEMBER {
+            return Ok(Rights::ALL);
+        }
+        match self.tokens.get(&id) {
+            Some((token, roles)) if token.is_live(time) => Ok(Rights(Some(roles))),
+            _ if id == ANONYMOUS => Err(AccessError::NoToken),
+            _ => Err(AccessError::BadToken),
+        }
+    }
+
+    /// Returns the table after a change that the caller `by` requests with the entry at this index
+    /// and log time.
+    ///
+    /// # Errors
+    /// If the caller is no administrator, or the change would break an invariant or a bound.
+    pub fn changed(
+        &self,
+        change: AccessChange,
+        by: TokenId,
+        (index, time): (Index, u64),
+    ) -> Result<Self, AccessError> {
+        self.rights(by, time)?.check_cluster(ClusterRight::Admin)?;
+        let mut next = Self { index, ..self.clone() };
+        self.tokens().filter(|token| !token.is_live(time)).for_each(|token| next.remove(token));
+        match change {
+            AccessChange::Enable(_) if self.is_enabled() => return Err(AccessError::Enabled),
+            AccessChange::Enable(hash) => {
+                next.roles.insert(ADMIN.into(), IndexedRole::new(Role::admin()));
+                next.create(NewToken::admin(hash), time)?;
+            }
+            _ if !self.is_enabled() => return Err(AccessError::Disabled),
+            AccessChange::Disable => next = Self { index, ..Self::default() },
+            AccessChange::PutRole(name, _) | AccessChange::DeleteRole(name) if name == ADMIN => {
+                return Err(AccessError::BuiltIn);
+            }
+            AccessChange::PutRole(name, role) => {
+                let users: Vec<_> = next.tokens().filter(|one| one.has(&name)).cloned().collect();
+                next.roles.insert(name, IndexedRole::new(role));
+                users.into_iter().try_for_each(|token| next.insert(token))?;
+            }
+            AccessChange::DeleteRole(name) => {
+                if let Some(user) = next.tokens().find(|token| token.has(&name)) {
+                    return Err(AccessError::RoleInUse(user.id));
+                }
+                next.roles.remove(&name).ok_or(AccessError::NoSuchRole)?;
+            }
+            AccessChange::CreateToken(new) => next.create(new, time)?,
+            AccessChange::Revoke(id) => {
+                next.remove(self.token(id).ok_or(AccessError::NoSuchToken)?);
+                if !next.tokens().any(|token| token.has(ADMIN) && token.end.is_none()) {
+                    return Err(AccessError::LastAdmin);
+                }
+            }
+        }
+        // The bound must not keep a lost administrator from being replaced.
+        let grows = next.tokens.len() > self.tokens.len() && by != MEMBER;
+        if next.roles.len() > ROLES || grows && next.tokens.len() > TOKENS {
+            return Err(AccessError::Full);
+        }
+        Ok(next)
+    }
+
+    fn create(&mut self, new: NewToken, time: u64) -> Result<(), AccessError> {
+        let NewToken { name, hash, roles, ttl_ms, requests_per_second } = new;
+        let (name, end) = (Arc::new(name), (ttl_ms > 0).then(|| time.saturating_add(ttl_ms)));
+        self.insert(Arc::new(Token { id: self.index, name, roles, end, requests_per_second, hash }))
+    }
+
+    fn insert(&mut self, token: Arc<Token>) -> Result<(), AccessError> {
+        let roles = token.roles.iter().map(|name| self.roles.get(name).cloned());
+        let roles = roles.collect::<Option<_>>().ok_or(AccessError::NoSuchRole)?;
+        self.by_hash.insert(token.hash, token.id);
+        self.tokens.insert(token.id, (token, roles));
+        Ok(())
+    }
+
+    fn remove(&mut self, token: &Token) {
+        self.tokens.remove(&token.id);
+        self.by_hash.remove(&token.hash);
+    }
+
+    /// Encodes the table.
+    pub fn save(&self, to: &mut Encoder) {
+        to.put(&self.index);
+        to.put_all(self.roles());
+        to.put_all(self.tokens());
+    }
+
+    /// Decodes a table.
+    ///
+    /// # Errors
+    /// If the bytes are malformed.
+    pub fn load(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        let index = from.take()?;
+        let roles = from.take_all(|(name, role): (String, Role)| (name, IndexedRole::new(role)))?;
+        let mut table = Self { index, roles, ..Self::default() };
+        for token in from.take_all::<Token, _, Vec<_>>(Arc::new)? {
+            table.insert(token).map_err(DecodeError::of)?;
+        }
+        Ok(table)
+    }
+}

@@ -1,0 +1,160 @@
+//! The audit log: one line of JSON for each mutation and refusal, written by a thread of its own.
+
+use crate::clock;
+use crate::engine::ServerId;
+use async_channel::{Receiver, Sender};
+use copycat_protocol::Code;
+use copycat_protocol::audit::Record;
+use serde_json::{Value, json};
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+use std::thread;
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+/// The maximum size of the lines that wait to be written. Further ones are dropped and counted: a
+/// hung disk must not stop the server.
+const WAITING_BYTES: usize = 16 * 1024 * 1024;
+/// The minimum interval between two warnings about lost lines.
+const WARN_EVERY: Duration = Duration::from_secs(60);
+/// The time that an ending server waits for its last lines to be written.
+const DRAIN: Duration = Duration::from_secs(2);
+
+/// The sending end of a server's audit log.
+#[derive(Clone, Debug)]
+pub(crate) struct Audit {
+    server: ServerId,
+    lines: Sender<String>,
+    counts: Arc<Counts>,
+}
+
+#[derive(Debug, Default)]
+struct Counts {
+    waiting: AtomicUsize,
+    lost: AtomicU64,
+}
+
+fn open(path: &Path) -> io::Result<File> {
+    File::options().create(true).append(true).mode(0o600).open(path)
+}
+
+fn now() -> String {
+    let time = UNIX_EPOCH + Duration::from_millis(clock::wall_ms());
+    humantime::format_rfc3339_millis(time).to_string()
+}
+
+/// Returns the line for a record. A field that names several subjects is an array.
+fn line(server: ServerId, record: &Record) -> String {
+    let mut line = json!({
+        "time": now(),
+        "server": server,
+        "request_id": record.request_id,
+        "principal": record.token.as_ref().map(|token| token.name.as_str()),
+        "token_id": record.token.as_ref().map(|token| token.id),
+        "address": record.address,
+        "operation": record.operation,
+    });
+    for (kind, name) in &record.subjects.named {
+        let name =
+            str::from_utf8(name).map_or_else(|_| name.escape_ascii().to_string(), Into::into);
+        match &mut line[kind] {
+            Value::Array(names) => names.push(name.into()),
+            none @ Value::Null => *none = name.into(),
+            first => *first = json!([first.take(), name]),
+        }
+    }
+    if record.subjects.more > 0 {
+        line["more"] = record.subjects.more.into();
+    }
+    line["outcome"] = record.outcome.into();
+    line["code"] = record.code.map(Code::name).into();
+    line["index"] = record.index.into();
+    format!("{line}\n")
+}
+
+impl Audit {
+    /// Opens the file for appending, and starts the thread. It ends with the last clone.
+    pub(crate) fn start(server: ServerId, path: PathBuf) -> io::Result<Self> {
+        let (file, counts) = (open(&path)?, Arc::<Counts>::default());
+        let (lines, waiting) = async_channel::unbounded();
+        let writer = Writer { server, path, file, counts: counts.clone(), is_torn: false };
+        let named = thread::Builder::new().name(format!("copycat-{server}-audit"));
+        named.spawn(move || writer.run(&waiting))?;
+        Ok(Self { server, lines, counts })
+    }
+
+    /// Adds a record. Never blocks.
+    pub(crate) fn write(&self, record: &Record) {
+        if self.counts.waiting.load(Relaxed) >= WAITING_BYTES {
+            self.counts.lost.fetch_add(1, Relaxed);
+            return;
+        }
+        let line = line(self.server, record);
+        self.counts.waiting.fetch_add(line.len(), Relaxed);
+        let _ = self.lines.try_send(line);
+    }
+
+    /// Blocks until all lines are written, but not for long.
+    pub(crate) fn drain(&self) {
+        let begun = Instant::now();
+        while self.counts.waiting.load(Relaxed) > 0 && begun.elapsed() < DRAIN {
+            thread::sleep(Duration::from_millis(2));
+        }
+    }
+}
+
+struct Writer {
+    server: ServerId,
+    path: PathBuf,
+    file: File,
+    counts: Arc<Counts>,
+    /// True if the file may end within a line.
+    is_torn: bool,
+}
+
+impl Writer {
+    fn run(mut self, waiting: &Receiver<String>) {
+        let mut warned: Option<Instant> = None;
+        while let Ok(first) = waiting.recv_blocking() {
+            let rest = (0..waiting.len()).map_while(|_| waiting.try_recv().ok());
+            let lines: Vec<String> = [first].into_iter().chain(rest).collect();
+            let (text, lost) = (lines.concat(), self.counts.lost.swap(0, Relaxed));
+            let why = match self.append(&text, lost) {
+                Ok(()) => (lost > 0).then(|| format!("{lost} were not written in time")),
+                Err(e) => {
+                    self.counts.lost.fetch_add(lost + lines.len() as u64, Relaxed);
+                    Some(e.to_string())
+                }
+            };
+            self.counts.waiting.fetch_sub(text.len(), Relaxed);
+            if let Some(why) = why.filter(|_| warned.is_none_or(|at| at.elapsed() >= WARN_EVERY)) {
+                warned = Some(Instant::now());
+                let (server, path) = (self.server, self.path.display());
+                tracing::warn!(
+                    "server {server}: lines of the audit log {path} are lost: {why}; check its disk"
+                );
+            }
+        }
+    }
+
+    /// Appends lines to the file that has the path now, so that rotation needs no signal.
+    fn append(&mut self, text: &str, lost: u64) -> io::Result<()> {
+        let inode = self.file.metadata()?.ino();
+        if !fs::metadata(&self.path).is_ok_and(|there| there.ino() == inode) {
+            (self.file, self.is_torn) = (open(&self.path)?, false);
+        }
+        if std::mem::replace(&mut self.is_torn, true) {
+            self.file.write_all(b"\n")?;
+        }
+        if lost > 0 {
+            let gap = json!({ "time": now(), "server": self.server, "lost": lost });
+            self.file.write_all(format!("{gap}\n").as_bytes())?;
+        }
+        self.file.write_all(text.as_bytes())?;
+        self.is_torn = false;
+        Ok(())
+    }
+}

@@ -1,0 +1,56 @@
+//! Tokens, roles and the audit log for the HTTP API.
+
+use super::ServerBackend;
+use super::keys::StoreKeys;
+use crate::secret;
+use crate::server::port::Typed;
+use async_trait::async_trait;
+use copycat_http::{Auth, Backend, Refusal, Reply};
+use copycat_protocol::access::{Access, AccessChange, ClusterRight, Hash, Token, TokenId};
+use copycat_protocol::audit::Record;
+use std::sync::Arc;
+use std::time::Duration;
+
+#[async_trait]
+impl Auth for ServerBackend {
+    fn is_open(&self) -> bool {
+        self.port.gate.is_open()
+    }
+
+    async fn admit(
+        &self,
+        secret: Option<&str>,
+        need: ClusterRight,
+    ) -> (Option<Arc<Token>>, Result<(), Refusal>) {
+        self.port.admit(secret, need).await
+    }
+
+    fn acting(&self, token: TokenId) -> Result<Arc<dyn Backend>, Refusal> {
+        let port = self.port.acting(token)?;
+        let keys = self.keys.as_ref().map(|_| StoreKeys::new(Typed::new(port.clone())));
+        Ok(Arc::new(Self { operations: self.operations.on(port.clone()), port, keys, ..*self }))
+    }
+
+    fn table(&self) -> (Arc<Access>, u64) {
+        self.port.gate.table()
+    }
+
+    async fn change(&self, change: AccessChange, timeout: Duration) -> Result<Reply<()>, Refusal> {
+        Ok(self.port.change_access(change, timeout).await?.with(()))
+    }
+
+    fn new_secret(&self) -> Result<(String, Hash), Refusal> {
+        secret::generate().map_err(|e| {
+            tracing::error!("no token can be made without random numbers: {e}");
+            Refusal::Internal
+        })
+    }
+
+    fn is_audited(&self) -> bool {
+        self.port.audit.is_some()
+    }
+
+    fn audit(&self, record: &Record) {
+        self.port.audit.iter().for_each(|audit| audit.write(record));
+    }
+}

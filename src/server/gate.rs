@@ -1,0 +1,211 @@
+//! The copy of roles and tokens by which a server recognises its callers, and its limits for each
+//! token.
+//!
+//! The copy may lag behind the leader's. That delays no revocation of a command or a query: the
+//! engine judges these again, by the state that serves them.
+
+use crate::clock;
+use copycat_protocol::Index;
+use copycat_protocol::access::{Access, AccessError, Token, TokenId};
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// The default number of connections that one token may have to a server.
+pub(super) const CONNECTIONS: usize = 4096;
+/// The interval at which a server without a current state asks the leader for the table.
+const ASK_EVERY: Duration = Duration::from_secs(1);
+const SECOND: Duration = Duration::from_secs(1);
+
+/// Roles and tokens as a server knows them. Clones share the state.
+#[derive(Clone, Debug)]
+pub(crate) struct Gate(Arc<Mutex<State>>);
+
+#[derive(Debug)]
+struct State {
+    access: Arc<Access>,
+    /// False while the table is that of the log at the start, which may be old or not committed.
+    confirmed: bool,
+    /// True if this server applies the log, and has caught up since it began to.
+    follows: bool,
+    ask_at: Duration,
+    /// Log time minus monotonic time in milliseconds, at least.
+    offset: i128,
+    /// True if nobody is let in until tokens are on.
+    awaits_tokens: bool,
+    connections: usize,
+    uses: HashMap<TokenId, Use>,
+}
+
+#[derive(Debug, Default)]
+struct Use {
+    connections: usize,
+    /// The time at which the token's requests so far would be over, at its rate.
+    paid_at: Duration,
+}
+
+impl State {
+    fn learn(&mut self, access: &Arc<Access>, confirmed: bool) {
+        if access.index() > self.access.index() || confirmed && !self.confirmed {
+            self.access = access.clone();
+            self.uses.retain(|&id, _| access.token(id).is_some());
+        }
+        self.confirmed |= confirmed;
+        self.awaits_tokens &= !(self.confirmed && self.access.is_enabled());
+    }
+}
+
+fn offset((time, at): (u64, Duration)) -> i128 {
+    i128::from(time) - at.as_millis().cast_signed()
+}
+
+impl Gate {
+    /// Creates a gate with the table at the end of the log, and a limit of connections per token.
+    pub(crate) fn new(logged: Access, awaits_tokens: bool, connections: usize) -> Self {
+        Self(Arc::new(Mutex::new(State {
+            access: Arc::new(logged),
+            confirmed: false,
+            follows: false,
+            ask_at: Duration::ZERO,
+            offset: offset((0, clock::monotonic())),
+            awaits_tokens,
+            connections,
+            uses: HashMap::new(),
+        })))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Records the applied table, and a log time with its monotonic time. `ready` says that the
+    /// server has caught up.
+    pub(crate) fn follow(&self, applied: &Arc<Access>, ready: bool, clock: (u64, Duration)) {
+        let mut state = self.lock();
+        state.learn(applied, ready);
+        state.follows |= ready;
+        state.offset = if state.follows { offset(clock) } else { state.offset.max(offset(clock)) };
+    }
+
+    /// Records that this server applies no entries.
+    pub(crate) fn lose_state(&self) {
+        self.lock().follows = false;
+    }
+
+    /// Records the leader's log time, and its table if that is another one.
+    pub(crate) fn learn(&self, access: Option<Access>, time: u64) {
+        let mut state = self.lock();
+        state.offset = state.offset.max(offset((time, clock::monotonic())));
+        if let Some(access) = access {
+            state.learn(&Arc::new(access), true);
+        }
+    }
+
+    /// Returns the table, and the estimated log time.
+    pub(crate) fn table(&self) -> (Arc<Access>, u64) {
+        let state = self.lock();
+        let time = state.offset + clock::monotonic().as_millis().cast_signed();
+        (state.access.clone(), u64::try_from(time).unwrap_or(0))
+    }
+
+    /// Returns the index of the table, if it is known to be committed.
+    pub(crate) fn confirmed(&self) -> Option<Index> {
+        let state = self.lock();
+        state.confirmed.then(|| state.access.index())
+    }
+
+    /// Returns whether this server knows that callers need no token.
+    pub(crate) fn is_open(&self) -> bool {
+        let state = self.lock();
+        state.follows && !state.awaits_tokens && !state.access.is_enabled()
+    }
+
+    /// Returns whether nobody is let in, since tokens are about to be turned on.
+    pub(crate) fn awaits_tokens(&self) -> bool {
+        let state = self.lock();
+        state.awaits_tokens && !state.access.is_enabled()
+    }
+
+    /// Returns whether it is time to ask the leader for the table, which the caller then does.
+    pub(crate) fn take_due(&self) -> bool {
+        let mut state = self.lock();
+        let due = !state.follows && clock::monotonic() >= state.ask_at;
+        if due && state.confirmed {
+            state.ask_at = clock::monotonic() + ASK_EVERY;
+        }
+        due
+    }
+
+    /// Counts a request against its token's rate. The requests of one second may come at once (the
+    /// generic cell rate algorithm, ITU-T I.371).
+    pub(crate) fn count(&self, token: &Token, now: Duration) -> Result<(), AccessError> {
+        let Some(cost) = SECOND.checked_div(token.requests_per_second) else { return Ok(()) };
+        let mut state = self.lock();
+        let used = state.uses.entry(token.id).or_default();
+        let paid_at = used.paid_at.max(now) + cost;
+        if paid_at > now + SECOND {
+            return Err(AccessError::TooFast);
+        }
+        used.paid_at = paid_at;
+        Ok(())
+    }
+
+    /// Counts a connection of a token, until the result is dropped.
+    pub(crate) fn connect(&self, token: TokenId) -> Result<Connected, AccessError> {
+        let mut state = self.lock();
+        let most = state.connections;
+        let used = state.uses.entry(token).or_default();
+        if used.connections >= most {
+            return Err(AccessError::TooManyConnections);
+        }
+        used.connections += 1;
+        Ok(Connected(self.clone(), token))
+    }
+}
+
+/// One of the connections of a token.
+#[derive(Debug)]
+pub(crate) struct Connected(Gate, TokenId);
+
+impl Drop for Connected {
+    fn drop(&mut self) {
+        if let Some(used) = self.0.lock().uses.get_mut(&self.1) {
+            used.connections = used.connections.saturating_sub(1);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use copycat_protocol::access::{AccessChange, NewToken};
+
+    fn enabled(index: Index) -> Access {
+        Access::default().changed(AccessChange::Enable([1; 32]), 0, (index, 0)).unwrap()
+    }
+
+    #[test]
+    fn rate_allows_one_second_at_once_and_saves_up_no_more() {
+        let new = NewToken { requests_per_second: 10, ..NewToken::admin([2; 32]) };
+        let access = enabled(1).changed(AccessChange::CreateToken(new), 1, (2, 0)).unwrap();
+        let gate = Gate::new(access.clone(), false, 1);
+        let passed = |id, ms| {
+            let one = || gate.count(access.token(id).unwrap(), Duration::from_millis(ms)).is_ok();
+            (0..100).filter(|_| one()).count()
+        };
+        assert_eq!([0, 99, 300, 9000].map(|ms| passed(2, ms)), [10, 0, 3, 10]);
+        assert_eq!(passed(1, 9000), 100);
+    }
+
+    #[test]
+    fn logged_table_holds_until_the_server_has_caught_up() {
+        let (gate, clock) = (Gate::new(enabled(9), false, 1), (0, Duration::ZERO));
+        gate.follow(&Arc::default(), false, clock);
+        assert!(gate.table().0.is_enabled() && gate.confirmed().is_none());
+        gate.follow(&Arc::default(), true, clock);
+        assert!(gate.is_open(), "entry 9 was replaced");
+        gate.learn(Some(enabled(12)), 0);
+        gate.follow(&Arc::default(), true, clock);
+        assert!(!gate.is_open(), "the leader's table is newer than the applied one");
+    }
+}

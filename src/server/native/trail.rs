@@ -1,0 +1,101 @@
+//! The audit records of one native connection.
+
+use crate::server::port::Port;
+use crate::server::requests::{Refusal, Reply};
+use crate::wire::Request;
+use copycat_protocol::access::Token;
+use copycat_protocol::audit::Record;
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The records of a connection's requests in progress. Mutations that are left when the connection
+/// ends are written with an unknown outcome.
+pub(super) struct Trail<'a> {
+    port: &'a Port,
+    pub(super) token: Option<Arc<Token>>,
+    address: &'a str,
+    open: Mutex<HashMap<u64, Begun>>,
+}
+
+/// The record of a request without its outcome.
+pub(super) struct Begun {
+    record: Record,
+    mutates: bool,
+}
+
+impl<'a> Trail<'a> {
+    pub(super) fn new(port: &'a Port, address: &'a str) -> Self {
+        Self { port, token: None, address, open: Mutex::default() }
+    }
+
+    fn open(&self) -> MutexGuard<'_, HashMap<u64, Begun>> {
+        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn record(&self, operation: &str) -> Record {
+        let (token, address, operation) =
+            (self.token.clone(), self.address.into(), operation.into());
+        Record { token, address, operation, outcome: "unknown", ..Record::default() }
+    }
+
+    fn write(&self, record: &Record) {
+        self.port.audit.iter().for_each(|audit| audit.write(record));
+    }
+
+    fn write_refusal(&self, record: Record, refusal: Refusal) {
+        let (outcome, code) = (refusal.outcome().name(), Some(refusal.code()));
+        self.write(&Record { outcome, code, ..record });
+    }
+
+    /// Records that the greeting was refused.
+    pub(super) fn refuse(&self, refusal: Refusal) {
+        self.write_refusal(self.record("connect"), refusal);
+    }
+
+    /// Describes a request. Returns `None` if there is no audit log.
+    pub(super) fn describe(&self, id: u64, request: &Request) -> Option<Begun> {
+        self.port.audit.as_ref()?;
+        let (name, session, mutates) = match *request {
+            Request::Register { .. } | Request::RegisterWithLockDelay { .. } => {
+                ("register", 0, true)
+            }
+            Request::Unregister { session } => ("unregister", session, true),
+            Request::Command { session, .. } => ("command", session, true),
+            Request::KeepAlive { session, .. } => ("keep_alive", session, false),
+            Request::Query { session, .. } => ("query", session, false),
+        };
+        let mut record = Record { request_id: format!("{session}-{id}"), ..self.record(name) };
+        if let Request::Command { operation, .. } = request {
+            self.port.machine().add_subjects(operation, &mut record.subjects);
+        }
+        Some(Begun { record, mutates })
+    }
+
+    /// Keeps a description under the number that the gauge has given its request.
+    pub(super) fn begin(&self, number: u64, begun: Option<Begun>) {
+        if let Some(begun) = begun {
+            self.open().insert(number, begun);
+        }
+    }
+
+    /// Records the result of a request.
+    pub(super) fn end(&self, number: u64, result: &Result<Reply, Refusal>) {
+        let begun = self.port.audit.as_ref().and_then(|_| self.open().remove(&number));
+        let Some(Begun { record, mutates }) = begun else { return };
+        match result {
+            Ok(reply) if mutates => {
+                self.write(&Record { outcome: "applied", index: Some(reply.index), ..record });
+            }
+            Err(refusal) if mutates || matches!(refusal, Refusal::Access(_)) => {
+                self.write_refusal(record, *refusal);
+            }
+            _ => {}
+        }
+    }
+}
+
+impl Drop for Trail<'_> {
+    fn drop(&mut self) {
+        self.open().values().filter(|open| open.mutates).for_each(|open| self.write(&open.record));
+    }
+}

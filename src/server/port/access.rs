@@ -1,0 +1,149 @@
+//! Recognising callers by their tokens.
+
+use super::Port;
+use crate::clock;
+use crate::engine::machine::{Ask, Outcome};
+use crate::engine::sessions::Submit;
+use crate::engine::{ConfigurationError, Consistency};
+use crate::secret;
+use crate::server::requests::{Refusal, Reply, Request};
+use copycat_protocol::access::{
+    ANONYMOUS, Access, AccessChange, AccessError, ClusterRight, MEMBER, Token, TokenId,
+};
+use copycat_protocol::codec::Decoder;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The time for which a caller waits for the leader's table, before this server's own decides.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// The token of a caller, if it is known, and whether the caller is let in.
+type Verdict = (Option<Arc<Token>>, Result<(), Refusal>);
+
+impl Port {
+    /// Returns a port for one connection, whose requests are those of a token.
+    pub(crate) fn acting(&self, token: TokenId) -> Result<Arc<Self>, Refusal> {
+        let connected = self.gate.connect(token).map_err(Refusal::Access)?;
+        Ok(Arc::new(Self { token, _connected: Some(Arc::new(connected)), ..self.clone() }))
+    }
+
+    /// Returns a port for requests of the embedding program, which has all rights.
+    pub(crate) async fn own(self: &Arc<Self>) -> Arc<Self> {
+        if self.gate.take_due() {
+            let _ = self.refresh_if_led().await;
+        }
+        // A leader of feature level 2 cannot read a request with a token.
+        match self.gate.table().0.is_enabled() {
+            true => Arc::new(Self { token: MEMBER, ..Self::clone(self) }),
+            false => self.clone(),
+        }
+    }
+
+    /// Checks this port's token by this server's table.
+    pub(crate) fn check(&self, need: ClusterRight) -> Result<(), Refusal> {
+        let (access, time) = self.gate.table();
+        let rights = access.rights(self.token, time);
+        rights.and_then(|rights| rights.check_cluster(need)).map_err(Refusal::Access)
+    }
+
+    /// Adds this port's token to a request.
+    pub(super) fn sign(&self, request: Request) -> Result<Request, Refusal> {
+        Ok(match request {
+            _ if self.token == ANONYMOUS => request,
+            Request::Submit(submit) => Request::Submit(submit.by(self.token)),
+            Request::Query { consistency, index, ask } => {
+                // The log time of an idle state stands still, so it would not end the token.
+                self.check(ClusterRight::None)?;
+                // An older state may not know the token yet.
+                let index = index.max(self.gate.confirmed().unwrap_or(0));
+                Request::Query { consistency, index, ask: ask.by(self.token) }
+            }
+            Request::Change(_) | Request::Transfer(_) => request,
+        })
+    }
+
+    /// Brings this server's table up to date by a linearizable read.
+    pub(crate) async fn refresh(&self, timeout: Duration) -> Result<(), Refusal> {
+        let ask = Ask::Access { known: self.gate.confirmed() };
+        let query = Request::Query { consistency: Consistency::Linearizable, index: 0, ask };
+        let bytes = match self.inbox.ask(query, timeout).await {
+            Ok(Reply { output: Outcome::Output(bytes), .. }) => bytes,
+            // The leader runs a release without tokens.
+            Err(Refusal::Configuration(ConfigurationError::LevelTooLow(_))) => return Ok(()),
+            other => return other.and(Err(Refusal::Internal)),
+        };
+        let mut from = Decoder::new(&bytes);
+        let time = from.take().map_err(|_| Refusal::Internal)?;
+        let access = (!from.is_empty()).then(|| Access::load(&mut from)).transpose();
+        self.gate.learn(access.map_err(|_| Refusal::Internal)?, time);
+        Ok(())
+    }
+
+    async fn refresh_if_led(&self) -> Result<(), Refusal> {
+        if self.views.has_leader() { self.refresh(PATIENCE).await } else { Err(Refusal::NoLeader) }
+    }
+
+    /// Recognises a caller by its secret, checks its right to the cluster, and counts its request.
+    /// A caller with a token is refused only after a look at the leader's table.
+    pub(crate) async fn admit(&self, secret: Option<&str>, need: ClusterRight) -> Verdict {
+        let hash = secret.map(secret::hash);
+        let judge = || {
+            let (access, time) = self.gate.table();
+            let token = hash.and_then(|hash| access.find(&hash)).cloned();
+            let rights = match &token {
+                None if self.gate.awaits_tokens() => Err(AccessError::NoToken),
+                None if hash.is_some() && access.is_enabled() => Err(AccessError::BadToken),
+                _ => access.rights(token.as_ref().map_or(ANONYMOUS, |token| token.id), time),
+            };
+            (token, rights.and_then(|rights| rights.check_cluster(need)))
+        };
+        let (mut token, mut verdict) = judge();
+        if let Some(Err(error)) = token.as_ref().map(|it| self.gate.count(it, clock::monotonic())) {
+            return (token, Err(Refusal::Access(error)));
+        }
+        let is_ours = secret.is_some_and(|secret| secret.starts_with(secret::PREFIX));
+        let doubted = token.is_none() || verdict.is_err() || need == ClusterRight::Admin;
+        if is_ours && doubted || self.gate.take_due() {
+            let refreshed = self.refresh_if_led().await;
+            (token, verdict) = judge();
+            // The token may be newer than this server's table.
+            if refreshed.is_err() && is_ours && token.is_none() && verdict.is_err() {
+                return (None, Err(Refusal::NoLeader));
+            }
+        }
+        (token, verdict.map_err(Refusal::Access))
+    }
+
+    /// Changes roles or tokens. This server's table has the change when the reply arrives, unless
+    /// the leader was lost in between.
+    pub(crate) async fn change_access(
+        &self,
+        change: AccessChange,
+        timeout: Duration,
+    ) -> Result<Reply, Refusal> {
+        let reply = self.submit(Submit::Access(Box::new(change)), timeout).await?;
+        let _ = self.refresh_if_led().await;
+        Ok(reply)
+    }
+
+    /// Turns tokens on, however long it takes to find a leader. Returns the secret of the first
+    /// token, or `None` if that is somebody else's.
+    pub(crate) async fn enable_tokens(&self) -> Result<Option<String>, Refusal> {
+        let (secret, hash) = secret::generate().map_err(|_| Refusal::Internal)?;
+        loop {
+            let mut step = self.refresh(PATIENCE).await;
+            let (access, _) = self.gate.table();
+            if step.is_ok() && access.is_enabled() {
+                return Ok(access.find(&hash).map(|_| secret));
+            }
+            if step.is_ok() {
+                step = self.change_access(AccessChange::Enable(hash), PATIENCE).await.map(drop);
+            }
+            match step {
+                Ok(()) => return Ok(Some(secret)),
+                Err(end @ (Refusal::ShuttingDown | Refusal::Configuration(_))) => return Err(end),
+                Err(_) => async_std::task::sleep(Duration::from_millis(100)).await,
+            }
+        }
+    }
+}
