@@ -3,6 +3,7 @@
 use super::clock;
 use super::durability::prepare;
 use super::plan::{Settings, Storage as Place};
+use super::stamp::Stamp;
 use super::transport::frame::Me;
 use super::transport::has_leader;
 use super::{ServerError, ServerErrorKind};
@@ -113,6 +114,7 @@ pub(super) struct Kept {
     /// True if the server ran with a durability below `always`, and a power failure may have lost
     /// the writes that it acknowledged last.
     pub(super) unflushed: bool,
+    pub(super) stamp: Option<Stamp>,
 }
 
 /// Opens the disk and the storage on it.
@@ -254,6 +256,21 @@ fn look_for_older_log(
     Ok(())
 }
 
+/// Reads the stamp of the directory, and warns if that is a copy.
+fn look_for_copy(settings: &Settings, storage: &Storage<AnyDisk>) -> Option<Stamp> {
+    let Some(Place::Mapped(directory)) = &settings.storage else { return None };
+    let (stamp, is_copy) = Stamp::read(directory, storage.meta_counter());
+    let (id, place, last) = (settings.id, place(settings), storage.last_index());
+    if is_copy && last > 0 {
+        tracing::warn!(
+            "server {id}: {place} was copied or put back, and ends at entry {last}: that is safe \
+             only if the original has not run since; if it has, stop this server, and bring back \
+             the original or replace the member"
+        );
+    }
+    Some(stamp)
+}
+
 /// Checks the opened storage, and records this start on the disk.
 fn prepared(settings: &Settings, mut storage: Storage<AnyDisk>) -> Result<Kept, ServerError> {
     let mut meta = storage.meta().clone();
@@ -269,9 +286,10 @@ fn prepared(settings: &Settings, mut storage: Storage<AnyDisk>) -> Result<Kept, 
     look_for_mixed_files(settings, &storage)?;
     look_at_small_files(settings, &storage)?;
     look_for_older_log(settings, &storage, &mut meta)?;
+    let stamp = look_for_copy(settings, &storage);
     let unflushed = prepare(&mut meta, settings.durability) && !meta.lost;
     storage.set_meta(meta);
-    Ok(Kept { storage, unflushed })
+    Ok(Kept { storage, unflushed, stamp })
 }
 
 /// Opens the storage again after damage was found while reading it.

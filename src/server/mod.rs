@@ -35,6 +35,7 @@ mod probe;
 mod requests;
 mod running;
 mod settings;
+mod stamp;
 mod start;
 mod transport;
 mod view;

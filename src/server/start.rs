@@ -244,7 +244,7 @@ fn engine(
             Engine::new(settings.id, options, seed, now, storage, machine, initial.clone())?;
         Ok((engine.logged_access()?, engine))
     };
-    let Kept { storage, mut unflushed } = kept;
+    let Kept { storage, mut unflushed, .. } = kept;
     let engine = match start(storage) {
         // Found only now, when the start reads the entries that it needs.
         Err(Fatal::Corrupt(damage)) => {
@@ -317,7 +317,7 @@ pub(super) fn start(
     enter(&settings, &me, &*doors.peer, &mut kept.storage)?;
     // From here on, other servers may know this directory.
     traces.stay();
-    let cluster = kept.storage.meta().cluster;
+    let (cluster, stamp) = (kept.storage.meta().cluster, kept.stamp.take());
     let (engine, gate) = engine(&settings, &initial, kept, &machine)?;
     let door = Door::new(me, cluster, engine.configuration().clone());
     door.list(settings.bootstrap.iter().cloned());
@@ -345,6 +345,7 @@ pub(super) fn start(
         waiters: waiters.clone(),
         feeds: feeds.clone(),
         flags,
+        stamp,
         gate: gate.clone(),
     };
     let driver =

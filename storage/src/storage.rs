@@ -365,6 +365,11 @@ impl<D: Disk> Storage<D> {
         Ok(out)
     }
 
+    /// Returns the counter of the meta file, which rises with each change of it.
+    pub fn meta_counter(&self) -> u64 {
+        self.record.counter
+    }
+
     /// Returns the sequence number of the last write. Every append, truncation, and change of meta
     /// record or configuration has its own number, for the life of this value.
     pub fn write_sequence(&self) -> u64 {

@@ -114,7 +114,12 @@ impl Driver {
         }
         meta.committed = meta.committed.max(self.engine.status().commit);
         self.engine.storage_mut().set_meta(meta);
-        self.flush_all(inbox).map(|_| ())
+        if self.flush_all(inbox)?
+            && let Some(stamp) = &self.stamp
+        {
+            stamp.write(self.engine.storage().meta_counter());
+        }
+        Ok(())
     }
 
     /// Flushes until nothing is left. Returns false if a job of the flusher does not end.

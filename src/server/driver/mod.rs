@@ -22,6 +22,7 @@ use super::machine::MachineThread;
 use super::maintenance::Maintenance;
 use super::requests::{Reply, ReplyTo};
 use super::settings::Flags;
+use super::stamp::Stamp;
 use super::transport::frame::{Frame, Refused, Rejection};
 use super::transport::{Door, Links};
 use super::view::{View, Views};
@@ -96,6 +97,7 @@ pub(crate) struct Wiring {
     pub(crate) feeds: Feeds,
     pub(crate) flags: Flags,
     pub(crate) gate: Gate,
+    pub(crate) stamp: Option<Stamp>,
 }
 
 /// A driver, until it has ended. Between two batches it is free for readers
@@ -186,6 +188,7 @@ pub(crate) struct Driver {
     maintenance: Maintenance,
     flags: Flags,
     gate: Gate,
+    stamp: Option<Stamp>,
     durability: Durability,
     measured: Measured,
     state: Progress,
@@ -230,6 +233,7 @@ impl Driver {
             feeds,
             flags,
             gate,
+            stamp,
         } = wiring;
         let id = door.me.id;
         let desk = Desk::new(id, first_request);
@@ -251,6 +255,7 @@ impl Driver {
             maintenance,
             flags,
             gate,
+            stamp,
             durability,
             measured: Measured::default(),
             state,
@@ -450,6 +455,9 @@ impl Driver {
 
     /// Starts to make new writes durable. Returns whether the engine was stepped.
     fn flush(&mut self, now: Now) -> Result<bool, Stopped> {
+        if let Some(stamp) = &mut self.stamp {
+            stamp.look(self.engine.storage());
+        }
         let mut again = false;
         let last = self.engine.storage().last_index();
         if last != self.state.last_index {

@@ -20,13 +20,13 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 use table::{COLUMNS, Cell};
 
 /// Outcomes for a cluster with damaged directories.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
-    /// All servers serve everything, and have nothing to report.
+    /// All servers serve everything, and had nothing to repair.
     Served,
     /// All servers serve everything, after they have brought back what was missing.
     Repaired,
@@ -56,8 +56,11 @@ impl Outcome {
     }
 }
 
+/// The warning about a copy, after which a server goes on as it would without it.
+const COPIED: &str = "was copied or put back";
+
 /// Parts of the messages that report damage. `docs/operations.md` explains each.
-const SAYINGS: [&str; 17] = [
+const SAYINGS: [&str; 18] = [
     "is damaged at offset",
     "is missing (the log file",
     "the log is missing",
@@ -71,6 +74,7 @@ const SAYINGS: [&str; 17] = [
     "does not belong into a data directory",
     "belongs to server",
     "it is an older copy",
+    COPIED,
     "was committed, and the leader has another one",
     "holds nothing but LOCK",
     "it knows another data directory",
@@ -169,6 +173,8 @@ struct Lane {
     copies: Directory,
     /// The state after each start.
     states: Vec<State>,
+    /// A link to each server's `LOCK`, and the time at which it was last written.
+    locks: Vec<(PathBuf, SystemTime)>,
     /// A server of another cluster, with another history.
     stranger: Option<Box<Self>>,
 }
@@ -179,7 +185,8 @@ impl Lane {
     fn prepare(count: u16, keys: u32) -> Self {
         let cluster = Cluster::start_some(count, &SMALL, |_, _, _| {});
         let copies = Directory::new();
-        let mut lane = Self { cluster, copies, states: Vec::new(), stranger: None };
+        let mut lane =
+            Self { cluster, copies, states: Vec::new(), locks: Vec::new(), stranger: None };
         for start in 0..STARTS {
             if start > 0 {
                 lane.cluster.servers.iter_mut().for_each(Server::start);
@@ -198,6 +205,12 @@ impl Lane {
                 assert!(lane.cluster.servers[at].stop().success());
                 copy(&lane.cluster.servers[at].data, &lane.copy_of(start, at));
             }
+        }
+        for server in &lane.cluster.servers {
+            let link = lane.copies.join(&format!("lock-{}", server.id));
+            std::fs::hard_link(server.data.join("LOCK"), &link).unwrap();
+            let modified = link.metadata().unwrap().modified().unwrap();
+            lane.locks.push((link, modified));
         }
         lane
     }
@@ -273,7 +286,14 @@ impl Lane {
     /// Puts the stopped directories back, whole.
     fn restore(&mut self) {
         for at in 0..self.cluster.servers.len() {
-            copy(&self.copy_of(STARTS - 1, at), &self.cluster.servers[at].data);
+            let (whole, data) = (self.copy_of(STARTS - 1, at), &self.cluster.servers[at].data);
+            copy(&whole, data);
+            // The original `LOCK` as it was, so that the directory is not taken for a copy.
+            let ((original, modified), lock) = (&self.locks[at], data.join("LOCK"));
+            std::fs::remove_file(&lock).unwrap();
+            std::fs::hard_link(original, &lock).unwrap();
+            std::fs::copy(whole.join("LOCK"), &lock).unwrap();
+            std::fs::File::open(lock).unwrap().set_modified(*modified).unwrap();
             self.cluster.servers[at].clear_output();
         }
     }
@@ -301,13 +321,17 @@ impl Lane {
             settled || able(found) < majority
         });
         let state = (able(&found) >= majority).then(|| self.state());
-        let says = self.says();
+        let mut says = self.says();
+        // The counter in a foreign meta file is lower or higher by chance.
+        says.retain(|&text| text != COPIED || damage.1 != How::Foreign);
         let refused =
             found[..count].iter().any(|s| matches!(s, Standing::Helpless | Standing::Ended));
         let whole = &self.states[STARTS - 1];
         let outcome = match &state {
             _ if refused => Outcome::Refused,
-            Some(state) if state == whole && says.is_empty() => Outcome::Served,
+            Some(state) if state == whole && says.iter().all(|&text| text == COPIED) => {
+                Outcome::Served
+            }
             Some(state) if state == whole => Outcome::Repaired,
             Some(state) if state.is_empty() => Outcome::Empty,
             Some(state) if self.states.contains(state) => Outcome::Older,
@@ -317,7 +341,8 @@ impl Lane {
             count >= majority || state.as_ref() == Some(whole),
             "{damage:?}: acknowledged writes are lost although a majority was whole"
         );
-        let is_silent = says.is_empty() && !matches!(outcome, Outcome::Served | Outcome::Older);
+        let is_harmless = outcome == Outcome::Served && damage.0 != Part::Directory;
+        let is_silent = says.is_empty() && !is_harmless;
         assert!(!is_silent, "{damage:?} of {count}: {outcome:?}, and nobody says why");
         self.cluster.servers.iter_mut().for_each(Server::kill);
         if state.as_ref() != Some(whole) || refused {
@@ -326,8 +351,8 @@ impl Lane {
         if matches!(damage.1, How::Ago(_)) && count == majority && majority > 1 {
             // It depends on the terms of the copies whether they or the others lead.
             let kept = "was committed, and the leader has another one";
-            assert!(outcome == Outcome::Served || says == [kept], "{outcome:?}, {says:?}");
-            return Cell { outcome: Outcome::ByChance, says: vec![kept] };
+            assert!(outcome == Outcome::Served || says == [COPIED, kept], "{outcome:?}, {says:?}");
+            return Cell { outcome: Outcome::ByChance, says: vec![COPIED, kept] };
         }
         Cell { outcome, says }
     }
@@ -384,7 +409,9 @@ impl Lane {
             let knows = |(_, clone): &(_, Process)| clone.output().contains("stop the copy");
             wait_for("a copy to report it", || clones.iter().any(knows).then_some(()));
         }
-        let says = self.says();
+        let warns = |(_, clone): &(_, Process)| clone.output().contains(COPIED);
+        wait_for("each copy to warn", || clones.iter().all(warns).then_some(()));
+        let says = [vec![COPIED], self.says()].concat();
         drop(clones);
         self.cluster.wait_until_ready();
         assert!(self.state() == self.states[STARTS - 1], "a copy has changed the data");
