@@ -120,6 +120,7 @@ impl Dev {
             places.len(),
             self.data.display()
         ));
+        servers.iter().take(1).for_each(|server| self.tuning.tokens.enable(server));
         let mut result = Ok(());
         for server in servers {
             result = result.and(server.wait().map_err(Failure::from));

@@ -47,7 +47,7 @@ copycat put greeting hi --if-version 17\n  copycat put services/web 10.0.0.7:80 
 --ephemeral\n\nA queue: each item gets a key of its own, which is printed, and is taken once:\n  \
 copycat put --prefix jobs/ 'the work'\n  copycat delete --prefix jobs/ --limit 1 --return\n\n\
 In a job of `copycat lock NAME`, which must not write once it has lost the lock:\n  \
-copycat put state done --lock NAME --token $COPYCAT_LOCK_TOKEN"
+copycat put state done --lock NAME --lock-token $COPYCAT_LOCK_TOKEN"
 )]
 pub(super) struct Put {
     #[arg(required_unless_present = "prefix")]
@@ -142,12 +142,12 @@ pub(super) struct Writer {
     /// Session that makes the change; if it has ended, nothing is changed
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u64).range(1..))]
     session: Option<u64>,
-    /// Change something only while --token holds this lock
-    #[arg(long, value_name = "NAME", requires = "token")]
+    /// Change something only while --lock-token holds this lock
+    #[arg(long, value_name = "NAME", requires = "lock_token")]
     lock: Option<OsString>,
-    /// Token of the --lock
-    #[arg(long, requires = "lock")]
-    token: Option<u64>,
+    /// Token of the --lock; --token with a number means the same
+    #[arg(long, value_name = "NUMBER", requires = "lock")]
+    lock_token: Option<u64>,
 }
 
 impl Writer {
@@ -156,7 +156,7 @@ impl Writer {
         let number = |number: u64| number.to_string().into_bytes();
         let lock = self.lock.as_ref().map(|lock| ("lock", lock.as_bytes().to_vec()));
         let session = self.session.map(|session| ("session", number(session)));
-        let token = self.token.map(|token| ("token", number(token)));
+        let token = self.lock_token.map(|token| ("token", number(token)));
         session.into_iter().chain(lock).chain(token).collect()
     }
 }

@@ -1,6 +1,7 @@
 //! The command line, with one file for each subcommand.
 
 mod addresses;
+mod auth;
 mod bench;
 mod check;
 mod client;
@@ -34,6 +35,7 @@ mod sessions;
 mod shell;
 mod signals;
 mod snapshot;
+mod tokens;
 mod txn;
 mod update;
 mod watch;
@@ -102,6 +104,8 @@ enum Command {
     Status(cluster::Status),
     /// Shows the cluster and changes its members
     Cluster(cluster::Cluster),
+    /// Turns tokens on, and manages them and their roles
+    Auth(auth::Auth),
     /// Takes snapshots, saves them to files, and makes new clusters from these
     Snapshot(snapshot::Snapshot),
     /// Compacts a server's log
@@ -213,7 +217,8 @@ impl From<ServerError> for Failure {
 }
 
 pub(crate) fn run() -> ExitCode {
-    let line = match config::complete(config::command(), std::env::args_os().collect()) {
+    let given = tokens::sort_out(std::env::args_os().collect());
+    let line = match config::complete(config::command(), given) {
         Ok(line) => line,
         Err(failure) => return report(failure),
     };
@@ -262,7 +267,8 @@ pub(crate) fn run() -> ExitCode {
         Command::Config(c) => c.run(server::Server::check_addresses),
         Command::Doctor(c) => c.run(),
         Command::Check(c) => c.run(),
-        Command::Recover(c) => c.run(),
+        Command::Recover(c) => c.run(false),
+        Command::Auth(c) => c.run(),
         Command::Completions(c) => c.run(),
         Command::Man(c) => c.run(),
     };

@@ -156,10 +156,11 @@ fn survey(directories: Vec<PathBuf>) -> Result<(Remains, Vec<Useless>), Failure>
 }
 
 impl Recover {
-    pub(super) fn run(self) -> Result<(), Failure> {
+    /// With `add_admin`, the new cluster gets a further token, which is printed.
+    pub(super) fn run(self, add_admin: bool) -> Result<(), Failure> {
         let directories: Vec<PathBuf> =
             self.directories.into_iter().flat_map(super::check::servers).collect();
-        let (remains, useless) = survey(directories)?;
+        let (mut remains, useless) = survey(directories)?;
         if self.output == Format::Text {
             out::line(text(&remains, &useless))?;
         }
@@ -181,6 +182,7 @@ impl Recover {
                 let text = format!("--to is inside {}: name a place beside it", one.path.display());
                 return Err(Failure::with_code(text, 2));
             }
+            let token = add_admin.then(|| remains.add_admin()).transpose()?;
             let made = remains.recover(Path::new(&to), &list.0)?;
             found["made"] = made
                 .iter()
@@ -189,8 +191,13 @@ impl Recover {
                     "index": restored.index })
                 })
                 .collect();
+            let mut text = start(&made, &list);
+            if let Some(token) = token {
+                let _ = write!(text, "\nThe new admin token, told only once: {token}");
+                found["token"] = token.into();
+            }
             if self.output == Format::Text {
-                return out::of_change(out::line(start(&made, &list)));
+                return out::of_change(out::line(text));
             }
             return out::of_change(out::line(found));
         }

@@ -3,6 +3,7 @@
 use super::addresses::{self, Addresses, Members, bootstrap};
 use super::logging::Logs;
 use super::reload::Reload;
+use super::tokens::Tokens;
 use super::{Failure, duration, limits, service, signals};
 use clap::{Args, ValueEnum};
 use copycat::engine::{MemberType, Setting};
@@ -77,6 +78,8 @@ pub(super) struct Tuning {
     durability: Durability,
     #[command(flatten)]
     cluster: OfCluster,
+    #[command(flatten)]
+    pub(super) tokens: Tokens,
     /// Size of a log file in bytes; larger if the largest entry would not fit
     #[arg(long, env = "COPYCAT_SEGMENT_SIZE",
         default_value_t = copycat_storage::Options::default().segment_size,
@@ -235,7 +238,7 @@ impl Tuning {
         self.requests.apply(&mut limits);
         let server = self
             .cluster
-            .apply(server)
+            .apply(self.tokens.apply(server))
             .durability(self.durability)
             .segment_size(self.segment_size)
             .auto_replace(self.auto_replace)
@@ -298,6 +301,7 @@ impl Server {
             None => server.join(self.join)?,
         };
         signals::serve(vec![server.stopper()], Reload::new().on_hangup())?;
+        self.tuning.tokens.enable(&server);
         service::attend(&server);
         Ok(server.wait()?)
     }

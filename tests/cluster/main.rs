@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, clippy::print_stdout, missing_docs, unreachable_pub)]
 
 mod api;
+mod auth;
 mod backup;
 mod chaos;
 mod cli;

@@ -1,0 +1,216 @@
+//! Tokens through revocations, restarts, lost majorities and lost secrets.
+
+use super::{Caller, below, closed};
+use crate::harness::{
+    Cluster, Directory, PATIENCE, Process, Server, beside, copycat, free_ports, is_ready, json,
+    local, long, server_arguments, turn, wait_for,
+};
+use copycat_testkit::http::Client;
+use serde_json::json;
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::thread;
+
+/// Writes keys until the token is refused.
+fn write_until_refused(user: &Caller, written: &AtomicU64) {
+    let (mut client, bearer) = (Client::new(user.at, PATIENCE), user.bearer());
+    loop {
+        let path = format!("/v1/kv/app/{}/{}", user.id, written.fetch_add(1, Relaxed));
+        let answer = client.request("PUT", &path, &[("Authorization", &bearer)], b"v").unwrap();
+        if answer.status == 401 {
+            return;
+        }
+    }
+}
+
+#[test]
+fn no_write_lands_behind_a_revocation() {
+    let _turn = turn();
+    let (cluster, admin) = closed(3, &[]);
+    let (mut rounds, mut logged_behind) = (0, 0);
+    // Only a write that the leader has logged behind the revocation shows anything.
+    while logged_behind < if long() { 200 } else { 3 } {
+        rounds += 1;
+        assert!(rounds < 1000, "no write was logged behind a revocation");
+        let (user, written) = (admin.grant("user", &below("app/", "write")), AtomicU64::new(0));
+        let end = thread::scope(|scope| {
+            for at in cluster.addresses().repeat(4) {
+                let (user, written) = (user.at(at), &written);
+                scope.spawn(move || write_until_refused(&user, written));
+            }
+            wait_for("writes", || (written.load(Relaxed) > 30).then_some(()));
+            json(&admin.send(&format!("DELETE /v1/auth/tokens/{}", user.id)))["index"].as_u64()
+        });
+        // An election has hidden the index.
+        let Some(end) = end else { continue };
+        let log = admin.done(&format!("GET /v1/log/entries?from={end}&limit=1000"));
+        let entries = log["entries"].as_array().unwrap().iter();
+        for entry in entries.filter(|entry| entry["token_id"] == user.id) {
+            let key = entry["command"]["put"]["key"].as_str().unwrap();
+            assert_eq!(admin.send(&format!("GET /v1/kv/{key}")).status, 404, "{entry}");
+            logged_behind += 1;
+        }
+        let keys = admin.done(&format!("GET /v1/kv?prefix=app/{}/&limit=1000", user.id));
+        let mut keys = keys["items"].as_array().unwrap().iter();
+        assert!(keys.all(|key| key["version"].as_u64().unwrap() < end));
+    }
+    println!("{rounds} revocations: {logged_behind} writes logged behind them, none applied");
+}
+
+#[test]
+fn streams_end_with_their_token() {
+    let _turn = beside();
+    let (_cluster, admin) = closed(1, &[]);
+    let user = admin.token(&json!({ "name": "user", "roles": ["admin"] }));
+    let streams = ["/v1/dashboard", "/v1/kv/k?wait=60s"].map(|path| {
+        let mut stream = TcpStream::connect(user.at).unwrap();
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        let headers = "Host: localhost\r\nAccept: text/event-stream\r\nConnection: close";
+        write!(
+            stream,
+            "GET {path} HTTP/1.1\r\n{headers}\r\nAuthorization: {}\r\n\r\n",
+            user.bearer()
+        )
+        .unwrap();
+        stream
+    });
+    streams[0].peek(&mut [0]).unwrap();
+    admin.revoke(&user);
+    admin.done("PUT /v1/kv/k precious");
+    for mut stream in streams {
+        let mut text = String::new();
+        stream.read_to_string(&mut text).unwrap();
+        assert!(text.contains("unauthenticated") && !text.contains("precious"), "{text}");
+    }
+}
+
+#[test]
+fn rate_and_connections_of_one_token_do_not_limit_others() {
+    let _turn = beside();
+    let (_cluster, admin) = closed(1, &["--connections-per-token", "8"]);
+    let slow = admin.token(&json!({ "name": "slow", "roles": [], "requests_per_second": 1 }));
+    let is_refused = |answer: &copycat_testkit::http::Answer| answer.status == 429;
+    let refused = wait_for("a refusal", || Some(slow.send("GET /v1/auth/self")).filter(is_refused));
+    assert_eq!(refused.header("retry-after"), Some("1"));
+    wait_for("the next turn", || (slow.send("GET /v1/auth/self").status == 200).then_some(()));
+    let many = admin.token(&json!({ "name": "many", "roles": [] }));
+    let mut clients = [(); 9].map(|()| Client::new(many.at, PATIENCE));
+    let statuses = clients.each_mut().map(|client| {
+        let headers = [("Authorization", &*many.bearer())];
+        client.request("GET", "/v1/auth/self", &headers, b"").unwrap().status
+    });
+    assert_eq!((&statuses[..8], statuses[8]), (&[200; 8][..], 429));
+    let metrics = admin.send("GET /metrics").text();
+    assert!(metrics.contains(r#"copycat_refused_total{code="too_many_requests"}"#));
+    drop(clients);
+    wait_for("a free place", || (many.send("GET /v1/auth/self").status == 200).then_some(()));
+}
+
+fn secrets(text: &str) -> Vec<String> {
+    text.split_whitespace().filter(|word| word.starts_with("ct_")).map(Into::into).collect()
+}
+
+#[test]
+fn flag_tells_one_token_and_leaves_no_open_moment() {
+    let _turn = turn();
+    let (directory, first) = (Directory::new(), free_ports(4));
+    let list = format!("1={},2={}", local(first + 2), local(first + 3));
+    let start = |at: u16| {
+        let (data, http) = (directory.join(&format!("s{at}")), local(first + at));
+        let mut flags =
+            server_arguments(u64::from(at) + 1, &data, http, local(first + 2 + at), &list);
+        flags.push("--auth".into());
+        let process = Process::start(directory.join(&format!("{at}.log")), &flags);
+        wait_for("its port", || TcpStream::connect(http).ok());
+        assert_eq!(Caller::anonymous(http).once("GET /v1/server", &[]).status, 401);
+        let stolen = Caller::anonymous(http).once(r#"POST /v1/auth {"enabled":true}"#, &[]);
+        assert_eq!(stolen.status, 401);
+        process
+    };
+    for _ in 0..2 {
+        let servers = [0, 1].map(start);
+        let told = || secrets(&servers.iter().map(Process::output).collect::<String>());
+        let secret = wait_for("the token", || told().pop());
+        Caller { at: local(first), id: 0, secret }.done("PUT /v1/kv/k v");
+        assert_eq!(told().len(), 1);
+    }
+}
+
+/// Starts one server of a stopped cluster, and checks who may see its state.
+fn look_without_majority(cluster: &mut Cluster, admin: &Caller) {
+    cluster.servers.iter_mut().for_each(Server::kill);
+    cluster.servers[0].start();
+    let at = cluster.servers[0].http;
+    wait_for("its port", || TcpStream::connect(at).ok());
+    for request in ["GET /v1/server", "GET /v1/log/entries"] {
+        assert_eq!(Caller::anonymous(at).send(request).status, 401);
+        admin.at(at).done(request);
+    }
+    cluster.servers[1..].iter_mut().for_each(Server::start);
+    cluster.wait_until_ready();
+}
+
+#[test]
+fn cluster_stays_closed_through_restarts_and_recovery() {
+    let _turn = turn();
+    let (mut cluster, admin) = closed(3, &[]);
+    let user = admin.grant("user", &below("app/", "write"));
+    let session = user.session();
+    let index = user.done("PUT /v1/kv/app/k v")["index"].take();
+    let first = admin.at(cluster.servers[0].http);
+    first.done(&format!("GET /v1/kv/app/k?meta&consistency=sequential&index={index}"));
+    look_without_majority(&mut cluster, &admin);
+    first.done("POST /v1/snapshots");
+    look_without_majority(&mut cluster, &admin);
+
+    cluster.servers.iter_mut().for_each(Server::kill);
+    let stored = crate::disks::files(&cluster.servers[0].data);
+    assert!(!String::from_utf8_lossy(&stored["snapshot"]).contains(&user.secret[3..]));
+    let (directory, port) = (Directory::new(), free_ports(2));
+    let (to, list) = (directory.join("new"), format!("1={}", local(port + 1)));
+    let recover = |count: usize| {
+        let old = cluster.servers[..count].iter().map(|server| server.data.to_str().unwrap());
+        let line = ["auth", "recover", "--to", to.to_str().unwrap(), "--bootstrap", &list];
+        copycat(&line.into_iter().chain(old).collect::<Vec<_>>())
+    };
+    assert!(recover(1).err.contains("majority"));
+    let made = recover(2);
+    let (at, secret) = (local(port), secrets(&made.out).pop().expect(&made.err));
+    let flags = server_arguments(1, &to, at, local(port + 1), &list);
+    let _server = Process::start(directory.join("log"), &flags);
+    wait_for("the new cluster", || is_ready(at).then_some(()));
+    let new = Caller { at, id: 0, secret };
+    new.revoke(&admin);
+    assert_eq!(new.done("GET /v1/kv/app/k?meta")["changed_by"], "user");
+    let keep_alive = format!("POST /v1/sessions/{session}/keep-alive");
+    assert_eq!(
+        [new, user.at(at), admin.at(at)].map(|it| it.send(&keep_alive).status),
+        [403, 200, 401]
+    );
+}
+
+#[test]
+fn member_without_state_asks_the_leader_who_may_call() {
+    let _turn = turn();
+    let (cluster, admin) = closed(1, &[]);
+    let (directory, port) = (Directory::new(), free_ports(2));
+    let line = format!(
+        "server --id 2 --type reserve --data {} --http {} --peer {} --join {}",
+        directory.join("data").display(),
+        local(port),
+        local(port + 1),
+        crate::frames::port(&cluster.servers[0]),
+    );
+    let flags: Vec<String> = line.split(' ').map(Into::into).collect();
+    let _reserve = Process::start(directory.join("log"), &flags);
+    wait_for("the reserve", || is_ready(local(port)).then_some(()));
+    for request in [r#"POST /v1/cluster/leader {"member":1}"#, "GET /v1/cluster", "PUT /v1/kv/k"] {
+        assert_eq!(Caller::anonymous(local(port)).send(request).status, 401, "{request}");
+    }
+    let user = admin.grant("user", &below("", "write")).at(local(port));
+    user.done("PUT /v1/kv/k v");
+    admin.revoke(&user);
+    assert_eq!(user.send("GET /v1/kv/k?consistency=sequential").status, 401);
+    wait_for("its end", || (user.send("GET /v1/auth/self").status == 401).then_some(()));
+}
