@@ -3,6 +3,7 @@
 //! arrived. `COPYCAT_TEST_LONG=1` runs forty times as many cases, `COPYCAT_FUZZ_SEED=n` uses
 //! another seed.
 
+use crate::access::{AccessChange, NewToken, Role};
 use crate::engine::machine::{Ask, Executor, Outcome, encode_operation, is_command, is_query};
 use crate::engine::sessions::{
     Batch, EndReason, KeepAlive, Keyed, Limits, Register, SessionError, Submit, Unregister,
@@ -304,6 +305,8 @@ fn submits() -> Vec<Submit> {
         Submit::Register { timeout_ms: 70_000, name: "name".into(), key: None },
         Submit::KeepAlive(KeepAlive::default()),
         Submit::Unregister { session: 7 },
+        Submit::Access(Box::new(AccessChange::PutRole("a".into(), Role::admin()))).by(300),
+        Submit::Access(Box::new(AccessChange::CreateToken(NewToken::admin([7; 32])))),
         Submit::RegisterWithLockDelay {
             timeout_ms: 70_000,
             name: "name".into(),
@@ -325,6 +328,7 @@ fn asks() -> Vec<Ask> {
     vec![
         Ask::OfSession { session: 1, operation: queries()[0].clone() },
         Ask::Sessions { after: 3, limit: 100 },
+        Ask::Session(1).by(300),
         Ask::Events { session: 1, after: Some(300), bytes: 70_000 },
     ]
 }

@@ -460,6 +460,33 @@ fn entries() -> Vec<String> {
     ]
 }
 
+fn access() -> Vec<String> {
+    use crate::access::{Access, AccessChange::*, AccessError, MEMBER, NewToken, Right, Role};
+    let new = NewToken { ttl_ms: 300, requests_per_second: 5, ..NewToken::admin([2; 32]) };
+    let changes = [
+        Enable([1; 32]),
+        PutRole("r".into(), Role::admin()),
+        CreateToken(new),
+        DeleteRole("r".into()),
+        Revoke(3),
+        Disable,
+    ];
+    let apply = |table: Access, (change, at)| table.changed(change, MEMBER, (at, 9)).unwrap();
+    let mut table = crate::codec::Encoder::default();
+    changes.clone().into_iter().zip(1..=3).fold(Access::default(), apply).save(&mut table);
+    let others = [
+        hex(&table.finish()),
+        sent(&Ask::Access { known: Some(4) }),
+        sent(&Ask::Session(4).by(7)),
+        sent(&Outcome::Denied(AccessError::Keys(Right::Write))),
+        sent(&crate::Refusal::Access(AccessError::Full)),
+        said(&Query::Meta { key: b"k".into() }),
+        said(&Answer::Meta { item: None, changed_by: Some("n".into()) }),
+    ];
+    let changes = changes.map(|change| sent(&Submit::Access(Box::new(change)).by(7)));
+    changes.into_iter().chain(others).collect()
+}
+
 #[test]
 fn encodings_match_golden_file() {
     let reply = |output| Reply {
@@ -482,6 +509,7 @@ fn encodings_match_golden_file() {
         ("kept", vec![sent(&kept)]),
         ("configuration error", configuration_errors().iter().map(sent).collect::<Vec<_>>()),
         ("entry", entries()),
+        ("access", access()),
     ];
     let lines = now
         .into_iter()

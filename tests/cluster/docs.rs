@@ -324,6 +324,31 @@ fn source(directory: &Path) -> String {
 
 /// Operators search the table for the message that they see.
 #[test]
+fn tour_of_the_readme_works_with_certificates_and_a_token() {
+    let _turn = beside();
+    if let Some(why) = missing() {
+        println!("skipped: {why}");
+        return;
+    }
+    let page = root().join("README.md");
+    let text = fs::read_to_string(&page).unwrap().replace("http://127", "https://127");
+    let mut tour = shells(blocks(&text).unwrap()).remove(0);
+    let start = [
+        "copycat cert init certs --host 127.0.0.1,localhost;",
+        "for i in 0 1 2; do copycat server --id $((i + 1)) --data s$i --tls certs --auth",
+        "--http 127.0.0.1:870$i --peer 127.0.0.1:970$i",
+        "--bootstrap 1=127.0.0.1:9700,2=127.0.0.1:9701,3=127.0.0.1:9702 >>told & done;",
+        "until COPYCAT_TOKEN=$(grep -o 'ct_.*' told); do sleep 0.2; done;",
+        "export COPYCAT_TOKEN COPYCAT_CA=certs/ca.crt;",
+        r#"curl() { command curl --cacert certs/ca.crt --oauth2-bearer $COPYCAT_TOKEN "$@"; };"#,
+        "for i in 0 1 2; do until curl -sf https://localhost:870$i/readyz; do sleep 1; done; done",
+    ];
+    tour[0].after = Some(start.join(" "));
+    let faults = run(&page, &tour);
+    assert!(faults.is_empty(), "{}", faults.join("\n"));
+}
+
+#[test]
 fn messages_in_the_manual_are_those_of_the_program() {
     let page = fs::read_to_string(root().join("docs/operations.md")).unwrap();
     let (_, section) = page.split_once("\n## When something is wrong\n").expect("the section");

@@ -153,8 +153,8 @@ pub trait Backend: Send + Sync + 'static {
     /// Returns the interface to keys and locks, or `None` if the state machine has none. Without
     /// it, the API has no endpoints for them.
     fn keys(&self) -> Option<&dyn Keys>;
-    /// Returns the interface to tokens, or `None` if the backend has none and is open to everybody.
-    fn auth(&self) -> Option<&dyn Auth>;
+    /// Returns the interface to tokens, roles and the audit log.
+    fn auth(&self) -> &dyn Auth;
 
     /// Carries out a command of any state machine.
     async fn command(

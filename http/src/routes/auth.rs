@@ -2,7 +2,7 @@
 
 use super::cluster::{CHANGE, READ, read};
 use super::{Acting, App, locate, number_in_path, of_server, stamped};
-use crate::backend::{Auth, Refusal, Reply};
+use crate::backend::{Refusal, Reply};
 use crate::json::{self, Object, auth as shapes};
 use crate::key;
 use crate::params::Params;
@@ -17,14 +17,10 @@ use std::time::Duration;
 
 type Answered = Result<Response, Problem>;
 
-fn auth(app: &App) -> Result<&dyn Auth, Problem> {
-    app.backend.auth().ok_or_else(Problem::no_such_endpoint)
-}
-
 /// Returns the table for a read, and the log time.
 fn table(app: &App, uri: &Uri) -> Result<(Arc<Access>, u64), Problem> {
     Params::parse(uri.query(), READ)?.timeout()?;
-    Ok(auth(app)?.table())
+    Ok(app.backend.auth().table())
 }
 
 fn found(app: &App, body: Result<impl Serialize, AccessError>) -> Answered {
@@ -33,7 +29,11 @@ fn found(app: &App, body: Result<impl Serialize, AccessError>) -> Answered {
 }
 
 async fn change(app: &App, change: AccessChange, timeout: Duration) -> Result<Reply<()>, Problem> {
-    auth(app)?.change(change, timeout).await.map_err(|refusal| Problem::of_command(refusal, false))
+    app.backend
+        .auth()
+        .change(change, timeout)
+        .await
+        .map_err(|refusal| Problem::of_command(refusal, false))
 }
 
 async fn delete(app: &App, uri: &Uri, deletion: AccessChange) -> Answered {
@@ -50,7 +50,7 @@ fn role_in_path(uri: &Uri) -> Result<String, Problem> {
 pub(super) async fn switch(Acting(app): Acting, request: Request) -> Answered {
     let (timeout, Object(shapes::AuthSwitch { enabled })) = read(&app, request).await?;
     app.note(|subjects| subjects.add("enabled", enabled.to_string().as_bytes()));
-    let (secret, hash) = auth(&app)?.new_secret().map_err(Problem::of_query)?;
+    let (secret, hash) = app.backend.auth().new_secret().map_err(Problem::of_query)?;
     let asked = if enabled { AccessChange::Enable(hash) } else { AccessChange::Disable };
     let reply = change(&app, asked, timeout).await?;
     let (id, token) = enabled.then_some((reply.index, secret)).unzip();
@@ -75,8 +75,9 @@ pub(super) async fn role(Acting(app): Acting, uri: Uri) -> Answered {
 }
 
 pub(super) async fn put_role(Acting(app): Acting, request: Request) -> Answered {
-    let name = role_in_path(request.uri())?;
+    let uri = request.uri().clone();
     let (timeout, Object(new)) = read::<Object<shapes::NewRole>>(&app, request).await?;
+    let name = role_in_path(&uri)?;
     let role = new.checked(&name)?;
     let body = shapes::Role::from((&*name, &role));
     let reply = change(&app, AccessChange::PutRole(name, role), timeout).await?;
@@ -102,7 +103,7 @@ pub(super) async fn token(Acting(app): Acting, uri: Uri) -> Answered {
 
 pub(super) async fn create_token(Acting(app): Acting, request: Request) -> Answered {
     let (timeout, Object(new)) = read::<Object<shapes::NewToken>>(&app, request).await?;
-    let (token, hash) = auth(&app)?.new_secret().map_err(Problem::of_query)?;
+    let (token, hash) = app.backend.auth().new_secret().map_err(Problem::of_query)?;
     let new = new.checked(hash)?;
     app.note(|subjects| {
         subjects.add("name", new.name.as_bytes());

@@ -102,7 +102,7 @@ impl<'a> Visit<'a> {
         name: impl FnOnce() -> Option<Vec<u8>>,
     ) -> Self {
         let mut visit = Self { anonymous, visitor, record: None, is_recorded: false };
-        if !anonymous.backend.auth().is_some_and(Auth::is_audited) {
+        if !anonymous.backend.auth().is_audited() {
             return visit;
         }
         let (method, path) = (request.method(), request.uri().path());
@@ -129,7 +129,7 @@ impl<'a> Visit<'a> {
 
     /// Checks the caller of a request to the API, and gives the request the state for its token.
     pub(super) async fn admit(&mut self, request: &mut Request) -> Result<(), Problem> {
-        let Some(auth) = self.anonymous.backend.auth() else { return Ok(()) };
+        let auth = self.anonymous.backend.auth();
         let secret = secret(request.headers());
         if secret.is_none() && self.record.is_none() && auth.is_open() {
             return Ok(());
@@ -179,8 +179,8 @@ impl Drop for Visit<'_> {
                 record.subjects.more += more;
             });
         }
-        if let Some(auth) = self.anonymous.backend.auth().filter(|_| self.is_recorded) {
-            auth.audit(record);
+        if self.is_recorded {
+            self.anonymous.backend.auth().audit(record);
         }
     }
 }

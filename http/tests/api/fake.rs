@@ -26,6 +26,7 @@ const STEP: Duration = Duration::from_millis(5);
 #[derive(Default)]
 pub(crate) struct Fake {
     state: Mutex<State>,
+    pub(crate) access: Mutex<Arc<copycat_protocol::access::Access>>,
     /// True to run a state machine without keys and locks.
     pub(crate) keyless: bool,
     /// Number of futures that are waiting, and of those that were dropped, finished ones included.
@@ -183,8 +184,8 @@ impl Keys for Fake {
 
 #[async_trait]
 impl Backend for Fake {
-    fn auth(&self) -> Option<&dyn copycat_http::Auth> {
-        None
+    fn auth(&self) -> &dyn copycat_http::Auth {
+        self
     }
 
     fn keys(&self) -> Option<&dyn Keys> {

@@ -9,6 +9,7 @@ mod elections;
 mod errors;
 mod events;
 mod fake;
+mod fake_auth;
 mod fake_keys;
 mod fake_locks;
 mod fake_sessions;

@@ -52,6 +52,8 @@ fn example(template: &str) -> String {
         .replace("{session}", "1")
         .replace("{watch}", "1")
         .replace("{member}", "1")
+        .replace("{role}", "a")
+        .replace("{id}", "1")
 }
 
 /// Asserts that a response is documented. The tests of this crate call it for every response.
@@ -162,6 +164,7 @@ fn created_resources_have_a_location() {
     // Each of them creates a resource, which is found at its `Location`.
     let server = server();
     let session = server.begin();
+    server.call("POST", "/v1/auth", &[], br#"{"enabled":true}"#);
     for (method, template) in makers {
         let path = match template.as_str() {
             "/v1/kv" if method == "POST" => "/v1/kv?prefix=jobs/".into(),
@@ -169,7 +172,11 @@ fn created_resources_have_a_location() {
             "/v1/kv/{key}" => "/v1/kv/app/a%20b%3Fc".into(),
             _ => template.replace("{session}", &session.to_string()),
         };
-        let body = if template.ends_with("/watches") { &br#"{"prefix":"a"}"#[..] } else { b"" };
+        let body = match template.rsplit('/').next() {
+            Some("watches") => &br#"{"prefix":"a"}"#[..],
+            Some("tokens") => br#"{"name":"a","roles":[]}"#,
+            _ => b"",
+        };
         let made = server.call(&method, &path, &[], body);
         assert_eq!(made.status, 201, "{method} {path}");
         let location = made.header("location").expect("a place");

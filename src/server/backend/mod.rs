@@ -84,8 +84,8 @@ impl Backend for ServerBackend {
         self.keys.as_ref().map(|keys| keys as &dyn Keys)
     }
 
-    fn auth(&self) -> Option<&dyn Auth> {
-        Some(self)
+    fn auth(&self) -> &dyn Auth {
+        self
     }
 
     async fn command(

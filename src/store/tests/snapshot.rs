@@ -122,8 +122,8 @@ fn snapshot_with_missing_or_wrong_entry_is_refused() {
         "it puts none of these keys"
     );
     let mut newer = bytes;
-    newer[0] += 1;
-    assert_eq!(install(&newer, &log).err(), Some(SnapshotError::Version(3)));
+    newer[0] = 99;
+    assert_eq!(install(&newer, &log).err(), Some(SnapshotError::Version(99)));
 }
 
 #[test]
