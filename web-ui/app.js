@@ -1,14 +1,28 @@
 // The frame around the pages: the server, the health of the cluster, the age of the data, and the
 // page that the URL's hash names.
 
+import { Account, Rights, SignInNotice, SignInPage } from "./lib/account.js";
+import { watchCaller } from "./lib/auth.js";
 import { duration } from "./lib/format.js";
 import { health } from "./lib/health.js";
 import { html, render, useEffect, useReducer, useState } from "./lib/html.js";
-import { STALE, age, hasKeys, isFresh, live, others, pageAt, pause, start } from "./lib/live.js";
+import {
+  STALE,
+  age,
+  hasKeys,
+  isFresh,
+  live,
+  others,
+  pageAt,
+  pause,
+  restart,
+  start,
+} from "./lib/live.js";
 import { Menu } from "./lib/menu.js";
 import { Badge, Icon, useLive } from "./lib/parts.js";
+import { caller, isOpen, mayCluster, mayVisit } from "./lib/rights.js";
 import { change, guard, href, instead, route } from "./lib/route.js";
-import { setUnsaved } from "./lib/draft.js";
+import { isUnsaved, setUnsaved } from "./lib/draft.js";
 import { Search } from "./lib/search.js";
 import Overview from "./pages/overview.js";
 
@@ -54,8 +68,8 @@ const PAGES = [
   },
 ];
 
-/** Returns the pages that this cluster has. */
-const pages = () => PAGES.filter((p) => !p.keys || hasKeys());
+/** Returns the pages that this cluster has and the caller may see. */
+const pages = () => PAGES.filter((p) => (!p.keys || hasKeys()) && mayVisit(p.id));
 
 /** Returns the theme: the chosen one, else that of the system. */
 function theme() {
@@ -85,8 +99,10 @@ function App() {
   useEffect(() => {
     const redraw = () => draw(undefined);
     addEventListener("hashchange", redraw);
-    matchMedia("(prefers-color-scheme: dark)").addEventListener("change", redraw);
+    const dark = matchMedia("(prefers-color-scheme: dark)");
+    dark.addEventListener("change", redraw);
     const keys = (/** @type {KeyboardEvent} */ e) => {
+      if (pages().length === 0) return;
       const target = /** @type {HTMLElement} */ (e.target);
       const typing = /^(INPUT|TEXTAREA|SELECT)$/.test(target.tagName);
       if ((e.key === "/" && !typing) || (e.key === "k" && (e.ctrlKey || e.metaKey))) {
@@ -95,7 +111,11 @@ function App() {
       }
     };
     addEventListener("keydown", keys);
-    return () => removeEventListener("keydown", keys);
+    return () => {
+      removeEventListener("hashchange", redraw);
+      dark.removeEventListener("change", redraw);
+      removeEventListener("keydown", keys);
+    };
   }, []);
   const now = theme();
   useEffect(() => {
@@ -107,7 +127,7 @@ function App() {
       .querySelector(".side [aria-current]")
       ?.scrollIntoView({ block: "nearest", inline: "nearest" });
   }, [page]);
-  const title = PAGES.find((p) => p.id === page)?.title || "Copycat";
+  const title = caller.self ? PAGES.find((p) => p.id === page)?.title || "Copycat" : "Sign in";
   useEffect(() => {
     document.title = `${title} · Copycat${live.state ? `, server ${live.state.server.id}` : ""}`;
   }, [title, live.state?.server.id]);
@@ -122,6 +142,7 @@ function App() {
     if (known) performance.mark("copycat-shown");
   }, [known]);
   const fresh = isFresh();
+  if (!caller.self && !isUnsaved()) return html`<${SignInPage} />`;
   return html`
     <a
       class="skip"
@@ -146,9 +167,12 @@ function App() {
       </ul>
     </nav>
     <main id="main" tabindex="-1" class=${fresh || !live.state ? "" : "is-stale"}>
-      <${Notices} fresh=${fresh} />
+      ${caller.self ? html`<${Notices} fresh=${fresh} />` : html`<${SignInNotice} />`}
       ${live.state && Page ? html`
         <${Page} live=${live} theme=${now} fresh=${fresh} say=${setSaid} />
+      ` : pages().length === 0 ? html`
+        <h1>Nothing to show</h1>
+        <p>Your token has no rights. Ask an administrator for some, or sign in with another.</p>
       ` : html`
         <p class="boot" role="status">
           ${live.state ? "Loading the page." : "Asking the server how it is."}
@@ -169,22 +193,27 @@ function App() {
 /** @param {string} id */
 function usePage(id) {
   const [loaded, setLoaded] = useState(/** @type {Record<string, any>} */ ({ overview: Overview }));
+  // An unsaved edit outlasts the right to its page.
+  const page = (isUnsaved() ? PAGES : pages()).find((p) => p.id === id);
   useEffect(() => {
-    const page = pages().find((p) => p.id === id);
-    if (!page) instead("overview");
-    else if (!loaded[id])
+    const [first] = pages();
+    if (!page && first) instead(first.id);
+    else if (page && !loaded[id])
       page.load().then(
         (component) => setLoaded((all) => ({ ...all, [id]: component })),
         () => {},
       );
-  }, [id, live.phase, hasKeys()]);
-  return loaded[id];
+  }, [id, live.phase, page]);
+  return page && loaded[id];
 }
 
 /** @param {{theme: string, fresh: boolean, onSearch: () => void}} props */
 function Top({ theme: now, fresh, onSearch }) {
+  const [rights, showRights] = useState(false);
   const { state } = live;
-  const { kind, text } = health(state, fresh);
+  const { kind, text } = mayCluster("read")
+    ? health(state, fresh)
+    : { kind: "off", text: "No right to see the cluster's health" };
   const other = now === "dark" ? "light" : "dark";
   const toggle = () => {
     try {
@@ -197,19 +226,21 @@ function Top({ theme: now, fresh, onSearch }) {
   const name = state?.cluster.cluster_id ? state.cluster.cluster_id.slice(0, 8) : "…";
   return html`
     <header class="top">
-      <a class="brand" href=${href("overview")}>
+      <a class="brand" href=${href(pages()[0]?.id || "overview")}>
         <img src="/ui/icon.svg" alt="" width="22" height="22" />
         <b>Copycat</b>${" "}
-        <span class="cluster" title=${state?.cluster.cluster_id || ""}>
-          ${name}
-        </span>
+        ${mayCluster("read") && html`
+          <span class="cluster" title=${state?.cluster.cluster_id || ""}>
+            ${name}
+          </span>
+        `}
       </a>
       <p class="health" role="status" aria-live="polite">
         <${Badge} kind=${kind}>${text}</${Badge}>
       </p>
       <div class="controls">
         <${Pill} fresh=${fresh} />
-        ${state && html`
+        ${state && mayCluster("read") && html`
           <span class="through">
             <span>through</span>
             <${Menu}
@@ -241,14 +272,20 @@ function Top({ theme: now, fresh, onSearch }) {
         >
           <${Icon} of="theme" />
         </button>
-        <button type="button" onClick=${onSearch} title="Search: /" aria-label="Search">
-          <${Icon} of="search" />
-          <span class="word">
-            Search <kbd>/</kbd>
-          </span>
-        </button>
+        ${pages().length > 0 && html`
+          <button type="button" onClick=${onSearch} title="Search: /" aria-label="Search">
+            <${Icon} of="search" />
+            <span class="word">
+              Search <kbd>/</kbd>
+            </span>
+          </button>
+        `}
+        <${Account} onOpen=${() => showRights(true)} />
       </div>
     </header>
+    ${rights && caller.self?.enabled && html`
+      <${Rights} self=${caller.self} onClose=${() => showRights(false)} />
+    `}
   `;
 }
 
@@ -264,6 +301,8 @@ function Pill({ fresh }) {
     asleep: ["asleep", "off", "The page was hidden"],
     lost: ["no answer", "bad", "This server does not answer; others are looked for"],
   };
+  if (fresh && !mayCluster("read")) words.polling = ["live", "ok", "Asked each second"];
+  if (!caller.self) words.connecting = ["signed out", "off", "A token is needed"];
   const [word, kind, about] =
     fresh || live.phase !== "live"
       ? words[live.phase]
@@ -319,6 +358,8 @@ function Notices({ fresh }) {
           ${live.phase === "paused"
             ? "Paused by you. "
             : `This is how it was ${duration(age())} ago, as server ${state.server.id} knew it.`}
+          ${live.phase === "lost" && !isOpen() &&
+            " This page keeps trying. At another server, you sign in again."}
         </span>
         ${live.phase === "lost" && html`
           <span class="row">
@@ -350,8 +391,14 @@ function Notices({ fresh }) {
 guard();
 document.documentElement.dataset.theme = theme();
 const place = document.getElementById("app");
-if (place) {
-  place.replaceChildren();
-  render(html`<${App} />`, place);
-}
-start();
+/** Number of the caller. A new one gets new components, which hold no data of the one before. */
+let callers = 0;
+watchCaller(() => {
+  if (callers === 0) {
+    place?.replaceChildren();
+    start();
+  }
+  if (!isUnsaved()) callers += 1;
+  restart();
+  if (place) render(html`<${App} key=${callers} />`, place);
+});

@@ -1,5 +1,7 @@
 // The public API and nothing else: calls, errors, names as bytes, and calls as curl commands.
 
+import { bearer, token } from "./token.js";
+
 /**
  * @typedef {object} Call
  * @property {string} [method]
@@ -31,6 +33,12 @@ export class Problem extends Error {
   /** True if this server is too old to support the request. */
   get isMissing() {
     return this.code === "no_such_endpoint" || this.code === "method_not_allowed";
+  }
+
+  /** True if the server works, but refuses the caller's token or its rate. */
+  get isOfToken() {
+    if (this.code === "too_many_requests") return token.secret !== "";
+    return this.code === "unauthenticated" || this.code === "forbidden";
   }
 
   /** The error as a sentence. */
@@ -68,7 +76,7 @@ export async function ask(call, { patience = PATIENCE, signal } = {}) {
   try {
     response = await fetch(call.path, {
       method: call.method || "GET",
-      headers: call.headers,
+      headers: { ...bearer(), ...call.headers },
       body: /** @type {BodyInit | undefined} */ (call.body),
       cache: "no-store",
       redirect: "error",
@@ -83,6 +91,7 @@ export async function ask(call, { patience = PATIENCE, signal } = {}) {
       outcome: "unknown",
     });
   }
+  if (response.status === 401 || response.status === 403) token.onRefused();
   const kind = response.headers.get("content-type") || "";
   const json = kind.includes("json") && text ? parsed(text) : undefined;
   if (!response.ok && response.status !== 304)
@@ -120,6 +129,7 @@ export function curl(call) {
   const method = call.method || "GET";
   if (method !== "GET") words.push("-X", method);
   words.push(quoted(location.origin + call.path));
+  if (token.secret) words.push("-H", '"Authorization: Bearer $COPYCAT_TOKEN"');
   for (const [name, value] of Object.entries(call.headers || {}))
     words.push("-H", quoted(`${name}: ${value}`));
   if (call.body instanceof Uint8Array) {

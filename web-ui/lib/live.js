@@ -3,9 +3,12 @@
 // page moves to another member.
 
 import { Problem, ask } from "./api.js";
+import { glimpse } from "./auth.js";
 import { isUnsaved } from "./draft.js";
+import { caller, isOpen, mayCluster } from "./rights.js";
 import { href, route } from "./route.js";
 import { join } from "./share.js";
+import { openStream } from "./stream.js";
 
 /** @typedef {"connecting" | "live" | "polling" | "paused" | "asleep" | "lost"} Phase */
 
@@ -120,7 +123,7 @@ export function merge(target, patch) {
   return merged;
 }
 
-/** @type {EventSource | null} The stream of this tab, if it leads. */
+/** @type {import("./stream.js").Stream | null} The stream of this tab, if it leads. */
 let stream = null;
 /** @type {ReturnType<typeof join> | null} */
 let tabs = null;
@@ -165,6 +168,7 @@ function addPoints(points) {
 
 /** Fetches what happened before the stream began, or while there was none. @param {number} mine */
 async function catchUp(mine) {
+  if (!mayCluster("read")) return;
   const after = live.points.at(-1)?.time_ms ?? 0;
   const [history, feed] = await Promise.allSettled([
     ask({ path: `/v1/server/history?after=${after}` }),
@@ -204,6 +208,11 @@ async function feedBehind(after) {
 function connect() {
   stop();
   const mine = life;
+  if (!caller.self) return;
+  if (!mayCluster("read")) {
+    void poll(mine, POLL).then((ok) => (mine !== life ? null : ok ? polls(mine) : lost()));
+    return;
+  }
   began = performance.now();
   const hear = (/** @type {string} */ kind, /** @type {any} */ data) => {
     // A tab that joins later needs a complete state first: a patch would apply to an old one.
@@ -228,12 +237,8 @@ function connect() {
       },
     );
   };
-  tabs = join({
-    lead: open,
-    yield: drop,
-    hear,
-    current: () => (begun && isFresh() ? { state: live.state } : null),
-  });
+  const current = () => (begun && isFresh() ? { state: live.state } : null);
+  tabs = join({ lead: open, yield: drop, hear, current }, caller.self.id);
 }
 
 /**
@@ -241,7 +246,7 @@ function connect() {
  * @param {(kind: string, data: any) => void} hear @param {() => void} over
  */
 function listen(hear, over) {
-  const source = new EventSource("/v1/dashboard");
+  const source = openStream("/v1/dashboard");
   for (const kind of ["snapshot", "delta"]) {
     source.addEventListener(kind, (message) => {
       if (stream === source) hear(kind, JSON.parse(message.data));
@@ -297,6 +302,7 @@ async function lost(url = null) {
     // Not at the first try: a server that has closed its connections may be restarting.
     const other = tries > 0 ? living() : null;
     if (await poll(mine, tries === 0 ? PROBE : 3 * PROBE)) {
+      if (mine !== life) return;
       if (streamsFailed < 2) return connect();
       return polls(mine);
     }
@@ -315,14 +321,16 @@ async function lost(url = null) {
  */
 async function poll(mine, patience) {
   try {
-    const { json } = await ask({ path: "/v1/dashboard" }, { patience });
+    const { json } = mayCluster("read")
+      ? await ask({ path: "/v1/dashboard" }, { patience })
+      : await glimpse(patience);
     if (mine !== life) return true;
     // A stream continues from the state that it sent itself.
     if (begun) live.heard = performance.now();
     else whole(json);
     return true;
-  } catch {
-    return false;
+  } catch (e) {
+    return e instanceof Problem && e.isOfToken;
   }
 }
 
@@ -390,6 +398,8 @@ function living() {
 function moved(url) {
   const to = pageAt(url, live.state?.server.id);
   if (!isUnsaved()) {
+    // The token cannot move along, and this server may come back.
+    if (!isOpen()) return false;
     location.replace(to);
     return true;
   }
@@ -437,13 +447,20 @@ async function doubt() {
   else if (live.heard === heard && heldUp < asked) void lost(url);
 }
 
-/** Starts to listen, and to check for silence. */
+/** Starts to listen as a new caller. Forgets the earlier data, unless an edit still needs it. */
+export function restart() {
+  if (!isUnsaved()) live.state = null;
+  Object.assign(live, { phase: "connecting", events: [], points: [], offer: null });
+  streamsFailed = 0;
+  connect();
+  // Shows the state before it is known whether another tab leads.
+  if (mayCluster("read")) void poll(life, POLL).then(changed);
+}
+
+/** Starts to check for silence, and to follow the visibility of the page. */
 export function start() {
   const { params } = route();
   live.movedFrom = params.get("left");
-  connect();
-  // Shows the state before it is known whether another tab leads.
-  void poll(life, POLL).then(changed);
   setInterval(watch, LOOK);
   setInterval(changed, 500);
   document.addEventListener("visibilitychange", () => {

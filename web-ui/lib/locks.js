@@ -3,6 +3,7 @@
 import { get, named } from "./api.js";
 import { cycles, edges } from "./graph.js";
 import { hasKeys } from "./live.js";
+import { maySome } from "./rights.js";
 
 /** Maximum number of locks that are listed, and the largest page size. */
 export const MOST = 20000;
@@ -10,7 +11,7 @@ const PAGE = 1000;
 
 /** Returns the locks in this server's own state. */
 export async function allLocks() {
-  if (!hasKeys()) return { locks: [], more: false };
+  if (!hasKeys() || !maySome("read", "locks")) return { locks: [], more: false };
   const locks = [];
   let cursor = null;
   do {

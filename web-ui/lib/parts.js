@@ -3,6 +3,8 @@
 import { Problem, ask, curl } from "./api.js";
 import { html, useCallback, useEffect, useReducer, useRef, useState } from "./html.js";
 import { isFresh, live, subscribe } from "./live.js";
+import { mayCluster } from "./rights.js";
+import { href } from "./route.js";
 
 /** Redraws the component whenever data arrives. */
 export function useLive() {
@@ -331,6 +333,15 @@ export function NameText({ name, show }) {
       `}
     </span>
   `;
+}
+
+/**
+ * A link to a session, or only its text if the caller may not read the sessions of others.
+ * @param {{id: number, word?: string}} props
+ */
+export function SessionLink({ id, word = "Session" }) {
+  if (!mayCluster("read")) return `${word} ${id}`;
+  return html`<a href=${href("sessions", { session: String(id) })}>${word} ${id}</a>`;
 }
 
 /** A text field with a label. @param {any} props */

@@ -5,6 +5,7 @@ import { count, visible } from "./format.js";
 import { html, useEffect, useRef, useState } from "./html.js";
 import { hasKeys, live, others, pageAt } from "./live.js";
 import { Dialog } from "./parts.js";
+import { maySome, mayVisit } from "./rights.js";
 import { go } from "./route.js";
 
 /** @typedef {{title: string, about: string, run: () => void}} Target */
@@ -15,6 +16,13 @@ const OFFERED = 5;
 const LOOKED = 1000;
 /** Pause in typing after which the search starts, in milliseconds. */
 const REST = 150;
+/** The kinds of results, each with the page that it needs. */
+const KINDS = Object.entries({
+  members: "a server",
+  keys: "a key",
+  sessions: "a session",
+  locks: "a lock",
+});
 
 /** @param {{pages: {id: string, title: string}[], onClose: () => void}} props */
 export function Search({ pages, onClose }) {
@@ -60,9 +68,8 @@ export function Search({ pages, onClose }) {
       run(target);
     }
   };
-  const what = hasKeys()
-    ? "a page, a server, a key, a session, a lock"
-    : "a page, a server, a session";
+  const has = (/** @type {string} */ id) => pages.some((p) => p.id === id);
+  const what = ["a page", ...KINDS.filter(([id]) => has(id)).map(([, kind]) => kind)].join(", ");
   const said = stored.of === text || !text ? "Nothing of that name." : "Looking…";
   return html`
     <${Dialog} title="Search" onClose=${onClose}>
@@ -138,15 +145,17 @@ async function lookUp(text) {
   const seen = "consistency=sequential";
   const [sessions, keys = {}, locks = {}] = (
     await Promise.allSettled([
-      get(`/v1/sessions?limit=${LOOKED}&${seen}`),
+      mayVisit("sessions") ? get(`/v1/sessions?limit=${LOOKED}&${seen}`) : {},
       ...(hasKeys()
         ? [
-            get(`/v1/kv?prefix=${id}&values=none&limit=${OFFERED + 1}&${seen}`),
-            get(`/v1/locks?limit=${LOOKED}&${seen}`),
+            maySome("read", "keys", id)
+              ? get(`/v1/kv?prefix=${id}&values=none&limit=${OFFERED + 1}&${seen}`)
+              : {},
+            mayVisit("locks") ? get(`/v1/locks?limit=${LOOKED}&${seen}`) : {},
           ]
         : []),
     ])
-  ).map((r) => (r.status === "fulfilled" ? r.value : {}));
+  ).map((r) => (r.status === "fulfilled" ? /** @type {any} */ (r.value) : {}));
   const { items = [] } = keys;
   /** @type {Target[]} */
   const found = items.slice(0, OFFERED).map((/** @type {any} */ item) => {
@@ -182,7 +191,8 @@ async function lookUp(text) {
       about: "open it",
       run: () => go("locks", { lock: l.id }),
     });
-  const { log } = live.state.server;
+  const log = live.state?.server.log;
+  if (!log || !mayVisit("log")) return found;
   if (/^\d+$/.test(text) && Number(text) >= log.first_index && Number(text) <= log.last_index)
     found.push({
       title: `Log entry ${text}`,

@@ -29,10 +29,11 @@ const ME = Math.random().toString(36).slice(2).padEnd(12, "0");
 /**
  * Follows the tab that leads, or takes the lead if there is none.
  * @param {Tab} tab
+ * @param {number | null} [token] the id of the tab's token: only tabs with the same one share
  */
-export function join(tab) {
-  const channel =
-    typeof BroadcastChannel === "undefined" ? null : new BroadcastChannel("copycat-dashboard-1");
+export function join(tab, token) {
+  const name = `copycat-dashboard-1${token ? `-token-${token}` : ""}`;
+  const channel = typeof BroadcastChannel === "undefined" ? null : new BroadcastChannel(name);
   let leads = false;
   /** @type {ReturnType<typeof setTimeout> | undefined} */
   let timer;

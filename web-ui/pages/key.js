@@ -26,9 +26,11 @@ import {
   Dialog,
   Field,
   Panel,
+  SessionLink,
   Trouble,
   useAsked,
 } from "../lib/parts.js";
+import { forbidden, isOpen, may } from "../lib/rights.js";
 import { change } from "../lib/route.js";
 
 /** Size in bytes above which a value is only shown on request. */
@@ -42,6 +44,7 @@ const MOST = 1024 * 1024;
 const LONG = 64 * 1024;
 /** Pause in typing after which the text is checked, in milliseconds. */
 const REST = 400;
+const UNWRITABLE = "Your token may not write this key.";
 
 /** @param {string} id */
 const path = (id) => `/v1/kv?key=${id}`;
@@ -73,6 +76,7 @@ function New({ start, say, onChanged }) {
   const [first] = useState(name);
   useUnsaved(written || name !== first || ttl !== "");
   const id = fromTyped(name);
+  const refused = name !== "" && !may("write", "keys", id);
   const call = () => ({
     method: "PUT",
     path: `${path(id)}${ttl ? `&ttl=${encodeURIComponent(ttl)}` : ""}`,
@@ -125,10 +129,10 @@ function New({ start, say, onChanged }) {
         />
         <${Trouble} problem=${problem} />
         <div class="row">
-          <button type="submit" class="primary" disabled=${name === ""}>
+          <button type="submit" class="primary" disabled=${name === "" || refused}>
             Create
           </button>
-          <span class="note">Only if there is no such key.</span>
+          <span class="note">${refused ? UNWRITABLE : "Only if there is no such key."}</span>
         </div>
       </form>
     </${Panel}>
@@ -161,6 +165,7 @@ function read(item) {
  * @returns {Promise<Read>}
  */
 async function load(id, anyway, stale, before) {
+  if (!may("read", "keys", id)) throw forbidden("read this key");
   /** @type {Record<string, string>} */
   const headers = before?.item ? { "If-None-Match": `"${before.item.version}"` } : {};
   if (!anyway) {
@@ -219,12 +224,15 @@ function Existing({ id, live, say, onChanged }) {
     onChanged();
   };
   const gone = asked.problem?.code === "key_not_found" && !draft;
+  // An ephemeral key is saved through its session, which only its own token may use.
   const actions = html`
     <${Curl} call=${{ path: `${path(id)}&meta` }} />
-    ${item && !draft && html`
-      <button type="button" onClick=${edit} disabled=${bytes.length > MOST}>
-        Edit
-      </button>
+    ${item && !draft && may("write", "keys", id) && html`
+      ${(isOpen() || !item.session) && html`
+        <button type="button" onClick=${edit} disabled=${bytes.length > MOST}>
+          Edit
+        </button>
+      `}
       <button type="button" class="danger-quiet" onClick=${() => setDeleting(true)}>
         Delete
       </button>
@@ -306,10 +314,11 @@ function Existing({ id, live, say, onChanged }) {
 /** @param {{item: any, length: number}} props */
 function About({ item, length }) {
   const lives = item.session ? html`
-    with <a href=${`#/sessions?session=${item.session}`}>session ${item.session}</a>
+    with <${SessionLink} id=${item.session} word="session" />
   ` : item.ttl_ms ? `${apiDuration(item.ttl_ms)} from its last change` : "until it is deleted";
   const facts = [
     ["Version", number(item.version)],
+    ...(item.changed_by ? [["Changed by", item.changed_by]] : []),
     ["Made at", number(item.created_index)],
     ["Type", item.content_type],
     ["Size", size(length)],
@@ -470,6 +479,7 @@ function Draft({ id, item, draft, onDiscard, onSaved, onConflict }) {
           onInput=${(/** @type {any} */ e) => setTtl(e.currentTarget.value)}
         />
       `}
+      ${!may("write", "keys", id) && html`<p class="caution">${UNWRITABLE}</p>`}
       ${broken && html`
         <p class="caution" role="status">
           ${broken}
@@ -477,7 +487,7 @@ function Draft({ id, item, draft, onDiscard, onSaved, onConflict }) {
       `}
       <${Trouble} problem=${problem} />
       <div class="row">
-        <button type="submit" class="primary">
+        <button type="submit" class="primary" disabled=${!may("write", "keys", id)}>
           Save
         </button>
         <button type="button" onClick=${onDiscard}>

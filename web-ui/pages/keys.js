@@ -5,6 +5,7 @@ import { clock, count, number, visible } from "../lib/format.js";
 import { html, useEffect, useRef, useState } from "../lib/html.js";
 import { Choice, Curl, Empty, Icon, NameText, Panel, Trouble } from "../lib/parts.js";
 import { isFresh, live as store } from "../lib/live.js";
+import { forbidden, mayAll, maySome } from "../lib/rights.js";
 import { Table } from "../lib/table.js";
 import { change, route } from "../lib/route.js";
 import { Editor } from "./key.js";
@@ -41,7 +42,7 @@ export default function Keys({ live, say }) {
   const separator = tree ? "&separator=/" : "";
   const stale = consistency(live.state.cluster);
   const base = `/v1/kv?prefix=${prefix}&values=none&limit=${PAGE}${separator}${stale}`;
-  const list = useListing(base, round);
+  const list = useListing(base, round, prefix);
   const search = (/** @type {Event} */ e) => {
     e.preventDefault();
     change({ prefix: typed === typedOf(prefix) ? prefix : fromTyped(typed), key: null });
@@ -89,6 +90,8 @@ export default function Keys({ live, say }) {
     },
   ];
   const rest = !list.next ? "" : list.rows.length < MOST ? ", more below" : ", the first of more";
+  const whole = mayAll("read", "keys", prefix);
+  const none = whole ? "No key begins so." : "No key that you may read begins so.";
   const said =
     list.busy && list.rows.length === 0 ? "asking…" : count(list.rows.length, "name") + rest;
   return html`
@@ -96,9 +99,9 @@ export default function Keys({ live, say }) {
     <div class=${`split ${key || params.has("create") ? "open" : ""}`}>
       <${Panel}
         title="Browse"
-        hint=${said}
+        hint=${whole ? said : `${said} (only those that your token may read)`}
         class="grow"
-        actions=${html`
+        actions=${maySome("write", "keys", prefix) && html`
           <button
             type="button"
             class="primary"
@@ -156,7 +159,7 @@ export default function Keys({ live, say }) {
           onOpen=${open}
           onEnd=${list.more}
           selected=${key ? `false${key}` : null}
-          empty=${list.busy ? "Asking…" : html`<${Empty}>No key begins so.</${Empty}>`}
+          empty=${list.busy ? "Asking…" : html`<${Empty}>${none}</${Empty}>`}
         />
       </${Panel}>
       ${(key || params.has("create")) && html`
@@ -211,9 +214,9 @@ function Crumbs({ prefix }) {
 /**
  * Loads a list page by page as it is scrolled. A single page is kept up to date; a longer list is
  * only marked as outdated.
- * @param {string} base @param {number} round
+ * @param {string} base @param {number} round @param {string} prefix
  */
-function useListing(base, round) {
+function useListing(base, round, prefix) {
   const [state, setState] = useState(
     /** @type {any} */ ({
       base,
@@ -234,6 +237,7 @@ function useListing(base, round) {
     const mine = current.current;
     busy.current = true;
     try {
+      if (!maySome("read", "keys", prefix)) throw forbidden("read keys that begin so");
       const page = await get(`${base}${cursor ? `&cursor=${cursor}` : ""}`);
       if (mine !== current.current) return;
       const rows = page.items.map((/** @type {any} */ item) =>

@@ -5,6 +5,7 @@ import { bytes as size, number, visible } from "../lib/format.js";
 import { dump } from "../lib/hex.js";
 import { html, useEffect, useState } from "../lib/html.js";
 import { Badge, Curl, Panel } from "../lib/parts.js";
+import { forbidden, may } from "../lib/rights.js";
 import { change, route } from "../lib/route.js";
 
 const KINDS = /** @type {const} */ (["linearizable", "lease", "sequential"]);
@@ -22,12 +23,14 @@ export default function Lens({ live }) {
   useEffect(() => type(typedOf(id)), [id]);
   const [found, setFound] = useState(/** @type {Record<string, any>} */ ({}));
   const [again, setAgain] = useState(false);
+  const readable = may("read", "keys", id);
+  const refused = typed !== "" && !may("read", "keys", fromTyped(typed));
   const look = async () => {
     if (!id) return;
     // One after another, because parallel reads would delay each other.
     for (const kind of KINDS) {
       const call = { path: `/v1/kv?key=${id}&meta&consistency=${kind}` };
-      const got = await ask(call).catch((e) => e);
+      const got = readable ? await ask(call).catch((e) => e) : forbidden("read this key");
       setFound((f) => ({
         ...f,
         [kind]: {
@@ -70,14 +73,15 @@ export default function Lens({ live }) {
             autocomplete="off"
           />
         </label>
-        <button type="submit" class="primary">
+        ${refused && html`<span class="note">Your token may not read this key.</span>`}
+        <button type="submit" class="primary" disabled=${refused}>
           Read
         </button>
         <button
           type="button"
           aria-pressed=${again}
           onClick=${() => setAgain(!again)}
-          disabled=${!id}
+          disabled=${!id || !readable}
         >
           ${again ? "Stop" : "Every second"}
         </button>

@@ -13,11 +13,13 @@ import {
   Empty,
   NameText,
   Panel,
+  SessionLink,
   Trouble,
   useAsked,
 } from "../lib/parts.js";
+import { may, mayAll, mayCluster } from "../lib/rights.js";
 import { Table } from "../lib/table.js";
-import { change, href, route } from "../lib/route.js";
+import { change, route } from "../lib/route.js";
 
 /** Maximum number of edges that are drawn. More would be unreadable. */
 const DRAWN = 60;
@@ -77,6 +79,7 @@ export default function Locks({ live, fresh, say }) {
   const one = (locks || []).find((/** @type {any} */ l) => l.name.id === chosen);
   return html`
     <h1>Locks</h1>
+    ${!mayAll("read", "locks") && html`<p class="note">Only those that your token may read.</p>`}
     <div class=${`split ${chosen ? "open" : ""}`}>
       <${Panel}
         title=${count(locks?.length ?? 0, "lock")}
@@ -161,6 +164,10 @@ function holders(lock) {
 function One({ id, lock, known, since, say, onChanged }) {
   const [revoking, setRevoking] = useState(/** @type {any} */ (null));
   const [leaving, setLeaving] = useState(/** @type {any} */ (null));
+  const mayTake = mayCluster("admin") && may("write", "locks", id);
+  const missing = may("read", "locks", id)
+    ? "Nobody has it or waits for it any more."
+    : "Your token may not read this lock.";
   const title = lock ? visible(lock.name.text) : "Lock";
   const actions = html`
     <${Curl} call=${{ path: `/v1/locks/${id}` }} />
@@ -168,24 +175,24 @@ function One({ id, lock, known, since, say, onChanged }) {
   `;
   return html`
     <${Panel} title=${title} class="grow detail" actions=${actions}>
-      ${!lock && known && html`<${Empty}>Nobody has it or waits for it any more.</${Empty}>`}
+      ${!lock && known && html`<${Empty}>${missing}</${Empty}>`}
       ${lock && html`
         <h3>Held by</h3>
         <ul class="holders">
           ${lock.holders.map((/** @type {any} */ h) => html`
             <li key=${h.session}>
               <div>
-                <a href=${href("sessions", { session: String(h.session) })}>
-                  Session ${h.session}
-                </a>${" "}
+                <${SessionLink} id=${h.session} />${" "}
                 <span class="tag">${h.mode}</span>
                 <div class="note">
                   token ${number(h.token)}, for ${since(h.since_ms)}
                 </div>
               </div>
-              <button type="button" class="danger-quiet" onClick=${() => setRevoking(h)}>
-                Revoke
-              </button>
+              ${mayTake && html`
+                <button type="button" class="danger-quiet" onClick=${() => setRevoking(h)}>
+                  Revoke
+                </button>
+              `}
             </li>
           `)}
         </ul>
@@ -202,15 +209,15 @@ function One({ id, lock, known, since, say, onChanged }) {
               <li key=${w.session}>
                 <div>
                   <b>${i + 1}.</b>${" "}
-                  <a href=${href("sessions", { session: String(w.session) })}>
-                    Session ${w.session}
-                  </a>${" "}
+                  <${SessionLink} id=${w.session} />${" "}
                   <span class="tag">${w.mode}</span>
                   <div class="note">for ${since(w.since_ms)}</div>
                 </div>
-                <button type="button" class="danger-quiet" onClick=${() => setLeaving(w)}>
-                  Send away
-                </button>
+                ${mayTake && html`
+                  <button type="button" class="danger-quiet" onClick=${() => setLeaving(w)}>
+                    Send away
+                  </button>
+                `}
               </li>
             `)}
           </ol>

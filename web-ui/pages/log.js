@@ -3,10 +3,12 @@
 
 import { bytes, clock, count, number } from "../lib/format.js";
 import { get } from "../lib/api.js";
+import { Backup } from "../lib/backup.js";
 import { html, useEffect, useRef, useState } from "../lib/html.js";
 import { Badge, Confirm, Curl, Empty, Icon, Panel, Trouble, useAsked } from "../lib/parts.js";
 import { sentence } from "../lib/events.js";
 import { live as store } from "../lib/live.js";
+import { isOpen } from "../lib/rights.js";
 import { Table } from "../lib/table.js";
 import { change, route } from "../lib/route.js";
 
@@ -99,11 +101,7 @@ export default function Log({ live, fresh, say }) {
     >
       Snapshot
     </button>
-    ${server.snapshot && html`
-      <a class="button" href="/v1/snapshots/latest" download>
-        Backup
-      </a>
-    `}
+    ${server.snapshot && html`<${Backup} />`}
     <${Curl} call=${{ path: "/v1/log" }} />
   `;
   const columns = [
@@ -367,6 +365,7 @@ function Entries({ from, segment }) {
     busy.current = false;
   };
   useEffect(() => void more(), []);
+  const hasTokens = !isOpen() || state.entries.some((/** @type {any} */ e) => e.token_id);
   const newer = state.ended
     ? Math.min(last, store.state.server.log.last_index) - state.next + 1
     : 0;
@@ -391,6 +390,7 @@ function Entries({ from, segment }) {
       cell: (/** @type {any} */ e) => html`<time>${clock(e.time_ms)}</time>`,
     },
     { title: "Kind", width: "7.5rem", cell: (/** @type {any} */ e) => e.kind.replaceAll("_", " ") },
+    { title: "Token", width: "5rem", from: 620, cell: (/** @type {any} */ e) => e.token_id },
     { title: "Mode", width: "6rem", from: 800, cell: (/** @type {any} */ e) => e.mode },
     {
       title: "Bytes",
@@ -403,9 +403,10 @@ function Entries({ from, segment }) {
       title: "What it says",
       cell: (/** @type {any} */ e) => html`
         <code class="one-line">${e.command ? JSON.stringify(e.command) : ""}</code>
+        ${e.kind === "access" && html`<span class="muted">a change of roles or tokens</span>`}
       `,
     },
-  ];
+  ].filter((c) => c.title !== "Token" || hasTokens);
   return html`
     <${Panel}
       title=${`Entries from ${number(from)}`}

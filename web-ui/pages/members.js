@@ -6,6 +6,7 @@ import { html, useState } from "../lib/html.js";
 import { others, pageAt } from "../lib/live.js";
 import { Menu } from "../lib/menu.js";
 import { Badge, Confirm, Curl, Panel } from "../lib/parts.js";
+import { mayCluster } from "../lib/rights.js";
 import { Table } from "../lib/table.js";
 
 const TYPES = ["active", "passive", "reserve"];
@@ -108,7 +109,7 @@ export default function Members({ live, fresh, say }) {
     >
       <${Table}
         label="Members"
-        columns=${columns}
+        columns=${columns.filter((c) => c.title !== "Do" || mayCluster("admin"))}
         rows=${cluster.members}
         rowKey=${(/** @type {any} */ m) => String(m.id)}
         height=${40}

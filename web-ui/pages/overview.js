@@ -8,6 +8,7 @@ import { age, others, pageAt, serverNow } from "../lib/live.js";
 import { deadlocks } from "../lib/locks.js";
 import { Badge, Empty, Panel, useAsked } from "../lib/parts.js";
 import { mark, sentence } from "../lib/events.js";
+import { mayAll, mayVisit } from "../lib/rights.js";
 import { href } from "../lib/route.js";
 
 /** Number of seconds that the charts show. */
@@ -96,6 +97,9 @@ function Alarms({ live, fresh }) {
         ${clear ? html`
           <${Badge} kind="ok">No alarm</${Badge}>${" "}
           <span>All that this server can see is as it should be.</span>
+          ${!mayAll("read", "locks") && html`
+            <span>Locks that your token may not read are not checked for deadlocks.</span>
+          `}
         ` : html`
           <${Badge} kind="off">Not known now</${Badge}>${" "}
           <span>
@@ -113,7 +117,7 @@ function Alarms({ live, fresh }) {
           <div>
             <strong>${a.title}</strong> ${a.next}
           </div>
-          ${a.page && html`
+          ${a.page && mayVisit(a.page) && html`
             <a class="button quiet" href=${href(a.page)}>
               Look
             </a>

@@ -17,6 +17,7 @@ import {
   useAsked,
 } from "../lib/parts.js";
 import { hasKeys } from "../lib/live.js";
+import { mayAll, mayCluster } from "../lib/rights.js";
 import { Table } from "../lib/table.js";
 import { change, href, route } from "../lib/route.js";
 
@@ -49,7 +50,7 @@ async function all() {
  */
 export default function Sessions({ live, fresh, say }) {
   const { params } = route();
-  const chosen = params.get("session");
+  const wanted = params.get("session");
   const [filter, setFilter] = useState("");
   // If there are many sessions, they are loaded less often.
   const many = live.state.server.sessions > 1000;
@@ -60,6 +61,9 @@ export default function Sessions({ live, fresh, say }) {
     return () => clearInterval(timer);
   }, []);
   const sessions = asked.data?.sessions;
+  // Without a right to the cluster, the list has only the token's own sessions.
+  const isListed = () => sessions?.some((s) => String(s.session) === wanted);
+  const chosen = mayCluster("read") || isListed() ? wanted : null;
   const rows = useMemo(
     () =>
       (sessions || []).filter(
@@ -144,6 +148,7 @@ export default function Sessions({ live, fresh, say }) {
         title=${count(sessions?.length ?? live.state.server.sessions, "session")}
         hint=${
           (asked.data?.more ? `the first ${number(MOST)}, ` : "") +
+          (mayCluster("read") ? "" : "only those of your token, ") +
           (many ? "asked for every 15 s, " : "") +
           "ages go by log time"
         }
@@ -194,9 +199,11 @@ function One({ id, say, onGone }) {
   const s = asked.data;
   const locks = (s?.locks || []).map((/** @type {any} */ l) => named(l, "lock"));
   const keys = (s?.ephemeral_keys || []).map((/** @type {any} */ k) => named(k, "key"));
+  // A reader of the cluster sees all sessions, but not which of them are its own.
+  const mayEnd = mayCluster("admin") || !mayCluster("read");
   const actions = html`
     <${Curl} call=${{ path: `/v1/sessions/${id}` }} />
-    ${s && html`
+    ${s && mayEnd && html`
       <button type="button" class="danger-quiet" onClick=${() => setEnding(true)}>
         Expire
       </button>
@@ -266,6 +273,9 @@ function Holds({ locks, keys }) {
   if (!hasKeys()) return null;
   const most = (/** @type {any[]} */ list) => (list.length >= 100 ? " (the first 100)" : "");
   return html`
+    ${!(mayAll("read", "locks") && mayAll("read", "keys")) && html`
+      <p class="note">It may also have locks and keys that your token may not read.</p>
+    `}
     <h3>Locks held${most(locks)}</h3>
     ${locks.length ? html`
       <ul class="links">

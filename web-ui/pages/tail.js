@@ -5,6 +5,7 @@ import { html, useEffect, useMemo, useRef, useState } from "../lib/html.js";
 import { Problem, fromTyped, percent, typedOf, unpercent } from "../lib/api.js";
 import { hasKeys, isFresh } from "../lib/live.js";
 import { Choice, Curl, Empty, Panel, Trouble } from "../lib/parts.js";
+import { forbidden, maySome, mayTail } from "../lib/rights.js";
 import { Table } from "../lib/table.js";
 import { KEPT, feedRow, followLog, gapRow, watchKeys } from "../lib/tail.js";
 import { change, route } from "../lib/route.js";
@@ -19,7 +20,7 @@ const SOURCES = [
 /** @param {{live: typeof import("../lib/live.js").live, fresh: boolean}} props */
 export default function Tail({ live }) {
   const { params } = route();
-  const source = params.get("source") || "cluster";
+  const source = [params.get("source") || "cluster", "cluster"].find(mayTail) || "keys";
   const prefix = percent(unpercent(params.get("prefix") || ""));
   const [typed, type] = useState("");
   useEffect(() => type(typedOf(prefix)), [prefix]);
@@ -104,7 +105,7 @@ export default function Tail({ live }) {
         <${Choice}
           label="Source"
           value=${source}
-          options=${SOURCES.filter(([id]) => id !== "keys" || hasKeys())}
+          options=${SOURCES.filter(([id]) => (id !== "keys" || hasKeys()) && mayTail(id))}
           onChange=${(/** @type {string} */ v) => change({ source: v })}
         />
         ${source === "keys" && html`
@@ -186,7 +187,9 @@ function useTail(source, prefix) {
           problem: e instanceof Problem ? e : new Problem(0, { detail: String(e) }),
         }));
     };
-    if (source === "keys")
+    if (source === "keys" && !maySome("read", "keys", prefix))
+      fail(forbidden("read keys that begin so"));
+    else if (source === "keys")
       watchKeys(
         prefix,
         add,

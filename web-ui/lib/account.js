@@ -1,0 +1,126 @@
+// The sign-in page, and the signed-in token in the frame.
+
+import { Problem, named } from "./api.js";
+import { auth, signIn, signOut } from "./auth.js";
+import { mayLeave } from "./draft.js";
+import { visible } from "./format.js";
+import { html, useEffect, useRef, useState } from "./html.js";
+import { Dialog, NameText, Trouble } from "./parts.js";
+import { caller } from "./rights.js";
+
+export function SignInPage() {
+  useEffect(() => document.querySelector("input")?.focus(), []);
+  return html`
+    <main class="sign-in">
+      <div class="card">
+        <h1 class="brand">
+          <img src="/ui/icon.svg" alt="" width="22" height="22" /> Sign in to Copycat
+        </h1>
+        ${auth.reason && html`<p class="notice" role="status">${auth.reason}</p>`}
+        <p>This cluster needs a token. Its administrator can give you one.</p>
+        <${Form} />
+        <p class="note">The token stays in this tab, and is sent only to ${location.host}.</p>
+      </div>
+    </main>
+  `;
+}
+
+/** The form above a page that must stay because it has unsaved changes. */
+export function SignInNotice() {
+  return html`
+    <div class="notice bad row">
+      <p role="alert"><b>${auth.reason}</b> Sign in to save what you are writing.</p>
+      <${Form} />
+    </div>
+  `;
+}
+
+function Form() {
+  const [busy, setBusy] = useState(false);
+  const [problem, setProblem] = useState(/** @type {Problem | null} */ (null));
+  const input = useRef(/** @type {HTMLInputElement | null} */ (null));
+  const submit = async (/** @type {Event} */ e) => {
+    e.preventDefault();
+    setBusy(true);
+    setProblem(null);
+    await signIn(input.current?.value.trim() || "").catch(setProblem);
+    setBusy(false);
+  };
+  // The field has no name, so that no submission can put it into a URL.
+  return html`
+    <form class="form" onSubmit=${submit}>
+      <label class="field">
+        <span>Token</span>
+        <input ref=${input} type="password" autocomplete="off" required />
+      </label>
+      ${!isSecureContext && html`
+        <p class="caution">This connection is not encrypted: others may read the token.</p>
+      `}
+      <${Trouble} problem=${problem} />
+      <div class="row">
+        <button type="submit" class="primary" disabled=${busy}>Sign in</button>
+      </div>
+    </form>
+  `;
+}
+
+/** @param {{onOpen: () => void}} props */
+export function Account({ onOpen }) {
+  const { self } = caller;
+  if (!self?.enabled) return null;
+  return html`
+    <button
+      type="button"
+      class="quiet account"
+      aria-label=${`Signed in as ${self.name}`}
+      title="Your token and its rights"
+      onClick=${onOpen}
+    >
+      <span class="one-line">${self.name}</span>
+    </button>
+    <button type="button" onClick=${() => mayLeave() && signOut()}>Sign out</button>
+  `;
+}
+
+/** @param {{self: any, onClose: () => void}} props */
+export function Rights({ self, onClose }) {
+  const [end] = useState(() => new Date(Date.now() + self.expires_in_ms).toLocaleString());
+  const facts = [
+    ["Token id", self.id],
+    ["Roles", self.roles.join(", ") || "none"],
+    ["Expires", self.expires_in_ms === null ? "never" : end],
+    ["Cluster", self.cluster],
+    ["Sessions", self.sessions ? "allowed" : "not allowed"],
+  ];
+  const rows = self.rights.flatMap((/** @type {{name: string, rules: any[]}} */ role) =>
+    role.rules.map((rule) => html`
+      <tr>
+        <th scope="row">
+          ${rule.prefix
+            ? html`<${NameText} name=${named(rule, "prefix")} show=${visible} />`
+            : html`<span class="muted">all names</span>`}
+        </th>
+        <td>${rule.keys || "–"}</td>
+        <td>${rule.locks || "–"}</td>
+        <td class="name">${role.name}</td>
+      </tr>
+    `),
+  );
+  const titles = ["Prefix", "Keys", "Locks", "Role"];
+  return html`
+    <${Dialog} title=${`Signed in as ${self.name}`} onClose=${onClose}>
+      <div class="dialog-body">
+        <dl class="facts">
+          ${facts.map(([k, v]) => html`<div key=${k}><dt>${k}</dt><dd>${v}</dd></div>`)}
+        </dl>
+        ${rows.length > 0 && html`
+          <table class="compare">
+            <thead><tr>${titles.map((title) => html`<th scope="col">${title}</th>`)}</tr></thead>
+            <tbody>${rows}</tbody>
+          </table>
+          <p class="note">Within a role, the longest prefix decides. The best role counts.</p>
+        `}
+      </div>
+    </${Dialog}>
+  `;
+}
