@@ -70,6 +70,7 @@ pub use calls::{Error, Outcome, Reply};
 pub use client::{Client, Keys};
 pub use copycat_engine as engine;
 pub use copycat_store as store;
+pub use copycat_tls::{Tls, TlsError, TlsFiles};
 pub use engine::machine::{
     Bincode, Codec, Commit, CompactionMode, Context, Frozen, Held, Json, SnapshotError,
     SnapshotReader, SnapshotWriter, StateMachine, Timer, TimerId, testing,

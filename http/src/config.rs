@@ -57,11 +57,23 @@ pub struct HttpConfig {
     pub slow: Duration,
     /// Time limit for requests that are running when the server is told to stop.
     pub drain: Duration,
-    /// Host names that requests may use, in addition to this server's addresses and names.
+    /// Host names that requests may use, in addition to this server's addresses and names. A name
+    /// with a port is allowed at that port, and at the one that the server listens on.
     pub allow_hosts: Vec<String>,
     /// Names of this server, each as `HOST:PORT`: the one it listens on and the one it advertises.
     /// The names that other members advertise are learned from them.
     pub names: Vec<String>,
+    /// Sites whose pages may use the API, each as browsers name it: `https://app.example.com`.
+    pub allow_origins: Vec<String>,
+    /// Certificates with which the server speaks TLS, and nothing else.
+    pub tls: Option<copycat_tls::Tls>,
+}
+
+impl HttpConfig {
+    /// Returns the scheme of the server's URLs.
+    pub(crate) fn scheme(&self) -> &'static str {
+        if self.tls.is_some() { "https" } else { "http" }
+    }
 }
 
 impl Default for HttpConfig {
@@ -88,6 +100,8 @@ impl Default for HttpConfig {
             drain: Duration::from_millis(1500),
             allow_hosts: Vec::new(),
             names: Vec::new(),
+            allow_origins: Vec::new(),
+            tls: None,
         }
     }
 }

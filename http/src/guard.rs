@@ -9,6 +9,7 @@
 //! session, need more than a plain GET.
 
 use crate::config::HttpConfig;
+use crate::cors;
 use crate::problem::Problem;
 use axum::http::{HeaderMap, HeaderName, Method, Uri, Version, header};
 use copycat_protocol::Code;
@@ -22,6 +23,15 @@ pub(crate) fn is_api(path: &str) -> bool {
     path.starts_with("/v1") || path == METRICS
 }
 
+/// Headers that decide who asks. If one were given twice, a proxy and this server might read
+/// different ones.
+const SINGLE: [(HeaderName, &str); 4] = [
+    (header::AUTHORIZATION, "Authorization"),
+    (header::ORIGIN, "Origin"),
+    (header::USER_AGENT, "User-Agent"),
+    (HeaderName::from_static("sec-fetch-site"), "Sec-Fetch-Site"),
+];
+
 #[derive(Debug)]
 pub(crate) struct Guard {
     /// The address that the server listens on.
@@ -31,16 +41,20 @@ pub(crate) struct Guard {
     /// The server's own names, each allowed at its own port and at the port that the server listens
     /// on.
     names: Vec<String>,
+    /// Sites whose pages may use the API.
+    origins: Vec<String>,
     /// Maximum size of a header block in bytes.
     header_bytes: usize,
 }
 
 impl Guard {
-    /// Creates a guard. Ports in allowed names are ignored: names are compared without them.
+    /// Creates a guard. An allowed name with a port counts as one of the server's own.
     pub(crate) fn new(local: SocketAddr, config: &HttpConfig) -> Self {
-        let allowed =
-            config.allow_hosts.iter().map(|host| bare(host).to_ascii_lowercase()).collect();
-        Self { local, allowed, names: config.names.clone(), header_bytes: config.header_bytes }
+        let (allowed, mut names): (Vec<_>, Vec<_>) =
+            config.allow_hosts.iter().cloned().partition(|host| bare(host) == host);
+        names.extend_from_slice(&config.names);
+        let origins = config.allow_origins.clone();
+        Self { local, allowed, names, origins, header_bytes: config.header_bytes }
     }
 
     /// Checks a request. `members` returns the HTTP addresses that the cluster's members advertise;
@@ -59,6 +73,11 @@ impl Guard {
             let detail = format!("the header block has more than {} bytes", self.header_bytes);
             return Err(Problem::new(Code::HeadersTooLarge, detail).closing());
         }
+        for (name, shown) in SINGLE {
+            if headers.get_all(name).iter().nth(1).is_some() {
+                return Err(Problem::bad_request(shown, "given twice"));
+            }
+        }
         let host = named(uri, version, headers)?;
         if !host.is_none_or(|host| {
             self.is_ours(host) || members().iter().any(|name| self.fits(name, host))
@@ -68,6 +87,9 @@ impl Guard {
                 host.unwrap_or_default()
             );
             return Err(Problem::new(Code::ForeignHost, detail));
+        }
+        if cors::allowed(&self.origins, headers).is_some() {
+            return Ok(());
         }
         // The pages and the probes hold no secrets, and other sites may link to them.
         if (is_api(uri.path()) || !method.is_safe())
@@ -87,6 +109,10 @@ impl Guard {
 
     fn is_ours(&self, host: &str) -> bool {
         let name = bare(host);
+        let port = host[name.len()..].strip_prefix(':');
+        if port.is_some_and(|port| port.parse::<u16>().is_err()) {
+            return false;
+        }
         let address =
             name.trim_matches(['[', ']']).parse::<IpAddr>().ok().map(|a| a.to_canonical());
         match address {
@@ -196,7 +222,7 @@ mod tests {
 
     fn on(uri: &'static str, pairs: &[(&'static str, &str)]) -> Result<(), Problem> {
         let config = HttpConfig {
-            allow_hosts: vec!["kv.example:8700".into()],
+            allow_hosts: vec!["kv.example".into(), "one.example:81".into()],
             names: vec!["n1.test:80".into(), "[fd00::7]:8700".into()],
             header_bytes: 1000,
             ..HttpConfig::default()
@@ -227,6 +253,7 @@ mod tests {
             "10.0.0.7:8700",
             "KV.example:80",
             "N1.test",
+            "one.example:81",
             "n1.test:80",
             "n1.test:8700",
             "[FD00::7]:8700",
@@ -245,6 +272,9 @@ mod tests {
             "localhost@evil.example",
             "evil.example:localhost",
             "n1.test:81",
+            "one.example:82",
+            "localhost:80@evil.example",
+            "127.0.0.1:65536",
             "n1.test:x",
             "n1.test:",
             "n2.test",

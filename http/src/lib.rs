@@ -53,6 +53,7 @@ mod budget;
 mod caller;
 mod conditions;
 mod config;
+mod cors;
 mod cursor;
 mod duration;
 mod fence;

@@ -356,14 +356,19 @@ fn labelled<N: Into<Number>>(
 }
 
 /// Returns all metrics of a server.
-pub(crate) fn text(backend: &dyn Backend, history: &History, format: Format) -> String {
-    let (server, figures) = (backend.server(), backend.figures());
+pub(crate) fn text(
+    backend: &dyn Backend,
+    figures: &Figures,
+    history: &History,
+    format: Format,
+) -> String {
+    let server = backend.server();
     let mut scrape = Scrape::default();
     scrape.requests(history);
-    scrape.raft(&server, &backend.cluster(), &figures);
-    scrape.storage(&figures);
-    scrape.state(&server, &figures, backend.keys().is_some());
-    scrape.connections(history.connections(), &figures);
+    scrape.raft(&server, &backend.cluster(), figures);
+    scrape.storage(figures);
+    scrape.state(&server, figures, backend.keys().is_some());
+    scrape.connections(history.connections(), figures);
     let commit = figures.commit.unwrap_or("unknown").to_string();
     let build = vec![("version", server.version.to_string()), ("commit", commit)];
     let help = "The program's version, and the commit that it was built from.";

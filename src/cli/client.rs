@@ -1,5 +1,6 @@
 //! HTTP calls to a cluster. If an endpoint cannot be reached, the next one is tried.
 
+use super::trust::Trust;
 use super::{Endpoints, Failure};
 use serde_json::Value;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -29,28 +30,23 @@ pub(super) struct Client {
     at: AtomicUsize,
 }
 
-/// Parses an endpoint into the form `http://HOST:PORT` in which it is called. Invalid endpoints are
-/// found here, before anything is sent.
-pub(super) fn endpoint(text: &str) -> Result<String, String> {
-    let text = text.trim().trim_end_matches('/');
-    let text = if text.contains("://") { text.to_string() } else { format!("http://{text}") };
-    let Some(rest) = text.strip_prefix("http://") else {
-        return Err(match text.starts_with("https://") {
-            true => {
-                "encryption is not built yet: name an http:// endpoint; nothing was sent".into()
-            }
-            false => "an endpoint is http://HOST:PORT; nothing was sent".into(),
-        });
-    };
+/// Checks an endpoint, `[http[s]://]HOST[:PORT][/PATH]`, before anything is sent. Returns it
+/// without blanks and a final slash.
+pub(super) fn checked(text: &str) -> Result<String, String> {
+    let given = text.trim().trim_end_matches('/');
+    let (scheme, rest) = given.split_once("://").unwrap_or(("http", given));
+    let text = format!("{scheme}://{rest}");
     let authority = rest.split('/').next().unwrap_or_default();
     let port = authority.rsplit_once(':').filter(|(_, port)| !port.ends_with(']'));
-    let sound = !authority.is_empty()
+    let sound = matches!(scheme, "http" | "https")
+        && !authority.is_empty()
         && !text.contains(['?', '#', '@'])
         && port.is_none_or(|(host, port)| {
             !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0)
         })
         && text.parse::<Uri>().is_ok_and(|uri| uri.host().is_some_and(|host| !host.is_empty()));
-    if sound { Ok(text) } else { Err("an endpoint is http://HOST:PORT; nothing was sent".into()) }
+    let wrong = "an endpoint is http://HOST:PORT or https://HOST:PORT; nothing was sent";
+    if sound { Ok(given.into()) } else { Err(wrong.into()) }
 }
 
 /// The error of a connection that was not established, so that nothing was sent on it.
@@ -71,8 +67,8 @@ fn unconnected(e: ureq::Error) -> ureq::Error {
 
 /// Connects, and marks its errors as [`Unconnected`] to tell them from all others. [`Resolving`]
 /// does the same for name lookups.
-#[derive(Debug, Default)]
-struct Connecting(DefaultConnector);
+#[derive(Debug)]
+struct Connecting(DefaultConnector, Trust);
 
 #[derive(Debug, Default)]
 struct Resolving(DefaultResolver);
@@ -96,7 +92,8 @@ impl Connector for Connecting {
         details: &ConnectionDetails<'_>,
         chained: Option<()>,
     ) -> Result<Option<Self::Out>, ureq::Error> {
-        self.0.connect(details, chained).map_err(unconnected)
+        let plain = self.0.connect(details, chained).map_err(unconnected)?;
+        plain.map(|plain| self.1.secure(details, plain)).transpose().map_err(unconnected)
     }
 }
 
@@ -223,10 +220,9 @@ impl Client {
             .timeout_connect(Some(Duration::from_secs(2)))
             .timeout_global(Some(TIMEOUT))
             .build();
-        let agent = ureq::Agent::with_parts(config, Connecting::default(), Resolving::default());
-        let endpoints =
-            cluster.endpoints.iter().map(|given| endpoint(given).unwrap_or_else(|_| given.clone()));
-        Self { agent, endpoints: endpoints.collect(), at: AtomicUsize::new(0) }
+        let connecting = Connecting(DefaultConnector::default(), cluster.trust.clone());
+        let agent = ureq::Agent::with_parts(config, connecting, Resolving::default());
+        Self { agent, endpoints: cluster.urls(), at: AtomicUsize::new(0) }
     }
 
     /// Makes a call. A command is sent to the next server only if this one could not be reached at
@@ -441,6 +437,7 @@ fn said(e: &ureq::Error) -> String {
 fn never_sent(e: &ureq::Error) -> bool {
     match e {
         ureq::Error::Other(e) => e.is::<Unconnected>(),
+        ureq::Error::Io(e) => e.kind() == std::io::ErrorKind::ConnectionRefused,
         ureq::Error::ConnectionFailed
         | ureq::Error::HostNotFound
         | ureq::Error::BadUri(_)
@@ -481,7 +478,9 @@ pub(super) mod tests {
     fn next_endpoint_is_tried_only_if_command_was_not_applied() {
         let call = Call { body: Some(Vec::new()), ..Call::new("PUT", "/v1/kv") };
         let status = |endpoints: Vec<String>| {
-            Client::new(&Endpoints { endpoints }).call(&call).map(|answer| answer.status)
+            Client::new(&Endpoints { endpoints, ..Endpoints::default() })
+                .call(&call)
+                .map(|answer| answer.status)
         };
         let problem = |code: &str, outcome: &str| {
             serde_json::json!({ "code": code, "retryable": true, "outcome": outcome }).to_string()
@@ -508,8 +507,10 @@ pub(super) mod tests {
         let problem =
             r#"{"code":"no_leader","retryable":true,"outcome":"not_applied","detail":"wait"}"#;
         let without = serving(1, "503 Service Unavailable", problem);
-        let client =
-            Client::new(&Endpoints { endpoints: vec![without.clone(), "127.0.0.1:1".into()] });
+        let client = Client::new(&Endpoints {
+            endpoints: vec![without.clone(), "127.0.0.1:1".into()],
+            ..Endpoints::default()
+        });
         let until = Instant::now() + Duration::from_millis(500);
         let asked =
             client.insist(&Call::new("POST", "/v1/sessions"), Duration::from_secs(5), until);
@@ -524,13 +525,14 @@ pub(super) mod tests {
     #[test]
     fn an_endpoint_that_cannot_be_called_is_refused_up_front() {
         for (given, called) in [
-            ("127.0.0.1:8700", "http://127.0.0.1:8700"),
+            ("127.0.0.1:8700", "127.0.0.1:8700"),
+            ("https://db1:8700", "https://db1:8700"),
             ("http://db1:8700/", "http://db1:8700"),
             ("http://[::1]:8700", "http://[::1]:8700"),
             (" http://db1 ", "http://db1"),
             ("http://proxy:80/copycat/", "http://proxy:80/copycat"),
         ] {
-            assert_eq!(endpoint(given), Ok(called.to_string()));
+            assert_eq!(checked(given), Ok(called.to_string()));
         }
         for bad in [
             "",
@@ -544,9 +546,8 @@ pub(super) mod tests {
             "http://u@db1:1",
             "http://db1/?a",
         ] {
-            assert!(endpoint(bad).is_err_and(|why| why.contains("nothing was sent")), "{bad}");
+            assert!(checked(bad).is_err_and(|why| why.contains("nothing was sent")), "{bad}");
         }
-        assert!(endpoint("https://db1:8700").is_err_and(|why| why.contains("encryption")));
     }
 
     #[test]
@@ -558,7 +559,8 @@ pub(super) mod tests {
             "255.255.255.255:8700",
             "[2001:db8::1]:8700",
         ] {
-            let client = Client::new(&Endpoints { endpoints: vec![nowhere.into()] });
+            let client =
+                Client::new(&Endpoints { endpoints: vec![nowhere.into()], ..Endpoints::default() });
             let failure = client.call(&call).map(|_| ()).expect_err("nobody is there");
             assert_eq!(failure.code, 1, "{nowhere}: {}", failure.text);
         }

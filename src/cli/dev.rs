@@ -3,10 +3,12 @@
 mod kept;
 
 use super::logging::Logs;
+use super::ports::Ports;
 use super::reload::Reload;
 use super::server::Tuning;
-use super::{Failure, limits, out, signals};
+use super::{Failure, cert, limits, out, signals};
 use clap::Args;
+use copycat::Tls;
 use copycat::server::{Server, Storage};
 use copycat::store::Store;
 use kept::{Kept, Moved};
@@ -22,6 +24,10 @@ const MOST: u16 = 9;
 #[command(
     after_help = "Example:\n  copycat dev\n  curl -X PUT http://127.0.0.1:8700/v1/kv/hello -d world"
 )]
+#[command(mut_arg("tls", |arg| arg.num_args(0..=1).default_missing_value("copycat-certs").help(
+    "Use TLS on all ports, with the certificates of this directory, which are made if it does not \
+     exist [without DIR: copycat-certs]"
+)))]
 pub(super) struct Dev {
     /// Number of servers [default: that of the existing data, else 3]
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=i64::from(MOST)))]
@@ -35,6 +41,8 @@ pub(super) struct Dev {
     http: SocketAddr,
     #[command(flatten)]
     tuning: Tuning,
+    #[command(flatten)]
+    ports: Ports,
     #[command(flatten)]
     logs: Logs,
 }
@@ -84,14 +92,22 @@ impl Dev {
         &self.logs
     }
 
+    /// Checks the addresses, which all have the same host. Returns the certificates, if any.
+    fn protect(&self) -> Result<Option<Tls>, Failure> {
+        if let Some(directory) = self.ports.tls.as_ref().filter(|directory| !directory.exists()) {
+            let hosts = [self.http.ip().to_string(), "localhost".into()];
+            cert::init(directory, &hosts, None).map_err(Failure::new)?;
+        }
+        let peer = SocketAddr::new(self.http.ip(), self.http.port().saturating_add(PEER_PORTS));
+        self.ports.protect(&self.http.to_string(), &peer.to_string(), None)
+    }
+
     pub(super) fn run(self) -> Result<(), Failure> {
         self.logs.start()?;
         limits::raise_open_files();
         let kept = Kept::read(&self.data)?;
         let places = self.places(&kept)?;
-        for Place { http, peer, .. } in &places {
-            self.tuning.allow(&[("--http", &http.to_string()), ("--peer", &peer.to_string())])?;
-        }
+        let tls = self.protect()?;
         // All ports are checked before a directory is created, so that a port in use leaves nothing
         // half-made.
         are_free(&places)?;
@@ -101,22 +117,29 @@ impl Dev {
             (kept.members().unwrap_or_else(|| now.clone()), Moved::new(&kept, &now));
         let mut servers = Vec::new();
         for Place { id, http, peer } in &places {
-            let server = Server::<Store>::builder(*id)
+            let mut server = Server::<Store>::builder(*id)
                 .storage(Storage::Mapped(kept::directory(&self.data, *id)))
                 .transport(moved.clone())
                 .http_address(http.to_string())
                 .peer_address(peer.to_string())
                 .advertise_peer(peer.to_string())
                 .keys_and_locks();
+            if let Some(tls) = &tls {
+                server = server.tls(tls.clone());
+            }
             servers.push(self.tuning.apply(server).bootstrap(members.clone())?);
         }
         let stoppers = servers.iter().map(Server::stopper).collect();
-        signals::serve(stoppers, Reload::new().on_hangup())?;
-        let url = format!("http://{}", places.first().map_or(self.http, |place| place.http));
+        signals::serve(stoppers, Reload::new(tls).on_hangup())?;
+        let (scheme, curl) = match self.ports.files()? {
+            Some(files) => ("https", format!("curl --cacert {}", files.ca.display())),
+            None => ("http", "curl".into()),
+        };
+        let url = format!("{scheme}://{}", places.first().map_or(self.http, |place| place.http));
         // The servers run whether or not anybody reads this.
         let _ = out::line(format_args!(
-            "{} servers, data in {}. Ctrl-C stops them.\nOpen  {url}/\nTry   curl -X PUT \
-             {url}/v1/kv/hello -d world\n      curl {url}/v1/kv/hello",
+            "{} servers, data in {}. Ctrl-C stops them.\nOpen  {url}/\nTry   {curl} -X PUT \
+             {url}/v1/kv/hello -d world\n      {curl} {url}/v1/kv/hello",
             places.len(),
             self.data.display()
         ));

@@ -2,6 +2,7 @@
 
 mod addresses;
 mod bench;
+mod cert;
 mod check;
 mod client;
 mod cluster;
@@ -25,6 +26,7 @@ mod log;
 mod logging;
 mod man;
 mod out;
+mod ports;
 mod recover;
 mod reload;
 mod semaphore;
@@ -34,6 +36,7 @@ mod sessions;
 mod shell;
 mod signals;
 mod snapshot;
+mod trust;
 mod txn;
 mod update;
 mod watch;
@@ -110,6 +113,8 @@ enum Command {
     Bench(bench::Bench),
     /// Carries out these commands at a prompt, with completion and history
     Shell(shell::Shell),
+    /// Makes and replaces certificates for TLS
+    Cert(cert::Cert),
     /// Checks the configuration file of a server
     Config(config::Config),
     /// Looks at a running cluster and at this machine, and says what to change
@@ -157,16 +162,33 @@ impl Target {
     }
 }
 
-#[derive(Args)]
+#[derive(Args, Clone, Default)]
 struct Endpoints {
     /// HTTP address of a server; with several, the next one is tried when one is down
     #[arg(long = "endpoint", env = "COPYCAT_ENDPOINT", value_delimiter = ',',
-        default_value = "http://127.0.0.1:8700",
-          value_parser = client::endpoint)]
+        default_value = "127.0.0.1:8700",
+          value_parser = client::checked)]
     endpoints: Vec<String>,
+    #[command(flatten)]
+    trust: trust::Trust,
 }
 
 impl Endpoints {
+    /// Returns the endpoints, each with a scheme.
+    fn urls(&self) -> Vec<String> {
+        let scheme = self.trust.scheme();
+        let url =
+            |at: &String| if at.contains("://") { at.clone() } else { format!("{scheme}://{at}") };
+        self.endpoints.iter().map(url).collect()
+    }
+
+    /// Returns the way to the member of the same cluster that is at `HOST:PORT`.
+    fn member(&self, address: &str) -> Result<Self, String> {
+        let is_secure = self.urls().iter().any(|url| url.starts_with("https://"));
+        let url = format!("{}://{address}", if is_secure { "https" } else { "http" });
+        Ok(Self { endpoints: vec![client::checked(&url)?], ..self.clone() })
+    }
+
     /// Returns the variables with which another `copycat` calls the same cluster.
     fn variables(&self) -> [(&'static str, String); 1] {
         [("COPYCAT_ENDPOINT", self.endpoints.join(","))]
@@ -259,7 +281,8 @@ pub(crate) fn run() -> ExitCode {
         Command::Log(c) => c.run(),
         Command::Bench(c) => c.run(),
         Command::Shell(c) => c.run(),
-        Command::Config(c) => c.run(server::Server::check_addresses),
+        Command::Cert(c) => c.run(),
+        Command::Config(c) => c.run(server::Server::check),
         Command::Doctor(c) => c.run(),
         Command::Check(c) => c.run(),
         Command::Recover(c) => c.run(),

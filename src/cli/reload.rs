@@ -3,6 +3,7 @@
 use super::config::{self, Setting};
 use super::{Cli, Command, Failure};
 use clap::FromArgMatches;
+use copycat::Tls;
 
 /// The options that take effect at once.
 const AT_ONCE: [&str; 2] = ["log", "log-file"];
@@ -10,6 +11,7 @@ const AT_ONCE: [&str; 2] = ["log", "log-file"];
 /// The settings of this process at its start, or as of the last SIGHUP.
 pub(super) struct Reload {
     settings: Vec<Setting>,
+    tls: Option<Tls>,
 }
 
 /// Reads this process's flags and variables and the file again.
@@ -31,9 +33,9 @@ fn waiting(old: &[Setting], new: &[Setting]) -> Vec<String> {
 }
 
 impl Reload {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(tls: Option<Tls>) -> Self {
         // The process has just started with them, so they are valid.
-        Self { settings: read().map(|(_, settings)| settings).unwrap_or_default() }
+        Self { settings: read().map(|(_, settings)| settings).unwrap_or_default(), tls }
     }
 
     /// Returns what is to be done at each SIGHUP.
@@ -51,6 +53,7 @@ impl Reload {
 
     /// Applies what can be applied, and returns the names of the other options that have changed.
     fn again(&mut self) -> Result<Vec<String>, Failure> {
+        self.tls.iter().for_each(Tls::reload);
         let (cli, settings) = read()?;
         match &cli.command {
             Command::Server(server) => server.logs().reload()?,

@@ -2,14 +2,15 @@
 
 use super::addresses::{self, Addresses, Members, bootstrap};
 use super::logging::Logs;
+use super::ports::{self, Ports};
 use super::reload::Reload;
 use super::{Failure, duration, limits, service, signals};
 use clap::{Args, ValueEnum};
+use copycat::Tls;
 use copycat::engine::{MemberType, Setting};
 use copycat::server::{Builder, Durability, Storage};
 use copycat::store::Store;
 use copycat_http::HttpConfig;
-use std::net::{SocketAddr, ToSocketAddrs};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -66,6 +67,8 @@ pub(super) struct Server {
     #[command(flatten)]
     tuning: Tuning,
     #[command(flatten)]
+    ports: Ports,
+    #[command(flatten)]
     logs: Logs,
 }
 
@@ -86,14 +89,14 @@ pub(super) struct Tuning {
     #[arg(long, env = "COPYCAT_ALLOW_HOST", value_delimiter = ',',
         value_parser = addresses::host_name)]
     allow_host: Vec<String>,
+    /// Site whose pages may use the API from a browser (CORS), such as `https://app.example.com`
+    #[arg(long, value_name = "ORIGIN", value_delimiter = ',', value_parser = ports::origin)]
+    allow_origin: Vec<String>,
     /// Longest time that a client may wait for a change; longer waits are shortened to this
     #[arg(long, env = "COPYCAT_LONGEST_WAIT", default_value = "5m", value_parser = longest_wait)]
     longest_wait: Duration,
     #[command(flatten)]
     requests: limits::Requests,
-    /// Allow addresses that other machines can reach, without encryption or passwords
-    #[arg(long, env = "COPYCAT_INSECURE")]
-    insecure: bool,
     /// Bytes of log entries after which a snapshot is taken and the log that it covers is compacted
     /// [default: half a segment]
     #[arg(long, env = "COPYCAT_SNAPSHOT_BYTES",
@@ -212,27 +215,13 @@ fn election_timeout(text: &str) -> Result<Duration, String> {
 }
 
 impl Tuning {
-    /// Checks that a server may listen on these addresses. Each comes with the flag that sets it.
-    pub(super) fn allow(&self, addresses: &[(&str, &str)]) -> Result<(), Failure> {
-        for (flag, address) in addresses {
-            let mut found = address.to_socket_addrs().into_iter().flatten();
-            if !self.insecure && found.any(|a: SocketAddr| !a.ip().is_loopback()) {
-                let text = format!(
-                    "{flag} {address} is reachable from other machines, and neither encryption nor \
-                     passwords are built yet: use a loopback address, or say --insecure"
-                );
-                return Err(Failure::with_code(text, 2));
-            }
-        }
-        Ok(())
-    }
-
     /// Applies these options.
     pub(super) fn apply(&self, server: Builder<Store>) -> Builder<Store> {
         let allow_hosts = self.allow_host.clone();
         let mut limits =
             HttpConfig { allow_hosts, wait: self.longest_wait, ..HttpConfig::default() };
         self.requests.apply(&mut limits);
+        limits.allow_origins.clone_from(&self.allow_origin);
         let server = self
             .cluster
             .apply(server)
@@ -257,12 +246,11 @@ impl Server {
         &self.logs
     }
 
-    /// Checks the addresses. Returns the peer address that other servers are given.
-    pub(super) fn check_addresses(&self) -> Result<String, Failure> {
-        let client = self.client.as_deref().map(|client| ("--client", client));
-        let own = [("--http", &*self.http), ("--peer", &*self.peer)];
-        self.tuning.allow(&own.into_iter().chain(client).collect::<Vec<_>>())?;
-        Addresses {
+    /// Checks the addresses and the certificates. Returns the peer address that other servers are
+    /// given, and the certificates.
+    pub(super) fn check(&self) -> Result<(String, Option<Tls>), Failure> {
+        let tls = self.ports.protect(&self.http, &self.peer, self.client.as_deref())?;
+        let advertised = Addresses {
             id: self.id,
             http: &self.http,
             peer: &self.peer,
@@ -272,13 +260,17 @@ impl Server {
             bootstrap: self.bootstrap.as_ref(),
             join: &self.join,
         }
-        .advertised()
+        .advertised()?;
+        if let Some(tls) = &tls {
+            tls.require_member(self.id, &advertised).map_err(|e| Failure::with_code(e, 2))?;
+        }
+        Ok((advertised, tls))
     }
 
     pub(super) fn run(self) -> Result<(), Failure> {
         self.logs.start()?;
         limits::raise_open_files();
-        let advertised = self.check_addresses()?;
+        let (advertised, tls) = self.check()?;
         let server = copycat::server::Server::<Store>::builder(self.id)
             .storage(Storage::Mapped(self.data))
             .http_address(&self.http)
@@ -287,6 +279,9 @@ impl Server {
             .advertise_peer(advertised)
             .member_type(self.member_type.into());
         let mut server = self.tuning.apply(server);
+        if let Some(tls) = &tls {
+            server = server.tls(tls.clone());
+        }
         if let Some(client) = &self.client {
             server = server.client_address(client);
         }
@@ -297,7 +292,7 @@ impl Server {
             Some(Members(members)) => server.bootstrap(members)?,
             None => server.join(self.join)?,
         };
-        signals::serve(vec![server.stopper()], Reload::new().on_hangup())?;
+        signals::serve(vec![server.stopper()], Reload::new(tls).on_hangup())?;
         service::attend(&server);
         Ok(server.wait()?)
     }

@@ -4,7 +4,7 @@
 use super::strategy::{ConnectionStrategy, ServerSelection};
 use super::trouble::Trouble;
 use crate::engine::ServerId;
-use crate::transport::{Connection, Transport};
+use crate::transport::{Connection, Transport, secured};
 use crate::wire::{self, Cluster, Hello, ToClient, ToServer, Welcome};
 use async_channel::{Receiver, Sender};
 use async_std::io::{self, BufReader, timeout};
@@ -166,7 +166,9 @@ impl Search {
         put(&mut bytes, &Hello::new(), wire::HELLO_LIMIT);
         writer.write_all(&bytes).await?;
         let mut reader = BufReader::with_capacity(READ_BUFFER, reader);
-        Ok((wire::read(&mut reader, wire::ANSWER_LIMIT).await?, reader, writer))
+        let welcome =
+            wire::read(&mut secured::no_alert(&mut reader).await?, wire::ANSWER_LIMIT).await?;
+        Ok((welcome, reader, writer))
     }
 }
 

@@ -61,10 +61,11 @@ use self::core::{Answered, Operation, Settings};
 use crate::calls::TIMEOUT;
 use crate::engine::machine::{Codec, StateMachine, decode_output, decode_query_output};
 use crate::engine::{ServerId, SessionId};
-use crate::transport::{Tcp, Transport};
+use crate::transport::{Tcp, Transport, secured};
 use crate::wire;
 use async_channel::Sender;
 use async_std::{future, task};
+use copycat_tls::Tls;
 use link::Search;
 use run::{Task, Wish};
 use shared::Shared;
@@ -91,6 +92,7 @@ pub struct Builder<M> {
     selection: ServerSelection,
     timeout: Duration,
     transport: Arc<dyn Transport>,
+    tls: Option<Tls>,
     machine: PhantomData<fn() -> M>,
 }
 
@@ -158,6 +160,21 @@ impl<M: StateMachine> Builder<M> {
         self
     }
 
+    /// Uses TLS on top of the transport. The certificate of a server must name the host at which it
+    /// is dialed.
+    ///
+    /// ```no_run
+    /// # use copycat::{Client, Tls, TlsFiles, store::Store};
+    /// let tls = Tls::client(TlsFiles::ca("certs/ca.crt"))?;
+    /// let builder = Client::<Store>::builder(["10.0.0.1:9700"]).tls(tls);
+    /// # Ok::<(), copycat::TlsError>(())
+    /// ```
+    #[must_use]
+    pub fn tls(mut self, tls: Tls) -> Self {
+        self.tls = Some(tls);
+        self
+    }
+
     /// Connects, and registers a session. Each cause of a failed attempt is logged as a WARN.
     ///
     /// # Errors
@@ -182,7 +199,7 @@ impl<M: StateMachine> Builder<M> {
         };
         let trouble = Trouble::default();
         let search = Search {
-            transport: self.transport,
+            transport: secured::dialing(self.transport, self.tls),
             seeds: self.servers,
             cluster: wire::Cluster::default(),
             strategy: self.connection,
@@ -272,6 +289,7 @@ impl<M: StateMachine> Client<M> {
             selection: ServerSelection::default(),
             timeout: TIMEOUT,
             transport: Arc::new(Tcp),
+            tls: None,
             machine: PhantomData,
         }
     }

@@ -34,6 +34,7 @@ pub(super) struct Settings {
     pub(super) segment_size: u32,
     pub(super) snapshot_bytes: Option<u64>,
     pub(super) transport: Arc<dyn Transport>,
+    pub(super) tls: Option<copycat_tls::Tls>,
     pub(super) peer: Option<String>,
     pub(super) advertise_peer: Option<String>,
     pub(super) client: Option<String>,

@@ -24,7 +24,7 @@ use crate::engine::machine::MachineType;
 use crate::engine::{
     Configuration, ConfigurationError, Engine, Fatal, Index, LARGEST_ENTRY, LEVEL, decode, encode,
 };
-use crate::transport::Listener;
+use crate::transport::{Listener, secured};
 use async_global_executor::GlobalExecutorConfig;
 use async_std::net::TcpListener;
 use async_std::task;
@@ -122,6 +122,16 @@ fn told_address(settings: &Settings, peer: &str) -> Result<String, ServerError> 
     Ok(told.to_string())
 }
 
+/// Makes the server dial with TLS if it has certificates. `told` is its peer address for others.
+fn secure(settings: &mut Settings, told: &str) -> Result<(), ServerError> {
+    if let Some(tls) = &settings.tls {
+        let named = tls.require_member(settings.id, told);
+        named.map_err(|e| ServerError::of_kind(ServerErrorKind::Parameters, e))?;
+    }
+    settings.transport = secured::dialing(settings.transport.clone(), settings.tls.clone());
+    Ok(())
+}
+
 /// Logs the server, its version, its cluster, its data and its addresses. The end of the log shows
 /// an older copy of a whole directory, which nothing in it can tell from the original.
 fn introduce(settings: &Settings, me: &Me, http: Option<SocketAddr>, storage: &Storage<AnyDisk>) {
@@ -136,8 +146,10 @@ fn introduce(settings: &Settings, me: &Me, http: Option<SocketAddr>, storage: &S
     };
     let peer = settings.peer.as_deref().unwrap_or_default();
     let http = http.map(|at| at.to_string());
-    let http = http
-        .map_or_else(String::new, |at| format!(", HTTP at http://{at}{}", others(&at, &me.http)));
+    let scheme = if settings.tls.is_some() { "https" } else { "http" };
+    let http = http.map_or_else(String::new, |at| {
+        format!(", HTTP at {scheme}://{at}{}", others(&at, &me.http))
+    });
     let client = settings.client.as_deref().unwrap_or(peer);
     tracing::info!(
         "copycat {}, server {}, {cluster}: data in {} through entry {last}{http}, peers at \
@@ -174,7 +186,7 @@ fn enter(
     if settings.join.is_empty() || storage.last_index() > 0 {
         return Ok(());
     }
-    let way = (&*settings.transport, listener);
+    let way = (&*settings.transport, listener, settings.tls.as_ref());
     let joined = join(me, way, &settings.join, settings.member_type);
     let (index, configuration) = joined.map_err(ServerError::new)?;
     let meta = copycat_storage::Meta { cluster: configuration.cluster, ..storage.meta().clone() };
@@ -287,6 +299,7 @@ pub(super) fn start(
     let peer = peer_address(&settings)?;
     let told = told_address(&settings, &peer)?;
     settings.peer = Some(peer.clone());
+    secure(&mut settings, &told)?;
     let initial = Configuration::bootstrap(settings.bootstrap.iter().cloned());
     // Before anything is created, so that a start at a port in use leaves no trace.
     let doors = Doors::open(&settings, &peer)?;
@@ -306,7 +319,8 @@ pub(super) fn start(
     traces.stay();
     let cluster = kept.storage.meta().cluster;
     let engine = engine(&settings, &initial, kept, &machine)?;
-    let door = Door::new(me, cluster, engine.configuration().clone());
+    let mut door = Door::new(me, cluster, engine.configuration().clone());
+    door.tls.clone_from(&settings.tls);
     door.list(settings.bootstrap.iter().cloned());
     let (inbox, events) = Inbox::new();
     inbox.offer(Event::Met { id, identity, cluster, http: advertised, level: LEVEL });

@@ -2,6 +2,7 @@
 //! process, or one that the embedding program implements.
 
 mod local;
+pub(crate) mod secured;
 mod tcp;
 
 pub use local::{Local, LocalNetwork};
@@ -32,6 +33,16 @@ pub trait Transport: fmt::Debug + Send + Sync + 'static {
     /// # Errors
     /// Returns an error if nobody accepts the connection.
     async fn dial(&self, address: &str) -> io::Result<Connection>;
+
+    /// Connects a server to the member `id`, or to any member, at this address. A transport that
+    /// can tell who listens there overrides this.
+    ///
+    /// # Errors
+    /// Returns an error if nobody accepts the connection, or somebody else does.
+    async fn dial_member(&self, id: Option<u64>, address: &str) -> io::Result<Connection> {
+        let _ = id;
+        self.dial(address).await
+    }
 }
 
 /// A listener for incoming connections.

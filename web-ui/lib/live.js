@@ -348,13 +348,18 @@ async function polls(mine) {
  */
 export function others() {
   const { cluster, server } = live.state || {};
-  if (!cluster || location.protocol !== "http:") return [];
+  if (!cluster) return [];
+  // Behind a proxy that ends TLS, the members do not speak it. The proxy has another port.
+  const port = `:${location.port || 443}`;
+  const own = cluster.members.find((/** @type {any} */ m) => m.id === server.id);
+  if (location.protocol !== "http:" && !own?.http?.endsWith(port)) return [];
   const members = cluster.members.filter((/** @type {any} */ m) => m.id !== server.id && m.http);
   members.sort(
     (/** @type {any} */ a, /** @type {any} */ b) =>
       Number(b.id === cluster.leader) - Number(a.id === cluster.leader),
   );
-  return members.map((/** @type {any} */ m) => ({ id: m.id, url: `http://${m.http}/` }));
+  const { protocol } = location;
+  return members.map((/** @type {any} */ m) => ({ id: m.id, url: `${protocol}//${m.http}/` }));
 }
 
 /**

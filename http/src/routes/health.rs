@@ -54,12 +54,13 @@ pub(super) async fn home(State(app): State<Shared>, headers: HeaderMap) -> Respo
         return page::home(&app, &headers);
     }
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or("localhost");
+    let url = format!("{}://{host}", app.config.scheme());
     let (what, keys) = if app.backend.keys().is_some() {
         let keys = format!(
-            "curl -X PUT http://{host}/v1/kv/hello -d world\n  \
-             curl http://{host}/v1/kv/hello\n  \
-             curl 'http://{host}/v1/kv?prefix=he'\n  \
-             curl http://{host}/v1/locks\n  "
+            "curl -X PUT {url}/v1/kv/hello -d world\n  \
+             curl {url}/v1/kv/hello\n  \
+             curl '{url}/v1/kv?prefix=he'\n  \
+             curl {url}/v1/locks\n  "
         );
         ("a replicated key-value and lock service", keys)
     } else {
@@ -67,8 +68,8 @@ pub(super) async fn home(State(app): State<Shared>, headers: HeaderMap) -> Respo
     };
     let text = format!(
         "Copycat, server {}: {what}. Its API is below /v1/:\n\n  {keys}curl -X POST \
-         http://{host}/v1/sessions\n  curl http://{host}/v1/cluster\n  curl \
-         http://{host}/v1/server\n\nProbes: /livez and /readyz?verbose. All of it: /openapi.json. \
+         {url}/v1/sessions\n  curl {url}/v1/cluster\n  curl \
+         {url}/v1/server\n\nProbes: /livez and /readyz?verbose. All of it: /openapi.json. \
          In a browser, this page is the dashboard.\n",
         app.backend.id()
     );

@@ -30,7 +30,9 @@ const SILENCE: Duration = Duration::from_secs(1);
 pub(super) async fn metrics(State(app): State<Shared>, headers: HeaderMap) -> Response {
     let open = accept::names(&headers, metrics::OPEN_METRICS);
     let format = if open { Format::OpenMetrics } else { Format::Prometheus };
-    let text = metrics::text(&*app.backend, &app.history, format);
+    let mut figures = app.backend.figures();
+    figures.certificates.extend(app.config.tls.iter().flat_map(copycat_tls::Tls::ends));
+    let text = metrics::text(&*app.backend, &figures, &app.history, format);
     let mut response = compress::response(StatusCode::OK, format.kind(), text.into(), &headers);
     let varying = HeaderValue::from_static("Accept, Accept-Encoding");
     response.headers_mut().insert(header::VARY, varying);

@@ -128,7 +128,7 @@ fn policy(app: &Shared) -> String {
     for http in app.backend.cluster().members.iter().filter_map(|member| member.http.as_deref()) {
         let plain = |b: u8| b.is_ascii_alphanumeric() || b".-:[]".contains(&b);
         if http.bytes().all(plain) {
-            others.push_str(&format!(" http://{http}"));
+            others.push_str(&format!(" {}://{http}", app.config.scheme()));
         }
     }
     format!(

@@ -5,6 +5,7 @@ mod body;
 mod connection;
 mod owed;
 mod refusal;
+mod socket;
 mod stream;
 mod timer;
 mod unread;
@@ -59,8 +60,9 @@ pub async fn serve(
     let (limit, per_address, drain) =
         (config.connections, config.connections_per_address, config.drain);
     let descriptors = config.descriptors;
+    let shared = Arc::new(config.clone());
     let api = Api::new(backend.clone(), config, local, budget, openapi::text);
-    let refusals = Refusals::new(api.clone());
+    let refusals = Refusals::new(api.clone(), shared.tls.clone());
     let counting = {
         let history = api.history.clone();
         task::spawn(async move {
@@ -96,7 +98,12 @@ pub async fn serve(
             debug!("a connection ended before it began: {e}");
             continue;
         }
-        task::spawn(connection::run(stream, api.clone(), connections.begin(address)));
+        task::spawn(connection::run(
+            stream,
+            api.clone(),
+            shared.clone(),
+            connections.begin(address),
+        ));
     }
     drop(listener);
     connections.finish();

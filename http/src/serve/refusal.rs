@@ -1,9 +1,11 @@
 //! Refusals of connections over the limits, a few at a time.
 
+use super::socket::speaks_tls;
 use crate::problem::Problem;
 use crate::routes::Api;
 use async_std::net::TcpStream;
 use async_std::task;
+use copycat_tls::Tls;
 use futures_lite::{AsyncReadExt, AsyncWriteExt};
 use std::io;
 use std::net::Shutdown;
@@ -27,12 +29,13 @@ pub(super) enum Refusal {
 
 pub(super) struct Refusals {
     api: Api,
+    tls: Option<Tls>,
     running: Arc<AtomicUsize>,
 }
 
 impl Refusals {
-    pub(super) fn new(api: Api) -> Self {
-        Self { api, running: Arc::default() }
+    pub(super) fn new(api: Api, tls: Option<Tls>) -> Self {
+        Self { api, tls, running: Arc::default() }
     }
 
     /// Sends a refusal and closes the connection, whatever the request is.
@@ -48,8 +51,20 @@ impl Refusals {
                 Problem::too_many_requests("too many connections from this address")
             }
         });
+        let tls = self.tls.clone();
         task::spawn(async move {
-            let _ = async_std::future::timeout(PATIENCE, say(stream, &answer)).await;
+            let said = async {
+                match tls {
+                    Some(tls) if speaks_tls(&stream).await? => {
+                        let mut secured = tls.accept(stream.clone()).await?;
+                        secured.write_all(&answer).await?;
+                        secured.close().await?;
+                        say(stream, &[]).await
+                    }
+                    _ => say(stream, &answer).await,
+                }
+            };
+            let _ = async_std::future::timeout(PATIENCE, said).await;
             running.fetch_sub(1, Ordering::Relaxed);
         });
     }
@@ -57,7 +72,7 @@ impl Refusals {
 
 /// Sends a refusal. The request is read and discarded: if the connection were closed with unread
 /// bytes, the client would lose the response.
-async fn say(mut stream: TcpStream, answer: &[u8]) -> io::Result<()> {
+pub(super) async fn say(mut stream: TcpStream, answer: &[u8]) -> io::Result<()> {
     stream.write_all(answer).await?;
     stream.shutdown(Shutdown::Write)?;
     let mut piece = [0; 4096];

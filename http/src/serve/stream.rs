@@ -1,12 +1,11 @@
 //! The byte stream of a connection, with its deadlines.
 
+use super::socket::Duplex;
 use super::unread::Instead;
 use super::watch::Watched;
 use crate::routes::Api;
-use async_io::Async;
 use futures_lite::io::{AsyncRead, AsyncWrite};
-use std::io::{self, Read};
-use std::net::TcpStream;
+use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,17 +16,10 @@ use std::task::{Context, Poll, ready};
 const LINGER_PIECES: usize = 512;
 const PIECE: usize = 16 * 1024;
 
-/// A TCP stream that keeps to the deadlines of its connection.
-///
-/// Invariant: while `drained` is set, no further bytes have been reported, and the kernel is not
-/// asked for any. This matters because a connection that waits for its reply is polled at every
-/// step. The kernel is asked once more for a request that may change something, or wait: the
-/// request may have been there for long while the process was suspended, and its client may be gone
-/// by now. That is noticed before anything is done for the request.
+/// A stream that keeps to the deadlines of its connection.
 pub(super) struct WatchedStream {
-    inner: Async<TcpStream>,
+    inner: Box<dyn Duplex>,
     watched: Arc<Watched>,
-    drained: bool,
     /// Set once our side is closed: the number of pieces that may still be discarded.
     closing: Option<usize>,
     api: Api,
@@ -36,39 +28,8 @@ pub(super) struct WatchedStream {
 }
 
 impl WatchedStream {
-    /// # Errors
-    /// Returns an error if the stream cannot be registered with the reactor.
-    pub(super) fn new(
-        stream: async_std::net::TcpStream,
-        watched: Arc<Watched>,
-        api: Api,
-    ) -> io::Result<Self> {
-        let inner = Async::new(TcpStream::try_from(stream)?)?;
-        Ok(Self { inner, watched, drained: false, closing: None, api, instead: None })
-    }
-
-    fn receive(&mut self, cx: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<usize>> {
-        loop {
-            let doubted = self.watched.doubted.load(Ordering::Relaxed);
-            if self.drained && !doubted {
-                ready!(self.inner.poll_readable(cx))?;
-            }
-            self.drained = false;
-            match self.inner.get_ref().read(buffer) {
-                Ok(n) => {
-                    // Less than there was room for is everything that there was. The end of the
-                    // stream, in contrast, is reported by every read.
-                    self.drained = n > 0 && n < buffer.len() && !doubted;
-                    return Poll::Ready(Ok(n));
-                }
-                Err(e) if e.kind() == io::ErrorKind::WouldBlock => {
-                    self.watched.doubted.store(false, Ordering::Relaxed);
-                    self.drained = true;
-                }
-                Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-                Err(e) => return Poll::Ready(Err(e)),
-            }
-        }
+    pub(super) fn new(inner: Box<dyn Duplex>, watched: Arc<Watched>, api: Api) -> Self {
+        Self { inner, watched, closing: None, api, instead: None }
     }
 }
 
@@ -78,7 +39,7 @@ impl AsyncRead for WatchedStream {
         cx: &mut Context<'_>,
         buffer: &mut [u8],
     ) -> Poll<io::Result<usize>> {
-        let polled = self.receive(cx, buffer);
+        let polled = Pin::new(&mut self.inner).poll_read(cx, buffer);
         if polled.is_ready() {
             self.watched.received();
         }
@@ -91,6 +52,11 @@ impl WatchedStream {
         if let Poll::Ready(result) = polled {
             return Poll::Ready(result.inspect(|written| self.watched.wrote(*written)));
         }
+        self.stalled()
+    }
+
+    /// Waits for a client that accepts no bytes, until its deadline.
+    fn stalled<T>(&self) -> Poll<io::Result<T>> {
         self.watched.await_write();
         if self.watched.passed(&self.watched.write) {
             return Poll::Ready(Err(io::Error::new(
@@ -158,9 +124,10 @@ impl AsyncWrite for WatchedStream {
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let polled = Pin::new(&mut self.inner).poll_flush(cx);
-        if polled.is_ready() {
-            self.watched.flushed();
+        if polled.is_pending() {
+            return self.stalled();
         }
+        self.watched.flushed();
         polled
     }
 
@@ -168,7 +135,9 @@ impl AsyncWrite for WatchedStream {
     fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.closing.is_none() {
             // If the client is already gone, the error does not matter.
-            self.inner.get_ref().shutdown(std::net::Shutdown::Write).ok();
+            if Pin::new(&mut self.inner).poll_close(cx).is_pending() {
+                return self.stalled();
+            }
             self.closing =
                 Some(if self.watched.unread.load(Ordering::Relaxed) { LINGER_PIECES } else { 0 });
         }
@@ -178,7 +147,7 @@ impl AsyncWrite for WatchedStream {
             if self.watched.passed(&self.watched.linger) {
                 break;
             }
-            match ready!(self.receive(cx, &mut piece)) {
+            match ready!(Pin::new(&mut self.inner).poll_read(cx, &mut piece)) {
                 Ok(1..) => self.closing = Some(left - 1),
                 Ok(0) | Err(_) => break,
             }

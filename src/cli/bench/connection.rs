@@ -2,8 +2,10 @@
 //! cheaper than the calls of the other subcommands, so that the servers are what is measured.
 
 use crate::cli::Failure;
+use crate::cli::trust::Trust;
 use async_std::net::TcpStream;
 use async_std::task;
+use futures_lite::{AsyncRead, AsyncWrite};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Bytes;
 use hyper::client::conn::http1::{SendRequest, handshake};
@@ -17,29 +19,46 @@ pub(super) struct Connection {
     host: String,
     /// The endpoint's path, which precedes that of each request.
     base: String,
+    /// The certificates, if the endpoint uses TLS.
+    trust: Option<Trust>,
     sender: Option<SendRequest<Full<Bytes>>>,
 }
 
+/// Begins to speak HTTP on a stream.
+async fn begin(
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+) -> hyper::Result<SendRequest<Full<Bytes>>> {
+    let (sender, connection) = handshake(FuturesIo::new(stream)).await?;
+    task::spawn(connection);
+    Ok(sender)
+}
+
 impl Connection {
-    /// Creates a connection to an endpoint, `http://HOST[:PORT][/PATH]`. It is opened by the first
-    /// request.
-    pub(super) fn new(endpoint: &str) -> Self {
-        let rest = endpoint.trim_end_matches('/').trim_start_matches("http://");
+    /// Creates a connection to an endpoint, `http[s]://HOST[:PORT][/PATH]`. It is opened by the
+    /// first request.
+    pub(super) fn new(endpoint: &str, trust: &Trust) -> Self {
+        let (scheme, rest) = endpoint.trim_end_matches('/').split_once("://").unwrap_or_default();
+        let (trust, port) = if scheme == "https" { (Some(trust.clone()), 443) } else { (None, 80) };
         let (host, base) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
         // The last colon of an IPv6 address is inside its brackets.
         let has_port = host.rsplit_once(':').is_some_and(|(_, port)| !port.ends_with(']'));
-        let address = if has_port { host.to_string() } else { format!("{host}:80") };
-        Self { address, host: host.to_string(), base: base.to_string(), sender: None }
+        let address = if has_port { host.to_string() } else { format!("{host}:{port}") };
+        Self { address, host: host.to_string(), base: base.to_string(), trust, sender: None }
     }
 
     async fn sender(&mut self) -> Result<&mut SendRequest<Full<Bytes>>, Failure> {
         if self.sender.as_ref().is_none_or(SendRequest::is_closed) {
             let stream = TcpStream::connect(&self.address).await.map_err(|e| self.failure(e))?;
             stream.set_nodelay(true).map_err(|e| self.failure(e))?;
-            let (sender, connection) =
-                handshake(FuturesIo::new(stream)).await.map_err(|e| self.failure(e))?;
-            task::spawn(connection);
-            self.sender = Some(sender);
+            let sender = match &self.trust {
+                Some(trust) => {
+                    let tls = trust.tls().map_err(Failure::new)?;
+                    let secured = tls.connect(&self.address, stream).await;
+                    begin(secured.map_err(|e| self.failure(e))?).await
+                }
+                None => begin(stream).await,
+            };
+            self.sender = Some(sender.map_err(|e| self.failure(e))?);
         }
         self.sender.as_mut().ok_or_else(|| Failure::new("no connection"))
     }
@@ -86,12 +105,13 @@ mod tests {
     fn endpoint_may_lack_a_port_and_have_a_path() {
         for (endpoint, address, host, base) in [
             ("http://db1:8700", "db1:8700", "db1:8700", ""),
+            ("https://db1", "db1:443", "db1", ""),
             ("http://db1", "db1:80", "db1", ""),
             ("http://[::1]", "[::1]:80", "[::1]", ""),
             ("http://[::1]:8700/", "[::1]:8700", "[::1]:8700", ""),
             ("http://proxy/copycat", "proxy:80", "proxy", "/copycat"),
         ] {
-            let made = Connection::new(endpoint);
+            let made = Connection::new(endpoint, &Trust::default());
             assert_eq!((&*made.address, &*made.host, &*made.base), (address, host, base));
         }
     }

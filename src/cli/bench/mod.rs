@@ -158,9 +158,8 @@ impl Bench {
     /// Returns the connection for the client with this number. Clients have different endpoints as
     /// long as there are enough.
     fn connection(&self, number: usize) -> Connection {
-        Connection::new(
-            &self.target.cluster.endpoints[number % self.target.cluster.endpoints.len()],
-        )
+        let urls = self.target.cluster.urls();
+        Connection::new(&urls[number % urls.len()], &self.target.cluster.trust)
     }
 
     async fn one(

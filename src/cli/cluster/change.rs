@@ -248,7 +248,10 @@ mod tests {
     fn how(endpoints: &[&str]) -> How {
         let endpoints = endpoints.iter().map(|&e| e.to_string()).collect();
         How {
-            target: Target { cluster: Endpoints { endpoints }, output: Format::Text },
+            target: Target {
+                cluster: Endpoints { endpoints, ..Endpoints::default() },
+                output: Format::Text,
+            },
             force: false,
         }
     }

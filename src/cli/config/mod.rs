@@ -132,9 +132,9 @@ fn described<S: FromArgMatches>(command: Command, file: &File) -> Option<S> {
 
 impl Config {
     /// Checks the file. `check` makes those checks of a start that concern several options.
-    pub(super) fn run<S: FromArgMatches>(
+    pub(super) fn run<S: FromArgMatches, T>(
         self,
-        check: fn(&S) -> Result<String, Failure>,
+        check: fn(&S) -> Result<T, Failure>,
     ) -> Result<(), Failure> {
         let Subcommands::Check(Check { file }) = self.command;
         let Some(file) = File::find(file, true)? else {

@@ -1,7 +1,7 @@
 //! The cluster: its members, as each of them answers itself.
 
 use super::Finding;
-use crate::cli::client::{Answer, Call, Client, endpoint};
+use crate::cli::client::{Answer, Call, Client};
 use crate::cli::{Endpoints, Failure};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -46,10 +46,10 @@ fn apart(answer: &Answer) -> Duration {
 }
 
 /// Asks a member about itself.
-fn ask(member: &Value) -> Seen {
+fn ask(cluster: &Endpoints, member: &Value) -> Seen {
     let mut seen = Seen { member: member.clone(), ..Seen::default() };
     let at = member["http"].as_str().ok_or_else(|| "its HTTP address is not known".to_string());
-    let client = at.and_then(endpoint).map(|at| Client::new(&Endpoints { endpoints: vec![at] }));
+    let client = at.and_then(|at| cluster.member(at)).map(|at| Client::new(&at));
     let client = match client {
         Ok(client) => client,
         Err(why) => return Seen { trouble: Some(why), ..seen },
@@ -72,15 +72,16 @@ fn ask(member: &Value) -> Seen {
 }
 
 pub(super) fn findings(
-    cluster: &Endpoints,
+    endpoints: &Endpoints,
     slowest_flush: Option<Duration>,
 ) -> Result<Vec<Finding>, Failure> {
-    let client = Client::new(cluster);
+    let client = Client::new(endpoints);
     let get = |path| client.call(&Call::new("GET", path))?.expect(&[200])?.json();
     let (cluster, settings) = (get("/v1/cluster")?, get("/v1/cluster/settings")?);
     let members = cluster["members"].as_array().cloned().unwrap_or_default();
     let seen: Vec<Seen> = std::thread::scope(|scope| {
-        let asked: Vec<_> = members.iter().map(|member| scope.spawn(|| ask(member))).collect();
+        let asked: Vec<_> =
+            members.iter().map(|member| scope.spawn(|| ask(endpoints, member))).collect();
         asked.into_iter().map(|one| one.join().unwrap_or_default()).collect()
     });
     let timeout = settings["election_timeout"].as_str().and_then(copycat_http::parse_duration);

@@ -81,7 +81,10 @@ impl Shell {
             if !out::is_interactive() {
                 own.stdin(input::closed()?);
             }
-            own.args(words).envs(self.cluster.variables()).status()
+            own.args(words)
+                .envs(self.cluster.variables())
+                .envs(self.cluster.trust.variables())
+                .status()
         });
         match ran {
             Ok(status) => Some(code(status)),

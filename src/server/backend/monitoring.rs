@@ -164,7 +164,7 @@ impl ServerBackend {
             longest_event_queue,
             machine,
             connections: [get(&monitor.peers), get(&monitor.clients)],
-            // There is no TLS yet.
+            // The HTTP server adds those that it uses.
             certificates: Vec::new(),
             process: process::process(),
         }

@@ -11,6 +11,7 @@ use crate::calls::TIMEOUT;
 use crate::engine::machine::{MachineType, StateMachine};
 use crate::engine::{LEVEL, MemberType, NamedSettings, ServerId, Setting};
 use crate::transport::{Tcp, Transport};
+use copycat_tls::Tls;
 use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
@@ -65,6 +66,7 @@ impl<M: StateMachine> Builder<M> {
             segment_size: copycat_storage::Options::default().segment_size,
             snapshot_bytes: None,
             transport: Arc::new(Tcp),
+            tls: None,
             peer: None,
             advertise_peer: None,
             client: None,
@@ -127,6 +129,18 @@ impl<M: StateMachine> Builder<M> {
     /// TCP.
     pub fn transport(self, transport: impl Transport) -> Self {
         self.with(|s| s.transport = Arc::new(transport))
+    }
+
+    /// Uses TLS on all ports, on top of the transport. Other servers must then show certificates
+    /// that name them. Without TLS, anybody who reaches the peer address can act as a member.
+    ///
+    /// ```no_run
+    /// # use copycat::{Server, Tls, TlsFiles, store::Store};
+    /// let builder = Server::<Store>::builder(1).tls(Tls::server(TlsFiles::server("certs"))?);
+    /// # Ok::<(), copycat::TlsError>(())
+    /// ```
+    pub fn tls(self, tls: Tls) -> Self {
+        self.with(|s| s.tls = Some(tls))
     }
 
     /// Sets the address at which peers reach the server. The default is its address in the list of
@@ -265,7 +279,7 @@ impl<M: StateMachine> Builder<M> {
         #[cfg(feature = "http")]
         let serve = {
             let own = [&self.settings.http, &self.settings.advertise_http];
-            Some(self.web.serve(own.into_iter().flatten().cloned()))
+            Some(self.web.serve(own.into_iter().flatten().cloned(), self.settings.tls.clone()))
         };
         #[cfg(not(feature = "http"))]
         let serve = None;

@@ -11,6 +11,7 @@ use async_channel::Receiver;
 use async_std::net::TcpListener;
 use async_std::task;
 use copycat_http::{Backend, HttpConfig};
+use copycat_tls::Tls;
 use std::sync::Arc;
 
 /// The backend for HTTP requests, and their limits.
@@ -26,8 +27,9 @@ impl Web {
     }
 
     /// Returns the function that serves HTTP. `names` are the names of this server.
-    pub(super) fn serve(self, names: impl Iterator<Item = String>) -> Serve {
+    pub(super) fn serve(self, names: impl Iterator<Item = String>, tls: Option<Tls>) -> Serve {
         let Self { mut limits, backend } = self;
+        limits.tls = limits.tls.or(tls);
         limits.names.extend(names);
         limits.descriptors = limits.descriptors.min(Descriptors::of_process().clients());
         Box::new(move |listener, port, ended| run(listener, backend(port), limits, ended))

@@ -141,7 +141,7 @@ impl Port {
             if poll.stream.is_none() {
                 wait = poll.wait.min(Duration::from_millis(page.timeout_ms / 2));
             }
-            let left = |wait| (begun + wait).saturating_sub(clock::monotonic());
+            let left = |wait: Duration| (begun + wait).saturating_sub(clock::monotonic());
             if reply.index < seen && !left(wait.max(LAG)).is_zero() {
                 (floor, patience) = (seen, timeout.min(left(wait.max(LAG))));
                 continue;

@@ -55,6 +55,18 @@ impl Door {
         addresses
     }
 
+    /// Returns the addresses of a member that do not rest on its own claim. Other servers have
+    /// none.
+    pub(super) fn configured(&self, id: ServerId) -> Vec<String> {
+        let known = self.lock();
+        let members = [&known.configuration, &known.committed].map(|of| of.members.get(&id));
+        let mut all: Vec<String> = members.iter().flatten().map(|m| m.peer.clone()).collect();
+        if !all.is_empty() {
+            all.extend(known.hints.listed.get(&id).cloned());
+        }
+        all
+    }
+
     /// Returns the change that records the new address of a member that was reached there. Returns
     /// `None` if the configuration has this address, or if the member names another one.
     pub(super) fn moved(&self, id: ServerId, identity: Identity, address: &str) -> Option<Change> {

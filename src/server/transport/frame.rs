@@ -11,7 +11,7 @@ use crate::engine::{
 };
 use crate::server::monitor::timeline::Stages;
 use crate::server::settings::refused;
-use crate::transport::{Connection, Transport};
+use crate::transport::{Connection, Transport, secured};
 use crate::wire;
 use async_std::io::{self, WriteExt};
 use bincode::{Decode, Encode};
@@ -89,6 +89,12 @@ pub(crate) enum Purpose {
     /// To learn the members, because a server has connected that is missing from the dialer's
     /// outdated configuration.
     Members,
+    /// Like `Peer`, in place of a connection that has ended with [`Frame::Last`]. No frame was
+    /// lost. Only servers with TLS, and thus of version 7, send this.
+    Renewal {
+        /// The expected server.
+        to: ServerId,
+    },
 }
 
 impl Hello {
@@ -174,6 +180,8 @@ pub(crate) enum Rejection {
     Setting { setting: Setting, given: u64, here: u64 },
     /// The dialer, which wants to join, does not answer at the address that it names.
     Unreachable,
+    /// The dialer has shown no certificate of the server that it claims to be.
+    Certificate,
 }
 
 impl std::fmt::Display for Rejection {
@@ -221,6 +229,10 @@ impl std::fmt::Display for Rejection {
                      servers the same"
                 )
             }
+            Self::Certificate => f.write_str(
+                "it was shown no certificate that names this server by its id, or by the address \
+                 at which it is known: make one with `copycat cert server --id`",
+            ),
             Self::Unreachable => {
                 f.write_str("it cannot reach this server at the peer address that others are given")
             }
@@ -267,6 +279,8 @@ pub(crate) enum Frame {
     Answer { id: RequestId, answer: Vec<u8> },
     /// The stages of a command, after the reply to it.
     Stages { index: Index, stages: Stages },
+    /// The last frame of a connection that is renewed with other certificates.
+    Last,
 }
 
 /// A question about one server, which answers it from what it knows. Unlike a request, it goes to
@@ -287,6 +301,7 @@ impl Frame {
         match self {
             Self::Consensus(_) | Self::Request { .. } | Self::Reply { .. } | Self::Ping => true,
             Self::Question { .. } | Self::Answer { .. } | Self::Stages { .. } => version >= 7,
+            Self::Last => version >= 7,
         }
     }
 }
@@ -324,8 +339,12 @@ pub(crate) async fn greet(
     mut hello: Hello,
     level: u32,
 ) -> io::Result<(Connection, Welcome, u16)> {
+    let expected = match hello.purpose {
+        Purpose::Peer { to } | Purpose::Renewal { to } => Some(to),
+        Purpose::Look | Purpose::Join { .. } | Purpose::Members => None,
+    };
     loop {
-        let mut stream = transport.dial(address).await?;
+        let mut stream = transport.dial_member(expected, address).await?;
         write(&mut stream.writer, &hello).await?;
         match read_welcome(&mut stream.reader).await? {
             Welcome::Rejected(Rejection::Version(theirs))
@@ -372,7 +391,7 @@ pub(crate) async fn read_greeting(stream: &mut (impl io::Read + Unpin)) -> io::R
 }
 
 pub(crate) async fn read_welcome(stream: &mut (impl io::Read + Unpin)) -> io::Result<Welcome> {
-    wire::read(stream, WELCOME_LIMIT).await
+    wire::read(&mut secured::no_alert(stream).await?, WELCOME_LIMIT).await
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use super::Door;
 use super::frame::{self, Frame, Greeting, Hello, Purpose, Rejection, WIRE_VERSION, Welcome};
 use super::join::{JOIN_TIMEOUT, answers};
 use super::places::{Place, Places};
+use super::proving::ALL_READ;
 use super::refusals::Refusals;
 use crate::budget::{Budget, Share};
 use crate::clock;
@@ -15,6 +16,7 @@ use crate::server::inbox::{Event, Inbox};
 use crate::server::monitor::Open;
 use crate::server::native::Clients;
 use crate::server::requests::{Refusal, Reply, ReplyTo, Request};
+use crate::transport::secured::{self, Proof};
 use crate::transport::{Connection, Listener, Transport};
 use async_channel::Receiver;
 use async_std::io::{self, timeout};
@@ -25,7 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tracing::{debug, info, warn};
 
-/// The time that a new connection has for its greeting, and to read the reply.
+/// The time that a new connection has for its handshake and greeting, and to read the reply.
 const GREETING_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum duration of a connection from a server that is not a member. The server dials again
 /// if it has more to send.
@@ -124,8 +126,17 @@ async fn answer(writer: &mut Writer, welcome: Welcome) -> io::Result<()> {
 struct Guest {
     hello: Hello,
     place: Place,
+    proof: Proof,
     /// True if the peer is a member of the configuration, and not only of the cluster.
     member: bool,
+}
+
+/// The regular ends of a peer's connection.
+enum End {
+    /// The peer is no longer accepted.
+    Shut,
+    /// All frames were read, and the peer continues on a new connection.
+    Renewed,
 }
 
 impl Hall {
@@ -144,9 +155,13 @@ impl Hall {
     }
 
     async fn receive(&self, stream: Connection, place: Place) -> io::Result<()> {
-        let Connection { reader, writer } = stream;
-        let mut reader = BufReader::with_capacity(READ_BUFFER, reader);
-        match place.keep(timeout(GREETING_TIMEOUT, frame::read_greeting(&mut reader))).await? {
+        let greeted = timeout(GREETING_TIMEOUT, async {
+            let (mut stream, proof) = secured::accept(self.door.tls.as_ref(), stream).await?;
+            Ok((frame::read_greeting(&mut stream.reader).await?, stream, proof))
+        });
+        let (greeting, Connection { reader, writer }, proof) = place.keep(greeted).await?;
+        let reader = BufReader::with_capacity(READ_BUFFER, reader);
+        match greeting {
             Greeting::Client(hello) => {
                 // Clients have places of their own.
                 drop(place);
@@ -156,7 +171,7 @@ impl Hall {
             Greeting::Peer(_) if !self.peers => {
                 Err(io::Error::other("a server at the address of the clients"))
             }
-            Greeting::Peer(hello) => self.greeted(reader, writer, *hello, place).await,
+            Greeting::Peer(hello) => self.greeted(reader, writer, *hello, proof, place).await,
         }
     }
 
@@ -164,11 +179,17 @@ impl Hall {
         &self,
         reader: Reader,
         mut writer: Writer,
-        hello: Hello,
+        mut hello: Hello,
+        proof: Proof,
         place: Place,
     ) -> io::Result<()> {
         let door = &self.door;
-        if let Err(rejection) = door.judge(&hello) {
+        let is_renewal = matches!(hello.purpose, Purpose::Renewal { .. });
+        if let Purpose::Renewal { to } = hello.purpose {
+            hello.purpose = Purpose::Peer { to };
+        }
+        // The proof comes first, because other rejections tell something about the cluster.
+        if let Err(rejection) = door.check_proof(&hello, &proof).and_then(|()| door.judge(&hello)) {
             // A newer server greets again, in this version.
             if hello.version <= WIRE_VERSION
                 && self.refusals.is_news(
@@ -186,7 +207,7 @@ impl Hall {
             return place.keep(answer(&mut writer, Welcome::Rejected(rejection))).await;
         }
         match hello.purpose {
-            Purpose::Peer { .. } => {}
+            Purpose::Peer { .. } | Purpose::Renewal { .. } => {}
             Purpose::Join { member_type } => {
                 let place = place.of_stranger();
                 if !door.has_cluster() {
@@ -220,27 +241,47 @@ impl Hall {
                 door.me.id, hello.from
             );
         }
-        let guest = Guest { hello, place, member };
+        self.host(reader, writer, Guest { hello, place, proof, member }, is_renewal).await
+    }
+
+    /// Serves an accepted peer for as long as it has its place.
+    async fn host(
+        &self,
+        reader: Reader,
+        mut writer: Writer,
+        guest: Guest,
+        is_renewal: bool,
+    ) -> io::Result<()> {
+        let door = &self.door;
         let _open = Open::count(&door.monitor.peers);
         let serve = async {
             answer(&mut writer, door.welcome()).await?;
             self.serve(reader, writer, &guest).await
         };
-        if !member {
-            return guest.place.keep(timeout(STRANGER, serve)).await;
+        if !guest.member {
+            return guest.place.keep(timeout(STRANGER, serve)).await.map(drop);
         }
         // Both ends notice independently that a connection broke. Until the sender does, replies
         // are still lost. Requests that are repeated when the connection ends are therefore
         // repeated again when there is a new one.
         let id = guest.hello.from;
         door.claim(id, guest.hello.peer.clone());
-        self.inbox.bring(Event::RepliesLost { id }).await;
+        if !is_renewal {
+            self.inbox.bring(Event::RepliesLost { id }).await;
+        }
         let ended = guest.place.keep(serve).await;
-        self.inbox.bring(Event::RepliesLost { id }).await;
-        ended
+        if !matches!(ended, Ok(End::Renewed)) {
+            self.inbox.bring(Event::RepliesLost { id }).await;
+        }
+        ended.map(drop)
     }
 
-    async fn serve(&self, mut reader: Reader, mut writer: Writer, guest: &Guest) -> io::Result<()> {
+    async fn serve(
+        &self,
+        mut reader: Reader,
+        mut writer: Writer,
+        guest: &Guest,
+    ) -> io::Result<End> {
         let (door, inbox, hello) = (&self.door, &self.inbox, &mut guest.hello.clone());
         let (mut judged, mut shut) = (door.generation(), false);
         let (from, identity) = (hello.from, hello.identity);
@@ -258,6 +299,9 @@ impl Hall {
                     hello.cluster = door.cluster_of(from, identity);
                 }
                 judged = generation;
+                if door.check_proof(hello, &guest.proof).is_err() {
+                    return Ok(End::Shut);
+                }
                 if let Err(rejection) = door.judge(hello) {
                     info!(
                         "server {}: server {from} is let in no longer, and is told when it comes: \
@@ -273,7 +317,7 @@ impl Hall {
                 Frame::Reply { id, result } => {
                     inbox.bring(Event::ForwardReply { from, id, result }).await;
                 }
-                _ if shut => return Ok(()),
+                _ if shut => return Ok(End::Shut),
                 Frame::Consensus(message) => {
                     // If the inbox is full, the message is lost. The engine repeats what matters.
                     inbox.offer(Event::Message {
@@ -292,7 +336,13 @@ impl Hall {
                     let timeout = Duration::from_millis(timeout_ms);
                     inbox.bring(Event::Forwarded { from, id, request, timeout, share }).await;
                 }
-                Frame::Ping => timeout(GREETING_TIMEOUT, writer.write_all(&[1])).await?,
+                Frame::Ping => {
+                    timeout(GREETING_TIMEOUT, writer.write_all(&[door.pong(&guest.proof)])).await?;
+                }
+                Frame::Last => {
+                    timeout(GREETING_TIMEOUT, writer.write_all(&[ALL_READ])).await?;
+                    return Ok(End::Renewed);
+                }
                 Frame::Question { .. } if !guest.member => {
                     return Err(io::Error::other("a question of no member"));
                 }

@@ -2,9 +2,10 @@
 
 use super::frame::{self, Greeting, Hello, Me, Purpose, Rejection, Welcome, greet};
 use crate::engine::{Configuration, ConfigurationError, Index, MemberType};
-use crate::transport::{Listener, Transport};
+use crate::transport::{Listener, Transport, secured};
 use async_std::io;
 use async_std::task;
+use copycat_tls::Tls;
 use futures_lite::FutureExt;
 use std::time::{Duration, Instant};
 use tracing::{info, warn};
@@ -34,15 +35,19 @@ pub(super) async fn answers(transport: &dyn Transport, joining: &Hello, hello: &
 }
 
 /// Answers the members that check whether this server can be reached. Never returns.
-async fn answer(me: &Me, listener: &dyn Listener) -> io::Result<Welcome> {
+async fn answer(me: &Me, listener: &dyn Listener, tls: Option<&Tls>) -> io::Result<Welcome> {
     loop {
-        let Ok(mut stream) = listener.accept().await else {
+        let Ok(stream) = listener.accept().await else {
             task::sleep(PAUSE).await;
             continue;
         };
         let answer = async {
+            let (mut stream, proof) = secured::accept(tls, stream).await?;
             let greeting = frame::read_greeting(&mut stream.reader).await?;
-            if matches!(greeting, Greeting::Peer(hello) if hello.purpose == Purpose::Look) {
+            if let Greeting::Peer(hello) = greeting
+                && hello.purpose == Purpose::Look
+                && proof.is_of_member(hello.from, &hello.peer)
+            {
                 let (identity, http) = (me.identity, me.http.clone());
                 let welcome = Welcome::Accepted { cluster: 0, identity, http };
                 frame::write(&mut stream.writer, &welcome).await?;
@@ -62,7 +67,7 @@ async fn answer(me: &Me, listener: &dyn Listener) -> io::Result<Welcome> {
 /// minute.
 pub(crate) fn join(
     me: &Me,
-    (transport, listener): (&dyn Transport, &dyn Listener),
+    (transport, listener, tls): (&dyn Transport, &dyn Listener, Option<&Tls>),
     addresses: &[String],
     member_type: MemberType,
 ) -> Result<(Index, Configuration), String> {
@@ -71,7 +76,7 @@ pub(crate) fn join(
     let mut said = String::new();
     loop {
         for address in addresses {
-            let asked = ask(transport, address, &hello).or(answer(me, listener));
+            let asked = ask(transport, address, &hello).or(answer(me, listener, tls));
             let why = match task::block_on(io::timeout(JOIN_TIMEOUT + PAUSE, asked)) {
                 Ok(Welcome::Joined { index, configuration }) => {
                     info!("server {}: joined through {address}, configuration {index}", me.id);

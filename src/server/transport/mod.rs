@@ -14,6 +14,7 @@ mod join;
 mod links;
 mod outbound;
 mod places;
+mod proving;
 mod queue;
 mod refusals;
 mod unreached;
@@ -45,6 +46,8 @@ pub(crate) struct Door {
     pub(crate) unreached: Unreached,
     /// The measurements of the server and its connections.
     pub(crate) monitor: Arc<Monitor>,
+    /// The certificates, if connections use TLS.
+    pub(crate) tls: Option<copycat_tls::Tls>,
 }
 
 #[derive(Clone, Debug)]
@@ -77,7 +80,15 @@ impl Door {
         };
         let (generation, leader) = (Arc::default(), Arc::default());
         let (unreached, monitor) = (Unreached::default(), Arc::default());
-        Self { me, known: Arc::new(Mutex::new(known)), generation, leader, unreached, monitor }
+        Self {
+            me,
+            known: Arc::new(Mutex::new(known)),
+            generation,
+            leader,
+            unreached,
+            monitor,
+            tls: None,
+        }
     }
 
     /// Records the cluster's id, the configuration in force and the committed one. Returns whether
@@ -205,10 +216,10 @@ impl Door {
             self.judge_settings(&known, hello)?;
         }
         match hello.purpose {
-            Purpose::Peer { to } if to != self.me.id => {
+            Purpose::Peer { to } | Purpose::Renewal { to } if to != self.me.id => {
                 return Err(Rejection::WrongServer(self.me.id));
             }
-            Purpose::Peer { .. } => {}
+            Purpose::Peer { .. } | Purpose::Renewal { .. } => {}
             // The leader decides whether it may join.
             Purpose::Join { .. } | Purpose::Look => return Ok(()),
             Purpose::Members if known.shares(hello.cluster) => return Ok(()),

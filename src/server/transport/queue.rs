@@ -54,7 +54,8 @@ fn is_urgent(frame: &Frame) -> bool {
         Frame::Reply { .. }
         | Frame::Question { .. }
         | Frame::Answer { .. }
-        | Frame::Stages { .. } => false,
+        | Frame::Stages { .. }
+        | Frame::Last => false,
     }
 }
 

@@ -1,0 +1,195 @@
+//! One version of the files: checked, and made into configurations of rustls.
+
+use crate::certificate::{Certificate, first_end};
+use crate::error::TlsError;
+use crate::files::{Contents, TlsFiles, certificates};
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
+use rustls::crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms};
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::{
+    ClientConfig, DigitallySignedStruct, Error, RootCertStore, ServerConfig, SignatureScheme,
+};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::SystemTime;
+use webpki::KeyUsage;
+
+#[allow(deprecated, reason = "ring has no post-quantum key exchange, as docs/tls.md says")]
+fn provider() -> CryptoProvider {
+    crypto::ring::default_provider()
+}
+
+/// The side of a connection that shows a certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Side {
+    Client,
+    Server,
+}
+
+/// The use of the files.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Role {
+    Client,
+    Server { requires_clients: bool },
+}
+
+/// The trusted CAs.
+#[derive(Clone, Debug)]
+pub(crate) struct Trust {
+    roots: Arc<RootCertStore>,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl Trust {
+    pub(crate) fn new(file: &Path, bundle: &[CertificateDer<'static>]) -> Result<Self, TlsError> {
+        let mut roots = RootCertStore::empty();
+        for ca in bundle {
+            roots.add(ca.clone()).map_err(|_| unreadable(file))?;
+        }
+        let algorithms = provider().signature_verification_algorithms;
+        Ok(Self { roots: Arc::new(roots), algorithms })
+    }
+
+    /// Checks that a certificate is of a trusted CA, valid now, and allowed for this side.
+    pub(crate) fn verify(&self, shown: &Certificate, side: Side) -> Result<(), webpki::Error> {
+        let usage = match side {
+            Side::Client => KeyUsage::client_auth(),
+            Side::Server => KeyUsage::server_auth(),
+        };
+        let (own, others) = (webpki::EndEntityCert::try_from(&shown.chain[0])?, &shown.chain[1..]);
+        let (algorithms, roots) = (self.algorithms.all, &self.roots.roots);
+        own.verify_for_usage(algorithms, roots, others, UnixTime::now(), usage, None, None)?;
+        Ok(())
+    }
+}
+
+/// Verifies everything except the name. A member may have one of several, which is checked after
+/// the handshake.
+impl ServerCertVerifier for Trust {
+    fn verify_server_cert(
+        &self,
+        own: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let (own, algorithms) = (ParsedCertificate::try_from(own)?, self.algorithms.all);
+        verify_server_cert_signed_by_trust_anchor(&own, &self.roots, others, now, algorithms)?;
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        crypto::verify_tls12_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        crypto::verify_tls13_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
+
+pub(crate) struct Loaded {
+    pub(crate) contents: Contents,
+    pub(crate) trust: Trust,
+    pub(crate) own: Option<Certificate>,
+    /// The files with certificates, and the time at which the first in each ends.
+    pub(crate) ends: Vec<(String, SystemTime)>,
+    /// It has its own cache of sessions, so none of an earlier version can be resumed.
+    pub(crate) server: Option<Arc<ServerConfig>>,
+    pub(crate) client: Arc<ClientConfig>,
+    /// Like `client`, without the check of the name.
+    pub(crate) member: Arc<ClientConfig>,
+}
+
+pub(crate) fn unreadable(file: &Path) -> TlsError {
+    TlsError::of(file, "a certificate in it is damaged: copy the file again")
+}
+
+/// Checks that other members with the same CAs accept a server's certificate.
+fn check(own: &Certificate, trust: &Trust, ca: &Path) -> Result<(), String> {
+    let uses = "it is not for both server and client authentication, which a member needs: make \
+                one with `copycat cert server`";
+    if !own.for_server {
+        return Err(uses.into());
+    }
+    let verified = trust.verify(own, Side::Server).and_then(|()| trust.verify(own, Side::Client));
+    verified.map_err(|e| match e {
+        webpki::Error::CertExpired { .. } => "it has ended: see `copycat cert renew`".into(),
+        webpki::Error::CertNotValidYet { .. } => "it is not valid yet: check the clock".into(),
+        webpki::Error::RequiredEkuNotFoundContext(_) => uses.into(),
+        e => format!("it is of no CA in {} ({e}): add its CA to that file", ca.display()),
+    })
+}
+
+fn accepting(
+    provider: Arc<CryptoProvider>,
+    trust: &Trust,
+    key: Arc<SingleCertAndKey>,
+    requires_clients: bool,
+) -> Result<ServerConfig, Box<dyn std::error::Error>> {
+    let clients =
+        WebPkiClientVerifier::builder_with_provider(trust.roots.clone(), provider.clone());
+    let clients = if requires_clients { clients } else { clients.allow_unauthenticated() };
+    Ok(ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()?
+        .with_client_cert_verifier(clients.build()?)
+        .with_cert_resolver(key))
+}
+
+impl Loaded {
+    pub(crate) fn new(files: &TlsFiles, contents: Contents, role: Role) -> Result<Self, TlsError> {
+        let (ca, provider) = (&files.ca, Arc::new(provider()));
+        let bundle = certificates(ca, &contents.ca)?;
+        let trust = Trust::new(ca, &bundle)?;
+        let end = first_end(&bundle).ok_or_else(|| unreadable(ca))?;
+        let mut ends = vec![(ca.display().to_string(), end)];
+        let mut client = ClientConfig::builder_with_provider(provider.clone())
+            .with_safe_default_protocol_versions()
+            .map_err(|e| TlsError::of(ca, e))?
+            .with_root_certificates(trust.roots.clone())
+            .with_no_client_auth();
+        client.resumption = Resumption::disabled();
+        let (mut own, mut server) = (None, None);
+        if let (Some((file, key_file)), Some((chain, key))) = (&files.own, &contents.own) {
+            let chain = certificates(file, chain)?;
+            let own = own.insert(Certificate::parse(&chain).ok_or_else(|| unreadable(file))?);
+            ends.push((file.display().to_string(), own.end));
+            let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| {
+                TlsError::of(key_file, "it holds no key in the PEM format without a password")
+            })?;
+            let key = CertifiedKey::from_der(chain, key, &provider).map_err(|e| {
+                let why = format!("it is not the key of {} ({e}): replace both", file.display());
+                TlsError::of(key_file, why)
+            })?;
+            let key = Arc::new(SingleCertAndKey::from(key));
+            client.client_auth_cert_resolver = key.clone();
+            if let Role::Server { requires_clients } = role {
+                check(own, &trust, ca).map_err(|why| TlsError::of(file, why))?;
+                let config = accepting(provider, &trust, key, requires_clients);
+                server = Some(Arc::new(config.map_err(|e| TlsError::of(ca, e))?));
+            }
+        }
+        let mut member = client.clone();
+        member.dangerous().set_certificate_verifier(Arc::new(trust.clone()));
+        let (client, member) = (Arc::new(client), Arc::new(member));
+        Ok(Self { contents, trust, own, ends, server, client, member })
+    }
+}
