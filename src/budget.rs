@@ -12,7 +12,35 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// for the others.
 const CLOSING: Duration = Duration::from_millis(250);
 /// The interval at which a waiting connection tries again.
-const LOOK: Duration = Duration::from_millis(20);
+pub(crate) const LOOK: Duration = Duration::from_millis(20);
+
+/// The default size of each budget of a server in bytes.
+pub(crate) const BYTES: usize = 64 * 1024 * 1024;
+
+/// The budgets of the ports for peers and native clients. They are separate, so that neither
+/// clients nor strangers can hold up the members.
+#[derive(Debug, Default)]
+pub(crate) struct Budgets {
+    /// The frames of members that are arriving or wait for the driver.
+    pub(crate) members: Budget,
+    /// Those of other servers.
+    pub(crate) strangers: Budget,
+    /// The requests of clients, until they are answered.
+    pub(crate) requests: Budget,
+    /// The replies and events that clients have not accepted yet.
+    pub(crate) replies: Budget,
+    /// The estimated sizes of the replies to queries in progress. Many can arrive at once.
+    pub(crate) expected: Budget,
+}
+
+impl Budgets {
+    /// Sets the sizes of the budgets of clients.
+    pub(crate) fn limit_clients(&self, bytes_in: usize, bytes_out: usize) {
+        self.requests.lock().limit = bytes_in;
+        self.replies.lock().limit = bytes_out;
+        self.expected.lock().limit = bytes_out;
+    }
+}
 
 /// A number of bytes shared by all connections. A clone refers to the same budget.
 #[derive(Clone, Debug)]
@@ -20,18 +48,51 @@ pub(crate) struct Budget(Arc<Mutex<State>>);
 
 #[derive(Debug)]
 struct State {
-    free: usize,
+    limit: usize,
+    held: usize,
+    /// The number of frames that found no room.
+    full: u64,
     closed_at: Option<Instant>,
+}
+
+impl Default for Budget {
+    fn default() -> Self {
+        Self::new(BYTES)
+    }
 }
 
 impl Budget {
     pub(crate) fn new(bytes: usize) -> Self {
-        Self(Arc::new(Mutex::new(State { free: bytes, closed_at: None })))
+        Self(Arc::new(Mutex::new(State { limit: bytes, held: 0, full: 0, closed_at: None })))
     }
 
     /// Returns an empty share.
     pub(crate) fn share(&self) -> Share {
         Share { budget: self.clone(), bytes: 0 }
+    }
+
+    /// Returns the bytes that are held, the limit, and the number of frames that found no room.
+    pub(crate) fn figures(&self) -> (usize, usize, u64) {
+        let state = self.lock();
+        (state.held, state.limit, state.full)
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        !self.has_room(1)
+    }
+
+    /// Returns whether a frame of this size fits. One that is longer than half of the budget needs
+    /// that half, so that none is too long to be sent.
+    pub(crate) fn has_room(&self, bytes: usize) -> bool {
+        let state = self.lock();
+        state.held + bytes.min(state.limit.div_ceil(2)) <= state.limit
+    }
+
+    /// Works like [`has_room`](Self::has_room), and counts a frame that does not fit.
+    pub(crate) fn admits(&self, bytes: usize) -> bool {
+        let has_room = self.has_room(bytes);
+        self.lock().full += u64::from(!has_room);
+        has_room
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -47,12 +108,33 @@ pub(crate) struct Share {
 }
 
 impl Share {
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Adds bytes, even beyond the limit.
+    pub(crate) fn add(&mut self, bytes: usize) {
+        self.bytes += bytes;
+        self.budget.lock().held += bytes;
+    }
+
+    /// Gives back this many bytes, or all if there are fewer.
+    pub(crate) fn give_back(&mut self, bytes: usize) {
+        let bytes = bytes.min(self.bytes);
+        self.bytes -= bytes;
+        self.budget.lock().held -= bytes;
+    }
+
     /// Waits until the share has at least `bytes` bytes.
     ///
     /// # Errors
     /// Returns an error if there is no room for too long. The caller must then close the
     /// connection.
     pub(crate) async fn grow(&mut self, bytes: usize) -> io::Result<()> {
+        if self.try_grow(bytes) {
+            return Ok(());
+        }
+        self.budget.lock().full += 1;
         let begun = Instant::now();
         while !self.try_grow(bytes) {
             if begun.elapsed() >= PATIENCE && self.may_close() {
@@ -68,10 +150,11 @@ impl Share {
 
     fn try_grow(&mut self, bytes: usize) -> bool {
         let mut state = self.budget.lock();
-        let Some(free) = state.free.checked_sub(bytes.saturating_sub(self.bytes)) else {
+        let held = state.held + bytes.saturating_sub(self.bytes);
+        if held > state.limit {
             return false;
-        };
-        state.free = free;
+        }
+        state.held = held;
         self.bytes = self.bytes.max(bytes);
         true
     }
@@ -89,7 +172,7 @@ impl Share {
 
 impl Drop for Share {
     fn drop(&mut self) {
-        self.budget.lock().free += self.bytes;
+        self.budget.lock().held -= self.bytes;
     }
 }
 
@@ -110,7 +193,7 @@ mod tests {
             drop(first);
             second.grow(100).await.expect("room");
             drop(second);
-            assert_eq!(budget.lock().free, 100);
+            assert_eq!(budget.lock().held, 0);
         });
     }
 
@@ -130,7 +213,7 @@ mod tests {
                 refused += usize::from(one.await.is_err());
             }
             assert!(refused < 3, "all were closed");
-            assert_eq!(budget.lock().free, 100);
+            assert_eq!(budget.lock().held, 0);
         });
     }
 }

@@ -49,10 +49,13 @@ pub struct HttpConfig {
     /// connection has one request at a time, so the limit is only reached with more connections
     /// than that.
     pub requests: usize,
-    /// Maximum number of bytes in memory of all requests that are not answered yet, and of all
-    /// responses that their clients have not accepted yet. Beyond it, bodies and responses of more
-    /// than 16 KiB get 503, except responses to commands, and longer streams break off.
-    pub bytes: usize,
+    /// Maximum number of bytes in memory of all requests that are not answered yet. Beyond it,
+    /// bodies of more than 16 KiB get 503.
+    pub bytes_in: usize,
+    /// Maximum number of bytes in memory of all responses that their clients have not accepted yet.
+    /// Beyond it, responses of more than 16 KiB become 503, except those to commands, and longer
+    /// streams break off.
+    pub bytes_out: usize,
     /// Time from which on a request is listed in `/v1/server/slow`.
     pub slow: Duration,
     /// Time limit for requests that are running when the server is told to stop.
@@ -95,7 +98,8 @@ impl Default for HttpConfig {
             connections_per_address: 4096,
             descriptors: u64::MAX,
             requests: 16 * 1024,
-            bytes: 256 * 1024 * 1024,
+            bytes_in: 128 * 1024 * 1024,
+            bytes_out: 128 * 1024 * 1024,
             slow: Duration::from_millis(100),
             drain: Duration::from_millis(1500),
             allow_hosts: Vec::new(),

@@ -74,6 +74,7 @@ mod status;
 mod timing;
 mod value;
 
+pub use backend::BudgetUse;
 pub use backend::{
     Answer, Backend, Backup, Batch, Caller, Change, ClusterEvent, Command, Compaction, Condition,
     ConfigurationError, Consistency, DelayState, Distribution, EndReason, EntryView, Event,

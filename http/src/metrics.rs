@@ -3,7 +3,7 @@
 //! A scrape reads values that are counted anyway, so it costs the same whatever the server holds.
 //! `docs/operations.md` lists the metrics; a test compares that list with what is served.
 
-use crate::backend::{Backend, Distribution, Figures, Process};
+use crate::backend::{Backend, BudgetUse, Distribution, Figures, Process};
 use crate::history::History;
 use crate::status::{ClusterView, ServerView};
 use prometheus_client::collector::Collector;
@@ -321,6 +321,20 @@ impl Scrape {
         );
     }
 
+    fn budgets(&mut self, budgets: &[BudgetUse]) {
+        let each = |value: fn(&BudgetUse) -> u64| {
+            let labels =
+                |b: &BudgetUse| vec![("port", b.port.into()), ("direction", b.direction.into())];
+            budgets.iter().map(|budget| (labels(budget), value(budget).into())).collect()
+        };
+        let help = "Bytes under way on all connections of a port.";
+        self.add("copycat_budget_bytes", help, Values::Gauge(each(|b| b.held as u64)));
+        let help = "Limit of the bytes under way.";
+        self.add("copycat_budget_limit_bytes", help, Values::Gauge(each(|b| b.limit as u64)));
+        let help = "Requests and answers that found no room, and were refused or had to wait.";
+        self.add("copycat_budget_full", help, Values::Counter(each(|b| b.full)));
+    }
+
     fn process(&mut self, process: &Process) {
         if let Some(cpu) = process.cpu {
             self.counter("process_cpu_seconds", "User and system CPU time.", cpu);
@@ -369,6 +383,7 @@ pub(crate) fn text(
     scrape.storage(figures);
     scrape.state(&server, figures, backend.keys().is_some());
     scrape.connections(history.connections(), figures);
+    scrape.budgets(&figures.budgets);
     let commit = figures.commit.unwrap_or("unknown").to_string();
     let build = vec![("version", server.version.to_string()), ("commit", commit)];
     let help = "The program's version, and the commit that it was built from.";

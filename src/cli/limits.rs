@@ -2,6 +2,8 @@
 //! server.
 
 use clap::Args;
+use copycat::server::Builder;
+use copycat::store::Store;
 use copycat_http::HttpConfig;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::time::Duration;
@@ -49,6 +51,14 @@ pub(super) struct Requests {
     #[arg(long, env = "COPYCAT_CONNECTIONS_PER_ADDRESS", value_name = "N", default_value_t = 4096,
           value_parser = clap::value_parser!(u32).range(1..))]
     connections_per_address: u32,
+    /// Memory for the long requests of all clients of a port [default: 128 MiB for HTTP, 64 MiB for
+    /// native clients]
+    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u32).range(8 << 20..))]
+    bytes_in: Option<u32>,
+    /// Memory for the answers that the clients of a port have not accepted yet [default: 128 MiB
+    /// for HTTP, 64 MiB for native clients]
+    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u32).range(1 << 20..))]
+    bytes_out: Option<u32>,
 }
 
 /// Parses a time limit for clients.
@@ -71,6 +81,19 @@ impl Requests {
         config.body_timeout = self.body_timeout;
         config.connections = size(self.connections);
         config.connections_per_address = size(self.connections_per_address);
+        config.bytes_in = self.bytes_in.map_or(config.bytes_in, size);
+        config.bytes_out = self.bytes_out.map_or(config.bytes_out, size);
+    }
+
+    /// Applies the limits that also hold for native clients.
+    pub(super) fn apply_native(&self, mut server: Builder<Store>) -> Builder<Store> {
+        if let Some(bytes) = self.bytes_in {
+            server = server.client_bytes_in(bytes as usize);
+        }
+        if let Some(bytes) = self.bytes_out {
+            server = server.client_bytes_out(bytes as usize);
+        }
+        server
     }
 }
 

@@ -224,7 +224,7 @@ impl Tuning {
         limits.allow_origins.clone_from(&self.allow_origin);
         let server = self
             .cluster
-            .apply(server)
+            .apply(self.requests.apply_native(server))
             .durability(self.durability)
             .segment_size(self.segment_size)
             .auto_replace(self.auto_replace)

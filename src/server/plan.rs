@@ -38,6 +38,8 @@ pub(super) struct Settings {
     pub(super) peer: Option<String>,
     pub(super) advertise_peer: Option<String>,
     pub(super) client: Option<String>,
+    pub(super) client_bytes_in: usize,
+    pub(super) client_bytes_out: usize,
     pub(super) http: Option<String>,
     pub(super) advertise_http: Option<String>,
     /// The cluster settings that are named explicitly.

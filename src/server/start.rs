@@ -321,6 +321,7 @@ pub(super) fn start(
     let engine = engine(&settings, &initial, kept, &machine)?;
     let mut door = Door::new(me, cluster, engine.configuration().clone());
     door.tls.clone_from(&settings.tls);
+    door.monitor.budgets.limit_clients(settings.client_bytes_in, settings.client_bytes_out);
     door.list(settings.bootstrap.iter().cloned());
     let (inbox, events) = Inbox::new();
     inbox.offer(Event::Met { id, identity, cluster, http: advertised, level: LEVEL });

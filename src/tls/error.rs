@@ -37,7 +37,7 @@ pub fn explain(error: io::Error) -> io::Error {
         Error::AlertReceived(Alert::CertificateExpired) => {
             "the certificate that it was shown has ended: renew that certificate"
         }
-        Error::InvalidMessage(_) => "it does not speak TLS: was it started with --tls?",
+        Error::InvalidMessage(_) => "it does not speak TLS: start it with --tls",
         _ => return error,
     };
     // These alerts are sent during a handshake only.

@@ -22,7 +22,7 @@ pub use copycat_protocol::{
     Refusal, Reply, Setting,
 };
 pub use locks::{LockOutput, LockRequest, WatchedLock};
-pub use monitoring::{Distribution, Figures, FollowerStages, Process, Report, Stages};
+pub use monitoring::{BudgetUse, Distribution, Figures, FollowerStages, Process, Report, Stages};
 pub use sessions::{EventPage, KeptAlive, Registered, SessionPage, SessionView};
 pub use snapshots::{Backup, Compaction, SnapshotTaken};
 

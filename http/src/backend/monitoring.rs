@@ -36,8 +36,25 @@ pub struct Figures {
     pub connections: [u64; 2],
     /// Files of TLS certificates in use, and the time at which each certificate ends.
     pub certificates: Vec<(String, SystemTime)>,
+    /// The budgets for bytes under way.
+    pub budgets: Vec<BudgetUse>,
     /// The process.
     pub process: Process,
+}
+
+/// The use of a budget that all connections of a port share.
+#[derive(Clone, Copy, Debug)]
+pub struct BudgetUse {
+    /// The kind of connections.
+    pub port: &'static str,
+    /// `in` or `out`.
+    pub direction: &'static str,
+    /// Number of bytes under way.
+    pub held: usize,
+    /// Size of the budget in bytes.
+    pub limit: usize,
+    /// Number of times that there was no room.
+    pub full: u64,
 }
 
 /// The distribution of durations, by powers of two.

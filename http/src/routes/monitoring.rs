@@ -31,6 +31,7 @@ pub(super) async fn metrics(State(app): State<Shared>, headers: HeaderMap) -> Re
     let open = accept::names(&headers, metrics::OPEN_METRICS);
     let format = if open { Format::OpenMetrics } else { Format::Prometheus };
     let mut figures = app.backend.figures();
+    figures.budgets.extend(app.budget.uses());
     figures.certificates.extend(app.config.tls.iter().flat_map(copycat_tls::Tls::ends));
     let text = metrics::text(&*app.backend, &figures, &app.history, format);
     let mut response = compress::response(StatusCode::OK, format.kind(), text.into(), &headers);

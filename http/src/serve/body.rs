@@ -38,7 +38,7 @@ impl Body for TimedBody {
         self.ended = frame.is_none();
         if let Some(Ok(frame)) = &frame
             && let Some(data) = frame.data_ref()
-            && !self.watched.share.add(data.len())
+            && !self.watched.share.add_body(data.len())
         {
             return Poll::Ready(Some(Err(Box::new(NoRoom))));
         }

@@ -55,7 +55,7 @@ pub async fn serve(
     stop: Receiver<()>,
 ) -> io::Result<()> {
     let local = listener.local_addr()?;
-    let budget = Arc::new(Budget::new(config.bytes));
+    let budget = Arc::new(Budget::new(config.bytes_in, config.bytes_out));
     let connections = Arc::new(Connections::new(&config, budget.clone()));
     let (limit, per_address, drain) =
         (config.connections, config.connections_per_address, config.drain);

@@ -288,7 +288,10 @@ impl Watched {
 
     /// Records that the client has accepted bytes, which extends its deadline.
     pub(super) fn wrote(&self, bytes: usize) {
-        self.share.give_back(bytes);
+        // A response of one piece stays in memory until its last byte is accepted.
+        if !self.owed.is_whole() {
+            self.share.give_back(bytes);
+        }
         if let at @ 1.. = self.write.0.load(Ordering::Relaxed) {
             let earned = u64::try_from(bytes.saturating_mul(1000) / SLOWEST).unwrap_or(u64::MAX);
             self.write.set(at.saturating_add(earned).min(self.now() + self.limits.write));
@@ -319,7 +322,7 @@ mod tests {
     #[test]
     fn client_must_accept_a_response_at_a_minimum_rate() {
         let config = HttpConfig { write_timeout: Duration::from_secs(30), ..HttpConfig::default() };
-        let connections = Arc::new(Connections::new(&config, Arc::new(Budget::new(0))));
+        let connections = Arc::new(Connections::new(&config, Arc::new(Budget::new(0, 0))));
         // Returns the second in which a client that accepts so much per second is cut off.
         let cut_off = |bytes: usize| {
             let place = connections.begin(Ipv4Addr::LOCALHOST.into());

@@ -334,7 +334,7 @@ fn streamed_response_holds_request_slot() {
 
 #[test]
 fn long_requests_are_refused_when_memory_is_used_up() {
-    let server = Server::start(HttpConfig { bytes: 1 << 20, ..HttpConfig::default() });
+    let server = Server::start(HttpConfig { bytes_in: 1 << 20, ..HttpConfig::default() });
     let long = vec![b'x'; 600 * 1024];
     assert_eq!(server.put("/v1/kv/long", &long).status, 201);
     assert_eq!(server.get("/v1/kv/long").status, 200);
@@ -346,24 +346,16 @@ fn long_requests_are_refused_when_memory_is_used_up() {
         client
     };
     let some: Vec<Client> = (0..40).map(|_| hold()).collect();
-    until("there is too little memory", || server.get("/v1/kv/long").status == 503);
-    let refused = server.get("/v1/kv/long");
+    let held = "copycat_budget_bytes{port=\"http\",direction=\"in\"} 640000";
+    until("all have arrived", || {
+        String::from_utf8_lossy(&server.get("/metrics").body).contains(held)
+    });
+    let refused = server.put("/v1/kv/a", &long);
     assert_eq!(refused.problem(503, "overloaded")["outcome"], "not_applied");
     assert_eq!(refused.header("retry-after"), Some("1"));
-    server.put("/v1/kv/a", &long).problem(503, "overloaded");
     assert_eq!(server.put("/v1/kv/a", b"x").status, 201, "a short one");
-    let transact = |operation: serde_json::Value| {
-        server.post("/v1/transactions", &json!({ "then": [operation] })).status
-    };
-    let read = |key: &str| transact(json!({"get": {"key": key}}));
-    assert_eq!(read("long"), 200, "a command that was carried out is answered");
-    let more: Vec<Client> = (0..40).map(|_| hold()).collect();
-    until("no memory is left", || read("a") == 503);
-    assert_eq!(transact(json!({"put": {"key": "a", "value": "y"}})), 200);
-    assert_eq!(server.get("/v1/kv/a").body, b"y");
-    let lines = [("Accept", "application/x-ndjson")];
-    server.call("GET", "/v1/kv", &lines, b"").problem(503, "overloaded");
-    drop((some, more));
+    assert_eq!(server.get("/v1/kv/long").status, 200, "answers have their own budget");
+    drop(some);
     until("there is room again", || server.put("/v1/kv/long", &long).status == 200);
     assert_eq!(server.get("/v1/kv/held").status, 404);
 }
@@ -371,7 +363,7 @@ fn long_requests_are_refused_when_memory_is_used_up() {
 #[test]
 fn responses_count_until_clients_accept_them() {
     const MIB: usize = 1 << 20;
-    let config = HttpConfig { value_bytes: 48 * MIB, bytes: 49 * MIB, ..HttpConfig::default() };
+    let config = HttpConfig { value_bytes: 48 * MIB, bytes_out: 48 * MIB, ..HttpConfig::default() };
     let server = Server::start(config);
     // Longer than the buffers of both ends, which Linux lets grow to 4 and 32 MiB.
     assert_eq!(server.put("/v1/kv/a", &vec![b'x'; 48 * MIB]).status, 201);
@@ -383,6 +375,23 @@ fn responses_count_until_clients_accept_them() {
     slow.send(&request("GET", "/v1/kv/a", &[], b""));
     assert_eq!(slow.head().status, 200);
     server.get("/v1/kv/a").problem(503, "overloaded");
+    let transact = |operation: serde_json::Value| {
+        server.post("/v1/transactions", &json!({ "then": [operation] })).status
+    };
+    assert_eq!(transact(json!({"get": {"key": "b"}})), 503, "its answer may be long");
+    assert_eq!(transact(json!({"put": {"key": "b", "value": "y"}})), 200);
+    assert_eq!(server.get("/v1/kv/b").body, b"y");
+    let ndjson = [("Accept", "application/x-ndjson")];
+    server.call("GET", "/v1/kv", &ndjson, b"").problem(503, "overloaded");
+    drop(slow);
+    // A little room is left from here on.
+    assert_eq!(server.put("/v1/kv/a", &vec![b'x'; 48 * MIB - 1000]).status, 200);
+    assert_eq!(server.put("/v1/kv/b", &vec![b'x'; MIB / 2]).status, 200);
+    until("there is room", || server.get("/v1/kv/b").status == 200);
+    let mut slow = Client::connect(&server);
+    slow.send(&request("GET", "/v1/kv/a", &[], b""));
+    assert_eq!(slow.head().status, 200);
+    assert_eq!(transact(json!({"get": {"key": "b"}})), 200, "it was carried out");
     let mut lines = Client::connect(&server);
     lines.send(&request("GET", "/v1/kv", &[("Accept", "application/x-ndjson")], b""));
     assert!(lines.closed(), "a stream breaks off");

@@ -519,6 +519,7 @@ impl Backend for Fake {
             longest_event_queue: 12,
             machine,
             connections: [2, 3],
+            budgets: Vec::new(),
             certificates: vec![("server \"a\".crt".into(), end)],
             process,
         }

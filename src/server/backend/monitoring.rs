@@ -9,7 +9,7 @@ use crate::server::monitor::timeline::FollowerStages as Followed;
 use crate::server::transport::frame::Question;
 use crate::server::view::View;
 use async_std::{future, task};
-use copycat_http::{Distribution, Figures, FollowerStages, Report, Stages};
+use copycat_http::{BudgetUse, Distribution, Figures, FollowerStages, Report, Stages};
 use serde_json::{Value, json};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -150,6 +150,16 @@ impl ServerBackend {
             machine.extract_if(.., |(name, _)| *name == HELD_BYTES).map(|(_, bytes)| bytes).sum();
         let live = view.log_bytes.min(held);
         let hole = view.log_space.saturating_sub(view.log_bytes);
+        let budgets = [
+            ("peer", "in", &monitor.budgets.members),
+            ("stranger", "in", &monitor.budgets.strangers),
+            ("client", "in", &monitor.budgets.requests),
+            ("client", "out", &monitor.budgets.replies),
+        ];
+        let budgets = budgets.map(|(port, direction, budget)| {
+            let (held, limit, full) = budget.figures();
+            BudgetUse { port, direction, held, limit, full }
+        });
         Figures {
             commit: option_env!("COPYCAT_COMMIT"),
             leader_changes: get(&monitor.leader_changes),
@@ -166,6 +176,7 @@ impl ServerBackend {
             connections: [get(&monitor.peers), get(&monitor.clients)],
             // The HTTP server adds those that it uses.
             certificates: Vec::new(),
+            budgets: budgets.into(),
             process: process::process(),
         }
     }

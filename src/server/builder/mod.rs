@@ -11,6 +11,7 @@ use crate::calls::TIMEOUT;
 use crate::engine::machine::{MachineType, StateMachine};
 use crate::engine::{LEVEL, MemberType, NamedSettings, ServerId, Setting};
 use crate::transport::{Tcp, Transport};
+use crate::{budget, wire};
 use copycat_tls::Tls;
 use std::marker::PhantomData;
 use std::sync::Arc;
@@ -70,6 +71,8 @@ impl<M: StateMachine> Builder<M> {
             peer: None,
             advertise_peer: None,
             client: None,
+            client_bytes_in: budget::BYTES,
+            client_bytes_out: budget::BYTES,
             http: None,
             advertise_http: None,
             given: NamedSettings::default(),
@@ -161,6 +164,19 @@ impl<M: StateMachine> Builder<M> {
     /// (`0.0.0.0:9700`), they keep the host under which they know the peer address.
     pub fn client_address(self, address: impl Into<String>) -> Self {
         self.with(|s| s.client = Some(address.into()))
+    }
+
+    /// Sets the memory for the long requests of all native clients together, in bytes: at least 8
+    /// MiB. The default is 64 MiB. Beyond it, requests wait.
+    pub fn client_bytes_in(self, bytes: usize) -> Self {
+        self.with(|s| s.client_bytes_in = bytes.max(wire::REQUEST_LIMIT as usize))
+    }
+
+    /// Sets the memory for the replies and events that native clients have not accepted yet, in
+    /// bytes. The default is 64 MiB. Beyond it, long events wait, and queries with long replies are
+    /// refused. Clients repeat them.
+    pub fn client_bytes_out(self, bytes: usize) -> Self {
+        self.with(|s| s.client_bytes_out = bytes)
     }
 
     /// Sets the election timeout, 50 ms to 1 minute in whole milliseconds. The default is 500 ms. A

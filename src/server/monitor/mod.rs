@@ -5,6 +5,7 @@
 
 pub(crate) mod timeline;
 
+use crate::budget::Budgets;
 use crate::engine::ServerId;
 use crate::engine::sessions::EndReason;
 use std::collections::BTreeMap;
@@ -39,6 +40,7 @@ pub(crate) struct Monitor {
     /// The numbers of open connections from peers and from native clients.
     pub(crate) peers: Arc<AtomicU64>,
     pub(crate) clients: Arc<AtomicU64>,
+    pub(crate) budgets: Budgets,
     pub(crate) timeline: Timeline,
     round_trips: Mutex<BTreeMap<ServerId, Duration>>,
     reporter: OnceLock<Reporter>,

@@ -3,10 +3,12 @@
 //!
 //! A connection uses bounded memory, whatever its client does. While [`OUTSTANDING`] of its
 //! requests, or [`OUTSTANDING_BYTES`] of them and their replies, are in progress, nothing more is
-//! read from it. If its replies are not read, it is closed.
+//! read from it. If its replies are not read, it is closed. All connections together keep to
+//! the budgets of the port: see [`unsent`].
 
 mod gauge;
 mod push;
+mod unsent;
 
 use super::descriptors::Descriptors;
 use super::port::Port;
@@ -24,6 +26,7 @@ use gauge::Gauge;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
+use unsent::{Unsent, size, weight};
 
 /// The maximum number of clients, if there are enough descriptors. Further clients are told that
 /// the server is full.
@@ -109,15 +112,32 @@ impl Clients {
         }
         timeout(WRITE_TIMEOUT, writer.write_all(&bytes)).await?;
         let Welcome::Accepted { cluster, .. } = welcome else { return Ok(()) };
-        let (answers, answered) = async_channel::bounded(OUTSTANDING);
+        // The gauge bounds both. A bound here would be allocated in full for each connection.
+        let (answers, arrived) = async_channel::unbounded();
+        let (admitted, answered) = async_channel::unbounded();
+        let unsent = Unsent::new(&self.port.monitor().budgets);
+        // Replies are counted as they arrive, also while the writer waits for the client.
+        let admit = async {
+            while let Ok((number, result)) = arrived.recv().await {
+                let _ = admitted.try_send((number, unsent.admit(number, result)));
+            }
+            Ok(())
+        };
         let (pushes, pushed) = async_channel::bounded(PUSHED);
         let (follow, followed) = async_channel::bounded(PUSHED);
-        let client =
-            Client { port: &self.port, budget, gauge: Gauge::default(), answers, pushes, follow };
-        let read = client.read(&mut reader);
+        let client = Client {
+            port: &self.port,
+            budget,
+            unsent: &unsent,
+            gauge: Gauge::default(),
+            answers,
+            pushes,
+            follow,
+        };
+        let read = or(client.read(&mut reader), admit);
         let write = client.write(&mut writer, answered, pushed);
         let news = push::news(&self.port, cluster, client.pushes.clone());
-        let events = push::events(&self.port, followed, client.pushes.clone());
+        let events = push::events(&self.port, followed, client.pushes.clone(), &unsent);
         let ended = or(or(read, write), or(news, events)).await;
         drop(place);
         ended
@@ -219,16 +239,11 @@ struct Client<'a> {
     port: &'a Port,
     /// The memory for long requests, until they are answered.
     budget: &'a Budget,
+    unsent: &'a Unsent<'a>,
     gauge: Gauge,
     answers: Sender<Answered>,
     pushes: Sender<ToClient>,
     follow: Sender<(SessionId, u64)>,
-}
-
-/// Returns the approximate memory that a result takes, in bytes.
-fn size(result: &Result<Reply, Refusal>) -> usize {
-    let bytes = result.as_ref().map_or(0, |reply| reply.output.bytes());
-    usize::try_from(bytes).unwrap_or(usize::MAX)
 }
 
 /// The next step for a request.
@@ -250,6 +265,7 @@ impl Client<'_> {
                 task::yield_now().await;
             }
             self.gauge.room(OUTSTANDING, OUTSTANDING_BYTES).await;
+            self.unsent.room().await;
             let mut share = self.budget.share();
             let bytes =
                 timeout(SILENCE, wire::read_bytes(reader, wire::REQUEST_LIMIT, &mut share)).await?;
@@ -286,6 +302,7 @@ impl Client<'_> {
             Way::Driver(_) => (0, 0),
         };
         let number = self.gauge.enter(id, bytes + answered + expected, share);
+        self.unsent.expect(number, expected);
         let reply = ReplyTo::Numbered(number, self.answers.clone());
         match way {
             Way::Back(result) => reply.answer(result),
@@ -332,7 +349,7 @@ impl Client<'_> {
         answered: Receiver<Answered>,
         pushed: Receiver<ToClient>,
     ) -> io::Result<()> {
-        let mut buffer = Vec::with_capacity(WRITE_BYTES);
+        let mut buffer = Vec::new();
         loop {
             let answer = async {
                 answered.recv().await.ok().map(|(number, result)| self.reply(number, result))
@@ -340,6 +357,7 @@ impl Client<'_> {
             let push = async { pushed.recv().await.ok() };
             // Both channels live as long as this connection.
             let Some(first) = or(answer, push).await else { return Ok(()) };
+            let mut counted = weight(&first);
             put(&mut buffer, first)?;
             while buffer.len() < WRITE_BYTES {
                 let next = match answered.try_recv() {
@@ -349,19 +367,24 @@ impl Client<'_> {
                         Err(_) => break,
                     },
                 };
+                counted += weight(&next);
                 put(&mut buffer, next)?;
             }
             timeout(WRITE_TIMEOUT, writer.write_all(&buffer)).await?;
+            self.unsent.sent(counted);
             buffer.clear();
             // Otherwise, a connection would keep the memory of its largest reply.
-            if buffer.capacity() > 2 * WRITE_BYTES {
-                buffer = Vec::with_capacity(WRITE_BYTES);
+            if buffer.capacity() > WRITE_BYTES / 8 {
+                buffer = Vec::new();
             }
         }
     }
 
     fn reply(&self, number: u64, result: Result<Reply, Refusal>) -> ToClient {
-        let id = self.gauge.leave(number, size(&result));
+        // A refusal for lack of room does not mean that replies have become shorter.
+        let is_refused = matches!(result, Err(Refusal::Overloaded));
+        let bytes = if is_refused { self.gauge.expected() } else { size(&result) };
+        let id = self.gauge.leave(number, bytes);
         ToClient::Reply { id, result }
     }
 }

@@ -1,6 +1,7 @@
 //! Frames that a client gets without a request for each: the events of its session, and changes of
 //! the cluster.
 
+use super::unsent::Unsent;
 use super::{PUSHED, REQUEST_TIMEOUT, cluster};
 use crate::engine::SessionId;
 use crate::engine::machine::Topic;
@@ -49,12 +50,13 @@ pub(super) async fn events(
     port: &Port,
     followed: Receiver<(SessionId, u64)>,
     pushes: Sender<ToClient>,
+    unsent: &Unsent<'_>,
 ) -> io::Result<()> {
     const { assert!(PUSHED > 1, "a page of events and an answer to a ping") };
     let mut now = followed.recv().await.map_err(io::Error::other)?;
     loop {
         let next = async { followed.recv().await.map_err(io::Error::other) };
-        now = or(next, async { follow(port, now, &pushes).await }).await?;
+        now = or(next, async { follow(port, now, &pushes, unsent).await }).await?;
     }
 }
 
@@ -63,6 +65,7 @@ async fn follow(
     port: &Port,
     (session, mut after): (SessionId, u64),
     pushes: &Sender<ToClient>,
+    unsent: &Unsent<'_>,
 ) -> io::Result<(SessionId, u64)> {
     // Registered before the first query, so that no event is missed in between.
     let waiter =
@@ -74,9 +77,11 @@ async fn follow(
         match port.events(session, Some(after), floor, REQUEST_TIMEOUT).await {
             Ok((_, page)) => {
                 if let Some(last) = page.batches.last() {
-                    after = last.index;
+                    let last = last.index;
                     let events = ToClient::Events { session, batches: page.batches };
-                    pushes.send(events).await.map_err(io::Error::other)?;
+                    if unsent.push(events, pushes).await? {
+                        after = last;
+                    }
                     continue;
                 }
                 floor = floor.max(waiter.woken().await);

@@ -6,7 +6,7 @@ use super::join::{JOIN_TIMEOUT, answers};
 use super::places::{Place, Places};
 use super::proving::ALL_READ;
 use super::refusals::Refusals;
-use crate::budget::{Budget, Share};
+use crate::budget::Share;
 use crate::clock;
 use crate::engine::machine::Outcome;
 use crate::engine::{Change, MemberType, decode};
@@ -40,10 +40,6 @@ const FRAME_TIMEOUT: Duration = Duration::from_secs(300);
 const READ_BUFFER: usize = 64 * 1024;
 /// The pause after a failure to accept a connection.
 const RETRY: Duration = Duration::from_millis(100);
-/// The memory for long frames that are arriving or wait for the driver, in bytes: for those of the
-/// members, and for all others together.
-const MEMBERS_BYTES: usize = 64 * 1024 * 1024;
-const OTHERS_BYTES: usize = 64 * 1024 * 1024;
 
 /// The handler of all connections at one address.
 pub(crate) struct Hall {
@@ -58,8 +54,6 @@ pub(crate) struct Hall {
     silence: Duration,
     places: Places,
     refusals: Refusals,
-    members: Budget,
-    others: Budget,
 }
 
 type Reader = BufReader<Box<dyn AsyncRead + Send + Unpin>>;
@@ -149,9 +143,8 @@ impl Hall {
         peers: bool,
         silence: Duration,
     ) -> Self {
-        let (members, others) = (Budget::new(MEMBERS_BYTES), Budget::new(OTHERS_BYTES));
         let (places, refusals) = (Places::default(), Refusals::default());
-        Self { door, inbox, clients, transport, peers, silence, places, refusals, members, others }
+        Self { door, inbox, clients, transport, peers, silence, places, refusals }
     }
 
     async fn receive(&self, stream: Connection, place: Place) -> io::Result<()> {
@@ -166,7 +159,9 @@ impl Hall {
                 // Clients have places of their own.
                 drop(place);
                 let _open = Open::count(&self.door.monitor.clients);
-                self.clients.serve(reader, writer, &hello, &self.others).await
+                self.clients
+                    .serve(reader, writer, &hello, &self.door.monitor.budgets.requests)
+                    .await
             }
             Greeting::Peer(_) if !self.peers => {
                 Err(io::Error::other("a server at the address of the clients"))
@@ -288,8 +283,9 @@ impl Hall {
         if !guest.member {
             inbox.offer(Event::Stranger { id: from, peer: hello.peer.clone() });
         }
+        let budgets = &door.monitor.budgets;
         let (budget, mut alarm) =
-            (if guest.member { &self.members } else { &self.others }, Alarm::default());
+            (if guest.member { &budgets.members } else { &budgets.strangers }, Alarm::default());
         loop {
             let mut share = budget.share();
             let frame = next_frame(&mut reader, &mut alarm, self.silence, &mut share).await?;
@@ -380,6 +376,7 @@ async fn introduce(hello: Hello, member_type: MemberType, inbox: &Inbox) -> Welc
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::budget::Budget;
     use crate::transport::LocalNetwork;
     use copycat_protocol::Submit;
 

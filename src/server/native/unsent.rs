@@ -1,0 +1,128 @@
+//! The replies and events that one client has not accepted yet, within the budgets of the port.
+//!
+//! A long reply to a query for which there is no room is replaced with a refusal, and the client
+//! asks again. Events wait. A reply to a command is always kept, or its outcome would be unknown.
+
+use crate::budget::{Budgets, LOOK, Share};
+use crate::server::requests::{Refusal, Reply};
+use crate::wire::ToClient;
+use async_channel::{Receiver, Sender};
+use async_std::task;
+use std::collections::HashMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// The number of bytes that a connection may hold even if the budget is used up.
+const FREE: usize = 16 * 1024;
+
+pub(super) struct Unsent<'a> {
+    budgets: &'a Budgets,
+    state: Mutex<State>,
+    /// A signal that there may be room for another request.
+    eased: (Sender<()>, Receiver<()>),
+}
+
+struct State {
+    held: Share,
+    /// The expected sizes of the replies that the driver owes, by number.
+    expected: HashMap<u64, Share>,
+}
+
+/// Returns the approximate memory that a result takes, in bytes.
+pub(super) fn size(result: &Result<Reply, Refusal>) -> usize {
+    let bytes = result.as_ref().map_or(0, |reply| reply.output.bytes());
+    usize::try_from(bytes).unwrap_or(usize::MAX)
+}
+
+/// Returns the number of bytes that are counted for a frame.
+pub(super) fn weight(frame: &ToClient) -> usize {
+    match frame {
+        ToClient::Reply { result, .. } => size(result),
+        ToClient::Events { batches, .. } => {
+            batches.iter().flat_map(|b| &b.events).map(Vec::len).sum()
+        }
+        _ => 0,
+    }
+}
+
+impl<'a> Unsent<'a> {
+    pub(super) fn new(budgets: &'a Budgets) -> Self {
+        let state = State { held: budgets.replies.share(), expected: HashMap::new() };
+        Self { budgets, state: Mutex::new(state), eased: async_channel::bounded(1) }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits while a budget is used up and this client has a part in that. Each client can thus
+    /// have one query in progress.
+    pub(super) async fn room(&self) {
+        let has_to_wait = || {
+            let state = self.lock();
+            state.held.bytes() > FREE && self.budgets.replies.is_full()
+                || !state.expected.is_empty() && self.budgets.expected.is_full()
+        };
+        while has_to_wait() {
+            let _ = self.eased.1.recv().await;
+        }
+    }
+
+    /// Records that the driver owes a reply of about this size.
+    pub(super) fn expect(&self, number: u64, bytes: usize) {
+        if bytes > 0 {
+            let mut share = self.budgets.expected.share();
+            share.add(bytes);
+            self.lock().expected.insert(number, share);
+        }
+    }
+
+    /// Counts a result. Returns the one that is to be sent.
+    pub(super) fn admit(
+        &self,
+        number: u64,
+        result: Result<Reply, Refusal>,
+    ) -> Result<Reply, Refusal> {
+        let (mut state, bytes) = (self.lock(), size(&result));
+        if state.expected.remove(&number).is_some() {
+            let _ = self.eased.0.try_send(());
+        }
+        let is_query = matches!(&result, Ok(Reply { consistency: Some(_), .. }));
+        if is_query && state.held.bytes() + bytes > FREE && !self.budgets.replies.admits(bytes) {
+            return Err(Refusal::Overloaded);
+        }
+        state.held.add(bytes);
+        result
+    }
+
+    /// Counts and queues events. If there is no room, drops them, waits for some, and returns
+    /// false: the caller reads them again.
+    pub(super) async fn push(
+        &self,
+        events: ToClient,
+        to: &Sender<ToClient>,
+    ) -> std::io::Result<bool> {
+        let (budget, bytes) = (&self.budgets.replies, weight(&events));
+        let is_short = || self.lock().held.bytes() + bytes <= FREE;
+        if !is_short() && !budget.admits(bytes) {
+            drop(events);
+            while !is_short() && !budget.has_room(bytes) {
+                task::sleep(LOOK).await;
+            }
+            return Ok(false);
+        }
+        // This future may be dropped while it waits.
+        let mut waiting = budget.share();
+        waiting.add(bytes);
+        to.send(events).await.map_err(std::io::Error::other)?;
+        // The writer belongs to the same task, so it has not seen the frame yet.
+        self.lock().held.add(bytes);
+        Ok(true)
+    }
+
+    /// Records that the client has accepted frames of this weight.
+    pub(super) fn sent(&self, bytes: usize) {
+        self.lock().held.give_back(bytes);
+        // If the channel is full, the waiter has already been woken.
+        let _ = self.eased.0.try_send(());
+    }
+}
