@@ -52,7 +52,7 @@ export class Cluster {
   static async start(arguments_ = []) {
     if (!BINARY || !existsSync(BINARY))
       throw new Error("COPYCAT_BINARY names no program: run `make browser`");
-    const cluster = new Cluster();
+    const cluster = new this();
     cluster.directory = mkdtempSync(join(tmpdir(), "copycat-browser-"));
     cluster.first = await freePorts(20);
     cluster.arguments = arguments_;
@@ -83,7 +83,7 @@ export class Cluster {
         "--data",
         join(this.directory, `server-${id}`),
         "--http",
-        this.url(id).slice(7),
+        new URL(this.url(id)).host,
         "--peer",
         this.peer(id),
         ...how,

@@ -8,8 +8,9 @@ use crate::handmade::{
 use crate::harness::{Cluster, PATIENCE, Server, ask, copycat, get, json, turn, wait_for};
 use copycat_storage::{Entry, FileDisk, Meta, Options, Seed, Storage};
 use copycat_testkit::http;
+use copycat_testkit::tls::Stream;
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener};
 use std::thread;
 use std::time::Duration;
 
@@ -88,7 +89,7 @@ fn ask_each(cluster: &Cluster, request: impl Fn(u128) -> Vec<u8>) {
     }
 }
 
-fn x1_command(cluster: &mut Cluster) {
+pub fn x1_command(cluster: &mut Cluster) {
     ask_each(cluster, |session| command_request(session, 1, 0, &[&[1], HUGE].concat()));
     ask_each(cluster, |session| command_request(session, 1, 8, b"\xff\xff\xff"));
     // A transaction that reads one key 600,000 times: no server has the memory for the answer.
@@ -97,13 +98,13 @@ fn x1_command(cluster: &mut Cluster) {
     ask_each(cluster, |session| command_request(session, 1, 0, &reads.concat()));
 }
 
-fn x1_query(cluster: &mut Cluster) {
+pub fn x1_query(cluster: &mut Cluster) {
     for consistency in 0..3 {
         ask_each(cluster, |session| query_request(session, consistency, &[&[0], HUGE].concat()));
     }
 }
 
-fn x2_nested(cluster: &mut Cluster) {
+pub fn x2_nested(cluster: &mut Cluster) {
     let delete = [number(1), text(b"k"), number(0)].concat();
     for nest in [numbers(&[5, 0, 0]), numbers(&[4, 1]), vec![3, 2]] {
         let mut operation = nest.repeat(1_000_000);
@@ -124,7 +125,7 @@ fn memory(server: &Server) -> u64 {
 fn x4_places(cluster: &mut Cluster) {
     let id = cluster_id(cluster);
     cluster.servers[1].kill();
-    let mut held: Vec<TcpStream> = Vec::new();
+    let mut held: Vec<Stream> = Vec::new();
     for (to, at) in [(1, 0), (3, 2)].map(|(to, at)| (to, port(&cluster.servers[at]))) {
         held.extend(
             (0..260).map(|from| Peer { from: 1000 + from % 5, ..Peer::to(to) }.greet(at, id)),
@@ -142,7 +143,7 @@ fn x4_places(cluster: &mut Cluster) {
 }
 
 /// Announces long frames and sends them, except for their last bytes.
-fn x5_announced(cluster: &mut Cluster) {
+pub fn x5_announced(cluster: &mut Cluster) {
     let before = memory(&cluster.servers[0]);
     let (at, long) = (port(&cluster.servers[0]), 8 << 20);
     let senders: Vec<_> = (0..30)
@@ -323,7 +324,7 @@ fn log_with_unreadable_entries_is_served() {
     );
 }
 
-fn entry(index: u128, term: u128, time: u128, kind: u8, mode: u8, data: &[u8]) -> Vec<u8> {
+pub fn entry(index: u128, term: u128, time: u128, kind: u8, mode: u8, data: &[u8]) -> Vec<u8> {
     [numbers(&[index, term, time, 0, 0]), vec![kind, mode], text(data)].concat()
 }
 
@@ -334,14 +335,14 @@ pub fn append(term: u128, previous: (u128, u128), entries: &[Vec<u8>], commit: u
 }
 
 /// Returns the leader's position and the term.
-fn office(cluster: &Cluster) -> (usize, u128) {
+pub fn office(cluster: &Cluster) -> (usize, u128) {
     let leader = cluster.leader();
     let term = json(&get(cluster.servers[leader].http, "/v1/cluster"))["term"].as_u64().unwrap();
     (leader, u128::from(term))
 }
 
 /// Sends a message to one server, as a stranger and under the id of each other member.
-fn say_to(cluster: &Cluster, id: u128, to: usize, message: &[u8]) -> Vec<TcpStream> {
+fn say_to(cluster: &Cluster, id: u128, to: usize, message: &[u8]) -> Vec<Stream> {
     let number = |at: usize| at as u128 + 1;
     let mut held = Vec::new();
     let mut say = |from, identity| {

@@ -22,7 +22,7 @@ fn put(key: &[u8]) -> Vec<u8> {
     [number(0), text(key), text(b"value"), text(b""), numbers(&[0, 0, 0])].concat()
 }
 
-fn client_frames() -> Vec<Vec<u8>> {
+pub fn client_frames() -> Vec<Vec<u8>> {
     let guarded = [number(5), text(b"lock"), number(1), put(b"fuzz")].concat();
     vec![
         register_request(),
@@ -38,7 +38,7 @@ fn client_frames() -> Vec<Vec<u8>> {
 
 /// Returns frames that a peer sends. Membership changes are left out, because a valid one would
 /// take effect.
-fn peer_frames() -> Vec<Vec<u8>> {
+pub fn peer_frames() -> Vec<Vec<u8>> {
     let ask =
         [numbers(&[1, 7, 1, 0, 0, 0]), text(&[number(0), text(b"fuzz")].concat()), number(1000)]
             .concat();

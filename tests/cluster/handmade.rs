@@ -3,8 +3,9 @@
 
 use crate::harness::PATIENCE;
 use copycat::engine::{NamedSettings, Settings, encode};
+use copycat_testkit::tls::{Stream, Tls};
 use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 
 /// An encoded length of 2^62.
 pub const HUGE: &[u8] = b"\xfd\0\0\0\0\0\0\0\x40";
@@ -48,14 +49,11 @@ pub fn read_numbers<const N: usize>(bytes: &[u8]) -> [u128; N] {
     })
 }
 
-pub fn connect(to: SocketAddr) -> TcpStream {
-    let stream = TcpStream::connect(to).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
-    stream.set_write_timeout(Some(PATIENCE)).unwrap();
-    stream
+pub fn connect(to: SocketAddr) -> Stream {
+    Stream::connect(to, Tls::at(to).as_ref(), PATIENCE).unwrap()
 }
 
-pub fn receive(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
+pub fn receive(stream: &mut impl Read) -> io::Result<Vec<u8>> {
     let mut length = [0; 4];
     stream.read_exact(&mut length)?;
     let mut bytes = vec![0; u32::from_le_bytes(length) as usize];
@@ -65,7 +63,7 @@ pub fn receive(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
 
 /// A native client's connection.
 pub struct Client {
-    pub stream: TcpStream,
+    pub stream: Stream,
     /// The cluster's id, which every client is told.
     pub cluster: u128,
 }
@@ -158,7 +156,7 @@ impl Peer {
         .concat()
     }
 
-    pub fn greet(&self, to: SocketAddr, cluster: u128) -> TcpStream {
+    pub fn greet(&self, to: SocketAddr, cluster: u128) -> Stream {
         let mut stream = connect(to);
         stream.write_all(&frame(&self.hello(cluster))).unwrap();
         stream

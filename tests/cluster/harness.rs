@@ -3,6 +3,7 @@
 use copycat_testkit::http::{Answer, Client};
 pub use copycat_testkit::ports::free_ports;
 use copycat_testkit::proxy::{Link, Proxy};
+use copycat_testkit::tls::{Expected, Tls};
 pub use copycat_testkit::turn::{alone, beside, turn};
 use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process, waitid};
 use serde_json::Value;
@@ -240,6 +241,7 @@ pub struct Server {
     arguments: Vec<String>,
     log: PathBuf,
     process: Option<Process>,
+    _tls: Option<[Expected; 2]>,
 }
 
 impl Server {
@@ -331,6 +333,18 @@ impl Cluster {
         more: &[&str],
         prepare: impl Fn(u64, &Path, &str),
     ) -> Self {
+        Self::start_for(None, program, count, more, prepare)
+    }
+
+    /// Like [`Self::start_as`], for clients that speak TLS with these certificates. In `more`,
+    /// `{id}` stands for a server's id.
+    pub fn start_for(
+        tls: Option<&Tls>,
+        program: &str,
+        count: u16,
+        more: &[&str],
+        prepare: impl Fn(u64, &Path, &str),
+    ) -> Self {
         let directory = Directory::new();
         let first = free_ports(3 * count);
         let listed = |i: u16| local(first + 2 * count + i);
@@ -342,7 +356,7 @@ impl Cluster {
             let data = directory.join(&format!("server-{id}"));
             prepare(id, &data, &bootstrap);
             let mut arguments = server_arguments(id, &data, http, peer, &bootstrap);
-            arguments.extend(more.iter().map(ToString::to_string));
+            arguments.extend(more.iter().map(|word| word.replace("{id}", &id.to_string())));
             let log = directory.join(&format!("server-{id}.log"));
             let proxy = Proxy::start(listed(i), peer).unwrap();
             Server {
@@ -354,6 +368,7 @@ impl Cluster {
                 arguments,
                 log,
                 process: None,
+                _tls: tls.map(|tls| [http, peer].map(|at| tls.expect_at(at))),
             }
         });
         let mut cluster = Self { servers: servers.collect(), _directory: directory };

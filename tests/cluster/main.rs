@@ -6,6 +6,8 @@
 
 mod api;
 mod backup;
+mod budgets;
+mod certs;
 mod chaos;
 mod cli;
 mod cli_sessions;
@@ -44,6 +46,7 @@ mod recover;
 mod service;
 mod sessions;
 mod settings;
+mod tls;
 mod tour;
 mod transfer;
 mod ttl;

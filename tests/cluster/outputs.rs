@@ -155,6 +155,11 @@ impl Stage {
             json(&ask(self.http, "POST", "/v1/sessions", &[], b"{}"))["session"].to_string()
         });
         put("{new}", &|| self.new_path().display().to_string());
+        put("{certs}", &|| {
+            let path = self.new_path().display().to_string();
+            assert!(copycat(&["cert", "init", &path, "--host", "localhost"]).status.success());
+            path
+        });
         put("{backup}", &|| self.directory.join("backup").display().to_string());
         put("{data}", &|| self.kept());
         put("{lock}", &|| format!("lock-{}", self.next.fetch_add(1, Ordering::Relaxed)));
@@ -316,7 +321,7 @@ fn long_list_ends_when_its_reader_stops() {
 fn json_output_is_valid_json() {
     let _turn = beside();
     let stage = Stage::new();
-    for row in Row::all().iter().filter(|row| row.prints() && row.kind != "text") {
+    for row in Row::all().iter().filter(|row| row.prints() && !row.kind.starts_with("text")) {
         let mut words = stage.words(row, &stage.endpoint(row));
         words.extend(["--output".to_string(), "json".to_string()]);
         let said = run(&stage, &words, &To::File, &To::File);

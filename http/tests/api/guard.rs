@@ -147,3 +147,48 @@ fn pages_of_other_sites_cannot_call() {
     );
     assert_eq!(from("/", "Sec-Fetch-Site", "cross-site").status, 200, "a link to the page");
 }
+
+#[test]
+fn second_headers_that_say_who_asks_are_refused() {
+    let server = server();
+    for name in ["Authorization", "Origin", "User-Agent", "Sec-Fetch-Site"] {
+        let answer = server.call("PUT", "/v1/kv/a", &[(name, "none"), (name, "none")], b"x");
+        assert_eq!(answer.problem(400, "bad_request")["field"], name);
+    }
+    assert_eq!(server.get("/v1/kv/a").status, 404);
+}
+
+#[test]
+fn only_pages_of_allowed_origins_use_the_api() {
+    const APP: &str = "https://app.example";
+    let config = HttpConfig { allow_origins: vec![APP.into()], ..HttpConfig::default() };
+    let (open, closed) = (Server::start(config), server());
+    let call = |server: &Server, method, origin| {
+        let headers = [
+            ("Origin", origin),
+            ("Sec-Fetch-Site", "cross-site"),
+            ("Access-Control-Request-Method", "PUT"),
+            ("Access-Control-Request-Headers", "authorization"),
+        ];
+        server.call(method, "/v1/kv/a", &headers, b"")
+    };
+    for (method, status) in [("OPTIONS", 204), ("GET", 404), ("PUT", 201)] {
+        let answer = call(&open, method, APP);
+        assert_eq!(
+            (answer.status, answer.header("access-control-allow-origin")),
+            (status, Some(APP))
+        );
+        assert_eq!(answer.header("access-control-allow-credentials"), None);
+        let others =
+            ["http://app.example", "https://app.example:1", "https://app.example.x", "null"];
+        for (server, origin) in
+            others.map(|other| (&open, other)).into_iter().chain([(&closed, APP)])
+        {
+            let answer = call(server, method, origin);
+            answer.problem(403, "foreign_origin");
+            assert_eq!(answer.header("access-control-allow-origin"), None);
+        }
+    }
+    let rebound = [("Origin", APP), ("Host", "evil.example")];
+    open.call("GET", "/v1/kv/a", &rebound, b"").problem(403, "foreign_host");
+}

@@ -1,9 +1,10 @@
 //! A small HTTP/1.1 client that never sends a request twice, and reports whether one may have
 //! arrived.
 
+use crate::tls::{Stream, Tls};
 use std::fmt;
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 /// Maximum size of a response body in bytes.
@@ -57,14 +58,22 @@ impl Answer {
 pub struct Client {
     server: SocketAddr,
     timeout: Duration,
-    connection: Option<BufReader<TcpStream>>,
+    tls: Option<Tls>,
+    connection: Option<BufReader<Stream>>,
 }
 
 impl Client {
-    /// Creates a client. `timeout` limits the wait for each piece of a response.
+    /// Creates a client. `timeout` limits the wait for each piece of a response. It speaks TLS if
+    /// [`Tls::expect_at`] says so.
     #[must_use]
     pub fn new(server: SocketAddr, timeout: Duration) -> Self {
-        Self { server, timeout, connection: None }
+        Self { server, timeout, tls: Tls::at(server), connection: None }
+    }
+
+    /// Makes the client speak TLS with these certificates.
+    #[must_use]
+    pub fn with_tls(self, tls: Tls) -> Self {
+        Self { tls: Some(tls), connection: None, ..self }
     }
 
     /// Returns the server's address.
@@ -104,12 +113,8 @@ impl Client {
         Ok(answer)
     }
 
-    fn connect(&self) -> io::Result<BufReader<TcpStream>> {
-        let stream = TcpStream::connect_timeout(&self.server, self.timeout)?;
-        stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(self.timeout))?;
-        stream.set_write_timeout(Some(self.timeout))?;
-        Ok(BufReader::new(stream))
+    fn connect(&self) -> io::Result<BufReader<Stream>> {
+        Stream::connect(self.server, self.tls.as_ref(), self.timeout).map(BufReader::new)
     }
 }
 

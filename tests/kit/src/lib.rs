@@ -8,6 +8,7 @@ mod mutator;
 pub mod ports;
 pub mod proxy;
 mod rng;
+pub mod tls;
 pub mod turn;
 
 pub use mutator::Mutator;

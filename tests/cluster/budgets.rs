@@ -1,0 +1,132 @@
+//! Clients that send long requests without their ends, or read no answers. They hold no more than
+//! the budgets of their port, and others are served.
+
+use crate::certs::Certs;
+use crate::frames::port;
+use crate::handmade::{self, connect, frame, number, query_request, text};
+use crate::harness::{BINARY, Cluster, PATIENCE, Server, alone, ask, get, long, turn, wait_for};
+use copycat::client::blocking::wait;
+use copycat::client::{Consistency, Keys};
+use copycat_testkit::http::Client;
+use copycat_testkit::metrics::{Format, parse, value};
+use copycat_testkit::tls::Stream;
+use futures_util::future::join_all;
+use std::io::Write;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+const MIB: usize = 1 << 20;
+/// Budgets of 8 and 4 MiB.
+const SMALL: [&str; 4] = ["--bytes-in", "8388608", "--bytes-out", "4194304"];
+
+/// Returns the value of a metric, which must exist.
+pub fn metric(at: SocketAddr, name: &str, labels: &[(&str, &str)]) -> f64 {
+    let all = parse(&get(at, "/metrics").text(), Format::Prometheus).unwrap();
+    value(&all, name, labels).unwrap_or_else(|| panic!("no {name} with {labels:?}"))
+}
+
+/// Opens the `n`th connection that fills a budget.
+fn attack(server: &Server, budget: (&str, &str), n: u32) -> Stream {
+    let head = "/v1/kv/long HTTP/1.1\r\nHost: localhost\r\n";
+    let bytes = match budget {
+        ("http", "in") => {
+            let head = format!("PUT {head}Content-Length: {MIB}\r\n\r\n");
+            [head.into_bytes(), vec![0; MIB - 1]].concat()
+        }
+        ("http", _) => format!("GET {head}\r\n").repeat(50).into_bytes(),
+        (_, "in") => frame(&vec![0; MIB])[..MIB].to_vec(),
+        _ => {
+            let get = [number(0), text(b"long")].concat();
+            frame(&query_request(0, (n % 3).into(), &get)).repeat(50)
+        }
+    };
+    let mut stream = match budget.0 {
+        "http" => connect(server.http),
+        _ => handmade::Client::new(port(server)).stream,
+    };
+    // The server may refuse the bytes, or leave them unread.
+    stream.set_write_timeout(Some(Duration::from_millis(100))).unwrap();
+    let _ = stream.write_all(&bytes);
+    stream
+}
+
+/// Returns the number of short reads per second.
+fn rate(at: SocketAddr) -> f64 {
+    let (mut client, begin, mut count) = (Client::new(at, PATIENCE), Instant::now(), 0);
+    while count == 0 || long() && begin.elapsed() < Duration::from_secs(3) {
+        assert_eq!(client.request("GET", "/v1/kv/short", &[], b"").unwrap().status, 200);
+        count += 1;
+    }
+    f64::from(count) / begin.elapsed().as_secs_f64()
+}
+
+fn start(certs: Option<&Certs>) -> Cluster {
+    let tls = certs.map(|certs| format!("--tls={}", certs.path("")));
+    let more: Vec<&str> = SMALL.into_iter().chain(tls.as_deref()).collect();
+    let client = certs.map(Certs::anonymous);
+    let cluster = Cluster::start_for(client.as_ref(), BINARY, 1, &more, |_, _, _| {});
+    for (path, size) in [("/v1/kv/short", 1), ("/v1/kv/long", MIB)] {
+        let put = || ask(cluster.servers[0].http, "PUT", path, &[], &vec![b'x'; size]).status;
+        wait_for(path, || (put() / 100 == 2).then_some(()));
+    }
+    cluster
+}
+
+/// Returns the rate of others and the server's peak of memory, as multiples of those before.
+fn withstand(certs: Option<&Certs>, budget: (&str, &str)) -> (f64, f64) {
+    let cluster = start(certs);
+    let (server, labels) = (&cluster.servers[0], [("port", budget.0), ("direction", budget.1)]);
+    let read = |name: &str| metric(server.http, &format!("copycat_budget_{name}"), &labels);
+    let (limit, calm, idle) = (read("limit_bytes"), rate(server.http), server.process().usage().1);
+    assert_eq!(read("full_total"), 0.0);
+    let (mut held, mut most) = (Vec::new(), idle);
+    for n in 0..if long() { 100 } else { 16 } {
+        held.push(attack(server, budget, n));
+        most = most.max(server.process().usage().1);
+    }
+    wait_for("a full budget", || {
+        held.push(attack(server, budget, 2));
+        (read("full_total") > 0.0).then_some(())
+    });
+    // The rate is that beside stalled clients, not beside busy ones.
+    wait_for("the attackers to stall", || {
+        let before = read("full_total");
+        for _ in 0..if long() { 30 } else { 0 } {
+            most = most.max(server.process().usage().1);
+            std::thread::sleep(Duration::from_millis(10));
+        }
+        (!long() || read("full_total") == before).then_some(())
+    });
+    let kept = rate(server.http) / calm;
+    most = most.max(server.process().usage().1);
+    assert!(read("bytes") <= limit + 2.0 * MIB as f64, "{budget:?}: {}", read("bytes"));
+    assert_eq!(ask(server.http, "PUT", "/v1/kv/short", &[], b"y").status, 200);
+    handmade::Client::new(port(server)).register();
+    drop(held);
+    wait_for("the budget to be given back", || (read("bytes") == 0.0).then_some(()));
+    let (tls, times) = (certs.is_some(), most as f64 / idle as f64);
+    println!("{budget:?}, TLS {tls}: rate {kept:.2}, memory {idle} -> {most} ({times:.2})");
+    (kept, times)
+}
+
+#[test]
+fn stalled_clients_hold_no_more_than_the_budgets() {
+    let (_turn, certs) = (if long() { alone() } else { turn() }, Certs::new());
+    let mut all = Vec::new();
+    for budget in [("http", "in"), ("http", "out"), ("client", "in"), ("client", "out")] {
+        all.push(withstand(Some(&certs), budget));
+        all.extend(long().then(|| withstand(None, budget)));
+    }
+    assert!(!long() || all.iter().all(|&(rate, memory)| rate >= 0.8 && memory <= 2.0), "{all:.2?}");
+}
+
+#[test]
+fn native_client_gets_more_replies_than_the_budget_holds() {
+    let (_turn, cluster) = (turn(), start(None));
+    let keys = wait(Keys::connect([port(&cluster.servers[0]).to_string()])).unwrap();
+    for consistency in [Consistency::Linearizable, Consistency::Sequential] {
+        for found in wait(join_all((0..12).map(|_| keys.get("long", consistency)))) {
+            found.unwrap();
+        }
+    }
+}
