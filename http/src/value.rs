@@ -74,11 +74,17 @@ async fn read(
         return Err(too_large().closing());
     };
     refuse_encodings(headers)?;
-    let mut bytes = Vec::with_capacity(length);
+    let mut bytes = Vec::new();
     while let Some(frame) = body.frame().await {
         let Ok(data) = frame.map_err(|e| broken(&e))?.into_data() else { continue };
         if bytes.len() + data.len() > limit {
             return Err(too_large().closing());
+        }
+        // Memory grows with the bytes that arrive, which the budget counts, and not with the
+        // announced length.
+        let arrived = bytes.len() + data.len();
+        if arrived > bytes.capacity() && arrived <= length {
+            bytes.reserve_exact(length.min(2 * arrived) - bytes.len());
         }
         bytes.extend_from_slice(&data);
     }
