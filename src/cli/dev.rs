@@ -115,6 +115,8 @@ impl Dev {
             places.iter().map(|place| (place.id, place.peer.to_string())).collect();
         let (members, moved) =
             (kept.members().unwrap_or_else(|| now.clone()), Moved::new(&kept, &now));
+        // Made first, so that signals are handled as soon as a server runs.
+        let reload = Reload::new(tls.clone());
         let mut servers = Vec::new();
         for Place { id, http, peer } in &places {
             let mut server = Server::<Store>::builder(*id)
@@ -130,7 +132,7 @@ impl Dev {
             servers.push(self.tuning.apply(server).bootstrap(members.clone())?);
         }
         let stoppers = servers.iter().map(Server::stopper).collect();
-        signals::serve(stoppers, Reload::new(tls).on_hangup())?;
+        signals::serve(stoppers, reload.on_hangup())?;
         let (scheme, curl) = match self.ports.files()? {
             Some(files) => ("https", format!("curl --cacert {}", files.ca.display())),
             None => ("http", "curl".into()),

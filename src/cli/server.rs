@@ -271,6 +271,8 @@ impl Server {
         self.logs.start()?;
         limits::raise_open_files();
         let (advertised, tls) = self.check()?;
+        // Made first, so that signals are handled as soon as a server runs.
+        let reload = Reload::new(tls.clone());
         let server = copycat::server::Server::<Store>::builder(self.id)
             .storage(Storage::Mapped(self.data))
             .http_address(&self.http)
@@ -292,7 +294,7 @@ impl Server {
             Some(Members(members)) => server.bootstrap(members)?,
             None => server.join(self.join)?,
         };
-        signals::serve(vec![server.stopper()], Reload::new(tls).on_hangup())?;
+        signals::serve(vec![server.stopper()], reload.on_hangup())?;
         service::attend(&server);
         Ok(server.wait()?)
     }
