@@ -1,5 +1,8 @@
 //! Clients that send long requests without their ends, or read no answers. They hold no more than
 //! the budgets of their port, and others are served.
+//!
+//! The attackers come one after the other. No budget bounds the peak of many long reads at once:
+//! the reads of one round are all answered before any answer is counted.
 
 use crate::certs::Certs;
 use crate::frames::port;
@@ -82,20 +85,17 @@ fn withstand(certs: Option<&Certs>, budget: (&str, &str)) -> (f64, f64) {
     let (mut held, mut most) = (Vec::new(), idle);
     for n in 0..if long() { 100 } else { 16 } {
         held.push(attack(server, budget, n));
-        most = most.max(server.process().usage().1);
+        // Each has stalled before the next one comes.
+        let mut before = None;
+        wait_for("the attacker to stall", || {
+            most = most.max(server.process().usage().1);
+            let now = long().then(|| read("full_total"));
+            (std::mem::replace(&mut before, now) == now).then_some(())
+        });
     }
     wait_for("a full budget", || {
         held.push(attack(server, budget, 2));
         (read("full_total") > 0.0).then_some(())
-    });
-    // The rate is that beside stalled clients, not beside busy ones.
-    wait_for("the attackers to stall", || {
-        let before = read("full_total");
-        for _ in 0..if long() { 30 } else { 0 } {
-            most = most.max(server.process().usage().1);
-            std::thread::sleep(Duration::from_millis(10));
-        }
-        (!long() || read("full_total") == before).then_some(())
     });
     let kept = rate(server.http) / calm;
     most = most.max(server.process().usage().1);

@@ -360,7 +360,7 @@ fn a_dead_endpoint_and_a_wrong_one_are_told_apart() {
             dead.err
         );
     });
-    for wrong in ["https://127.0.0.1:8700", "ftp://127.0.0.1", "127.0.0.1:99999", "http://"] {
+    for wrong in ["https://", "ftp://127.0.0.1", "127.0.0.1:99999", "http://"] {
         each(&rows(), |row| {
             let said = run(&stage, &stage.words(row, wrong), &To::File, &To::File);
             assert_sane(row, wrong, &said);

@@ -113,7 +113,8 @@ impl Client {
     /// Reads the next response, to a request with this method.
     pub(crate) fn answer(&mut self, method: &str) -> Response {
         let mut response = self.head();
-        let bare = method == "HEAD" || response.status == 304 || response.status < 200;
+        let bare =
+            method == "HEAD" || matches!(response.status, 204 | 304) || response.status < 200;
         if !bare && response.header("transfer-encoding") == Some("chunked") {
             response.body = self.chunks();
         } else if !bare {

@@ -56,8 +56,8 @@ fn example(template: &str) -> String {
 
 /// Asserts that a response is documented. The tests of this crate call it for every response.
 pub(crate) fn is_documented(method: &str, path: &str, response: &Response) {
-    // The dashboard's files are not part of the API.
-    if path.starts_with("/ui/") && response.status < 400 {
+    // The dashboard's files and the preflights of browsers are not part of the API.
+    if (path.starts_with("/ui/") || method == "OPTIONS") && response.status < 400 {
         return;
     }
     let Some(operation) = operation(method, path) else {

@@ -16,8 +16,8 @@ use std::time::{Duration, Instant};
 
 const REQUESTS: [&str; 3] = [
     "GET /v1/kv/fuzz?meta HTTP/1.1\r\nHost: localhost\r\nAuthorization: Bearer x\r\n\r\n",
-    "POST /v1/queries HTTP/1.1\r\nHost: [::1]:1\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\
-     \r\n",
+    "POST /v1/queries HTTP/1.1\r\nHost: [::1]:1\r\nTransfer-Encoding: chunked\r\n\r\n\
+     2\r\n{}\r\n0\r\n\r\n",
     "OPTIONS / HTTP/1.1\r\nOrigin: http://a\r\nAccess-Control-Request-Method: PUT\r\n\r\n",
 ];
 
