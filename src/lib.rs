@@ -72,6 +72,7 @@ pub use client::{Client, Keys};
 pub use copycat_engine as engine;
 pub use copycat_protocol::access;
 pub use copycat_store as store;
+pub use copycat_tls::{Tls, TlsError, TlsFiles};
 pub use engine::machine::{
     Bincode, Codec, Commit, CompactionMode, Context, Frozen, Held, Json, SnapshotError,
     SnapshotReader, SnapshotWriter, StateMachine, Timer, TimerId, testing,

@@ -49,19 +49,34 @@ pub struct HttpConfig {
     /// connection has one request at a time, so the limit is only reached with more connections
     /// than that.
     pub requests: usize,
-    /// Maximum number of bytes in memory of all requests that are not answered yet, and of all
-    /// responses that their clients have not accepted yet. Beyond it, bodies and responses of more
-    /// than 16 KiB get 503, except responses to commands, and longer streams break off.
-    pub bytes: usize,
+    /// Maximum number of bytes in memory of all requests that are not answered yet. Beyond it,
+    /// bodies of more than 16 KiB get 503.
+    pub bytes_in: usize,
+    /// Maximum number of bytes in memory of all responses that their clients have not accepted yet.
+    /// Beyond it, responses of more than 16 KiB become 503, except those to commands, and longer
+    /// streams break off.
+    pub bytes_out: usize,
     /// Time from which on a request is listed in `/v1/server/slow`.
     pub slow: Duration,
     /// Time limit for requests that are running when the server is told to stop.
     pub drain: Duration,
-    /// Host names that requests may use, in addition to this server's addresses and names.
+    /// Host names that requests may use, in addition to this server's addresses and names. A name
+    /// with a port is allowed at that port, and at the one that the server listens on.
     pub allow_hosts: Vec<String>,
     /// Names of this server, each as `HOST:PORT`: the one it listens on and the one it advertises.
     /// The names that other members advertise are learned from them.
     pub names: Vec<String>,
+    /// Sites whose pages may use the API, each as browsers name it: `https://app.example.com`.
+    pub allow_origins: Vec<String>,
+    /// Certificates with which the server speaks TLS, and nothing else.
+    pub tls: Option<copycat_tls::Tls>,
+}
+
+impl HttpConfig {
+    /// Returns the scheme of the server's URLs.
+    pub(crate) fn scheme(&self) -> &'static str {
+        if self.tls.is_some() { "https" } else { "http" }
+    }
 }
 
 impl Default for HttpConfig {
@@ -83,11 +98,14 @@ impl Default for HttpConfig {
             connections_per_address: 4096,
             descriptors: u64::MAX,
             requests: 16 * 1024,
-            bytes: 256 * 1024 * 1024,
+            bytes_in: 128 * 1024 * 1024,
+            bytes_out: 128 * 1024 * 1024,
             slow: Duration::from_millis(100),
             drain: Duration::from_millis(1500),
             allow_hosts: Vec::new(),
             names: Vec::new(),
+            allow_origins: Vec::new(),
+            tls: None,
         }
     }
 }

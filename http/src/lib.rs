@@ -53,6 +53,7 @@ mod budget;
 mod caller;
 mod conditions;
 mod config;
+mod cors;
 mod cursor;
 mod duration;
 mod fence;
@@ -73,6 +74,7 @@ mod status;
 mod timing;
 mod value;
 
+pub use backend::BudgetUse;
 pub use backend::{
     Answer, Auth, Backend, Backup, Batch, Caller, Change, ClusterEvent, Command, Compaction,
     Condition, ConfigurationError, Consistency, DelayState, Distribution, EndReason, EntryView,

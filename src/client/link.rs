@@ -6,7 +6,7 @@ use super::trouble::Trouble;
 use crate::calls::Error;
 use crate::engine::{Refusal, ServerId};
 use crate::secret::Secret;
-use crate::transport::{Connection, Transport};
+use crate::transport::{Connection, Transport, secured};
 use crate::wire::{self, Cluster, Hello, ToClient, ToServer, Welcome};
 use async_channel::{Receiver, Sender};
 use async_std::io::{self, BufReader, timeout};
@@ -178,7 +178,9 @@ impl Search {
         put(&mut bytes, &Hello { token: self.token.clone(), ..Hello::new() }, wire::HELLO_LIMIT);
         writer.write_all(&bytes).await?;
         let mut reader = BufReader::with_capacity(READ_BUFFER, reader);
-        Ok((wire::read(&mut reader, wire::ANSWER_LIMIT).await?, reader, writer))
+        let welcome =
+            wire::read(&mut secured::no_alert(&mut reader).await?, wire::ANSWER_LIMIT).await?;
+        Ok((welcome, reader, writer))
     }
 }
 

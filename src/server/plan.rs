@@ -34,9 +34,12 @@ pub(super) struct Settings {
     pub(super) segment_size: u32,
     pub(super) snapshot_bytes: Option<u64>,
     pub(super) transport: Arc<dyn Transport>,
+    pub(super) tls: Option<copycat_tls::Tls>,
     pub(super) peer: Option<String>,
     pub(super) advertise_peer: Option<String>,
     pub(super) client: Option<String>,
+    pub(super) client_bytes_in: usize,
+    pub(super) client_bytes_out: usize,
     pub(super) http: Option<String>,
     pub(super) advertise_http: Option<String>,
     /// The cluster settings that are named explicitly.

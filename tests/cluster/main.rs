@@ -7,6 +7,8 @@
 mod api;
 mod auth;
 mod backup;
+mod budgets;
+mod certs;
 mod chaos;
 mod cli;
 mod cli_sessions;
@@ -45,6 +47,7 @@ mod recover;
 mod service;
 mod sessions;
 mod settings;
+mod tls;
 mod tour;
 mod transfer;
 mod ttl;

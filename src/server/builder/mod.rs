@@ -11,6 +11,8 @@ use crate::calls::TIMEOUT;
 use crate::engine::machine::{MachineType, StateMachine};
 use crate::engine::{LEVEL, MemberType, NamedSettings, ServerId, Setting};
 use crate::transport::{Tcp, Transport};
+use crate::{budget, wire};
+use copycat_tls::Tls;
 use std::marker::PhantomData;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -66,9 +68,12 @@ impl<M: StateMachine> Builder<M> {
             segment_size: copycat_storage::Options::default().segment_size,
             snapshot_bytes: None,
             transport: Arc::new(Tcp),
+            tls: None,
             peer: None,
             advertise_peer: None,
             client: None,
+            client_bytes_in: budget::BYTES,
+            client_bytes_out: budget::BYTES,
             http: None,
             advertise_http: None,
             given: NamedSettings::default(),
@@ -133,6 +138,18 @@ impl<M: StateMachine> Builder<M> {
         self.with(|s| s.transport = Arc::new(transport))
     }
 
+    /// Uses TLS on all ports, on top of the transport. Other servers must then show certificates
+    /// that name them. Without TLS, anybody who reaches the peer address can act as a member.
+    ///
+    /// ```no_run
+    /// # use copycat::{Server, Tls, TlsFiles, store::Store};
+    /// let builder = Server::<Store>::builder(1).tls(Tls::server(TlsFiles::server("certs"))?);
+    /// # Ok::<(), copycat::TlsError>(())
+    /// ```
+    pub fn tls(self, tls: Tls) -> Self {
+        self.with(|s| s.tls = Some(tls))
+    }
+
     /// Sets the address at which peers reach the server. The default is its address in the list of
     /// [`bootstrap`](Self::bootstrap).
     pub fn peer_address(self, address: impl Into<String>) -> Self {
@@ -151,6 +168,19 @@ impl<M: StateMachine> Builder<M> {
     /// (`0.0.0.0:9700`), they keep the host under which they know the peer address.
     pub fn client_address(self, address: impl Into<String>) -> Self {
         self.with(|s| s.client = Some(address.into()))
+    }
+
+    /// Sets the memory for the long requests of all native clients together, in bytes: at least 8
+    /// MiB. The default is 64 MiB. Beyond it, requests wait.
+    pub fn client_bytes_in(self, bytes: usize) -> Self {
+        self.with(|s| s.client_bytes_in = bytes.max(wire::REQUEST_LIMIT as usize))
+    }
+
+    /// Sets the memory for the replies and events that native clients have not accepted yet, in
+    /// bytes. The default is 64 MiB. Beyond it, long events wait, and queries with long replies are
+    /// refused. Clients repeat them.
+    pub fn client_bytes_out(self, bytes: usize) -> Self {
+        self.with(|s| s.client_bytes_out = bytes)
     }
 
     /// Sets the election timeout, 50 ms to 1 minute in whole milliseconds. The default is 500 ms. A
@@ -287,7 +317,7 @@ impl<M: StateMachine> Builder<M> {
         #[cfg(feature = "http")]
         let serve = {
             let own = [&self.settings.http, &self.settings.advertise_http];
-            Some(self.web.serve(own.into_iter().flatten().cloned()))
+            Some(self.web.serve(own.into_iter().flatten().cloned(), self.settings.tls.clone()))
         };
         #[cfg(not(feature = "http"))]
         let serve = None;
