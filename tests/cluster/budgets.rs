@@ -1,8 +1,5 @@
 //! Clients that send long requests without their ends, or read no answers. They hold no more than
 //! the budgets of their port, and others are served.
-//!
-//! The attackers come one after the other. No budget bounds the peak of many long reads at once:
-//! the reads of one round are all answered before any answer is counted.
 
 use crate::certs::Certs;
 use crate::frames::port;
@@ -16,6 +13,8 @@ use copycat_testkit::tls::Stream;
 use futures_util::future::join_all;
 use std::io::Write;
 use std::net::SocketAddr;
+use std::sync::Barrier;
+use std::thread;
 use std::time::{Duration, Instant};
 
 const MIB: usize = 1 << 20;
@@ -29,7 +28,7 @@ pub fn metric(at: SocketAddr, name: &str, labels: &[(&str, &str)]) -> f64 {
 }
 
 /// Opens the `n`th connection that fills a budget.
-fn attack(server: &Server, budget: (&str, &str), n: u32) -> Stream {
+fn attack(server: &Server, budget: (&str, &str), n: u32, together: &Barrier) -> Stream {
     let head = "/v1/kv/long HTTP/1.1\r\nHost: localhost\r\n";
     let bytes = match budget {
         ("http", "in") => {
@@ -49,6 +48,7 @@ fn attack(server: &Server, budget: (&str, &str), n: u32) -> Stream {
     };
     // The server may refuse the bytes, or leave them unread.
     stream.set_write_timeout(Some(Duration::from_millis(100))).unwrap();
+    together.wait();
     let _ = stream.write_all(&bytes);
     stream
 }
@@ -82,19 +82,26 @@ fn withstand(certs: Option<&Certs>, budget: (&str, &str)) -> (f64, f64) {
     let read = |name: &str| metric(server.http, &format!("copycat_budget_{name}"), &labels);
     let (limit, calm, idle) = (read("limit_bytes"), rate(server.http), server.process().usage().1);
     assert_eq!(read("full_total"), 0.0);
-    let (mut held, mut most) = (Vec::new(), idle);
-    for n in 0..if long() { 100 } else { 16 } {
-        held.push(attack(server, budget, n));
-        // Each has stalled before the next one comes.
-        let mut before = None;
-        wait_for("the attacker to stall", || {
-            most = most.max(server.process().usage().1);
-            let now = long().then(|| read("full_total"));
-            (std::mem::replace(&mut before, now) == now).then_some(())
-        });
-    }
+    let count = if long() { 100 } else { 16 };
+    let (together, mut most) = (&Barrier::new(count), idle);
+    let mut held: Vec<Stream> = thread::scope(|scope| {
+        let start = |n| scope.spawn(move || attack(server, budget, n, together));
+        let all: Vec<_> = (0..).take(count).map(start).collect();
+        all.into_iter()
+            .map(|one| {
+                most = most.max(server.process().usage().1);
+                one.join().unwrap()
+            })
+            .collect()
+    });
+    let mut before = None;
+    wait_for("the attackers to stall", || {
+        most = most.max(server.process().usage().1);
+        let now = long().then(|| read("full_total"));
+        (std::mem::replace(&mut before, now) == now).then_some(())
+    });
     wait_for("a full budget", || {
-        held.push(attack(server, budget, 2));
+        held.push(attack(server, budget, 2, &Barrier::new(1)));
         (read("full_total") > 0.0).then_some(())
     });
     let kept = rate(server.http) / calm;

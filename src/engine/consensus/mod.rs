@@ -351,7 +351,7 @@ impl<D: Disk> Engine<D> {
         self.compare_digest()?;
         self.tick_timers(now);
         self.learn_readiness();
-        self.serve_reads(now)?;
+        let more = self.serve_reads(now)? || more;
         self.acknowledge();
         // Queries that arrived during a round need the next one as soon as that has ended.
         let reads = self.needs_read_round() && !planted!(self.options, ReadsWaitForHeartbeat);

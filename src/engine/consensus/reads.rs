@@ -15,6 +15,10 @@ use copycat_protocol::{Consistency, Index, Now, RequestId};
 use copycat_storage::Disk;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The size of the answers after which a poll serves no further query. The driver can then pass
+/// them on, or refuse them for lack of memory, before the next ones exist.
+const ANSWER_BYTES: u64 = 1024 * 1024;
+
 /// A task to perform once the state is fresh enough.
 #[derive(Debug)]
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
@@ -222,8 +226,8 @@ impl<D: Disk> Engine<D> {
         self.reads.round = Some((round, read_index, std::mem::take(&mut self.reads.arrived)));
     }
 
-    /// Performs all tasks whose conditions are met.
-    pub(super) fn serve_reads(&mut self, now: Now) -> Result<(), Fatal> {
+    /// Performs tasks whose conditions are met. Returns whether there are more.
+    pub(super) fn serve_reads(&mut self, now: Now) -> Result<bool, Fatal> {
         if let RoleState::Leader(leader) = &self.role
             && let Some((round, _, _)) = &self.reads.round
             && leader.confirmed_round() >= *round
@@ -240,34 +244,38 @@ impl<D: Disk> Engine<D> {
             }
         }
         if !self.is_resident() {
-            return Ok(());
+            return Ok(false);
         }
-        let applied = self.applied();
+        let (applied, mut bytes) = (self.applied(), 0);
         while let Some(entry) = self.reads.ready.first_entry()
             && entry.key().0 <= applied
         {
+            if bytes >= ANSWER_BYTES {
+                return Ok(true);
+            }
             let Waiting { id, consistency, task } = entry.remove();
             match task {
-                Task::Ask(ask) => self.answer(now, id, consistency, ask),
+                Task::Ask(ask) => bytes += self.answer(now, id, consistency, ask),
                 Task::Submit(submit) => self.submit(now, id, submit, true)?,
             }
         }
-        Ok(())
+        Ok(false)
     }
 
-    fn answer(&mut self, now: Now, id: RequestId, consistency: Consistency, ask: Ask) {
+    /// Answers a query, and returns the size of the answer.
+    fn answer(&mut self, now: Now, id: RequestId, consistency: Consistency, ask: Ask) -> u64 {
         let valid_until = if consistency == Consistency::Lease {
             match self.lease_end() {
                 Some(end) if now.monotonic < end => Some(end),
                 _ if matches!(self.role, RoleState::Leader(_)) => {
                     let consistency = Consistency::Linearizable;
-                    return self.reads.arrived.push(Waiting {
-                        id,
-                        consistency,
-                        task: Task::Ask(ask),
-                    });
+                    self.reads.arrived.push(Waiting { id, consistency, task: Task::Ask(ask) });
+                    return 0;
                 }
-                _ => return self.decline(id, Unserved::NotLeader { leader: self.leader }),
+                _ => {
+                    self.decline(id, Unserved::NotLeader { leader: self.leader });
+                    return 0;
+                }
             }
         } else {
             None
@@ -282,7 +290,9 @@ impl<D: Disk> Engine<D> {
             }
             None => Err(Refusal::Malformed.into()),
         };
+        let bytes = result.as_ref().map_or(0, |reply| reply.output.bytes());
         self.outputs.push(Output::Reply { id, result, valid_until });
+        bytes
     }
 }
 
