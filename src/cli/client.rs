@@ -5,8 +5,10 @@ use super::{Endpoints, Failure};
 use serde_json::Value;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
+use ureq::SendBody;
 use ureq::config::Config;
-use ureq::http::Uri;
+use ureq::http::{Request, Uri, header::AUTHORIZATION};
+use ureq::middleware::MiddlewareNext;
 use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
 use ureq::unversioned::transport::{ConnectionDetails, Connector, DefaultConnector, NextTimeout};
 
@@ -195,6 +197,10 @@ impl Answer {
             _ => 1,
         };
         let detail = if text("detail").is_empty() { text("title") } else { text("detail") };
+        let detail = match detail.split_once(": send the header") {
+            Some((why, _)) => &format!("{why}: set COPYCAT_TOKEN, or give --token"),
+            None => detail,
+        };
         Failure::with_code(format!("{} {}: {detail}", self.status, text("code")), code)
     }
 }
@@ -215,7 +221,13 @@ pub(super) fn segment(bytes: &[u8]) -> String {
 
 impl Client {
     pub(super) fn new(cluster: &Endpoints) -> Self {
+        let bearer = cluster.bearer();
+        let authorize = move |mut request: Request<SendBody<'_>>, next: MiddlewareNext<'_>| {
+            request.headers_mut().extend(bearer.clone().map(|value| (AUTHORIZATION, value)));
+            next.handle(request)
+        };
         let config = ureq::Agent::config_builder()
+            .middleware(authorize)
             .http_status_as_error(false)
             .timeout_connect(Some(Duration::from_secs(2)))
             .timeout_global(Some(TIMEOUT))

@@ -49,6 +49,7 @@ use copycat::server::{ServerError, ServerErrorKind};
 use serde_json::Value;
 use std::process::ExitCode;
 use std::time::Duration;
+use ureq::http::HeaderValue;
 
 /// A replicated key-value and lock service.
 #[derive(Parser)]
@@ -175,6 +176,10 @@ struct Endpoints {
     endpoints: Vec<String>,
     #[command(flatten)]
     trust: trust::Trust,
+    /// Token, if the cluster needs one; other users can read a flag, so prefer the variable
+    #[arg(long, env = "COPYCAT_TOKEN", hide_env_values = true, value_name = "SECRET",
+        value_parser = tokens::secret)]
+    token: Option<String>,
 }
 
 impl Endpoints {
@@ -194,8 +199,15 @@ impl Endpoints {
     }
 
     /// Returns the variables with which another `copycat` calls the same cluster.
-    fn variables(&self) -> [(&'static str, String); 1] {
-        [("COPYCAT_ENDPOINT", self.endpoints.join(","))]
+    fn variables(&self) -> [(&'static str, String); 2] {
+        let token = self.token.clone().unwrap_or_default();
+        [("COPYCAT_ENDPOINT", self.endpoints.join(",")), ("COPYCAT_TOKEN", token)]
+    }
+
+    /// Returns the value of the header `Authorization`, if there is a token.
+    fn bearer(&self) -> Option<HeaderValue> {
+        let secret = self.token.as_ref().filter(|secret| !secret.is_empty())?;
+        format!("Bearer {secret}").parse().ok()
     }
 }
 

@@ -53,6 +53,13 @@ impl Tokens {
     }
 }
 
+/// Checks the secret of a token. An empty one stands for none.
+pub(super) fn secret(text: &str) -> Result<String, &'static str> {
+    let secret = text.trim();
+    let is_word = secret.len() < 256 && secret.bytes().all(|b| b.is_ascii_graphic());
+    if is_word { Ok(secret.into()) } else { Err("a token is one word that begins with ct_") }
+}
+
 /// Returns a command line in which `--token` with a number is `--lock-token`. The flag takes both
 /// kinds of token, and no secret is a number.
 pub(super) fn sort_out(mut line: Vec<OsString>) -> Vec<OsString> {

@@ -173,7 +173,7 @@ impl Search {
     }
 
     async fn greet(&self, address: &str) -> io::Result<(Welcome, Reader, Writer)> {
-        let Connection { reader, mut writer } = self.transport.dial(address).await?;
+        let Connection { reader, mut writer, .. } = self.transport.dial(address).await?;
         let mut bytes = Vec::new();
         put(&mut bytes, &Hello { token: self.token.clone(), ..Hello::new() }, wire::HELLO_LIMIT);
         writer.write_all(&bytes).await?;

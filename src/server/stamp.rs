@@ -1,9 +1,9 @@
 //! The stamp in `LOCK`, by which a server notices that its directory is a copy.
 //!
-//! The files of an older copy agree with each other, so only something that a copy does not keep can
-//! tell: the inode and the times of `LOCK`. If `LOCK` stayed and the other files were replaced, the
-//! counter of the meta file is below the one in the stamp. An image of the whole file system keeps
-//! all of this, and is not noticed.
+//! The files of an older copy agree with each other, so only something that a copy does not keep
+//! can tell: the inode and the times of `LOCK`. If `LOCK` stayed and the other files were replaced,
+//! the counter of the meta file is below the one in the stamp. An image of the whole file system
+//! keeps all of this, and is not noticed.
 //!
 //! A directory that was moved to another machine is a copy, too, so the server only warns.
 

@@ -194,9 +194,13 @@ impl Transport for Local {
             readers: [Arc::downgrade(&reader.0), Arc::downgrade(&other_reader.0)],
             writers: [Arc::downgrade(&writer.0), Arc::downgrade(&other_writer.0)],
         });
-        let other = Connection { reader: Box::new(other_reader), writer: Box::new(other_writer) };
+        let other = Connection {
+            reader: Box::new(other_reader),
+            writer: Box::new(other_writer),
+            remote: None,
+        };
         listener.try_send(other).map_err(|_| refused())?;
-        Ok(Connection { reader: Box::new(reader), writer: Box::new(writer) })
+        Ok(Connection { reader: Box::new(reader), writer: Box::new(writer), remote: None })
     }
 }
 

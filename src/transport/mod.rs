@@ -12,6 +12,7 @@ use async_trait::async_trait;
 use futures_lite::{AsyncRead, AsyncWrite};
 use std::fmt;
 use std::io;
+use std::net::IpAddr;
 
 /// A way to connect to addresses, in a form that the transport defines.
 ///
@@ -66,6 +67,8 @@ pub struct Connection {
     pub reader: Box<dyn AsyncRead + Send + Unpin>,
     /// The outgoing bytes. Written bytes arrive without a flush.
     pub writer: Box<dyn AsyncWrite + Send + Unpin>,
+    /// The address of the other side, for the audit log.
+    pub remote: Option<IpAddr>,
 }
 
 impl fmt::Debug for Connection {

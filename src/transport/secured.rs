@@ -85,7 +85,11 @@ pub(crate) async fn no_alert<R: AsyncRead + Unpin>(
 
 fn split(stream: Stream<Joined>) -> Connection {
     let (reader, inner) = futures_lite::io::split(stream);
-    Connection { reader: Box::new(reader), writer: Box::new(Flushing { inner, taken: None }) }
+    Connection {
+        reader: Box::new(reader),
+        writer: Box::new(Flushing { inner, taken: None }),
+        remote: None,
+    }
 }
 
 /// Both directions of a connection as one stream.

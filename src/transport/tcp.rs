@@ -17,7 +17,8 @@ struct Bound {
 fn connection(stream: TcpStream) -> Connection {
     // If this fails, the peer is gone, which the first use of the connection reports.
     let _ = stream.set_nodelay(true);
-    Connection { reader: Box::new(stream.clone()), writer: Box::new(stream) }
+    let remote = stream.peer_addr().ok().map(|address| address.ip());
+    Connection { reader: Box::new(stream.clone()), writer: Box::new(stream), remote }
 }
 
 #[async_trait]

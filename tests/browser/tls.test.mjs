@@ -73,6 +73,11 @@ test("the dashboard and allowed sites work over https", async (t) => {
   await page.waitForURL((url) => others.includes(url.origin));
   await live(page);
   await value.waitFor();
+
+  const [secret] = await cluster.insist(2, "auth", "enable");
+  await page.getByLabel("Token", { exact: true }).fill(secret.trim());
+  await page.getByRole("button", { name: "Sign in" }).click();
+  await value.waitFor();
   assert.deepEqual(
     faults.filter((fault) => !fault.includes("Failed to load resource")),
     [],

@@ -1,8 +1,8 @@
 //! The connection of one client: HTTP/1.1 with keep-alive, opened again when it breaks. It is
 //! cheaper than the calls of the other subcommands, so that the servers are what is measured.
 
-use crate::cli::Failure;
 use crate::cli::trust::Trust;
+use crate::cli::{Endpoints, Failure};
 use async_std::net::TcpStream;
 use async_std::task;
 use futures_lite::{AsyncRead, AsyncWrite};
@@ -21,6 +21,7 @@ pub(super) struct Connection {
     base: String,
     /// The certificates, if the endpoint uses TLS.
     trust: Option<Trust>,
+    bearer: Option<header::HeaderValue>,
     sender: Option<SendRequest<Full<Bytes>>>,
 }
 
@@ -36,14 +37,22 @@ async fn begin(
 impl Connection {
     /// Creates a connection to an endpoint, `http[s]://HOST[:PORT][/PATH]`. It is opened by the
     /// first request.
-    pub(super) fn new(endpoint: &str, trust: &Trust) -> Self {
+    pub(super) fn new(endpoint: &str, cluster: &Endpoints) -> Self {
+        let (trust, bearer) = (&cluster.trust, cluster.bearer());
         let (scheme, rest) = endpoint.trim_end_matches('/').split_once("://").unwrap_or_default();
         let (trust, port) = if scheme == "https" { (Some(trust.clone()), 443) } else { (None, 80) };
         let (host, base) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
         // The last colon of an IPv6 address is inside its brackets.
         let has_port = host.rsplit_once(':').is_some_and(|(_, port)| !port.ends_with(']'));
         let address = if has_port { host.to_string() } else { format!("{host}:{port}") };
-        Self { address, host: host.to_string(), base: base.to_string(), trust, sender: None }
+        Self {
+            address,
+            host: host.to_string(),
+            base: base.to_string(),
+            trust,
+            bearer,
+            sender: None,
+        }
     }
 
     async fn sender(&mut self) -> Result<&mut SendRequest<Full<Bytes>>, Failure> {
@@ -75,13 +84,16 @@ impl Connection {
         path: &str,
         body: Bytes,
     ) -> Result<(), Failure> {
-        let request = Request::builder()
+        let mut request = Request::builder()
             .method(method)
             .uri(format!("{}{path}", self.base))
             .header(header::HOST, &self.host)
             .header(header::CONTENT_TYPE, "application/octet-stream")
             .body(Full::new(body))
             .map_err(|e| self.failure(e))?;
+        if let Some(bearer) = &self.bearer {
+            request.headers_mut().insert(header::AUTHORIZATION, bearer.clone());
+        }
         let sender = self.sender().await?;
         let answered = match sender.ready().await {
             Ok(()) => sender.send_request(request).await,
@@ -111,7 +123,7 @@ mod tests {
             ("http://[::1]:8700/", "[::1]:8700", "[::1]:8700", ""),
             ("http://proxy/copycat", "proxy:80", "proxy", "/copycat"),
         ] {
-            let made = Connection::new(endpoint, &Trust::default());
+            let made = Connection::new(endpoint, &Endpoints::default());
             assert_eq!((&*made.address, &*made.host, &*made.base), (address, host, base));
         }
     }

@@ -159,7 +159,7 @@ impl Bench {
     /// long as there are enough.
     fn connection(&self, number: usize) -> Connection {
         let urls = self.target.cluster.urls();
-        Connection::new(&urls[number % urls.len()], &self.target.cluster.trust)
+        Connection::new(&urls[number % urls.len()], &self.target.cluster)
     }
 
     async fn one(

@@ -21,7 +21,8 @@ const WRONG: u8 = 2;
                   lists them, Tab completes commands, flags, keys, members, sessions and locks, \
                   and Ctrl-D or `exit` ends the shell. Ctrl-C ends the command that \
                   runs.\n\nLines are kept in ~/.copycat_history, except those that begin with a \
-                  blank. Without a terminal, the lines of standard input are carried out, and the \
+                  blank or have --token. Without a terminal, the lines of standard input are \
+                  carried out, and the \
                   exit code is that of the last one.\n\nExamples:\n  copycat shell --endpoint \
                   http://127.0.0.1:8701\n  printf 'put a 1\\nget a\\n' | copycat shell"
 )]
@@ -121,7 +122,6 @@ impl Shell {
         let settings = Config::builder()
             .history_ignore_space(true)
             .completion_type(CompletionType::List)
-            .auto_add_history(true)
             .build();
         let mut editor: Editor<Completion, FileHistory> =
             Editor::with_config(settings).map_err(Failure::new)?;
@@ -136,6 +136,9 @@ impl Shell {
         loop {
             match editor.readline("copycat> ") {
                 Ok(line) => {
+                    if !line.contains("--token") {
+                        let _ = editor.add_history_entry(&line);
+                    }
                     if self.carry_out(&line).is_none() {
                         break;
                     }

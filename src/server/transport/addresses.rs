@@ -16,6 +16,8 @@ use std::sync::Arc;
 pub(super) struct Hints {
     /// The addresses that servers name for themselves, at most one more than there may be members.
     claimed: BTreeMap<ServerId, String>,
+    /// The number of times that any server has named its address.
+    claims: u64,
     /// The bootstrap list that this server was started with.
     listed: BTreeMap<ServerId, String>,
 }
@@ -34,6 +36,12 @@ impl Door {
             hints.claimed.retain(|id, _| configuration.members.contains_key(id));
         }
         hints.claimed.insert(id, address);
+        hints.claims += 1;
+    }
+
+    /// Returns a number that rises whenever a member connects.
+    pub(super) fn claims(&self) -> u64 {
+        self.lock().hints.claims
     }
 
     /// Returns the addresses at which a server may be, in the order in which they are to be tried.

@@ -148,11 +148,12 @@ impl Hall {
     }
 
     async fn receive(&self, stream: Connection, place: Place) -> io::Result<()> {
+        let remote = stream.remote.map(|address| address.to_string()).unwrap_or_default();
         let greeted = timeout(GREETING_TIMEOUT, async {
             let (mut stream, proof) = secured::accept(self.door.tls.as_ref(), stream).await?;
             Ok((frame::read_greeting(&mut stream.reader).await?, stream, proof))
         });
-        let (greeting, Connection { reader, writer }, proof) = place.keep(greeted).await?;
+        let (greeting, Connection { reader, writer, .. }, proof) = place.keep(greeted).await?;
         let reader = BufReader::with_capacity(READ_BUFFER, reader);
         match greeting {
             Greeting::Client(hello) => {
@@ -160,7 +161,7 @@ impl Hall {
                 drop(place);
                 let _open = Open::count(&self.door.monitor.clients);
                 let budget = &self.door.monitor.budgets.requests;
-                self.clients.serve(reader, writer, (&hello, ""), budget).await
+                self.clients.serve(reader, writer, (&hello, &remote), budget).await
             }
             Greeting::Peer(_) if !self.peers => {
                 Err(io::Error::other("a server at the address of the clients"))

@@ -26,6 +26,8 @@ const WRITE_BYTES: usize = 256 * 1024;
 const PIECE: usize = 2 * WRITE_BYTES;
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 const BACKOFF_LAST: Duration = Duration::from_secs(1);
+/// The interval at which a pause between two attempts is checked for news of the peer.
+const LOOK: Duration = Duration::from_millis(100);
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time for which a peer must be unreachable before this is logged. Servers that start together
 /// are not up at the same moment.
@@ -189,12 +191,18 @@ impl Link {
     async fn run(self) {
         let (mut backoff, mut ways, mut flaps) = (BACKOFF_FIRST, Vec::new(), 0);
         while !self.frames.is_closed() {
+            let claims = self.door.claims();
             self.look_up(&mut ways);
             if self.connect(&mut ways, &mut flaps).await {
                 backoff = BACKOFF_FIRST;
                 ways.iter_mut().for_each(|way| *way = Way::new(way.address.clone()));
             }
-            task::sleep(backoff).await;
+            // A server that has just connected may be this peer. It must not wait for its leader.
+            let until = clock::monotonic() + backoff;
+            task::sleep(BACKOFF_FIRST).await;
+            while clock::monotonic() < until && self.door.claims() == claims {
+                task::sleep(until.saturating_sub(clock::monotonic()).min(LOOK)).await;
+            }
             backoff = (backoff * 2).min(BACKOFF_LAST);
         }
         self.door.unreached.forget(self.id);
@@ -350,7 +358,7 @@ impl Link {
     /// is to be renewed, and false if the queue is closed.
     async fn transmit(&self, stream: Connection, address: &str, peer: Judged) -> io::Result<bool> {
         let pings = Pings::default();
-        let Connection { mut reader, mut writer } = stream;
+        let Connection { mut reader, mut writer, .. } = stream;
         let watch = async {
             let mut pongs = [0; 64];
             loop {

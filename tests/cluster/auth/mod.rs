@@ -4,6 +4,7 @@ mod audit;
 mod life;
 mod matrix;
 mod native;
+mod secured;
 
 use crate::harness::{Cluster, ask, json, wait_for};
 use copycat_testkit::http::Answer;
