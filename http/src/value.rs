@@ -74,21 +74,26 @@ async fn read(
         return Err(too_large().closing());
     };
     refuse_encodings(headers)?;
-    let mut bytes = Vec::new();
+    // Memory grows with the bytes that arrive, which the budget counts, and not with the announced
+    // length. A buffer that doubles would take twice that, and leave its smaller sizes behind.
+    const PIECE: usize = 16 * 1024;
+    let (mut full, mut last) = (Vec::new(), Vec::with_capacity(length.min(PIECE)));
     while let Some(frame) = body.frame().await {
-        let Ok(data) = frame.map_err(|e| broken(&e))?.into_data() else { continue };
-        if bytes.len() + data.len() > limit {
+        let Ok(mut data) = frame.map_err(|e| broken(&e))?.into_data() else { continue };
+        if full.len() * PIECE + last.len() + data.len() > limit {
             return Err(too_large().closing());
         }
-        // Memory grows with the bytes that arrive, which the budget counts, and not with the
-        // announced length.
-        let arrived = bytes.len() + data.len();
-        if arrived > bytes.capacity() && arrived <= length {
-            bytes.reserve_exact(length.min(2 * arrived) - bytes.len());
+        while last.len() + data.len() > PIECE {
+            last.extend_from_slice(&data.split_to(PIECE - last.len()));
+            full.push(std::mem::replace(&mut last, Vec::with_capacity(PIECE)));
         }
-        bytes.extend_from_slice(&data);
+        last.extend_from_slice(&data);
     }
-    Ok(bytes)
+    if full.is_empty() {
+        return Ok(last);
+    }
+    full.push(last);
+    Ok(full.concat())
 }
 
 /// Refuses ranges and encodings: they would change the meaning of the bytes, and are not stored.

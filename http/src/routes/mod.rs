@@ -366,7 +366,8 @@ fn within(share: &Share, response: Response, command: bool) -> Response {
         return response;
     }
     share.clear();
-    Problem::overloaded(NoRoom.to_string()).into_response()
+    // Each request that waits behind this one would be answered in full, and then refused.
+    Problem::overloaded(NoRoom.to_string()).closing().into_response()
 }
 
 fn panicked(command: bool, id: &HeaderValue) -> Response {
