@@ -160,6 +160,12 @@ fn queries() -> Vec<Vec<u8>> {
         Query::LockState { lock: b"l".to_vec(), most: 100 },
         Query::LockStates { after: Some(b"k".to_vec()), limit: 5 },
         Query::LockDelay { session: 1 },
+        Query::Changes(crate::store::Follow {
+            range: KeyRange::default(),
+            after: Some(1),
+            limit: 10,
+            values: true,
+        }),
     ];
     all.iter().map(encode_operation).collect()
 }

@@ -59,6 +59,7 @@ impl Kind {
         let waits = || query.split('&').any(|pair| pair.starts_with("wait="));
         Some(match first {
             "kv" | "locks" if waits() => Self::Wait,
+            "changes" => Self::Wait,
             "sessions" if rest.ends_with("/events") => Self::Wait,
             "kv" | "locks" | "sessions" if read => Self::Read(asked(query)),
             "queries" => Self::Read(Consistency::Linearizable),

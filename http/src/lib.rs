@@ -83,6 +83,7 @@ pub use backend::{
     SessionInfo, SessionPage, SessionView, Setting, SnapshotTaken, Stages, Target, Told,
     Unanswered, WaiterState, Watched, WatchedLock,
 };
+pub use backend::{ChangeKind, Changes, Follow, KeyChange};
 pub use config::HttpConfig;
 pub use duration::parse_duration;
 pub use serve::serve;

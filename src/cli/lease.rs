@@ -145,11 +145,6 @@ impl Lease {
         });
     }
 
-    /// Returns the keep-alive interval for a session on which nothing time-critical depends.
-    pub(super) fn usual_interval(&self) -> Duration {
-        self.timeout / 3
-    }
-
     fn keep_on(&self, interval: Duration, alive: &impl Fn()) -> Option<String> {
         let path = format!("/v1/sessions/{}/keep-alive", self.session);
         let call = Call::new("POST", &path);
@@ -172,18 +167,6 @@ impl Lease {
                 }
                 Ok(_) | Err(_) => due = pauses.next().min(interval),
             }
-        }
-    }
-
-    /// Asks for events about keys. Returns the index after which they are reported.
-    pub(super) fn watch(&self, what: &Value, until: Instant) -> Result<u64, Failure> {
-        let path = format!("/v1/sessions/{}/watches", self.session);
-        let body = Some(what.to_string().into_bytes());
-        let call = Call { body, ..Call::new("POST", &path) };
-        let answer = self.client.insist(&call, ATTEMPT, until)?;
-        match answer.json()?["watch"].as_u64() {
-            Some(index) if matches!(answer.status, 200 | 201) => Ok(index),
-            _ => Err(answer.failure()),
         }
     }
 

@@ -82,6 +82,11 @@ pub(super) struct Tuning {
         default_value_t = copycat_storage::Options::default().segment_size,
           value_parser = clap::value_parser!(u32).range(2 * 1024 * 1024..=1024 * 1024 * 1024))]
     segment_size: u32,
+    /// Memory for the latest changes of keys in bytes, from which clients can follow them
+    #[arg(long, env = "COPYCAT_CHANGES", value_name = "BYTES",
+        default_value_t = copycat::store::CHANGES_BYTES,
+        value_parser = clap::value_parser!(u64).range(64 * 1024..))]
+    changes: u64,
     /// Host name that HTTP requests may use, in addition to this server's addresses
     #[arg(long, env = "COPYCAT_ALLOW_HOST", value_delimiter = ',',
         value_parser = addresses::host_name)]
@@ -238,6 +243,7 @@ impl Tuning {
             .apply(server)
             .durability(self.durability)
             .segment_size(self.segment_size)
+            .changes(self.changes)
             .auto_replace(self.auto_replace)
             .http_limits(limits);
         let server = match self.hold_level {

@@ -26,6 +26,7 @@ pub enum Code {
     EventsGap,
     SessionExpired,
     FeedTrimmed,
+    ChangesTrimmed,
     VersionMismatch,
     LockTokenStale,
     ValueTooLarge,
@@ -132,6 +133,9 @@ impl Code {
                 "The requested part of the feed is no longer kept, or never existed on this \
                  server.",
             ),
+            Self::ChangesTrimmed => {
+                (410, "changes_trimmed", "The requested changes are no longer kept.")
+            }
             Self::VersionMismatch => {
                 (412, "version_mismatch", "The key's version is not the one that was named.")
             }

@@ -2,6 +2,7 @@
 //! The bytes are those of 0.1.0, and later releases only add to them. A change to existing bytes
 //! makes old logs unreadable.
 
+use crate::changes::{ChangeKind, Changes, Follow, KeyChange};
 use crate::entries::{DEFAULT_WINDOW_MS, KeepAlive, Keyed, Limits, Register, Unregister};
 use crate::keys::{
     Answer, Command, Condition, Event, Item, Listed, Listing, Operation, OperationOutput, Output,
@@ -304,6 +305,7 @@ fn queries() -> Vec<Query> {
         Query::LockState { lock: text("l"), most: 100 },
         Query::LockStates { after: Some(text("l")), limit: 10 },
         Query::LockDelay { session: 4 },
+        Query::Changes(Follow { range: range(), after: Some(7), limit: 10, values: true }),
     ]
 }
 
@@ -325,6 +327,17 @@ fn answers() -> Vec<Answer> {
         Answer::LockState { lock: Some(lock_state()), changed: 7 },
         Answer::LockStates { locks: vec![lock_state()], next: Some(text("l")) },
         Answer::LockDelay(300),
+        Answer::Changes(Changes::Page {
+            changes: vec![KeyChange {
+                index: 8,
+                kind: ChangeKind::Replaced,
+                key: text("k"),
+                version: 8,
+                value: Some((text("v").into(), "t".into())),
+            }],
+            through: Some(9),
+        }),
+        Answer::Changes(Changes::Trimmed { oldest: 7 }),
     ]
 }
 

@@ -1,6 +1,7 @@
 //! Commands, queries and events of the store. They are in the log and on the wire: only ever add
 //! variants at the end.
 
+use crate::changes::{Changes, Follow};
 use crate::ids::SessionId;
 use crate::locks::{LockHolder, LockMode, LockPlace, LockState, LockValue, LockView, Permits};
 use crate::ranges::{KeyRange, Scan};
@@ -789,6 +790,8 @@ pub enum Query {
         /// The session.
         session: SessionId,
     },
+    /// Returns the latest changes of the keys in a range.
+    Changes(Follow),
 }
 
 impl Query {
@@ -817,6 +820,7 @@ impl Query {
             | Self::Place { .. } => 1,
             Self::Scan(_)
             | Self::Count { .. }
+            | Self::Changes(_)
             | Self::LockState { .. }
             | Self::LockStates { .. }
             | Self::LockDelay { .. } => 3,
@@ -936,4 +940,6 @@ pub enum Answer {
     },
     /// The lock delay of the session in milliseconds; 0 if it has none.
     LockDelay(u64),
+    /// Changes of keys.
+    Changes(Changes),
 }

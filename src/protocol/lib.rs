@@ -4,6 +4,7 @@
 //! API, the client. The encoding of types on the wire or in the log never changes: new variants and
 //! fields come last, and tests pin the bytes of the existing ones.
 
+pub mod changes;
 pub mod code;
 pub mod codec;
 pub mod entries;

@@ -4,7 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 /// The keys that begin with a prefix and lie between two bounds. By default, all keys.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct KeyRange {
     /// The prefix; empty for all keys.
     #[serde(with = "serde_bytes")]
@@ -21,6 +21,20 @@ impl KeyRange {
     #[must_use]
     pub fn of_prefix(prefix: Vec<u8>) -> Self {
         Self { prefix, ..Self::default() }
+    }
+
+    /// Creates the range that contains only this key.
+    #[must_use]
+    pub fn of_key(key: Vec<u8>) -> Self {
+        Self { end: Some([key.as_slice(), &[0]].concat()), ..Self::of_prefix(key) }
+    }
+
+    /// Returns whether a key is in the range.
+    #[must_use]
+    pub fn contains(&self, key: &[u8]) -> bool {
+        key.starts_with(&self.prefix)
+            && key >= self.start.as_slice()
+            && self.end.as_deref().is_none_or(|end| key < end)
     }
 
     /// Returns whether the range has no other bound than its prefix. Commands of the first feature

@@ -8,6 +8,7 @@
 //! - A session without keys, watches, locks and a lock delay has no part.
 
 mod bounds;
+mod changes;
 mod list;
 mod locks;
 mod rehearsal;
@@ -17,6 +18,8 @@ mod snapshot;
 mod updates;
 mod watches;
 
+pub use changes::{ANY_KEY, CHANGES_BYTES};
+pub use copycat_protocol::changes::{ChangeKind, Changes, Follow, KeyChange};
 pub use copycat_protocol::keys::{
     Answer, Command, Condition, Event, Item, Listed, Listing, Operation, OperationOutput, Output,
     Predicate, Query, Target,
@@ -189,6 +192,7 @@ impl Sizes {
 pub struct Store {
     keys: Keys,
     removed: Removed,
+    changes: Local<changes::Window>,
     locks: OrdMap<Vec<u8>, Lock>,
     /// The locks that nobody has any more.
     freed: Local<Removed>,
@@ -256,6 +260,7 @@ impl Store {
             session,
         });
         self.watches.tell(&key, &Change::Put { record: &record, created }, context);
+        self.changes.0.note(&key, &Change::Put { record: &record, created }, context);
         self.sizes.add(&record);
         if let Some(there) = there {
             let before = std::mem::replace(there, record);
@@ -305,6 +310,7 @@ impl Store {
         let Some((key, record)) = self.keys.remove_with_key(key) else { return };
         context.touch(&[b"k", &key]);
         self.watches.tell(&key, change, context);
+        self.changes.0.note(&key, change, context);
         self.forget(&key, &record, 0, context);
         self.removed.note(key, context.index());
     }
@@ -690,7 +696,8 @@ impl StateMachine for Store {
     }
 
     fn install(&mut self, reader: &mut SnapshotReader<'_>) -> Result<(), SnapshotError> {
-        *self = snapshot::read(reader)?;
+        let changes = Local(self.changes.0.restarted(reader.index()));
+        *self = Self { changes, ..snapshot::read(reader)? };
         Ok(())
     }
 
@@ -703,6 +710,7 @@ impl StateMachine for Store {
                 None => Answer::Value { item: None, changed: self.removed.last(&key) },
             },
             Query::List(listing) => self.list(listing),
+            Query::Changes(follow) => Answer::Changes(self.changes.0.page(&follow)),
             Query::Scan(scan) => self.scan(scan),
             Query::Count { range, from } => self.count(&range, from),
             Query::Lock { lock } => {

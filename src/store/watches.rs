@@ -8,6 +8,7 @@ use super::{Record, Store};
 use copycat_engine::SessionId;
 use copycat_engine::machine::Context;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Maximum total size of the events of one entry, in bytes, up to which they carry values. Each
 /// session that wants the value gets a copy, so one large value could otherwise take all memory.
@@ -31,7 +32,7 @@ pub(super) struct Watches {
 
 /// A change of a key.
 pub(super) enum Change<'a> {
-    Put { record: &'a Record, created: bool },
+    Put { record: &'a Arc<Record>, created: bool },
     Delete { version: u64 },
     Expire { version: u64 },
 }

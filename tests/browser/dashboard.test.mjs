@@ -493,11 +493,6 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
 
   test("key changes are tailed, each once", async () => {
     const { page, faults } = await look(2, "#/tail?source=keys&prefix=tailed%2F");
-    await until("the tail's session", async () =>
-      (await cluster.get(2, "/v1/sessions?limit=1000")).sessions.some(
-        (s) => s.name === "dashboard: live tail",
-      ),
-    );
     await until("the first event", async () => {
       await cluster.put("tailed/first", "x");
       return page.getByRole("gridcell", { name: "tailed/first" }).count();
@@ -513,13 +508,6 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
     await page.evaluate(() => {
       location.hash = "#/overview";
     });
-    await until(
-      "the tail's session to be over",
-      async () =>
-        !(await cluster.get(2, "/v1/sessions?limit=1000")).sessions.some(
-          (s) => s.name === "dashboard: live tail",
-        ),
-    );
     assert.deepEqual(faults, []);
   });
 

@@ -285,7 +285,7 @@ fn watch_prints_a_line_an_event() {
     );
     assert_eq!(said.out, expected);
 
-    // A watch that is stopped closes its session. Its JSON output contains the index.
+    // A watch needs no session. Its JSON output contains the index.
     wait_for("three events", || (one.out().lines().count() == 3).then_some(()));
     one.signal(Signal::TERM);
     let said = one.said();
@@ -303,13 +303,8 @@ fn watch_prints_a_line_an_event() {
     );
     assert_eq!(sessions(http), Vec::<Value>::new());
 
-    // A watch that loses its session reports this and continues with a new one.
-    let lost = start(&["w/c"]);
-    let session = sessions(http)[0]["session"].to_string();
-    assert!(run(server, &["session", "close", &session]).status.success());
-    wait_for("word of it", || lost.err().contains("may have been missed").then_some(()));
-    let version = put("/v1/kv/w/c", b"");
-    wait_for("the event", || (lost.out() == format!("put w/c {version}\n")).then_some(()));
+    let resumed = run(server, &["watch", "w/a", "--after", &first.to_string(), "--count", "1"]);
+    assert_eq!(resumed.out, format!("put w/a {second}\n"));
     assert_eq!(copycat(&["watch"]).status.code(), Some(2));
 }
 

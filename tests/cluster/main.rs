@@ -6,11 +6,13 @@
 
 mod api;
 mod backup;
+mod changes;
 mod chaos;
 mod cli;
 mod cli_sessions;
 mod commands;
 mod compaction;
+mod coordination;
 mod damage;
 mod dev;
 mod disks;
@@ -28,6 +30,7 @@ mod handmade;
 mod harness;
 mod hostile;
 mod hosts;
+mod insistent;
 mod level;
 mod load;
 mod lock_jobs;

@@ -33,7 +33,7 @@ fn wait_for_events(server: SocketAddr, count: usize) -> Vec<TcpStream> {
 }
 
 /// Returns the number of puts per second, measured over `time`.
-fn rate(servers: &[SocketAddr], name: &str, time: Duration) -> f64 {
+pub fn rate(servers: &[SocketAddr], name: &str, time: Duration) -> f64 {
     let begin = Instant::now();
     let load = Load::start(name, 16, servers);
     thread::sleep(time);

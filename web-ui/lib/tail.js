@@ -1,7 +1,6 @@
-// Live events: of this server's feed, of keys (through a session of its own), and of the log. Gaps
-// are reported.
+// Live events: of this server's feed, of keys, and of the log. Gaps are reported.
 
-import { Problem, ask, get, nameOf, named, unpercent } from "./api.js";
+import { Problem, ask, get, named } from "./api.js";
 import { isOfElections, sentence } from "./events.js";
 
 /** Maximum number of rows that are kept. */
@@ -47,8 +46,6 @@ export function gapRow(id, text) {
   return { id: `gap ${id}`, time: null, what: "gap", text, index: "", data: null };
 }
 
-/** Session timeout of a tail. The session outlives its page by at most this time. */
-const TIMEOUT = "15s";
 /**
  * Interval of the polls in milliseconds, and the shorter one while there are events. A stream or a
  * long poll would occupy one of six connections.
@@ -56,82 +53,43 @@ const TIMEOUT = "15s";
 const EVERY = 1000;
 const SOON = 250;
 
-/** Returns a watch of keys that begin with these bytes. @param {string} prefix as in a URL */
-function watchOf(prefix) {
-  if (prefix === "") return { prefix, all: true, values: false };
-  const { text, isText } = nameOf(unpercent(prefix));
-  return isText
-    ? { prefix: text, values: false }
-    : { prefix: text, prefix_encoding: "base64", values: false };
-}
-
 /**
- * Reports changes of the keys with a prefix, through a session and a watch, until it is stopped.
+ * Reports changes of the keys with a prefix, until it is stopped.
  * @param {string} prefix as in a URL
  * @param {(rows: Row[]) => void} onRows
  * @param {(text: string) => void} onEnd
  * @param {AbortSignal} signal
  */
 export async function watchKeys(prefix, onRows, onEnd, signal) {
-  const json = { "Content-Type": "application/json" };
-  const begun = await ask({
-    method: "POST",
-    path: "/v1/sessions",
-    headers: json,
-    body: JSON.stringify({ timeout: TIMEOUT, name: "dashboard: live tail" }),
-  });
-  const { session } = begun.json;
-  const over = () =>
-    void ask({ method: "DELETE", path: `/v1/sessions/${session}` }).catch(() => {});
-  if (signal.aborted) return over();
-  signal.addEventListener("abort", over, { once: true });
-  await ask({
-    method: "POST",
-    path: `/v1/sessions/${session}/watches`,
-    headers: json,
-    body: JSON.stringify(watchOf(prefix)),
-  });
-  let seen = 0;
+  const path = `/v1/changes?prefix=${prefix}&values=none`;
+  let seen = (await get(path)).index;
   while (!signal.aborted) {
-    // The poll acknowledges the events received so far, and keeps the session alive.
-    const call = {
-      path: `/v1/sessions/${session}/events?wait=0s${seen ? `&after=${seen}` : ""}`,
-      headers: { "Copycat-Session": String(session) },
-    };
+    const call = { path: seen === null ? path : `${path}&after=${seen}` };
     const got = await ask(call, { signal }).catch((e) => e);
     if (signal.aborted) return;
-    const batches = got.json?.batches || [];
-    if (got instanceof Problem && got.body.outcome !== "unknown" && !got.body.retryable) {
-      return onEnd(`The tail's session is over (${got.code.replaceAll("_", " ")}).`);
+    if (got instanceof Problem && got.code === "changes_trimmed") {
+      onRows([gapRow(String(seen), `changes after ${seen} came too fast and are left out`)]);
+      seen = null;
+    } else if (got instanceof Problem && got.body.outcome !== "unknown" && !got.body.retryable) {
+      return onEnd(`The tail has ended (${got.code.replaceAll("_", " ")}).`);
     }
-    for (const batch of batches.filter((/** @type {any} */ b) => b.index > seen)) {
-      onRows(rowsOf(batch, seen));
-      seen = batch.index;
-    }
-    await new Promise((done) => setTimeout(done, batches.length ? SOON : EVERY));
+    const changes = got.json?.changes || [];
+    if (changes.length) onRows(changes.map(changeRow));
+    seen = got.json?.index ?? seen;
+    await new Promise((done) => setTimeout(done, changes.length ? SOON : EVERY));
   }
 }
 
-/** @param {any} batch @param {number} seen index of the last batch received */
-function rowsOf(batch, seen) {
-  const rows = [];
-  // Each batch names the previous one, which reveals gaps.
-  if (seen && batch.previous !== seen)
-    rows.push(
-      gapRow(String(batch.index), `changes between ${seen} and ${batch.previous} were missed`),
-    );
-  batch.events.forEach((/** @type {any} */ e, /** @type {number} */ i) => {
-    const name = e.key === undefined ? named(e, "lock") : named(e, "key");
-    rows.push({
-      id: `${batch.index} ${i}`,
-      time: Date.now(),
-      what: e.type.replaceAll("_", " "),
-      text: name.text,
-      index: String(batch.index),
-      data: e,
-    });
-  });
-  return rows;
+/** @param {any} change @param {number} place in its page @returns {Row} */
+function changeRow(change, place) {
+  return {
+    id: `${change.index} ${place}`,
+    time: Date.now(),
+    what: change.type,
+    text: named(change, "key").text,
+    index: String(change.index),
+    data: change,
+  };
 }
 
 /**

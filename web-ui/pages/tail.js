@@ -42,12 +42,7 @@ export default function Tail({ live }) {
   );
   const calls = {
     cluster: { path: "/v1/cluster/events", headers: { Accept: "text/event-stream" } },
-    keys: {
-      method: "POST",
-      path: "/v1/sessions",
-      headers: { "Content-Type": "application/json" },
-      body: '{"timeout":"15s"}',
-    },
+    keys: { path: `/v1/changes?prefix=${prefix}`, headers: { Accept: "text/event-stream" } },
     log: { path: "/v1/log/entries?limit=200" },
   };
   const columns = [

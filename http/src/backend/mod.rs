@@ -7,6 +7,7 @@ mod sessions;
 mod snapshots;
 
 pub use cluster::{ClusterEvent, EntryView, Feed};
+pub use copycat_protocol::changes::{ChangeKind, Changes, Follow, KeyChange};
 pub use copycat_protocol::keys::{
     Answer, Command, Condition, Event, Item, Listed, Listing, Operation, OperationOutput, Output,
     Predicate, Query, Target,
@@ -88,6 +89,14 @@ pub trait Keys: Send + Sync {
         wait: Duration,
         read: Read,
     ) -> Result<Reply<Watched>, Refusal>;
+    /// Returns changes of keys as soon as there are any, or an empty page after `wait`. `read` sets
+    /// the consistency of the first read.
+    async fn changes(
+        &self,
+        follow: Follow,
+        wait: Duration,
+        read: Read,
+    ) -> Result<Reply<Changes>, Refusal>;
     /// Waits until a lock gets or loses a holder, or a holder changes its value, at an index above
     /// `after`. Without `after`, waits until a session holds the lock. `wait` and `read` are those
     /// of [`watch`](Self::watch).

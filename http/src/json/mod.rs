@@ -2,6 +2,7 @@
 //! inside the cluster can change without them.
 
 mod answers;
+mod changes;
 mod command;
 mod cond;
 mod dashboard;
@@ -27,6 +28,7 @@ mod view;
 pub(crate) use answers::{
     CommandAnswer, CommandOutput, Names, QueryAnswer, TransactionAnswer, results,
 };
+pub(crate) use changes::ChangePage;
 pub(crate) use command::{CommandRequest, Query, QueryRequest, Transaction, Watch};
 pub(crate) use dashboard::{Dashboard, DashboardDelta, DashboardState};
 pub(crate) use events::{Batch, Events, FeedEvent, FeedPage};

@@ -133,6 +133,7 @@ pub(super) fn schema() -> Value {
             "configuration": { "type": "integer", "description": "The index of the configuration \
                 as it is now." },
             "resume": { "type": "integer", "description": "Behind which number to go on." },
+            "oldest": { "type": "integer", "description": "Changes after this index are kept." },
             "holders": {
                 "type": "array",
                 "items": { "$ref": "#/components/schemas/Holder" },

@@ -52,6 +52,10 @@ pub(super) fn query(name: &str, operation: &str) -> Value {
 
 fn of_keys(name: &str, operation: &str) -> Option<Meaning> {
     Some(match (name, operation) {
+        ("key", "poll_changes") => (
+            "Only this key; not together with `prefix`, `start` or `end`.",
+            json!({ "type": "string", "minLength": 1, "maxLength": 4096 }),
+        ),
         ("key", _) => (
             "The key, for clients that would fold it in a path.",
             json!({ "type": "string", "minLength": 1, "maxLength": 4096 }),
@@ -125,6 +129,11 @@ fn of_pages(name: &str, operation: &str) -> Option<Meaning> {
         ("limit", "delete_keys") => {
             ("At most this many keys; 10,000 if left out.", between(1, 10_000))
         }
+        ("limit", "poll_changes") => (
+            "The page ends with the index at which it has this many changes, 1,000 if left out, \
+             or 1 MiB.",
+            between(1, 1000),
+        ),
         ("limit", "get_history") => {
             ("At most this many points; all that there are if left out.", between(1, 600))
         }
@@ -162,11 +171,24 @@ fn of_waits(name: &str, operation: &str) -> Option<Meaning> {
              `Idempotency-Key` to half of the time for which keys are kept.",
             duration(),
         ),
-        ("wait", "poll_events" | "poll_feed") => (
+        ("wait", "poll_events" | "poll_feed" | "poll_changes") => (
             "How long to be held until there is something, at most 5m; not at all if left out. The \
              answer's `Copycat-Wait` tells a shorter wait that was used.",
             duration(),
         ),
+        ("wait", "list_keys") => (
+            "How long to be held until a key of the list changes after the index `after`, or, \
+             without `after`, until the list has a key; at most 5m. A wait with `after` that \
+             times out is a 304, with `Copycat-Index` to go on from.",
+            duration(),
+        ),
+        ("after", "list_keys") => (
+            "With `wait`: the `index` of the list, or the version of the key, that the caller has.",
+            number(),
+        ),
+        ("after", "poll_changes") => {
+            ("Only changes above this index; from now on if left out.", number())
+        }
         ("wait", "get_lock") => (
             "How long to be held until the lock changes hands, or a holder its value, behind the \
              version that `If-None-Match` or `after` names, or, without either, until a session \

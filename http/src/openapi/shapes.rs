@@ -20,6 +20,7 @@ pub(super) fn all(has_keys: bool) -> Value {
     add::<json::Count>(&mut schemas);
     add::<json::Key<'_>>(&mut schemas);
     add::<json::Page<'_>>(&mut schemas);
+    add::<json::ChangePage<'_>>(&mut schemas);
     add::<json::Transaction>(&mut schemas);
     add::<json::TransactionAnswer<'_>>(&mut schemas);
     add::<json::CommandRequest>(&mut schemas);

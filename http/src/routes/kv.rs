@@ -48,7 +48,7 @@ pub(crate) const READ_NAMED: &[&str] = &[
     "timeout",
 ];
 /// Parameters that need `key`.
-const OF_ONE: &[&str] = &["meta", "wait", "after", "add", "touch"];
+const OF_ONE: &[&str] = &["meta", "add", "touch"];
 /// Parameters that exclude `key`.
 const OF_MANY: &[&str] = &[
     "prefix",

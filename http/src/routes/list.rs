@@ -1,13 +1,15 @@
 //! `GET /v1/kv?prefix=…`: keys in order, page by page, or all of them line by line.
 
 use super::listing::Listing;
-use super::{InFlight, Shared, accept, count, stamped, stream};
+use super::{App, InFlight, Shared, accept, count, item, stamped, stream, wait};
+use crate::backend::{Changes, Consistency, Follow, Read, Reply, Scan};
 use crate::json;
 use crate::params::Params;
 use crate::problem::Problem;
 use crate::scan::{self, Wanted};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
+use std::time::Duration;
 
 pub(super) async fn list(
     app: &Shared,
@@ -15,6 +17,57 @@ pub(super) async fn list(
     request: &Asked<'_>,
 ) -> Result<Response, Problem> {
     let read = params.read(request.headers)?;
+    let (after, Some(asked)) = (params.number("after")?, params.wait()?) else {
+        if params.bytes("after").is_some() {
+            return Err(Problem::bad_request("after", "needs wait"));
+        }
+        return at_once(app, params, request, read).await;
+    };
+    if params.flag("count")? {
+        count::check(params)?;
+    }
+    let used = asked.min(app.config.wait);
+    let (changed, from) = hold(app, Wanted::parse(params)?, after, used, read).await?.split();
+    let mut response = if changed || after.is_none() {
+        let read = Read { consistency: Consistency::Sequential, index: from.index, ..read };
+        at_once(app, params, request, read).await?
+    } else {
+        item::not_modified(None, &from)
+    };
+    wait::tell(&mut response, asked, used);
+    Ok(response)
+}
+
+/// Waits until a key in the range changes above `after` or, without `after`, until there is a key.
+/// Returns false if the wait timed out.
+async fn hold(
+    app: &App,
+    scan: Scan,
+    mut after: Option<u64>,
+    wait: Duration,
+    read: Read,
+) -> Result<Reply<bool>, Problem> {
+    let range = scan.range.clone();
+    if after.is_none() {
+        let found = Listing(Scan { limit: 1, values: false, ..scan }).read(app, read).await?;
+        if !found.items.is_empty() {
+            return Ok(found.from.with(true));
+        }
+        after = Some(found.from.index);
+    }
+    let follow = Follow { range, after, limit: 1, values: false };
+    let reply = app.keys()?.changes(follow, wait, read).await.map_err(Problem::of_query)?;
+    // Changes that are no longer kept may have been in the range.
+    let is_same = matches!(&reply.output, Changes::Page { changes, .. } if changes.is_empty());
+    Ok(reply.with(!is_same))
+}
+
+async fn at_once(
+    app: &Shared,
+    params: &Params,
+    request: &Asked<'_>,
+    read: Read,
+) -> Result<Response, Problem> {
     if params.flag("count")? {
         count::check(params)?;
         let range = scan::range_of(params).map_err(scan::refused)?;

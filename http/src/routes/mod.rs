@@ -2,6 +2,7 @@
 
 mod accept;
 mod admission;
+pub(crate) mod changes;
 pub(crate) mod cluster;
 pub(crate) mod commands;
 mod compress;
@@ -295,6 +296,7 @@ fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
         ("/v1/snapshots", post(snapshots::take)),
         (snapshots::LATEST, get(snapshots::latest)),
         ("/v1/kv", any(kv::by_query)),
+        (changes::PATH, get(changes::changes)),
         ("/v1/transactions", post(commands::transactions)),
         ("/v1/commands", post(commands::commands)),
         (queries::PATH, post(queries::queries)),
@@ -316,8 +318,13 @@ fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
 /// Returns true if a path is about keys or locks. A server with another state machine has none of
 /// these.
 pub(crate) fn is_of_keys(path: &str) -> bool {
-    const OF_KEYS: [&str; 4] =
-        ["/v1/kv", "/v1/transactions", "/v1/locks", "/v1/sessions/{session}/watches"];
+    const OF_KEYS: [&str; 5] = [
+        "/v1/kv",
+        changes::PATH,
+        "/v1/transactions",
+        "/v1/locks",
+        "/v1/sessions/{session}/watches",
+    ];
     OF_KEYS.iter().any(|of| path.starts_with(of))
 }
 

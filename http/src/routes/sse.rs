@@ -31,9 +31,11 @@ pub(super) fn message(id: u64, event: &str, data: &impl Serialize) -> Vec<u8> {
 /// has no id: a client that reconnects continues after the last id that it has.
 pub(super) fn ending(problem: &Problem) -> Vec<u8> {
     let event = match problem.code() {
-        code @ (Code::SessionExpired | Code::Superseded | Code::EventsGap | Code::FeedTrimmed) => {
-            code.name()
-        }
+        code @ (Code::SessionExpired
+        | Code::Superseded
+        | Code::EventsGap
+        | Code::FeedTrimmed
+        | Code::ChangesTrimmed) => code.name(),
         _ => "error",
     };
     format!("event: {event}\ndata: {}\n\n", problem.json()).into_bytes()

@@ -42,6 +42,7 @@ pub(super) async fn run(stream: TcpStream, api: Api, place: Place) {
         let (api, watched) = (api.clone(), watched.clone());
         // Set before hyper reads on, which it does before it first polls the future below.
         watched.doubted.store(matters(&request), Ordering::Relaxed);
+        let request = super::detach::detached(request);
         async move {
             watched.unread.store(false, Ordering::Relaxed);
             watched.owed.begin();

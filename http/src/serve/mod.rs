@@ -3,6 +3,7 @@
 
 mod body;
 mod connection;
+mod detach;
 mod owed;
 mod refusal;
 mod stream;

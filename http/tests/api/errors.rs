@@ -46,7 +46,7 @@ fn parameters_must_be_known_and_unique() {
         server.get(&format!("/v1/kv/a?{of_many}")).bad(name);
         server.get(&format!("/v1/kv?key=a&{of_many}")).bad(name);
     }
-    for of_one in ["meta", "wait=1s", "after=1"] {
+    for of_one in ["meta", "after=1"] {
         server
             .get(&format!("/v1/kv?prefix=a&{of_one}"))
             .bad(of_one.split('=').next().expect("a name"));

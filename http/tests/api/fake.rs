@@ -13,6 +13,7 @@ use copycat_http::{
     SegmentView, ServerView, SessionPage, SessionView, Setting, SettingsView, SnapshotTaken,
     SnapshotView, Stages, Unanswered, Watched, WatchedLock, serve,
 };
+use copycat_http::{Changes, Follow};
 use futures_lite::{StreamExt, stream};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
@@ -152,6 +153,23 @@ impl Keys for Fake {
             }
             task::sleep(STEP).await;
         }
+    }
+
+    async fn changes(
+        &self,
+        follow: Follow,
+        _: Duration,
+        read: Read,
+    ) -> Result<Reply<Changes>, Refusal> {
+        let mut state = self.state();
+        state.failing().map_or(Ok(()), Err)?;
+        // A window that keeps nothing. Tests with real servers cover the rest.
+        let oldest = state.changed.values().copied().max().unwrap_or(0);
+        let output = match follow.after {
+            Some(after) if after < oldest => Changes::Trimmed { oldest },
+            _ => Changes::Page { changes: Vec::new(), through: None },
+        };
+        Ok(Reply { consistency: Some(read.consistency), ..state.answer(output) })
     }
 
     async fn watch_lock(

@@ -1,10 +1,11 @@
 //! Keys and locks over HTTP. Requests are converted into commands and queries of the store.
 
+use super::followers::Followers;
 use crate::engine::machine::{Topic, decode_operation};
 use crate::engine::{Configuration, ConfigurationError};
 use crate::server::clock;
 use crate::server::port::Typed;
-use crate::store::Store;
+use crate::store::{Changes, Follow, Store};
 use async_std::future;
 use async_trait::async_trait;
 use copycat_http::{
@@ -20,11 +21,12 @@ const SHOWN: u64 = 100;
 /// The backend for keys and locks.
 pub(super) struct StoreKeys {
     pub(super) port: Typed<Store>,
+    pub(super) followers: Followers,
 }
 
 impl StoreKeys {
     pub(super) fn new(port: Typed<Store>) -> Self {
-        Self { port }
+        Self { followers: Followers::new(port.clone()), port }
     }
 
     /// Returns a session's locks and ephemeral keys.
@@ -77,7 +79,7 @@ impl Keys for StoreKeys {
 
     async fn query(&self, query: Query, read: Read) -> Result<Reply<Answer>, Refusal> {
         if let Query::LockState { .. } | Query::LockStates { .. } = &query {
-            let (reply, found) = self.look_at_locks(&query, read).await?;
+            let (reply, found) = self.look_anywhere(&query, read).await?;
             return Ok(reply.with(found));
         }
         // The leader may be of the previous release, which could only call it malformed.
@@ -90,6 +92,15 @@ impl Keys for StoreKeys {
         }
         let (reply, found) = self.port.look(&query, read).await?;
         Ok(reply.with(found))
+    }
+
+    async fn changes(
+        &self,
+        follow: Follow,
+        wait: Duration,
+        read: Read,
+    ) -> Result<Reply<Changes>, Refusal> {
+        self.follow(follow, wait, read).await
     }
 
     async fn watch_lock(

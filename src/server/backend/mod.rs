@@ -1,7 +1,9 @@
 //! The backend of the HTTP API. It converts requests into those of the port, and views into JSON
 //! structures.
 
+mod changes;
 mod feed;
+mod followers;
 mod keys;
 mod locks;
 mod machine;

@@ -10,9 +10,9 @@ use copycat_http::{Consistency, Read, Refusal, Reply, WatchedLock};
 use std::time::Duration;
 
 impl StoreKeys {
-    /// Answers a query about everything of locks. A leader that runs the release before does not
+    /// Answers a query of the latest feature level. A leader of the release before does not
     /// know it. Then this server answers it itself, from a state that has all that the leader has.
-    pub(super) async fn look_at_locks(
+    pub(super) async fn look_anywhere(
         &self,
         query: &Query,
         read: Read,
@@ -48,7 +48,7 @@ impl StoreKeys {
         );
         let mut read = read;
         loop {
-            let (seen, answer) = self.look_at_locks(&brief, read).await?;
+            let (seen, answer) = self.look_anywhere(&brief, read).await?;
             let Answer::LockState { lock, changed: version } = answer else {
                 return Err(Refusal::Internal);
             };
@@ -65,7 +65,7 @@ impl StoreKeys {
                 return Ok(seen.with(WatchedLock { lock, version, changed }));
             }
             let own = Read { consistency: Consistency::Sequential, index: seen.index, ..read };
-            let (last, answer) = self.look_at_locks(&whole, own).await?;
+            let (last, answer) = self.look_anywhere(&whole, own).await?;
             let Answer::LockState { lock, changed: version } = answer else {
                 return Err(Refusal::Internal);
             };

@@ -1,7 +1,7 @@
 //! The HTTP API of a server: its settings in the builder, and its start.
 
 use super::Builder;
-use crate::engine::machine::StateMachine;
+use crate::engine::machine::{MachineType, StateMachine};
 use crate::server::backend::ServerBackend;
 use crate::server::descriptors::Descriptors;
 use crate::server::plan::Serve;
@@ -80,6 +80,13 @@ impl<M: StateMachine> Builder<M> {
 }
 
 impl Builder<Store> {
+    /// Sets the size in bytes of this server's window of changes, from which `/v1/changes` is
+    /// answered. The default is 64 MiB.
+    pub fn changes(mut self, bytes: u64) -> Self {
+        self.machine = MachineType::new(move || Store::with_changes(bytes));
+        self
+    }
+
     /// Adds keys and locks to the HTTP API.
     pub fn keys_and_locks(mut self) -> Self {
         self.web.backend = |port| Arc::new(ServerBackend::with_keys(port));

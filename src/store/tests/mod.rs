@@ -1,4 +1,5 @@
 mod bounds;
+mod changes;
 mod claims;
 mod figures;
 mod locks;
@@ -417,7 +418,8 @@ fn touched_topics_are_told_to_those_who_listen() {
     assert!(m.0.take_touched().is_empty(), "nothing changed");
     m.delete("a", Condition::Always);
     m.put("b", "1", Condition::Always);
-    assert_eq!(m.0.take_touched(), [key(b"a"), key(b"b")]);
+    let any = || Topic::Machine(ANY_KEY.into());
+    assert_eq!(m.0.take_touched(), [key(b"a"), any(), key(b"b"), any()]);
 }
 
 #[test]
@@ -582,7 +584,7 @@ fn a_key_with_a_ttl_is_gone_when_its_time_is_over() {
     m.0.listen(true);
     m.pass(10_000);
     assert_eq!((m.0.machine().len(), m.0.next_due()), (0, None));
-    assert_eq!(m.0.take_touched(), [key(b"a")], "who waits for it is told");
+    assert!(m.0.take_touched().contains(&key(b"a")), "who waits for it is told");
 }
 
 #[test]

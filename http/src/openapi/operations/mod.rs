@@ -1,5 +1,6 @@
 //! The operations of the API, with their parameters and responses.
 
+mod changes;
 mod keys;
 mod locks;
 mod posted;
@@ -132,6 +133,7 @@ fn or_any(mut shapes: Vec<Value>) -> Value {
 pub(super) fn all(has_keys: bool) -> Vec<Operation> {
     let mut all = keys::one_key();
     all.extend(keys::keys());
+    all.push(changes::follow());
     all.extend(if has_keys { posted::all() } else { posted::of_machine() });
     all.extend(sessions::all());
     all.extend(locks::all());

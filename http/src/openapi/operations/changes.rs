@@ -1,0 +1,30 @@
+//! The operation of `/v1/changes`.
+
+use super::super::errors::{BACKEND, READ, TIMED};
+use super::{JSON, Operation, STREAM, shape, text};
+use crate::routes::changes::{PARAMS, PATH};
+use copycat_protocol::Code;
+
+pub(super) fn follow() -> Operation {
+    Operation::new("get", PATH, "poll_changes", "Follows the changes of keys, without a session")
+        .about(
+            "Every change of a key, below a prefix or in a range after the index `after`, in \
+             order. Go on with the answer's `index` as `after`, at any server. The changes of one \
+             index are never split. A `touch` is no change.\n\nEach server keeps a window of the \
+             latest changes (`--changes`), which begins at its snapshot when it is started. If \
+             neither its own window nor the leader's reaches back to `after`, or a single index \
+             has more than 16 MiB of changes, the answer is 410: list the keys again, and go on \
+             from the `index` of the list.\n\nWith `Accept: text/event-stream`, Server-Sent \
+             Events: one `event: changes` per page, with its `index` as the `id`; `Last-Event-ID` \
+             resumes. An empty page comes every 15 seconds while nothing changes. An error is the \
+             last message, `event: changes_trimmed` or `error`, with a problem.",
+        )
+        .takes(PARAMS, &["Copycat-Index", "Last-Event-ID"])
+        .answers(
+            200,
+            "The changes, perhaps none.",
+            vec![(JSON, shape("ChangePage")), (STREAM, text())],
+        )
+        .stamped(&["Copycat-Consistency", "Copycat-Wait"])
+        .fails(&[BACKEND, TIMED, READ, &[Code::ChangesTrimmed]])
+}

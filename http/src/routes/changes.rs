@@ -1,0 +1,118 @@
+//! `GET /v1/changes`: the changes of keys after an index, as a long poll or as a stream.
+
+use super::sse::{self, Said};
+use super::{App, Shared, accept, stamped, wait};
+use crate::backend::{Changes, Consistency, Follow, KeyChange, KeyRange, Read, Reply};
+use crate::json::{self, ChangePage};
+use crate::key;
+use crate::params::Params;
+use crate::problem::Problem;
+use crate::scan::{LARGEST_PAGE, Wanted};
+use axum::extract::{Request, State};
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::Response;
+use copycat_protocol::Code;
+use std::time::Duration;
+
+pub(crate) const PATH: &str = "/v1/changes";
+pub(crate) const PARAMS: &[&str] = &[
+    "key",
+    "prefix",
+    "start",
+    "end",
+    "after",
+    "wait",
+    "limit",
+    "values",
+    "consistency",
+    "index",
+    "timeout",
+];
+
+fn parse(params: &Params) -> Result<Follow, Problem> {
+    let scan = Wanted::parse(params)?;
+    let bound = ["prefix", "start", "end"].into_iter().find(|name| params.bytes(name).is_some());
+    let range = match (params.bytes("key"), bound) {
+        (Some(_), Some(name)) => return Err(Problem::bad_request(name, "not together with key")),
+        (Some(key), None) => KeyRange::of_key(key::checked(key.to_vec())?),
+        (None, _) => scan.range,
+    };
+    let limit = params.number("limit")?.unwrap_or(LARGEST_PAGE);
+    Ok(Follow { range, after: params.number("after")?, limit, values: scan.values })
+}
+
+/// All changes up to `index`.
+struct Page {
+    changes: Vec<KeyChange>,
+    index: u64,
+    more: bool,
+    from: Reply<()>,
+}
+
+impl Page {
+    async fn read(app: &App, follow: Follow, wait: Duration, read: Read) -> Result<Self, Problem> {
+        let after = follow.after.unwrap_or(0);
+        match app.keys()?.changes(follow, wait, read).await.map_err(Problem::of_query)?.split() {
+            (Changes::Page { changes, through }, from) => {
+                // A server that lags behind must not send its client back.
+                let index = through.unwrap_or(from.index).max(after);
+                Ok(Self { changes, index, more: through.is_some(), from })
+            }
+            (Changes::Trimmed { oldest }, _) => {
+                let detail = format!(
+                    "only changes after index {oldest} are kept: list the keys again, and go on \
+                     from the index of the list"
+                );
+                Err(Problem::new(Code::ChangesTrimmed, detail).with("oldest", oldest))
+            }
+        }
+    }
+
+    fn json(&self) -> ChangePage<'_> {
+        ChangePage::new(&self.changes, self.index, self.more)
+    }
+
+    /// Returns the page as a message, with the index and the read of the next step. An empty page
+    /// is sent too: its id keeps the client's position inside the window.
+    fn said(&self, asked: Read) -> Said<(u64, Read)> {
+        // Silence may mean that this server is cut off, which only the leader can refute.
+        let consistency =
+            if self.changes.is_empty() { asked.consistency } else { Consistency::Sequential };
+        let read = Read { consistency, index: self.from.index, ..asked };
+        (sse::message(self.index, "changes", &self.json()), Some((self.index, read)))
+    }
+}
+
+pub(super) async fn changes(
+    State(app): State<Shared>,
+    request: Request,
+) -> Result<Response, Problem> {
+    let headers = request.headers();
+    let params = Params::parse(request.uri().query(), PARAMS)?;
+    let (mut follow, read) = (parse(&params)?, params.read(headers)?);
+    let asked = params.wait()?.unwrap_or_default();
+    let mut response = if accept::names(headers, sse::KIND) {
+        app.check_room()?;
+        follow.after = sse::begins(follow.after, headers)?;
+        let first = Page::read(&app, follow.clone(), Duration::ZERO, read).await?;
+        let place = request.extensions().get().cloned();
+        let stream = sse::response(first.said(read), place, move |(after, step)| {
+            let (app, follow) = (app.clone(), Follow { after: Some(after), ..follow.clone() });
+            async move {
+                match Page::read(&app, follow, app.config.comment, step).await {
+                    Ok(page) => page.said(read),
+                    Err(problem) => (sse::ending(&problem), None),
+                }
+            }
+        });
+        stamped(stream, &first.from)
+    } else {
+        let used = asked.min(app.config.wait);
+        let page = Page::read(&app, follow, used, read).await?;
+        let mut response = json::response(StatusCode::OK, &page.json());
+        wait::tell(&mut response, asked, used);
+        stamped(response, &page.from)
+    };
+    response.headers_mut().insert(header::VARY, HeaderValue::from_static("Accept"));
+    Ok(response)
+}

@@ -1,0 +1,204 @@
+//! Requests that wait for a change in a range of keys.
+//!
+//! While there are any, one task reads the keys of all changes and wakes the requests that they
+//! concern. So a write elsewhere costs one lookup per length of the awaited prefixes, however many
+//! requests wait. A request also learns up to which index nothing has concerned it. It continues
+//! from there, even if the window of changes has moved past the index at which it began to wait.
+//!
+//! Invariant: no key in the range of a registered follower has changed above its `since` and up to
+//! `position`.
+
+use crate::engine::Index;
+use crate::engine::machine::Topic;
+use crate::server::port::Typed;
+use crate::server::waiters::Waiter;
+use crate::store::{ANY_KEY, Answer, Changes, Follow, KeyRange, Query, Store};
+use async_channel::{Receiver, Sender};
+use async_std::{future, task};
+use copycat_http::{Consistency, Read, Refusal};
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// Number of requests that are woken at once. The driver shares their thread, and its heartbeats
+/// must not wait for ten thousand responses.
+const SLICE: usize = 128;
+/// The timeout of the task's queries, and the time after which it notices that nobody waits.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// The followers of one range, by their numbers.
+type Group = HashMap<u64, Sender<Index>>;
+/// Groups by the stem of their range, and by the range.
+type Stems = HashMap<Vec<u8>, HashMap<KeyRange, Group>>;
+
+/// Returns a prefix that all keys of a range have.
+fn stem(range: &KeyRange) -> &[u8] {
+    let end = range.end.as_deref().unwrap_or_default();
+    let common = range.start.iter().zip(end).take_while(|(a, b)| a == b).count();
+    if common > range.prefix.len() { &range.start[..common] } else { &range.prefix }
+}
+
+/// The registered followers. Each is an HTTP request, so the limit of those bounds their number.
+#[derive(Default)]
+struct Table {
+    /// The index up to which the task has read; `None` while it does not run.
+    position: Option<Index>,
+    by_length: BTreeMap<usize, Stems>,
+    last_id: u64,
+}
+
+impl Table {
+    /// Removes the groups whose range contains a key.
+    fn take(&mut self, key: &[u8], mut taken: impl FnMut(Group)) {
+        for (&length, stems) in self.by_length.range_mut(..=key.len()) {
+            if let Some(ranges) = stems.get_mut(&key[..length]) {
+                ranges.extract_if(|range, _| range.contains(key)).for_each(|(_, all)| taken(all));
+            }
+        }
+    }
+
+    /// Removes a follower, and the maps that are left empty. Returns `position` if it was there.
+    fn remove(&mut self, range: &KeyRange, id: u64) -> Option<Index> {
+        let stem = stem(range);
+        let stems = self.by_length.get_mut(&stem.len())?;
+        let ranges = stems.get_mut(stem)?;
+        let removed = ranges.get_mut(range).and_then(|group| group.remove(&id));
+        if ranges.get(range).is_some_and(Group::is_empty) {
+            ranges.remove(range);
+        }
+        if ranges.is_empty() {
+            stems.remove(stem);
+        }
+        if stems.is_empty() {
+            self.by_length.remove(&stem.len());
+        }
+        removed.and(self.position)
+    }
+}
+
+/// All followers of a server. Clones share them.
+#[derive(Clone)]
+pub(super) struct Followers {
+    /// The port of the task, which reads all keys on behalf of the server itself.
+    port: Typed<Store>,
+    table: Arc<Mutex<Table>>,
+}
+
+impl Followers {
+    pub(super) fn new(port: Typed<Store>) -> Self {
+        Self { port, table: Arc::default() }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Table> {
+        self.table.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Registers a follower that has read the state at the index `seen`.
+    ///
+    /// # Errors
+    /// Returns an error if the server has too many waiters.
+    pub(super) fn register(&self, range: KeyRange, seen: Index) -> Result<Follower<'_>, Refusal> {
+        let mut table = self.lock();
+        if table.position.is_none() {
+            let waiter = self.port.wait(Topic::Machine(ANY_KEY.to_vec()))?;
+            task::spawn(self.clone().run(waiter, seen));
+        }
+        let since = *table.position.get_or_insert(seen);
+        table.last_id += 1;
+        // A follower is woken once.
+        let (id, (sender, woken)) = (table.last_id, async_channel::bounded(1));
+        let stem = stem(&range);
+        let ranges = table.by_length.entry(stem.len()).or_default().entry(stem.to_vec());
+        ranges.or_default().entry(range.clone()).or_default().insert(id, sender);
+        Ok(Follower { followers: self, range, id, since, woken })
+    }
+
+    /// Reads changes until nobody waits, or a query fails.
+    async fn run(self, waiter: Waiter, mut position: Index) {
+        loop {
+            let (range, after) = (KeyRange::default(), Some(position));
+            let query = Query::Changes(Follow { range, after, limit: u64::MAX, values: false });
+            let read =
+                Read { consistency: Consistency::Sequential, index: position, timeout: PATIENCE };
+            let Ok((seen, Answer::Changes(Changes::Page { changes, through }))) =
+                self.port.look(&query, read).await
+            else {
+                break;
+            };
+            position = through.unwrap_or(seen.index).max(position);
+            let mut due = Vec::new();
+            {
+                let mut table = self.lock();
+                if table.by_length.is_empty() {
+                    table.position = None;
+                    return;
+                }
+                for change in changes {
+                    table.take(&change.key, |group| due.push((group, change.index - 1)));
+                }
+                table.position = Some(position);
+            }
+            wake(due).await;
+            match through {
+                Some(_) => task::yield_now().await,
+                None => drop(future::timeout(PATIENCE, waiter.woken()).await),
+            }
+        }
+        // Each follower finds out by its own query whether it can go on.
+        let all = {
+            let mut table = self.lock();
+            table.position = None;
+            std::mem::take(&mut table.by_length)
+        };
+        let groups = all.into_values().flat_map(Stems::into_values).flat_map(HashMap::into_values);
+        let due = groups.map(|group| (group, position)).collect();
+        wake(due).await;
+    }
+}
+
+/// Wakes groups, each with the index up to which nothing has concerned it.
+async fn wake(due: Vec<(Group, Index)>) {
+    let mut count = 0_usize;
+    for (group, quiet) in due {
+        for sender in group.into_values() {
+            // The client may have left.
+            let _ = sender.try_send(quiet);
+            count += 1;
+            if count.is_multiple_of(SLICE) {
+                task::yield_now().await;
+            }
+        }
+    }
+}
+
+/// A registered follower, until it is dropped.
+pub(super) struct Follower<'a> {
+    followers: &'a Followers,
+    range: KeyRange,
+    id: u64,
+    /// Only changes above this index wake the follower.
+    pub(super) since: Index,
+    woken: Receiver<Index>,
+}
+
+impl Follower<'_> {
+    /// Waits until the range may have changed, but at most for `time`. Returns an index up to which
+    /// it has not changed after `since`.
+    pub(super) async fn wait(self, time: Duration) -> Index {
+        if let Ok(woken) = future::timeout(time, self.woken.recv()).await {
+            return woken.unwrap_or(self.since);
+        }
+        let position = self.followers.lock().remove(&self.range, self.id);
+        match position {
+            Some(position) => position,
+            // The task is about to wake this follower.
+            None => self.woken.recv().await.unwrap_or(self.since),
+        }
+    }
+}
+
+impl Drop for Follower<'_> {
+    fn drop(&mut self) {
+        self.followers.lock().remove(&self.range, self.id);
+    }
+}

@@ -1,0 +1,70 @@
+//! A client that repeats each request, at one server after the other, until it is answered.
+
+use crate::harness::{json, wait_for};
+use copycat_testkit::http::{Answer, Client};
+use serde_json::Value;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+pub struct Insistent {
+    clients: Vec<Client>,
+    at: usize,
+}
+
+impl Insistent {
+    /// Creates a client that begins with the server at position `at`, modulo their number.
+    pub fn new(servers: &[SocketAddr], at: usize) -> Self {
+        let client = |&server| Client::new(server, Duration::from_secs(12));
+        Self { clients: servers.iter().map(client).collect(), at }
+    }
+
+    /// Goes on at the next server.
+    pub fn roam(&mut self) {
+        self.at += 1;
+    }
+
+    /// Sends a request with these headers.
+    pub fn send(&mut self, request: &str, headers: &[(&str, &str)], body: &str) -> Answer {
+        let (method, path) = request.split_once(' ').unwrap();
+        wait_for(request, || {
+            self.at %= self.clients.len();
+            let answer = self.clients[self.at].request(method, path, headers, body.as_bytes());
+            let answer = answer.ok().filter(|answer| answer.status < 500);
+            self.at += usize::from(answer.is_none());
+            answer
+        })
+    }
+
+    /// Sends a request like `PUT /v1/kv/a`. A command takes effect once, by an idempotency key.
+    pub fn ask(&mut self, request: &str, body: &str) -> Answer {
+        static NEXT: AtomicU64 = AtomicU64::new(0);
+        let key = NEXT.fetch_add(1, Ordering::Relaxed).to_string();
+        let keyed = [("Idempotency-Key", key.as_str())];
+        self.send(request, if request.starts_with("GET") { &[] } else { &keyed }, body)
+    }
+
+    /// Returns the JSON of a request that must succeed.
+    pub fn ok(&mut self, request: &str, body: &str) -> Value {
+        let answer = self.ask(request, body);
+        assert!(answer.status < 300, "{request}: {} {}", answer.status, answer.text());
+        json(&answer)
+    }
+
+    /// Returns the index of a request that must succeed.
+    pub fn index(&mut self, request: &str, body: &str) -> u64 {
+        self.ok(request, body)["index"].as_u64().unwrap()
+    }
+
+    /// Registers a session that outlives the test.
+    pub fn session(&mut self) -> u64 {
+        self.ok("POST /v1/sessions", r#"{"timeout":"1h"}"#)["session"].as_u64().unwrap()
+    }
+
+    /// Waits until the cluster takes the commands of the latest feature level.
+    pub fn levelled(mut self) -> Self {
+        let mut is_taken = || self.ask("POST /v1/kv/level?add=1", "").status == 200;
+        wait_for("the feature level", || is_taken().then_some(()));
+        self
+    }
+}
