@@ -80,6 +80,9 @@ pub enum Error {
     /// Another session holds the lock, or this place in its queue was taken away. Not applied.
     #[error("another session holds the lock")]
     LockHeld,
+    /// The wait for a lock would have closed a circle of sessions.
+    #[error("sessions would wait for each other for ever: release a lock, then ask again")]
+    WouldDeadlock,
     /// The lock is in use with another limit, or without one; or this client has, or waits for,
     /// another number of its permits. Not applied.
     #[error("the lock is in use with another limit, or this client has another number of permits")]

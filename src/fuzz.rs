@@ -122,6 +122,7 @@ fn commands() -> Vec<Vec<u8>> {
             max_bytes: 1000,
         },
         Command::Claim {
+            refuse_deadlock: true,
             lock: key(),
             mode: LockMode::Shared,
             wait_ms: 70_000,
@@ -130,6 +131,8 @@ fn commands() -> Vec<Vec<u8>> {
             value: Some(lock_value()),
         },
         Command::SetLockValue { lock: key(), token: Some(7), value: lock_value() },
+        Command::Subscribe { target: Target::Key(key()), values: true, limit: 10 },
+        Command::Downgrade { lock: key(), token: None },
     ];
     all.iter().map(encode_operation).collect()
 }

@@ -5,9 +5,10 @@
 #   ./watch-loop.sh PREFIX
 #   ./watch-loop.sh config/ | while read -r what version key; do echo "$key: $what"; done
 #
-# Each event comes once, in order, also when a server fails meanwhile. If the session is lost (no server reached for 30
-# s), `lost 0 PREFIX` is printed: some changes may have been missed, so read everything again. The keys are as in JSON,
-# with \" and the like; one that is no text is in base64, and looks like `AP8=","key_encoding":"base64`.
+# Each event comes once, in order, also when a server fails meanwhile. If the session is lost (no
+# server reached for 30 s), or changes come too fast, `lost 0 PREFIX` is printed: some changes may
+# have been missed, so read everything again. The keys are as in JSON, with \" and the like; one that
+# is no text is in base64, and looks like `AP8=","key_encoding":"base64`.
 #
 # COPYCAT: the servers, separated by spaces (http://127.0.0.1:8700). PREFIX is made of letters, digits, - _ . / here.
 set -eu
@@ -97,6 +98,8 @@ while :; do
     case $status in
         200)
             events
+            # There were more changes than the session's queue holds.
+            if grep -q '{"type":"resync"' "$answer"; then echo "lost 0 $prefix"; fi
             # The last batch: empty if the wait is over.
             last=$(sed -n 's/.*{"index":\([0-9]*\),"previous":.*/\1/p' "$answer")
             seen=${last:-$seen}

@@ -135,11 +135,15 @@ struct OfCluster {
     #[arg(long, env = "COPYCAT_SESSION_ANSWERS", value_name = "N",
           value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     session_answers: Option<u32>,
-    /// Maximum number of unacknowledged events of a session; beyond it, the session is ended
+    /// Maximum number of unacknowledged events of a session; beyond it, its watches get `resync`
     /// [default: 16384]
     #[arg(long, env = "COPYCAT_SESSION_EVENTS", value_name = "N",
           value_parser = clap::value_parser!(u64).range(Setting::SessionEvents.range()))]
     session_events: Option<u64>,
+    /// Maximum size of the unacknowledged events of a session in bytes [default: 8 MiB]
+    #[arg(long, env = "COPYCAT_SESSION_EVENT_BYTES", value_name = "BYTES",
+          value_parser = clap::value_parser!(u64).range(Setting::SessionEventBytes.range()))]
+    session_event_bytes: Option<u64>,
     /// Time for which a repeated request is recognised by its Idempotency-Key [default: 10m]
     #[arg(long, env = "COPYCAT_IDEMPOTENCY_WINDOW", value_name = "TIME",
         value_parser = idempotency_window)]
@@ -160,6 +164,9 @@ impl OfCluster {
         }
         if let Some(most) = self.session_events {
             server = server.session_events(most);
+        }
+        if let Some(bytes) = self.session_event_bytes {
+            server = server.session_event_bytes(bytes);
         }
         if let Some(window) = self.idempotency_window {
             server = server.idempotency_window(window);

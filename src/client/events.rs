@@ -55,9 +55,14 @@ impl<M: StateMachine> Events<M> {
     }
 
     /// Returns the next event, or `None` if the client is closed or this listener left 65,536
-    /// batches untaken.
+    /// batches or 64 MiB untaken.
     pub async fn next(&mut self) -> Option<Event<M::Event>> {
         StreamExt::next(self).await
+    }
+
+    /// Returns the index up to which events were taken, or came before this listener.
+    pub(super) fn position(&self) -> Index {
+        self.ear.position()
     }
 
     pub(super) async fn hear(&mut self) -> Option<Heard<M::Event>> {
@@ -86,6 +91,7 @@ impl<M: StateMachine> Events<M> {
     fn take(&mut self, batch: &Batch) {
         let index = batch.index;
         self.through = index;
+        self.ear.received(batch);
         for bytes in &batch.events {
             match M::Codec::decode(bytes) {
                 Some(event) => self.batch.push_back(Event { index, event }),

@@ -64,11 +64,20 @@ pub struct Lock<'a> {
     wait: Option<Duration>,
     permits: Option<Permits>,
     value: Option<LockValue>,
+    refuse_deadlock: bool,
 }
 
 impl<'a> Lock<'a> {
     fn new(keys: &'a Keys, name: Vec<u8>) -> Self {
-        Self { keys, name, mode: LockMode::Exclusive, wait: None, permits: None, value: None }
+        Self {
+            keys,
+            name,
+            mode: LockMode::Exclusive,
+            wait: None,
+            permits: None,
+            value: None,
+            refuse_deadlock: false,
+        }
     }
 
     /// Takes this many permits of a [`semaphore`](Keys::semaphore), together: 1 by default. Has no
@@ -107,13 +116,20 @@ impl<'a> Lock<'a> {
         self
     }
 
+    /// Fails with [`Error::WouldDeadlock`] instead of waiting, if clients would then wait for each
+    /// other in a circle.
+    pub fn refuse_deadlock(mut self) -> Self {
+        self.refuse_deadlock = true;
+        self
+    }
+
     /// Does not wait: fails with [`Error::LockHeld`] if the lock is held.
     pub fn try_once(self) -> Self {
         self.wait(Duration::ZERO)
     }
 
     async fn take(self) -> Result<LockGuard, Error> {
-        let Self { keys, name, mode, wait, permits, value } = self;
+        let Self { keys, name, mode, wait, permits, value, refuse_deadlock } = self;
         checked(&name)?;
         let begun = clock::monotonic();
         let left =
@@ -132,8 +148,8 @@ impl<'a> Lock<'a> {
         let mut place =
             Place { keys: keys.clone(), name: name.clone(), token: None, here: Some(here) };
         let (lock, wait_ms) = (name.clone(), 0);
-        let command = match permits.is_some() || value.is_some() {
-            true => Command::Claim { lock, mode, wait_ms, queue, permits, value },
+        let command = match permits.is_some() || value.is_some() || refuse_deadlock {
+            true => Command::Claim { lock, mode, wait_ms, queue, permits, value, refuse_deadlock },
             false => Command::Acquire { lock, mode, wait_ms, queue },
         };
         let answer = keys.command(command).await?;
@@ -153,6 +169,7 @@ impl<'a> Lock<'a> {
                 place.here = None;
                 return Err(match output {
                     Output::Held { .. } => Error::LockHeld,
+                    Output::WouldDeadlock { .. } => Error::WouldDeadlock,
                     Output::LimitMismatch { .. } => Error::LimitMismatch,
                     _ => Error::Unexpected,
                 });
@@ -307,6 +324,27 @@ impl LockGuard {
         let command = Command::SetLockValue { lock, token, value };
         match self.place.keys.command(command).await?.output {
             Output::Granted { .. } => Ok(()),
+            Output::TokenStale { .. } => Err(Error::TokenStale),
+            _ => Err(Error::Unexpected),
+        }
+    }
+
+    /// Shares the lock from now on, without releasing it. The returned guard has a new token.
+    ///
+    /// # Errors
+    /// Returns [`Error::TokenStale`] if the lock is no longer held. See also
+    /// [`Client::submit`](super::Client::submit). After an error, the lock is released.
+    pub async fn downgrade(mut self) -> Result<Self, Error> {
+        let (keys, name) = (self.place.keys.clone(), self.name().to_vec());
+        let events = keys.client.events();
+        let command = Command::Downgrade { lock: name.clone(), token: Some(self.token) };
+        // If this future is dropped, the lock is released with either token.
+        let mut place = Place { keys, name, token: None, here: self.place.here.take() };
+        match place.keys.command(command).await?.output {
+            Output::Granted { token, .. } => {
+                place.token = Some(token);
+                Ok(Self::new(place, self.session, token, events))
+            }
             Output::TokenStale { .. } => Err(Error::TokenStale),
             _ => Err(Error::Unexpected),
         }

@@ -10,9 +10,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// The number of event batches that a listener may leave untaken before it is dropped. (The cluster
-/// ends the session earlier, unless its limit was raised above this.)
+/// The number of event batches that a listener may leave untaken before it is dropped. The bounds
+/// of the session's queue do not help if the state machine condenses it.
 const UNTAKEN: usize = 64 * 1024;
+/// The same bound in bytes.
+const UNTAKEN_BYTES: u64 = 64 * 1024 * 1024;
 /// The number of state changes that a listener may leave untaken before it is dropped.
 const STATES: usize = 1024;
 
@@ -32,6 +34,8 @@ struct Listener {
     notices: Sender<Notice>,
     /// The listener has taken all events up to this index.
     taken: Arc<AtomicU64>,
+    /// The size of the events in the channel.
+    bytes: Arc<AtomicU64>,
 }
 
 /// The receiving side of an event listener.
@@ -40,10 +44,22 @@ pub(super) struct Ear {
     /// Pinned so that it can be polled.
     pub(super) notices: Pin<Box<Receiver<Notice>>>,
     taken: Arc<AtomicU64>,
+    /// The size of the events in the channel.
+    bytes: Arc<AtomicU64>,
     nudge: Sender<()>,
 }
 
 impl Ear {
+    /// Records that a batch has left the channel.
+    pub(super) fn received(&self, batch: &Batch) {
+        self.bytes.fetch_sub(batch.bytes(), Ordering::Relaxed);
+    }
+
+    /// Returns the index up to which events were taken, or came before this listener.
+    pub(super) fn position(&self) -> u64 {
+        self.taken.load(Ordering::Acquire)
+    }
+
     /// Marks all events up to this index as taken, so that they may be acknowledged.
     pub(super) fn taken(&self, through: u64) {
         self.taken.store(through, Ordering::Release);
@@ -211,10 +227,15 @@ impl Shared {
         let (sender, notices) = async_channel::unbounded();
         let mut standing = self.lock();
         let taken = Arc::new(AtomicU64::new(standing.delivered));
+        let bytes = Arc::<AtomicU64>::default();
         if !standing.ended {
-            standing.listeners.push(Listener { notices: sender, taken: taken.clone() });
+            standing.listeners.push(Listener {
+                notices: sender,
+                taken: taken.clone(),
+                bytes: bytes.clone(),
+            });
         }
-        Ear { notices: Box::pin(notices), taken, nudge: self.nudge.clone() }
+        Ear { notices: Box::pin(notices), taken, bytes, nudge: self.nudge.clone() }
     }
 
     /// Marks the client as ended and drops all listeners.
@@ -230,12 +251,12 @@ impl Shared {
 
 impl Standing {
     fn tell(&mut self, notice: &Notice) {
+        let bytes = if let Notice::Events(batch) = notice { batch.bytes() } else { 0 };
         self.listeners.retain(|listener| {
-            let full = listener.notices.len() >= UNTAKEN;
+            let full = listener.notices.len() >= UNTAKEN
+                || listener.bytes.fetch_add(bytes, Ordering::Relaxed) >= UNTAKEN_BYTES;
             if full {
-                tracing::warn!(
-                    "dropped an event listener that left {UNTAKEN} batches of events unread"
-                );
+                tracing::warn!("dropped an event listener that left too many events unread");
             }
             !full
                 && !matches!(

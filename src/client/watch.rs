@@ -2,8 +2,8 @@
 
 use super::events::{Event, Events, Heard};
 use super::keys::checked;
-use super::{Error, Keys};
-use crate::engine::{Index, SessionId};
+use super::{Error, Keys, Lost, State};
+use crate::engine::{ConfigurationError, Index, SessionId};
 use crate::store::{self, Command, Output, Store, Target};
 use async_std::task;
 use futures_lite::{Stream, StreamExt};
@@ -54,13 +54,19 @@ pub enum Change {
         /// The version that it had.
         version: u64,
     },
+    /// Changes up to an index were left out, because there were too many for the session's queue.
+    /// Read the keys again. The watch goes on.
+    Resync {
+        /// That index.
+        index: Index,
+    },
 }
 
 /// A [`Stream`] of the changes to some keys, in order, each delivered once, until the session is
 /// lost. Dropping it ends the watch.
 ///
-/// The cluster keeps the session's events until the changes are taken from this stream, and ends a
-/// session that leaves too many untaken.
+/// The cluster keeps the session's events until the changes are taken from this stream. If there
+/// are too many, [`Change::Resync`] replaces them.
 #[derive(Debug)]
 pub struct Watch {
     keys: Keys,
@@ -96,7 +102,15 @@ impl Watch {
         let mut shared = keys.client.inner.watches.0.lock().await;
         // Listen before the watch begins, so that no event is missed.
         let events = keys.client.events();
-        let answer = keys.command(Command::Watch { target, values: true, limit: WATCHES }).await?;
+        let (values, limit) = (true, WATCHES);
+        let older = Command::Watch { target: target.clone(), values, limit };
+        let answer = match keys.command(Command::Subscribe { target, values, limit }).await {
+            // Some servers are of the release before.
+            Err(Error::Malformed | Error::Configuration(ConfigurationError::LevelTooLow(_))) => {
+                keys.command(older).await?
+            }
+            answer => answer?,
+        };
         match answer.output {
             Output::Watching { watch, .. } => {
                 *shared.entry(watch).or_default() += 1;
@@ -128,7 +142,10 @@ impl Watch {
     /// Converts an event into a change, or returns `None` if the event is not for this watch.
     fn change(&self, Event { index, event }: Event<store::Event>) -> Option<Change> {
         use store::Event as E;
-        let (E::Put { watch, .. } | E::Delete { watch, .. } | E::Expire { watch, .. }) = event
+        let (E::Put { watch, .. }
+        | E::Delete { watch, .. }
+        | E::Expire { watch, .. }
+        | E::Resync { watch }) = event
         else {
             return None;
         };
@@ -146,6 +163,7 @@ impl Watch {
             }
             E::Delete { key, version, .. } => Change::Delete { key, version },
             E::Expire { key, version, .. } => Change::Expire { key, version },
+            E::Resync { .. } => Change::Resync { index },
             E::LockAcquired { .. } | E::LockLost { .. } => return None,
         })
     }
@@ -167,7 +185,16 @@ impl Stream for Watch {
                     return Poll::Ready(Some(Err(Error::SessionLost(lost))));
                 }
                 Some(Heard::Lost(..) | Heard::Open(_)) => {}
-                None => self.ended = true,
+                None if self.keys.client.state() == State::Closed => self.ended = true,
+                // The listener was dropped, because too many changes were not taken.
+                None => {
+                    self.events = self.keys.client.events();
+                    self.ended = self.keys.client.session() != Some(self.session);
+                    return Poll::Ready(Some(match self.ended {
+                        true => Err(Error::SessionLost(Lost::Broken)),
+                        false => Ok(Change::Resync { index: self.events.position() }),
+                    }));
+                }
             }
         }
         Poll::Ready(None)

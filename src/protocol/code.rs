@@ -97,11 +97,9 @@ impl Code {
             }
             Self::BodyTimeout => (408, "body_timeout", "The body did not arrive in time."),
             Self::LockHeld => (409, "lock_held", "Others have the lock; it was not granted."),
-            Self::WouldDeadlock => (
-                409,
-                "would_deadlock",
-                "Another session that shares the lock waits to have it alone, too.",
-            ),
+            Self::WouldDeadlock => {
+                (409, "would_deadlock", "Sessions would wait for each other for ever.")
+            }
             Self::ConfigurationConflict => (
                 409,
                 "configuration_conflict",

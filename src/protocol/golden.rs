@@ -117,6 +117,7 @@ fn commands() -> Vec<Command> {
             max_bytes: 0,
         },
         Command::Claim {
+            refuse_deadlock: true,
             lock: lock.clone(),
             mode: LockMode::Shared,
             wait_ms: 300,
@@ -125,6 +126,7 @@ fn commands() -> Vec<Command> {
             value: None,
         },
         Command::Claim {
+            refuse_deadlock: true,
             lock: lock.clone(),
             mode: LockMode::Exclusive,
             wait_ms: 0,
@@ -133,6 +135,8 @@ fn commands() -> Vec<Command> {
             value: Some(lock_value()),
         },
         Command::SetLockValue { lock, token: Some(9), value: lock_value() },
+        Command::Subscribe { target: Target::Key(text("k")), values: true, limit: 1000 },
+        Command::Downgrade { lock: text("l"), token: Some(9) },
     ]
 }
 
@@ -198,6 +202,7 @@ fn lock_state() -> LockState {
         holders: vec![holder],
         queue: vec![WaiterState { session, name, mode, permits: 3, since }],
         delays: vec![DelayState { session, mode, permits: 1, until: 301 }],
+        deadlock: vec![4, 5],
     }
 }
 
@@ -287,6 +292,7 @@ fn events() -> Vec<Event> {
         Event::Expire { watch: 3, key, version: 7 },
         Event::LockAcquired { lock: lock.clone(), token: 9, mode: LockMode::Exclusive },
         Event::LockLost { lock, token: 9 },
+        Event::Resync { watch: 3 },
     ]
 }
 

@@ -238,6 +238,8 @@ pub enum Command {
         /// The value that the session gives the lock while it holds it. `None` keeps the one that
         /// it gave before.
         value: Option<LockValue>,
+        /// Do not join the queue if sessions would then wait for each other in a circle.
+        refuse_deadlock: bool,
     },
     /// Changes the value that the session gives a lock, which it must hold.
     SetLockValue {
@@ -248,6 +250,24 @@ pub enum Command {
         token: Option<u64>,
         /// The new value.
         value: LockValue,
+    },
+    /// Notifies the session of changes, like [`Watch`](Self::Watch). From now on, events of its
+    /// watches that overflow its queue become [`Event::Resync`], and do not end the session.
+    Subscribe {
+        /// The watched key or prefix.
+        target: Target,
+        /// Include the value in the events of puts.
+        values: bool,
+        /// Maximum number of watches of the session.
+        limit: u64,
+    },
+    /// Makes the session share a lock that it holds exclusively, with a new token.
+    Downgrade {
+        /// The lock's name.
+        #[serde(with = "serde_bytes")]
+        lock: Vec<u8>,
+        /// If set, only if the session holds the lock with this token.
+        token: Option<u64>,
     },
 }
 
@@ -276,6 +296,7 @@ impl Command {
                 operations.fold(condition.level(), u32::max)
             }
             Self::Claim { .. } | Self::SetLockValue { .. } => 3,
+            Self::Subscribe { .. } | Self::Downgrade { .. } => 3,
             Self::Batch(commands) => commands.iter().map(Self::level).max().unwrap_or(1),
             Self::Guarded { command, .. } => command.level(),
         }
@@ -348,6 +369,12 @@ pub enum Event {
         lock: Vec<u8>,
         /// The revoked token; 0 if the session was waiting for the lock.
         token: u64,
+    },
+    /// Events of a watch up to this index were left out, because the session's queue was full. Its
+    /// keys must be read again, at this index or later.
+    Resync {
+        /// The watch.
+        watch: u64,
     },
 }
 
@@ -652,7 +679,7 @@ pub enum Output {
     /// Nothing was changed, since the session neither holds the lock nor waits for it.
     LockNotFound,
     /// Nothing was changed, since another session that shares the lock already waits for exclusive
-    /// access, which this one requests too.
+    /// access, which this one requests too; or since the wait would close a circle.
     WouldDeadlock {
         /// The state of the lock.
         view: LockView,

@@ -161,6 +161,9 @@ pub struct LockState {
     pub queue: Vec<WaiterState>,
     /// What expired sessions had of the lock, as long as it is given to nobody.
     pub delays: Vec<DelayState>,
+    /// Sessions of which each waits for a lock of the next. The first holds this lock, and the last
+    /// waits for it. Empty if no such circle was found.
+    pub deadlock: Vec<SessionId>,
 }
 
 impl From<LockHolder> for HolderState {
@@ -180,7 +183,7 @@ impl From<LockView> for LockState {
         };
         let holders = holders.into_iter().map(HolderState::from).collect();
         let queue = queue.into_iter().map(waiter).collect();
-        Self { lock, limit: 0, holders, queue, delays: Vec::new() }
+        Self { lock, limit: 0, holders, queue, delays: Vec::new(), deadlock: Vec::new() }
     }
 }
 
@@ -190,6 +193,7 @@ impl LockState {
     pub fn describe(&mut self, later: &Self) {
         self.limit = later.limit;
         self.delays.clone_from(&later.delays);
+        self.deadlock.clone_from(&later.deadlock);
         describe(&mut self.holders, &later.holders);
         for waiter in &mut self.queue {
             let same = |other: &&WaiterState| other.session == waiter.session;

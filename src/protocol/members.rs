@@ -17,7 +17,7 @@ pub const MEMBERS: usize = 64;
 /// - 1: everything else.
 /// - 2: priorities of members.
 /// - 3: commands on ranges of keys, numbers, lifetimes and generated keys, and those that return
-///   previous values; permits, values and delays of locks.
+///   previous values; permits, values and delays of locks; downgrades; watches with `resync`.
 ///
 /// `tests/upgrade/previous` names a commit of the level before.
 pub const LEVEL: u32 = 3;

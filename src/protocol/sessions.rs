@@ -140,7 +140,8 @@ pub struct Batch<E = Vec<u8>> {
     /// The index.
     pub index: Index,
     /// The index of the session's previous batch; 0 if there was none. A client that follows this
-    /// chain has missed nothing.
+    /// chain has missed nothing. It skips batches that the state machine has replaced by a summary,
+    /// so it may be lower than the last index that the client has, but never higher.
     pub previous: Index,
     /// The events in order. They are stored and sent as bytes.
     pub events: Vec<E>,

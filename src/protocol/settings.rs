@@ -210,7 +210,7 @@ pub struct Settings {
     /// Maximum total size of these replies in bytes. At the limit, the session gets no new command.
     pub session_answer_bytes: u64,
     /// Maximum number and total size of a session's unacknowledged events. A session over the limit
-    /// is ended.
+    /// is ended, unless the state machine condenses them, as the store does for watches.
     pub session_limits: Limits,
     /// Maximum number of idempotency keys whose replies are kept. At the limit, commands with new
     /// keys are refused.

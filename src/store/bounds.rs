@@ -22,6 +22,8 @@ const WATCHES: u64 = 1000;
 const PARTS: u64 = 256 * 1024;
 /// The number of parts that a request for a lock counts as. Its answer names holders and waiters.
 const LOCK_PARTS: u64 = 64;
+/// The same for a request that searches for a deadlock.
+const SEARCH_PARTS: u64 = 4096;
 /// The number of parts that a command with a token counts as. If the token is stale, the answer
 /// names the holders.
 const TOKEN_PARTS: u64 = 16;
@@ -89,15 +91,16 @@ impl Sums {
                 self.parts += TOKEN_PARTS;
                 self.add(command)
             }
-            Command::Watch { target: Target::Key(key) | Target::Prefix(key), limit, .. } => {
-                key.len() <= KEY && *limit <= WATCHES
-            }
+            Command::Watch { target: Target::Key(key) | Target::Prefix(key), limit, .. }
+            | Command::Subscribe {
+                target: Target::Key(key) | Target::Prefix(key), limit, ..
+            } => key.len() <= KEY && *limit <= WATCHES,
             Command::Lock { lock, .. } | Command::Acquire { lock, .. } => {
                 self.parts += LOCK_PARTS;
                 lock.len() <= KEY
             }
-            Command::Claim { lock, permits, value, .. } => {
-                self.parts += LOCK_PARTS;
+            Command::Claim { lock, permits, value, refuse_deadlock, .. } => {
+                self.parts += if *refuse_deadlock { SEARCH_PARTS } else { LOCK_PARTS };
                 lock.len() <= KEY
                     && permits.is_none_or(are_permits_valid)
                     && value.as_ref().is_none_or(is_value_small)
@@ -106,7 +109,7 @@ impl Sums {
                 self.parts += TOKEN_PARTS;
                 is_value_small(value)
             }
-            Command::Unlock { .. } => {
+            Command::Unlock { .. } | Command::Downgrade { .. } => {
                 self.parts += TOKEN_PARTS;
                 true
             }

@@ -5,7 +5,7 @@
 //! - Each key with a large value holds the log entry of its last put. No other entry is held.
 //! - A key that was put with a TTL has one timer, which removes it. A key without a TTL has none.
 //! - The session of an ephemeral key is open, and `parts` names the key.
-//! - A session without keys, watches, locks and a lock delay has no part.
+//! - A session without keys, watches, locks and a lock delay has no part, unless it has subscribed.
 
 mod bounds;
 mod changes;
@@ -13,6 +13,7 @@ mod list;
 mod locks;
 mod rehearsal;
 mod removed;
+mod resync;
 mod returning;
 mod snapshot;
 mod updates;
@@ -111,6 +112,8 @@ struct Part {
     watches: OrdMap<u64, (Target, bool)>,
     /// If the session expires, its locks are given to nobody for this long.
     lock_delay_ms: u64,
+    /// True once the session has subscribed: see [`resync`].
+    resyncs: bool,
 }
 
 /// The purpose of a timer. Part of the log's state: only ever add variants at the end.
@@ -259,7 +262,7 @@ impl Store {
             expiry,
             session,
         });
-        self.watches.tell(&key, &Change::Put { record: &record, created }, context);
+        self.watches.tell(&key, &Change::Put { record: &record, created }, &self.parts, context);
         self.changes.0.note(&key, &Change::Put { record: &record, created }, context);
         self.sizes.add(&record);
         if let Some(there) = there {
@@ -309,7 +312,7 @@ impl Store {
     fn remove_telling(&mut self, key: &[u8], change: &Change<'_>, context: &mut Context<Event>) {
         let Some((key, record)) = self.keys.remove_with_key(key) else { return };
         context.touch(&[b"k", &key]);
-        self.watches.tell(&key, change, context);
+        self.watches.tell(&key, change, &self.parts, context);
         self.changes.0.note(&key, change, context);
         self.forget(&key, &record, 0, context);
         self.removed.note(key, context.index());
@@ -478,19 +481,30 @@ impl Store {
             Command::Watch { target, values, limit } => {
                 self.watch(session, target, values, limit, context.index())
             }
+            Command::Subscribe { target, values, limit } => {
+                let output = self.watch(session, target, values, limit, context.index());
+                if let Output::Watching { .. } = output {
+                    self.part(session).resyncs = true;
+                }
+                output
+            }
+            Command::Downgrade { lock, token } => self.downgrade(&lock, session, token, context),
             Command::Unwatch { watch } => self.unwatch(session, watch),
             Command::Lock { lock, mode, wait_ms, queue } => {
                 let (old, permits, value) = (true, None, None);
-                let wish = Wish { mode, wait_ms, queue, old, permits, value };
+                let wish =
+                    Wish { mode, wait_ms, queue, old, permits, value, refuse_deadlock: false };
                 self.lock(lock, session, wish, context)
             }
             Command::Acquire { lock, mode, wait_ms, queue } => {
                 let (old, permits, value) = (false, None, None);
-                let wish = Wish { mode, wait_ms, queue, old, permits, value };
+                let wish =
+                    Wish { mode, wait_ms, queue, old, permits, value, refuse_deadlock: false };
                 self.lock(lock, session, wish, context)
             }
-            Command::Claim { lock, mode, wait_ms, queue, permits, value } => {
-                let wish = Wish { mode, wait_ms, queue, old: false, permits, value };
+            Command::Claim { lock, mode, wait_ms, queue, permits, value, refuse_deadlock } => {
+                let wish =
+                    Wish { mode, wait_ms, queue, old: false, permits, value, refuse_deadlock };
                 self.lock(lock, session, wish, context)
             }
             Command::SetLockValue { lock, token, value } => {
@@ -592,6 +606,8 @@ impl StateMachine for Store {
             | Command::Acquire { .. }
             | Command::Dismiss { .. }
             | Command::Touch { .. }
+            | Command::Subscribe { .. }
+            | Command::Downgrade { .. }
             | Command::Claim { .. }
             | Command::SetLockValue { .. } => CompactionMode::Snapshot,
         }
@@ -630,6 +646,8 @@ impl StateMachine for Store {
             | Command::Watch { .. }
             | Command::Lock { .. }
             | Command::Acquire { .. }
+            | Command::Subscribe { .. }
+            | Command::Downgrade { .. }
             | Command::Claim { .. }
             | Command::SetLockValue { .. } => false,
         }

@@ -18,7 +18,9 @@
 //! - Holders and waiters are open sessions.
 //! - `part` of a session names exactly the locks that it holds or waits for.
 
+mod circles;
 mod delays;
+mod downgrade;
 mod more;
 mod state;
 
@@ -60,6 +62,8 @@ pub(super) struct Wish {
     pub(super) permits: Option<Permits>,
     /// The value for the lock. `None` keeps the one that the session gave it before.
     pub(super) value: Option<LockValue>,
+    /// True if the session must not join the queue where that closes a circle.
+    pub(super) refuse_deadlock: bool,
 }
 
 /// What a session has of a lock, or waits for, beside the mode. Stored separately in snapshots,
@@ -352,6 +356,13 @@ impl Store {
         if place.is_none() && wish.wait_ms == 0 && !wish.queue {
             return Output::Held { position: last as u64 + 1, view: lock.brief(&name) };
         }
+        let closes = place.is_none()
+            && wish.refuse_deadlock
+            && self.would_close_circle(&name, session, permits);
+        let lock = self.locks.entry(name.clone()).or_default();
+        if closes {
+            return Output::WouldDeadlock { view: lock.brief(&name) };
+        }
         let place = place.unwrap_or_else(|| {
             let (since, wait) = (context.time(), Wait::default());
             let claim = Claim { permits, value: None };
@@ -445,7 +456,11 @@ impl Store {
             let token = self.grant(name, (session, mode, claim), context);
             tell(wait, &Output::Granted { token, mode }, context);
             if stays {
-                context.publish(session, Event::LockAcquired { lock: name.to_vec(), token, mode });
+                self.notify(
+                    session,
+                    Event::LockAcquired { lock: name.to_vec(), token, mode },
+                    context,
+                );
             }
             if planted_here!(context, PromotesOnlyOne) {
                 break;
@@ -571,7 +586,7 @@ impl Store {
             return self.revoke_delay(name, session, context);
         };
         self.leave(name, session, context);
-        context.publish(session, Event::LockLost { lock: name.to_vec(), token });
+        self.notify(session, Event::LockLost { lock: name.to_vec(), token }, context);
         self.promote(name, context);
         Output::Revoked { token }
     }
@@ -593,7 +608,7 @@ impl Store {
         }
         self.leave_queue(name, session, context);
         if wait.is_none() {
-            context.publish(session, Event::LockLost { lock: name.to_vec(), token: 0 });
+            self.notify(session, Event::LockLost { lock: name.to_vec(), token: 0 }, context);
         }
         self.promote(name, context);
         Output::Dismissed

@@ -111,7 +111,7 @@ impl FrozenStore {
     /// Returns whether there is anything that servers of feature level 2 do not know.
     fn has_more(&self) -> bool {
         self.locks.values().any(Lock::has_more)
-            || self.parts.values().any(|part| part.lock_delay_ms > 0)
+            || self.parts.values().any(|part| part.lock_delay_ms > 0 || part.resyncs)
     }
 
     fn write_more(&self, writer: &mut SnapshotWriter) {
@@ -128,6 +128,9 @@ impl FrozenStore {
         for delay in delays() {
             writer.write(&delay);
         }
+        let resyncing = || self.parts.iter().filter(|(_, part)| part.resyncs);
+        writer.write(&(resyncing().count() as u64));
+        resyncing().for_each(|(session, _)| writer.write(session));
     }
 }
 
@@ -292,6 +295,9 @@ pub(super) fn read(reader: &mut SnapshotReader<'_>) -> Result<Store, SnapshotErr
         for _ in 0..reader.read::<u64>()? {
             let (session, delay): (SessionId, u64) = reader.read()?;
             store.part(session).lock_delay_ms = delay;
+        }
+        for _ in 0..reader.read::<u64>()? {
+            store.part(reader.read()?).resyncs = true;
         }
     }
     store.freed = Local(Removed::after(reader.index()));

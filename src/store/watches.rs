@@ -3,6 +3,7 @@
 //! Invariants: a session has at most one watch per key and one per prefix. `part` of a session
 //! names exactly its watches. `lengths` counts the watched prefixes by their length.
 
+use super::resync::{Parts, Resyncs};
 use super::{Event, Output, Target};
 use super::{Record, Store};
 use copycat_engine::SessionId;
@@ -28,6 +29,7 @@ pub(super) struct Watches {
     by_key: BTreeMap<Vec<u8>, Watchers>,
     by_prefix: BTreeMap<Vec<u8>, Watchers>,
     lengths: BTreeMap<usize, usize>,
+    resyncs: Resyncs,
 }
 
 /// A change of a key.
@@ -63,14 +65,21 @@ impl Change<'_> {
 
 impl Watches {
     /// Sends an event to each session that watches this key.
-    pub(super) fn tell(&self, key: &[u8], change: &Change<'_>, context: &mut Context<Event>) {
+    pub(super) fn tell(
+        &mut self,
+        key: &[u8],
+        change: &Change<'_>,
+        parts: &Parts,
+        context: &mut Context<Event>,
+    ) {
         let is_old = context.settings().is_none();
         let mut tell = |watchers: &Watchers| {
             for (&session, &watcher) in watchers {
                 let fits = context.event_bytes() + change.value_bytes() <= VALUE_BYTES;
                 let values = watcher.values && (fits || is_old);
                 let watcher = Watcher { values, ..watcher };
-                context.publish_with(session, || change.event(watcher, key));
+                let to = (session, Some(watcher.watch));
+                self.resyncs.send(parts, to, || change.event(watcher, key), context);
             }
         };
         self.by_key.get(key).into_iter().for_each(&mut tell);
@@ -124,6 +133,16 @@ impl Watches {
 }
 
 impl Store {
+    /// Sends a session an event about a lock, for which the events of its watches make room.
+    pub(super) fn notify(
+        &mut self,
+        session: SessionId,
+        event: Event,
+        context: &mut Context<Event>,
+    ) {
+        self.watches.resyncs.send(&self.parts, (session, None), || event, context);
+    }
+
     pub(super) fn watch(
         &mut self,
         session: SessionId,

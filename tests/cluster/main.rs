@@ -6,6 +6,7 @@
 
 mod api;
 mod backup;
+mod bounds;
 mod changes;
 mod chaos;
 mod cli;
@@ -14,6 +15,7 @@ mod commands;
 mod compaction;
 mod coordination;
 mod damage;
+mod deadlocks;
 mod dev;
 mod disks;
 mod docs;

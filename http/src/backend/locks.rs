@@ -19,6 +19,8 @@ pub struct LockRequest {
     pub permits: Option<Permits>,
     /// The value for the lock.
     pub value: Option<LockValue>,
+    /// True to be refused if the wait would close a circle of sessions.
+    pub refuse_deadlock: bool,
 }
 
 impl LockRequest {
@@ -26,11 +28,11 @@ impl LockRequest {
     /// request that needs no permits and has no value is one that servers of feature level 1 know.
     #[must_use]
     pub fn command(self, wait_ms: u64) -> Command {
-        let Self { lock, mode, queue, permits, value, .. } = self;
-        if permits.is_none() && value.is_none() {
+        let Self { lock, mode, queue, permits, value, refuse_deadlock, .. } = self;
+        if permits.is_none() && value.is_none() && !refuse_deadlock {
             return Command::Acquire { lock, mode, wait_ms, queue };
         }
-        Command::Claim { lock, mode, wait_ms, queue, permits, value }
+        Command::Claim { lock, mode, wait_ms, queue, permits, value, refuse_deadlock }
     }
 }
 
@@ -65,7 +67,7 @@ pub enum LockOutput {
         wait: Duration,
     },
     /// The lock was not granted: another session that shares it already waits for exclusive access,
-    /// which this one requests too.
+    /// which this one requests too; or the wait would close a circle.
     WouldDeadlock {
         /// The lock's holders and queue.
         view: LockView,

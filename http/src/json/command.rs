@@ -289,6 +289,9 @@ pub(crate) struct LockCommand {
     /// True to stay in the queue, and be notified by an event.
     #[serde(default)]
     pub(super) queue: bool,
+    /// `refuse`: do not join the queue if sessions would then wait for each other in a circle.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) deadlock: Option<OnDeadlock>,
     /// The value that the session gives the lock while it holds it, at most 4096 bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) value: Option<String>,
@@ -298,6 +301,13 @@ pub(crate) struct LockCommand {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(max_length = 255, pattern = "^[ -~]*$")]
     pub(super) content_type: Option<String>,
+}
+
+/// The treatment of a wait that would close a circle.
+#[derive(Debug, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum OnDeadlock {
+    Refuse,
 }
 
 /// A command that changes the value of a lock that the session holds.
@@ -365,6 +375,8 @@ pub(crate) enum Command {
     Lock(#[serde(deserialize_with = "object")] LockCommand),
     SetLockValue(#[serde(deserialize_with = "object")] SetLockValue),
     Unlock(#[serde(deserialize_with = "object")] Unlock),
+    /// Shares a lock that the session holds alone. The result is that of `lock`.
+    Downgrade(#[serde(deserialize_with = "object")] Unlock),
     Revoke(#[serde(deserialize_with = "object")] Revoke),
     Dismiss(#[serde(deserialize_with = "object")] Revoke),
     Add(#[serde(deserialize_with = "object")] AddCommand),

@@ -296,6 +296,11 @@ fn one(shape: Command, bounds: Bounds<'_>, read_bytes: u64) -> Result<backend::C
             let lock = lock(shape.lock, shape.lock_encoding).map_err(within("unlock"))?;
             Ok(backend::Command::Unlock { lock, token: shape.token })
         }
+        Command::Downgrade(shape) => {
+            of_session("downgrade")?;
+            let lock = lock(shape.lock, shape.lock_encoding).map_err(within("downgrade"))?;
+            Ok(backend::Command::Downgrade { lock, token: shape.token })
+        }
         Command::Revoke(shape) => {
             let (lock, session) = of_another(shape).map_err(within("revoke"))?;
             Ok(backend::Command::Revoke { lock, session })

@@ -3,8 +3,8 @@
 mod keys;
 
 use super::command::{
-    AddOp, Command, DeleteCommand, Guarded, KeyCondition, KeyName, LockCommand, Op, Put,
-    PutCommand, Revoke, SetLockValue, Transaction, Unlock, Unwatch, Watch,
+    AddOp, Command, DeleteCommand, Guarded, KeyCondition, KeyName, LockCommand, OnDeadlock, Op,
+    Put, PutCommand, Revoke, SetLockValue, Transaction, Unlock, Unwatch, Watch,
 };
 use super::cond::{AllOf, AnyOf, Cond, ExistsIs, LockIs, NotOf, ValueIs, VersionIs};
 use super::ranges::DeleteOp;
@@ -100,7 +100,8 @@ fn one(command: &backend::Command) -> Option<Command> {
                 command: Box::new(one(command)?),
             }))
         }
-        backend::Command::Watch { target, values, .. } => {
+        backend::Command::Watch { target, values, .. }
+        | backend::Command::Subscribe { target, values, .. } => {
             Some(Command::Watch(watch(target, *values)))
         }
         backend::Command::Unwatch { watch } => Some(Command::Unwatch(Unwatch { watch: *watch })),
@@ -120,7 +121,7 @@ fn one(command: &backend::Command) -> Option<Command> {
         | backend::Command::Acquire { lock, mode, wait_ms, queue } => {
             Some(Command::Lock(lock_command(lock, *mode, *wait_ms, *queue)))
         }
-        backend::Command::Claim { lock, mode, wait_ms, queue, permits, value } => {
+        backend::Command::Claim { lock, mode, wait_ms, queue, permits, value, refuse_deadlock } => {
             let (text, encoding) = value.as_ref().map(|value| text::text(&value.bytes)).unzip();
             let plain = lock_command(lock, *mode, *wait_ms, *queue);
             let (limit, permits) = permits.map(|Permits { limit, count }| (limit, count)).unzip();
@@ -131,6 +132,7 @@ fn one(command: &backend::Command) -> Option<Command> {
                 value: text.map(Into::into),
                 encoding,
                 content_type: value.as_ref().map(|value| value.content_type.clone()),
+                deadlock: refuse_deadlock.then_some(OnDeadlock::Refuse),
                 ..plain
             }))
         }
@@ -144,6 +146,10 @@ fn one(command: &backend::Command) -> Option<Command> {
                 encoding: Some(encoding),
                 content_type: Some(value.content_type.clone()),
             }))
+        }
+        backend::Command::Downgrade { lock, token } => {
+            let (lock, lock_encoding) = owned(lock);
+            Some(Command::Downgrade(Unlock { lock, lock_encoding, token: *token }))
         }
         backend::Command::Batch(_) => None,
     }
@@ -307,6 +313,7 @@ mod tests {
         let lock_value =
             LockValue { bytes: value.clone(), content_type: "application/octet-stream".into() };
         let claim = |permits, value| backend::Command::Claim {
+            refuse_deadlock: true,
             lock: key.clone(),
             mode: LockMode::Exclusive,
             wait_ms: 0,
@@ -393,6 +400,7 @@ mod tests {
                 limit: WATCHES,
             },
             backend::Command::Unwatch { watch: 3 },
+            backend::Command::Downgrade { lock: key.clone(), token: Some(9) },
             backend::Command::Acquire {
                 lock: key.clone(),
                 mode: LockMode::Shared,

@@ -22,8 +22,17 @@ pub(crate) enum Event<'a> {
     LockAcquired(AcquiredEvent<'a>),
     /// The session lost a lock, or its place in the lock's queue.
     LockLost(LostEvent<'a>),
+    /// Events of a watch were left out, because the session's queue was full. Read its keys again,
+    /// at the index of this batch or later.
+    Resync(ResyncEvent),
     /// An event of a state machine other than that of keys and locks.
     Machine(MachineEvent<'a>),
+}
+
+/// Event that stands for other events of a watch.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ResyncEvent {
+    watch: u64,
 }
 
 /// An event that a state machine published.
@@ -127,6 +136,7 @@ impl<'a> From<&'a Told<backend::Event>> for Event<'a> {
             backend::Event::Expire { watch, key, version } => {
                 Self::Expire(gone(*watch, key, *version))
             }
+            backend::Event::Resync { watch } => Self::Resync(ResyncEvent { watch: *watch }),
             backend::Event::LockAcquired { lock, token, mode } => {
                 let (lock, lock_encoding) = text::key(lock);
                 Self::LockAcquired(AcquiredEvent {
@@ -152,7 +162,8 @@ impl<'a> From<&'a Told<backend::Event>> for Event<'a> {
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Batch<'a> {
     index: u64,
-    /// The index of the session's previous batch; 0 if there was none.
+    /// The index of the session's previous batch; 0 if there was none. It skips batches that a
+    /// `resync` has replaced: only a `previous` above the last index received is a gap.
     previous: u64,
     /// The events, in order.
     events: Vec<Event<'a>>,

@@ -162,6 +162,10 @@ pub(crate) struct Lock<'a> {
     holders: Vec<Holder<'a>>,
     /// The sessions that wait for the lock, first come, first served.
     queue: Vec<Waiter<'a>>,
+    /// Sessions of which each waits for a lock of the next: the first holds this lock, the last
+    /// waits for it. Left out if no such circle is found, and in answers that are kept for repeats.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    deadlock: Vec<u64>,
     /// What expired sessions had of the lock, and nobody gets yet. Left out if there is nothing.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -187,6 +191,7 @@ impl<'a> Lock<'a> {
             limit: some_permits(state.limit),
             holders: holders(&state.holders),
             queue: queue(state),
+            deadlock: state.deadlock.clone(),
             delays: delays(state),
             version: None,
             index: None,
@@ -253,6 +258,10 @@ pub(crate) struct Queued<'a> {
     holders: Vec<Holder<'a>>,
     /// The sessions that wait for the lock, first come, first served.
     queue: Vec<Waiter<'a>>,
+    /// Sessions of which each waits for a lock of the next: the first holds this lock, the last
+    /// waits for it. Left out if no such circle is found, and in answers that are kept for repeats.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    deadlock: Vec<u64>,
     index: u64,
 }
 
@@ -266,6 +275,7 @@ impl<'a> Queued<'a> {
             position,
             holders: holders(&state.holders),
             queue: queue(state),
+            deadlock: state.deadlock.clone(),
             index,
         }
     }

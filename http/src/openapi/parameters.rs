@@ -229,11 +229,11 @@ fn of_waits(name: &str, operation: &str) -> Option<Meaning> {
 
 fn of_commands(name: &str, operation: &str) -> Option<Meaning> {
     Some(match (name, operation) {
-        ("session", "acquire" | "release" | "set_lock_value") => {
+        ("session", "acquire" | "release" | "set_lock_value" | "downgrade") => {
             ("Whose lock it is; needed, here or as the header `Copycat-Session`.", from_one())
         }
         ("session", _) => ("Whose command it is, as the header `Copycat-Session`.", from_one()),
-        ("token", "release" | "set_lock_value") => {
+        ("token", "release" | "set_lock_value" | "downgrade") => {
             ("Only if the lock is held with this token.", number())
         }
         ("token", "verify") => ("The token.", number()),
@@ -251,6 +251,11 @@ fn of_commands(name: &str, operation: &str) -> Option<Meaning> {
             "How it is to be held: by one alone, which it is if left out, or together with others \
              that share it.",
             json!({ "type": "string", "enum": ["exclusive", "shared"] }),
+        ),
+        ("deadlock", _) => (
+            "`refuse`: 409 instead of a wait after which sessions would wait for each other in a \
+             circle. Without it, the session waits, and the lock shows the circle as `deadlock`.",
+            json!({ "type": "string", "enum": ["refuse"] }),
         ),
         ("queue", _) => ("Stay in the queue, and be told by an event.", flag()),
         _ => return None,
@@ -331,7 +336,9 @@ pub(super) fn header(name: &str, operation: &str) -> Value {
         ),
         "Idempotency-Key" => (
             "A name by which a repeat of this very request is known for 10 minutes (the leader's \
-             `--idempotency-window`); not together with a number.",
+             `--idempotency-window`); not together with a number. Begin it with the name of your \
+             program and a colon: when the table of keys fills, the name that fills it gets 503 \
+             before the others.",
             json!({ "type": "string", "minLength": 1, "maxLength": 255, "pattern": "^[!-~]*$" }),
         ),
         "Copycat-Client" => ("Any text: a program asks, and no page of another site.", text()),

@@ -73,8 +73,8 @@ pub(super) fn held(lock: &LockState, position: u64) -> Problem {
 }
 
 pub(super) fn would_deadlock(lock: &LockState) -> Problem {
-    let detail = "another session that shares the lock waits to have it alone, too: release it, \
-                  then ask again";
+    let detail = "a holder of the lock waits for a lock that this session has, this one or \
+                  another, perhaps through further sessions: release it, then ask again";
     Problem::new(Code::WouldDeadlock, detail)
         .with("holders", value(&json::holders(&lock.holders)))
         .with("queue", value(&json::queue(lock)))

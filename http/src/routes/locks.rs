@@ -26,7 +26,7 @@ const PATH: &str = "/v1/locks";
 pub(crate) const LIST: &[&str] = paging::PARAMS;
 pub(crate) const READ: &[&str] = &["wait", "after", "consistency", "index", "timeout"];
 pub(crate) const ACQUIRE: &[&str] =
-    &["session", "mode", "limit", "permits", "wait", "queue", "timeout"];
+    &["session", "mode", "limit", "permits", "wait", "queue", "deadlock", "timeout"];
 pub(crate) const VALUE: &[&str] = &["session", "token", "timeout"];
 pub(crate) const RELEASE: &[&str] = &["session", "token", "timeout"];
 pub(crate) const VERIFY: &[&str] = &["token", "consistency", "index", "timeout"];
@@ -57,11 +57,17 @@ pub(super) async fn acquire(
     let (asked, known) = (params.wait()?.unwrap_or_default(), is_known(&caller));
     let (mode, permits) = (mode(&params)?, permits(&params)?);
     let (queue, timeout) = (params.flag("queue")?, params.timeout()?);
+    let refuse_deadlock = match params.bytes("deadlock") {
+        None => false,
+        Some(b"refuse") => true,
+        Some(_) => return Err(Problem::bad_request("deadlock", "give refuse, or leave it out")),
+    };
     let value = read_lock_value(&parts.headers, body).await?;
     // Most requests have no body, and do not mean the empty value by that.
     let value = Some(value).filter(|value| !value.bytes.is_empty());
     let wait = Some(asked).filter(|wait| !wait.is_zero());
-    let request = LockRequest { lock: name.clone(), mode, wait, queue, permits, value };
+    let request =
+        LockRequest { lock: name.clone(), mode, wait, queue, permits, value, refuse_deadlock };
     let answer = ask(&app, request, caller, timeout).await?;
     let index = answer.index;
     let mut response = match (&answer.output, not_granted(&app, &answer, known).await) {
@@ -135,6 +141,21 @@ pub(super) async fn set_value(
     let value = read_lock_value(&parts.headers, body).await?;
     let command = Command::SetLockValue { lock: name.clone(), token, value };
     let answer = submit(&app, command, caller, timeout).await?;
+    let Output::Granted { token, mode } = answer.output else { return Err(internal()) };
+    let body = json::Held::new(&name, session, token, mode, answer.index);
+    Ok(stamped(json::response(StatusCode::OK, &body), &answer))
+}
+
+pub(super) async fn downgrade(
+    State(app): State<Shared>,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    let params = Params::parse(uri.query(), RELEASE)?;
+    let name = name::from_path(uri.path())?;
+    let (session, caller) = Claims::parse(&params, &headers)?.session()?;
+    let command = Command::Downgrade { lock: name.clone(), token: params.number("token")? };
+    let answer = submit(&app, command, caller, params.timeout()?).await?;
     let Output::Granted { token, mode } = answer.output else { return Err(internal()) };
     let body = json::Held::new(&name, session, token, mode, answer.index);
     Ok(stamped(json::response(StatusCode::OK, &body), &answer))

@@ -309,6 +309,7 @@ fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
         ("/v1/locks", get(locks::list)),
         ("/v1/locks/{name}", get(locks::one).put(locks::acquire).delete(locks::release)),
         ("/v1/locks/{name}/value", put(locks::set_value)),
+        ("/v1/locks/{name}/downgrade", post(locks::downgrade)),
         ("/v1/locks/{name}/verify", get(locks::verify)),
         ("/v1/locks/{name}/holders/{session}", delete(locks::revoke)),
         ("/v1/locks/{name}/waiters/{session}", delete(locks::dismiss)),

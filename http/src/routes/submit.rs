@@ -74,6 +74,7 @@ fn lock_of(command: &Command) -> Option<&[u8]> {
     match command {
         Command::Guarded { lock, .. }
         | Command::Unlock { lock, .. }
+        | Command::Downgrade { lock, .. }
         | Command::SetLockValue { lock, .. } => Some(lock),
         _ => None,
     }

@@ -106,7 +106,7 @@ impl State {
 
     /// Grants the lock, or queues the session if it asked for that.
     fn try_lock(&mut self, request: &LockRequest, session: u64) -> LockOutput {
-        let LockRequest { lock, mode, wait, queue, permits, value } = request;
+        let LockRequest { lock, mode, wait, queue, permits, value, .. } = request;
         let limit = |permits: Option<Permits>| permits.map_or(0, |permits| permits.limit);
         let count = |permits: Option<Permits>| permits.map_or(0, |permits| permits.count);
         let used = self.locks.all.get(lock).map(|view| {

@@ -211,16 +211,27 @@ impl State {
             Command::Dismiss { lock, session, .. } => self.dismiss(session, &lock),
             Command::Acquire { lock, mode, queue, .. } => {
                 let (wait, permits, value) = (None, None, None);
-                let request = LockRequest { lock, mode, wait, queue, permits, value };
+                let request =
+                    LockRequest { lock, mode, wait, queue, permits, value, refuse_deadlock: false };
                 self.lock_at_once(&request, session.expect("a session"))
             }
             Command::Claim { lock, mode, queue, permits, value, .. } => {
-                let request = LockRequest { lock, mode, wait: None, queue, permits, value };
+                let request = LockRequest {
+                    lock,
+                    mode,
+                    wait: None,
+                    queue,
+                    permits,
+                    value,
+                    refuse_deadlock: false,
+                };
                 self.lock_at_once(&request, session.expect("a session"))
             }
             Command::SetLockValue { lock, token, value } => {
                 self.set_lock_value(session.expect("a session"), &lock, token, value)
             }
+            // Tests with real servers cover it.
+            Command::Downgrade { .. } => Output::LockNotFound,
             Command::Lock { .. } => unreachable!("of version 0.1.0"),
             other => self.special(other, session),
         }

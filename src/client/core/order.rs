@@ -146,7 +146,8 @@ impl<P> Order<P> {
     /// Adds received events.
     pub(crate) fn events(&mut self, batches: Vec<Batch>) -> Result<(), Gap> {
         for batch in batches {
-            if batch.previous != self.received {
+            // The chain skips batches that were replaced by a summary, even if they have arrived.
+            if batch.previous > self.received || batch.index <= self.received {
                 return Err(Gap);
             }
             (self.received, self.heard) = (batch.index, batch.index);

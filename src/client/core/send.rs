@@ -124,6 +124,11 @@ impl Core {
                 self.failing.insert(place, Error::Malformed);
                 return;
             }
+            // The feature level may be held for good.
+            Refusal::Configuration(error) => {
+                self.failing.insert(place, Error::Configuration(error));
+                return;
+            }
             Refusal::StorageFull if !payload.uncertain => {
                 self.failing.insert(place, Error::StorageFull);
                 return;

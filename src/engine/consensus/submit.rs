@@ -344,6 +344,15 @@ impl<D: Disk> Engine<D> {
                     {
                         self.decline(id, Refusal::Overloaded);
                     }
+                    None if draft.kind != Kind::Register
+                        && !self
+                            .state()
+                            .sessions()
+                            .keys
+                            .has_share(&key, coming, time, most, most_bytes) =>
+                    {
+                        self.decline(id, Refusal::Overloaded);
+                    }
                     None => {
                         // Servers of version 0.1.0 drop expired keys only after an entry was
                         // applied. This tick is that entry.

@@ -4,11 +4,15 @@ use crate::sessions::{CommandName, Sessions};
 use copycat_protocol::{Index, SessionId, Settings};
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The id of a timer. Ids are unique and increasing within a state machine.
+/// The id of a timer. Ids are unique within a state machine.
 pub type TimerId = u64;
+
+/// The bit in the id of a timer that repeats. Its stored data begins with its interval, in 8 bytes.
+/// So a snapshot has the same format with and without such timers.
+const REPEATS: TimerId = 1 << 63;
 
 /// A committed operation.
 #[derive(Debug)]
@@ -57,6 +61,17 @@ pub struct Timer {
     pub data: Vec<u8>,
 }
 
+impl Timer {
+    /// Returns a stored timer, and its interval if it repeats.
+    pub(super) fn of(id: TimerId, due: u64, stored: &[u8]) -> (Self, Option<u64>) {
+        let (interval, data) = match stored.split_first_chunk().filter(|_| id & REPEATS != 0) {
+            Some((interval, data)) => (Some(u64::from_le_bytes(*interval).max(1)), data),
+            None => (None, stored),
+        };
+        (Self { id, due, data: data.to_vec() }, interval)
+    }
+}
+
 /// A handle to a command whose outcome is known only after its entry. [`Context::answer`] uses it
 /// to replace the command's answer. The handle can be kept in the state and in snapshots.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,6 +97,15 @@ pub enum Topic {
 pub(super) struct Published {
     pub(super) events: Vec<Vec<u8>>,
     bytes: u64,
+    /// The number and the size of those that do not count towards the bounds of the queue.
+    pub(super) exempt: (u64, u64),
+}
+
+impl Published {
+    /// Returns the number and the size of the events that count towards the bounds of the queue.
+    fn counted(&self) -> (u64, u64) {
+        (self.events.len() as u64 - self.exempt.0, self.bytes - self.exempt.1)
+    }
 }
 
 /// The operations available to a state machine while it applies an entry. They affect nothing
@@ -218,6 +242,17 @@ impl<E> Context<E> {
         id
     }
 
+    /// Schedules a timer that is due at `first`, and then every `interval` milliseconds (at least
+    /// one) until it is cancelled. It keeps its id. If an entry advances log time by several
+    /// intervals, the timer fires once. In an idle cluster, each firing takes a log entry.
+    pub fn schedule_every(&mut self, first: u64, interval: u64, mut data: Vec<u8>) -> TimerId {
+        let id = self.next_timer | REPEATS;
+        self.next_timer += 1;
+        data.splice(..0, interval.to_le_bytes());
+        self.scheduled.push(Timer { id, due: first, data });
+        id
+    }
+
     /// Cancels a timer. Does nothing if it has fired or never existed.
     pub fn cancel(&mut self, timer: TimerId) {
         self.cancelled.push(timer);
@@ -297,18 +332,68 @@ impl<E> Context<E> {
     /// more events than its queue holds is ended, and gets no others.
     pub fn publish_with(&mut self, session: SessionId, event: impl FnOnce() -> E) {
         let sent = self.published.get(&session);
-        let (events, bytes) = sent.map_or((0, 0), |sent| (sent.events.len() as u64, sent.bytes));
+        let (events, bytes) = sent.map_or((0, 0), Published::counted);
         // The digest of an entry of version 0.1.0 covers the events that were dropped, too.
         let gets = match self.settings {
             Some(_) => self.sessions.takes(session, events, bytes),
             None => self.sessions.is_open(session),
         };
         if gets {
-            let event = (self.encode)(&event());
-            let sent = self.published.entry(session).or_default();
-            self.event_bytes += event.len() as u64;
-            sent.bytes += event.len() as u64;
-            sent.events.push(event);
+            self.push(session, (self.encode)(&event()));
+        }
+    }
+
+    fn push(&mut self, session: SessionId, event: Vec<u8>) -> &mut Published {
+        let sent = self.published.entry(session).or_default();
+        self.event_bytes += event.len() as u64;
+        sent.bytes += event.len() as u64;
+        sent.events.push(event);
+        sent
+    }
+
+    /// Sends an event only if the session is open and its queue has room for it. Returns whether it
+    /// did. Unlike [`publish`](Self::publish), this never ends a session.
+    pub fn try_publish(&mut self, session: SessionId, event: &E) -> bool {
+        let event = (self.encode)(event);
+        let (events, bytes) = self.published.get(&session).map_or((0, 0), Published::counted);
+        let fits = self.sessions.takes(session, events + 1, bytes + event.len() as u64);
+        if fits {
+            self.push(session, event);
+        }
+        fits
+    }
+
+    /// Replaces a session's unacknowledged events, including those of this entry, by one summary
+    /// per subject, such as "read this again". `subject` gets each encoded event, and returns
+    /// `None` for those that stay. `also` is a further subject to sum up.
+    ///
+    /// The summaries are sent even if they do not fit into the queue. So the number of subjects
+    /// must be bounded, and each summary must have its subject, so that the next call replaces it.
+    pub fn condense<S: Ord>(
+        &mut self,
+        session: SessionId,
+        also: Option<S>,
+        subject: impl Fn(&[u8]) -> Option<S>,
+        summary: impl FnMut(S) -> Option<E>,
+    ) {
+        if !self.is_open(session) {
+            return;
+        }
+        let mut subjects = BTreeSet::from_iter(also);
+        let mut unwanted = |event: &[u8]| subject(event).map(|s| subjects.insert(s)).is_some();
+        self.sessions.withdraw(session, &mut unwanted);
+        if let Some(Published { mut events, .. }) = self.published.remove(&session) {
+            events.retain(|event| !unwanted(event));
+            let bytes = events.iter().map(|event| event.len() as u64).sum();
+            if !events.is_empty() {
+                self.published.insert(session, Published { events, bytes, exempt: (0, 0) });
+            }
+        }
+        for event in subjects.into_iter().filter_map(summary) {
+            let event = (self.encode)(&event);
+            let size = event.len() as u64;
+            let (events, bytes) = &mut self.push(session, event).exempt;
+            (*events, *bytes) = (*events + 1, *bytes + size);
         }
     }
 

@@ -479,7 +479,7 @@ impl<M: StateMachine> Executor<M> {
 
     /// Queues the events of this entry as one batch per session.
     fn publish(&mut self, index: Index) {
-        for (session, Published { events, .. }) in self.context.take_published() {
+        for (session, Published { events, exempt, .. }) in self.context.take_published() {
             for event in &events {
                 self.digest = crc32c::crc32c_append(self.digest, event);
             }
@@ -487,7 +487,7 @@ impl<M: StateMachine> Executor<M> {
             if planted_here!(self.context, EventsTrimmed) {
                 self.context.sessions.trim(session);
             }
-            if self.context.sessions.publish(session, index, events) {
+            if self.context.sessions.publish(session, index, events, exempt) {
                 self.context.touch_session(session);
                 #[cfg(feature = "planted-bugs")]
                 if planted_here!(self.context, WrongBackPointer) {
@@ -503,10 +503,18 @@ impl<M: StateMachine> Executor<M> {
         while let Some(&((due, id), ref data)) = self.timers.get_min()
             && due <= self.time
         {
-            let data = data.to_vec();
+            let kept = data.clone();
+            let (timer, interval) = Timer::of(id, due, &kept);
             self.timers.remove(&(due, id));
             self.due_by_id.remove(&id);
-            self.machine.timer(Timer { id, due, data }, &mut self.context);
+            // Before the callback, which may cancel it.
+            if let Some(interval) = interval
+                && let Some(next) = self.time.checked_add(interval - (self.time - due) % interval)
+            {
+                self.due_by_id.insert(id, next);
+                self.timers.insert((next, id), kept);
+            }
+            self.machine.timer(timer, &mut self.context);
             self.settle();
         }
     }

@@ -56,7 +56,8 @@ pub const HELD_BYTES: &str = "held_bytes";
 /// - The machine may hold entries in `apply` only. Timers and ending sessions may change the state
 ///   only by releasing entries, and only by what is undone when those entries are gone.
 /// - `apply` must not check whether a session is open, and not use [`Context::settings`] or
-///   [`Context::event_bytes`]. Whether [`Context::publish_with`] creates an event must not matter.
+///   [`Context::event_bytes`]. Whether [`Context::publish_with`] creates an event must not matter,
+///   nor whether [`Context::try_publish`] sends one.
 ///
 /// [`replay`] finds machines that break these rules; [`testing`] drives a machine by hand.
 ///

@@ -188,3 +188,59 @@ fn only_a_machine_that_freezes_answers_later() {
         assert_eq!(unnamed, output(&[0, 0]));
     }
 }
+
+/// Records when its timer was due, and cancels it at the third time.
+#[derive(Clone, Default)]
+struct Metronome(Vec<u64>);
+
+impl Frozen for Metronome {
+    fn write(&self, writer: &mut SnapshotWriter) {
+        writer.write(&self.0);
+    }
+}
+
+impl StateMachine for Metronome {
+    type Codec = Bincode;
+    type Command = ();
+    type Query = ();
+    type Output = ();
+    type Answer = ();
+    type Event = ();
+
+    fn apply(&mut self, _: Commit<()>, context: &mut Context<()>) {
+        context.schedule_every(50, 100, b"beat".to_vec());
+    }
+
+    fn timer(&mut self, timer: Timer, context: &mut Context<()>) {
+        assert_eq!(timer.data, b"beat");
+        self.0.push(timer.due);
+        if self.0.len() == 3 {
+            context.cancel(timer.id);
+        }
+    }
+
+    fn query(&self, (): ()) {}
+
+    fn freeze(&self) -> Option<Box<dyn Frozen>> {
+        Some(Box::new(self.clone()))
+    }
+
+    fn install(&mut self, reader: &mut SnapshotReader<'_>) -> Result<(), SnapshotError> {
+        reader.read().map(|beats| self.0 = beats)
+    }
+}
+
+#[test]
+fn repeating_timer_keeps_its_beat_over_snapshots_until_it_is_cancelled() {
+    let mut executor = Executor::new(Metronome::default());
+    for (index, time) in (1..).zip([0, 70, 149, 480, 549, 550, 2000]) {
+        let kind = if index == 1 { Kind::Command } else { Kind::Tick } as u8;
+        let entry =
+            EntryRef { index, term: 1, time, session: 0, sequence: 0, kind, mode: 0, data: &[] };
+        executor.apply(entry).expect("a known kind");
+        let (bytes, _) = executor.freeze().write();
+        executor = Executor::new(Metronome::default());
+        executor.install(&bytes, &|_| None).expect("its own snapshot");
+    }
+    assert_eq!((&executor.machine().0[..], executor.next_due()), (&[50, 150, 550][..], None));
+}

@@ -10,7 +10,7 @@ use std::sync::Arc;
 /// The event queue of a session.
 ///
 /// Invariant: `acknowledged <= last`, and `batches` contains exactly the batches above
-/// `acknowledged`.
+/// `acknowledged`, without the events that the state machine has withdrawn.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Events {
     /// Shared, so that freezing a session for a snapshot is cheap.
@@ -57,16 +57,40 @@ impl Events {
     }
 
     /// Adds a batch. Returns false, and adds nothing, if the queue would exceed its limits.
-    pub(super) fn push(&mut self, index: Index, events: Vec<Vec<u8>>, limits: Limits) -> bool {
+    /// `exempt` is the number and size of those of the events that do not count.
+    pub(super) fn push(
+        &mut self,
+        index: Index,
+        events: Vec<Vec<u8>>,
+        exempt: (u64, u64),
+        limits: Limits,
+    ) -> bool {
         assert!(index > self.last, "events at {index} behind those at {}", self.last);
-        let batch = Batch { index, previous: self.last, events };
+        let previous = self.batches.back().map_or(self.acknowledged, |batch| batch.index);
+        let batch = Batch { index, previous, events };
         let (events, bytes) = (batch.events.len() as u64, batch.bytes());
-        if !self.fit(events, bytes, limits) {
+        if !self.fit(events - exempt.0, bytes - exempt.1, limits) {
             return false;
         }
         (self.queued, self.bytes, self.last) = (self.queued + events, self.bytes + bytes, index);
         self.batches.push_back(Arc::new(batch));
         true
+    }
+
+    /// Removes events, and the batches that are left empty. The chain leads through the others.
+    pub(super) fn withdraw(&mut self, mut unwanted: impl FnMut(&[u8]) -> bool) {
+        let mut previous = self.acknowledged;
+        (self.queued, self.bytes) = (0, 0);
+        for batch in std::mem::take(&mut self.batches) {
+            let events: Vec<_> = batch.events.iter().filter(|e| !unwanted(e)).cloned().collect();
+            if !events.is_empty() {
+                let batch = Batch { index: batch.index, previous, events };
+                self.queued += batch.events.len() as u64;
+                self.bytes += batch.bytes();
+                previous = batch.index;
+                self.batches.push_back(Arc::new(batch));
+            }
+        }
     }
 
     /// Drops all batches up to this index. Events that do not exist yet cannot be acknowledged.

@@ -6,6 +6,7 @@
 
 use super::SessionError;
 use super::session::Admission;
+use super::shares::{Shares, Usage, caller};
 use bincode::{Decode, Encode};
 use copycat_protocol::Index;
 use copycat_protocol::codec::{DecodeError, Decoder, Encoder};
@@ -41,6 +42,7 @@ pub(crate) struct Keys {
     /// of their arrival.
     by_end: BTreeSet<(u64, Arc<str>)>,
     bytes: u64,
+    shares: Shares,
 }
 
 impl Keys {
@@ -88,13 +90,40 @@ impl Keys {
         true
     }
 
+    /// Returns whether the caller of a key is within its share of the table. The other arguments
+    /// are those of [`has_room`](Self::has_room).
+    pub(crate) fn has_share(
+        &self,
+        key: &str,
+        coming: usize,
+        time: u64,
+        most: usize,
+        most_bytes: u64,
+    ) -> bool {
+        let most = Usage { keys: most as u64, bytes: most_bytes };
+        let mut all = Usage { keys: self.by_key.len() as u64, bytes: self.bytes };
+        let mut own = self.shares.of(key);
+        let mut ended = self.by_end.iter().take_while(|&&(end, _)| end <= time);
+        while !own.is_fair(coming as u64, all, most) {
+            let Some((_, other)) = ended.next() else { return false };
+            let bytes = self.by_key.get(other).map_or(0, |kept| kept.bytes(other));
+            all.remove(bytes);
+            if caller(other) == caller(key) {
+                own.remove(bytes);
+            }
+        }
+        true
+    }
+
     /// Keeps an answer until the log time `end`.
     pub(crate) fn keep(&mut self, key: String, hash: u64, end: u64, answer: Answer) {
         let (key, kept): (Arc<str>, Kept) = (key.into(), Kept { hash, end, answer });
         self.bytes += kept.bytes(&key);
+        self.shares.add(&key, kept.bytes(&key));
         self.by_end.insert((end, Arc::clone(&key)));
         if let Some(before) = self.by_key.insert(Arc::clone(&key), kept.into()) {
             self.bytes -= before.bytes(&key);
+            self.shares.remove(&key, before.bytes(&key));
             if before.end != end {
                 self.by_end.remove(&(before.end, key));
             }
@@ -107,7 +136,9 @@ impl Keys {
             return;
         };
         self.bytes = self.bytes - kept.answer.outcome.bytes() + answer.outcome.bytes();
+        self.shares.remove(key, kept.bytes(key));
         *kept = Arc::new(Kept { hash: kept.hash, end: kept.end, answer });
+        self.shares.add(key, kept.bytes(key));
     }
 
     /// Returns a copy for a snapshot.
@@ -120,7 +151,9 @@ impl Keys {
             from.take_all(|(key, kept): (String, Kept)| (key.into(), kept.into()))?;
         let bytes = kept.iter().map(|(key, kept)| kept.bytes(key)).sum();
         let by_end = kept.iter().map(|(key, kept)| (kept.end, Arc::clone(key))).collect();
-        Ok(Self { by_key: kept.into_iter().collect(), by_end, bytes })
+        let mut shares = Shares::default();
+        kept.iter().for_each(|(key, kept)| shares.add(key, kept.bytes(key)));
+        Ok(Self { by_key: kept.into_iter().collect(), by_end, bytes, shares })
     }
 
     /// Drops the answers that have expired at this log time.
@@ -129,6 +162,7 @@ impl Keys {
             let Some((_, key)) = self.by_end.pop_first() else { return };
             if let Some(kept) = self.by_key.remove(&*key) {
                 self.bytes -= kept.bytes(&key);
+                self.shares.remove(&key, kept.bytes(&key));
             }
         }
     }
@@ -199,6 +233,19 @@ mod tests {
         assert_eq!((keys.by_key.len(), keys.by_end.len(), keys.bytes), (1, 1, 14));
         keys.expire(3000);
         assert_eq!((keys.by_key.len(), keys.by_end.len(), keys.bytes), (0, 0, 0));
+    }
+
+    #[test]
+    fn caller_that_fills_the_table_is_refused_before_others() {
+        for (most, bytes) in [(80, u64::MAX), (usize::MAX, 80 * 14)] {
+            let mut keys = Keys::default();
+            (0..70).for_each(|n| keys.keep(format!("a:{n:02}"), 1, 2000, answer(5)));
+            let has = |key, coming, time| keys.has_share(key, coming, time, most, bytes);
+            assert!(has("a:", 0, 0) && !has("a:", 1, 0), "what is under way counts");
+            assert!(has("b:", 1, 0) && has("a", 1, 0) && has("a:", 1, 2000));
+            keys.expire(2000);
+            assert_eq!(keys.shares.of("a:"), Usage::default());
+        }
     }
 
     #[test]

@@ -13,7 +13,8 @@
 //!   the decision, or is not overdue in log time.
 //! - Replies are kept exactly for the sequence numbers in `acknowledged + 1 ..= sequence`.
 //! - Event batches have increasing indexes, and each refers to the one before. No batch is dropped
-//!   before it is acknowledged, except in a session that is about to be ended for its full queue.
+//!   before it is acknowledged, except in a session that is about to be ended for its full queue,
+//!   or if the state machine withdraws its events.
 
 mod depths;
 mod ended;
@@ -21,6 +22,7 @@ mod events;
 mod keys;
 pub(crate) mod sequencing;
 mod session;
+mod shares;
 
 pub use copycat_protocol::Submit;
 pub use copycat_protocol::entries::{
@@ -258,14 +260,28 @@ impl Sessions {
         !self.full.contains(&id) && session.events.fit(events, bytes, session.limits)
     }
 
+    /// Removes events from a session's queue.
+    pub(crate) fn withdraw(&mut self, id: SessionId, unwanted: impl FnMut(&[u8]) -> bool) {
+        let Some(session) = self.open.get_mut(&id).map(Arc::make_mut) else { return };
+        let queued = session.events.queued();
+        session.events.withdraw(unwanted);
+        self.depths.change(queued, session.events.queued());
+    }
+
     /// Queues a batch of events. Returns false if the session is not open or its queue is full.
-    pub(crate) fn publish(&mut self, id: SessionId, index: Index, events: Vec<Vec<u8>>) -> bool {
+    pub(crate) fn publish(
+        &mut self,
+        id: SessionId,
+        index: Index,
+        events: Vec<Vec<u8>>,
+        exempt: (u64, u64),
+    ) -> bool {
         let Some(session) = self.open.get_mut(&id).map(Arc::make_mut) else { return false };
         if self.full.contains(&id) {
             return false;
         }
         let queued = session.events.queued();
-        if !session.events.push(index, events, session.limits) {
+        if !session.events.push(index, events, exempt, session.limits) {
             self.full.insert(id);
             return false;
         }

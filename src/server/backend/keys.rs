@@ -51,6 +51,16 @@ impl StoreKeys {
     }
 }
 
+/// Returns whether a command creates a watch.
+fn has_watch(command: &Command) -> bool {
+    match command {
+        Command::Watch { .. } => true,
+        Command::Batch(commands) => commands.iter().any(has_watch),
+        Command::Guarded { command, .. } => has_watch(command),
+        _ => false,
+    }
+}
+
 /// Decodes a published event or a logged command.
 pub(super) fn told<T: DeserializeOwned>(bytes: &[u8]) -> Option<Told<T>> {
     decode_operation(bytes).map(Told::Keys)
@@ -64,6 +74,9 @@ impl Keys for StoreKeys {
         caller: Caller,
         timeout: Duration,
     ) -> Result<Reply<Output>, Refusal> {
+        if has_watch(&command) {
+            return Box::pin(self.subscribe(command, caller, timeout)).await;
+        }
         let (reply, output) = self.port.operate(command, caller, timeout).await?;
         Ok(reply.with(output))
     }

@@ -16,6 +16,7 @@ mod snapshots;
 mod tests;
 mod views;
 mod waits;
+mod watches;
 
 use super::clock;
 use super::inbox::Event;

@@ -92,8 +92,15 @@ impl Stage {
     /// Asks for the lock `l`, which another session has.
     async fn wait_for_lock(&self, caller: Caller, wait: Duration) -> Reply<LockOutput> {
         let (lock, mode) = (b"l".to_vec(), LockMode::Exclusive);
-        let request =
-            LockRequest { lock, mode, permits: None, value: None, wait: Some(wait), queue: false };
+        let request = LockRequest {
+            lock,
+            mode,
+            permits: None,
+            value: None,
+            wait: Some(wait),
+            queue: false,
+            refuse_deadlock: false,
+        };
         self.keys.lock(request, caller, LONG).await.expect("an answer")
     }
 

@@ -204,10 +204,16 @@ impl<M: StateMachine> Builder<M> {
     }
 
     /// Sets the maximum number of events that a session may leave unacknowledged. A session that
-    /// exceeds it is ended. The default is 16,384. This is a cluster setting: see
-    /// [`election_timeout`](Self::election_timeout).
+    /// exceeds it is ended, unless the state machine condenses its events. The default is 16,384.
+    /// This is a cluster setting: see [`election_timeout`](Self::election_timeout).
     pub fn session_events(self, most: u64) -> Self {
         self.with(|s| s.given.set(Setting::SessionEvents, most))
+    }
+
+    /// Sets the maximum size of the [events](Self::session_events) that a session may leave
+    /// unacknowledged, in bytes. The default is 8 MiB. This is a cluster setting, too.
+    pub fn session_event_bytes(self, bytes: u64) -> Self {
+        self.with(|s| s.given.set(Setting::SessionEventBytes, bytes))
     }
 
     /// Sets the time for which the reply to a request with an idempotency key is kept. A repeat of

@@ -1,5 +1,6 @@
 //! Answers to queries that contain everything about locks.
 
+use super::circles::STEPS;
 use super::{Holder, Lock, Waiter};
 use crate::{Answer, HolderState, LISTED, LockState, LockValue, Store, WaiterState};
 use copycat_engine::machine::Sessions;
@@ -47,6 +48,7 @@ impl Lock {
             holders: self.holders.iter().take(most).map(holder).collect(),
             queue: self.queue.iter().take(most).map(waiter).collect(),
             delays: self.delayed.values().take(most).map(super::Delayed::state).collect(),
+            deadlock: Vec::new(),
         };
         (state, bytes)
     }
@@ -57,7 +59,12 @@ impl Store {
         let most = usize::try_from(most).unwrap_or(usize::MAX);
         match self.locks.get(name) {
             Some(lock) => {
-                Answer::LockState { lock: Some(lock.state(name, most).0), changed: lock.changed.0 }
+                let (mut state, _) = lock.state(name, most);
+                // Observers ask for one holder at each change, and need no search.
+                if most > 1 {
+                    state.deadlock = self.circle(name, lock, &mut { STEPS });
+                }
+                Answer::LockState { lock: Some(state), changed: lock.changed.0 }
             }
             None => Answer::LockState { lock: None, changed: self.freed.0.last(name) },
         }
@@ -68,12 +75,14 @@ impl Store {
         let limit = usize::try_from(limit).unwrap_or(usize::MAX);
         let mut rest = self.locks.range::<_, [u8]>((start, Bound::Unbounded));
         let (mut locks, mut listed, mut bytes) = (Vec::<LockState>::new(), 0, 0);
+        let mut steps = STEPS;
         while locks.len() < limit
             && listed < LISTED
             && bytes < VALUE_BYTES
             && let Some((name, lock)) = rest.next()
         {
-            let (state, size) = lock.state(name, usize::MAX);
+            let (mut state, size) = lock.state(name, usize::MAX);
+            state.deadlock = self.circle(name, lock, &mut steps);
             listed += state.holders.len() + state.queue.len() + state.delays.len();
             bytes += size;
             locks.push(state);

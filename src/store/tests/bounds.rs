@@ -141,6 +141,7 @@ fn names_and_media_types_have_a_maximum_length() {
 #[test]
 fn permits_and_values_of_locks_are_bounded() {
     let claim = |limit, count, bytes: usize, content_type: usize| Command::Claim {
+        refuse_deadlock: true,
         lock: b"l".to_vec(),
         mode: LockMode::Exclusive,
         wait_ms: 0,

@@ -16,7 +16,7 @@ fn value(text: &str) -> LockValue {
 fn claim(mode: LockMode, permits: Option<(u64, u64)>, text: Option<&str>, queue: bool) -> Command {
     let permits = permits.map(|(limit, count)| Permits { limit, count });
     let (lock, value) = (LOCK.to_vec(), text.map(value));
-    Command::Claim { lock, mode, wait_ms: 0, queue, permits, value }
+    Command::Claim { lock, mode, wait_ms: 0, queue, permits, value, refuse_deadlock: false }
 }
 
 impl Machine {

@@ -4,6 +4,7 @@ mod claims;
 mod figures;
 mod locks;
 mod ranges;
+mod resync;
 mod sessions;
 mod snapshot;
 mod transactions;

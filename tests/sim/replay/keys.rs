@@ -153,7 +153,15 @@ fn command(random: &mut Random, depth: u32) -> Command {
                         Permits { limit: 3 + random.below(2), count: 1 + random.below(2) };
                     let permits = (lock == b"l1").then_some(permits);
                     let value = random.one_in(2).then(|| lock_value(random));
-                    Command::Claim { lock, mode, wait_ms, queue, permits, value }
+                    Command::Claim {
+                        lock,
+                        mode,
+                        wait_ms,
+                        queue,
+                        permits,
+                        value,
+                        refuse_deadlock: false,
+                    }
                 }
             }
         }

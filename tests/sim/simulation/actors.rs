@@ -320,7 +320,15 @@ impl Actors {
         let count = if rng.chance(1, 8) { rng.range(1, PERMITS) } else { 1 + at as u64 % 3 };
         let limit = if rng.chance(1, 8) { PERMITS + 1 } else { PERMITS };
         let (permits, value) = (Some(Permits { limit, count }), rng.chance(1, 2).then_some(value));
-        Command::Claim { lock, mode: LockMode::Exclusive, wait_ms, queue, permits, value }
+        Command::Claim {
+            lock,
+            mode: LockMode::Exclusive,
+            wait_ms,
+            queue,
+            permits,
+            value,
+            refuse_deadlock: false,
+        }
     }
 
     /// Returns the input that carries this request, or `None` if nobody needs it any more.
@@ -559,6 +567,7 @@ impl Actors {
                             LOCKS.iter().position(|name| name.as_bytes() == lock.as_slice());
                         which.map(|which| actor.tokens.insert(which, token));
                     }
+                    Event::Resync { .. } => return wrong("NEEDLESS RESYNC"),
                     Event::LockLost { .. } => return wrong("LOST A LOCK that nobody took"),
                 }
             }

@@ -256,7 +256,7 @@ impl Model {
             Command::Acquire { lock, mode, wait_ms, queue } => {
                 (lock, mode, wait_ms, queue, &None, &None)
             }
-            Command::Claim { lock, mode, wait_ms, queue, permits, value } => {
+            Command::Claim { lock, mode, wait_ms, queue, permits, value, .. } => {
                 (lock, mode, wait_ms, queue, permits, value)
             }
             Command::SetLockValue { lock, token, value } => {

@@ -72,6 +72,7 @@ fn request(shape: LockCommand) -> Result<LockRequest, Fault> {
         },
         wait: wait.transpose()?.filter(|wait| !wait.is_zero()),
         queue: shape.queue,
+        refuse_deadlock: shape.deadlock.is_some(),
         permits,
         value,
     })

@@ -62,6 +62,17 @@ pub(super) fn all() -> Vec<Operation> {
         .answers(200, "The lock has this value.", vec![(JSON, shape("Held"))])
         .stamped(OF_COMMAND)
         .fails(&[BACKEND, TIMED, NUMBERED, FENCED, NO_LOCK, BY_PATH, RAW_BODY]),
+        Operation::new("post", "/v1/locks/{name}/downgrade", "downgrade", "Shares a held lock")
+            .about(
+                "The session that holds the lock alone shares it from now on, with those at the \
+                 front of the queue that want to share it. Nobody has it alone in between. The \
+                 session gets a new token, and the old one is void. Nothing changes for a session \
+                 that shares the lock already.",
+            )
+            .takes(locks::RELEASE, COMMAND)
+            .answers(200, "The session shares the lock.", vec![(JSON, shape("Held"))])
+            .stamped(OF_COMMAND)
+            .fails(&[BACKEND, TIMED, NUMBERED, FENCED, NO_LOCK, BY_PATH]),
         Operation::new("delete", PATH, "release", "Releases a lock, or leaves its queue")
             .takes(locks::RELEASE, COMMAND)
             .answers(200, "It is done.", vec![(JSON, shape("Released"))])

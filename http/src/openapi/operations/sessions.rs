@@ -80,7 +80,8 @@ fn told() -> Vec<Operation> {
                     answer's index. Events of puts lack the value, even with `values`, once all \
                     events of one index have more than 64 MiB: read the key then. A session has at \
                     most 1,000 watches: a further one is a 429 with `Copycat-Index`, which uses up \
-                    the number of the command.",
+                    the number of the command. When the session's queue is full, one `resync` per \
+                    watch replaces the events of its watches; those of locks stay.",
         )
         .takes(watches::PARAMS, COMMAND)
         .body(JSON, shape("Watch"))

@@ -1,0 +1,64 @@
+//! The share of each caller in the table of idempotency keys. It follows from the keys, and only a
+//! leader looks at it, before it logs a command.
+//!
+//! A caller may have a multiple of what is still free (Choudhury and Hahne, "Dynamic queue length
+//! thresholds for shared-memory packet switches", 1998). So a single caller gets most of the table,
+//! and the one that fills it is refused before the others.
+
+use std::collections::BTreeMap;
+
+/// That multiple. A caller that is alone gets seven eighths of the table.
+const TIMES_FREE: u64 = 7;
+
+/// Returns the caller of a key: the text before its first colon. Keys without one share a caller.
+pub(super) fn caller(key: &str) -> &str {
+    key.split_once(':').map_or("", |(caller, _)| caller)
+}
+
+/// A number of keys, and their size with their answers in bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Usage {
+    pub(super) keys: u64,
+    pub(super) bytes: u64,
+}
+
+impl Usage {
+    /// Takes away one key of this size.
+    pub(super) fn remove(&mut self, bytes: u64) {
+        (self.keys, self.bytes) = (self.keys - 1, self.bytes - bytes);
+    }
+
+    /// Returns whether a caller with this usage may have more. `coming` keys are logged but not
+    /// applied. They count as the caller's, with the average size of its answers.
+    pub(super) fn is_fair(self, coming: u64, all: Self, most: Self) -> bool {
+        let within = |own: u64, coming: u64, all: u64, most: u64| {
+            own + coming <= most.saturating_sub(all + coming).saturating_mul(TIMES_FREE)
+        };
+        within(self.keys, coming, all.keys, most.keys)
+            && within(self.bytes, coming * (self.bytes / self.keys.max(1)), all.bytes, most.bytes)
+    }
+}
+
+/// The usage of each caller that has a key.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Shares(BTreeMap<Box<str>, Usage>);
+
+impl Shares {
+    /// Returns the usage of a key's caller.
+    pub(super) fn of(&self, key: &str) -> Usage {
+        self.0.get(caller(key)).copied().unwrap_or_default()
+    }
+
+    pub(super) fn add(&mut self, key: &str, bytes: u64) {
+        let usage = self.0.entry(caller(key).into()).or_default();
+        (usage.keys, usage.bytes) = (usage.keys + 1, usage.bytes + bytes);
+    }
+
+    pub(super) fn remove(&mut self, key: &str, bytes: u64) {
+        let Some(usage) = self.0.get_mut(caller(key)) else { return };
+        usage.remove(bytes);
+        if usage.keys == 0 {
+            self.0.remove(caller(key));
+        }
+    }
+}

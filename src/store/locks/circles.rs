@@ -1,0 +1,82 @@
+//! Deadlocks: sessions that wait for each other in a circle.
+//!
+//! A waiter waits for a holder if it cannot get the lock while that holder has it. The queue is
+//! fair, so this is true of all other holders of a lock. Of a semaphore, it is true of those whose
+//! permits alone leave too few for the waiter or for one ahead of it. A circle that any of several
+//! holders could break is not reported.
+
+use super::{Holder, Lock};
+use crate::{SessionId, Store};
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, VecDeque};
+
+/// Number of holders and waiters that the searches of one request look at. They then find nothing.
+/// Part of the replicated state.
+pub(super) const STEPS: usize = 50_000;
+
+impl Lock {
+    /// Returns the most permits that a waiter or one ahead of it wants; `None` if it does not wait.
+    fn needed_by(&self, session: SessionId) -> Option<u64> {
+        self.queue.range(..=self.position(session)?).map(|waiter| waiter.claim.permits).max()
+    }
+
+    fn blocks(&self, holder: &Holder, session: SessionId, needed: u64) -> bool {
+        holder.session != session && (self.limit == 0 || holder.claim.permits + needed > self.limit)
+    }
+
+    fn blockers(&self, session: SessionId, needed: u64) -> impl Iterator<Item = SessionId> {
+        let blocking = self.holders.values().filter(move |h| self.blocks(h, session, needed));
+        blocking.map(|holder| holder.session)
+    }
+}
+
+impl Store {
+    /// Searches the waits from some sessions on, breadth first. Returns the path to the first
+    /// session that waits for `goal`, at the lock `at` if that is given.
+    fn path(
+        &self,
+        from: impl Iterator<Item = SessionId>,
+        (goal, at): (SessionId, Option<&[u8]>),
+        steps: &mut usize,
+    ) -> Option<Vec<SessionId>> {
+        let mut next: VecDeque<SessionId> = from.collect();
+        let mut reached_by: BTreeMap<_, _> = next.iter().map(|&first| (first, None)).collect();
+        while let Some(session) = next.pop_front() {
+            for name in self.parts.get(&session).into_iter().flat_map(|part| &part.locks) {
+                let Some(lock) = self.locks.get(&**name) else { continue };
+                *steps = steps.checked_sub(lock.holders.len() + lock.queue.len())?;
+                let Some(needed) = lock.needed_by(session) else { continue };
+                for holder in lock.blockers(session, needed) {
+                    if holder == goal && at.is_none_or(|at| at == &**name) {
+                        let back = std::iter::successors(Some(session), |s| *reached_by.get(s)?);
+                        let mut path: Vec<_> = back.collect();
+                        path.reverse();
+                        return Some(path);
+                    }
+                    if let Entry::Vacant(new) = reached_by.entry(holder) {
+                        new.insert(Some(session));
+                        next.push_back(holder);
+                    }
+                }
+            }
+        }
+        None
+    }
+
+    /// Returns whether a session would wait for itself if it joined the queue of a lock.
+    pub(super) fn would_close_circle(&self, name: &[u8], session: SessionId, permits: u64) -> bool {
+        let Some(lock) = self.locks.get(name) else { return false };
+        let needed = lock.queue.iter().map(|waiter| waiter.claim.permits).fold(permits, u64::max);
+        self.path(lock.blockers(session, needed), (session, None), &mut { STEPS }).is_some()
+    }
+
+    /// Returns a circle from a holder of a lock to one of its waiters, or nothing.
+    pub(super) fn circle(&self, name: &[u8], lock: &Lock, steps: &mut usize) -> Vec<SessionId> {
+        if lock.queue.is_empty() {
+            return Vec::new();
+        }
+        let around =
+            |h: &Holder| self.path([h.session].into_iter(), (h.session, Some(name)), steps);
+        lock.holders.values().find_map(around).unwrap_or_default()
+    }
+}

@@ -1,0 +1,32 @@
+//! From holding a lock alone to sharing it, without a moment in which another session has it alone.
+
+use super::{Lock, LockMode};
+use crate::{Context, Event, Output, SessionId, Store};
+#[allow(unused_imports)] // without planted bugs the macro expands to `false`
+use copycat_engine::planted_here;
+
+impl Store {
+    /// Makes a holder share its lock. It gets a new token, so that late writes with the exclusive
+    /// one fail. Nothing changes for a session that shares the lock already.
+    pub(crate) fn downgrade(
+        &mut self,
+        name: &[u8],
+        session: SessionId,
+        token: Option<u64>,
+        context: &mut Context<Event>,
+    ) -> Output {
+        let lock = self.locks.get(name);
+        let held = lock.and_then(|lock| lock.token(session));
+        if token.is_some() && token != held.map(|(own, _)| own) {
+            return Output::TokenStale { holders: lock.map_or_else(Vec::new, Lock::holders) };
+        }
+        let Some((mut token, mode)) = held else { return Output::LockNotFound };
+        if mode == LockMode::Exclusive
+            && let Some(holder) = self.locks.get_mut(name).and_then(|l| l.holders.remove(&token))
+        {
+            token = self.grant(name, (session, LockMode::Shared, holder.claim), context);
+            self.promote(name, context);
+        }
+        Output::Granted { token, mode: LockMode::Shared }
+    }
+}

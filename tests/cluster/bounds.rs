@@ -1,0 +1,169 @@
+//! Bounds that one client reaches, and their effect on the others.
+
+use crate::harness::{Cluster, PATIENCE, alone, ask, beside, long, turn};
+use crate::insistent::Insistent;
+use async_std::{future, task};
+use copycat::client::{Change, Client, Error, Keys};
+use copycat_testkit::http;
+use serde_json::{Value, json};
+use std::net::SocketAddr;
+use std::thread;
+use std::time::{Duration, Instant};
+
+#[test]
+fn a_watcher_reads_on_and_keeps_its_lock_whatever_others_write() {
+    let _turn = turn();
+    let cluster = Cluster::start_some(1, &[], |_, _, _| {});
+    let mut c = Insistent::new(&cluster.addresses(), 0).levelled();
+    for batch in 0..30 {
+        let put = |n| json!({"command": {"put": {"key": format!("a/{batch}/{n}"), "value": ""}}});
+        c.ok("POST /v1/commands", &(0..1000).map(put).collect::<Value>().to_string());
+    }
+    let session = c.session();
+    let token = &c.ok(&format!("PUT /v1/locks/l?session={session}"), "")["token"];
+    let watch = r#"{"prefix":"a/","values":true}"#;
+    let watch = &c.ok(&format!("POST /v1/sessions/{session}/watches"), watch)["watch"];
+    let mut after = 0;
+    for (times, request, bytes) in
+        [(3, "DELETE /v1/kv?prefix=a/", 0), (24, "PUT /v1/kv/a/", 1 << 20)]
+    {
+        (0..times).for_each(|_| drop(c.ok(request, &"x".repeat(bytes))));
+        let (last, mut events) = (c.index("PUT /v1/kv/a/last", ""), Vec::new());
+        while after < last {
+            let page = c.ok(&format!("GET /v1/sessions/{session}/events?after={after}"), "");
+            for batch in page["batches"].as_array().unwrap() {
+                assert!(batch["previous"].as_u64() <= Some(after));
+                after = batch["index"].as_u64().unwrap();
+                events.push(batch["events"][0].clone());
+            }
+        }
+        assert_eq!(events[0], json!({"type": "resync", "watch": watch}));
+        assert_eq!(events.last().unwrap()["key"], "a/last");
+        c.ok(&format!("GET /v1/locks/l/verify?token={token}"), "");
+    }
+}
+
+async fn native(cluster: &Cluster) -> Keys {
+    let peer = cluster.servers[0].arguments().iter().skip_while(|a| *a != "--peer").nth(1);
+    Keys::new(Client::builder(peer.cloned()).session_timeout(PATIENCE).connect().await.unwrap())
+}
+
+#[test]
+fn a_native_watch_goes_on_after_a_resync() {
+    let _turn = beside();
+    let cluster = Cluster::start_some(1, &["--session-event-bytes", "65536"], |_, _, _| {});
+    Insistent::new(&cluster.addresses(), 0).levelled();
+    let run = async {
+        let (keys, other) = (native(&cluster).await, native(&cluster).await);
+        let (mut watch, guard) = (keys.watch("a").await?, keys.lock("l").await?);
+        // The client has this event, but has not acknowledged it when it is replaced.
+        keys.put("a", "first").await?;
+        keys.put("b", "").await?;
+        let index = keys.put("a", vec![0; 70_000]).await?.version;
+        keys.delete("a").await?;
+        assert!(matches!(watch.next().await, Some(Ok(Change::Put { .. }))));
+        assert_eq!(watch.next().await, Some(Ok(Change::Resync { index })));
+        assert!(matches!(watch.next().await, Some(Ok(Change::Delete { .. }))));
+        let shared = guard.downgrade().await?;
+        other.lock("l").shared().refuse_deadlock().await?;
+        shared.unlock().await
+    };
+    assert_eq!(task::block_on(future::timeout(PATIENCE, Box::pin(run))).unwrap(), Ok(true));
+}
+
+#[test]
+fn a_native_watch_that_is_not_read_takes_bounded_memory() {
+    let _turn = turn();
+    let cluster = Cluster::start_some(1, &["--durability", "never"], |_, _, _| {});
+    Insistent::new(&cluster.addresses(), 0).levelled();
+    let run = async {
+        let keys = native(&cluster).await;
+        let (mut watch, mut last, mut values) = (keys.watch("a").await?, 0, 0);
+        for _ in 0..85 {
+            last = keys.put("a", vec![0; 1 << 20]).await?.version;
+        }
+        // Its answer follows the events of the others.
+        keys.put("b", "").await?;
+        loop {
+            match watch.next().await.unwrap()? {
+                Change::Resync { index } if index == last => return Ok::<_, Error>(values),
+                change => values += u32::from(matches!(change, Change::Put { .. })),
+            }
+        }
+    };
+    assert_eq!(task::block_on(future::timeout(PATIENCE * 2, Box::pin(run))).unwrap(), Ok(64));
+}
+
+#[test]
+fn watches_work_at_the_level_before() {
+    let _turn = beside();
+    let cluster = Cluster::start_some(1, &["--hold-level", "2"], |_, _, _| {});
+    let mut c = Insistent::new(&cluster.addresses(), 0);
+    let session = c.session();
+    c.ok(&format!("POST /v1/sessions/{session}/watches"), r#"{"key":"a"}"#);
+    let run = async {
+        let keys = native(&cluster).await;
+        let mut watch = keys.watch("a").await?;
+        keys.put("a", "").await?;
+        Ok::<_, Error>(watch.next().await)
+    };
+    let told = task::block_on(future::timeout(PATIENCE, Box::pin(run))).unwrap();
+    assert!(matches!(told, Ok(Some(Ok(Change::Put { .. })))), "{told:?}");
+    assert_eq!(c.ok("GET /v1/changes?after=0", "")["changes"][0]["key"], "a");
+}
+
+/// Sends puts with idempotency keys of about 40 bytes from 16 clients. Returns their rate.
+fn keyed_rate(servers: &[SocketAddr], round: u32, each: u32) -> f64 {
+    let begin = Instant::now();
+    thread::scope(|scope| {
+        for client in 0..16 {
+            scope.spawn(move || {
+                let mut c = Insistent::new(servers, client);
+                for n in 0..each {
+                    let key = format!("modest:{round}-{client}-{n:028}");
+                    assert!(c.send("PUT /v1/kv/k", &[("Idempotency-Key", &key)], "").status < 300);
+                }
+            });
+        }
+    });
+    f64::from(16 * each) / begin.elapsed().as_secs_f64()
+}
+
+#[test]
+fn a_caller_that_fills_the_table_of_keys_is_the_one_refused() {
+    let _turn = if long() { alone() } else { turn() };
+    let cluster = Cluster::start_some(1, &["--changes", "65536"], |_, _, _| {});
+    let (servers, each) = (cluster.addresses(), if long() { 2000 } else { 10 });
+    let mut c = Insistent::new(&servers, 0);
+    c.ok("PUT /v1/kv/large", &"x".repeat(60_000));
+    let mut greedy = http::Client::new(servers[0], PATIENCE);
+    let read = br#"{"if":{"all":[]},"then":[{"get":{"key":"large"}}]}"#;
+    let mut statuses = (0..).map(|n| {
+        let key = format!("greedy:{n}");
+        greedy
+            .request("POST", "/v1/transactions", &[("Idempotency-Key", &key)], read)
+            .unwrap()
+            .status
+    });
+    let memory = || cluster.servers[0].process().usage().1;
+    keyed_rate(&servers, 0, each);
+    let (before, without) = (memory(), keyed_rate(&servers, 1, each));
+    let per_key = memory().saturating_sub(before) / u64::from(16 * each);
+    let refused = statuses.by_ref().take(1500).filter(|&status| status == 503).count();
+    assert!((400..700).contains(&refused), "{refused} refused");
+    let with = thread::scope(|scope| {
+        let others = scope.spawn(|| keyed_rate(&servers, 2, each));
+        while !others.is_finished() {
+            assert_eq!(statuses.next(), Some(503));
+            thread::sleep(Duration::from_millis(5));
+        }
+        others.join().unwrap()
+    });
+    let keyed = [("Idempotency-Key", "greedy:session")];
+    assert_eq!(ask(servers[0], "POST", "/v1/sessions", &keyed, b"").status, 201);
+    let (ratio, grown) = (with / without, memory().saturating_sub(before) >> 20);
+    println!(
+        "{without:.0} keyed puts/s, {per_key} bytes each; then at {ratio:.2}, {grown} MiB more"
+    );
+    assert!(!long() || ratio >= 0.9 && grown < 256);
+}

@@ -1,0 +1,53 @@
+//! Circles of waiting sessions, and downgrades.
+
+use crate::harness::{Cluster, beside, json};
+use crate::insistent::Insistent;
+use serde_json::json;
+
+#[test]
+fn a_circle_is_refused_on_request_and_shown_otherwise() {
+    let _turn = beside();
+    let cluster = Cluster::start_some(1, &[], |_, _, _| {});
+    let mut client = Insistent::new(&cluster.addresses(), 0).levelled();
+    let [a, b, c] = [(); 3].map(|()| client.session());
+    for (session, lock, status) in [
+        (a, "a?", 200),
+        (b, "b?", 200),
+        (c, "c?", 200),
+        (a, "pool?limit=2", 200),
+        (client.session(), "pool?limit=2", 200),
+        (a, "b?", 202),
+        (b, "c?mode=shared", 202),
+        (c, "a?wait=1m", 409),
+        (c, "pool?limit=2&permits=2", 409),
+        // The other holder can release its permit.
+        (c, "pool?limit=2", 202),
+    ] {
+        let request = format!("PUT /v1/locks/{lock}&session={session}&queue&deadlock=refuse");
+        let answer = client.ask(&request, "");
+        assert_eq!(answer.status, status, "{request}");
+        assert_eq!(json(&answer)["code"] == "would_deadlock", status == 409);
+    }
+    assert!(client.ok("GET /v1/locks/a", "").get("deadlock").is_none());
+    let queued = client.send(&format!("PUT /v1/locks/a?session={c}&queue"), &[], "");
+    assert_eq!(json(&queued)["deadlock"], json!([a, b, c]));
+    assert_eq!(client.ok("GET /v1/locks", "")["locks"][1]["deadlock"], json!([b, c, a]));
+}
+
+#[test]
+fn a_downgrade_admits_readers_and_voids_the_token() {
+    let _turn = beside();
+    let cluster = Cluster::start_some(1, &[], |_, _, _| {});
+    let mut c = Insistent::new(&cluster.addresses(), 0).levelled();
+    let [holder, reader, writer] = [(); 3].map(|()| c.session());
+    let token = &c.ok(&format!("PUT /v1/locks/l?session={holder}"), "mine")["token"];
+    c.ok(&format!("PUT /v1/locks/l?session={reader}&mode=shared&queue"), "");
+    c.ok(&format!("PUT /v1/locks/l?session={writer}&queue"), "");
+    assert_eq!(c.ask(&format!("POST /v1/locks/l/downgrade?session={writer}"), "").status, 404);
+    let downgrade = format!("POST /v1/locks/l/downgrade?session={holder}&token={token}");
+    assert_eq!(c.ok(&downgrade, "")["mode"], "shared");
+    assert_eq!(c.ask(&downgrade, "").status, 412);
+    let lock = c.ok("GET /v1/locks/l", "");
+    assert_eq!(lock["holders"][0]["value"], "mine");
+    assert_eq!([&lock["holders"][1]["session"], &lock["queue"][0]["session"]], [reader, writer]);
+}
