@@ -315,6 +315,24 @@ pub enum Bug {
     ReturnsWhatStays,
     /// A key keeps its lifetime when it is given a new one.
     TouchKeepsTimer,
+    /// The window of changes lacks the keys that expire.
+    ExpiryNotInChanges,
+    /// The window of changes drops its oldest without raising its floor.
+    TrimmedSilently,
+    /// The window of changes claims to reach back before an installed snapshot.
+    ChangesOverSnapshot,
+    /// A page of changes ends within an index.
+    PageSplitsIndex,
+    /// The writes of others end a session that has subscribed.
+    FullQueueEnds,
+    /// Events of a watch are dropped from a full queue without a resync.
+    ResyncForgotten,
+    /// A resync also replaces the events of locks.
+    ResyncDropsLocks,
+    /// Sessions that want to share a lock go on waiting after a downgrade.
+    DowngradePromotesNobody,
+    /// A request that refuses deadlocks closes a circle.
+    DeadlockAccepted,
     /// A member on an older copy of its directory keeps voting until an append matches its log.
     LossAcceptedLate,
     /// A leader looks only at the room on its own disk.
@@ -406,6 +424,15 @@ impl Bug {
         Self::CreatesByTime,
         Self::ReturnsWhatStays,
         Self::TouchKeepsTimer,
+        Self::ExpiryNotInChanges,
+        Self::TrimmedSilently,
+        Self::ChangesOverSnapshot,
+        Self::PageSplitsIndex,
+        Self::FullQueueEnds,
+        Self::ResyncForgotten,
+        Self::ResyncDropsLocks,
+        Self::DowngradePromotesNobody,
+        Self::DeadlockAccepted,
         Self::QuorumOfTheRemembered,
         Self::FeedByOldMatch,
         Self::StaysWithoutRoom,

@@ -58,11 +58,13 @@ pub(super) struct Window {
     floor: u64,
     bytes: u64,
     capacity: u64,
+    /// A planted bug, which a query cannot ask a context for.
+    splits: bool,
 }
 
 impl Default for Window {
     fn default() -> Self {
-        Self { kept: VecDeque::new(), floor: 0, bytes: 0, capacity: CHANGES_BYTES }
+        Self { kept: VecDeque::new(), floor: 0, bytes: 0, capacity: CHANGES_BYTES, splits: false }
     }
 }
 
@@ -87,13 +89,22 @@ impl Window {
             Change::Delete { version } => (ChangeKind::Deleted, version, None),
             Change::Expire { version } => (ChangeKind::Expired, version, None),
         };
+        if planted_here!(context, ExpiryNotInChanges) && kind == ChangeKind::Expired {
+            return;
+        }
+        if planted_here!(context, ChangesOverSnapshot) && self.kept.is_empty() {
+            self.floor = 0;
+        }
+        self.splits = planted_here!(context, PageSplitsIndex);
         let kept = Kept { index, kind, key: key.into(), version, record: record.cloned() };
         self.bytes += kept.bytes(true);
         self.kept.push_back(kept);
         while let Some(first) = self.kept.front()
             && (self.bytes > self.capacity || first.index <= self.floor)
         {
-            self.floor = first.index;
+            if !planted_here!(context, TrimmedSilently) {
+                self.floor = first.index;
+            }
             self.bytes -= first.bytes(true);
             self.kept.pop_front();
         }
@@ -111,7 +122,7 @@ impl Window {
             let is_full = changes.len() as u64 >= follow.limit.max(1)
                 || bytes >= PAGE_BYTES
                 || examined >= EXAMINED;
-            if is_full && kept.index > last {
+            if is_full && (kept.index > last || self.splits) {
                 return Changes::Page { changes, through: Some(last) };
             }
             last = kept.index;

@@ -360,7 +360,7 @@ impl Store {
             && wish.refuse_deadlock
             && self.would_close_circle(&name, session, permits);
         let lock = self.locks.entry(name.clone()).or_default();
-        if closes {
+        if closes && !planted_here!(context, DeadlockAccepted) {
             return Output::WouldDeadlock { view: lock.brief(&name) };
         }
         let place = place.unwrap_or_else(|| {

@@ -48,7 +48,15 @@ impl Resyncs {
         if context.try_publish(session, &event) {
             return;
         }
-        context.condense(session, watch, watch_of, |watch| {
+        if planted_here!(context, FullQueueEnds) {
+            return context.publish(session, event);
+        }
+        if planted_here!(context, ResyncForgotten) {
+            return;
+        }
+        let of_locks = watch.filter(|_| planted_here!(context, ResyncDropsLocks));
+        let subject = |event: &[u8]| watch_of(event).or(of_locks);
+        context.condense(session, watch, subject, |watch| {
             covered.insert(watch);
             part.watches.contains_key(&watch).then_some(Event::Resync { watch })
         });

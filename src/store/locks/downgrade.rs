@@ -25,7 +25,9 @@ impl Store {
             && let Some(holder) = self.locks.get_mut(name).and_then(|l| l.holders.remove(&token))
         {
             token = self.grant(name, (session, LockMode::Shared, holder.claim), context);
-            self.promote(name, context);
+            if !planted_here!(context, DowngradePromotesNobody) {
+                self.promote(name, context);
+            }
         }
         Output::Granted { token, mode: LockMode::Shared }
     }

@@ -138,7 +138,11 @@ fn command(random: &mut Random, depth: u32) -> Command {
             } else {
                 Target::Prefix(b"a".to_vec())
             };
-            Command::Watch { target, values: random.one_in(2), limit: 3 }
+            let (values, limit) = (random.one_in(2), 3);
+            match random.one_in(2) {
+                true => Command::Watch { target, values, limit },
+                false => Command::Subscribe { target, values, limit },
+            }
         }
         8 => Command::Unwatch { watch: random.below(60) },
         9..12 => {
@@ -160,7 +164,7 @@ fn command(random: &mut Random, depth: u32) -> Command {
                         queue,
                         permits,
                         value,
-                        refuse_deadlock: false,
+                        refuse_deadlock: random.one_in(2),
                     }
                 }
             }
@@ -169,6 +173,7 @@ fn command(random: &mut Random, depth: u32) -> Command {
             let (lock, value) = (lock(random), lock_value(random));
             Command::SetLockValue { lock, token: None, value }
         }
+        12 if random.one_in(3) => Command::Downgrade { lock: lock(random), token: None },
         12 => Command::Unlock { lock: lock(random), token: None },
         13 => {
             let (lock, session) = (lock(random), random.below(20));

@@ -77,6 +77,8 @@ pub(crate) struct Actor {
     seen: u64,
     /// The index at which its watch was created, or 0 if it has none.
     watching: u64,
+    /// True if changes were left out, and no resync has followed yet.
+    has_gap: bool,
     tokens: BTreeMap<usize, u64>,
     /// Unanswered requests, by the id of their latest attempt.
     open: BTreeMap<RequestId, Intent>,
@@ -93,7 +95,8 @@ pub(crate) struct Actors {
     next_value: u64,
     counted: Counted,
     pub(crate) counts: BTreeMap<&'static str, u64>,
-    /// True if event queues are so small that sessions end because of them.
+    /// True if event queues are so small that they overflow. Such runs also have downgrades, and
+    /// requests that refuse deadlocks.
     pub(crate) limited: bool,
     stopped: bool,
     /// The server that was last reported as the leader.
@@ -197,10 +200,11 @@ impl Actors {
             }
             1 if rng.chance(1, 4) => begun.push(What::Close),
             2..6 if actor.watching == 0 => {
-                let command = Command::Watch {
-                    target: Target::Prefix(WATCHED.into()),
-                    values: true,
-                    limit: 10,
+                let (target, values, limit) = (Target::Prefix(WATCHED.into()), true, 10);
+                // The second client is of the release before: a full queue ends its session.
+                let command = match self.limited && at != 1 {
+                    true => Command::Subscribe { target, values, limit },
+                    false => Command::Watch { target, values, limit },
                 };
                 begun.push(What::Command { sequence: 0, key: None, command });
             }
@@ -292,12 +296,17 @@ impl Actors {
         let held = self.all[at].tokens.get(&which).copied();
         let command = if held.is_some() && rng.chance(1, 2) {
             Command::Unlock { lock, token: held }
+        } else if self.limited && held.is_some() && rng.chance(1, 3) {
+            Command::Downgrade { lock, token: held }
         } else {
             let mode = if rng.chance(1, 3) { LockMode::Shared } else { LockMode::Exclusive };
             let wait_ms = if rng.chance(1, 2) { rng.range(50, 2000) } else { 0 };
             let queue = rng.chance(1, 3);
             if which == SEMAPHORE {
                 self.permits(at, (wait_ms, queue), rng)
+            } else if self.limited && rng.chance(1, 2) {
+                let (permits, value, refuse_deadlock) = (None, None, true);
+                Command::Claim { lock, mode, wait_ms, queue, permits, value, refuse_deadlock }
             } else {
                 Command::Acquire { lock, mode, wait_ms, queue }
             }
@@ -458,12 +467,14 @@ impl Actors {
         let which =
             |lock: &Vec<u8>| LOCKS.iter().position(|name| name.as_bytes() == lock.as_slice());
         match (command, output) {
-            (Command::Watch { .. }, Output::Watching { watch, .. }) => {
+            (Command::Watch { .. } | Command::Subscribe { .. }, Output::Watching { watch, .. }) => {
                 actor.watching = *watch;
                 actor.seen = actor.seen.max(*watch.min(&index));
             }
             (
-                Command::Acquire { lock, .. } | Command::Claim { lock, .. },
+                Command::Acquire { lock, .. }
+                | Command::Claim { lock, .. }
+                | Command::Downgrade { lock, .. },
                 Output::Granted { token, .. },
             ) => {
                 which(lock).map(|which| actor.tokens.insert(which, *token));
@@ -554,7 +565,7 @@ impl Actors {
             {
                 return wrong("EVENTS OUT OF THEIR CHAIN");
             }
-            let mut keys = BTreeSet::new();
+            let (mut keys, mut resyncs) = (BTreeSet::new(), false);
             for bytes in &batch.events {
                 match decode_operation::<Event>(bytes).ok_or("MALFORMED event")? {
                     Event::Put { key, .. }
@@ -567,6 +578,7 @@ impl Actors {
                             LOCKS.iter().position(|name| name.as_bytes() == lock.as_slice());
                         which.map(|which| actor.tokens.insert(which, token));
                     }
+                    Event::Resync { .. } if self.limited => resyncs = true,
                     Event::Resync { .. } => return wrong("NEEDLESS RESYNC"),
                     Event::LockLost { .. } => return wrong("LOST A LOCK that nobody took"),
                 }
@@ -575,10 +587,16 @@ impl Actors {
             let due: Vec<_> = model.changes(from, batch.index).collect();
             let told_of =
                 due.iter().find(|(index, _)| **index == batch.index).map(|(_, keys)| *keys);
-            if due.iter().any(|(index, _)| **index < batch.index) {
+            let skipped = due.iter().any(|(index, _)| **index < batch.index);
+            let differs =
+                batch.index > actor.watching && told_of.cloned().unwrap_or_default() != keys;
+            if self.limited && keys.is_empty() {
+                // Only events of locks may come between a gap and its resync.
+                actor.has_gap = !resyncs && (actor.has_gap || skipped || differs);
+                *self.counts.entry("resyncs told").or_default() += u64::from(resyncs);
+            } else if skipped || actor.has_gap {
                 return wrong("EVENTS MISSED");
-            }
-            if batch.index > actor.watching && told_of.cloned().unwrap_or_default() != keys {
+            } else if differs {
                 return wrong("WRONG EVENTS");
             }
             actor.seen = batch.index;
@@ -586,6 +604,9 @@ impl Actors {
         }
         // A page that is not full contains all events.
         let all = page.batches.last().is_none_or(|batch| batch.index == page.event_index);
+        if all && actor.has_gap && page.event_index > after {
+            return wrong("EVENTS MISSED");
+        }
         if all && !self.limited {
             let from = actor.seen.max(actor.watching);
             if model.is_open(actor.session) && model.changes(from, applied).next().is_some() {

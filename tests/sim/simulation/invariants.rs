@@ -1,5 +1,6 @@
 //! The invariants that must hold after every step, checked from outside the engine.
 
+use crate::simulation::changes::History;
 use crate::simulation::model::Model;
 use crate::simulation::oracles::Oracles;
 use crate::simulation::server::Server;
@@ -13,6 +14,7 @@ use copycat_engine::{
 };
 use copycat_storage::{EntryRef, Lookup, MemDisk, Storage};
 use copycat_store::{Answer, Command, Listed, Listing, Query, Store};
+use copycat_testkit::Rng;
 use std::collections::BTreeMap;
 
 type Voters = Vec<(u64, Option<u64>)>;
@@ -59,6 +61,7 @@ pub(crate) struct Invariants {
     /// microseconds.
     appended: BTreeMap<(Index, Term), u64>,
     pub model: Model,
+    history: History,
     /// The term of each committed entry, from index 1.
     committed: Vec<Term>,
     /// The digest and the log time of the reference state, after each committed index.
@@ -98,6 +101,7 @@ impl Invariants {
             entries: BTreeMap::new(),
             appended: BTreeMap::new(),
             model: Model::default(),
+            history: History::default(),
             committed: Vec::new(),
             digests: BTreeMap::new(),
             reference,
@@ -309,7 +313,14 @@ impl Invariants {
             status.commit,
             if closely { before.saturating_sub(50) } else { before },
         )?;
-        self.check_state(server)
+        self.check_state(server)?;
+        match server.executor().filter(|_| self.checks.is_multiple_of(8)) {
+            Some(state) => {
+                let snapshot = engine.storage().snapshot().map_or(0, |snapshot| snapshot.index);
+                self.history.check(state, snapshot, &mut Rng::new(self.checks))
+            }
+            None => Ok(()),
+        }
     }
 
     fn check_leader(
@@ -531,7 +542,11 @@ impl Invariants {
             self.committed.push(term);
             let entry =
                 engine.storage().get(index).map_err(|e| e.to_string())?.ok_or("no entry")?;
-            self.reference.apply(entry).map_err(|e| e.to_string())?;
+            let mut applied = self.reference.apply(entry).map_err(|e| e.to_string())?;
+            if let Some(Outcome::Output(output)) = applied.answers.pop().map(|a| a.outcome) {
+                self.model.check_output(entry, &output)?;
+            }
+            self.history.record(&self.reference);
             self.check_brief(entry)?;
             self.check_shape(entry)?;
             let appended = self.appended.get(&(index, term)).copied().unwrap_or_default();

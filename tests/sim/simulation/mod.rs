@@ -15,6 +15,8 @@
 #![allow(clippy::cast_possible_truncation)] // simulated times and sizes are small
 
 mod actors;
+mod changes;
+mod circles;
 mod clients;
 mod directories;
 mod driver;
@@ -28,6 +30,7 @@ mod nodes;
 mod oracles;
 #[cfg(feature = "planted-bugs")]
 mod planted;
+mod queues;
 mod server;
 mod tallies;
 mod workload;

@@ -2,13 +2,15 @@
 //! under test decides here what a repeat is, when a session has ended, who may hold a lock, or
 //! which events a session gets.
 
+use crate::simulation::circles;
+use crate::simulation::queues::Queues;
 use crate::simulation::tallies::Tallies;
 use copycat_engine::machine::{Executor, decode_operation, decode_query_output, encode_operation};
 use copycat_engine::sessions::{EndReason, KeepAlive, Keyed, Register, Unregister};
 use copycat_engine::{Index, Kind, SessionId, decode};
 use copycat_storage::EntryRef;
 use copycat_store::{
-    Answer, Command, HolderState, LockMode, LockState, Operation, Permits, Query, Store,
+    Answer, Command, HolderState, LockMode, LockState, Operation, Output, Permits, Query, Store,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -87,6 +89,7 @@ pub(crate) struct Model {
     /// The bytes of all commands. (32-bit checksums collided once in 20,000 seeds.)
     known: BTreeSet<Vec<u8>>,
     pub(crate) tallies: Tallies,
+    events: Queues,
     pub(crate) ended: u64,
     pub(crate) repeats: u64,
 }
@@ -210,7 +213,28 @@ impl Model {
             ));
         }
         self.check_locks(index, reference)?;
+        circles::check_shown(&self.existing_locks())?;
+        self.events.check(reference)?;
         Ok(ended)
+    }
+
+    fn existing_locks(&self) -> Vec<&LockState> {
+        self.locks.values().filter_map(|(lock, _)| lock.as_ref()).collect()
+    }
+
+    /// Checks the output of a command that refuses deadlocks, before the model gets its entry.
+    pub(crate) fn check_output(&self, entry: EntryRef<'_>, output: &[u8]) -> Result<(), String> {
+        let refused = match decode_operation(output) {
+            Some(Output::WouldDeadlock { .. }) => true,
+            Some(Output::Queued { .. }) => false,
+            _ => return Ok(()),
+        };
+        match decode_operation(entry.data) {
+            Some(Command::Claim { lock, refuse_deadlock: true, .. }) => {
+                circles::check_refusal(&self.existing_locks(), (&lock, entry.session), refused)
+            }
+            _ => Ok(()),
+        }
     }
 
     fn end(&mut self, entry: &EntryRef<'_>, appended: u64) -> Result<Vec<SessionId>, String> {
@@ -259,6 +283,7 @@ impl Model {
             Command::Claim { lock, mode, wait_ms, queue, permits, value, .. } => {
                 (lock, mode, wait_ms, queue, permits, value)
             }
+            Command::Subscribe { .. } => return self.events.subscribed(session),
             Command::SetLockValue { lock, token, value } => {
                 let Some(name) = lock_name(lock) else { return };
                 let own = self.holders.get(name).into_iter().flatten();

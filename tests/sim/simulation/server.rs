@@ -169,7 +169,7 @@ impl Server {
                 random,
                 now,
                 storage,
-                MachineType::new(Store::default),
+                MachineType::new(|| Store::with_changes(crate::simulation::changes::WINDOW)),
                 initial.clone(),
             )
         };

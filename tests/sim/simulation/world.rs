@@ -313,7 +313,11 @@ impl World {
                 session_answers: 8,
                 idempotency_window: Duration::from_millis(profile.window),
                 session_limits: Limits {
-                    events: if profile.limited { 24 } else { 1 << 20 },
+                    events: if profile.limited {
+                        crate::simulation::queues::SMALL
+                    } else {
+                        1 << 20
+                    },
                     event_bytes: 1 << 30,
                 },
                 ..Settings::default()
