@@ -79,7 +79,7 @@ fn a_native_watch_that_is_not_read_takes_bounded_memory() {
     let run = async {
         let keys = native(&cluster).await;
         let (mut watch, mut last, mut values) = (keys.watch("a").await?, 0, 0);
-        for _ in 0..85 {
+        for _ in 0..100 {
             last = keys.put("a", vec![0; 1 << 20]).await?.version;
         }
         // Its answer follows the events of the others.
