@@ -83,11 +83,11 @@ pub(super) fn answer(status: u16, codes: &[Code]) -> Value {
     json!({
         "description": told.join(" "),
         "headers": headers,
-        "content": { "application/problem+json": { "schema": { "allOf": [
-            { "$ref": "#/components/schemas/Problem" },
-            { "type": "object", "properties": { "code": { "enum": names },
-                "status": { "const": status } } },
-        ] } } },
+        // With `allOf`, generators would make a class of each error of each operation.
+        "content": { "application/problem+json": { "schema": {
+            "$ref": "#/components/schemas/Problem",
+            "properties": { "code": { "enum": names }, "status": { "const": status } },
+        } } },
     })
 }
 

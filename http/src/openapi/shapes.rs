@@ -73,6 +73,7 @@ pub(super) fn all(has_keys: bool) -> Value {
     let named = |(name, schema)| (name, serde_json::to_value(schema).unwrap_or_default());
     let mut all: Map<String, Value> = schemas.into_iter().map(named).collect();
     all.values_mut().for_each(unsigned);
+    name_events(&mut all);
     if !has_keys {
         let command = json!({ "description": "What a command says, as serde has it; null: the \
                                               entry is none." });
@@ -82,6 +83,29 @@ pub(super) fn all(has_keys: bool) -> Value {
     all.insert("ClusterReport".into(), report);
     all.insert("Problem".into(), errors::schema());
     all.into()
+}
+
+/// Gives each type of event a schema of its own, with its tag among its fields. Some generators of
+/// clients cannot read the derived `allOf` within a `oneOf`.
+fn name_events(all: &mut Map<String, Value>) {
+    let mut variants = all["Event"]["oneOf"].take();
+    let mut named = Vec::new();
+    for variant in variants.as_array_mut().into_iter().flatten() {
+        let fields = variant["allOf"][0]["$ref"].as_str().and_then(|at| at.rsplit('/').next());
+        let Some(mut schema) = fields.and_then(|name| all.get(name)).cloned() else { continue };
+        let tag = variant["allOf"][1]["properties"]["type"].take();
+        let words = tag["enum"][0].as_str().unwrap_or("other").split('_').chain(["event"]);
+        let name: String = words.map(|word| word[..1].to_uppercase() + &word[1..]).collect();
+        schema["properties"]["type"] = tag;
+        schema["description"] = variant["description"].take();
+        if let Some(required) = schema["required"].as_array_mut() {
+            required.push("type".into());
+        }
+        *variant = json!({ "$ref": format!("#/components/schemas/{name}") });
+        named.push((name, schema));
+    }
+    all["Event"]["oneOf"] = variants;
+    all.extend(named);
 }
 
 /// Changes the format of unsigned numbers. Derived schemas treat them as signed with a minimum, but

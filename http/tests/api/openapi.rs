@@ -122,7 +122,7 @@ pub(crate) fn is_documented(method: &str, path: &str, response: &Response) {
         assert_eq!(fault, None, "{method} {path}: {status}");
     }
     if bare == "application/problem+json" && !response.body.is_empty() {
-        let codes = &told["schema"]["allOf"][1]["properties"]["code"]["enum"];
+        let codes = &told["schema"]["properties"]["code"]["enum"];
         let code = &response.json()["code"];
         assert!(
             codes.as_array().expect("codes").contains(code),

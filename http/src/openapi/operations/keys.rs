@@ -4,7 +4,7 @@ use super::super::errors::{
     BACKEND, BY_PATH, CONDITIONAL, FENCED, LEVELLED, MISSING, NO_BODY, NUMBERED, NUMBERS, RAW_BODY,
     READ, RETURNS, TIMED,
 };
-use super::{ANY, JSON, LINES, OF_COMMAND, Operation, bytes, or_any, shape, text};
+use super::{ANY, JSON, LINES, OF_COMMAND, Operation, bytes, shape, text};
 use crate::routes::{kv, post};
 use serde_json::{Value, json};
 
@@ -28,7 +28,8 @@ const CREATE: &str = "The key is the prefix and the index of this command in 20 
 const GET: &str = "The value's bytes with their type, or, with `meta`, JSON. With `wait`, held \
                    until the key changes: 404 is a deletion, with `Copycat-Index` to go on from as \
                    `after`; 304 is the end of the wait, with the `ETag` of the key if it exists. A \
-                   wait that names no version ends with 404 if the key does not exist.";
+                   wait that names no version ends with 404 if the key does not exist. A value \
+                   that was stored as JSON comes as it is: the shape is that of `meta`.";
 
 fn put(path: &'static str, id: &'static str) -> Operation {
     Operation::new("put", path, id, "Sets a key")
@@ -51,11 +52,7 @@ pub(super) fn one_key() -> Vec<Operation> {
         Operation::new("get", PATH, "get_key", "Reads a key, or waits for a change of it")
             .about(GET)
             .takes(kv::READ, &["If-Match", "If-None-Match", "Copycat-Index"])
-            .answers(
-                200,
-                "The value, or all about it.",
-                vec![(ANY, bytes()), (JSON, or_any(vec![shape("Key")]))],
-            )
+            .answers(200, "The value, or all about it.", vec![(ANY, bytes()), (JSON, shape("Key"))])
             .answers(304, "The caller has this version already.", vec![])
             .stamped(&["Copycat-Consistency", "ETag", "Copycat-Wait"])
             .fails(&[BACKEND, TIMED, READ, MISSING, CONDITIONAL, BY_PATH]),
@@ -83,7 +80,7 @@ pub(super) fn one_key() -> Vec<Operation> {
 
 pub(super) fn keys() -> Vec<Operation> {
     const PATH: &str = "/v1/kv";
-    let page = or_any(vec![shape("Page"), shape("Count"), shape("Key")]);
+    let page = json!({ "anyOf": [shape("Page"), shape("Count"), shape("Key")] });
     vec![
         Operation::new("get", PATH, "list_keys", "Lists keys in order; with `key`, reads that one")
             .about(

@@ -123,12 +123,6 @@ fn text() -> Value {
     json!({ "type": "string" })
 }
 
-/// Also allows any value, because a stored value may be JSON itself.
-fn or_any(mut shapes: Vec<Value>) -> Value {
-    shapes.push(json!({ "description": "A value that was stored as JSON." }));
-    json!({ "anyOf": shapes })
-}
-
 /// Returns the operations of a server with keys and locks, or of one with another state machine.
 pub(super) fn all(has_keys: bool) -> Vec<Operation> {
     let mut all = keys::one_key();
