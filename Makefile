@@ -19,7 +19,7 @@ STEPS ?= 4200
 TEST = $(CARGO) test --profile quick --workspace --features planted-bugs
 PROGRAM = "$${CARGO_TARGET_DIR:-target}/quick/copycat"
 
-.PHONY: help run test verify build unit simulate seeds cluster browser screenshots cost fuzz upgrade campaign long-seeds long-explorer long-cluster long-fuzz compare curve restart bench dist fix tools
+.PHONY: help run test verify build unit simulate seeds cluster browser screenshots cost fuzz clients upgrade campaign long-seeds long-explorer long-cluster long-fuzz compare curve restart coordinate bench dist fix tools
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 15
@@ -33,7 +33,7 @@ test: build ## everything: verify, unit tests, simulator, real processes, a brow
 	nice -n 19 $(MAKE) --no-print-directory -j 2 --output-sync verify simulate >target/beside.log 2>&1 &
 	status=0
 	$(MAKE) --no-print-directory cluster || status=$$?
-	$(MAKE) --no-print-directory -j 2 --output-sync fuzz unit browser || status=$$?
+	$(MAKE) --no-print-directory -j 2 --output-sync fuzz unit browser clients || status=$$?
 	wait $$! || status=$$?
 	cat target/beside.log
 	[ $$status = 0 ] || { echo "make test: failed; the part is named above, after 'make[1]: ***'" >&2; exit $$status; }
@@ -97,6 +97,9 @@ cost: ## what an open dashboard costs its server, and what its first page weighs
 fuzz: build ## all endpoints as /openapi.json has them, and as it has not, on a running cluster
 	@.ci/fuzz $(PROGRAM)
 
+clients: build ## the recipes in Python and TypeScript, generated clients, Terraform
+	@.ci/clients $(PROGRAM)
+
 upgrade: build ## a rolling upgrade from the commit in tests/upgrade/previous, and back, under load
 	@COPYCAT_PREVIOUS=$$(tests/upgrade/build "$$(<tests/upgrade/previous)")
 	export COPYCAT_PREVIOUS
@@ -148,6 +151,11 @@ curve: ## ten million overwrites while the log is compacted, as a picture, into 
 restart: ## a start with a million keys, and out of all that was ever written, into docs/ (RESTART="--keys 20000" for a look)
 	@$(MEASURE) restart --copycat $(COMPARE_TARGET)/release/copycat --data $(COMPARE_TARGET)/data \
 		--write docs/benchmarks.md $(RESTART)
+
+coordinate: ## a counter, a lock and many watchers on this, etcd and ZooKeeper, into docs/ (COORDINATE="--rounds 1" for a look)
+	@benches/compare/peers/install.sh
+	$(MEASURE) coordinate --copycat $(COMPARE_TARGET)/release/copycat --data $(COMPARE_TARGET)/data \
+		--write docs/benchmarks.md $(COORDINATE)
 
 bench: ## benchmarks
 	@$(CARGO) bench --workspace

@@ -9,6 +9,8 @@ mod counter;
 mod election;
 #[path = "../../examples/map/main.rs"]
 mod map;
+#[path = "../../examples/recipes/main.rs"]
+mod recipes;
 #[path = "../../examples/value/main.rs"]
 mod value;
 
@@ -32,6 +34,12 @@ fn a_register() {
 fn a_counter() {
     let _turn = turn();
     block_on(counter::run()).unwrap();
+}
+
+#[test]
+fn the_recipes() {
+    let _turn = turn();
+    block_on(recipes::run()).unwrap();
 }
 
 #[test]
