@@ -10,9 +10,10 @@ use std::collections::BTreeMap;
 /// That multiple. A caller that is alone gets seven eighths of the table.
 const TIMES_FREE: u64 = 7;
 
-/// Returns the caller of a key: the text before its first colon. Keys without one share a caller.
+/// Returns the caller of a key: the text before its first colon or space. Servers put the caller's
+/// token and a space before a key. Keys with neither share a caller.
 pub(super) fn caller(key: &str) -> &str {
-    key.split_once(':').map_or("", |(caller, _)| caller)
+    key.split_once([':', ' ']).map_or("", |(caller, _)| caller)
 }
 
 /// A number of keys, and their size with their answers in bytes.
