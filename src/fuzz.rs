@@ -123,6 +123,7 @@ fn commands() -> Vec<Vec<u8>> {
             max_bytes: 1000,
         },
         Command::Claim {
+            refuse_deadlock: true,
             lock: key(),
             mode: LockMode::Shared,
             wait_ms: 70_000,
@@ -131,6 +132,8 @@ fn commands() -> Vec<Vec<u8>> {
             value: Some(lock_value()),
         },
         Command::SetLockValue { lock: key(), token: Some(7), value: lock_value() },
+        Command::Subscribe { target: Target::Key(key()), values: true, limit: 10 },
+        Command::Downgrade { lock: key(), token: None },
     ];
     all.iter().map(encode_operation).collect()
 }
@@ -161,6 +164,12 @@ fn queries() -> Vec<Vec<u8>> {
         Query::LockState { lock: b"l".to_vec(), most: 100 },
         Query::LockStates { after: Some(b"k".to_vec()), limit: 5 },
         Query::LockDelay { session: 1 },
+        Query::Changes(crate::store::Follow {
+            range: KeyRange::default(),
+            after: Some(1),
+            limit: 10,
+            values: true,
+        }),
     ];
     all.iter().map(encode_operation).collect()
 }

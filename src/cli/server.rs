@@ -88,6 +88,11 @@ pub(super) struct Tuning {
         default_value_t = copycat_storage::Options::default().segment_size,
           value_parser = clap::value_parser!(u32).range(2 * 1024 * 1024..=1024 * 1024 * 1024))]
     segment_size: u32,
+    /// Memory for the latest changes of keys in bytes, from which clients can follow them
+    #[arg(long, env = "COPYCAT_CHANGES", value_name = "BYTES",
+        default_value_t = copycat::store::CHANGES_BYTES,
+        value_parser = clap::value_parser!(u64).range(64 * 1024..))]
+    changes: u64,
     /// Host name that HTTP requests may use, in addition to this server's addresses
     #[arg(long, env = "COPYCAT_ALLOW_HOST", value_delimiter = ',',
         value_parser = addresses::host_name)]
@@ -136,11 +141,15 @@ struct OfCluster {
     #[arg(long, env = "COPYCAT_SESSION_ANSWERS", value_name = "N",
           value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
     session_answers: Option<u32>,
-    /// Maximum number of unacknowledged events of a session; beyond it, the session is ended
+    /// Maximum number of unacknowledged events of a session; beyond it, its watches get `resync`
     /// [default: 16384]
     #[arg(long, env = "COPYCAT_SESSION_EVENTS", value_name = "N",
           value_parser = clap::value_parser!(u64).range(Setting::SessionEvents.range()))]
     session_events: Option<u64>,
+    /// Maximum size of the unacknowledged events of a session in bytes [default: 8 MiB]
+    #[arg(long, env = "COPYCAT_SESSION_EVENT_BYTES", value_name = "BYTES",
+          value_parser = clap::value_parser!(u64).range(Setting::SessionEventBytes.range()))]
+    session_event_bytes: Option<u64>,
     /// Time for which a repeated request is recognised by its Idempotency-Key [default: 10m]
     #[arg(long, env = "COPYCAT_IDEMPOTENCY_WINDOW", value_name = "TIME",
         value_parser = idempotency_window)]
@@ -161,6 +170,9 @@ impl OfCluster {
         }
         if let Some(most) = self.session_events {
             server = server.session_events(most);
+        }
+        if let Some(bytes) = self.session_event_bytes {
+            server = server.session_event_bytes(bytes);
         }
         if let Some(window) = self.idempotency_window {
             server = server.idempotency_window(window);
@@ -230,6 +242,7 @@ impl Tuning {
             .apply(self.requests.apply_native(self.tokens.apply(server)))
             .durability(self.durability)
             .segment_size(self.segment_size)
+            .changes(self.changes)
             .auto_replace(self.auto_replace)
             .http_limits(limits);
         let server = match self.hold_level {

@@ -317,6 +317,24 @@ pub enum Bug {
     TouchKeepsTimer,
     /// The rights of a command are checked before it is logged, and not when it is applied.
     JudgedByLeaderOnly,
+    /// The window of changes lacks the keys that expire.
+    ExpiryNotInChanges,
+    /// The window of changes drops its oldest without raising its floor.
+    TrimmedSilently,
+    /// The window of changes claims to reach back before an installed snapshot.
+    ChangesOverSnapshot,
+    /// A page of changes ends within an index.
+    PageSplitsIndex,
+    /// The writes of others end a session that has subscribed.
+    FullQueueEnds,
+    /// Events of a watch are dropped from a full queue without a resync.
+    ResyncForgotten,
+    /// A resync also replaces the events of locks.
+    ResyncDropsLocks,
+    /// Sessions that want to share a lock go on waiting after a downgrade.
+    DowngradePromotesNobody,
+    /// A request that refuses deadlocks closes a circle.
+    DeadlockAccepted,
     /// A member on an older copy of its directory keeps voting until an append matches its log.
     LossAcceptedLate,
     /// A leader looks only at the room on its own disk.
@@ -408,6 +426,15 @@ impl Bug {
         Self::CreatesByTime,
         Self::ReturnsWhatStays,
         Self::TouchKeepsTimer,
+        Self::ExpiryNotInChanges,
+        Self::TrimmedSilently,
+        Self::ChangesOverSnapshot,
+        Self::PageSplitsIndex,
+        Self::FullQueueEnds,
+        Self::ResyncForgotten,
+        Self::ResyncDropsLocks,
+        Self::DowngradePromotesNobody,
+        Self::DeadlockAccepted,
         Self::QuorumOfTheRemembered,
         Self::FeedByOldMatch,
         Self::StaysWithoutRoom,

@@ -31,6 +31,7 @@ pub enum Code {
     EventsGap,
     SessionExpired,
     FeedTrimmed,
+    ChangesTrimmed,
     VersionMismatch,
     LockTokenStale,
     ValueTooLarge,
@@ -107,11 +108,9 @@ impl Code {
             }
             Self::BodyTimeout => (408, "body_timeout", "The body did not arrive in time."),
             Self::LockHeld => (409, "lock_held", "Others have the lock; it was not granted."),
-            Self::WouldDeadlock => (
-                409,
-                "would_deadlock",
-                "Another session that shares the lock waits to have it alone, too.",
-            ),
+            Self::WouldDeadlock => {
+                (409, "would_deadlock", "Sessions would wait for each other for ever.")
+            }
             Self::ConfigurationConflict => (
                 409,
                 "configuration_conflict",
@@ -146,6 +145,9 @@ impl Code {
                 "The requested part of the feed is no longer kept, or never existed on this \
                  server.",
             ),
+            Self::ChangesTrimmed => {
+                (410, "changes_trimmed", "The requested changes are no longer kept.")
+            }
             Self::VersionMismatch => {
                 (412, "version_mismatch", "The key's version is not the one that was named.")
             }

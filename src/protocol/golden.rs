@@ -2,6 +2,7 @@
 //! The bytes are those of 0.1.0, and later releases only add to them. A change to existing bytes
 //! makes old logs unreadable.
 
+use crate::changes::{ChangeKind, Changes, Follow, KeyChange};
 use crate::entries::{DEFAULT_WINDOW_MS, KeepAlive, Keyed, Limits, Register, Unregister};
 use crate::keys::{
     Answer, Command, Condition, Event, Item, Listed, Listing, Operation, OperationOutput, Output,
@@ -116,6 +117,7 @@ fn commands() -> Vec<Command> {
             max_bytes: 0,
         },
         Command::Claim {
+            refuse_deadlock: true,
             lock: lock.clone(),
             mode: LockMode::Shared,
             wait_ms: 300,
@@ -124,6 +126,7 @@ fn commands() -> Vec<Command> {
             value: None,
         },
         Command::Claim {
+            refuse_deadlock: true,
             lock: lock.clone(),
             mode: LockMode::Exclusive,
             wait_ms: 0,
@@ -132,6 +135,8 @@ fn commands() -> Vec<Command> {
             value: Some(lock_value()),
         },
         Command::SetLockValue { lock, token: Some(9), value: lock_value() },
+        Command::Subscribe { target: Target::Key(text("k")), values: true, limit: 1000 },
+        Command::Downgrade { lock: text("l"), token: Some(9) },
     ]
 }
 
@@ -197,6 +202,7 @@ fn lock_state() -> LockState {
         holders: vec![holder],
         queue: vec![WaiterState { session, name, mode, permits: 3, since }],
         delays: vec![DelayState { session, mode, permits: 1, until: 301 }],
+        deadlock: vec![4, 5],
     }
 }
 
@@ -286,6 +292,7 @@ fn events() -> Vec<Event> {
         Event::Expire { watch: 3, key, version: 7 },
         Event::LockAcquired { lock: lock.clone(), token: 9, mode: LockMode::Exclusive },
         Event::LockLost { lock, token: 9 },
+        Event::Resync { watch: 3 },
     ]
 }
 
@@ -304,6 +311,7 @@ fn queries() -> Vec<Query> {
         Query::LockState { lock: text("l"), most: 100 },
         Query::LockStates { after: Some(text("l")), limit: 10 },
         Query::LockDelay { session: 4 },
+        Query::Changes(Follow { range: range(), after: Some(7), limit: 10, values: true }),
     ]
 }
 
@@ -325,6 +333,17 @@ fn answers() -> Vec<Answer> {
         Answer::LockState { lock: Some(lock_state()), changed: 7 },
         Answer::LockStates { locks: vec![lock_state()], next: Some(text("l")) },
         Answer::LockDelay(300),
+        Answer::Changes(Changes::Page {
+            changes: vec![KeyChange {
+                index: 8,
+                kind: ChangeKind::Replaced,
+                key: text("k"),
+                version: 8,
+                value: Some((text("v").into(), "t".into())),
+            }],
+            through: Some(9),
+        }),
+        Answer::Changes(Changes::Trimmed { oldest: 7 }),
     ]
 }
 

@@ -6,6 +6,7 @@
 
 pub mod access;
 pub mod audit;
+pub mod changes;
 pub mod code;
 pub mod codec;
 pub mod entries;

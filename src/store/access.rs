@@ -12,6 +12,7 @@ fn visible(query: &Query, rights: Rights<'_>) -> Result<Visible, AccessError> {
             rights.visible(Space::Keys, &KeyRange::of_prefix(listing.prefix.clone()))
         }
         Query::Scan(scan) => rights.visible(Space::Keys, &scan.range),
+        Query::Changes(follow) => rights.visible(Space::Keys, &follow.range),
         Query::Count { range, .. } => rights.visible(Space::Keys, range),
         Query::Lock { lock }
         | Query::Stays { lock, .. }

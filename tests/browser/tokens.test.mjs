@@ -46,7 +46,7 @@ const OFFERS = {
     "Sessions: Expire; Locks: Revoke, Send away; Live tail; Read lens",
   reader: "Overview; Members; Elections; Keys; Sessions; Locks; Live tail; Read lens",
   writer: "Keys: New key, Edit, Delete; Sessions: Expire; Locks; Live tail; Read lens",
-  notes: "Keys; Read lens",
+  notes: "Keys; Live tail; Read lens",
   ...(LONG && { monitor: "Overview; Members; Elections; Sessions; Live tail" }),
 };
 

@@ -79,7 +79,7 @@ export function forbidden(action) {
 
 /** Returns true if the live tail may show this source. @param {string} source */
 export function mayTail(source) {
-  if (source === "keys") return maySome("read", "keys") && mayHaveSessions();
+  if (source === "keys") return maySome("read", "keys");
   return mayCluster(source === "log" ? "admin" : "read");
 }
 

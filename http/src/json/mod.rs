@@ -3,6 +3,7 @@
 
 mod answers;
 pub(crate) mod auth;
+mod changes;
 mod command;
 mod cond;
 mod dashboard;
@@ -28,6 +29,7 @@ mod view;
 pub(crate) use answers::{
     CommandAnswer, CommandOutput, Names, QueryAnswer, TransactionAnswer, results,
 };
+pub(crate) use changes::ChangePage;
 pub(crate) use command::{CommandRequest, Query, QueryRequest, Transaction, Watch};
 pub(crate) use dashboard::{Dashboard, DashboardDelta, DashboardState};
 pub(crate) use events::{Batch, Events, FeedEvent, FeedPage};

@@ -88,11 +88,11 @@ pub(super) fn answer(status: u16, codes: &[Code]) -> Value {
     json!({
         "description": told.join(" "),
         "headers": headers,
-        "content": { "application/problem+json": { "schema": { "allOf": [
-            { "$ref": "#/components/schemas/Problem" },
-            { "type": "object", "properties": { "code": { "enum": names },
-                "status": { "const": status } } },
-        ] } } },
+        // With `allOf`, generators would make a class of each error of each operation.
+        "content": { "application/problem+json": { "schema": {
+            "$ref": "#/components/schemas/Problem",
+            "properties": { "code": { "enum": names }, "status": { "const": status } },
+        } } },
     })
 }
 
@@ -138,6 +138,7 @@ pub(super) fn schema() -> Value {
             "configuration": { "type": "integer", "description": "The index of the configuration \
                 as it is now." },
             "resume": { "type": "integer", "description": "Behind which number to go on." },
+            "oldest": { "type": "integer", "description": "Changes after this index are kept." },
             "holders": {
                 "type": "array",
                 "items": { "$ref": "#/components/schemas/Holder" },

@@ -52,6 +52,10 @@ pub(super) fn query(name: &str, operation: &str) -> Value {
 
 fn of_keys(name: &str, operation: &str) -> Option<Meaning> {
     Some(match (name, operation) {
+        ("key", "poll_changes") => (
+            "Only this key; not together with `prefix`, `start` or `end`.",
+            json!({ "type": "string", "minLength": 1, "maxLength": 4096 }),
+        ),
         ("key", _) => (
             "The key, for clients that would fold it in a path.",
             json!({ "type": "string", "minLength": 1, "maxLength": 4096 }),
@@ -125,6 +129,11 @@ fn of_pages(name: &str, operation: &str) -> Option<Meaning> {
         ("limit", "delete_keys") => {
             ("At most this many keys; 10,000 if left out.", between(1, 10_000))
         }
+        ("limit", "poll_changes") => (
+            "The page ends with the index at which it has this many changes, 1,000 if left out, \
+             or 1 MiB.",
+            between(1, 1000),
+        ),
         ("limit", "get_history") => {
             ("At most this many points; all that there are if left out.", between(1, 600))
         }
@@ -162,11 +171,24 @@ fn of_waits(name: &str, operation: &str) -> Option<Meaning> {
              `Idempotency-Key` to half of the time for which keys are kept.",
             duration(),
         ),
-        ("wait", "poll_events" | "poll_feed") => (
+        ("wait", "poll_events" | "poll_feed" | "poll_changes") => (
             "How long to be held until there is something, at most 5m; not at all if left out. The \
              answer's `Copycat-Wait` tells a shorter wait that was used.",
             duration(),
         ),
+        ("wait", "list_keys") => (
+            "How long to be held until a key of the list changes after the index `after`, or, \
+             without `after`, until the list has a key; at most 5m. A wait with `after` that \
+             times out is a 304, with `Copycat-Index` to go on from.",
+            duration(),
+        ),
+        ("after", "list_keys") => (
+            "With `wait`: the `index` of the list, or the version of the key, that the caller has.",
+            number(),
+        ),
+        ("after", "poll_changes") => {
+            ("Only changes above this index; from now on if left out.", number())
+        }
         ("wait", "get_lock") => (
             "How long to be held until the lock changes hands, or a holder its value, behind the \
              version that `If-None-Match` or `after` names, or, without either, until a session \
@@ -207,11 +229,11 @@ fn of_waits(name: &str, operation: &str) -> Option<Meaning> {
 
 fn of_commands(name: &str, operation: &str) -> Option<Meaning> {
     Some(match (name, operation) {
-        ("session", "acquire" | "release" | "set_lock_value") => {
+        ("session", "acquire" | "release" | "set_lock_value" | "downgrade") => {
             ("Whose lock it is; needed, here or as the header `Copycat-Session`.", from_one())
         }
         ("session", _) => ("Whose command it is, as the header `Copycat-Session`.", from_one()),
-        ("token", "release" | "set_lock_value") => {
+        ("token", "release" | "set_lock_value" | "downgrade") => {
             ("Only if the lock is held with this token.", number())
         }
         ("token", "verify") => ("The token.", number()),
@@ -229,6 +251,11 @@ fn of_commands(name: &str, operation: &str) -> Option<Meaning> {
             "How it is to be held: by one alone, which it is if left out, or together with others \
              that share it.",
             json!({ "type": "string", "enum": ["exclusive", "shared"] }),
+        ),
+        ("deadlock", _) => (
+            "`refuse`: 409 instead of a wait after which sessions would wait for each other in a \
+             circle. Without it, the session waits, and the lock shows the circle as `deadlock`.",
+            json!({ "type": "string", "enum": ["refuse"] }),
         ),
         ("queue", _) => ("Stay in the queue, and be told by an event.", flag()),
         _ => return None,
@@ -314,7 +341,9 @@ pub(super) fn header(name: &str, operation: &str) -> Value {
         ),
         "Idempotency-Key" => (
             "A name by which a repeat of this very request is known for 10 minutes (the leader's \
-             `--idempotency-window`); not together with a number.",
+             `--idempotency-window`); not together with a number. Begin it with the name of your \
+             program and a colon: when the table of keys fills, the name that fills it gets 503 \
+             before the others.",
             json!({ "type": "string", "minLength": 1, "maxLength": 255, "pattern": "^[!-~]*$" }),
         ),
         "Copycat-Client" => ("Any text: a program asks, and no page of another site.", text()),

@@ -62,7 +62,7 @@ pub const HELD_BYTES: &str = "held_bytes";
 ///   only by releasing entries, and only by what is undone when those entries are gone.
 /// - `apply` must not check whether a session is open, and not use [`Context::settings`],
 ///   [`Context::event_bytes`] or [`Context::author`]. Whether [`Context::publish_with`] creates an
-///   event must not matter.
+///   event must not matter, nor whether [`Context::try_publish`] sends one.
 ///
 /// [`replay`] finds machines that break these rules; [`testing`] drives a machine by hand.
 ///

@@ -48,14 +48,17 @@ impl Command {
                 command.needs(need);
             }
             Self::Returning { command, .. } => command.needs(need),
-            Self::Watch { target: Target::Key(key), .. } => need(Need::Key(key, Read)),
-            Self::Watch { target: Target::Prefix(prefix), .. } => {
+            Self::Watch { target: Target::Key(key), .. }
+            | Self::Subscribe { target: Target::Key(key), .. } => need(Need::Key(key, Read)),
+            Self::Watch { target: Target::Prefix(prefix), .. }
+            | Self::Subscribe { target: Target::Prefix(prefix), .. } => {
                 need(Need::Part(&KeyRange::of_prefix(prefix.clone())));
             }
             Self::Unwatch { .. } => {}
             Self::Lock { lock, .. }
             | Self::Unlock { lock, .. }
             | Self::Acquire { lock, .. }
+            | Self::Downgrade { lock, .. }
             | Self::Claim { lock, .. }
             | Self::SetLockValue { lock, .. } => need(Need::Lock(lock, Write)),
             Self::Revoke { lock, session } | Self::Dismiss { lock, session, .. } => {

@@ -2,7 +2,9 @@
 //! structures.
 
 mod auth;
+mod changes;
 mod feed;
+mod followers;
 mod keys;
 mod locks;
 mod machine;
@@ -15,6 +17,7 @@ mod snapshots;
 mod tests;
 mod views;
 mod waits;
+mod watches;
 
 use super::clock;
 use super::inbox::Event;

@@ -27,7 +27,7 @@ impl Port {
         Ok(Arc::new(Self { token, _connected: Some(Arc::new(connected)), ..self.clone() }))
     }
 
-    /// Returns a port for requests of the embedding program, which has all rights.
+    /// Returns a port for requests of the server itself or the embedding program, with all rights.
     pub(crate) async fn own(self: &Arc<Self>) -> Arc<Self> {
         if self.gate.take_due() {
             let _ = self.refresh_if_led().await;

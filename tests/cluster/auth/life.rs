@@ -63,7 +63,7 @@ fn streams_end_with_their_token() {
     let _turn = beside();
     let (_cluster, admin) = closed(1, &[]);
     let user = admin.token(&json!({ "name": "user", "roles": ["admin"] }));
-    let streams = ["/v1/dashboard", "/v1/kv/k?wait=60s"].map(|path| {
+    let streams = ["/v1/dashboard", "/v1/changes", "/v1/kv/k?wait=60s"].map(|path| {
         let mut stream = TcpStream::connect(user.at).unwrap();
         stream.set_read_timeout(Some(PATIENCE)).unwrap();
         let headers = "Host: localhost\r\nAccept: text/event-stream\r\nConnection: close";
@@ -75,7 +75,7 @@ fn streams_end_with_their_token() {
         .unwrap();
         stream
     });
-    streams[0].peek(&mut [0]).unwrap();
+    assert!(streams[..2].iter().all(|stream| stream.peek(&mut [0]).is_ok()));
     admin.revoke(&user);
     admin.done("PUT /v1/kv/k precious");
     for mut stream in streams {

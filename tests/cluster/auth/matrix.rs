@@ -105,6 +105,8 @@ fn lists_and_events_show_only_what_may_be_read() {
     assert_eq!(listed(&user, "&separator=/"), "b/ d/");
     assert_eq!(listed(&user, "&separator=/&prefix=b/"), "b/1 b/z");
     assert_eq!(user.done("GET /v1/kv?count")["count"], 3);
+    let changes = user.done("GET /v1/changes?after=1");
+    assert_eq!(all(&changes["changes"], "/key"), json!(["b/1", "b/z", "d/1"]));
     let lines = user.once("GET /v1/kv?limit=1", &[("Accept", "application/x-ndjson")]).text();
     assert_eq!(lines.matches(r#""key""#).count(), 3, "{lines}");
     assert_eq!(user.send("DELETE /v1/kv?prefix=b/").status, 403);

@@ -138,7 +138,11 @@ fn command(random: &mut Random, depth: u32) -> Command {
             } else {
                 Target::Prefix(b"a".to_vec())
             };
-            Command::Watch { target, values: random.one_in(2), limit: 3 }
+            let (values, limit) = (random.one_in(2), 3);
+            match random.one_in(2) {
+                true => Command::Watch { target, values, limit },
+                false => Command::Subscribe { target, values, limit },
+            }
         }
         8 => Command::Unwatch { watch: random.below(60) },
         9..12 => {
@@ -153,7 +157,15 @@ fn command(random: &mut Random, depth: u32) -> Command {
                         Permits { limit: 3 + random.below(2), count: 1 + random.below(2) };
                     let permits = (lock == b"l1").then_some(permits);
                     let value = random.one_in(2).then(|| lock_value(random));
-                    Command::Claim { lock, mode, wait_ms, queue, permits, value }
+                    Command::Claim {
+                        lock,
+                        mode,
+                        wait_ms,
+                        queue,
+                        permits,
+                        value,
+                        refuse_deadlock: random.one_in(2),
+                    }
                 }
             }
         }
@@ -161,6 +173,7 @@ fn command(random: &mut Random, depth: u32) -> Command {
             let (lock, value) = (lock(random), lock_value(random));
             Command::SetLockValue { lock, token: None, value }
         }
+        12 if random.one_in(3) => Command::Downgrade { lock: lock(random), token: None },
         12 => Command::Unlock { lock: lock(random), token: None },
         13 => {
             let (lock, session) = (lock(random), random.below(20));

@@ -1,6 +1,7 @@
 //! The operations of the API, with their parameters and responses.
 
 mod auth;
+mod changes;
 mod keys;
 mod locks;
 mod posted;
@@ -123,16 +124,11 @@ fn text() -> Value {
     json!({ "type": "string" })
 }
 
-/// Also allows any value, because a stored value may be JSON itself.
-fn or_any(mut shapes: Vec<Value>) -> Value {
-    shapes.push(json!({ "description": "A value that was stored as JSON." }));
-    json!({ "anyOf": shapes })
-}
-
 /// Returns the operations of a server with keys and locks, or of one with another state machine.
 pub(super) fn all(has_keys: bool) -> Vec<Operation> {
     let mut all = keys::one_key();
     all.extend(keys::keys());
+    all.push(changes::follow());
     all.extend(if has_keys { posted::all() } else { posted::of_machine() });
     all.extend(sessions::all());
     all.extend(locks::all());
