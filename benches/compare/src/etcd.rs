@@ -27,6 +27,8 @@ struct RangeRequest {
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct RangeResponse {
+    #[prost(message, repeated, tag = "2")]
+    found: Vec<KeyValue>,
     #[prost(int64, tag = "4")]
     count: i64,
 }
@@ -52,6 +54,86 @@ struct WatchResponse {
     #[prost(message, repeated, tag = "11")]
     events: Vec<Ignored>,
 }
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct KeyValue {
+    #[prost(int64, tag = "3")]
+    revision: i64,
+    #[prost(bytes = "vec", tag = "5")]
+    value: Vec<u8>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Compare {
+    #[prost(int32, tag = "2")]
+    target: i32,
+    #[prost(bytes = "vec", tag = "3")]
+    key: Vec<u8>,
+    #[prost(int64, optional, tag = "6")]
+    revision: Option<i64>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct RequestOp {
+    #[prost(message, optional, tag = "1")]
+    range: Option<RangeRequest>,
+    #[prost(message, optional, tag = "2")]
+    put: Option<PutRequest>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct ResponseOp {
+    #[prost(message, optional, tag = "1")]
+    range: Option<RangeResponse>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct TxnRequest {
+    #[prost(message, optional, tag = "1")]
+    compare: Option<Compare>,
+    #[prost(message, optional, tag = "2")]
+    success: Option<RequestOp>,
+    #[prost(message, optional, tag = "3")]
+    failure: Option<RequestOp>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct TxnResponse {
+    #[prost(bool, tag = "2")]
+    succeeded: bool,
+    #[prost(message, optional, tag = "3")]
+    response: Option<ResponseOp>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct LeaseRequest {
+    #[prost(int64, tag = "1")]
+    seconds: i64,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct LeaseResponse {
+    #[prost(int64, tag = "2")]
+    id: i64,
+}
+
+/// Also the request to unlock, with the key as its name and without a lease.
+#[derive(Clone, PartialEq, prost::Message)]
+struct LockRequest {
+    #[prost(bytes = "vec", tag = "1")]
+    name: Vec<u8>,
+    #[prost(int64, tag = "2")]
+    lease: i64,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct LockResponse {
+    #[prost(bytes = "vec", tag = "2")]
+    key: Vec<u8>,
+}
+
+/// The target of a comparison with the revision of a key's last change.
+const MODIFIED: i32 = 2;
 
 pub struct Etcd(tonic::client::Grpc<Channel>);
 
@@ -92,6 +174,47 @@ impl Etcd {
         let range = RangeRequest { key: key.into(), serializable };
         let found: RangeResponse = self.unary("/etcdserverpb.KV/Range", range).await?;
         if found.count == 1 { Ok(()) } else { Err(failure("no such key")) }
+    }
+
+    /// Adds one to a counter. A transaction that fails returns the value for the next attempt.
+    pub async fn increment(&mut self, key: &str) -> io::Result<()> {
+        let range = RangeRequest { key: key.into(), serializable: false };
+        let mut read: RangeResponse = self.unary("/etcdserverpb.KV/Range", range.clone()).await?;
+        loop {
+            let KeyValue { revision, value } = read.found.pop().unwrap_or_default();
+            let value = (value.try_into().map_or(0, u64::from_be_bytes) + 1).to_be_bytes().into();
+            let txn = TxnRequest {
+                compare: Some(Compare {
+                    target: MODIFIED,
+                    key: key.into(),
+                    revision: Some(revision),
+                }),
+                success: Some(RequestOp {
+                    range: None,
+                    put: Some(PutRequest { key: key.into(), value }),
+                }),
+                failure: Some(RequestOp { range: Some(range.clone()), put: None }),
+            };
+            let done: TxnResponse = self.unary("/etcdserverpb.KV/Txn", txn).await?;
+            if done.succeeded {
+                return Ok(());
+            }
+            read = done.response.and_then(|one| one.range).ok_or_else(|| failure("no range"))?;
+        }
+    }
+
+    /// Returns a lease that outlasts a measurement.
+    pub async fn lease(&mut self) -> io::Result<i64> {
+        let granted = self.unary("/etcdserverpb.Lease/LeaseGrant", LeaseRequest { seconds: 3600 });
+        granted.await.map(|LeaseResponse { id }| id)
+    }
+
+    /// Takes a lock and releases it. etcd's lock service runs its `concurrency` package.
+    pub async fn pass_lock(&mut self, name: &str, lease: i64) -> io::Result<()> {
+        let lock = LockRequest { name: name.into(), lease };
+        let LockResponse { key } = self.unary("/v3lockpb.Lock/Lock", lock).await?;
+        let unlock = LockRequest { name: key, lease: 0 };
+        self.unary::<_, Ignored>("/v3lockpb.Lock/Unlock", unlock).await.map(drop)
     }
 
     pub async fn watch(&mut self, key: &str) -> io::Result<Watch> {

@@ -21,7 +21,7 @@ const PAUSE: Duration = Duration::from_millis(3);
 
 /// Sends the time of each event to `events`, and a signal to `ready` after each (re)start of the
 /// watch.
-async fn watch(
+pub async fn watch(
     target: Target,
     address: String,
     key: String,
@@ -95,14 +95,14 @@ async fn watch(
     }
 }
 
-async fn ask(http: &mut Http, method: &str, path: &str, body: &[u8]) -> io::Result<String> {
+pub async fn ask(http: &mut Http, method: &str, path: &str, body: &[u8]) -> io::Result<String> {
     let answer = http.call(method, path, body).await?;
     let text = String::from_utf8_lossy(&answer.body).into_owned();
     if answer.status >= 300 { Err(io::Error::other(text)) } else { Ok(text) }
 }
 
 /// Returns the number that follows `name` in a JSON text.
-fn number(text: &str, name: &str) -> io::Result<u64> {
+pub fn number(text: &str, name: &str) -> io::Result<u64> {
     let digits = text
         .split(name)
         .nth(1)

@@ -1,6 +1,7 @@
 //! The same load on Copycat, etcd and ZooKeeper, side by side on one machine.
 
 mod client;
+mod coordinate;
 mod curve;
 mod etcd;
 mod events;
@@ -36,6 +37,8 @@ enum Comparison {
     /// Measure the time from a server's start until it serves, with a compacted log and with a
     /// complete one
     Restart(restart::Restart),
+    /// Compare Copycat, etcd and ZooKeeper: a counter, a lock, and many watchers of one key
+    Coordinate(coordinate::Coordinate),
 }
 
 /// Options of all subcommands.
@@ -263,5 +266,6 @@ async fn main() -> io::Result<()> {
         Comparison::Peers(arguments) => peers(arguments).await,
         Comparison::Curve(curve) => curve.run().await,
         Comparison::Restart(restart) => restart.run().await,
+        Comparison::Coordinate(coordinate) => coordinate.run().await,
     }
 }

@@ -26,6 +26,7 @@ pub type Marks = [&'static str; 2];
 const NOTES: Marks = ["<!-- notes -->", "<!-- end of notes -->"];
 /// The parts written by the other subcommands.
 pub const CURVE: Marks = ["<!-- curve -->", "<!-- end of curve -->"];
+pub const COORDINATE: Marks = ["<!-- coordinate -->", "<!-- end of coordinate -->"];
 pub const RESTART: Marks = ["<!-- restart -->", "<!-- end of restart -->"];
 
 /// Returns the text between two markers, or `None` if the page lacks them.
@@ -168,7 +169,8 @@ impl Report {
              medians of the rounds. The load comes from the same machine, so only ratios within \
              one run mean anything.\n\n{}\n{skipped}\n## Notes\n\n{}\n\n## Ratios\n\n{}\n## All \
              cells\n\n{}\n## Events, fail-over, memory\n\n{}\n## Overwrites and compaction\n\nBy \
-             `make curve`.\n\n{}\n\n## Restart\n\nBy `make restart`.\n\n{}\n",
+             `make curve`.\n\n{}\n\n## Restart\n\nBy `make restart`.\n\n{}\n\n## \
+             Coordination\n\nBy `make coordinate`.\n\n{}\n",
             self.machine,
             kept(NOTES),
             self.ratios(),
@@ -176,6 +178,7 @@ impl Report {
             self.rest(),
             kept(CURVE),
             kept(RESTART),
+            kept(COORDINATE),
         )
     }
 
