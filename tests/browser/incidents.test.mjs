@@ -354,13 +354,11 @@ describe("the dashboard in trouble", { timeout: 1_200_000 }, () => {
       await page.locator(".alarms").filter({ hasText: "No alarm" }).waitFor();
 
     const slow = await cluster.session("slow");
-    await cluster.call(
-      1,
-      "POST",
-      `/v1/sessions/${slow}/watches`,
-      JSON.stringify({ prefix: "flood/", values: true }),
-    );
-    for (let i = 0; i < 10; i += 1) await cluster.put("flood/key", "x".repeat(MIB));
+    // Only the events of its own locks can fill a session's queue.
+    const pair = [{ lock: { lock: "flood" } }, { revoke: { lock: "flood", session: slow } }];
+    const flood = JSON.stringify(Array(500).fill(pair.map((command) => ({ command }))).flat());
+    for (let i = 0; i < 40; i += 1)
+      await cluster.call(1, "POST", `/v1/commands?session=${slow}`, flood);
     await until(
       "the session to be ended",
       async () => (await cluster.call(1, "GET", `/v1/sessions/${slow}`)).status === 410,
