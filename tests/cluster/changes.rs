@@ -168,6 +168,5 @@ fn ten_thousand_followers_cost_little() {
     let took = begin.elapsed();
     let ratio = with / before.midpoint(rate(&servers, "c", time));
     println!("{count} followers: told in {took:?}, {each} bytes each, other puts at {ratio:.2}");
-    // 16 KiB of each are the two buffers that hyper gives a connection.
-    assert!(!long() || took < Duration::from_secs(1) && each < 28_000 && ratio >= 0.8);
+    assert!(!long() || took < Duration::from_secs(1) && each < 20_000 && ratio >= 0.8);
 }

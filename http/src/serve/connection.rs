@@ -1,6 +1,7 @@
 //! One connection: hyper over a watched stream.
 
 use super::body::TimedBody;
+use super::parking::{PLACEHOLDER, Parking, may_park};
 use super::refusal;
 use super::socket::{self, Duplex};
 use super::stream::WatchedStream;
@@ -15,8 +16,9 @@ use crate::routes::visit::Visitor;
 use async_std::net::TcpStream;
 use axum::body::Body;
 use axum::http::{HeaderValue, header};
+use axum::response::Response;
 use copycat_protocol::Code;
-use futures_lite::FutureExt;
+use futures_lite::{AsyncRead, FutureExt};
 use http_body::Body as _;
 use hyper::Request;
 use hyper::body::Incoming;
@@ -24,12 +26,12 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use smol_hyper::rt::FuturesIo;
 use std::convert::Infallible;
-use std::future::poll_fn;
+use std::future::{pending, poll_fn};
 use std::io;
-use std::pin::pin;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::task::Poll;
+use std::task::{Poll, ready};
 use std::time::Duration;
 use tracing::debug;
 
@@ -72,76 +74,142 @@ async fn open(
     async_std::io::timeout(config.header_timeout, opened.or(stopped)).await
 }
 
-/// Serves a connection until the client or the server ends it.
-pub(super) async fn run(stream: TcpStream, api: Api, config: Arc<HttpConfig>, place: Place) {
-    let watched = place.watched.clone();
-    let _connected = api.history.connect();
-    let visitor = &Visitor::new(place.address);
-    let origins = &config.allow_origins;
-    let service = service_fn(|request: Request<Incoming>| {
-        let (api, watched) = (api.clone(), watched.clone());
-        // Set before hyper reads on, which it does before it first polls the future below.
-        watched.doubted.store(matters(&request), Ordering::Relaxed);
-        let request = super::detach::detached(request);
-        async move {
-            watched.unread.store(false, Ordering::Relaxed);
-            watched.owed.begin();
-            let connection = watched.clone();
-            let request = request.map(|inner| match inner.is_end_stream() {
-                true => Body::empty(),
-                false => Body::new(TimedBody { inner, watched, ended: false }),
-            });
-            let origin = cors::allowed(origins, request.headers()).cloned();
-            let mut response = match origin.as_ref().and_then(|_| cors::preflight(&request)) {
-                Some(permission) => {
-                    drop(request);
-                    permission
-                }
-                None => api.handle(request, &connection.share, &connection.arrival, visitor).await,
-            };
-            if !origins.is_empty() {
-                cors::grant(response.headers_mut(), origin);
+/// The state of a connection that outlives hyper's.
+struct Connection<'a> {
+    api: &'a Api,
+    config: &'a HttpConfig,
+    watched: &'a Arc<Watched>,
+    visitor: Visitor,
+    parking: Parking,
+}
+
+impl Connection<'_> {
+    async fn answer(&self, request: Request<Incoming>) -> Response {
+        let (watched, origins) = (self.watched, &self.config.allow_origins);
+        watched.unread.store(false, Ordering::Relaxed);
+        watched.owed.begin();
+        let request = request.map(|inner| match inner.is_end_stream() {
+            true => Body::empty(),
+            false => Body::new(TimedBody { inner, watched: watched.clone(), ended: false }),
+        });
+        let origin = cors::allowed(origins, request.headers()).cloned();
+        let mut response = match origin.as_ref().and_then(|_| cors::preflight(&request)) {
+            Some(permission) => {
+                drop(request);
+                permission
             }
-            // The client may still be sending the body, so the next request cannot be found.
-            if connection.unread.load(Ordering::Relaxed) {
-                response
-                    .headers_mut()
-                    .insert(header::CONNECTION, HeaderValue::from_static("close"));
-            }
-            Ok::<_, Infallible>(unread::tracked(response, connection))
+            None => self.api.handle(request, &watched.share, &watched.arrival, &self.visitor).await,
+        };
+        if !origins.is_empty() {
+            cors::grant(response.headers_mut(), origin);
         }
-    });
-    let stream = match open(stream, &api, &config, &watched).await {
-        Ok(stream) => WatchedStream::new(stream, watched.clone(), api.clone()),
-        Err(e) => return debug!("a connection ended before it began: {e}"),
-    };
-    let io = FuturesIo::new(stream);
-    let mut connection = pin!(
-        http1::Builder::new()
-            .timer(HeadTimer(watched.clone()))
+        // The client may still be sending the body, so the next request cannot be found.
+        if watched.unread.load(Ordering::Relaxed) {
+            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
+        response
+    }
+
+    /// Returns the response to a request that hyper has read. Never returns for one that is parked.
+    async fn respond(&self, request: Request<Incoming>) -> Result<Response, Infallible> {
+        let kept = self.parking.lock().response.take();
+        let response = match kept {
+            Some(response) => response,
+            // The rest of an earlier response would be lost with hyper.
+            None if may_park(&request) && self.watched.owed.is_nothing() => {
+                self.parking.lock().request = Some(request);
+                pending().await
+            }
+            None => self.answer(request).await,
+        };
+        Ok(unread::tracked(response, self.watched.clone()))
+    }
+
+    /// Lets hyper serve the stream, until the connection ends or a request is parked.
+    async fn serve(&self, stream: WatchedStream) -> Option<(WatchedStream, Request<Incoming>)> {
+        let service = service_fn(|request: Request<Incoming>| {
+            // Set before hyper reads on, which it does before it first polls the future.
+            self.watched.doubted.store(matters(&request), Ordering::Relaxed);
+            self.respond(super::detach::detached(request))
+        });
+        let mut connection = http1::Builder::new()
+            .timer(HeadTimer(self.watched.clone()))
             // The timer has the limits; this only switches it on.
             .header_read_timeout(Duration::from_secs(1))
             .max_buf_size(READ_BUFFER)
             // Otherwise hyper copies responses into a buffer, which stays as long as the longest
             // one for as long as the connection is open.
             .writev(true)
-            .serve_connection(io, service)
-    );
-    let mut finishing = false;
-    let ended = poll_fn(|cx| {
-        watched.waker.register(cx.waker());
-        match watched.ordered() {
-            Order::Cut => return Poll::Ready(Ok(())),
-            Order::Finish if !finishing => {
-                finishing = true;
-                connection.as_mut().graceful_shutdown();
+            .serve_connection(FuturesIo::new(stream), service);
+        let mut finishing = false;
+        let parked = poll_fn(|cx| {
+            self.watched.waker.register(cx.waker());
+            match self.watched.ordered() {
+                Order::Cut => return Poll::Ready(None),
+                // hyper would take the connection for idle before it has read the placeholder.
+                Order::Finish if self.parking.lock().response.is_some() => cx.waker().wake_by_ref(),
+                Order::Finish if !finishing => {
+                    finishing = true;
+                    Pin::new(&mut connection).graceful_shutdown();
+                }
+                Order::Finish | Order::Serve => {}
             }
-            Order::Finish | Order::Serve => {}
-        }
-        connection.as_mut().poll(cx)
-    });
-    if let Err(e) = ended.await {
-        debug!("a connection ended: {e}");
+            match (Pin::new(&mut connection).poll(cx), self.parking.lock().request.take()) {
+                (Poll::Ready(Ok(())), _) => Poll::Ready(None),
+                (Poll::Ready(Err(e)), _) => {
+                    debug!("a connection ended: {e}");
+                    Poll::Ready(None)
+                }
+                (Poll::Pending, None) => Poll::Pending,
+                (Poll::Pending, parked) => Poll::Ready(parked),
+            }
+        });
+        let request = parked.await?;
+        let parts = connection.into_parts();
+        let mut stream = parts.io.into_inner();
+        stream.ahead = [&parts.read_buf[..], &stream.ahead].concat().into();
+        Some((stream, request))
     }
-    drop(place);
+
+    /// Answers a parked request. Returns `None` if the connection ends first.
+    async fn wait(
+        &self,
+        stream: &mut WatchedStream,
+        request: Request<Incoming>,
+    ) -> Option<Response> {
+        let ended = poll_fn(|cx| {
+            self.watched.waker.register(cx.waker());
+            if let Order::Cut = self.watched.ordered() {
+                return Poll::Ready(None);
+            }
+            // Like hyper, this reads no further once the next request has begun.
+            if stream.ahead.is_empty() {
+                let mut byte = [0];
+                let Ok(1) = ready!(Pin::new(&mut *stream).poll_read(cx, &mut byte)) else {
+                    return Poll::Ready(None);
+                };
+                stream.ahead = byte.to_vec().into();
+            }
+            Poll::Pending
+        });
+        ended.or(async { Some(self.answer(request).await) }).await
+    }
+}
+
+/// Serves a connection until the client or the server ends it.
+pub(super) async fn run(stream: TcpStream, api: Api, config: Arc<HttpConfig>, place: Place) {
+    let (watched, _connected) = (&place.watched, api.history.connect());
+    let mut stream = match open(stream, &api, &config, watched).await {
+        Ok(stream) => WatchedStream::new(stream, watched.clone(), api.clone()),
+        Err(e) => return debug!("a connection ended before it began: {e}"),
+    };
+    let (visitor, parking) = (Visitor::new(place.address), Parking::default());
+    let connection = Connection { api: &api, config: &config, watched, visitor, parking };
+    while let Some((mut parked, request)) = connection.serve(stream).await
+        && let Some(response) = Box::pin(connection.wait(&mut parked, request)).await
+    {
+        connection.parking.lock().response = Some(response);
+        parked.ahead = [PLACEHOLDER, &parked.ahead].concat().into();
+        stream = parked;
+    }
 }

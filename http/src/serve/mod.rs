@@ -5,6 +5,7 @@ mod body;
 mod connection;
 mod detach;
 mod owed;
+mod parking;
 mod refusal;
 mod socket;
 mod stream;

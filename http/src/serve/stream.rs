@@ -4,6 +4,7 @@ use super::socket::Duplex;
 use super::unread::Instead;
 use super::watch::Watched;
 use crate::routes::Api;
+use bytes::{Buf, Bytes};
 use futures_lite::io::{AsyncRead, AsyncWrite};
 use std::io;
 use std::pin::Pin;
@@ -25,11 +26,13 @@ pub(super) struct WatchedStream {
     api: Api,
     /// A problem document that is being sent instead of hyper's reply to an unreadable request.
     instead: Option<Instead>,
+    /// Bytes that are read before those of the socket.
+    pub(super) ahead: Bytes,
 }
 
 impl WatchedStream {
     pub(super) fn new(inner: Box<dyn Duplex>, watched: Arc<Watched>, api: Api) -> Self {
-        Self { inner, watched, closing: None, api, instead: None }
+        Self { inner, watched, closing: None, api, instead: None, ahead: Bytes::new() }
     }
 }
 
@@ -39,7 +42,13 @@ impl AsyncRead for WatchedStream {
         cx: &mut Context<'_>,
         buffer: &mut [u8],
     ) -> Poll<io::Result<usize>> {
-        let polled = Pin::new(&mut self.inner).poll_read(cx, buffer);
+        let polled = match self.ahead.len().min(buffer.len()) {
+            0 => Pin::new(&mut self.inner).poll_read(cx, buffer),
+            length => {
+                self.ahead.copy_to_slice(&mut buffer[..length]);
+                Poll::Ready(Ok(length))
+            }
+        };
         if polled.is_ready() {
             self.watched.received();
         }

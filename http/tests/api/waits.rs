@@ -195,3 +195,23 @@ fn disconnect_cancels_wait() {
     until("the watch is dropped", || server.fake.dropped.load(Ordering::SeqCst) == 1);
     assert_eq!(server.fake.waiting.load(Ordering::SeqCst), 0);
 }
+
+#[test]
+fn requests_around_a_wait_are_answered_in_order() {
+    let server = server();
+    server.put("/v1/kv/long", &[b'x'; 1024 * 1024]);
+    let get = |path: &str| request("GET", &format!("/v1/kv/{path}"), &[], b"");
+    let mut client = Client::connect(&server);
+    let paths = ["a?wait=30ms", "long", "long?wait=1s", "long?wait=1s", "a?wait=1ms"].repeat(3);
+    for at_once in [true, false] {
+        let all: Vec<u8> = paths.iter().flat_map(|path| get(path)).collect();
+        let (first, rest) = all.split_at(if at_once { all.len() } else { get(paths[0]).len() });
+        client.send(first);
+        std::thread::sleep(std::time::Duration::from_millis(10));
+        client.send(rest);
+        for path in &paths {
+            let answer = client.answer("GET");
+            assert_eq!(answer.body.len() == 1024 * 1024, path.starts_with("long"), "{path}");
+        }
+    }
+}
