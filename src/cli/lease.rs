@@ -162,7 +162,7 @@ impl Lease {
                     alive();
                     (due, pauses) = (interval, Pauses::new(&self.client));
                 }
-                Ok(answer) if matches!(answer.status, 404 | 410) => {
+                Ok(answer) if matches!(answer.status, 401 | 403 | 404 | 410) => {
                     return Some(answer.failure().text);
                 }
                 Ok(_) | Err(_) => due = pauses.next().min(interval),
@@ -186,7 +186,7 @@ impl Lease {
                 Err(_) => Polled::Nothing,
             },
             (409, "events_gap") => Polled::Gap,
-            (404 | 410, _) => Polled::Over(answer.failure().text),
+            (401 | 403 | 404 | 410, _) => Polled::Over(answer.failure().text),
             (409, _) => {
                 thread::sleep(SUPERSEDED);
                 Polled::Batches(Vec::new())

@@ -6,7 +6,7 @@ use crate::ids::Index;
 use std::sync::Arc;
 
 /// Maximum number of subjects that a record names. It counts the others.
-const SUBJECTS: usize = 128;
+const SUBJECTS: usize = 1024;
 
 /// The keys, locks and other things that a request is about.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -72,7 +72,9 @@ fn line(server: ServerId, record: &Record) -> String {
     line["outcome"] = record.outcome.into();
     line["code"] = record.code.map(Code::name).into();
     line["index"] = record.index.into();
-    format!("{line}\n")
+    let mut line = format!("{line}\n");
+    crate::secret::hide(&mut line);
+    line
 }
 
 impl Audit {

@@ -47,6 +47,11 @@ struct Use {
 impl State {
     fn learn(&mut self, access: &Arc<Access>, confirmed: bool) {
         if access.index() > self.access.index() || confirmed && !self.confirmed {
+            if self.confirmed && self.access.is_enabled() && !access.is_enabled() {
+                tracing::warn!(
+                    "tokens were turned off, so every client has all rights: copycat auth enable"
+                );
+            }
             self.access = access.clone();
             self.uses.retain(|&id, _| access.token(id).is_some());
         }

@@ -36,6 +36,7 @@ use copycat_engine::SessionId;
 use copycat_engine::machine::{Context, Later, TimerId, encode_operation};
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use copycat_engine::planted_here;
+use copycat_protocol::access::{Right, Space};
 use delays::Delayed;
 use imbl::OrdSet;
 use serde::{Deserialize, Serialize};
@@ -442,9 +443,17 @@ impl Store {
         while let Some(lock) = self.locks.get_mut(name)
             && let Some(first) = lock.queue.front()
             && lock.admits(first.session, first.mode, first.claim.permits)
-            && let Some(Waiter { session, mode, stays, timer, wait, claim, .. }) =
-                lock.queue.pop_front()
         {
+            let session = first.session;
+            if context.is_open(session) && !context.may(session, Right::Write, Space::Locks, name) {
+                self.leave_queue(name, session, context);
+                self.notify(session, Event::LockLost { lock: name.to_vec(), token: 0 }, context);
+                continue;
+            }
+            let Some(Waiter { mode, stays, timer, wait, claim, .. }) = lock.queue.pop_front()
+            else {
+                break;
+            };
             self.lock_waiters -= 1;
             if let Some(timer) = timer {
                 context.cancel(timer);

@@ -8,6 +8,7 @@ use super::{Event, Output, Target};
 use super::{Record, Store};
 use copycat_engine::SessionId;
 use copycat_engine::machine::Context;
+use copycat_protocol::access::{Right, Space};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -75,7 +76,7 @@ impl Watches {
         let is_old = context.settings().is_none();
         let mut tell = |watchers: &Watchers| {
             for (&session, &watcher) in watchers {
-                if !context.may_read(session, key) {
+                if !context.may(session, Right::Read, Space::Keys, key) {
                     continue;
                 }
                 let fits = context.event_bytes() + change.value_bytes() <= VALUE_BYTES;

@@ -324,12 +324,12 @@ impl<E> Context<E> {
         self.principals.access.token(self.token).map(|token| &token.name)
     }
 
-    /// Returns whether the owner of a session may read a key now. Rights change, so an event about
-    /// a key needs this check even if the command that asked for it was allowed.
+    /// Returns whether the owner of a session has a right now. Rights change, so a later event or
+    /// grant needs this check even if the command that asked for it was allowed.
     #[must_use]
-    pub fn may_read(&self, session: SessionId, key: &[u8]) -> bool {
+    pub fn may(&self, session: SessionId, right: Right, space: Space, name: &[u8]) -> bool {
         let rights = self.principals.access.rights(self.principals.owner(session), self.time);
-        rights.and_then(|rights| rights.check(Space::Keys, key, Right::Read)).is_ok()
+        rights.and_then(|rights| rights.check(space, name, right)).is_ok()
     }
 
     /// Returns whether a session is open.

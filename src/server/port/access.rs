@@ -103,12 +103,22 @@ impl Port {
         }
         let is_ours = secret.is_some_and(|secret| secret.starts_with(secret::PREFIX));
         let doubted = token.is_none() || verdict.is_err() || need == ClusterRight::Admin;
-        if is_ours && doubted || self.gate.take_due() {
-            let refreshed = self.refresh_if_led().await;
+        // Tokens may have been turned on while this server was away, and its log has values.
+        let insists = need == ClusterRight::Admin
+            && token.is_none()
+            && verdict.is_ok()
+            && !self.gate.is_open();
+        if insists || is_ours && doubted || self.gate.take_due() {
+            let refreshed =
+                if insists { self.refresh(PATIENCE).await } else { self.refresh_if_led().await };
             (token, verdict) = judge();
-            // The token may be newer than this server's table.
-            if refreshed.is_err() && is_ours && token.is_none() && verdict.is_err() {
-                return (None, Err(Refusal::NoLeader));
+            if refreshed.is_err() && token.is_none() {
+                let is_unsure = self.gate.confirmed().is_none();
+                let may_be_new = is_ours && (verdict.is_err() || is_unsure);
+                let knows_nothing = insists && is_unsure && self.view().matched_of == 0;
+                if may_be_new || knows_nothing {
+                    return (None, Err(Refusal::NoLeader));
+                }
             }
         }
         (token, verdict.map_err(Refusal::Access))

@@ -30,6 +30,7 @@ fn mutations_and_refusals_are_recorded_without_values_and_secrets() {
     let index = crate::harness::json(&put)["index"].take();
     user.send("GET /v1/kv/app/unrecorded");
     user.send("GET /v1/kv/other");
+    admin.send(&format!("DELETE /v1/auth/tokens/{}", user.secret));
     Caller::anonymous(admin.at).send("DELETE /v1/cluster/members/1");
     user.done(
         r#"POST /v1/transactions {"then":[{"delete":{"key":"app/1"}},{"delete":{"key":"app/2"}}]}"#,
@@ -57,7 +58,10 @@ fn mutations_and_refusals_are_recorded_without_values_and_secrets() {
         assert!(found["address"] == "127.0.0.1" && found["time"].is_string(), "{found}");
     }
     let text = fs::read_to_string(&file).unwrap();
-    assert!(!["precious", "ct_", "unrecorded"].iter().any(|word| text.contains(word)), "{text}");
+    assert!(
+        !["precious", &user.secret, "unrecorded"].iter().any(|word| text.contains(word)),
+        "{text}"
+    );
     assert_eq!(file.metadata().unwrap().mode() & 0o777, 0o600);
 
     let full = directory.join("full");

@@ -86,6 +86,31 @@ fn streams_end_with_their_token() {
 }
 
 #[test]
+fn lock_passes_over_a_waiter_whose_token_has_ended() {
+    let _turn = beside();
+    let (_cluster, admin) = closed(1, &[]);
+    let user = admin.grant("user", &below("", "write"));
+    let [first, _, last] = [&admin, &user, &admin].map(|caller| {
+        let session = caller.session();
+        caller.done(&format!("PUT /v1/locks/l?session={session}&queue"));
+        session
+    });
+    let (directory, at) = (Directory::new(), admin.at.to_string());
+    let line = ["watch", "k", "--endpoint", &at, "--token", &user.secret].map(String::from);
+    let mut watch = Process::start(directory.join("log"), &line);
+    wait_for("the watch", || {
+        admin.done("PUT /v1/kv/k seen");
+        watch.output().contains("put").then_some(())
+    });
+    admin.revoke(&user);
+    admin.done(&format!("DELETE /v1/locks/l?session={first}"));
+    assert_eq!(admin.done("GET /v1/locks/l")["holders"][0]["session"], last);
+    admin.done("PUT /v1/kv/k unseen");
+    wait_for("the watch to end", || watch.has_ended());
+    assert!(watch.output().contains("401"), "{}", watch.output());
+}
+
+#[test]
 fn rate_and_connections_of_one_token_do_not_limit_others() {
     let _turn = beside();
     let (_cluster, admin) = closed(1, &["--connections-per-token", "8"]);
@@ -203,7 +228,7 @@ fn member_without_state_asks_the_leader_who_may_call() {
         crate::frames::port(&cluster.servers[0]),
     );
     let flags: Vec<String> = line.split(' ').map(Into::into).collect();
-    let _reserve = Process::start(directory.join("log"), &flags);
+    let reserve = Process::start(directory.join("log"), &flags);
     wait_for("the reserve", || is_ready(local(port)).then_some(()));
     for request in [r#"POST /v1/cluster/leader {"member":1}"#, "GET /v1/cluster", "PUT /v1/kv/k"] {
         assert_eq!(Caller::anonymous(local(port)).send(request).status, 401, "{request}");
@@ -213,4 +238,10 @@ fn member_without_state_asks_the_leader_who_may_call() {
     admin.revoke(&user);
     assert_eq!(user.send("GET /v1/kv/k?consistency=sequential").status, 401);
     wait_for("its end", || (user.send("GET /v1/auth/self").status == 401).then_some(()));
+
+    drop((cluster, reserve));
+    let _alone = Process::start(directory.join("log"), &flags);
+    wait_for("its port", || TcpStream::connect(user.at).ok());
+    assert_eq!(Caller::anonymous(user.at).once("GET /v1/server/slow", &[]).status, 503);
+    assert_eq!(admin.at(user.at).once("GET /v1/auth/self", &[]).status, 503);
 }
