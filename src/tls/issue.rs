@@ -25,6 +25,8 @@ use std::time::{Duration, SystemTime};
 use x509_parser::extensions::GeneralName;
 use x509_parser::parse_x509_certificate;
 
+/// A handshake with rcgen's default, P-384, takes several times as long.
+const ALGORITHM: &rcgen::SignatureAlgorithm = &rcgen::PKCS_ECDSA_P256_SHA256;
 const KEY: &str = "ca.key";
 /// The lifetime of a CA.
 const CA_LIFE: Duration = Duration::from_secs(3650 * 24 * 3600);
@@ -110,7 +112,7 @@ fn describe(params: &mut CertificateParams, name: &str, end: SystemTime) {
 /// Makes a CA that is trusted beside those of the bundle `others`, and signs from now on.
 fn add_ca(directory: &Path, others: &str) -> Result<Authority, TlsError> {
     let failed = |e| TlsError::of(directory, e);
-    let key = KeyPair::generate().map_err(failed)?;
+    let key = KeyPair::generate_for(ALGORITHM).map_err(failed)?;
     // Some programs try only one of several CAs with the same name.
     let mark: String = key.public_key_raw()[1..5].iter().map(|b| format!("{b:02x}")).collect();
     let mut params = CertificateParams::default();
@@ -173,7 +175,7 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![Use::ClientAuth];
         params.extended_key_usages.extend(holder.is_server.then_some(Use::ServerAuth));
-        let key = KeyPair::generate().map_err(failed)?;
+        let key = KeyPair::generate_for(ALGORITHM).map_err(failed)?;
         let certificate = params.signed_by(&key, &self.issuer).map_err(failed)?;
         create(to)?;
         write(&to.join(CA), &self.bundle, PUBLIC)?;

@@ -20,7 +20,9 @@ use webpki::KeyUsage;
 
 #[allow(deprecated, reason = "ring has no post-quantum key exchange, as docs/tls.md says")]
 fn provider() -> CryptoProvider {
-    crypto::ring::default_provider()
+    // Without P-384, with which a stranger could make each handshake twice as costly.
+    let kx_groups = vec![crypto::ring::kx_group::X25519, crypto::ring::kx_group::SECP256R1];
+    CryptoProvider { kx_groups, ..crypto::ring::default_provider() }
 }
 
 /// The side of a connection that shows a certificate.
