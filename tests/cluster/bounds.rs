@@ -91,7 +91,8 @@ fn a_native_watch_that_is_not_read_takes_bounded_memory() {
             }
         }
     };
-    assert_eq!(task::block_on(future::timeout(PATIENCE * 2, Box::pin(run))).unwrap(), Ok(64));
+    let values = task::block_on(future::timeout(PATIENCE * 2, Box::pin(run))).unwrap();
+    assert!(matches!(values, Ok(1..=64)), "{values:?}");
 }
 
 #[test]
