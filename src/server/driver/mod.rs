@@ -585,7 +585,11 @@ impl Driver {
                 self.waiters.wake_all();
             }
             EngineEvent::NotTaken { peer, why } => {
-                warn!("server {}: a message of server {peer} was not taken: {why}", self.id);
+                warn!(
+                    "server {}: a message of server {peer} was not taken: {why}: if that server \
+                     runs on an older copy of its directory, stop it and keep this one's",
+                    self.id
+                );
             }
             EngineEvent::Room { member, is_full } => self.note_room(*member, *is_full),
             EngineEvent::Trouble { text } => warn!("server {}: {text}", self.id),

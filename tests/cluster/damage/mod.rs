@@ -15,6 +15,7 @@ use crate::harness::{
 use crate::load::read_all;
 use crate::recover::copy;
 use harm::{Damage, How, Part, harm};
+use rustix::process::Signal;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -125,8 +126,22 @@ enum Standing {
     Ended,
 }
 
+/// The two ways in which a server keeps writes that a leader on an older copy lacks: it ends, or it
+/// refuses the leader's entries. That depends on the message in which it meets them.
+const KEPT: [&str; 2] =
+    ["was committed, and the leader has another one", "would replace entries that are committed"];
+
+/// Returns whether a server has ended. One that refuses its leader is stopped, as the manual says.
+fn has_ended(server: &mut Server) -> bool {
+    if !server.has_ended() && server.process().output().contains(KEPT[1]) {
+        server.process().signal(Signal::KILL);
+        wait_for("its end", || server.has_ended().then_some(()));
+    }
+    server.has_ended()
+}
+
 fn standing(server: &mut Server) -> Standing {
-    if server.has_ended() {
+    if has_ended(server) {
         return Standing::Ended;
     }
     if is_ready(server.http) {
@@ -261,7 +276,7 @@ impl Lane {
         let mut found = Vec::new();
         for server in servers {
             let applied = wait_for("the write to be applied", || {
-                if server.has_ended() {
+                if has_ended(server) {
                     return Some(false);
                 }
                 let applied = peek(server.http, "/v1/server")?["applied_index"].as_u64()?;
@@ -280,6 +295,7 @@ impl Lane {
     /// Returns the messages of all servers that are known to report damage.
     fn says(&self) -> Vec<&'static str> {
         let said: String = self.cluster.servers.iter().map(|s| s.process().output()).collect();
+        let said = said.replace(KEPT[1], KEPT[0]);
         SAYINGS.into_iter().filter(|text| said.contains(text)).collect()
     }
 
@@ -350,7 +366,7 @@ impl Lane {
         }
         if matches!(damage.1, How::Ago(_)) && count == majority && majority > 1 {
             // It depends on the terms of the copies whether they or the others lead.
-            let kept = "was committed, and the leader has another one";
+            let kept = KEPT[0];
             assert!(outcome == Outcome::Served || says == [COPIED, kept], "{outcome:?}, {says:?}");
             return Cell { outcome: Outcome::ByChance, says: vec![COPIED, kept] };
         }
