@@ -22,9 +22,9 @@ const WRONG: u8 = 2;
                   and Ctrl-D or `exit` ends the shell. Ctrl-C ends the command that \
                   runs.\n\nLines are kept in ~/.copycat_history, except those that begin with a \
                   blank or have --token. Without a terminal, the lines of standard input are \
-                  carried out, and the \
-                  exit code is that of the last one.\n\nExamples:\n  copycat shell --endpoint \
-                  http://127.0.0.1:8701\n  printf 'put a 1\\nget a\\n' | copycat shell"
+                  carried out, and the exit code is that of the last one.\n\nExamples:\n  \
+                  copycat shell --endpoint http://127.0.0.1:8701\n  \
+                  printf 'put a 1\\nget a\\n' | copycat shell"
 )]
 pub(super) struct Shell {
     #[command(flatten)]
