@@ -114,6 +114,7 @@ fn tree(tokens: &[String], at: &mut usize, start: &[String], into: &mut Vec<(Str
             "{" => {
                 *at += 1;
                 while *at < tokens.len() && tokens[*at] != "}" {
+                    assert!(tokens[*at] != ";", "not a `use` declaration: {path:?}");
                     tree(tokens, at, &path, into);
                     if tokens.get(*at).is_some_and(|t| t == ",") {
                         *at += 1;
@@ -154,7 +155,7 @@ fn read(file: PathBuf, name: Name, modules: &mut BTreeMap<Name, Module>) {
                 let name = name.iter().chain([child]).cloned().collect();
                 read(file, name, modules);
             }
-        } else if word == "use" {
+        } else if word == "use" && tokens.get(at + 1).is_some_and(|t| t != "<") {
             let mut found = Vec::new();
             at += 1;
             tree(&tokens, &mut at, &[], &mut found);

@@ -52,7 +52,8 @@ use crate::timing::Arrival;
 use admission::{Admission, InFlight};
 use axum::Router;
 use axum::body::Body;
-use axum::extract::Request;
+use axum::extract::{FromRequestParts, Request};
+use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, any, delete, get, post, put};
@@ -63,13 +64,14 @@ use futures_lite::FutureExt;
 use http_body::Body as _;
 use observe::Observed;
 use std::collections::hash_map::RandomState;
+use std::convert::Infallible;
 use std::hash::BuildHasher;
 use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use tower::Service;
-use visit::{Acting, Visit, Visitor};
+use visit::{Visit, Visitor};
 
 const INDEX: HeaderName = HeaderName::from_static("copycat-index");
 const TERM: HeaderName = HeaderName::from_static("copycat-term");
@@ -120,6 +122,18 @@ impl App {
 }
 
 type Shared = Arc<App>;
+
+/// The state of a handler, whose backend acts with the caller's token.
+#[derive(Clone)]
+struct Acting(Shared);
+
+impl FromRequestParts<Shared> for Acting {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, anonymous: &Shared) -> Result<Self, Infallible> {
+        Ok(parts.extensions.remove().unwrap_or_else(|| Self(anonymous.clone())))
+    }
+}
 
 /// The whole API, for any number of connections.
 #[derive(Clone)]

@@ -3,16 +3,14 @@
 //! Only rights to the cluster are checked here. Rights to keys, locks and sessions are checked by
 //! the backend, for which each connection has a handle that acts with its token.
 
-use super::{App, INDEX, Shared, queries};
+use super::{Acting, App, INDEX, Shared, queries};
 use crate::backend::{Auth, Command, Refusal};
 use crate::problem::{Failure, Problem};
-use axum::extract::{FromRequestParts, Request};
-use axum::http::request::Parts;
+use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, Method, header};
 use axum::response::Response;
 use copycat_protocol::access::{ClusterRight, Token};
 use copycat_protocol::audit::{Record, Subjects};
-use std::convert::Infallible;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -33,18 +31,6 @@ pub(crate) struct Visitor {
 impl Visitor {
     pub(crate) fn new(address: IpAddr) -> Self {
         Self { address, app: Mutex::default() }
-    }
-}
-
-/// The state of a handler, whose backend acts with the caller's token.
-#[derive(Clone)]
-pub(super) struct Acting(pub(super) Shared);
-
-impl FromRequestParts<Shared> for Acting {
-    type Rejection = Infallible;
-
-    async fn from_request_parts(parts: &mut Parts, anonymous: &Shared) -> Result<Self, Infallible> {
-        Ok(parts.extensions.remove().unwrap_or_else(|| Self(anonymous.clone())))
     }
 }
 
