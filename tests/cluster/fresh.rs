@@ -102,26 +102,30 @@ fn read_at(server: SocketAddr, consistency: &str, fresh: &str) -> usize {
 /// The leader of two servers gives up its vote, while it receives only late messages from before
 /// that. The other server is then the only voter, is elected and acknowledges a write. Returns true
 /// if the old leader still led at that point.
-fn overtaken(cluster: &Cluster, round: u64) -> bool {
+fn overtaken(cluster: &Cluster, round: usize) -> bool {
     prepare(cluster);
     let (old, new) = (cluster.servers[OLD].http, cluster.servers[NEW].http);
     let (stale, fresh) = (format!("old-{round}"), format!("new-{round}"));
     insist(old, "PUT", "/v1/kv/k", &stale);
     cluster.wait_until_caught_up();
-    for delay in DELAYS {
-        cluster.servers[OLD].link(Link::Slow(Duration::from_millis(delay)));
-        thread::sleep(Duration::from_millis(300));
-    }
     let configuration = json(&get(old, "/v1/cluster"))["configuration_index"].clone();
     let before = wait_for("its last index", || last_index(new));
     let demotion = format!("{{\"type\":\"passive\",\"configuration\":{configuration}}}");
-    // Messages from the other server about the demotion are lost.
-    cluster.servers[OLD].link(Link::Fading);
     thread::scope(|scope| {
-        scope.spawn(|| {
-            let path = "/v1/cluster/members/1?timeout=5s";
-            drop(Client::new(old, PATIENCE).request("POST", path, &[], demotion.as_bytes()));
-        });
+        for delay in DELAYS {
+            cluster.servers[OLD].link(Link::Slow(Duration::from_millis(delay)));
+            // The check of the caller's right takes a round trip, which ends just after this loop.
+            if delay == 1000 {
+                scope.spawn(|| {
+                    let path = "/v1/cluster/members/1?timeout=5s";
+                    let mut client = Client::new(old, PATIENCE);
+                    drop(client.request("POST", path, &[], demotion.as_bytes()));
+                });
+            }
+            thread::sleep(Duration::from_millis(300));
+        }
+        // Messages from the other server about the demotion are lost.
+        cluster.servers[OLD].link(Link::Fading);
         soon(|| last_index(new).filter(|&last| last > before));
         cluster.servers[NEW].link(Link::Cut);
         let elected = soon(|| (role(new)? == "leader").then_some(())).is_some();
@@ -159,9 +163,10 @@ fn overtaken(cluster: &Cluster, round: u64) -> bool {
 fn leader_without_its_vote_serves_no_stale_reads() {
     let _turn = alone();
     let cluster = Cluster::start_some(2, &[], |_, _, _| {});
-    let rounds = if long() { 20 } else { 3 };
-    let reached = (1..=rounds).filter(|&round| overtaken(&cluster, round)).count();
-    println!("in {reached} of {rounds} rounds two led when the reads began");
+    let rounds = if long() { 20 } else { 2 };
+    // On a busy machine, a round may miss its moment.
+    let reached = (1..=rounds + 8).filter(|&round| overtaken(&cluster, round)).take(rounds).count();
+    println!("in {reached} rounds two led when the reads began");
     assert!(reached > 0, "nothing was shown");
 }
 
