@@ -445,12 +445,14 @@ fn a_leader_is_transferred_and_demotes_itself() {
     put(shape.http(next), "goes-on", "v");
     // Every server has the change in its event feed, with the reason.
     for at in 1..=3 {
-        let events = json(&get(shape.http(at), "/v1/cluster/events"));
         let turned = |e: &&Value| {
             e["type"] == "type" && e["member"] == next && e["member_type"] == "passive"
         };
-        let event =
-            events["events"].as_array().unwrap().iter().find(turned).expect("its demotion").clone();
+        // A follower shows the new type before it has heard of the commit.
+        let event = wait_for("its demotion", || {
+            let events = json(&get(shape.http(at), "/v1/cluster/events"));
+            events["events"].as_array().unwrap().iter().find(turned).cloned()
+        });
         assert!(event["reason"].as_str().unwrap().contains("by request"), "{event}");
     }
 }
