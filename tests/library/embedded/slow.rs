@@ -1,6 +1,6 @@
 //! A slow state machine.
 
-use super::{PATIENCE, block, list, turn, until};
+use super::{PATIENCE, block, list, until};
 use copycat::{
     Bincode, Commit, Consistency, Context, LocalNetwork, Role, Server, StateMachine, Storage,
 };
@@ -82,7 +82,8 @@ fn slow_machine_on_its_own_thread_causes_no_election() {
 /// Shows that the test above would detect an election.
 #[test]
 fn slow_machine_on_the_server_thread_causes_an_election() {
-    let _turn = turn();
+    // The naps block the threads on which the servers of all tests run.
+    let _turn = alone();
     let (before, after) = terms_around_a_nap(false);
     assert!(after > before, "term {before} all along");
 }
