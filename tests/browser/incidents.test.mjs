@@ -123,7 +123,14 @@ describe("the dashboard in trouble", { timeout: 1_200_000 }, () => {
       "another key": () => row(page, "Keys", "two").click(),
       "its close button": () => detail.getByRole("button", { name: "Close" }).click(),
       "a step back": () => page.evaluate(() => history.back()),
-      "an address": () => to(page, "#/keys?key=draft%252Ftwo"),
+      "an address": async () => {
+        const drawn = await page.evaluate(async () => {
+          const { route } = await import("/ui/lib/route.js");
+          location.hash = "#/keys?key=draft%252Ftwo";
+          return route().params.get("key");
+        });
+        assert.equal(drawn, "draft%2Fone", "a redraw before the question would lose the draft");
+      },
       "a reload": () => page.evaluate(() => setTimeout(() => location.reload())),
     };
     for (const [name, leave] of Object.entries(ways)) {

@@ -11,8 +11,9 @@ function parse(hash) {
   return { page: page || "overview", params: new URLSearchParams(query || "") };
 }
 
+/** Returns the displayed route. The address changes earlier, before `guard` can ask. */
 export function route() {
-  return parse(location.hash);
+  return parse(current || location.hash);
 }
 
 /** Parameters that are kept when the page changes. */
