@@ -94,6 +94,18 @@ pub trait DiskFile: Send + Sync + 'static {
     /// Panics if the range is not inside the file, or if the disk was opened read-only.
     fn write(&mut self, offset: u64, data: &[u8]);
 
+    /// Writes `head` and `data` one after the other, like [`write`](Self::write), to a file that
+    /// grows by such records and is flushed after every few of them.
+    fn append(&mut self, offset: u64, head: &[u8], data: &[u8]) {
+        self.write(offset, head);
+        if !data.is_empty() {
+            self.write(offset + head.len() as u64, data);
+        }
+    }
+
+    /// Tells the system that nothing is appended any more.
+    fn end_appends(&self) {}
+
     /// Tells the system that this process does not need to keep the file's pages in memory. Changes
     /// neither the bytes nor their durability.
     fn release(&self) {}

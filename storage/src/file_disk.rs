@@ -3,7 +3,7 @@
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, BufReader};
 use std::ops::Range;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -25,6 +25,12 @@ const LOCK: &str = "LOCK";
 const BESIDE: [&str; 3] = [LOCK, "lost+found", RESTORING];
 /// Number of bytes that an open reads at once.
 const PIECE: usize = 1 << 20;
+/// Number of bytes ahead of small appends that are written with the next flush. The first write to
+/// an allocated block changes the file's metadata, which doubles the time of a flush. This way, few
+/// flushes pay for that.
+const AHEAD: usize = 128 << 10;
+/// Size in bytes from which an append is a system call, which costs a fifth of its page faults.
+const LARGE: usize = 16 << 10;
 /// Marker of an incomplete restore. While it exists, nothing in the directory is valid.
 const RESTORING: &str = "restore.part";
 
@@ -310,7 +316,7 @@ impl Disk for FileDisk {
             })
             .and_then(|()| Mapping::new(&file, true));
         match made {
-            Ok(mapping) => Ok(MappedFile { file: Arc::new(file), mapping }),
+            Ok(mapping) => Ok(MappedFile::new(Arc::new(file), mapping)),
             Err(error) => {
                 // Report the first error. If the file is left behind, the next open deletes it.
                 let _ = fs::remove_file(&path);
@@ -330,13 +336,13 @@ impl Disk for FileDisk {
         fadvise(&file, 0, None, Advice::DontNeed).map_err(io::Error::from)?;
         read_all(&file)?;
         let mapping = Mapping::new(&file, writable)?;
-        Ok(MappedFile { file: Arc::new(file), mapping })
+        Ok(MappedFile::new(Arc::new(file), mapping))
     }
 
     fn read(&self, name: &str) -> io::Result<MappedFile> {
         let file = File::open(self.file(name))?;
         let mapping = Mapping::new(&file, false)?;
-        Ok(MappedFile { file: Arc::new(file), mapping })
+        Ok(MappedFile::new(Arc::new(file), mapping))
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
@@ -377,11 +383,13 @@ impl Disk for FileDisk {
 pub struct MappedFile {
     file: Arc<File>,
     mapping: Mapping,
+    /// The offset up to which pages were touched for appends.
+    touched: usize,
 }
 
 impl MappedFile {
     pub(crate) fn new(file: Arc<File>, mapping: Mapping) -> MappedFile {
-        MappedFile { file, mapping }
+        MappedFile { file, mapping, touched: 0 }
     }
 }
 
@@ -401,6 +409,33 @@ impl DiskFile for MappedFile {
             self.mapping.bytes_mut().expect("a file opened for reading only is not written");
         let start = usize::try_from(offset).expect("an offset inside a mapping fits memory");
         bytes[start..start + data.len()].copy_from_slice(data);
+    }
+
+    fn append(&mut self, offset: u64, head: &[u8], data: &[u8]) {
+        let start = usize::try_from(offset).expect("an offset inside a mapping fits memory");
+        let (end, len) = (start + head.len() + data.len(), self.bytes().len());
+        assert!(end <= len, "an append stays inside the file");
+        let parts = [(offset, head), (offset + head.len() as u64, data)];
+        if self.touched == 0 {
+            // Read-ahead makes large folios, and a write to the mapping dirties a whole folio. Each
+            // flush would then write up to two mebibytes.
+            self.mapping.read_ahead(false);
+        }
+        // After an error the mapping is tried. If the disk has failed, the flush reports that.
+        if data.len() >= LARGE
+            && parts.iter().all(|(at, bytes)| self.file.write_all_at(bytes, *at).is_ok())
+        {
+            return;
+        }
+        if end > self.touched {
+            self.touched = len.min(end.next_multiple_of(AHEAD));
+            self.mapping.touch(start..self.touched);
+        }
+        parts.iter().for_each(|(at, bytes)| self.write(*at, bytes));
+    }
+
+    fn end_appends(&self) {
+        self.mapping.read_ahead(true);
     }
 
     fn release(&self) {
@@ -429,6 +464,36 @@ impl Flush for FileFlush {
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
     use super::*;
+
+    /// Returns the number of bytes that this thread has made the disk write, if the system counts.
+    fn dirtied() -> Option<u64> {
+        let counts = fs::read_to_string("/proc/thread-self/io").ok()?;
+        counts.lines().find_map(|line| line.strip_prefix("write_bytes: ")?.parse().ok())
+    }
+
+    #[test]
+    fn flush_of_a_small_append_writes_few_pages() {
+        let path = std::env::temp_dir().join(format!("copycat-appends-{}", std::process::id()));
+        let disk = FileDisk::open(&path).expect("a directory");
+        let (mut file, mut all) = (disk.create("log", 8 << 20).expect("a file"), Vec::new());
+        let mut append = |file: &mut MappedFile, bytes| {
+            file.append(all.len() as u64, b"head", &vec![7; bytes]);
+            all.extend([b"head".to_vec(), vec![7; bytes]].concat());
+        };
+        append(&mut file, LARGE);
+        // Read-ahead takes a while to reach its full size.
+        (0..1500).for_each(|_| append(&mut file, 4000));
+        let before = dirtied();
+        for _ in 0..20 {
+            file.flusher(0..0).run().expect("a flush");
+            append(&mut file, 100);
+        }
+        let each = dirtied().zip(before).map_or(0, |(after, before)| (after - before) / 20);
+        let found = disk.open("log").expect("the file");
+        fs::remove_dir_all(path).expect("it is ours");
+        assert!(found.bytes().starts_with(&all) && file.bytes() == found.bytes());
+        assert!(each <= 80 << 10, "{each} bytes for each flush");
+    }
 
     #[test]
     fn unreadable_bytes_are_an_error_of_their_own() {

@@ -3,8 +3,9 @@
 
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 
-use memmap2::{Mmap, MmapMut, UncheckedAdvice};
+use memmap2::{Advice, Mmap, MmapMut, UncheckedAdvice};
 
 /// A file's bytes in memory.
 #[derive(Debug)]
@@ -28,8 +29,8 @@ impl Mapping {
             // our back. This crate never changes a file's length after creating it, its blocks are
             // allocated before it is mapped (so no access can fail for lack of space), and the
             // directory's lock keeps other servers out (a file in memory has no name by which
-            // anybody could open it). Inside this process a file is written only through the `&mut`
-            // of its one mapping.
+            // anybody could open it). Inside this process a file is written only by the owner of its
+            // one writable mapping, while no reference into that exists.
             let map = unsafe { MmapMut::map_mut(file)? };
             Ok(Mapping::Write(map))
         } else {
@@ -68,6 +69,21 @@ impl Mapping {
         };
         // This is only a hint, so an error does no harm.
         drop(advised);
+    }
+
+    /// Switches read-ahead on or off. This is only a hint.
+    pub(crate) fn read_ahead(&self, on: bool) {
+        if let Mapping::Write(map) = self {
+            drop(map.advise(if on { Advice::Normal } else { Advice::Random }));
+        }
+    }
+
+    /// Marks pages as written, without changing their bytes. This is only a hint, which systems
+    /// before Linux 5.14 do not know.
+    pub(crate) fn touch(&self, range: Range<usize>) {
+        if let Mapping::Write(map) = self {
+            drop(map.advise_range(Advice::PopulateWrite, range.start, range.len()));
+        }
     }
 
     /// Returns all bytes for writing, or `None` if the mapping is read-only.

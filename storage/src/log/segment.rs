@@ -210,10 +210,8 @@ impl<F: DiskFile> Segment<F> {
     pub(crate) fn append(&mut self, entry: &Entry, mark: u64, new_term: bool) {
         let offset = self.end;
         let head = entry::encode(entry.borrow(), mark, self.header.salt, offset);
-        self.write(offset, &head);
-        if !entry.data.is_empty() {
-            self.write(offset + narrow(entry::HEADER), &entry.data);
-        }
+        self.file.append(u64::from(offset), &head, &entry.data);
+        self.mark_dirty(offset, head.len() + entry.data.len());
         if let Places::Offsets(offsets) = &mut self.places {
             offsets.push(offset);
         }
@@ -267,12 +265,17 @@ impl<F: DiskFile> Segment<F> {
         self.places = Places::Table(table);
         let bytes = self.header.encode();
         self.file.write(0, &bytes);
+        self.file.end_appends();
         self.lazy = true;
     }
 
     fn write(&mut self, offset: u32, data: &[u8]) {
         self.file.write(u64::from(offset), data);
-        let end = offset + narrow(data.len());
+        self.mark_dirty(offset, data.len());
+    }
+
+    fn mark_dirty(&mut self, offset: u32, bytes: usize) {
+        let end = offset + narrow(bytes);
         self.dirty = Some(match self.dirty.take() {
             Some(range) => range.start.min(offset)..range.end.max(end),
             None => offset..end,
