@@ -16,6 +16,16 @@ use std::cell::RefCell;
 /// log for entries that undo earlier ones.
 const MAJOR_EVERY: u64 = 8;
 
+/// Size in bytes from which a snapshot delays the next one.
+const LARGE: u64 = 16 << 20;
+
+/// Returns the number of bytes by which the log must grow before the next snapshot, given the
+/// configured number and the size of the last snapshot. Large snapshots thus write no more than the
+/// log does (Ongaro's dissertation, 5.1.2), and members drift apart in when they take them.
+fn growth(least: u64, last: u64, server: ServerId) -> u64 {
+    if last < LARGE { least } else { least.max(last + last / 16 * (server % 8)) }
+}
+
 /// Splits a snapshot's payload into the index of the configuration's entry, the configuration, and
 /// the executor's bytes. Returns `None` if the payload is malformed.
 pub(super) fn parts(payload: &[u8]) -> Option<(Index, Configuration, &[u8])> {
@@ -122,7 +132,9 @@ impl<D: Disk> Engine<D> {
         if let Some(contents) = self.background.contents.take() {
             return self.storage.take_snapshot(contents).map(Work::Snapshot);
         }
-        let due = self.background.applied >= self.options.snapshot_bytes || self.background.wanted;
+        let last = self.storage.snapshot().map_or(0, |s| s.size);
+        let due = self.background.wanted
+            || self.background.applied >= growth(self.options.snapshot_bytes, last, self.id);
         let (entry, configuration) = self.configurations.committed();
         let applied = self.applied();
         let news = applied > self.storage.snapshot().map_or(0, |s| s.index) && entry <= applied;
@@ -312,5 +324,17 @@ impl<D: Disk> Engine<D> {
     /// Returns the lowest durable index of all available stateful members, as last reported.
     pub fn global_index(&self) -> Index {
         self.global
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{LARGE, growth};
+
+    #[test]
+    fn large_snapshots_are_rare_and_differ_between_members() {
+        assert_eq!(growth(4096, LARGE - 1, 1), 4096);
+        assert_eq!([1, 2, 8].map(|id| growth(LARGE, 16 * LARGE, id) / LARGE), [17, 18, 16]);
+        assert_eq!(growth(u64::MAX, LARGE, 1), u64::MAX);
     }
 }
