@@ -545,13 +545,14 @@ impl<D: Disk> Engine<D> {
         Ok(!hides)
     }
 
-    /// Appends a tick if a timer of the machine is due and no other entry is on its way to advance
-    /// time.
+    /// Appends a tick if a timer of the machine or a sweep of idempotency keys is due, and no other
+    /// entry is on its way to advance time.
     pub(super) fn tick_timers(&mut self, now: Now) {
         if !self.is_resident() {
             return;
         }
-        let due = self.state().next_due();
+        let dues = [self.state().next_due(), self.state().sessions().keys.next_sweep()];
+        let due = dues.into_iter().flatten().min();
         let idle = self.storage.last_index() == self.applied();
         let RoleState::Leader(leader) = &mut self.role else { return };
         leader.tick_at = None;

@@ -15,6 +15,11 @@ use imbl::OrdMap;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+/// Number of keys that a single entry may drop without delaying other requests by much.
+const FEW: usize = 4096;
+/// The interval at which an idle log drops expired keys while there are more, in milliseconds.
+const SWEEP_MS: u64 = 250;
+
 #[derive(Debug, Encode, Decode)]
 struct Kept {
     hash: u64,
@@ -154,6 +159,13 @@ impl Keys {
         let mut shares = Shares::default();
         kept.iter().for_each(|(key, kept)| shares.add(key, kept.bytes(key)));
         Ok(Self { by_key: kept.into_iter().collect(), by_end, bytes, shares })
+    }
+
+    /// Returns the log time by which an entry should drop expired keys. Otherwise the first entry
+    /// after a pause would drop all of them, which can take longer than an election timeout.
+    pub(crate) fn next_sweep(&self) -> Option<u64> {
+        let (end, _) = self.by_end.first().filter(|_| self.by_end.len() > FEW)?;
+        Some(end.saturating_add(SWEEP_MS))
     }
 
     /// Drops the answers that have expired at this log time.
