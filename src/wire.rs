@@ -146,12 +146,16 @@ pub(crate) enum ToClient {
 /// sent, and the result is `false`.
 #[must_use]
 pub(crate) fn put<T: Encode>(buffer: &mut Vec<u8>, frame: &T, limit: u32) -> bool {
-    let bytes = encode(frame);
-    let Some(length) = u32::try_from(bytes.len()).ok().filter(|&length| length <= limit) else {
+    let start = buffer.len();
+    buffer.extend_from_slice(&[0; 4]);
+    let length = bincode::encode_into_std_write(frame, buffer, copycat_protocol::codec::config());
+    let Some(length) = length.ok().and_then(|n| u32::try_from(n).ok()).filter(|&n| n <= limit)
+    else {
+        buffer.truncate(start);
+        buffer.shrink_to_fit();
         return false;
     };
-    buffer.extend_from_slice(&length.to_le_bytes());
-    buffer.extend_from_slice(&bytes);
+    buffer[start..start + 4].copy_from_slice(&length.to_le_bytes());
     true
 }
 

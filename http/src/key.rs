@@ -8,6 +8,8 @@ pub(crate) const KEY_BYTES: usize = 4096;
 
 /// The path prefix of single keys.
 pub(crate) const PATH: &str = "/v1/kv/";
+/// The path at which parameters name a key, or many.
+pub(crate) const ALL: &str = "/v1/kv";
 
 /// Characters to encode in a path: all except `/` and the unreserved ones of RFC 3986.
 const IN_PATH: &AsciiSet =

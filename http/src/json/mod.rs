@@ -54,17 +54,22 @@ pub(crate) use snapshots::{Compaction, CompactionKind, NewCompaction, Snapshot};
 pub(crate) use view::{ClusterReport, ServerReport, with_fields_of_cluster};
 
 use axum::body::Body;
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use serde::Serialize;
 
 /// Creates a JSON response. It ends with a newline, for readers in a terminal.
 pub(crate) fn response(status: StatusCode, body: &impl Serialize) -> Response {
-    let mut response = Response::new(Body::from(line(body)));
+    typed(status, HeaderValue::from_static("application/json"), line(body))
+}
+
+/// Creates a response with a body of any media type.
+pub(crate) fn typed(status: StatusCode, kind: HeaderValue, body: Vec<u8>) -> Response {
+    let mut response = Response::new(Body::from(body));
     *response.status_mut() = status;
-    response
-        .headers_mut()
-        .insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    // Room for the headers that follow, and those that hyper adds.
+    *response.headers_mut() = HeaderMap::with_capacity(16);
+    response.headers_mut().insert(header::CONTENT_TYPE, kind);
     response
 }
 

@@ -6,7 +6,6 @@ use crate::backend::{Item, Reply};
 use crate::conditions::etag;
 use crate::json;
 use crate::problem::Problem;
-use axum::body::Body;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use copycat_protocol::Code;
@@ -44,12 +43,10 @@ pub(super) fn found(
 
 /// Returns the bytes of a value, with headers that prevent browsers from running it.
 fn raw(item: Item) -> Response {
-    let mut response = Response::new(Body::from(item.value));
     let kind = HeaderValue::try_from(item.content_type);
     let kind = kind.unwrap_or_else(|_| HeaderValue::from_static("application/octet-stream"));
-    let headers = response.headers_mut();
-    headers.insert(header::CONTENT_TYPE, kind);
-    headers.insert(
+    let mut response = json::typed(StatusCode::OK, kind, item.value);
+    response.headers_mut().insert(
         header::CONTENT_SECURITY_POLICY,
         HeaderValue::from_static("sandbox; default-src 'none'"),
     );

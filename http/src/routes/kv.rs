@@ -1,7 +1,7 @@
 //! `/v1/kv/{key}`, and `/v1/kv?key=…` for keys whose path a client would normalise: single keys.
 
 use super::submit::{at, internal, mismatch, returned, submit};
-use super::{Acting, App, item, list, locate, post, remove, stamped, wait};
+use super::{App, InFlight, Shared, item, list, locate, post, remove, stamped, wait};
 use crate::backend::{Answer, Command, Output, Query};
 use crate::caller::Claims;
 use crate::conditions::{self, Found, ReadConditions, etag};
@@ -64,42 +64,47 @@ const OF_MANY: &[&str] = &[
     "all",
 ];
 
-/// Handles `/v1/kv/{key}`.
-pub(super) async fn by_path(app: &App, request: Request) -> Result<Response, Problem> {
-    let allowed = allowed(request.method(), [READ, PUT, DELETE, post::ONE])?;
-    let key = key::from_path(request.uri().path())?;
-    let params = Params::parse(request.uri().query(), allowed)?;
-    one_key(app, key, &params, request).await
-}
-
-/// Handles `/v1/kv?key=…` and `/v1/kv?prefix=…`.
-pub(super) async fn by_query(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
-    let allowed = [READ_NAMED, PUT_NAMED, DELETE_NAMED, post::NAMED];
-    let allowed = self::allowed(request.method(), allowed)?;
-    let params = Params::parse(request.uri().query(), allowed)?;
-    let named =
-        |names: &'static [&'static str]| names.iter().find(|name| params.bytes(name).is_some());
-    if let Some(key) = params.bytes("key") {
-        if let Some(name) = named(OF_MANY) {
-            return Err(Problem::bad_request(name, "not together with key"));
-        }
-        let key = key::checked(key.to_vec())?;
-        return one_key(&app, key, &params, request).await;
-    }
-    if let Some(name) = named(OF_ONE) {
-        return Err(Problem::bad_request(name, "needs a key"));
-    }
-    match *request.method() {
-        Method::PUT => {
+/// Handles `/v1/kv/{key}`, `/v1/kv?key=…` and `/v1/kv?prefix=…`. The futures of all but a plain
+/// read are boxed, because a read would have to move their state around.
+pub(super) async fn handle(
+    app: &Shared,
+    request: Request,
+    place: Option<&InFlight>,
+) -> Result<Response, Problem> {
+    let (key, params) = parse(&request)?;
+    let (params, headers) = (&params, request.headers());
+    match (request.method(), key) {
+        (&Method::PUT, Some(key)) => Box::pin(put(app, key, params, request)).await,
+        (&Method::DELETE, Some(key)) => Box::pin(delete(app, key, params, headers)).await,
+        (&Method::POST, Some(key)) => Box::pin(post::change(app, key, params, request)).await,
+        (_, Some(key)) => get(app, key, params, headers).await,
+        (&Method::PUT, None) => {
             Err(Problem::bad_request("key", "missing: write /v1/kv/{key} or /v1/kv?key=…"))
         }
-        Method::DELETE => remove::remove(&app, &params, request.headers()).await,
-        Method::POST => post::create(&app, &params, request).await,
-        _ => {
-            let place = request.extensions().get().cloned();
-            list::list(&app, &params, &list::Asked { headers: request.headers(), place }).await
+        (&Method::DELETE, None) => Box::pin(remove::remove(app, params, headers)).await,
+        (&Method::POST, None) => Box::pin(post::create(app, params, request)).await,
+        (_, None) => {
+            Box::pin(list::list(app, params, &list::Asked { headers, place: place.cloned() })).await
         }
     }
+}
+
+/// Returns the key of a request, if it is about a single one, and its parameters.
+fn parse(request: &Request) -> Result<(Option<Vec<u8>>, Params), Problem> {
+    let (method, uri) = (request.method(), request.uri());
+    if uri.path() != key::ALL {
+        let allowed = allowed(method, [READ, PUT, DELETE, post::ONE])?;
+        return Ok((Some(key::from_path(uri.path())?), Params::parse(uri.query(), allowed)?));
+    }
+    let allowed = allowed(method, [READ_NAMED, PUT_NAMED, DELETE_NAMED, post::NAMED])?;
+    let params = Params::parse(uri.query(), allowed)?;
+    let key = params.bytes("key");
+    let (excluded, why) =
+        if key.is_some() { (OF_MANY, "not together with key") } else { (OF_ONE, "needs a key") };
+    if let Some(name) = excluded.iter().find(|name| params.bytes(name).is_some()) {
+        return Err(Problem::bad_request(name, why));
+    }
+    Ok((key.map(|key| key::checked(key.to_vec())).transpose()?, params))
 }
 
 /// Returns the parameters that a method takes, out of those of reads, puts, deletions and posts.
@@ -116,20 +121,6 @@ fn allowed(
             let allow = HeaderValue::from_static("GET, HEAD, PUT, DELETE, POST");
             Err(Problem::method_not_allowed().with_header(header::ALLOW, allow))
         }
-    }
-}
-
-async fn one_key(
-    app: &App,
-    key: Vec<u8>,
-    params: &Params,
-    request: Request,
-) -> Result<Response, Problem> {
-    match *request.method() {
-        Method::PUT => put(app, key, params, request).await,
-        Method::DELETE => delete(app, key, params, request.headers()).await,
-        Method::POST => post::change(app, key, params, request).await,
-        _ => get(app, key, params, request.headers()).await,
     }
 }
 
@@ -195,7 +186,7 @@ async fn get(
     let read = params.read(headers)?;
     let meta = params.flag("meta")?;
     if let Some(wait) = params.wait()? {
-        return wait::wait(app, key, wait, params, read, headers).await;
+        return Box::pin(wait::wait(app, key, wait, params, read, headers)).await;
     }
     if params.bytes("after").is_some() {
         return Err(Problem::bad_request("after", "needs wait"));

@@ -56,7 +56,7 @@ use axum::extract::{FromRequestParts, Request};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Uri, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{MethodRouter, any, delete, get, post, put};
+use axum::routing::{MethodRouter, delete, get, post, put};
 use copycat_protocol::Code;
 use copycat_protocol::access::Token;
 use copycat_protocol::audit::Subjects;
@@ -68,6 +68,7 @@ use std::convert::Infallible;
 use std::hash::BuildHasher;
 use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
+use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use tower::Service;
@@ -231,15 +232,8 @@ impl Api {
         }
         let mut response = match checked {
             Ok(place) => {
-                // A clone for responses that continue after the handler has returned.
-                if let Some(place) = &place {
-                    request.extensions_mut().insert(place.clone());
-                }
-                match AssertUnwindSafe(self.router.clone().call(request)).catch_unwind().await {
-                    Ok(Ok(response)) => response,
-                    Ok(Err(never)) => match never {},
-                    Err(_) => panicked(command, &id),
-                }
+                let routed = AssertUnwindSafe(self.route(request, place.as_ref())).catch_unwind();
+                routed.await.unwrap_or_else(|_| panicked(command, &id))
             }
             Err(problem) => problem.into_response(),
         };
@@ -254,6 +248,28 @@ impl Api {
         self.account(observed, arrival, &id, &mut response).await;
         self.sign(&mut response, id);
         response
+    }
+
+    /// Calls the handler of a request. Keys do not go through the router, which would decode and
+    /// match their paths in its own way, and costs a tenth of a read.
+    fn route<'a>(
+        &'a self,
+        mut request: Request,
+        place: Option<&'a InFlight>,
+    ) -> Pin<Box<dyn Future<Output = Response> + Send + 'a>> {
+        let path = request.uri().path();
+        if (path == key::ALL || path.starts_with(key::PATH)) && self.backend.keys().is_some() {
+            let acting = request.extensions_mut().remove::<Acting>();
+            return Box::pin(async move {
+                let app = acting.as_ref().map_or(&self.anonymous, |acting| &acting.0);
+                kv::handle(app, request, place).await.into_response()
+            });
+        }
+        // A clone for responses that continue after the handler has returned.
+        if let Some(place) = place {
+            request.extensions_mut().insert(place.clone());
+        }
+        Box::pin(async { self.router.clone().call(request).await.into_response() })
     }
 
     /// Adds the headers that every response has.
@@ -312,7 +328,7 @@ impl Api {
     }
 }
 
-/// Returns every route except that of single keys, whose paths can hold any bytes.
+/// Returns every route except those of keys: see [`Api::route`].
 fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
     vec![
         ("/", get(health::home)),
@@ -345,7 +361,6 @@ fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
         ("/v1/log/compactions", post(snapshots::compact)),
         ("/v1/snapshots", post(snapshots::take)),
         (snapshots::LATEST, get(snapshots::latest)),
-        ("/v1/kv", any(kv::by_query)),
         (changes::PATH, get(changes::changes)),
         ("/v1/transactions", post(commands::transactions)),
         ("/v1/commands", post(commands::commands)),
@@ -400,16 +415,12 @@ fn panicked(command: bool, id: &HeaderValue) -> Response {
     problem.into_response()
 }
 
-/// Handles requests that match no route. Keys are among them, because the router would decode and
-/// match them in its own way.
+/// Handles requests that match no route.
 async fn other(Acting(app): Acting, request: Request) -> Response {
     if request.uri().path().starts_with("/v1/")
         && let Err(problem) = app.keys()
     {
         return problem.into_response();
-    }
-    if request.uri().path().starts_with(key::PATH) {
-        return kv::by_path(&app, request).await.into_response();
     }
     if request.uri().path().starts_with(page::PATH) {
         return page::file(&app, request.method(), request.uri().path(), request.headers());
@@ -521,7 +532,7 @@ mod tests {
     #[test]
     fn document_lists_exactly_the_served_paths() {
         let mut served: Vec<_> = routes().into_iter().map(|(path, _)| path.to_string()).collect();
-        served.push("/v1/kv/{key}".into());
+        served.extend(["/v1/kv".into(), "/v1/kv/{key}".into()]);
         served.sort();
         let mut told = crate::openapi::paths(true);
         told.sort();

@@ -8,9 +8,10 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use axum::response::Response;
 use bytes::Bytes;
 use copycat_protocol::Code;
-use futures_lite::stream;
+use futures_lite::{future, stream};
 use serde::Serialize;
 use std::convert::Infallible;
+use std::io::Write;
 
 pub(super) const KIND: &str = "text/event-stream";
 
@@ -23,8 +24,12 @@ pub(super) const COMMENT: &[u8] = b":\n\n";
 
 /// Returns a message. JSON contains no line breaks here, so it fits on one line.
 pub(super) fn message(id: u64, event: &str, data: &impl Serialize) -> Vec<u8> {
-    let data = serde_json::to_string(data).unwrap_or_default();
-    format!("id: {id}\nevent: {event}\ndata: {data}\n\n").into_bytes()
+    let mut text = Vec::with_capacity(512);
+    // Neither a vector nor the shapes of this crate can fail.
+    let _ = write!(text, "id: {id}\nevent: {event}\ndata: ");
+    let _ = serde_json::to_writer(&mut text, data);
+    text.extend_from_slice(b"\n\n");
+    text
 }
 
 /// Returns the last message of a stream that fails, because the status has already been sent. It
@@ -71,7 +76,12 @@ where
         stream::unfold((Step::First(first), next, place), |(step, next, place)| async move {
             let (text, then) = match step {
                 Step::First(said) => said,
-                Step::Next(state) => next(state).await,
+                Step::Next(state) => {
+                    // This sends the last message, and lets the other streams that the same change
+                    // has woken send theirs, before any of them begins to wait again.
+                    future::yield_now().await;
+                    next(state).await
+                }
                 Step::Over => return None,
             };
             let then = then.map_or(Step::Over, Step::Next);

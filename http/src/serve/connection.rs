@@ -4,7 +4,7 @@ use super::body::TimedBody;
 use super::parking::{PLACEHOLDER, Parking, may_park};
 use super::refusal;
 use super::socket::{self, Duplex};
-use super::stream::WatchedStream;
+use super::stream::{READ_BUFFER, WatchedStream};
 use super::timer::HeadTimer;
 use super::unread;
 use super::watch::{Order, Place, Watched};
@@ -24,7 +24,6 @@ use hyper::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use smol_hyper::rt::FuturesIo;
 use std::convert::Infallible;
 use std::future::{pending, poll_fn};
 use std::io;
@@ -34,10 +33,6 @@ use std::sync::atomic::Ordering;
 use std::task::{Poll, ready};
 use std::time::Duration;
 use tracing::debug;
-
-/// Size of hyper's read buffer in bytes. hyper itself refuses a longer header block, with 431; for
-/// shorter ones, the configured limit applies.
-const READ_BUFFER: usize = 64 * 1024;
 
 /// Returns true if it matters that the client is still there before a request is carried out: the
 /// request may change something, or wait.
@@ -140,7 +135,7 @@ impl Connection<'_> {
             // Otherwise hyper copies responses into a buffer, which stays as long as the longest
             // one for as long as the connection is open.
             .writev(true)
-            .serve_connection(FuturesIo::new(stream), service);
+            .serve_connection(stream, service);
         let mut finishing = false;
         let parked = poll_fn(|cx| {
             self.watched.waker.register(cx.waker());
@@ -166,7 +161,7 @@ impl Connection<'_> {
         });
         let request = parked.await?;
         let parts = connection.into_parts();
-        let mut stream = parts.io.into_inner();
+        let mut stream = parts.io;
         stream.ahead = [&parts.read_buf[..], &stream.ahead].concat().into();
         Some((stream, request))
     }

@@ -6,12 +6,17 @@ use super::watch::Watched;
 use crate::routes::Api;
 use bytes::{Buf, Bytes};
 use futures_lite::io::{AsyncRead, AsyncWrite};
+use hyper::rt::ReadBufCursor;
+use std::cell::RefCell;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 
+/// Size of hyper's read buffer in bytes. hyper itself refuses a longer header block, with 431; for
+/// shorter ones, the configured limit applies.
+pub(super) const READ_BUFFER: usize = 64 * 1024;
 /// Number of pieces of an unwanted request that are discarded before the connection is closed
 /// anyway.
 const LINGER_PIECES: usize = 512;
@@ -53,6 +58,24 @@ impl AsyncRead for WatchedStream {
             self.watched.received();
         }
         polled
+    }
+}
+
+impl hyper::rt::Read for WatchedStream {
+    /// Reads by way of a buffer of the thread. hyper's own would have to be filled with zeros at
+    /// every poll, which costs more than copying the few bytes of a request.
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        mut cursor: ReadBufCursor<'_>,
+    ) -> Poll<io::Result<()>> {
+        thread_local!(static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BUFFER]));
+        BUFFER.with_borrow_mut(|buffer| {
+            let room = &mut buffer[..cursor.remaining().min(READ_BUFFER)];
+            let bytes = ready!(AsyncRead::poll_read(self, cx, room))?;
+            cursor.put_slice(&room[..bytes]);
+            Poll::Ready(Ok(()))
+        })
     }
 }
 
@@ -104,7 +127,7 @@ impl WatchedStream {
     }
 }
 
-impl AsyncWrite for WatchedStream {
+impl hyper::rt::Write for WatchedStream {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -141,7 +164,7 @@ impl AsyncWrite for WatchedStream {
     }
 
     /// Closes our side. If the client may still be sending, reads on for a while.
-    fn poll_close(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         if self.closing.is_none() {
             // If the client is already gone, the error does not matter.
             if Pin::new(&mut self.inner).poll_close(cx).is_pending() {

@@ -3,6 +3,7 @@
 use super::StateMachine;
 use crate::consensus::configuration::Configuration;
 use crate::sessions::{KeepAlive, Keyed, Register, Unregister};
+use bincode::enc::write::SizeWriter;
 use copycat_protocol::access::AccessChange;
 use copycat_protocol::limited;
 use copycat_protocol::{DecodeError, Kind, decode};
@@ -48,7 +49,12 @@ const CONFIG: bincode::config::Configuration = bincode::config::standard();
 
 impl Codec for Bincode {
     fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-        bincode::serde::encode_to_vec(value, CONFIG).expect("an operation encodes")
+        // Measured first, because a vector that grows copies a large value twice.
+        let mut size = SizeWriter::default();
+        bincode::serde::encode_into_writer(value, &mut size, CONFIG).expect("an operation encodes");
+        let mut bytes = Vec::with_capacity(size.bytes_written);
+        bincode::serde::encode_into_std_write(value, &mut bytes, CONFIG).expect("it did before");
+        bytes
     }
 
     fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {

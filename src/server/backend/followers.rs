@@ -22,7 +22,7 @@ use std::time::Duration;
 
 /// Number of requests that are woken at once. The driver shares their thread, and its heartbeats
 /// must not wait for ten thousand responses.
-const SLICE: usize = 128;
+const SLICE: usize = 256;
 /// The timeout of the task's queries, and the time after which it notices that nobody waits.
 const PATIENCE: Duration = Duration::from_secs(2);
 
