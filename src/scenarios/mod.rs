@@ -2,9 +2,8 @@
 //! storage level.
 //!
 //! The clock is simulated, so the result depends on the scenario alone, and no time is spent
-//! waiting. The client's core, the engine and the storage are those that ship; the parts in between
-//! are in `cluster/`. (`tests/cluster/native.rs` does the same with real processes, and
-//! `tests/sim/simulation` with random faults.)
+//! waiting. The client's core, the request desk, the engine and the storage are those that ship.
+//! (`tests/cluster/native.rs` does the same with real processes.)
 
 mod caller;
 mod cluster;
@@ -52,6 +51,7 @@ matrix!(
         query_from_event_handler_sees_the_event,
         servers_are_lost,
         a_command_outlives_its_leader,
+        random_faults_lose_and_repeat_nothing,
         a_failed_query_blocks_nothing;
     sessions: closed_and_expired, recovered, idle;
     members:

@@ -206,3 +206,46 @@ pub(super) fn a_failed_query_blocks_nothing(cell: Cell) {
         assert_eq!(cluster.output(client, command).1, before + 1);
     }
 }
+
+pub(super) fn random_faults_lose_and_repeat_nothing(cell: Cell) {
+    let mut cluster = Cluster::<Post>::with(cell.level, 3, 16384);
+    cluster.rng = copycat_testkit::Rng::new(cell.consistency as u64 * 2 + cell.level as u64);
+    let clients = [Pick::Leader, Pick::Followers].map(|pick| cluster.client(pick, 60_000));
+    let mut submitted = Vec::new();
+    for _ in 0..60 {
+        for client in clients.repeat(3) {
+            let command = cluster.submit(client, &Letter::TellMe);
+            submitted.push((client, command, cluster.query(client, &(), cell.consistency)));
+            cluster.turn(client);
+        }
+        let [ms, at, other, kind, rest] = [4, 3, 2, 6, 1500].map(|n| cluster.rng.below(n));
+        let (at, other) = (at + 1, (at + other + 1) % 3 + 1);
+        cluster.wait(ms);
+        match kind {
+            0 => cluster.kill(at),
+            1 => cluster.stop(at),
+            2 => cluster.pause(at, 1_500_000),
+            3 => cluster.cut_off(clients[usize::from(at == 1)]),
+            _ => cluster.cut(at, other),
+        }
+        cluster.wait(rest);
+        cluster.start(at);
+        cluster.cut.clear();
+    }
+    let mut counts = Vec::new();
+    for client in clients {
+        cluster.settle(client);
+        let (mut expected, mut latest) = (Vec::new(), 0);
+        for &(_, command, query) in submitted.iter().filter(|one| one.0 == client) {
+            let (index, count) = cluster.output(client, command);
+            let seen = cluster.answer(client, query).expect("an answer").1;
+            assert!(seen >= count.max(latest), "{seen} after {count} and {latest}");
+            latest = seen;
+            expected.push((index, Heard::Count(count)));
+            counts.push(count);
+        }
+        assert_eq!(cluster.clients[client].events(), expected, "each once, in order");
+    }
+    counts.sort_unstable();
+    assert!(counts.into_iter().eq(1..=submitted.len() as u64), "each command once");
+}

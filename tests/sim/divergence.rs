@@ -6,11 +6,11 @@
 use copycat_engine::machine::{
     Bincode, Commit, Context, MachineType, StateMachine, encode_operation,
 };
+use copycat_engine::node::Request;
 use copycat_engine::sessions::Submit;
-use copycat_engine::{Configuration, Engine, Fatal, Input, Message, Now, Options, Output, Role};
-use copycat_storage::{MemDisk, Meta, Seed, Storage};
-use std::collections::{BTreeMap, VecDeque};
-use std::time::Duration;
+use copycat_engine::{Fatal, Options};
+use copycat_sim::{Cluster, News, Nobody, Node};
+use copycat_storage::{MemDisk, Meta};
 
 /// A counter that miscounts from some number on, as on a server with faulty memory.
 struct Counter {
@@ -36,120 +36,54 @@ impl StateMachine for Counter {
     }
 }
 
-fn open(id: u64, disk: &MemDisk) -> Storage<MemDisk> {
-    let seed = Seed { identity: id * 11, salt: 7, now_ms: 1000 };
-    let options = copycat_storage::Options { segment_size: 65536 };
-    Storage::open(disk.clone(), options, seed).unwrap()
+type Lab = Cluster<MemDisk, Nobody, ()>;
+
+/// Starts three servers and elects a leader. The server `wrong` miscounts, if there is one.
+fn start(wrong: Option<u64>) -> Lab {
+    let node = |id| {
+        let wrong_from = if wrong == Some(id) { 40 } else { u64::MAX };
+        let machine = MachineType::new(move || Counter { count: 0, wrong_from });
+        Node::new(id, MemDisk::new(), Options::default(), machine)
+    };
+    let mut lab = Lab::new(1, (1..=3).map(node).collect());
+    pass(&mut lab, 2000).unwrap();
+    lab
 }
 
-struct Lab {
-    engines: BTreeMap<u64, Engine<MemDisk>>,
-    wire: VecDeque<(u64, u64, Message)>,
-    time: Duration,
-    stopped: BTreeMap<u64, Fatal>,
+/// Lets time pass. Returns the error of the first server that stops.
+fn pass(lab: &mut Lab, ms: u64) -> Result<(), (u64, Fatal)> {
+    let end = lab.time + ms * 1000;
+    while let Some(news) = lab.next(end) {
+        if let News::Failed(id, fatal) = news {
+            return Err((id, fatal));
+        }
+    }
+    Ok(())
 }
 
-impl Lab {
-    fn new(wrong: impl Fn(u64) -> u64) -> Self {
-        let mut lab = Self {
-            engines: BTreeMap::new(),
-            wire: VecDeque::new(),
-            time: Duration::ZERO,
-            stopped: BTreeMap::new(),
-        };
-        (1..=3).for_each(|id| lab.start(id, &MemDisk::new(), wrong(id)));
-        lab
-    }
+/// Submits commands, until a server stops.
+fn work(lab: &mut Lab, commands: u64) -> Result<(), (u64, Fatal)> {
+    (0..commands).try_for_each(|_| {
+        let submit = Submit::command(encode_operation(&()), Counter::mode(&()));
+        lab.ask(lab.leader().unwrap(), Nobody, Request::Submit(submit), 1_000_000);
+        pass(lab, 10)
+    })
+}
 
-    fn start(&mut self, id: u64, disk: &MemDisk, wrong_from: u64) {
-        let initial = Configuration::bootstrap((1..=3).map(|id| (id, format!("s{id}:1"))));
-        let now = Now { monotonic: self.time, wall: 1000 };
-        let machine = move || Counter { count: 0, wrong_from };
-        let engine = Engine::new(
-            id,
-            Options::default(),
-            id,
-            now,
-            open(id, disk),
-            MachineType::new(machine),
-            initial,
-        )
-        .unwrap();
-        self.engines.insert(id, engine);
-    }
-
-    fn step(&mut self, id: u64, input: Option<Input<MemDisk>>) {
-        let now = Now { monotonic: self.time, wall: 1000 };
-        let Some(engine) = self.engines.get_mut(&id) else { return };
-        let turn = || -> Result<(), Fatal> {
-            input.map_or(Ok(()), |input| engine.step(now, input))?;
-            while engine.poll(now)? {}
-            while let Some(job) = engine.flush(now) {
-                engine.step(now, Input::Persisted(job.run().unwrap()))?;
-                while engine.poll(now)? {}
-            }
-            Ok(())
-        };
-        let ended = turn();
-        let sent = engine.take_outputs().into_iter();
-        self.wire.extend(sent.filter_map(|o| {
-            if let Output::Send { to, message } = o { Some((id, to, message)) } else { None }
-        }));
-        if let Err(fatal) = ended {
-            self.engines.remove(&id);
-            self.stopped.insert(id, fatal);
-        }
-    }
-
-    fn pass(&mut self, ms: u64) {
-        for _ in 0..ms / 10 {
-            self.time += Duration::from_millis(10);
-            for id in 1..=3 {
-                self.step(id, None);
-            }
-            while let Some((from, to, message)) = self.wire.pop_front() {
-                self.step(
-                    to,
-                    Some(Input::Message { from, identity: from * 11, cluster: 0, message }),
-                );
-            }
-        }
-    }
-
-    fn leader(&self) -> Option<u64> {
-        self.engines.iter().find(|(_, e)| e.status().role == Role::Leader).map(|(&id, _)| id)
-    }
-
-    /// Submits up to `commands` commands, until a server stops.
-    fn work(&mut self, commands: u64) {
-        for id in 0..commands {
-            if let Some(leader) = self.leader() {
-                let submit = Submit::command(encode_operation(&()), Counter::mode(&()));
-                self.step(leader, Some(Input::Submit { id, submit }));
-            }
-            self.pass(10);
-            if !self.stopped.is_empty() {
-                break;
-            }
-        }
-    }
+/// Returns the index through which all running servers have compared their states.
+fn compared(lab: &Lab) -> u64 {
+    lab.running().map(|id| lab.engine(id).status().compared).min().unwrap()
 }
 
 #[test]
 fn server_that_differs_from_a_majority_stops() {
     for wrong in 1..=3 {
-        let mut lab = Lab::new(|id| if id == wrong { 40 } else { u64::MAX });
-        lab.pass(2000);
-        lab.work(300);
-        let (&stopped, fatal) = lab.stopped.first_key_value().expect("it is found");
-        assert_eq!(stopped, wrong, "{fatal}");
-        assert!(matches!(fatal, Fatal::Diverged { .. }), "{fatal}");
-        lab.stopped.clear();
-        lab.pass(3000);
-        lab.work(200);
-        assert!(lab.stopped.is_empty() && lab.leader().is_some(), "the others go on");
-        let compared: Vec<u64> = lab.engines.values().map(|e| e.status().compared).collect();
-        assert!(compared.iter().all(|&index| index >= 128), "and compare each other: {compared:?}");
+        let mut lab = start(Some(wrong));
+        let (stopped, fatal) = work(&mut lab, 300).expect_err("it is found");
+        assert!(stopped == wrong && matches!(fatal, Fatal::Diverged { .. }), "{fatal}");
+        pass(&mut lab, 3000).unwrap();
+        work(&mut lab, 200).expect("the others go on");
+        assert!(compared(&lab) >= 128, "and compare each other");
     }
 }
 
@@ -157,40 +91,32 @@ fn server_that_differs_from_a_majority_stops() {
 /// were committed since, and keeps it.
 #[test]
 fn committed_entries_are_not_replaced() {
-    let mut lab = Lab::new(|_| u64::MAX);
-    lab.pass(2000);
-    lab.work(20);
-    let copy = |lab: &Lab, id: u64| lab.engines[&id].storage().disk().fork();
-    let older = [copy(&lab, 1), copy(&lab, 2)];
-    lab.work(20);
-    lab.pass(1000);
-    let engine = lab.engines.get_mut(&3).unwrap();
-    let committed = engine.status().commit;
+    let mut lab = start(None);
+    work(&mut lab, 20).unwrap();
+    let older = [1, 2].map(|id| (id, lab.node(id).disk.fork()));
+    work(&mut lab, 20).unwrap();
+    pass(&mut lab, 1000).unwrap();
+    let engine = lab.node_mut(3).engine_mut();
+    let (committed, last) = (engine.status().commit, engine.status().last_index);
     let meta = Meta { committed, ..engine.storage().meta().clone() };
     engine.storage_mut().set_meta(meta);
-    lab.step(3, None);
-    let whole = copy(&lab, 3);
-    let last = lab.engines[&3].status().last_index;
-    lab.engines.clear();
-    lab.wire.clear();
-    for (id, disk) in (1..).zip(&older) {
-        lab.start(id, disk, u64::MAX);
+    pass(&mut lab, 1000).unwrap();
+    (1..=3).for_each(|id| lab.kill(id));
+    for (id, disk) in older {
+        lab.node_mut(id).disk = disk;
+        lab.start(id);
     }
-    lab.pass(3000);
-    assert!(lab.leader().is_some_and(|id| lab.engines[&id].status().last_index < committed));
-    lab.start(3, &whole, u64::MAX);
-    lab.pass(1000);
-    lab.work(20);
-    let (&stopped, fatal) = lab.stopped.first_key_value().expect("it is found");
-    assert!(stopped == 3 && matches!(fatal, Fatal::Forgotten(_)), "{fatal}");
-    assert_eq!(open(3, &whole).last_index(), last);
+    pass(&mut lab, 3000).unwrap();
+    assert!(lab.leader().is_some_and(|id| lab.engine(id).status().last_index < committed));
+    lab.start(3);
+    let ended = pass(&mut lab, 1000).and_then(|()| work(&mut lab, 20));
+    assert!(matches!(ended, Err((3, Fatal::Forgotten(_)))), "{ended:?}");
+    assert_eq!(lab.node(3).open().last_index(), last);
 }
 
 #[test]
 fn servers_with_equal_states_never_stop() {
-    let mut lab = Lab::new(|_| u64::MAX);
-    lab.pass(2000);
-    lab.work(300);
-    assert!(lab.stopped.is_empty());
-    assert!(lab.engines.values().all(|e| e.status().compared >= 192));
+    let mut lab = start(None);
+    work(&mut lab, 300).unwrap();
+    assert!(compared(&lab) >= 192);
 }

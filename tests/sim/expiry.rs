@@ -3,17 +3,15 @@
 
 use copycat_engine::machine::{Ask, MachineType, Outcome, StateMachine, encode_operation};
 use copycat_engine::sessions::{EndReason, KeepAlive, SessionError, Submit};
-use copycat_engine::{
-    Configuration, Consistency, Engine, Input, Now, Options, Output, Query, Refusal, Reply,
-    Unserved,
-};
-use copycat_storage::{MemDisk, Seed, Storage};
+use copycat_engine::{Consistency, Input, Now, Options, Output, Query, Refusal, Reply, Unserved};
+use copycat_sim::{Node, bootstrap};
+use copycat_storage::MemDisk;
 use copycat_store::{Command, Condition, Query as StoreQuery, Store, Target};
 use std::time::Duration;
 
 /// A cluster of one server, whose driver reports when it has read all input.
 struct Server {
-    engine: Engine<MemDisk>,
+    node: Node,
     now: Duration,
     requests: u64,
 }
@@ -22,22 +20,10 @@ type Answer = Result<Reply, Unserved>;
 
 impl Server {
     fn start() -> Self {
-        let (now, seed) = (Duration::ZERO, Seed { identity: 1, salt: 1, now_ms: 1000 });
-        let storage =
-            Storage::open(MemDisk::new(), copycat_storage::Options { segment_size: 16384 }, seed);
-        let initial = Configuration::bootstrap([(1, "s1:1".to_string())]);
-        let at = Now { monotonic: now, wall: 1000 };
-        let storage = storage.expect("the disk opens");
-        let engine = Engine::new(
-            1,
-            Options::default(),
-            1,
-            at,
-            storage,
-            MachineType::new(Store::default),
-            initial,
-        );
-        let mut server = Self { engine: engine.expect("it starts"), now, requests: 0 };
+        let node =
+            Node::new(1, MemDisk::new(), Options::default(), MachineType::new(Store::default));
+        let mut server = Self { node, now: Duration::ZERO, requests: 0 };
+        server.node.start(server.at(), 1, &bootstrap([1]));
         server.turn(true);
         server
     }
@@ -48,8 +34,9 @@ impl Server {
 
     /// Runs the engine with an empty inbox. Nothing becomes durable.
     fn poll(&mut self) {
-        self.engine.step(self.at(), Input::Drained).expect("it goes on");
-        while self.engine.poll(self.at()).expect("it goes on") {}
+        self.node.step(self.at(), Input::Drained).expect("it goes on");
+        let now = self.at();
+        while self.node.engine_mut().poll(now).expect("it goes on") {}
     }
 
     /// Runs one batch of the driver. `drained` means that its inbox is empty. Returns the replies.
@@ -59,16 +46,16 @@ impl Server {
             if drained {
                 self.poll();
             }
-            while self.engine.poll(self.at()).expect("it goes on") {}
-            if let Some(job) = self.engine.flush(self.at()) {
-                let persisted = job.run().expect("the disk works");
-                self.engine.step(self.at(), Input::Persisted(persisted)).expect("it goes on");
-            }
+            let now = self.at();
+            while self.node.engine_mut().poll(now).expect("it goes on") {}
+            self.node.flush_now(self.at()).expect("it goes on");
             let replies =
-                self.engine.take_outputs().into_iter().filter_map(|output| match output {
-                    Output::Reply { result, .. } => Some(result),
-                    _ => None,
-                });
+                self.node.engine_mut().take_outputs().into_iter().filter_map(
+                    |output| match output {
+                        Output::Reply { result, .. } => Some(result),
+                        _ => None,
+                    },
+                );
             answers.extend(replies);
         }
         answers
@@ -76,9 +63,7 @@ impl Server {
 
     fn submit(&mut self, submit: Submit) {
         self.requests += 1;
-        self.engine
-            .step(self.at(), Input::Submit { id: self.requests, submit })
-            .expect("it goes on");
+        self.node.step(self.at(), Input::Submit { id: self.requests, submit }).expect("it goes on");
     }
 
     /// Advances the time, in steps that are short enough for a leader to count as awake.
@@ -99,7 +84,7 @@ impl Server {
     }
 
     fn is_open(&self, session: u64) -> bool {
-        self.engine.executor::<Store>().expect("it is here").sessions().is_open(session)
+        self.node.engine().executor::<Store>().expect("it is here").sessions().is_open(session)
     }
 }
 
@@ -160,21 +145,21 @@ fn a_timer_that_is_due_moves_time_by_one_entry() {
     };
     server.submit(Submit::command(encode_operation(&put), Store::mode(&put)));
     assert_eq!(server.turn(true).len(), 1);
-    let last = server.engine.storage().last_index();
+    let last = server.node.engine().storage().last_index();
     for _ in 0..3 {
         server.now += Duration::from_millis(100);
         server.poll();
     }
     assert_eq!(
-        server.engine.storage().last_index(),
+        server.node.engine().storage().last_index(),
         last + 1,
         "not one more for each look, while the disk is slow"
     );
     server.turn(true);
     assert_eq!(
         (
-            server.engine.storage().last_index(),
-            server.engine.executor::<Store>().expect("it is here").machine().len()
+            server.node.engine().storage().last_index(),
+            server.node.engine().executor::<Store>().expect("it is here").machine().len()
         ),
         (last + 1, 0)
     );
@@ -205,7 +190,7 @@ fn query_of_a_session_returns_its_last_event_index() {
         let ask = Ask::OfSession { session, operation: operation.clone() };
         let query = Query { consistency, index: 0, ask };
         server
-            .engine
+            .node
             .step(server.at(), Input::Query { id: server.requests, query })
             .expect("it goes on");
         assert!(
@@ -213,8 +198,29 @@ fn query_of_a_session_returns_its_last_event_index() {
             "{consistency:?}"
         );
     }
-    let now = server.engine.query_now(0, &Ask::OfSession { session, operation: operation.clone() });
+    let now = server
+        .node
+        .engine()
+        .query_now(0, &Ask::OfSession { session, operation: operation.clone() });
     assert!(now.is_some_and(|response| told(&response)));
-    let nobodys = server.engine.query_now(0, &Ask::Machine(operation));
+    let nobodys = server.node.engine().query_now(0, &Ask::Machine(operation));
     assert_eq!(nobodys.expect("it is there").event_index, None);
+}
+
+#[test]
+fn idle_leader_drops_many_idempotency_keys_as_they_expire() {
+    for (keys, ticks) in [(100, 0), (8000, 2)] {
+        let mut server = Server::start();
+        let delete = Command::Delete { key: b"a".to_vec(), condition: Condition::Always };
+        for n in 1..=keys {
+            let (operation, key) = (encode_operation(&delete), Some(n.to_string()));
+            server.submit(Submit::Command { operation, mode: 0, session: 0, sequence: 0, key });
+            if n % (keys / 4) == 0 {
+                assert!(server.wait(1000, true).iter().all(Result::is_ok));
+            }
+        }
+        let last = server.node.engine().storage().last_index();
+        server.wait(610_000, true);
+        assert_eq!(server.node.engine().storage().last_index() - last, ticks);
+    }
 }

@@ -8,10 +8,11 @@ use copycat_engine::machine::{
 };
 use copycat_engine::sessions::Submit;
 use copycat_engine::{
-    Change, Configuration, ConfigurationError, Engine, FeatureLevel, Input, LEVEL, MemberType, Now,
-    Options, Output, Refusal, Reply, Unserved,
+    Change, ConfigurationError, FeatureLevel, Input, LEVEL, MemberType, Now, Options, Output,
+    Refusal, Reply, Unserved,
 };
-use copycat_storage::{MemDisk, Seed, Storage};
+use copycat_sim::{Node, bootstrap};
+use copycat_storage::MemDisk;
 use std::time::Duration;
 
 /// A machine whose commands are the feature levels that they need.
@@ -37,7 +38,7 @@ impl StateMachine for Levelled {
 
 /// The only voter of a cluster that an earlier release has begun.
 struct Server {
-    engine: Engine<MemDisk>,
+    node: Node,
     now: Duration,
     answer: Option<Result<Reply, Unserved>>,
 }
@@ -45,20 +46,16 @@ struct Server {
 impl Server {
     /// Starts server 1 and makes it the leader. Server 2 is a passive member.
     fn start(disk: &MemDisk) -> Self {
-        let mut initial = Configuration::bootstrap([(1, "s1:1".into()), (2, "s2:1".into())]);
+        let mut initial = bootstrap([1, 2]);
         initial.cluster = 7;
         for (id, member) in &mut initial.members {
             member.identity = Some(id * 11);
         }
         initial.members.get_mut(&2).unwrap().member_type = MemberType::Passive;
-        let options = copycat_storage::Options { segment_size: 65536 };
-        let seed = Seed { identity: 11, salt: 7, now_ms: 1000 };
-        let storage = Storage::open(disk.clone(), options, seed).unwrap();
-        let now = Now { monotonic: Duration::ZERO, wall: 1000 };
-        let (options, machine) = (Options::default(), Levelled::default);
-        let engine =
-            Engine::new(1, options, 1, now, storage, MachineType::new(machine), initial).unwrap();
-        let mut server = Self { engine, now: Duration::ZERO, answer: None };
+        let machine = MachineType::new(Levelled::default);
+        let mut node = Node::new(1, disk.clone(), Options::default(), machine);
+        node.start(Now { monotonic: Duration::ZERO, wall: 1000 }, 1, &initial);
+        let mut server = Self { node, now: Duration::ZERO, answer: None };
         for _ in 0..50 {
             server.now += Duration::from_millis(20);
             server.act(Input::Drained);
@@ -69,13 +66,8 @@ impl Server {
     /// Handles an input and everything that follows from it.
     fn act(&mut self, input: Input<MemDisk>) {
         let now = Now { monotonic: self.now, wall: 1000 };
-        let mut next = Some(input);
-        while let Some(input) = next {
-            self.engine.step(now, input).unwrap();
-            while self.engine.poll(now).unwrap() {}
-            next = self.engine.flush(now).map(|job| Input::Persisted(job.run().unwrap()));
-        }
-        for output in self.engine.take_outputs() {
+        self.node.step(now, input).unwrap();
+        for output in self.node.settle(now).unwrap() {
             if let Output::Reply { result, .. } = output {
                 self.answer = Some(result);
             }
@@ -101,7 +93,7 @@ impl Server {
 
     /// Returns the level, the highest one in use, and whether the level is held.
     fn level(&self) -> (u32, u32, bool) {
-        let FeatureLevel { allowed, used, held } = self.engine.configuration().feature_level;
+        let FeatureLevel { allowed, used, held } = self.node.engine().configuration().feature_level;
         (allowed, used, held)
     }
 }

@@ -10,6 +10,7 @@ mod explorer;
 mod level;
 mod replay;
 mod scripts;
+mod seeds;
 mod simulation;
 mod upgrade;
 

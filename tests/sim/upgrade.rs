@@ -5,9 +5,10 @@
 
 use copycat_engine::machine::{Ask, MachineType, encode_operation};
 use copycat_engine::{
-    Configuration, Consistency, Engine, Input, Kind, Now, Options, Output, Query, Role, Setting,
-    Settings, Worked, decode, encode,
+    Configuration, Consistency, Input, Kind, Now, Options, Output, Query, Role, Setting, Settings,
+    Worked, decode, encode,
 };
+use copycat_sim::Node;
 use copycat_storage::{Entry, MemDisk, Meta, Seed, Storage};
 use copycat_store::{Query as StoreQuery, Store};
 use std::time::Duration;
@@ -64,7 +65,7 @@ fn of_0_1_0(disk: &MemDisk) -> Configuration {
 }
 
 struct Server {
-    engine: Engine<MemDisk>,
+    node: Node,
     now: Duration,
     answers: Vec<Option<Consistency>>,
 }
@@ -72,19 +73,15 @@ struct Server {
 impl Server {
     fn start(disk: &MemDisk, election_timeout: Duration) -> Self {
         let (now, options) = (Duration::ZERO, Options::with_election_timeout(election_timeout));
-        let (at, none) = (Now { monotonic: now, wall: 1000 }, Configuration::default());
-        let engine =
-            Engine::new(1, options, 1, at, open(disk), MachineType::new(Store::default), none)
-                .unwrap();
-        Self { engine, now, answers: Vec::new() }
+        let mut node = Node::new(1, disk.clone(), options, MachineType::new(Store::default));
+        node.start(Now { monotonic: now, wall: 1000 }, 1, &Configuration::default());
+        Self { node, now, answers: Vec::new() }
     }
 
     /// Runs the engine. Nothing becomes durable.
     fn poll(&mut self) {
         let now = Now { monotonic: self.now, wall: 1000 };
-        self.engine.step(now, Input::Drained).unwrap();
-        while self.engine.poll(now).unwrap() {}
-        for output in self.engine.take_outputs() {
+        for output in self.node.poll(now).unwrap() {
             if let Output::Reply { result, .. } = output {
                 self.answers.push(result.unwrap().consistency);
             }
@@ -93,10 +90,7 @@ impl Server {
 
     fn flush(&mut self) {
         let now = Now { monotonic: self.now, wall: 1000 };
-        if let Some(job) = self.engine.flush(now) {
-            let persisted = job.run().unwrap();
-            self.engine.step(now, Input::Persisted(persisted)).unwrap();
-        }
+        self.node.flush_now(now).unwrap();
         self.poll();
     }
 
@@ -111,7 +105,7 @@ impl Server {
     fn lease_read(&mut self) -> Option<Consistency> {
         let ask = Ask::Machine(encode_operation(&StoreQuery::Get { key: b"a".to_vec() }));
         let query = Query { consistency: Consistency::Lease, index: 0, ask };
-        self.engine
+        self.node
             .step(Now { monotonic: self.now, wall: 1000 }, Input::Query { id: 1, query })
             .unwrap();
         self.poll();
@@ -124,28 +118,28 @@ fn a_directory_of_version_0_1_0_serves_and_gets_its_leaders_settings_once() {
     let disk = MemDisk::new();
     let before = of_0_1_0(&disk);
     let mut server = Server::start(&disk, Duration::from_millis(700));
-    assert_eq!(server.engine.configuration(), &before);
+    assert_eq!(server.node.engine().configuration(), &before);
     assert_eq!(
-        server.engine.election_timeout(),
+        server.node.engine().election_timeout(),
         Duration::from_millis(700),
         "its own, as long as there are none"
     );
-    while !(server.engine.role() == Role::Leader
-        && server.engine.configuration().settings.is_some())
+    while !(server.node.engine().role() == Role::Leader
+        && server.node.engine().configuration().settings.is_some())
     {
         server.now += Duration::from_millis(20);
         server.poll();
-        if server.engine.role() != Role::Leader || server.engine.status().commit < 3 {
+        if server.node.engine().role() != Role::Leader || server.node.engine().status().commit < 3 {
             server.flush();
         }
-        assert!(server.now < Duration::from_secs(10), "{:?}", server.engine.status());
+        assert!(server.now < Duration::from_secs(10), "{:?}", server.node.engine().status());
     }
     // The settings are in the log but not committed: it is not known yet which ones the others use.
-    assert_eq!(server.engine.committed_configuration().settings, None);
+    assert_eq!(server.node.engine().committed_configuration().settings, None);
     assert_eq!(server.lease_read(), Some(Consistency::Linearizable));
     server.wait(1000);
     assert_eq!(server.lease_read(), Some(Consistency::Lease));
-    let after = server.engine.committed_configuration().clone();
+    let after = server.node.engine().committed_configuration().clone();
     let own = Settings {
         election_timeout: Duration::from_millis(700),
         largest_entry: 16_200,
@@ -157,13 +151,13 @@ fn a_directory_of_version_0_1_0_serves_and_gets_its_leaders_settings_once() {
         "what was decided on before is not stale"
     );
     assert_eq!((after.cluster, &after.members), (before.cluster, &before.members));
-    let last = server.engine.status().last_index;
+    let last = server.node.engine().status().last_index;
     server.wait(1000);
-    assert_eq!(server.engine.status().last_index, last, "once");
+    assert_eq!(server.node.engine().status().last_index, last, "once");
     drop(server);
     // A different flag does not change them.
     let server = Server::start(&disk, Duration::from_millis(100));
-    assert_eq!(server.engine.settings(), &own);
+    assert_eq!(server.node.engine().settings(), &own);
 }
 
 #[test]
@@ -172,8 +166,8 @@ fn a_snapshot_of_version_0_1_0_is_read() {
     let before = of_0_1_0(&disk);
     let mut server = Server::start(&disk, Duration::from_millis(500));
     server.wait(2000);
-    assert!(server.engine.request_snapshot());
-    let work = server.engine.work().unwrap().run(usize::MAX, || true).unwrap();
+    assert!(server.node.engine_mut().request_snapshot());
+    let work = server.node.engine_mut().work().unwrap().run(usize::MAX, || true).unwrap();
     let Worked::Written(mut contents) = work else { panic!("{work:?}") };
     let (length, rest) = contents.payload.split_first_chunk::<4>().unwrap();
     let (configuration, state) = rest.split_at(u32::from_le_bytes(*length) as usize);
@@ -183,19 +177,19 @@ fn a_snapshot_of_version_0_1_0_is_read() {
     contents.payload =
         [&u32::try_from(old.len()).unwrap().to_le_bytes(), old.as_slice(), state].concat();
     let at = Now { monotonic: server.now, wall: 1000 };
-    server.engine.step(at, Input::Worked(Worked::Written(contents))).unwrap();
-    let work = server.engine.work().unwrap().run(usize::MAX, || true).unwrap();
-    server.engine.step(at, Input::Worked(work)).unwrap();
+    server.node.step(at, Input::Worked(Worked::Written(contents))).unwrap();
+    let work = server.node.engine_mut().work().unwrap().run(usize::MAX, || true).unwrap();
+    server.node.step(at, Input::Worked(work)).unwrap();
     server.wait(100);
-    let snapshot = server.engine.storage().snapshot().expect("it is durable");
+    let snapshot = server.node.engine().storage().snapshot().expect("it is durable");
     assert!(snapshot.index >= index);
     // Without the file, which is newer, the snapshot provides the configuration.
-    server.engine.storage_mut().set_configuration(Vec::new());
+    server.node.engine_mut().storage_mut().set_configuration(Vec::new());
     server.wait(100);
     drop(server);
     let mut server = Server::start(&disk, Duration::from_millis(900));
-    assert_eq!(server.engine.configuration(), &before);
+    assert_eq!(server.node.engine().configuration(), &before);
     server.wait(5000);
-    let settings = server.engine.committed_configuration().settings.expect("said anew");
+    let settings = server.node.engine().committed_configuration().settings.expect("said anew");
     assert_eq!(settings.get(Setting::ElectionTimeout), 900);
 }

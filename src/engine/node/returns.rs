@@ -23,7 +23,7 @@ pub struct Return {
     /// The reply.
     pub result: Result<Reply, Refusal>,
     /// The deadline of the request, until which returning the reply is retried.
-    pub(super) keep_until: Duration,
+    pub keep_until: Duration,
 }
 
 impl Return {

@@ -1,29 +1,32 @@
-//! The work that a server's port and driver do for clients: forwarding requests, sending events,
-//! and accepting connections.
+//! The work that a server's port does for clients: accepting connections, passing requests to the
+//! desk, and sending events.
 
-use super::{Cluster, Event, MS, NETWORK, RETRY};
+use super::{Cluster, Event, MS, NETWORK, TIMEOUT};
 use crate::engine::machine::{Ask, Outcome, StateMachine};
-use crate::engine::{Consistency, Engine, Input, Query, RequestId, Role, ServerId, Unserved};
+use crate::engine::{Consistency, Engine, Role, ServerId, node};
 use crate::scenarios::caller::Pick;
 use crate::server::{Request, understood};
 use crate::wire::{ToClient, ToServer};
-use copycat_protocol::{Refusal, Reply};
 
-/// The time limit for a request. After it, the client sends the request again.
-const REQUEST_TIMEOUT: u64 = 10_000 * MS;
+/// The delay before a client that has found no server tries again.
+const RETRY: u64 = 20 * MS;
 
-/// A client's request in flight.
-pub(super) struct Errand {
-    client: usize,
-    link: u64,
-    /// The client's id for the request.
-    id: u64,
-    request: Request,
-    /// The server that the client is connected to.
-    pub(super) home: ServerId,
-    /// The server that has the request.
-    pub(super) at: ServerId,
-    until: u64,
+/// The sender of a request.
+pub(in crate::scenarios) enum Asker {
+    /// A client, the number of its connection, and its id for the request.
+    Client {
+        client: usize,
+        link: u64,
+        id: u64,
+    },
+    Operator,
+}
+
+impl node::Caller for Asker {
+    /// A server may not notice that a connection broke, so old requests go on beside their repeats.
+    fn has_left(&self) -> bool {
+        false
+    }
 }
 
 impl<M: StateMachine + Default> Cluster<M> {
@@ -35,7 +38,8 @@ impl<M: StateMachine + Default> Cluster<M> {
             else {
                 continue;
             };
-            let Some(executor) = self.nodes[&at].engine.as_ref().and_then(Engine::executor::<M>)
+            let Some(executor) =
+                self.servers.node(at).engine.as_ref().and_then(Engine::executor::<M>)
             else {
                 return;
             };
@@ -82,87 +86,13 @@ impl<M: StateMachine + Default> Cluster<M> {
                 {
                     return self.tell(client, ToClient::Reply { id, result: Ok(response) });
                 }
-                self.next_request += 1;
-                let until = self.time + REQUEST_TIMEOUT;
-                let errand = Errand { client, link, id, request, home, at: home, until };
-                self.errands.insert(self.next_request, errand);
-                self.carry(home, self.next_request);
+                self.servers.ask(home, Asker::Client { client, link, id }, request, TIMEOUT);
             }
             ToServer::Follow { session, after } => {
                 self.clients[client].following = Some((session, after));
                 self.push(home);
             }
             ToServer::Ping => self.tell(client, ToClient::Pong),
-        }
-    }
-
-    /// Handles a request that has reached a server: it is executed there, forwarded to the leader,
-    /// or kept until there is a leader.
-    pub(super) fn carry(&mut self, at: ServerId, id: RequestId) {
-        let Some(errand) = self.errands.get_mut(&id) else { return };
-        if errand.link != self.clients[errand.client].link {
-            self.errands.remove(&id);
-            return;
-        }
-        if self.time > errand.until {
-            let (client, name) = (errand.client, errand.id);
-            self.errands.remove(&id);
-            let result = Err(Refusal::Timeout { maybe_applied: true });
-            return self.tell(client, ToClient::Reply { id: name, result });
-        }
-        errand.at = at;
-        let home = errand.home;
-        let Some(engine) = self.nodes.get(&at).and_then(|node| node.engine.as_ref()) else {
-            return self.schedule(RETRY, Event::Carry { at: home, request: id });
-        };
-        let sequential =
-            matches!(errand.request, Request::Query { consistency: Consistency::Sequential, .. });
-        if engine.role() == Role::Leader || sequential {
-            let input = match &errand.request {
-                Request::Submit(submit) => Input::Submit { id, submit: submit.clone() },
-                Request::Query { consistency, index, ask } => Input::Query {
-                    id,
-                    query: Query { consistency: *consistency, index: *index, ask: ask.clone() },
-                },
-                Request::Change(_) | Request::Transfer(_) => {
-                    unreachable!("no client asks for that")
-                }
-            };
-            return self.act(at, Some(input));
-        }
-        match engine.leader().filter(|_| at == home) {
-            Some(leader) => self.schedule(NETWORK, Event::Carry { at: leader, request: id }),
-            None => self.schedule(RETRY, Event::Carry { at: home, request: id }),
-        }
-    }
-
-    pub(super) fn answered(
-        &mut self,
-        at: ServerId,
-        id: RequestId,
-        result: Result<Reply, Unserved>,
-    ) {
-        let errand = &self.errands[&id];
-        let home = errand.home;
-        let result = match result {
-            Ok(reply) => Ok(reply),
-            Err(Unserved::Refused(refusal)) => Err(refusal),
-            // The request has moved on to another server, or will do so.
-            Err(Unserved::NotLeader { .. } | Unserved::Lost) => {
-                if errand.at == at {
-                    self.schedule(RETRY, Event::Carry { at: home, request: id });
-                }
-                return;
-            }
-            Err(Unserved::Behind) => {
-                let leader = self.engine(at).leader().unwrap_or(home);
-                return self.schedule(NETWORK, Event::Carry { at: leader, request: id });
-            }
-        };
-        if let Some(Errand { client, link, id, .. }) = self.errands.remove(&id)
-            && link == self.clients[client].link
-        {
-            self.tell(client, ToClient::Reply { id, result });
         }
     }
 
@@ -200,7 +130,8 @@ impl<M: StateMachine + Default> Cluster<M> {
         let (frames, lost) = self.clients[client].turn(now);
         let link = self.clients[client].link;
         for frame in frames {
-            self.schedule(NETWORK, Event::Frame { client, link, frame });
+            let at = self.clients[client].connection.expect("it sends only with a connection");
+            self.schedule_at(NETWORK, at, Event::Frame { client, link, frame });
         }
         if lost {
             self.dial(client, NETWORK);

@@ -1,8 +1,11 @@
 //! The actions of an operator: adding servers, changing their type, and removing them.
 
-use super::Cluster;
+use super::clients::Asker;
+use super::{Cluster, TIMEOUT};
 use crate::engine::machine::{Outcome, StateMachine};
-use crate::engine::{Change, Configuration, Input, MemberType, ServerId, decode};
+use crate::engine::{Change, Configuration, MemberType, ServerId, decode};
+use crate::server::Request;
+use copycat_sim::Node;
 
 impl<M: StateMachine + Default> Cluster<M> {
     /// Makes an operator's change through the current leader.
@@ -10,26 +13,17 @@ impl<M: StateMachine + Default> Cluster<M> {
         for _ in 0..100 {
             let leader = self.leader();
             let configuration = self.engine(leader).configuration().index;
-            self.next_request += 1;
-            let id = self.next_request;
-            self.act(leader, Some(Input::Change { id, change: change(configuration) }));
-            self.until("the change is answered", |s| {
-                s.changed.contains_key(&id) || s.nodes[&leader].engine.is_none()
-            });
-            match self.changed.remove(&id) {
+            let request = Request::Change(change(configuration));
+            self.servers.ask(leader, Asker::Operator, request, TIMEOUT);
+            self.until("the change is answered", |s| s.changed.is_some());
+            match self.changed.take() {
                 Some(Ok(response)) => {
                     let Outcome::Output(bytes) = response.output else {
                         panic!("{:?}", response.output)
                     };
                     return (response.index, decode(&bytes).expect("a configuration"));
                 }
-                // The leader was removed before it could answer.
-                None => {
-                    let leader = self.leader();
-                    let engine = self.engine(leader);
-                    return (engine.status().commit, engine.configuration().clone());
-                }
-                Some(Err(_)) => self.wait(200),
+                _ => self.wait(200),
             }
         }
         panic!("no change in a hundred tries: {:#?}", self.states());
@@ -37,14 +31,13 @@ impl<M: StateMachine + Default> Cluster<M> {
 
     /// Adds a server with an empty disk to the cluster.
     pub(in crate::scenarios) fn join(&mut self, id: ServerId, member_type: MemberType) {
-        self.add(id);
-        let identity = self.nodes[&id].identity;
+        let (identity, options) = (self.rng.next_u64(), self.node(1).options.clone());
         let told = self.change(|_| {
             let (peer, http) = (format!("s{id}:1"), format!("s{id}:2"));
             Change::Join { id, identity, peer, http, member_type }
         });
-        self.nodes.get_mut(&id).expect("a server").joined = Some(told);
-        self.start(id);
+        let node = Self::empty(self.level, &self.directory, (id, identity), options);
+        self.add(Node { joined: Some(told), ..node });
         self.until("it is what it wants to be", |s| {
             let member = s.engine(id).configuration().members.get(&id);
             member.is_some_and(|m| m.member_type == member_type && m.becoming.is_none())
@@ -64,7 +57,7 @@ impl<M: StateMachine + Default> Cluster<M> {
         self.until("it is gone", |s| {
             s.running().all(|at| s.engine(at).configuration().type_of(id).is_none() || at == id)
         });
-        if self.nodes[&id].engine.is_some() {
+        if self.node(id).is_up() {
             self.kill(id);
         }
     }

@@ -3,7 +3,7 @@
 use copycat_engine::machine::{Ask, Outcome, StateMachine, decode_query_output, encode_operation};
 use copycat_engine::node::{Caller, Refusal, Reply, Request};
 use copycat_engine::sessions::Submit;
-use copycat_engine::{Consistency, Index};
+use copycat_engine::{Consistency, Index, ServerId};
 use copycat_store::{Answer, Command, Condition, Query, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -45,7 +45,7 @@ pub(crate) enum Kind {
 #[derive(Debug)]
 pub(crate) struct Asked {
     pub(crate) kind: Kind,
-    pub(crate) at: usize,
+    pub(crate) at: ServerId,
     pub(crate) since: u64,
     pub(crate) timeout: u64,
     client: Client,
@@ -74,7 +74,7 @@ impl Clients {
     pub(crate) fn ask(
         &mut self,
         kind: Kind,
-        at: usize,
+        at: ServerId,
         since: u64,
         timeout: u64,
         draw: u64,
@@ -143,7 +143,7 @@ impl Clients {
     }
 
     /// Ends the requests at a server whose process has ended.
-    pub(crate) fn reset(&mut self, at: usize, time: u64) {
+    pub(crate) fn reset(&mut self, at: ServerId, time: u64) {
         let all = &mut self.asked;
         self.open.retain(|&number| {
             let gone = all[number].at == at;
@@ -189,7 +189,7 @@ impl Clients {
 
     /// Returns a request that has waited at a server for longer than its timeout. Until `woke`, the
     /// server was paused and had not read it.
-    pub(crate) fn overdue(&self, at: usize, woke: u64, time: u64) -> Option<usize> {
+    pub(crate) fn overdue(&self, at: ServerId, woke: u64, time: u64) -> Option<usize> {
         let late = |&number: &usize| {
             let asked = &self.asked[number];
             asked.at == at && time > asked.since.max(woke) + asked.timeout
@@ -198,7 +198,7 @@ impl Clients {
     }
 
     /// Returns a request that has waited at a server since this time, or longer.
-    pub(crate) fn patient(&self, at: usize, since: u64) -> Option<usize> {
+    pub(crate) fn patient(&self, at: ServerId, since: u64) -> Option<usize> {
         self.open
             .iter()
             .copied()

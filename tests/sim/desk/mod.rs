@@ -14,57 +14,19 @@ mod returns;
 mod tokens;
 mod world;
 
-use std::collections::BTreeMap;
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicU64, Ordering};
-use world::{Report, Setup, run};
+use crate::seeds::{run_seeds, setting, totals};
+use copycat_engine::Options;
+use world::run;
 
 const SEEDS: u64 = 500;
-
-fn setting(name: &str) -> Option<u64> {
-    std::env::var(name)
-        .ok()
-        .map(|text| text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")))
-}
-
-/// Runs seeds on all cores until one violates a promise.
-fn run_seeds(
-    seeds: std::ops::Range<u64>,
-    setup: impl Fn(u64) -> Setup + Sync,
-) -> BTreeMap<u64, Report> {
-    let (next, failed) = (AtomicU64::new(seeds.start), AtomicU64::new(u64::MAX));
-    let reports = Mutex::new(BTreeMap::new());
-    let workers = std::thread::available_parallelism().map_or(1, usize::from);
-    std::thread::scope(|scope| {
-        for _ in 0..workers {
-            scope.spawn(|| {
-                loop {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= seeds.end || seed > failed.load(Ordering::Relaxed) {
-                        return;
-                    }
-                    let report = run(&setup(seed));
-                    if report.violation.is_some() {
-                        failed.fetch_min(seed, Ordering::Relaxed);
-                    }
-                    reports.lock().expect("no worker panics").insert(seed, report);
-                }
-            });
-        }
-    });
-    reports.into_inner().expect("no worker panics")
-}
 
 #[test]
 fn every_request_ends_in_time_and_truthfully() {
     let one = setting("COPYCAT_DESK_SEED");
     let first = one.unwrap_or(0);
     let end = first + one.map_or_else(|| setting("COPYCAT_DESK_SEEDS").unwrap_or(SEEDS), |_| 1);
-    let reports = run_seeds(first..end, Setup::new);
-    let mut totals: BTreeMap<&'static str, u64> = BTreeMap::new();
-    for (what, n) in reports.values().flat_map(|report| &report.counts) {
-        *totals.entry(what).or_default() += n;
-    }
+    let reports = run_seeds(first..end, |seed| run(seed, &Options::default()));
+    let totals = totals(&reports);
     println!("{} seeds: {totals:#?}", reports.len());
     if let Some((seed, violation)) =
         reports.iter().find_map(|(seed, r)| Some((seed, r.violation.as_ref()?)))
@@ -84,9 +46,9 @@ fn every_request_ends_in_time_and_truthfully() {
 #[test]
 fn the_same_seed_gives_the_same_run() {
     for seed in 0..3 {
-        let (a, b) = (run(&Setup::new(seed)), run(&Setup::new(seed)));
+        let (a, b) = (run(seed, &Options::default()), run(seed, &Options::default()));
         assert_eq!((a.trace, a.counts), (b.trace, b.counts), "seed {seed}");
-        assert_ne!(a.trace, run(&Setup::new(seed + 1000)).trace);
+        assert_ne!(a.trace, run(seed + 1000, &Options::default()).trace);
     }
 }
 
@@ -98,7 +60,8 @@ fn planted_bugs_are_found() {
     // Only a leader that is overloaded or has no room refuses a repeat in this way, and there is
     // none here. The table's unit test finds this bug.
     for &bug in Bug::DESK.iter().filter(|&&bug| bug != Bug::RepeatRefusedAsNotApplied) {
-        let reports = run_seeds(0..SEEDS, |seed| Setup { bug: Some(bug), ..Setup::new(seed) });
+        let options = Options { bug: Some(bug), ..Options::default() };
+        let reports = run_seeds(0..SEEDS, |seed| run(seed, &options));
         match reports.iter().find_map(|(seed, r)| Some((seed, r.violation.as_ref()?))) {
             Some((seed, violation)) => {
                 println!("{bug:?}, seed {seed}: {}", violation.lines().next().unwrap_or_default());

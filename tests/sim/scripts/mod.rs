@@ -43,30 +43,16 @@ mod rounds;
 use copycat_engine::machine::{Ask, CompactionMode, MachineType, StateMachine, encode_operation};
 use copycat_engine::sessions::{KeepAlive, Submit};
 use copycat_engine::{
-    Change, Configuration, Consistency, Engine, Input, Kind, MemberType, Message, Now, Options,
-    Output, Query, Setting, Unserved, Work, encode,
+    Change, Consistency, Engine, Input, Kind, MemberType, Message, Now, Options, Output, Query,
+    Setting, Unserved,
 };
-use copycat_storage::{Disk, FlushJob, MemDisk, Seed, Storage};
+use copycat_sim::{Node, bootstrap};
+use copycat_storage::{Disk, MemDisk};
 use copycat_store::{Command, Condition, Store};
 use describe::{describe, describe_members, describe_output};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::time::Duration;
-
-struct Node {
-    disk: MemDisk,
-    engine: Option<Engine<MemDisk>>,
-    work: Option<Work<MemDisk>>,
-    flush: Option<FlushJob<MemDisk>>,
-    /// A copy of the disk, and the number of times that it was put back.
-    copy: (Option<MemDisk>, u64),
-}
-
-impl Node {
-    fn new() -> Self {
-        Self { disk: MemDisk::new(), engine: None, work: None, flush: None, copy: (None, 0) }
-    }
-}
 
 #[derive(Default)]
 struct Lab {
@@ -74,6 +60,8 @@ struct Lab {
     /// The segment sizes of servers that do not use the default.
     small: BTreeMap<u64, u32>,
     nodes: BTreeMap<u64, Node>,
+    /// A copy of each disk, and the number of times that one was put back.
+    copies: BTreeMap<u64, (Option<MemDisk>, u64)>,
     wire: Vec<(u64, u64, Message)>,
     time: Duration,
     requests: u64,
@@ -89,35 +77,32 @@ impl Lab {
         writeln!(self.trace, "  {text}").expect("a string grows");
     }
 
+    /// Adds a server with an empty disk, which is down.
+    fn add(&mut self, id: u64) {
+        let machine = MachineType::new(Store::default);
+        let mut node = Node::new(id, MemDisk::new(), self.options.clone(), machine);
+        node.segment_size = self.small.get(&id).copied().unwrap_or(SEGMENT);
+        self.nodes.insert(id, node);
+        self.copies.remove(&id);
+    }
+
+    fn node(&mut self, id: u64) -> &mut Node {
+        self.nodes.get_mut(&id).expect("a server")
+    }
+
     fn start(&mut self, id: u64) {
-        let initial =
-            Configuration::bootstrap(self.nodes.keys().map(|&id| (id, format!("s{id}:1"))));
-        let segment = self.small.get(&id).copied().unwrap_or(SEGMENT);
-        let node = self.nodes.get_mut(&id).expect("a member");
-        let storage = open(node, id, segment);
-        let seed = id * 1000 + node.copy.1;
-        let now = Now { monotonic: self.time, wall: 1000 };
-        let engine = Engine::new(
-            id,
-            self.options.clone(),
-            seed,
-            now,
-            storage,
-            MachineType::new(Store::default),
-            initial,
-        );
-        node.engine = Some(engine.expect("the engine starts"));
+        let (now, initial) = (self.now(), bootstrap(self.ids()));
+        let seed = id * 1000 + self.copies.get(&id).map_or(0, |copy| copy.1);
+        self.node(id).start(now, seed, &initial);
     }
 
     fn step(&mut self, id: u64, input: Option<Input<MemDisk>>) {
         let now = self.now();
-        let Some(engine) = self.nodes.get_mut(&id).and_then(|n| n.engine.as_mut()) else { return };
+        let Some(node) = self.nodes.get_mut(&id).filter(|node| node.is_up()) else { return };
         if let Some(input) = input {
-            engine.step(now, input).expect("it goes on");
+            node.step(now, input).expect("it goes on");
         }
-        engine.step(now, Input::Drained).expect("it goes on");
-        while engine.poll(now).expect("it goes on") {}
-        for output in engine.take_outputs() {
+        for output in node.poll(now).expect("it goes on") {
             match output {
                 Output::Send { to, message } => {
                     self.say(&format!("{id} -> {to}  {}", describe(&message)));
@@ -141,15 +126,14 @@ impl Lab {
 
     fn flush(&mut self, id: u64) {
         let now = self.now();
-        let Some(engine) = self.nodes.get_mut(&id).and_then(|n| n.engine.as_mut()) else { return };
-        let Some(job) = engine.flush(now) else { return };
-        let persisted = job.run().expect("the disk works");
-        self.say(&format!("{id} has flushed"));
-        self.step(id, Some(Input::Persisted(persisted)));
+        if self.node(id).is_up() && self.node(id).flush_now(now).expect("it goes on") {
+            self.say(&format!("{id} has flushed"));
+            self.step(id, None);
+        }
     }
 
     fn cluster(&self, id: u64) -> u128 {
-        self.nodes.get(&id).and_then(|n| n.engine.as_ref()).map_or(0, |e| e.status().cluster)
+        self.nodes.get(&id).map_or(0, Node::cluster)
     }
 
     /// Delivers the messages that are on one link now, or on all links.
@@ -213,7 +197,7 @@ impl Lab {
                 (self.nodes, self.wire) = (BTreeMap::new(), Vec::new());
                 let leader = words.last().and_then(|w| w.strip_prefix("leader="));
                 for i in 1..words.len() - usize::from(leader.is_some()) {
-                    self.nodes.insert(number(i), Node::new());
+                    self.add(number(i));
                 }
                 if let Some(leader) = leader {
                     return self.elect(leader.parse().expect("a number"));
@@ -338,14 +322,10 @@ impl Lab {
                 self.say(&work.as_ref().map_or(format!("{id} has nothing to do"), |work| {
                     format!("{id} begins {work:?}")
                 }));
-                self.nodes.get_mut(&id).expect("a server").work = work;
+                self.node(id).work = work;
             }
             "done" => {
-                let work = self
-                    .nodes
-                    .get_mut(&number(1))
-                    .and_then(|n| n.work.take())
-                    .expect("work was begun");
+                let work = self.node(number(1)).work.take().expect("work was begun");
                 let worked = work.run(usize::MAX, || true).expect("it is not interrupted");
                 self.step(number(1), Some(Input::Worked(worked)));
             }
@@ -363,7 +343,7 @@ impl Lab {
             }
             "crash" => {
                 let node = self.nodes.get_mut(&number(1)).expect("a member");
-                (node.engine, node.work, node.flush) = (None, None, None);
+                node.kill();
                 node.disk.crash(&mut || 0);
             }
             "join" => {
@@ -388,11 +368,13 @@ impl Lab {
             "enter" => {
                 // A server that has joined starts with the configuration that it was told.
                 let (id, told_by) = (number(1), number(2));
-                self.nodes.insert(id, Node::new());
+                self.add(id);
                 let teller = self.nodes[&told_by].engine.as_ref().expect("it runs");
                 let (index, known) =
                     (teller.status().commit, teller.committed_configuration().clone());
-                self.enter(id, index, known);
+                self.node(id).joined = Some((index, known));
+                self.start(id);
+                self.node(id).joined = None;
             }
             "members" => {
                 for id in self.ids() {
@@ -404,25 +386,21 @@ impl Lab {
                 }
             }
             "save" => {
-                let node = self.nodes.get_mut(&number(1)).expect("a server");
-                node.copy.0 = Some(node.disk.fork());
+                self.copies.entry(number(1)).or_default().0 =
+                    Some(self.node(number(1)).disk.fork());
             }
             "restore" => {
-                let node = self.nodes.get_mut(&number(1)).expect("a server");
-                node.disk = node.copy.0.take().expect("a copy");
-                node.copy.1 += 1;
+                let (copy, times) = self.copies.entry(number(1)).or_default();
+                *times += 1;
+                self.node(number(1)).disk = copy.take().expect("a copy");
             }
             "hang" => {
                 let (id, now) = (number(1), self.now());
                 let job = self.running(id).flush(now).expect("there is something to flush");
-                self.nodes.get_mut(&id).expect("a server").flush = Some(job);
+                self.node(id).flush = Some(job);
             }
             "unhang" => {
-                let job = self
-                    .nodes
-                    .get_mut(&number(1))
-                    .and_then(|n| n.flush.take())
-                    .expect("a flush hangs");
+                let job = self.node(number(1)).flush.take().expect("a flush hangs");
                 let persisted = job.run().expect("the disk works");
                 self.step(number(1), Some(Input::Persisted(persisted)));
             }
@@ -481,28 +459,7 @@ impl Lab {
     }
 
     fn running(&mut self, id: u64) -> &mut Engine<MemDisk> {
-        self.nodes.get_mut(&id).and_then(|n| n.engine.as_mut()).expect("it runs")
-    }
-
-    fn enter(&mut self, id: u64, index: u64, known: Configuration) {
-        let options = self.options.clone();
-        let node = self.nodes.get_mut(&id).expect("a server");
-        let mut storage = open(node, id, SEGMENT);
-        let meta = copycat_storage::Meta { cluster: known.cluster, ..storage.meta().clone() };
-        storage.set_meta(meta);
-        storage.set_configuration(encode(&(index, known)));
-        let now = Now { monotonic: self.time, wall: 1000 };
-        let none = Configuration::default();
-        let engine = Engine::new(
-            id,
-            options,
-            id * 1000,
-            now,
-            storage,
-            MachineType::new(Store::default),
-            none,
-        );
-        node.engine = Some(engine.expect("the engine starts"));
+        self.node(id).engine_mut()
     }
 
     fn change(&mut self, at: u64, change: Change) {
@@ -566,12 +523,6 @@ fn put(key: &str, value: &str, ttl_ms: u64, condition: Condition) -> Command {
 fn command(key: &str, value: &str) -> (Vec<u8>, u8) {
     let command = put(key, value, 0, Condition::Always);
     (encode_operation(&command), Store::mode(&command) as u8)
-}
-
-fn open(node: &Node, id: u64, segment_size: u32) -> Storage<MemDisk> {
-    let seed = Seed { identity: id * 11, salt: 7, now_ms: 1000 };
-    let options = copycat_storage::Options { segment_size };
-    Storage::open(node.disk.clone(), options, seed).expect("the disk opens")
 }
 
 fn bytes_of(digits: &str) -> Vec<u8> {

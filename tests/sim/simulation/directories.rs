@@ -142,7 +142,7 @@ impl World {
     /// another.
     pub(crate) fn moved(&self, at: usize) -> Option<Change> {
         let (server, configuration) = (&self.servers[at], self.configuration());
-        let (id, identity, peer) = (server.id, server.identity(), server.address());
+        let (id, identity, peer) = (server.id, server.identity, server.address());
         let member = configuration.members.get(&id).filter(|_| server.is_meant_by(&configuration));
         let member = member.filter(|member| member.peer != peer)?;
         let (http, member_type) = (member.http.clone(), member.member_type);

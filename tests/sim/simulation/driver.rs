@@ -31,7 +31,7 @@ impl World {
             self.count("damage found, log given up");
         }
         self.invariants.oracles.started(&self.servers[at], time);
-        let (id, identity) = (self.servers[at].id, self.servers[at].identity());
+        let (id, identity) = (self.servers[at].id, self.servers[at].identity);
         let life = self.servers[at].life;
         self.schedule(0, Event::Met { at, life, id, identity });
         self.tell_if_removed(at);
@@ -39,7 +39,7 @@ impl World {
             if other != at && self.servers[other].is_up() {
                 let delay = self.rng.below(20_000);
                 let (other_id, other_identity) =
-                    (self.servers[other].id, self.servers[other].identity());
+                    (self.servers[other].id, self.servers[other].identity);
                 let other_life = self.servers[other].life;
                 self.schedule(
                     delay,
@@ -54,7 +54,7 @@ impl World {
     /// Stops a server that was removed while it was down, because the servers that answer its
     /// connection tell it so.
     pub(crate) fn tell_if_removed(&mut self, at: usize) {
-        let (identity, life) = (self.servers[at].identity(), self.servers[at].life);
+        let (identity, life) = (self.servers[at].identity, self.servers[at].life);
         let knows = |s: &Server| {
             s.engine.as_ref().is_some_and(|e| e.committed_configuration().has_removed(identity))
         };
@@ -64,7 +64,7 @@ impl World {
         let is_unaware = |e: &SimEngine| e.committed_configuration().admits(server.id, identity);
         let is_forgotten = self.healed
             && server.joined.is_none()
-            && server.engine.as_ref().is_some_and(is_unaware)
+            && server.node.engine.as_ref().is_some_and(is_unaware)
             && !last().admits(server.id, identity);
         if is_forgotten || self.servers.iter().any(knows) {
             let delay = self.rng.below(200_000);
@@ -135,7 +135,7 @@ impl World {
     pub(crate) fn begin_flush(&mut self, at: usize) {
         let now = self.servers[at].now(self.time);
         let server = &mut self.servers[at];
-        let Some(engine) = &mut server.engine else { return };
+        let Some(engine) = &mut server.node.engine else { return };
         // As servers do from time to time.
         if self.rng.chance(1, 20) {
             engine.storage_mut().save_again();
@@ -144,20 +144,20 @@ impl World {
             let prepared = job.run();
             engine.storage_mut().prepared(prepared);
         }
-        if server.work.is_none()
+        if server.node.work.is_none()
             && let Some(work) = engine.work()
         {
-            server.work = Some(work);
+            server.node.work = Some(work);
             let life = server.life;
             let delay = 100 + self.rng.below(self.profile.flush_max * 20);
             self.schedule(delay, Event::WorkDone { at, life });
         }
         let server = &mut self.servers[at];
-        let Some(engine) = &mut server.engine else { return };
-        if server.job.is_none()
+        let Some(engine) = &mut server.node.engine else { return };
+        if server.node.flush.is_none()
             && let Some(job) = engine.flush(now)
         {
-            server.job = Some(job);
+            server.node.flush = Some(job);
             server.flush_since = Some(self.time);
             let life = server.life;
             let hang = !self.healed && self.rng.chance(1, 2000);
@@ -173,7 +173,7 @@ impl World {
 
     pub(crate) fn begin_apply(&mut self, at: usize) -> Result<(), Fatal> {
         let server = &mut self.servers[at];
-        let Some(engine) = &mut server.engine else { return Ok(()) };
+        let Some(engine) = &mut server.node.engine else { return Ok(()) };
         let Some(job) = engine.lend()? else { return Ok(()) };
         server.applying = Some(job);
         let life = server.life;
@@ -201,7 +201,7 @@ impl World {
             return Ok(());
         }
         let server = &mut self.servers[at];
-        let (Some(job), Some(engine)) = (server.applying.take(), &mut server.engine) else {
+        let (Some(job), Some(engine)) = (server.applying.take(), &mut server.node.engine) else {
             return Ok(());
         };
         if let Err(e) = engine.take_back(job.run()) {
@@ -222,7 +222,7 @@ impl World {
             self.schedule(delay, Event::FlushDone { at, life });
             return Ok(());
         }
-        let Some(job) = self.servers[at].job.take() else { return Ok(()) };
+        let Some(job) = self.servers[at].flush.take() else { return Ok(()) };
         self.servers[at].flush_since = None;
         let cut = !self.healed && self.rng.chance(self.profile.aimed, 4000);
         if cut {
@@ -273,10 +273,10 @@ impl World {
     /// date.
     pub(crate) fn wake(&mut self, at: usize, batch: bool) {
         let server = &self.servers[at];
-        let Some(engine) = &server.engine else { return };
-        let next =
-            server.desk.deadline().map_or(engine.deadline(), |desk| desk.min(engine.deadline()));
-        let mut due = server.time_of(next).max(self.time + 1);
+        if !server.is_up() {
+            return;
+        }
+        let mut due = server.time_of(server.deadline()).max(self.time + 1);
         if batch {
             due = self.time + 1 + self.rng.below(300);
         }
@@ -287,13 +287,12 @@ impl World {
     }
 
     pub(crate) fn wake_at(&mut self, at: usize, time: u64) {
-        self.schedule(time - self.time, Event::Wake { at });
-        self.servers[at].wake = Some((time, self.sequence));
+        self.servers[at].wake = Some(self.queue.push(time, Event::Wake { at }));
     }
 
     pub(crate) fn unschedule_wake(&mut self, at: usize) {
         if let Some(place) = self.servers[at].wake.take() {
-            self.queue.remove(&place);
+            self.queue.cancel(place);
         }
     }
 
@@ -322,18 +321,17 @@ impl World {
                 }
                 Output::Reply { id, result, valid_until } => {
                     let now = self.servers[at].now(self.time);
-                    let server = &mut self.servers[at];
-                    let Some(engine) = &mut server.engine else { return Ok(()) };
-                    if let Err(e) =
-                        server.desk.answered(engine, now, now.monotonic, id, (result, valid_until))
-                    {
+                    if !self.servers[at].is_up() {
+                        return Ok(());
+                    }
+                    if let Err(e) = self.servers[at].answered(now, id, (result, valid_until)) {
                         return self.stopped(at, &e);
                     }
                 }
                 Output::Refused { peer, identity, removed } => {
                     self.count("refused");
                     let told = peer as usize - 1;
-                    if removed && self.servers[told].identity() == identity {
+                    if removed && self.servers[told].identity == identity {
                         let (life, delay) = (self.servers[told].life, self.rng.below(200_000));
                         self.schedule(delay, Event::Stop { at: told, life });
                     }

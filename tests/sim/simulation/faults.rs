@@ -136,7 +136,7 @@ impl World {
             self.slow_down(from, 400_000);
         }
         let from_id = self.servers[from].id;
-        let (identity, cluster) = (self.servers[from].identity(), self.servers[from].cluster());
+        let (identity, cluster) = (self.servers[from].identity, self.servers[from].cluster());
         self.count("messages");
         self.say(|| format!("{from_id} -> {to} {message:?}"));
         if self.links.is_cut(from_id, to, self.time) {
@@ -193,7 +193,7 @@ impl World {
             .collect();
         server.lost_when_down = engine.status().lost_log;
         drop(engine);
-        (server.job, server.work, server.applying) = (None, None, None);
+        (server.flush, server.work, server.applying) = (None, None, None);
         if power {
             let mut rng = self.rng.fork();
             self.servers[at].disk.crash(&mut || rng.next_u64());
@@ -287,7 +287,7 @@ impl World {
                 }
             }
             10 => {
-                if self.servers[at].job.is_some() {
+                if self.servers[at].flush.is_some() {
                     self.servers[at].disk.fail_flushes(1);
                 }
             }
@@ -441,7 +441,7 @@ impl World {
             if has_begun && self.servers[at].is_up() && self.servers[at].cluster() == 0 {
                 let delay = self.servers[at].paused_until.saturating_sub(self.time);
                 for other in (0..self.servers.len()).filter(|&other| other != at) {
-                    let (id, identity) = (self.servers[other].id, self.servers[other].identity());
+                    let (id, identity) = (self.servers[other].id, self.servers[other].identity);
                     let life = self.servers[at].life;
                     if self.servers[other].is_up() {
                         self.schedule(delay, Event::Met { at, life, id, identity });

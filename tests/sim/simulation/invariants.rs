@@ -176,7 +176,7 @@ impl Invariants {
         let at = server.id as usize - 1;
         match *message {
             Message::VoteReply { term, granted: true } => {
-                self.voted(server.identity(), term, to);
+                self.voted(server.identity, term, to);
                 self.promised(server, term, Some(to), None, 0);
             }
             Message::AppendReply {
@@ -515,7 +515,7 @@ impl Invariants {
             // has.
             let quorum_of = |voters: &Voters| {
                 let meant = |s: &&Server, id, of: Option<u64>| {
-                    s.id == id && of.is_none_or(|of| of == s.identity())
+                    s.id == id && of.is_none_or(|of| of == s.identity)
                 };
                 let held = |s: &Server, id, of| {
                     meant(&s, id, of) && has(&s) || s.id == id && s.had(of, (index, term))
@@ -627,7 +627,7 @@ fn check_promoted(
 ) -> Result<(), String> {
     for (id, identity) in voters(after) {
         let known = before.iter().any(|&(voter, _)| voter == id);
-        let Some(server) = servers.iter().find(|s| s.id == id && identity == Some(s.identity()))
+        let Some(server) = servers.iter().find(|s| s.id == id && identity == Some(s.identity))
         else {
             continue;
         };

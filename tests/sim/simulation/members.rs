@@ -201,7 +201,7 @@ impl World {
 
     fn ask_to_join(&mut self, at: usize) {
         let Place::Joining(member_type) = self.servers[at].place else { return };
-        let (id, identity) = (self.servers[at].id, self.servers[at].identity());
+        let (id, identity) = (self.servers[at].id, self.servers[at].identity);
         let (peer, http) = (self.servers[at].address(), format!("s{id}:2"));
         self.operate(
             Wish::Change(Change::Join { id, identity, peer, http, member_type }),
@@ -267,7 +267,7 @@ impl World {
                 let Some(at) = joins else { return Ok(()) };
                 let waits = matches!(self.servers[at].place, Place::Joining(_));
                 if waits
-                    && self.servers[at].identity() == identity
+                    && self.servers[at].identity == identity
                     && configuration.admits(id, identity)
                 {
                     self.count("join");
@@ -410,7 +410,11 @@ impl World {
             applied(s) == first && s.engine().storage().last_index() == first.unwrap_or(0)
         };
         settled
-            && self.servers.iter().filter(|s| s.is_meant_by(&configuration)).all(Server::is_up)
+            && self
+                .servers
+                .iter()
+                .filter(|s| s.is_meant_by(&configuration))
+                .all(|server| server.is_up())
             && first.is_some_and(|a| a >= self.invariants.committed())
             && stateful.iter().all(same)
     }

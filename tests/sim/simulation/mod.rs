@@ -36,59 +36,12 @@ mod tallies;
 mod workload;
 mod world;
 
+use crate::seeds::{run_seeds, setting, totals};
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError};
-use world::{Report, Setup, run};
-
-fn setting(name: &str, default: u64) -> u64 {
-    match std::env::var(name) {
-        Ok(text) => text.parse().unwrap_or_else(|_| panic!("{name}={text} is not a number")),
-        Err(_) => default,
-    }
-}
+use world::{Setup, run};
 
 fn steps() -> u64 {
-    setting("COPYCAT_SIM_STEPS", 15_000)
-}
-
-/// Returns the beginning of a violation, which is enough to identify it.
-fn brief(violation: &str) -> String {
-    violation.lines().next().unwrap_or_default().chars().take(160).collect()
-}
-
-/// Runs seeds on all cores, and returns the reports by seed. Stops at the first violation, unless
-/// `COPYCAT_SIM_ALL` is set.
-#[allow(clippy::print_stdout)] // a campaign reports violations as they happen
-fn run_seeds(
-    seeds: impl Iterator<Item = u64> + Send,
-    setup: impl Fn(u64) -> Setup + Sync,
-) -> BTreeMap<u64, Report> {
-    let seeds = Mutex::new(seeds);
-    let reports = Mutex::new(BTreeMap::new());
-    let failed = AtomicU64::new(0);
-    let goes_on = std::env::var_os("COPYCAT_SIM_ALL").is_some();
-    let workers = std::thread::available_parallelism().map_or(1, usize::from);
-    std::thread::scope(|scope| {
-        for _ in 0..workers {
-            scope.spawn(|| {
-                while failed.load(Ordering::Relaxed) == 0 {
-                    let Some(seed) = seeds.lock().unwrap_or_else(PoisonError::into_inner).next()
-                    else {
-                        break;
-                    };
-                    let report = run(&setup(seed));
-                    match &report.violation {
-                        Some(violation) if goes_on => println!("seed {seed}: {}", brief(violation)),
-                        Some(_) => drop(failed.fetch_add(1, Ordering::Relaxed)),
-                        None => {}
-                    }
-                    reports.lock().unwrap_or_else(PoisonError::into_inner).insert(seed, report);
-                }
-            });
-        }
-    });
-    reports.into_inner().unwrap_or_else(PoisonError::into_inner)
+    setting("COPYCAT_SIM_STEPS").unwrap_or(15_000)
 }
 
 /// Returns the number of all events, and the number of wakes among them.
@@ -99,16 +52,12 @@ fn spent(totals: &BTreeMap<&'static str, u64>) -> (u64, u64) {
 
 #[test]
 fn random_faults_break_no_invariant() {
-    let one = std::env::var("COPYCAT_SIM_SEED").ok().map(|s| s.parse::<u64>().expect("a seed"));
-    let first = one.unwrap_or_else(|| setting("COPYCAT_SIM_FIRST", 0));
-    let count = if one.is_some() { 1 } else { setting("COPYCAT_SIM_SEEDS", 500) };
-    let reports = run_seeds(first..first + count, |seed| Setup::from_environment(seed, steps()));
-    let mut totals: BTreeMap<&'static str, u64> = BTreeMap::new();
-    for report in reports.values() {
-        for (&what, &n) in &report.counts {
-            *totals.entry(what).or_default() += n;
-        }
-    }
+    let one = setting("COPYCAT_SIM_SEED");
+    let first = one.or_else(|| setting("COPYCAT_SIM_FIRST")).unwrap_or(0);
+    let count = if one.is_some() { 1 } else { setting("COPYCAT_SIM_SEEDS").unwrap_or(500) };
+    let reports =
+        run_seeds(first..first + count, |seed| run(&Setup::from_environment(seed, steps())));
+    let totals = totals(&reports);
     println!("{} seeds of {} steps of work: {totals:#?}", reports.len(), steps());
     if let Some((seed, violation)) =
         reports.iter().find_map(|(s, r)| Some((s, r.violation.as_ref()?)))

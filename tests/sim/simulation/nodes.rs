@@ -4,8 +4,9 @@ use crate::simulation::server::{Place, SimInput};
 use crate::simulation::workload::PATIENCE;
 use crate::simulation::world::{Event, World};
 use copycat_engine::machine::Ask;
-use copycat_engine::node::{Caller, Effect, Origin, Request};
+use copycat_engine::node::{Caller, Request};
 use copycat_engine::{Consistency, Index, Refusal, Reply, RequestId, ServerId};
+use copycat_sim::{Frame, Outgoing};
 use std::cell::Cell;
 use std::rc::Rc;
 use std::time::Duration;
@@ -28,13 +29,6 @@ impl Caller for Waiter {
     }
 }
 
-/// A message from one desk to another.
-#[derive(Debug)]
-pub(crate) enum Frame {
-    Request { id: RequestId, request: Request, timeout: Duration },
-    Reply { id: RequestId, result: Result<Reply, Refusal> },
-}
-
 impl World {
     /// Passes a client's request to a server.
     pub(crate) fn admit(
@@ -43,21 +37,12 @@ impl World {
         waiter: Waiter,
         request: Request,
     ) -> Result<(), String> {
-        self.hand_in(at, Origin::Local(waiter), request, Duration::from_micros(PATIENCE))
-    }
-
-    fn hand_in(
-        &mut self,
-        at: usize,
-        origin: Origin<Waiter>,
-        request: Request,
-        timeout: Duration,
-    ) -> Result<(), String> {
-        let now = self.servers[at].now(self.time);
-        let server = &mut self.servers[at];
-        let Some(engine) = &mut server.engine else { return Ok(()) };
+        let (now, server) = (self.servers[at].now(self.time), &mut self.servers[at]);
+        if !server.is_up() {
+            return Ok(());
+        }
         self.work += 1;
-        if let Err(e) = server.desk.admit(engine, now, origin, request, timeout) {
+        if let Err(e) = server.ask(now, waiter, request, Duration::from_micros(PATIENCE)) {
             return self.stopped(at, &e);
         }
         self.act(at, None)
@@ -67,36 +52,17 @@ impl World {
     /// true if the engine got input.
     pub(crate) fn serve(&mut self, at: usize) -> Result<bool, String> {
         let now = self.servers[at].now(self.time);
-        let server = &mut self.servers[at];
-        let Some(engine) = &mut server.engine else { return Ok(false) };
-        let followed = server
-            .desk
-            .pass_time(engine, now)
-            .and_then(|()| server.desk.follow_leader(engine, now));
-        if let Err(e) = followed {
-            self.stopped(at, &e)?;
+        if !self.servers[at].is_up() {
             return Ok(false);
         }
-        for effect in self.servers[at].desk.take_effects() {
-            match effect {
-                Effect::Answer { caller, result } => self.tell(at, &caller, result)?,
-                Effect::Return(answer) => {
-                    let frame = Frame::Reply { id: answer.id, result: answer.result.clone() };
-                    if !self.pass_on(at, answer.server, frame) {
-                        self.servers[at].desk.unreturned(now, answer);
-                    }
-                }
-                Effect::Forward { server, id } => {
-                    let forwarded = self.servers[at].desk.forwarded(now, id);
-                    let frame = forwarded.map(|(r, timeout)| Frame::Request {
-                        id,
-                        request: r.clone(),
-                        timeout,
-                    });
-                    if !frame.is_some_and(|frame| self.pass_on(at, server, frame)) {
-                        self.servers[at].desk.unsent(now, id);
-                    }
-                }
+        let all = match self.servers[at].serve(now) {
+            Ok(all) => all,
+            Err(e) => return self.stopped(at, &e).map(|()| false),
+        };
+        for outgoing in all {
+            match outgoing {
+                Outgoing::Answer(caller, result) => self.tell(at, &caller, result)?,
+                Outgoing::Frame(to, frame) => self.pass_on(at, to, frame),
             }
         }
         Ok(self.servers[at].desk.take_stepped())
@@ -125,12 +91,13 @@ impl World {
         Ok(())
     }
 
-    /// Sends a frame if there seems to be a connection, and returns false otherwise. A lost frame
+    /// Sends a frame if there seems to be a connection, and gives it back otherwise. A lost frame
     /// breaks the connection, which both ends notice some time later.
-    fn pass_on(&mut self, from: usize, to: ServerId, frame: Frame) -> bool {
+    fn pass_on(&mut self, from: usize, to: ServerId, frame: Frame) {
         let (id, other) = (self.servers[from].id, to as usize - 1);
         if !self.servers[other].is_up() && self.rng.chance(1, 2) {
-            return false;
+            let now = self.servers[from].now(self.time);
+            return self.servers[from].unsent(now, frame);
         }
         let life = self.servers[other].life;
         let lost = self.links.is_cut(id, to, self.time)
@@ -141,16 +108,15 @@ impl World {
                 let delay = self.rng.below(200_000);
                 self.schedule(delay, Event::Disconnected { at, life, id });
             }
-            return true;
+            return;
         }
-        self.count(if matches!(frame, Frame::Request { .. }) {
+        self.count(if matches!(frame, Frame::Request(..)) {
             "requests forwarded"
         } else {
             "replies returned"
         });
         let delay = 50 + self.rng.below(1000) + self.links.delay(id, to, self.time);
         self.schedule(delay, Event::Forwarded { to: other, life, from: id, frame });
-        true
     }
 
     pub(crate) fn forwarded(
@@ -171,17 +137,11 @@ impl World {
             self.schedule(delay, Event::Forwarded { to, life, from, frame });
             return Ok(());
         }
-        match frame {
-            Frame::Request { id, request, timeout } => {
-                self.hand_in(to, Origin::Remote { server: from, id }, request, timeout)
-            }
-            Frame::Reply { id, result } => {
-                let now = self.servers[to].now(self.time);
-                let server = &mut self.servers[to];
-                let engine = server.engine.as_ref().expect("it is up");
-                server.desk.returned(engine, now, from, id, result);
-                self.act(to, None)
-            }
+        self.work += u64::from(matches!(frame, Frame::Request(..)));
+        let now = self.servers[to].now(self.time);
+        match self.servers[to].receive(now, from, frame) {
+            Ok(()) => self.act(to, None),
+            Err(e) => self.stopped(to, &e),
         }
     }
 
@@ -194,8 +154,8 @@ impl World {
     ) -> Result<(), String> {
         let now = self.servers[at].now(self.time);
         let server = &mut self.servers[at];
-        if let Some(engine) = &server.engine {
-            server.desk.disconnected(engine, now, id);
+        if server.is_up() {
+            server.disconnected(now, id);
         }
         self.act(at, Some(input))
     }

@@ -3,8 +3,8 @@
 //! seeds. Any change to the engine or to the simulator may invalidate them. `make seeds` searches
 //! the first 500 seeds for each bug that its seed no longer finds, and rewrites the table.
 
-use crate::simulation::brief;
-use crate::simulation::world::{Report, Setup, run};
+use crate::seeds::{Report, brief, run_seeds};
+use crate::simulation::world::{Setup, run};
 use copycat_engine::Bug;
 
 /// Number of steps in a run.
@@ -78,8 +78,7 @@ const SEARCHED: u64 = 500;
 
 /// Returns the first seed that finds the bug.
 fn search(bug: Bug) -> Option<(u64, String)> {
-    let reports =
-        crate::simulation::run_seeds(0..SEARCHED, |seed| Setup::planted(bug, seed, STEPS));
+    let reports = run_seeds(0..SEARCHED, |seed| run_with(bug, seed));
     reports.into_iter().find_map(|(seed, report)| Some((seed, report.violation?)))
 }
 

@@ -1,16 +1,15 @@
-//! A simulated server: the shipped engine on a simulated disk, with its own clocks.
+//! A simulated server: a node with its own clocks, and a record of the harm done to its disk.
 
 use crate::simulation::directories::Lapse;
 use crate::simulation::nodes::Waiter;
 use copycat_engine::machine::{Executor, MachineType};
-use copycat_engine::node::Desk;
-use copycat_engine::{
-    ApplyJob, Configuration, Engine, Fatal, MemberType, Now, Options, Work, encode,
-};
-use copycat_storage::{Corrupt, Disk, FlushJob, MemDisk, Meta, OpenError, Seed, Storage};
+use copycat_engine::{ApplyJob, Configuration, Engine, Fatal, MemberType, Now, Options};
+use copycat_sim::{Node, Ticket};
+use copycat_storage::{Corrupt, Disk, MemDisk, OpenError, Seed, Storage};
 use copycat_store::Store;
 use copycat_testkit::Rng;
 use std::collections::BTreeMap;
+use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
 pub(crate) type SimEngine = Engine<MemDisk>;
@@ -30,36 +29,22 @@ pub(crate) enum Place {
 }
 
 pub(crate) struct Server {
-    pub id: u64,
+    pub node: Node<MemDisk, Waiter>,
     pub place: Place,
-    /// The index and the configuration that it was told when it joined.
-    pub joined: Option<(u64, Configuration)>,
-    pub disk: MemDisk,
-    /// `None` while it is down.
-    pub engine: Option<SimEngine>,
-    /// The desk with the requests of its clients.
-    pub desk: Desk<Waiter>,
-    /// Incremented by every start. Events for an earlier life are dropped.
-    pub life: u64,
-    pub job: Option<FlushJob<MemDisk>>,
     /// The time at which the running flush began.
     pub flush_since: Option<u64>,
-    /// The background work that is running.
-    pub work: Option<Work<MemDisk>>,
     /// The state machine, while it is lent out with entries to apply.
     pub applying: Option<ApplyJob>,
     pub paused_until: u64,
     /// The only scheduled wake-up, by its place in the queue of events.
-    pub wake: Option<(u64, u64)>,
+    pub wake: Option<Ticket>,
     /// Deviation of the monotonic clock's speed, in millionths.
     drift: i64,
     /// Sum of the jumps of the monotonic clock, in microseconds.
     pub jumped: i64,
     /// Deviation of the wall clock in milliseconds.
     pub wall_offset: i64,
-    segment: u32,
     seed: u64,
-    pub options: Options,
     /// The durable entries above the global commit index when it went down.
     pub durable_when_down: Vec<(u64, u64)>,
     /// True if its log was lost while it was down. Once it is up, its engine reports this.
@@ -83,29 +68,38 @@ pub(crate) struct Server {
     lost_disks: BTreeMap<u64, Vec<(u64, u64)>>,
 }
 
+impl Deref for Server {
+    type Target = Node<MemDisk, Waiter>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.node
+    }
+}
+
+impl DerefMut for Server {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        &mut self.node
+    }
+}
+
 impl Server {
-    pub(crate) fn new(id: u64, rng: &mut Rng, segment: u32, options: Options) -> Self {
+    pub(crate) fn new(id: u64, rng: &mut Rng, segment_size: u32, options: Options) -> Self {
+        // Two clocks differ by at most 4 %, well within the engine's bound of 10 %.
+        let drift = rng.range(0, 40_000) as i64 - 20_000;
+        let (wall_offset, seed) = (rng.range(0, 2_000) as i64 - 1_000, rng.next_u64());
+        let machine = MachineType::new(|| Store::with_changes(crate::simulation::changes::WINDOW));
+        let node = Node::new(id, MemDisk::new(), options, machine);
         Self {
-            id,
+            node: Node { identity: seed | 1, segment_size, ..node },
             place: Place::Member,
-            joined: None,
-            disk: MemDisk::new(),
-            engine: None,
-            desk: Desk::new(id, 0),
-            life: 0,
-            job: None,
             flush_since: None,
-            work: None,
             applying: None,
             paused_until: 0,
             wake: None,
-            // Two clocks differ by at most 4 %, well within the engine's bound of 10 %.
-            drift: rng.range(0, 40_000) as i64 - 20_000,
+            drift,
             jumped: 0,
-            wall_offset: rng.range(0, 2_000) as i64 - 1_000,
-            segment,
-            seed: rng.next_u64(),
-            options,
+            wall_offset,
+            seed,
             durable_when_down: Vec::new(),
             log_gone: false,
             lost_when_down: false,
@@ -136,52 +130,26 @@ impl Server {
 
     /// Opens the disk and starts the engine, as a process does.
     pub(crate) fn start(&mut self, time: u64, initial: &Configuration) -> Result<(), String> {
-        self.life += 1;
-        (self.job, self.flush_since) = (None, None);
-        self.work = None;
-        self.applying = None;
+        let life = self.life + 1;
+        (self.flush_since, self.applying) = (None, None);
         assert!(self.wake.is_none(), "a server that is down is not woken");
-        let identity = self.identity();
-        let salt = (self.seed >> 32) as u32 ^ self.life as u32;
+        let identity = self.identity;
+        let salt = (self.seed >> 32) as u32 ^ life as u32;
         let seed = Seed { identity, salt, now_ms: self.now(time).wall };
-        let options = copycat_storage::Options { segment_size: self.segment };
+        let options = copycat_storage::Options { segment_size: self.segment_size };
         let mut storage = self.open(options, seed, None)?;
         if let Some(damage) = self.damage.take() {
             storage = self.open(options, seed, Some(damage))?;
         }
-        let mut initial = initial.clone();
-        if let Some((index, known)) = &self.joined {
-            // A server that joins does this before its engine starts, and again if a power cut
-            // undid it.
-            initial = Configuration::default();
-            if storage.configuration().is_empty() && storage.last_index() == 0 {
-                storage.set_meta(Meta { cluster: known.cluster, ..storage.meta().clone() });
-                storage.set_configuration(encode(&(*index, known.clone())));
+        let (random, now) = (self.seed.wrapping_add(life), self.now(time));
+        let started = match self.start_on(storage, now, random, initial) {
+            Err(Fatal::Corrupt(damage)) => {
+                let storage = self.open(options, seed, Some(damage))?;
+                self.start_on(storage, now, random, initial)
             }
-        }
-        let random = self.seed.wrapping_add(self.life);
-        let now = self.now(time);
-        let (id, engine_options) = (self.id, self.options.clone());
-        let engine = |storage| {
-            Engine::new(
-                id,
-                engine_options.clone(),
-                random,
-                now,
-                storage,
-                MachineType::new(|| Store::with_changes(crate::simulation::changes::WINDOW)),
-                initial.clone(),
-            )
-        };
-        let engine = match engine(storage) {
-            Err(Fatal::Corrupt(damage)) => engine(self.open(options, seed, Some(damage))?),
             started => started,
         };
-        self.engine = Some(engine.map_err(|e| e.to_string())?);
-        // Below the ids of clients that ask the engine directly. No two lives share an id.
-        self.desk = Desk::new(self.id, self.life << 24);
-        #[cfg(feature = "planted-bugs")]
-        self.desk.plant(self.options.bug);
+        started.map_err(|e| e.to_string())?;
         self.log_gone = false;
         Ok(())
     }
@@ -215,7 +183,7 @@ impl Server {
         let disk = self.disk.fork();
         disk.crash(&mut || 0);
         disk.set_capacity(None);
-        let options = copycat_storage::Options { segment_size: self.segment };
+        let options = copycat_storage::Options { segment_size: self.segment_size };
         Storage::open(disk, options, Seed { identity: 1, salt: 1, now_ms: 0 })
             .expect("what is left opens")
     }
@@ -227,7 +195,7 @@ impl Server {
         let most = u64::MAX / 2;
         self.disk.set_capacity(Some(most));
         let used = most - self.disk.available().unwrap_or(most);
-        self.disk.set_capacity(Some(used + segments * u64::from(self.segment)));
+        self.disk.set_capacity(Some(used + segments * u64::from(self.segment_size)));
     }
 
     /// Starts once without the segments, and puts them back.
@@ -247,8 +215,8 @@ impl Server {
             self.disk.remove(name).expect("the disk removes");
         }
         self.disk.sync_dir().expect("the disk syncs");
-        let options = copycat_storage::Options { segment_size: self.segment };
-        let seed = Seed { identity: self.identity(), salt: self.life as u32 ^ 77, now_ms: 0 };
+        let options = copycat_storage::Options { segment_size: self.segment_size };
+        let seed = Seed { identity: self.identity, salt: self.life as u32 ^ 77, now_ms: 0 };
         #[cfg(feature = "planted-bugs")]
         if self.options.bug == Some(copycat_engine::Bug::StartDiscardsSnapshot) {
             drop(Storage::open_discarding_snapshot(self.disk.clone(), options, seed));
@@ -282,10 +250,11 @@ impl Server {
     pub(crate) fn wipe(&mut self, rng: &mut Rng) {
         assert!(self.engine.is_none(), "it is down");
         self.disk = MemDisk::new();
-        self.lost_disks.insert(self.identity(), std::mem::take(&mut self.durable_when_down));
+        self.lost_disks.insert(self.identity, std::mem::take(&mut self.durable_when_down));
         (self.log_gone, self.lost_when_down, self.flipped, self.damage) =
             (false, false, false, None);
         self.seed = rng.next_u64();
+        self.identity = self.seed | 1;
         (self.joined, self.owes, self.lapse) = (None, None, None);
     }
 
@@ -296,23 +265,14 @@ impl Server {
         identity.and_then(|of| self.lost_disks.get(&of)).is_some_and(|held| held.contains(&entry))
     }
 
-    /// Returns the identity of its directory, even before that exists.
-    pub(crate) fn identity(&self) -> u64 {
-        self.seed | 1
-    }
-
     /// Returns the address at which its peers reach it.
     pub(crate) fn address(&self) -> String {
         format!("s{}:{}", self.id, 1 + 10 * self.moves)
     }
 
-    pub(crate) fn cluster(&self) -> u128 {
-        self.engine.as_ref().map_or(0, |e| e.storage().meta().cluster)
-    }
-
     /// Returns true if this is the member to which the configuration refers by its id.
     pub(crate) fn is_meant_by(&self, configuration: &Configuration) -> bool {
-        self.place == Place::Member && configuration.admits(self.id, self.identity())
+        self.place == Place::Member && configuration.admits(self.id, self.identity)
     }
 
     /// Returns true if the server is up and keeps the state.
@@ -320,16 +280,8 @@ impl Server {
         self.engine.as_ref().is_some_and(|e| e.status().member_type != Some(MemberType::Reserve))
     }
 
-    pub(crate) fn is_up(&self) -> bool {
-        self.engine.is_some()
-    }
-
     /// Returns its state, unless that is lent out.
     pub(crate) fn executor(&self) -> Option<&Executor<Store>> {
         self.engine().executor()
-    }
-
-    pub(crate) fn engine(&self) -> &SimEngine {
-        self.engine.as_ref().expect("the server is up")
     }
 }

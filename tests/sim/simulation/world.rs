@@ -1,12 +1,12 @@
 //! The simulated world: its time, its beginning and end, and its events.
 
+use crate::seeds::{Report, caught};
 use crate::simulation::actors::{Actors, LONGEST_TIMEOUT};
 use crate::simulation::directories::Image;
 use crate::simulation::faults::{KINDS, Profile};
 use crate::simulation::invariants::{Invariants, brief_keys};
 use crate::simulation::links::Links;
 use crate::simulation::members::Operator;
-use crate::simulation::nodes::Frame;
 use crate::simulation::oracles::Oracles;
 use crate::simulation::server::{Place, Server, SimEngine};
 use crate::simulation::workload::{LONGEST_TTL, Workload};
@@ -15,9 +15,9 @@ use copycat_engine::{
     Configuration, Identity, Input, LEVEL, Message, Options, Refusal, Reply, RequestId, ServerId,
     Settings, Unserved,
 };
+use copycat_sim::{Frame, Queue, bootstrap};
 use copycat_testkit::Rng;
 use std::collections::BTreeMap;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 pub(crate) const ELECTION_TIMEOUT: u64 = 500_000;
@@ -75,14 +75,6 @@ impl Setup {
         }
         setup
     }
-}
-
-#[derive(Debug, Default)]
-pub(crate) struct Report {
-    pub counts: BTreeMap<&'static str, u64>,
-    /// A checksum of everything that happened.
-    pub trace: u64,
-    pub violation: Option<String>,
 }
 
 pub(crate) enum Event {
@@ -254,8 +246,7 @@ pub(crate) struct World {
     pub rng: Rng,
     pub profile: Profile,
     pub time: u64,
-    pub sequence: u64,
-    pub queue: BTreeMap<(u64, u64), Box<Event>>,
+    pub queue: Queue<Event>,
     pub servers: Vec<Server>,
     pub operator: Operator,
     pub links: Links,
@@ -277,16 +268,7 @@ pub(crate) struct World {
 /// Runs one seed to its end.
 pub(crate) fn run(setup: &Setup) -> Report {
     let mut world = World::new(setup);
-    let result = catch_unwind(AssertUnwindSafe(|| world.run(setup.steps)));
-    let violation = match result {
-        Ok(Ok(())) => None,
-        Ok(Err(violation)) => Some(violation),
-        Err(panic) => {
-            let text = panic.downcast_ref::<String>().map(String::as_str);
-            let text = text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("?");
-            Some(format!("PANIC: {text}"))
-        }
-    };
+    let violation = caught(|| world.run(setup.steps));
     let violation = violation.map(|v| format!("{v} (at {} µs, {:?})", world.time, world.profile));
     Report { counts: world.counts, trace: world.trace, violation }
 }
@@ -329,8 +311,7 @@ impl World {
         for spare in &mut servers[profile.servers as usize..] {
             spare.place = Place::Outside;
         }
-        let initial =
-            Configuration::bootstrap((1..=profile.servers).map(|id| (id, format!("s{id}:1"))));
+        let initial = bootstrap(1..=profile.servers);
         let workload = Workload::new(&profile, &mut rng);
         let actors = Actors::new(profile.actors, profile.limited);
         let oracles = Oracles::new(servers.len(), options.settings.election_timeout, profile.jumps);
@@ -340,8 +321,7 @@ impl World {
             rng,
             profile,
             time: 0,
-            sequence: 0,
-            queue: BTreeMap::new(),
+            queue: Queue::default(),
             servers,
             operator: Operator::default(),
             links: Links::default(),
@@ -377,8 +357,7 @@ impl World {
     }
 
     pub(crate) fn schedule(&mut self, delay: u64, event: Event) {
-        self.sequence += 1;
-        self.queue.insert((self.time + delay, self.sequence), Box::new(event));
+        self.queue.push(self.time + delay, event);
     }
 
     pub(crate) fn count(&mut self, what: &'static str) {
@@ -508,14 +487,14 @@ impl World {
     }
 
     pub(crate) fn next(&mut self) -> Result<(), String> {
-        let ((time, _), event) = self.queue.pop_first().ok_or("nothing left to happen")?;
+        let (time, event) = self.queue.pop(u64::MAX).ok_or("nothing left to happen")?;
         assert!(time >= self.time);
         self.time = time;
         self.note(&time.to_le_bytes());
         let kind = event.kind();
         *self.counts.entry(kind).or_default() += 1;
         self.wakes += u64::from(kind == WAKE);
-        match *event {
+        match event {
             Event::Deliver { to, life, from, identity, cluster, message } => {
                 if self.postponed(to) {
                     let delay = self.servers[to].paused_until - self.time + self.rng.below(500);

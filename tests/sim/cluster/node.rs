@@ -1,0 +1,266 @@
+//! One server, and the steps of its driver.
+
+use copycat_engine::machine::MachineType;
+use copycat_engine::node::{Caller, Desk, Effect, Origin, Request, Return};
+use copycat_engine::{
+    Configuration, Engine, Fatal, Identity, Index, Input, Now, Options, Output, Refusal, Reply,
+    RequestId, ServerId, Unserved, Work, encode,
+};
+use copycat_storage::{Disk, FlushJob, MemDisk, Meta, Seed, Storage};
+use std::time::Duration;
+
+/// Returns the first configuration of a cluster of these servers.
+pub fn bootstrap(ids: impl IntoIterator<Item = ServerId>) -> Configuration {
+    Configuration::bootstrap(ids.into_iter().map(|id| (id, format!("s{id}:1"))))
+}
+
+/// A caller that never leaves, and that a test does not tell from others.
+#[derive(Debug)]
+pub struct Nobody;
+
+impl Caller for Nobody {
+    fn has_left(&self) -> bool {
+        false
+    }
+}
+
+/// A message from one desk to another.
+#[derive(Clone, Debug)]
+pub enum Frame {
+    /// A forwarded request with its timeout.
+    Request(RequestId, Request, Duration),
+    /// The reply to one.
+    Reply(Return),
+}
+
+/// An output of a desk.
+#[derive(Debug)]
+pub enum Outgoing<C> {
+    /// The reply to a client.
+    Answer(C, Result<Reply, Refusal>),
+    /// A frame for another server. If it cannot be sent, call [`Node::unsent`].
+    Frame(ServerId, Frame),
+}
+
+/// A server with a disk of type `D` and clients of type `C`.
+///
+/// The methods that step it panic while it is down, and return an error if its engine must stop.
+pub struct Node<D: Disk = MemDisk, C = Nobody> {
+    /// The server's id.
+    pub id: ServerId,
+    /// The identity of its directory.
+    pub identity: Identity,
+    /// The disk, which outlives the process.
+    pub disk: D,
+    /// The size of new segments in bytes.
+    pub segment_size: u32,
+    /// The options of the next start.
+    pub options: Options,
+    /// The type of the state machine.
+    pub machine: MachineType,
+    /// The index and the configuration that it got when it joined.
+    pub joined: Option<(Index, Configuration)>,
+    /// The number of starts. Events for an earlier life are dropped.
+    pub life: u64,
+    /// The engine, or `None` while the server is down.
+    pub engine: Option<Engine<D>>,
+    /// The desk with the pending requests.
+    pub desk: Desk<C>,
+    /// The flush that is running.
+    pub flush: Option<FlushJob<D>>,
+    /// The background work that is running.
+    pub work: Option<Work<D>>,
+}
+
+impl<D: Disk, C: Caller> Node<D, C> {
+    /// Creates a server that is down.
+    pub fn new(id: ServerId, disk: D, options: Options, machine: MachineType) -> Self {
+        Self {
+            id,
+            identity: id * 11,
+            disk,
+            segment_size: 16384,
+            options,
+            machine,
+            joined: None,
+            life: 0,
+            engine: None,
+            desk: Desk::new(id, 0),
+            flush: None,
+            work: None,
+        }
+    }
+
+    /// Opens the disk. Panics if it is damaged.
+    pub fn open(&self) -> Storage<D> {
+        let seed = Seed { identity: self.identity, salt: 7, now_ms: 1000 };
+        let options = copycat_storage::Options { segment_size: self.segment_size };
+        Storage::open(self.disk.clone(), options, seed).expect("the disk opens")
+    }
+
+    /// Starts the server. Panics if that fails.
+    pub fn start(&mut self, now: Now, seed: u64, initial: &Configuration) {
+        self.start_on(self.open(), now, seed, initial).expect("the engine starts");
+    }
+
+    /// Starts the server on storage that the caller has opened.
+    pub fn start_on(
+        &mut self,
+        mut storage: Storage<D>,
+        now: Now,
+        seed: u64,
+        initial: &Configuration,
+    ) -> Result<(), Fatal> {
+        let mut initial = initial.clone();
+        if let Some((index, known)) = &self.joined {
+            // A server that joins does this before its engine starts, and again if a power cut
+            // undid it.
+            initial = Configuration::default();
+            if storage.configuration().is_empty() && storage.last_index() == 0 {
+                storage.set_meta(Meta { cluster: known.cluster, ..storage.meta().clone() });
+                storage.set_configuration(encode(&(*index, known.clone())));
+            }
+        }
+        self.kill();
+        let (options, machine) = (self.options.clone(), self.machine.clone());
+        self.engine = Some(Engine::new(self.id, options, seed, now, storage, machine, initial)?);
+        self.life += 1;
+        // No two lives share the id of a request.
+        self.desk = Desk::new(self.id, self.life << 24);
+        #[cfg(feature = "planted-bugs")]
+        self.desk.plant(self.options.bug);
+        Ok(())
+    }
+
+    /// Ends the process. Unflushed writes stay, unless the disk crashes too.
+    pub fn kill(&mut self) {
+        (self.engine, self.flush, self.work) = (None, None, None);
+    }
+
+    /// Returns whether the server runs.
+    pub fn is_up(&self) -> bool {
+        self.engine.is_some()
+    }
+
+    /// Returns the id of its cluster, or 0 if it is down or knows none.
+    pub fn cluster(&self) -> u128 {
+        self.engine.as_ref().map_or(0, |engine| engine.storage().meta().cluster)
+    }
+
+    /// Returns the engine.
+    pub fn engine(&self) -> &Engine<D> {
+        self.engine.as_ref().expect("the server is up")
+    }
+
+    /// Returns the engine for a change.
+    pub fn engine_mut(&mut self) -> &mut Engine<D> {
+        self.parts().0
+    }
+
+    fn parts(&mut self) -> (&mut Engine<D>, &mut Desk<C>) {
+        (self.engine.as_mut().expect("the server is up"), &mut self.desk)
+    }
+
+    /// Passes an input to the engine.
+    pub fn step(&mut self, now: Now, input: Input<D>) -> Result<(), Fatal> {
+        self.engine_mut().step(now, input)
+    }
+
+    /// Runs the engine with an empty inbox, and takes its outputs. Nothing becomes durable.
+    pub fn poll(&mut self, now: Now) -> Result<Vec<Output>, Fatal> {
+        self.step(now, Input::Drained)?;
+        while self.engine_mut().poll(now)? {}
+        Ok(self.engine_mut().take_outputs())
+    }
+
+    /// Runs a flush at once. Returns whether there was something to flush.
+    pub fn flush_now(&mut self, now: Now) -> Result<bool, Fatal> {
+        let Some(job) = self.engine_mut().flush(now) else { return Ok(false) };
+        self.step(now, Input::Persisted(job.run().expect("the disk works"))).map(|()| true)
+    }
+
+    /// Polls and flushes until everything is durable, and takes the outputs.
+    pub fn settle(&mut self, now: Now) -> Result<Vec<Output>, Fatal> {
+        let mut outputs = self.poll(now)?;
+        while self.flush_now(now)? {
+            outputs.extend(self.poll(now)?);
+        }
+        Ok(outputs)
+    }
+
+    /// Passes a client's request to the desk.
+    pub fn ask(
+        &mut self,
+        now: Now,
+        caller: C,
+        request: Request,
+        timeout: Duration,
+    ) -> Result<(), Fatal> {
+        let (engine, desk) = self.parts();
+        desk.admit(engine, now, Origin::Local(caller), request, timeout)
+    }
+
+    /// Passes a frame of another server to the desk.
+    pub fn receive(&mut self, now: Now, server: ServerId, frame: Frame) -> Result<(), Fatal> {
+        let (engine, desk) = self.parts();
+        match frame {
+            Frame::Request(id, request, timeout) => {
+                desk.admit(engine, now, Origin::Remote { server, id }, request, timeout)?;
+            }
+            Frame::Reply(Return { id, result, .. }) => {
+                desk.returned(engine, now, server, id, result);
+            }
+        }
+        Ok(())
+    }
+
+    /// Passes a reply of the engine to the desk.
+    pub fn answered(
+        &mut self,
+        now: Now,
+        id: RequestId,
+        reply: (Result<Reply, Unserved>, Option<Duration>),
+    ) -> Result<(), Fatal> {
+        let (engine, desk) = self.parts();
+        desk.answered(engine, now, now.monotonic, id, reply)
+    }
+
+    /// Notifies the desk that frames to or from a server may be lost.
+    pub fn disconnected(&mut self, now: Now, server: ServerId) {
+        let (engine, desk) = self.parts();
+        desk.disconnected(engine, now, server);
+    }
+
+    /// Passes the time and changes of the leader to the desk, and takes its outputs.
+    pub fn serve(&mut self, now: Now) -> Result<Vec<Outgoing<C>>, Fatal> {
+        let (engine, desk) = self.parts();
+        desk.pass_time(engine, now)?;
+        desk.follow_leader(engine, now)?;
+        let effects = desk.take_effects().into_iter();
+        let outgoing = |effect| match effect {
+            Effect::Answer { caller, result } => Some(Outgoing::Answer(caller, result)),
+            Effect::Return(reply) => Some(Outgoing::Frame(reply.server, Frame::Reply(reply))),
+            Effect::Forward { server, id } => {
+                let Some((request, timeout)) = desk.forwarded(now, id) else {
+                    desk.unsent(now, id);
+                    return None;
+                };
+                Some(Outgoing::Frame(server, Frame::Request(id, request.clone(), timeout)))
+            }
+        };
+        Ok(effects.filter_map(outgoing).collect())
+    }
+
+    /// Gives a frame back that could not be sent.
+    pub fn unsent(&mut self, now: Now, frame: Frame) {
+        match frame {
+            Frame::Request(id, ..) => self.desk.unsent(now, id),
+            Frame::Reply(reply) => self.desk.unreturned(now, reply),
+        }
+    }
+
+    /// Returns the time by which there is something to do even without an input.
+    pub fn deadline(&self) -> Duration {
+        self.engine().deadline().min(self.desk.deadline().unwrap_or(Duration::MAX))
+    }
+}
