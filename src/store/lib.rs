@@ -31,6 +31,7 @@ pub use copycat_protocol::locks::{
     LockWaiter, Permits, WaiterState,
 };
 pub use copycat_protocol::ranges::{KeyRange, Scan};
+pub use locks::wait_topic;
 pub use snapshot::keys as keys_in_snapshot;
 
 use copycat_engine::SessionId;

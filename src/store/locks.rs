@@ -262,6 +262,13 @@ fn tell(wait: Wait, output: &Output, context: &mut Context<Event>) {
     }
 }
 
+/// Returns the name of the topic that is touched when a session leaves the queue of a lock, with or
+/// without it. The lock's own topic would wake all waiters at each handover.
+#[must_use]
+pub fn wait_topic(lock: &[u8], session: SessionId) -> Vec<u8> {
+    [b"w", &session.to_le_bytes()[..], lock].concat()
+}
+
 impl Store {
     /// Returns whether this token holds this lock.
     pub(super) fn token_holds(&self, name: &[u8], token: u64) -> bool {
@@ -455,6 +462,7 @@ impl Store {
                 break;
             };
             self.lock_waiters -= 1;
+            context.touch(&[&wait_topic(name, session)]);
             if let Some(timer) = timer {
                 context.cancel(timer);
             }
@@ -515,6 +523,7 @@ impl Store {
         let Some(place) = lock.position(session) else { return false };
         let Some(Waiter { timer, wait, .. }) = lock.queue.remove(place) else { return false };
         self.lock_waiters -= 1;
+        context.touch(&[&wait_topic(name, session)]);
         if let Some(timer) = timer {
             context.cancel(timer);
         }
@@ -539,6 +548,13 @@ impl Store {
         self.forget_empty_part(session);
     }
 
+    /// Returns the output for a command whose token is not the one that its session holds.
+    fn stale(&self, name: &[u8], session: SessionId, token: Option<u64>) -> Option<Output> {
+        let (token, lock) = (token?, self.locks.get(name));
+        let is_own = lock.and_then(|lock| lock.token(session)).is_some_and(|own| own.0 == token);
+        (!is_own).then(|| Output::TokenStale { holders: lock.map_or_else(Vec::new, Lock::holders) })
+    }
+
     pub(super) fn unlock(
         &mut self,
         name: &[u8],
@@ -546,11 +562,8 @@ impl Store {
         token: Option<u64>,
         context: &mut Context<Event>,
     ) -> Output {
-        let lock = self.locks.get(name);
-        if let Some(token) = token
-            && lock.and_then(|lock| lock.token(session)).is_none_or(|(own, _)| own != token)
-        {
-            return Output::TokenStale { holders: lock.map_or_else(Vec::new, Lock::holders) };
+        if let Some(stale) = self.stale(name, session, token) {
+            return stale;
         }
         let Some(held) = self.leave(name, session, context) else { return Output::LockNotFound };
         self.promote(name, context);

@@ -13,10 +13,14 @@ use crate::server::waiters::Waiter;
 use crate::store::{self, LockMode, LockPlace, Store};
 use async_std::{future, task};
 use copycat_http::{Caller, Consistency, LockOutput, LockRequest, Read, Refusal, Reply};
+use futures_lite::future::zip;
 use std::time::Duration;
 
 /// The time after the expected end of a wait before the leader is asked for its outcome.
 const SLACK: Duration = Duration::from_millis(250);
+/// The time before the end of a wait at which its position is read for the reply. A waiter is not
+/// woken when others leave the queue.
+const LAST_LOOK: Duration = Duration::from_millis(50);
 /// The time for which the log may report a wait as pending after this server has seen its end.
 const UNSETTLED: Duration = Duration::from_secs(2);
 
@@ -36,17 +40,20 @@ impl StoreKeys {
             Some(_) => self.port.view().settings.idempotency_window,
             None => Duration::MAX,
         };
-        let wait = match wait {
-            Some(wait) => {
-                // A single keep-alive, so that the half-open connection of a lost client does not
-                // keep its session alive.
-                let kept = self.port.keep_alive(session, 0, 0, timeout).await?;
-                let Outcome::KeptAlive { timeout_ms, .. } = kept.output else {
-                    return Err(Refusal::Internal);
-                };
-                wait.min(Duration::from_millis(timeout_ms / 2)).min(window / 2)
-            }
-            None => Duration::ZERO,
+        // A single keep-alive, so that the half-open connection of a lost client does not keep its
+        // session alive. It shares a flush with the command if the session's timeout is known here.
+        let keep_alive = || self.port.keep_alive(session, 0, 0, timeout);
+        let bounded = |timeout_ms: u64| {
+            wait.unwrap_or_default().min(Duration::from_millis(timeout_ms / 2)).min(window / 2)
+        };
+        let known = wait.and_then(|_| self.timeout_ms(session)).map(bounded);
+        let (wait, owes_keep_alive) = match (wait, known) {
+            (None, _) => (Duration::ZERO, false),
+            (_, Some(wait)) if !wait.is_zero() => (wait, true),
+            _ => match keep_alive().await?.output {
+                Outcome::KeptAlive { timeout_ms, .. } => (bounded(timeout_ms), false),
+                _ => return Err(Refusal::Internal),
+            },
         };
         let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
         let command = request.command(wait_ms);
@@ -54,13 +61,21 @@ impl StoreKeys {
             let (reply, output) = self.port.operate(command, caller, timeout).await?;
             return Ok(reply.with(outcome(output, wait)?.ok_or(Refusal::Internal)?));
         }
-        let topic = Topic::Machine([b"l", lock.as_slice()].concat());
+        let topic = Topic::Machine(store::wait_topic(&lock, session));
         let waiter = self.port.wait(topic)?;
         let begin = clock::monotonic();
         let (end, known_until) = (begin + wait, begin.saturating_add(window));
         let mut begun =
             Wait::begin(&self.port, (&lock, session), (&command, caller.clone()), end, timeout)?;
-        let (reply, output) = Typed::<Store>::output(begun.answer().await?)?;
+        let kept = async { if owes_keep_alive { keep_alive().await.err() } else { None } };
+        let (answer, unkept) = zip(begun.answer(), kept).await;
+        let (reply, output) = Typed::<Store>::output(answer?)?;
+        match unkept {
+            None => {}
+            Some(ended @ Refusal::Session(_)) => return Err(ended),
+            // The client would take a reply for a keep-alive, and the command is in the log.
+            Some(_) => return Err(Refusal::Timeout { maybe_applied: true }),
+        }
         if let Some(output) = outcome(output, wait)? {
             begun.end();
             return Ok(reply.with(output));
@@ -73,6 +88,14 @@ impl StoreKeys {
         };
         begun.end();
         told
+    }
+
+    /// Returns the timeout of a session, if this server can tell it without waiting.
+    fn timeout_ms(&self, session: u64) -> Option<u64> {
+        match self.port.query_at_once(Consistency::Sequential, 0, &Ask::Session(session))?.output {
+            Outcome::Sessions(found) => Some(found.first()?.timeout_ms),
+            _ => None,
+        }
     }
 
     /// Waits until the session has the lock or has stopped waiting. Returns the state that this
@@ -126,10 +149,15 @@ impl StoreKeys {
                     return Ok(told(LockOutput::Held { position, view, wait }));
                 }
             }
-            let until = if now < end && queue { end } else { end.max(now) + SLACK };
+            let until = match queue {
+                true if now < end => end,
+                false if now + LAST_LOOK < end => end - LAST_LOOK,
+                _ => end.max(now) + SLACK,
+            };
             read = match future::timeout(until.saturating_sub(now), waiter.woken()).await {
                 // An entry that this server applies late may be older than the state that was seen.
                 Ok(index) => Read { index: index.max(seen.index), ..local },
+                Err(_) if until < end => Read { index: seen.index, ..local },
                 // The state of this server may be stale.
                 Err(_) => Read { consistency: Consistency::Linearizable, ..local },
             };

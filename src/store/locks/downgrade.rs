@@ -1,6 +1,6 @@
 //! From holding a lock alone to sharing it, without a moment in which another session has it alone.
 
-use super::{Lock, LockMode};
+use super::LockMode;
 use crate::{Context, Event, Output, SessionId, Store};
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use copycat_engine::planted_here;
@@ -15,11 +15,10 @@ impl Store {
         token: Option<u64>,
         context: &mut Context<Event>,
     ) -> Output {
-        let lock = self.locks.get(name);
-        let held = lock.and_then(|lock| lock.token(session));
-        if token.is_some() && token != held.map(|(own, _)| own) {
-            return Output::TokenStale { holders: lock.map_or_else(Vec::new, Lock::holders) };
+        if let Some(stale) = self.stale(name, session, token) {
+            return stale;
         }
+        let held = self.locks.get(name).and_then(|lock| lock.token(session));
         let Some((mut token, mode)) = held else { return Output::LockNotFound };
         if mode == LockMode::Exclusive
             && let Some(holder) = self.locks.get_mut(name).and_then(|l| l.holders.remove(&token))

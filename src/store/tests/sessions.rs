@@ -516,3 +516,20 @@ fn idempotency_key_expires_at_time_of_the_entry_itself() {
     m.1 += 1;
     assert_ne!(m.entry(Kind::Register, 0, &register), first);
 }
+
+#[test]
+fn only_a_session_that_leaves_the_queue_is_woken() {
+    let mut m = Machine::new();
+    let all = [(); 4].map(|()| m.session());
+    let woken = |m: &mut Machine| {
+        let touched = m.0.take_touched();
+        all.map(|session| touched.contains(&Topic::Machine(crate::wait_topic(b"l", session))))
+    };
+    m.0.listen(true);
+    all.iter().for_each(|&session| drop(m.lock(session, EXCLUSIVE, 60_000, false)));
+    assert_eq!(woken(&mut m), [false; 4]);
+    m.unlock(all[0]);
+    assert_eq!(woken(&mut m), [false, true, false, false]);
+    m.unlock(all[2]);
+    assert_eq!(woken(&mut m), [false, false, true, false]);
+}
