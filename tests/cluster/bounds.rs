@@ -168,3 +168,35 @@ fn a_caller_that_fills_the_table_of_keys_is_the_one_refused() {
     );
     assert!(!long() || ratio >= 0.9 && grown < 256);
 }
+
+/// The settings and the figures are those of `docs/operations.md`.
+#[test]
+#[ignore = "takes 12 minutes and 4 GB: make long-cluster"]
+fn five_thousand_keyed_puts_a_second_go_on_beyond_the_window() {
+    const CLIENTS: u32 = 100;
+    const SECONDS: u32 = 660;
+    let _turn = alone();
+    let cluster = Cluster::start();
+    let servers = cluster.addresses();
+    let mut c = Insistent::new(&servers, 0).levelled();
+    let configuration = &c.ok("GET /v1/cluster/settings", "")["configuration"];
+    let settings = json!({"configuration": configuration,
+        "idempotency_keys": 3_500_000, "idempotency_key_bytes": 256 << 20});
+    assert_eq!(c.send("PUT /v1/cluster/settings", &[], &settings.to_string()).status, 200);
+    let begin = Instant::now();
+    let run = |client: u32| {
+        let mut c = http::Client::new(servers[client as usize % 3], PATIENCE);
+        for n in 0..SECONDS * 5000 / CLIENTS {
+            let due = Duration::from_secs(1) * n * CLIENTS / 5000;
+            thread::sleep(due.saturating_sub(begin.elapsed()));
+            let key = format!("{client:04}-{n:031}");
+            let answer = c.request("PUT", "/v1/kv/k", &[("Idempotency-Key", &key)], b"x").unwrap();
+            assert!(answer.status < 300, "after {due:?}: {}", answer.text());
+        }
+    };
+    thread::scope(|scope| (0..CLIENTS).for_each(|client| drop(scope.spawn(move || run(client)))));
+    let took = begin.elapsed().as_secs_f64();
+    let memory = cluster.servers.iter().map(|server| server.process().usage().1).max().unwrap();
+    println!("{} puts in {took:.1} s; {} MB on a server", SECONDS * 5000, memory / 1_000_000);
+    assert!(took < f64::from(SECONDS) * 1.01 && memory < 2 << 30);
+}

@@ -12,9 +12,13 @@ use std::time::{Duration, Instant};
 
 /// Duration of a disturbance.
 const TROUBLE: Duration = Duration::from_secs(2);
-/// Time that a request may take beyond the disturbance, for an election and the requests queued
-/// behind it.
-const SOON: Duration = Duration::from_secs(3);
+/// Duration of a cut connection.
+const CUT: Duration = Duration::from_millis(50);
+/// Returns the time that a request may take beyond the disturbance, for an election and the
+/// requests queued behind it.
+fn soon() -> Duration {
+    Duration::from_secs(if long() { 2 } else { 3 })
+}
 
 /// The kinds of request. Each is sent to every server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,15 +35,16 @@ fn clients<'a>(
     servers: &'a [SocketAddr],
     over: &'a AtomicBool,
     done: &'a AtomicUsize,
+    (rounds, trouble): (usize, Duration),
 ) {
     for (number, kind) in
         [Kind::Plain, Kind::Keyed, Kind::Read].into_iter().cycle().take(9).enumerate()
     {
         scope.spawn(move || {
-            let (mut asked, mut at) = (0, number / 3);
+            let (mut asked, mut lost) = (0, 0);
             while !over.load(Ordering::Relaxed) {
                 asked += 1;
-                let begun = Instant::now();
+                let (begun, mut at) = (Instant::now(), number / 3);
                 loop {
                     let mut client =
                         Client::new(servers[at % servers.len()], Duration::from_secs(12));
@@ -64,6 +69,9 @@ fn clients<'a>(
                             assert!(!unknown || kind == Kind::Plain, "{kind:?}: {problem}");
                             assert!(unknown || problem["retryable"] == true, "{kind:?}: {problem}");
                             if unknown {
+                                // A client has one request on its way when a disturbance begins.
+                                lost += 1;
+                                assert!(!long() || lost <= rounds, "{lost} times: {problem}");
                                 break;
                             }
                         }
@@ -76,7 +84,7 @@ fn clients<'a>(
                 }
                 let took = begun.elapsed();
                 assert!(
-                    took < TROUBLE + SOON,
+                    took < trouble + soon(),
                     "{kind:?} at server {} took {took:?}",
                     at % servers.len() + 1
                 );
@@ -91,7 +99,7 @@ fn disturbed(name: &str, rounds: usize, disturb: impl Fn(&mut Server), mend: imp
     let mut cluster = Cluster::start();
     let (servers, over, done) = (cluster.addresses(), AtomicBool::new(false), AtomicUsize::new(0));
     thread::scope(|scope| {
-        clients(scope, &servers, &over, &done);
+        clients(scope, &servers, &over, &done, (rounds, TROUBLE));
         for round in 0..rounds {
             let leader = cluster.leader();
             let before = done.load(Ordering::Relaxed);
@@ -131,11 +139,11 @@ fn requests_end_soon_when_connections_to_a_follower_break() {
     let (servers, over, done) = (cluster.addresses(), AtomicBool::new(false), AtomicUsize::new(0));
     let follower = &cluster.servers[(cluster.leader() + 1) % 3];
     thread::scope(|scope| {
-        clients(scope, &servers, &over, &done);
+        clients(scope, &servers, &over, &done, (rounds, if long() { CUT } else { TROUBLE }));
         for _ in 0..rounds {
             thread::sleep(Duration::from_millis(500));
             follower.link(Link::Cut);
-            thread::sleep(Duration::from_millis(50));
+            thread::sleep(CUT);
             follower.link(Link::Open);
         }
         thread::sleep(Duration::from_millis(500));
@@ -195,7 +203,7 @@ fn queued_session_keeps_its_place_after_a_later_wait() {
     let begun = Instant::now();
     let waited = lock(&waiter, "&wait=500ms");
     assert_eq!((waited.status, &json(&waited)["position"]), (202, &1.into()), "{}", waited.text());
-    assert!(begun.elapsed() < SOON, "{:?}", begun.elapsed());
+    assert!(begun.elapsed() < soon(), "{:?}", begun.elapsed());
     let other = session(server);
     assert_eq!(lock(&other, "&wait=500ms").status, 409, "one that only waits gives its place up");
 }
