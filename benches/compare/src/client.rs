@@ -18,6 +18,8 @@ pub enum Target {
     /// Copycat with one native client at the leader. It keeps as many operations outstanding as the
     /// other targets have clients.
     CopycatNative,
+    /// An earlier build of Copycat.
+    Before,
     EtcdJson,
     EtcdGrpc,
     ZooKeeper,
@@ -26,8 +28,9 @@ pub enum Target {
 }
 
 impl Target {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Copycat,
+        Self::Before,
         Self::CopycatLeader,
         Self::CopycatNative,
         Self::EtcdJson,
@@ -46,6 +49,7 @@ impl Target {
             Self::Copycat => "copycat",
             Self::CopycatLeader => "copycat, at the leader",
             Self::CopycatNative => "copycat, one native client",
+            Self::Before => "the build before",
             Self::EtcdJson => "etcd, JSON gateway",
             Self::EtcdGrpc => "etcd, gRPC",
             Self::ZooKeeper => "ZooKeeper",
@@ -131,7 +135,7 @@ impl Client {
 
     pub async fn connect(target: Target, address: &str) -> io::Result<Self> {
         Ok(match target {
-            Target::Copycat | Target::CopycatLeader | Target::Bare => {
+            Target::Copycat | Target::CopycatLeader | Target::Before | Target::Bare => {
                 Self::Copycat(Http::new(address))
             }
             Target::CopycatNative => Self::Native(native(address).await?),

@@ -160,7 +160,7 @@ impl Coordinate {
         let Common { copycat, data, .. } = &self.common;
         let (mut clusters, mut cells) = (BTreeMap::new(), BTreeMap::<_, Vec<f64>>::new());
         for kind in TARGETS.map(Kind::of) {
-            if let Some(why) = kind.missing(copycat, copycat) {
+            if let Some(why) = kind.missing(copycat) {
                 eprintln!("skipped: {kind:?}: {why}");
             } else if let Entry::Vacant(free) = clusters.entry(kind) {
                 free.insert(Cluster::start(kind, copycat, data, &[]).await?);

@@ -68,7 +68,7 @@ pub async fn watch(
                 events.send(Instant::now()).await.map_err(io::Error::other)?;
             }
         }
-        Target::Copycat | Target::CopycatLeader | Target::Bare => {
+        Target::Copycat | Target::CopycatLeader | Target::Before | Target::Bare => {
             let mut http = Http::new(&address);
             let registered =
                 ask(&mut http, "POST", "/v1/sessions", br#"{"timeout":"60s"}"#).await?;

@@ -62,6 +62,9 @@ struct Arguments {
     /// The bare axum binary, the yardstick for reads
     #[arg(long)]
     bare: PathBuf,
+    /// An earlier copycat binary, which takes turns with the others
+    #[arg(long)]
+    before: Option<PathBuf>,
     /// Numbers of concurrent clients
     #[arg(long, value_delimiter = ',', default_value = "1,16,64,256")]
     clients: Vec<usize>,
@@ -71,7 +74,7 @@ struct Arguments {
     /// Number of measurements per cell
     #[arg(long, default_value_t = 3)]
     rounds: usize,
-    /// Only systems whose name contains one of these
+    /// Only systems whose name ends with one of these, such as copycat, before, gRPC
     #[arg(long, value_delimiter = ',')]
     systems: Vec<String>,
     /// Only operations whose name contains one of these; `delivery` and `failover` count as
@@ -115,16 +118,21 @@ async fn start(
 ) -> io::Result<(Vec<Target>, BTreeMap<Kind, Cluster>)> {
     let wanted = Target::ALL.into_iter().filter(|t| {
         arguments.systems.is_empty()
-            || arguments.systems.iter().any(|s| t.name().contains(s.as_str()))
+            || arguments.systems.iter().any(|s| t.name().ends_with(s.as_str()))
     });
     let (mut targets, mut clusters, mut missing) = (Vec::new(), BTreeMap::new(), BTreeSet::new());
     for target in wanted {
         let kind = Kind::of(target);
-        if let Some(why) = kind.missing(&arguments.common.copycat, &arguments.bare) {
+        let program = match (target, &arguments.before) {
+            (Target::Before, Some(before)) => before,
+            (Target::Before, None) => continue,
+            (Target::Bare, _) => &arguments.bare,
+            _ => &arguments.common.copycat,
+        };
+        if let Some(why) = kind.missing(program) {
             missing.insert(format!("{kind:?}: {why}"));
             continue;
         }
-        let program = if kind == Kind::Bare { &arguments.bare } else { &arguments.common.copycat };
         if let Entry::Vacant(free) = clusters.entry(kind) {
             eprintln!("starting {kind:?}");
             let cluster = Cluster::start(kind, program, &arguments.common.data, &[]).await?;

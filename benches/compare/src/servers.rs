@@ -38,6 +38,7 @@ impl Kind {
             Target::Copycat | Target::CopycatLeader | Target::CopycatNative => Self::Copycat,
             Target::EtcdJson | Target::EtcdGrpc => Self::Etcd,
             Target::ZooKeeper => Self::ZooKeeper,
+            Target::Before => Self::Yardstick,
             Target::Bare => Self::Bare,
         }
     }
@@ -59,17 +60,16 @@ impl Kind {
     }
 
     /// Returns the reason why this system cannot run here, if there is one.
-    pub fn missing(self, copycat: &Path, bare: &Path) -> Option<String> {
+    pub fn missing(self, program: &Path) -> Option<String> {
         let on_path = |program: &str| {
             std::env::var_os("PATH").is_some_and(|paths| {
                 std::env::split_paths(&paths).any(|dir| dir.join(program).is_file())
             })
         };
         match self {
-            Self::Copycat | Self::Yardstick | Self::Alone if !copycat.is_file() => {
-                Some(format!("{} is not built", copycat.display()))
+            Self::Copycat | Self::Yardstick | Self::Alone | Self::Bare if !program.is_file() => {
+                Some(format!("{} is not built", program.display()))
             }
-            Self::Bare if !bare.is_file() => Some(format!("{} is not built", bare.display())),
             Self::Etcd if !on_path("etcd") => Some("etcd is not installed".into()),
             Self::ZooKeeper
                 if !on_path("java") || !Path::new("/usr/share/java/zookeeper.jar").exists() =>
