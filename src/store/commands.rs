@@ -1,0 +1,232 @@
+//! The execution of commands, and of the operations of transactions.
+
+use crate::locks::{Lock, Wish};
+use crate::updates::{self, is_between, number};
+use crate::{
+    Command, Condition, Context, Event, KeyRange, Life, Operation, OperationOutput, Output,
+    Predicate, SessionId, Store, Value, list, snapshot,
+};
+#[allow(unused_imports)] // without planted bugs the macro expands to `false`
+use copycat_engine::planted_here;
+use copycat_protocol::access::Visible;
+use std::collections::BTreeMap;
+
+/// Returns the number of the current put and advances the counter.
+fn take(place: &mut u32) -> u32 {
+    *place += 1;
+    *place - 1
+}
+
+impl Store {
+    fn holds(&self, predicate: &Predicate) -> bool {
+        match predicate {
+            Predicate::All(all) => all.iter().all(|p| self.holds(p)),
+            Predicate::Any(any) => any.iter().any(|p| self.holds(p)),
+            Predicate::Not(not) => !self.holds(not),
+            Predicate::Version { key, version } => self.version(key).unwrap_or(0) == *version,
+            Predicate::Exists { key, exists } => self.keys.contains_key(key.as_slice()) == *exists,
+            Predicate::Value { key, value } => {
+                self.keys.get(key.as_slice()).is_some_and(|r| r.value == *value)
+            }
+            Predicate::Lock { lock, token } => self.token_holds(lock, *token),
+            Predicate::VersionBetween { key, above, below } => {
+                is_between(&self.version(key).unwrap_or(0), above.as_ref(), below.as_ref())
+            }
+            Predicate::ValueBetween { key, above, below } => {
+                let there = self.keys.get(key.as_slice());
+                there.is_some_and(|r| is_between(&r.value, above.as_ref(), below.as_ref()))
+            }
+            Predicate::NumberBetween { key, above, below } => {
+                let number = self.keys.get(key.as_slice()).and_then(|r| number(&r.value));
+                number.is_some_and(|n| is_between(&n, above.as_ref(), below.as_ref()))
+            }
+            Predicate::Empty { range, empty } => {
+                list::within(&self.keys, range).next().is_none() == *empty
+            }
+        }
+    }
+
+    /// Returns how many bytes of values these operations would read, which are puts, deletions and
+    /// gets. [`rehearse`](Self::rehearse) counts for all others.
+    pub(crate) fn read_bytes(&self, operations: &[Operation]) -> u64 {
+        let (mut written, mut bytes) = (BTreeMap::<&[u8], usize>::new(), 0);
+        for operation in operations {
+            match operation {
+                Operation::Put { key, value, .. } => drop(written.insert(key, value.len())),
+                Operation::Delete { key } => drop(written.insert(key, 0)),
+                Operation::Get { key } => {
+                    let stored = || self.keys.get(key.as_slice()).map_or(0, |r| r.value.len());
+                    bytes += written.get(key.as_slice()).copied().unwrap_or_else(stored) as u64;
+                }
+                _ => {}
+            }
+        }
+        bytes
+    }
+
+    /// Executes an operation of a transaction, which was rehearsed. `own` is the session of the
+    /// transaction.
+    fn operate(
+        &mut self,
+        operation: Operation,
+        own: SessionId,
+        place: &mut u32,
+        context: &mut Context<Event>,
+    ) -> OperationOutput {
+        match operation {
+            Operation::Put { key, value, content_type, ttl_ms } => {
+                let (life, place) = (Life::New(ttl_ms), take(place));
+                let value = Value { value, content_type, life, session: 0, place };
+                OperationOutput::Put { created: self.put(key, value, context) }
+            }
+            Operation::PutEphemeral { key, value, content_type, ttl_ms, session } => {
+                let session = if session == 0 { own } else { session };
+                let (life, place) = (Life::New(ttl_ms), take(place));
+                let value = Value { value, content_type, life, session, place };
+                OperationOutput::Put { created: self.put(key, value, context) }
+            }
+            Operation::Delete { key } => {
+                OperationOutput::Deleted { version: self.remove(&key, context) }
+            }
+            Operation::DeleteRange { range, limit } => {
+                let (deleted, more) = self.remove_range(&range, limit, context);
+                OperationOutput::DeletedMany { deleted, more }
+            }
+            Operation::Get { key } => {
+                OperationOutput::Value(self.keys.get(key.as_slice()).map(|r| r.item(&key, true)))
+            }
+            Operation::List(scan) => {
+                let (items, next) = list::page(&self.keys, &scan, &Visible::ALL);
+                OperationOutput::Page { items, next }
+            }
+            Operation::Add { key, by } => {
+                // The rehearsal has found the same sum.
+                let value = updates::sum(&self.keys, &key, by).unwrap_or_default();
+                self.put_number(key, value, 0, context);
+                OperationOutput::Added { value }
+            }
+        }
+    }
+
+    /// Applies a command. `place` counts the puts of the entry, including those that are not
+    /// executed: see [`snapshot`].
+    pub(crate) fn command(
+        &mut self,
+        command: Command,
+        session: SessionId,
+        place: &mut u32,
+        context: &mut Context<Event>,
+    ) -> Output {
+        let own = *place;
+        *place += snapshot::puts(&command);
+        if let Command::Put { key, condition, .. }
+        | Command::Delete { key, condition }
+        | Command::Add { key, condition, .. }
+        | Command::Touch { key, condition, .. } = &command
+            && *condition != Condition::Always
+        {
+            let version = self.version(key);
+            if !condition.holds(version) {
+                return Output::ConditionFailed { version };
+            }
+        }
+        match command {
+            Command::Put { ephemeral: true, .. } | Command::Create { ephemeral: true, .. }
+                if session == 0 =>
+            {
+                Output::NoSession
+            }
+            Command::Put { key, value, content_type, ttl_ms, ephemeral, .. } => {
+                let session = if ephemeral { session } else { 0 };
+                let life = Life::New(ttl_ms);
+                let value = Value { value, content_type, life, session, place: own };
+                Output::Put { created: self.put(key, value, context) }
+            }
+            Command::Delete { key, .. } => Output::Deleted { version: self.remove(&key, context) },
+            Command::DeletePrefix { prefix, limit } => {
+                let range = KeyRange::of_prefix(prefix);
+                let (deleted, more) = self.remove_range(&range, limit, context);
+                Output::DeletedMany { deleted, more }
+            }
+            Command::Transaction { condition, then, otherwise, max_bytes } => {
+                let succeeded = self.holds(&condition);
+                let mut place = if succeeded { own } else { own + snapshot::puts_of(&then) };
+                let operations = if succeeded { then } else { otherwise };
+                if let Err(output) = self.rehearse(&operations, session, max_bytes, context) {
+                    return output;
+                }
+                let one = |o| self.operate(o, session, &mut place, context);
+                Output::Transaction {
+                    succeeded,
+                    results: operations.into_iter().map(one).collect(),
+                }
+            }
+            Command::Batch(commands) => {
+                let mut place = own;
+                Output::Batch(context.in_part(|context| {
+                    let each = |c| self.command(c, session, &mut place, context);
+                    commands.into_iter().map(each).collect()
+                }))
+            }
+            Command::Guarded { lock, token, command } => {
+                let planted =
+                    planted_here!(context, GuardWithoutToken) && self.locks.contains_key(&lock);
+                if !planted && !self.token_holds(&lock, token) {
+                    return Output::TokenStale {
+                        holders: self.locks.get(&lock).map_or_else(Vec::new, Lock::holders),
+                    };
+                }
+                self.command(*command, session, &mut { own }, context)
+            }
+            Command::Watch { target, values, limit } => {
+                self.watch(session, target, values, limit, context.index())
+            }
+            Command::Subscribe { target, values, limit } => {
+                let output = self.watch(session, target, values, limit, context.index());
+                if let Output::Watching { .. } = output {
+                    self.part(session).resyncs = true;
+                }
+                output
+            }
+            Command::Downgrade { lock, token } => self.downgrade(&lock, session, token, context),
+            Command::Unwatch { watch } => self.unwatch(session, watch),
+            Command::Lock { lock, mode, wait_ms, queue } => {
+                let (old, permits, value) = (true, None, None);
+                let wish =
+                    Wish { mode, wait_ms, queue, old, permits, value, refuse_deadlock: false };
+                self.lock(lock, session, wish, context)
+            }
+            Command::Acquire { lock, mode, wait_ms, queue } => {
+                let (old, permits, value) = (false, None, None);
+                let wish =
+                    Wish { mode, wait_ms, queue, old, permits, value, refuse_deadlock: false };
+                self.lock(lock, session, wish, context)
+            }
+            Command::Claim { lock, mode, wait_ms, queue, permits, value, refuse_deadlock } => {
+                let wish =
+                    Wish { mode, wait_ms, queue, old: false, permits, value, refuse_deadlock };
+                self.lock(lock, session, wish, context)
+            }
+            Command::SetLockValue { lock, token, value } => {
+                self.set_lock_value(&lock, session, (token, value), context)
+            }
+            Command::Unlock { lock, token } => self.unlock(&lock, session, token, context),
+            Command::Revoke { lock, session } => self.revoke(&lock, session, context),
+            Command::Dismiss { lock, session, wait } => self.dismiss(&lock, session, wait, context),
+            Command::DeleteRange { range, limit } => {
+                let (deleted, more) = self.remove_range(&range, limit, context);
+                Output::DeletedMany { deleted, more }
+            }
+            Command::Returning { command, max_bytes } => {
+                self.returning(*command, max_bytes, (session, own), context)
+            }
+            Command::Add { key, by, ttl_ms, .. } => self.add(key, by, ttl_ms, context),
+            Command::Create { prefix, value, content_type, ttl_ms, ephemeral } => {
+                let (life, session) = (Life::New(ttl_ms), if ephemeral { session } else { 0 });
+                let value = Value { value, content_type, life, session, place: own };
+                self.create(&prefix, value, context)
+            }
+            Command::Touch { key, ttl_ms, .. } => self.touch(&key, ttl_ms, context),
+        }
+    }
+}
