@@ -227,7 +227,7 @@ function Top({ theme: now, fresh, onSearch }) {
   return html`
     <header class="top">
       <a class="brand" href=${href(pages()[0]?.id || "overview")}>
-        <img src="/ui/icon.svg" alt="" width="22" height="22" />
+        <img src="ui/icon.svg" alt="" width="22" height="22" />
         <b>Copycat</b>${" "}
         ${mayCluster("read") && html`
           <span class="cluster" title=${state?.cluster.cluster_id || ""}>

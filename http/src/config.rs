@@ -1,6 +1,7 @@
 //! Configuration of the HTTP server, and the error of a time limit that passes in the middle of a
 //! request.
 
+use crate::public::PublicUrl;
 use std::error::Error;
 use std::fmt;
 use std::time::Duration;
@@ -68,6 +69,8 @@ pub struct HttpConfig {
     pub names: Vec<String>,
     /// Sites whose pages may use the API, each as browsers name it: `https://app.example.com`.
     pub allow_origins: Vec<String>,
+    /// The URL at which a proxy offers this server.
+    pub public_url: Option<PublicUrl>,
     /// Certificates with which the server speaks TLS, and nothing else.
     pub tls: Option<copycat_tls::Tls>,
 }
@@ -105,6 +108,7 @@ impl Default for HttpConfig {
             allow_hosts: Vec::new(),
             names: Vec::new(),
             allow_origins: Vec::new(),
+            public_url: None,
             tls: None,
         }
     }

@@ -50,10 +50,15 @@ pub(crate) struct Guard {
 impl Guard {
     /// Creates a guard. An allowed name with a port counts as one of the server's own.
     pub(crate) fn new(local: SocketAddr, config: &HttpConfig) -> Self {
-        let (allowed, mut names): (Vec<_>, Vec<_>) =
+        let (mut allowed, mut names): (Vec<_>, Vec<_>) =
             config.allow_hosts.iter().cloned().partition(|host| bare(host) == host);
         names.extend_from_slice(&config.names);
-        let origins = config.allow_origins.clone();
+        let mut origins = config.allow_origins.clone();
+        if let Some(url) = &config.public_url {
+            allowed.push(url.host.clone());
+            // A proxy may replace `Host`, which then differs from the origin of the dashboard.
+            origins.push(url.origin.clone());
+        }
         Self { local, allowed, names, origins, header_bytes: config.header_bytes }
     }
 

@@ -66,6 +66,7 @@ mod name;
 mod openapi;
 mod params;
 mod problem;
+mod public;
 mod routes;
 mod scan;
 mod serve;
@@ -88,6 +89,7 @@ pub use backend::{
 pub use backend::{ChangeKind, Changes, Follow, KeyChange};
 pub use config::HttpConfig;
 pub use duration::parse_duration;
+pub use public::PublicUrl;
 pub use serve::serve;
 pub use status::{
     Checks, ClusterView, LogView, MemberView, SegmentView, ServerView, SettingsView, SnapshotView,

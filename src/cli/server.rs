@@ -11,7 +11,7 @@ use copycat::Tls;
 use copycat::engine::{MemberType, Setting};
 use copycat::server::{Builder, Durability, Storage};
 use copycat::store::Store;
-use copycat_http::HttpConfig;
+use copycat_http::{HttpConfig, PublicUrl};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -100,6 +100,9 @@ pub(super) struct Tuning {
     /// Site whose pages may use the API from a browser (CORS), such as `https://app.example.com`
     #[arg(long, value_name = "ORIGIN", value_delimiter = ',', value_parser = ports::origin)]
     allow_origin: Vec<String>,
+    /// URL at which a proxy offers the cluster, such as `https://example.com/copycat`
+    #[arg(long, value_name = "URL")]
+    public_url: Option<PublicUrl>,
     /// Longest time that a client may wait for a change; longer waits are shortened to this
     #[arg(long, env = "COPYCAT_LONGEST_WAIT", default_value = "5m", value_parser = longest_wait)]
     longest_wait: Duration,
@@ -236,6 +239,7 @@ impl Tuning {
         let mut limits =
             HttpConfig { allow_hosts, wait: self.longest_wait, ..HttpConfig::default() };
         self.requests.apply(&mut limits);
+        limits.public_url.clone_from(&self.public_url);
         limits.allow_origins.clone_from(&self.allow_origin);
         let server = self
             .cluster

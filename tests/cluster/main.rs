@@ -48,6 +48,7 @@ mod owner;
 mod polls;
 mod program;
 mod prompt;
+mod public_url;
 mod recover;
 mod service;
 mod sessions;

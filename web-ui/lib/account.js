@@ -14,7 +14,7 @@ export function SignInPage() {
     <main class="sign-in">
       <div class="card">
         <h1 class="brand">
-          <img src="/ui/icon.svg" alt="" width="22" height="22" /> Sign in to Copycat
+          <img src="ui/icon.svg" alt="" width="22" height="22" /> Sign in to Copycat
         </h1>
         ${auth.reason && html`<p class="notice" role="status">${auth.reason}</p>`}
         <p>This cluster needs a token. Its administrator can give you one.</p>

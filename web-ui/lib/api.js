@@ -1,5 +1,6 @@
 // The public API and nothing else: calls, errors, names as bytes, and calls as curl commands.
 
+import { ROOT } from "./root.js";
 import { bearer, token } from "./token.js";
 
 /**
@@ -74,7 +75,7 @@ export async function ask(call, { patience = PATIENCE, signal } = {}) {
   let response;
   let text;
   try {
-    response = await fetch(call.path, {
+    response = await fetch(ROOT + call.path, {
       method: call.method || "GET",
       headers: { ...bearer(), ...call.headers },
       body: /** @type {BodyInit | undefined} */ (call.body),
@@ -128,7 +129,7 @@ export function curl(call) {
   const words = ["curl"];
   const method = call.method || "GET";
   if (method !== "GET") words.push("-X", method);
-  words.push(quoted(location.origin + call.path));
+  words.push(quoted(location.origin + ROOT + call.path));
   if (token.secret) words.push("-H", '"Authorization: Bearer $COPYCAT_TOKEN"');
   for (const [name, value] of Object.entries(call.headers || {}))
     words.push("-H", quoted(`${name}: ${value}`));

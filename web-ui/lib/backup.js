@@ -4,9 +4,10 @@ import { Problem } from "./api.js";
 import { html, useState } from "./html.js";
 import { Trouble } from "./parts.js";
 import { isOpen } from "./rights.js";
+import { ROOT } from "./root.js";
 import { bearer } from "./token.js";
 
-const PATH = "/v1/snapshots/latest";
+const PATH = `${ROOT}/v1/snapshots/latest`;
 /** Time in milliseconds for the browser to begin saving the file. */
 const SAVING = 60000;
 

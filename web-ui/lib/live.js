@@ -6,6 +6,7 @@ import { Problem, ask } from "./api.js";
 import { glimpse } from "./auth.js";
 import { isUnsaved } from "./draft.js";
 import { caller, isOpen, mayCluster } from "./rights.js";
+import { ROOT } from "./root.js";
 import { href, route } from "./route.js";
 import { join } from "./share.js";
 import { openStream } from "./stream.js";
@@ -356,7 +357,7 @@ async function polls(mine) {
  */
 export function others() {
   const { cluster, server } = live.state || {};
-  if (!cluster) return [];
+  if (!cluster || ROOT) return [];
   // Behind a proxy that ends TLS, the members do not speak it. The proxy has another port.
   const port = `:${location.port || 443}`;
   const own = cluster.members.find((/** @type {any} */ m) => m.id === server.id);

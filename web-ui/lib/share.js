@@ -5,6 +5,8 @@
 // Web Locks need a secure context, which a plain LAN address is not. A broadcast channel is
 // available everywhere, and reveals a frozen leader as well as a closed one by its silence.
 
+import { ROOT } from "./root.js";
+
 /**
  * Time in milliseconds for a leader to answer a new tab, plus a random delay, so that few tabs take
  * the lead at once.
@@ -32,7 +34,8 @@ const ME = Math.random().toString(36).slice(2).padEnd(12, "0");
  * @param {number | null} [token] the id of the tab's token: only tabs with the same one share
  */
 export function join(tab, token) {
-  const name = `copycat-dashboard-1${token ? `-token-${token}` : ""}`;
+  // Several clusters may share an origin.
+  const name = `copycat-dashboard-1${token ? `-token-${token}` : ""}` + ROOT;
   const channel = typeof BroadcastChannel === "undefined" ? null : new BroadcastChannel(name);
   let leads = false;
   /** @type {ReturnType<typeof setTimeout> | undefined} */

@@ -1,5 +1,6 @@
 // Server-sent events with a token. An EventSource cannot send the header for it.
 
+import { ROOT } from "./root.js";
 import { bearer, token } from "./token.js";
 
 /**
@@ -10,7 +11,7 @@ import { bearer, token } from "./token.js";
 
 /** Opens a stream, whose end is the event `error`. @param {string} path @returns {Stream} */
 export function openStream(path) {
-  if (!token.secret) return new EventSource(path);
+  if (!token.secret) return new EventSource(ROOT + path);
   const [target, stop] = [new EventTarget(), new AbortController()];
   const end = () => stop.signal.aborted || target.dispatchEvent(new Event("error"));
   read(path, target, stop.signal).then(end, end);
@@ -20,7 +21,8 @@ export function openStream(path) {
 /** @param {string} path @param {EventTarget} target @param {AbortSignal} signal */
 async function read(path, target, signal) {
   const headers = { Accept: "text/event-stream", ...bearer() };
-  const response = await fetch(path, { headers, signal, cache: "no-store", redirect: "error" });
+  const url = ROOT + path;
+  const response = await fetch(url, { headers, signal, cache: "no-store", redirect: "error" });
   if (!response.ok || !response.body) return;
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
   let rest = "";

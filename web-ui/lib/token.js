@@ -1,7 +1,9 @@
 // The secret of this tab's token. Session storage keeps it across reloads, and apart from other
 // tabs and other servers.
 
-const NAME = "token";
+import { ROOT } from "./root.js";
+
+const NAME = `token${ROOT}`;
 
 /** Returns the stored secret, or the empty string. */
 export function storedSecret() {

@@ -17,12 +17,17 @@ use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 /// Returns the document as it is sent: for a server with keys and locks, or for one with another
-/// state machine.
-pub(crate) fn text(has_keys: bool) -> &'static str {
+/// state machine. `path` is that of the public URL, or empty.
+pub(crate) fn text(has_keys: bool, path: &str) -> String {
     static KEYS: LazyLock<String> = LazyLock::new(|| format!("{:#}\n", document(true)));
     static MACHINE: LazyLock<String> = LazyLock::new(|| format!("{:#}\n", document(false)));
-    if has_keys { &KEYS } else { &MACHINE }
+    let text = if has_keys { &KEYS } else { &MACHINE };
+    let url = if path.is_empty() { "/" } else { path };
+    text.replacen(SERVER, url, 1)
 }
+
+/// The placeholder for the URL of the server, which is relative to that of the document.
+const SERVER: &str = "{server}";
 
 const ABOUT: &str = "Any server takes any request. A key is 1 to 4096 bytes; its version is the \
                      index of its last change and is never used twice. Durations are text: \
@@ -65,6 +70,7 @@ fn document(has_keys: bool) -> Value {
             "version": env!("CARGO_PKG_VERSION"),
             "license": { "name": "Apache-2.0", "identifier": "Apache-2.0" },
         },
+        "servers": [{ "url": SERVER }],
         "paths": paths,
         // The empty alternative is for a cluster whose tokens are off.
         "security": [{ "token": [] }, {}],

@@ -40,10 +40,12 @@ pub(super) async fn ready(Acting(app): Acting, uri: Uri) -> Result<String, Probl
 }
 
 /// Returns the OpenAPI document.
-pub(super) async fn openapi(
-    Acting(app): Acting,
-) -> ([(HeaderName, &'static str); 1], &'static str) {
-    ([(header::CONTENT_TYPE, "application/json")], (app.openapi)(app.backend.keys().is_some()))
+pub(super) async fn openapi(Acting(app): Acting) -> ([(HeaderName, &'static str); 1], String) {
+    let path = app.config.public_url.as_ref().map_or("", |url| &url.path);
+    (
+        [(header::CONTENT_TYPE, "application/json")],
+        (app.openapi)(app.backend.keys().is_some(), path),
+    )
 }
 
 /// Returns the dashboard to browsers. Other clients get a short introduction with examples, which
@@ -53,7 +55,10 @@ pub(super) async fn home(Acting(app): Acting, headers: HeaderMap) -> Response {
         return page::home(&app, &headers);
     }
     let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or("localhost");
-    let url = format!("{}://{host}", app.config.scheme());
+    let url = match &app.config.public_url {
+        Some(url) => url.to_string(),
+        None => format!("{}://{host}", app.config.scheme()),
+    };
     let (what, keys) = if app.backend.keys().is_some() {
         let keys = format!(
             "curl -X PUT {url}/v1/kv/hello -d world\n  \

@@ -100,8 +100,8 @@ pub(crate) struct App {
     pub(crate) history: Arc<History>,
     slow: Arc<Slow>,
     budget: Arc<Budget>,
-    /// Returns the OpenAPI document of a server with or without keys and locks.
-    openapi: fn(bool) -> &'static str,
+    /// Returns the OpenAPI document of a server with or without keys and locks, below a path.
+    openapi: fn(bool, &str) -> String,
 }
 
 impl App {
@@ -156,7 +156,7 @@ impl Api {
         config: HttpConfig,
         local: SocketAddr,
         budget: Arc<Budget>,
-        openapi: fn(bool) -> &'static str,
+        openapi: fn(bool, &str) -> String,
     ) -> Self {
         let guard = Arc::new(Guard::new(local, &config));
         let served_by = backend.id().into();

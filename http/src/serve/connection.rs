@@ -83,18 +83,24 @@ impl Connection<'_> {
         let (watched, origins) = (self.watched, &self.config.allow_origins);
         watched.unread.store(false, Ordering::Relaxed);
         watched.owed.begin();
-        let request = request.map(|inner| match inner.is_end_stream() {
+        let mut request = request.map(|inner| match inner.is_end_stream() {
             true => Body::empty(),
             false => Body::new(TimedBody { inner, watched: watched.clone(), ended: false }),
         });
         let origin = cors::allowed(origins, request.headers()).cloned();
-        let mut response = match origin.as_ref().and_then(|_| cors::preflight(&request)) {
-            Some(permission) => {
+        let public = self.config.public_url.as_ref();
+        let redirect = public.and_then(|url| url.strip(request.uri_mut()));
+        let permission = origin.as_ref().and_then(|_| cors::preflight(&request));
+        let mut response = match permission.or(redirect) {
+            Some(response) => {
                 drop(request);
-                permission
+                response
             }
             None => self.api.handle(request, &watched.share, &watched.arrival, &self.visitor).await,
         };
+        if let Some(url) = public {
+            url.prefix(response.headers_mut());
+        }
         if !origins.is_empty() {
             cors::grant(response.headers_mut(), origin);
         }

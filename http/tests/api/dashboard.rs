@@ -40,13 +40,14 @@ fn page_runs_only_its_own_files() {
     let scripts: Vec<_> = text.match_indices("<script").collect();
     assert_eq!(
         scripts.len(),
-        text.matches("<script type=\"module\" src=\"/ui/").count(),
+        text.matches("<script type=\"module\" src=\"ui/").count(),
         "nothing inline"
     );
+    assert!(!text.contains("=\"/"), "addresses are relative, for --public-url");
     // Every file that the page refers to exists.
-    for (at, _) in text.match_indices("\"/ui/") {
+    for (at, _) in text.match_indices("\"ui/") {
         let path = text[at + 1..].split('"').next().expect("a path");
-        let file = server.get(path);
+        let file = server.get(&format!("/{path}"));
         assert_eq!(file.status, 200, "{path}");
         assert_eq!(file.header("x-content-type-options"), Some("nosniff"), "{path}");
     }
