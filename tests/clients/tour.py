@@ -4,7 +4,7 @@ import os
 from io import BytesIO
 
 from copycat import Client, models
-from copycat.api.keys import list_keys, poll_changes, put_key
+from copycat.api.keys import get_key, list_keys, poll_changes, put_key
 from copycat.api.locks import acquire, release
 from copycat.api.sessions import poll_events, register, watch
 from copycat.types import File
@@ -24,6 +24,9 @@ assert isinstance(written, models.Written)
 assert isinstance(release.sync("py", client=client, session=begun.session), models.Released)
 stale = put_key.sync("py/a", client=client, body=File(BytesIO()), lock="py", token=held.token)
 assert isinstance(stale, models.Problem) and stale.code == "lock_token_stale"
+
+read = get_key.sync("py/a", client=client)
+assert isinstance(read, File) and read.payload.read() == b"one"
 
 page = list_keys.sync(client=client, prefix="py/")
 assert isinstance(page, models.Page) and isinstance(page.items[0], models.Key)

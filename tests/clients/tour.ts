@@ -6,10 +6,10 @@ import type { paths } from "./api.js";
 
 const api = createClient<paths>({ baseUrl: process.env.COPYCAT });
 
-/** Returns the JSON of an answer. A value or a stream would be text. */
-async function json<T>(call: Promise<{ data?: T | string; error?: unknown }>): Promise<T> {
+/** Returns the JSON of an answer. */
+async function json<T>(call: Promise<{ data?: T; error?: unknown }>): Promise<T> {
   const { data, error } = await call;
-  assert.ok(data !== undefined && typeof data !== "string", JSON.stringify(error));
+  assert.ok(data !== undefined, JSON.stringify(error));
   return data;
 }
 
@@ -27,8 +27,8 @@ const { version } = await json(put());
 await json(api.DELETE("/v1/locks/{name}", { params: lock }));
 assert.equal((await put()).error?.code, "lock_token_stale");
 
-const read = api.GET("/v1/kv/{key}", { params: { path: { key }, query: { meta: "true" } } });
-assert.equal((await json(read)).version, version);
+const read = api.GET("/v1/kv/{key}", { params: { path: { key } }, parseAs: "text" });
+assert.equal((await read).data, "one");
 
 const page = await json(api.GET("/v1/kv", { params: { query: { prefix } } }));
 assert.ok("items" in page && "key" in page.items[0] && page.items[0].value === "one");

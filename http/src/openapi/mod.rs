@@ -13,7 +13,7 @@ use crate::routes::observe::{TRACE, takes_trace};
 use copycat_protocol::Code;
 use operations::Operation;
 use serde_json::{Map, Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
 /// Returns the document as it is sent: for a server with keys and locks, or for one with another
@@ -40,7 +40,9 @@ const ABOUT: &str = "Any server takes any request. A key is 1 to 4096 bytes; its
                      answer. One that is sent again with the same `Copycat-Sequence`, or the same \
                      `Idempotency-Key`, is carried out once, and gets the first answer again. A \
                      request with the header `Request-Id` gets it back. A HEAD request is answered \
-                     as a GET without its body.";
+                     as a GET without its body. A value may have any media type in place of \
+                     `application/octet-stream`. Further types of an answer, which a parameter or \
+                     `Accept` selects, are in its `x-alternatives`.";
 
 const ABOUT_MACHINE: &str = "This server runs a state machine of its program's own: its commands \
                              and queries are JSON as serde has their types. Any server takes any \
@@ -58,6 +60,8 @@ fn document(has_keys: bool) -> Value {
         let path = paths.entry(operation.path).or_insert_with(|| json!({}));
         path[operation.method] = described(&operation);
     }
+    let tags: BTreeSet<_> = operations::all(has_keys).iter().map(|one| tag(one.path)).collect();
+    let tags: Vec<_> = tags.iter().map(|name| json!({ "name": name })).collect();
     let mut schemas = Map::new();
     let paths = Value::Object(paths);
     refer(&paths, &shapes::all(has_keys), &mut schemas);
@@ -71,6 +75,7 @@ fn document(has_keys: bool) -> Value {
             "license": { "name": "Apache-2.0", "identifier": "Apache-2.0" },
         },
         "servers": [{ "url": SERVER }],
+        "tags": tags,
         "paths": paths,
         // The empty alternative is for a cluster whose tokens are off.
         "security": [{ "token": [] }, {}],
@@ -138,11 +143,6 @@ fn described(operation: &Operation) -> Value {
     if let Some((media, schema)) = &operation.body {
         described["requestBody"] =
             json!({ "required": !operation.bare, "content": { *media: { "schema": schema } } });
-        // Any type is accepted, but generated clients need one with a name.
-        if *media == operations::ANY {
-            described["requestBody"]["content"]["application/octet-stream"] =
-                json!({ "schema": schema });
-        }
     }
     described["responses"] = answers(operation);
     described
@@ -151,14 +151,16 @@ fn described(operation: &Operation) -> Value {
 fn answers(operation: &Operation) -> Value {
     let (mut answers, is_api) = (BTreeMap::new(), operation.path.starts_with("/v1"));
     for (status, description, content) in &operation.answers {
-        let content: Map<String, Value> = content
-            .iter()
-            .map(|(media, schema)| (media.to_string(), json!({ "schema": schema })))
-            .collect();
+        let mut types =
+            content.iter().map(|(media, schema)| (media.to_string(), json!({ "schema": schema })));
         let headers = parameters::headers_of(*status, operation.stamped, is_api);
         let mut answer = json!({ "description": description, "headers": headers });
-        if !content.is_empty() {
-            answer["content"] = content.into();
+        if let Some((media, first)) = types.next() {
+            answer["content"] = json!({ media: first });
+        }
+        // Generators make one function of an operation, and would type it as a union with text.
+        if content.len() > 1 {
+            answer["x-alternatives"] = Value::Object(types.collect());
         }
         answers.insert(*status, answer);
     }

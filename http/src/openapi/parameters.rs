@@ -7,12 +7,12 @@ fn text() -> Value {
 }
 
 fn number() -> Value {
-    json!({ "type": "integer", "format": "uint64", "minimum": 0, "maximum": u64::MAX })
+    json!({ "type": "integer", "format": "uint64", "minimum": 0 })
 }
 
 /// Returns the schema of numbers that start at 1: those of sessions and their commands.
 fn from_one() -> Value {
-    json!({ "type": "integer", "format": "uint64", "minimum": 1, "maximum": u64::MAX })
+    json!({ "type": "integer", "format": "uint64", "minimum": 1 })
 }
 
 fn between(least: u64, most: u64) -> Value {

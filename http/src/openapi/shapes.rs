@@ -125,7 +125,6 @@ fn unsigned(schema: &mut Value) {
             let is_long = map.get("format").is_some_and(|format| format == "int64");
             if is_long && map.contains_key("minimum") {
                 map.insert("format".into(), "uint64".into());
-                map.entry("maximum").or_insert_with(|| u64::MAX.into());
             }
             map.values_mut().for_each(unsigned);
         }

@@ -6,14 +6,26 @@ use crate::schema::fault;
 use serde_json::Value;
 use std::sync::OnceLock;
 
-/// Returns the document as a server sends it.
+fn values(object: &mut Value) -> impl Iterator<Item = &mut Value> {
+    object.as_object_mut().expect("an object").values_mut()
+}
+
+/// Returns the document of a server, with the alternative types of answers among their content.
 pub(crate) fn document() -> &'static Value {
     static DOCUMENT: OnceLock<Value> = OnceLock::new();
     DOCUMENT.get_or_init(|| {
         let server = server();
         let mut client = Client::connect(&server);
         client.send(&request("GET", "/openapi.json", &[], b""));
-        client.answer("GET").json()
+        let mut document = client.answer("GET").json();
+        let operations = values(&mut document["paths"]).flat_map(values);
+        for answer in operations.flat_map(|operation| values(&mut operation["responses"])) {
+            assert!(answer["content"].as_object().is_none_or(|types| types.len() == 1), "{answer}");
+            for (media, body) in answer["x-alternatives"].as_object().cloned().unwrap_or_default() {
+                answer["content"][media] = body;
+            }
+        }
+        document
     })
 }
 
@@ -85,7 +97,8 @@ pub(crate) fn is_documented(method: &str, path: &str, response: &Response) {
     let bare = kind.split(';').next().expect("a type");
     let content = &answer["content"];
     // Every error has a problem document.
-    let told = content.get(bare).or_else(|| content.get("*/*").filter(|_| response.status < 300));
+    let value = content.get("application/octet-stream").filter(|_| response.status < 300);
+    let told = content.get(bare).or(value);
     let told = told
         .unwrap_or_else(|| panic!("{method} {path}: {status} with {kind} is not in the document"));
     if path.starts_with("/v1/") {
@@ -324,10 +337,6 @@ fn document_is_usable_by_tools() {
     // Generated clients need a type with a name to send a value.
     let body = &document()["paths"]["/v1/kv/{key}"]["put"]["requestBody"]["content"];
     assert!(body["application/octet-stream"].is_object(), "{body}");
-    // A float would be one too large.
-    let text = String::from_utf8_lossy(&answer.body).into_owned();
-    assert!(
-        text.contains("18446744073709551615") && !text.contains("18446744073709552"),
-        "a bound is not exact"
-    );
+    assert!(!String::from_utf8_lossy(&answer.body).contains("1844674407"), "JavaScript rounds it");
+    assert_eq!(document()["servers"][0]["url"], "/");
 }

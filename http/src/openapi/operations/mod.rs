@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 const JSON: &str = "application/json";
 const TEXT: &str = "text/plain";
 const HTML: &str = "text/html";
-pub(super) const ANY: &str = "*/*";
+pub(super) const ANY: &str = "application/octet-stream";
 const LINES: &str = "application/x-ndjson";
 
 const STREAM: &str = "text/event-stream";
