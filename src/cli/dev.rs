@@ -133,6 +133,9 @@ impl Dev {
         }
         let stoppers = servers.iter().map(Server::stopper).collect();
         signals::serve(stoppers, reload.on_hangup())?;
+        if let Some(Place { http, peer, .. }) = places.first() {
+            self.ports.warn(&http.to_string(), &peer.to_string(), None);
+        }
         let (scheme, curl) = match self.ports.files()? {
             Some(files) => ("https", format!("curl --cacert {}", files.ca.display())),
             None => ("http", "curl".into()),

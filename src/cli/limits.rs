@@ -107,7 +107,7 @@ pub(super) fn raise_open_files() {
     {
         let most =
             limit.current.map_or_else(|| "any number of".to_string(), |most| most.to_string());
-        tracing::warn!("cannot raise the limit of open files above {most}: {e}");
+        tracing::warn!("cannot raise the limit of open files above {most}: {e}; set ulimit -n");
     }
 }
 

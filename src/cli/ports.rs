@@ -68,6 +68,21 @@ impl Ports {
                 if self.tls_require_client { Tls::server_requiring_clients } else { Tls::server };
             return load(files).map(Some).map_err(wrong);
         }
+        self.risks(http, peer, client).map(|_| None)
+    }
+
+    /// Warns of the ports that are open without TLS.
+    pub(super) fn warn(&self, http: &str, peer: &str, client: Option<&str>) {
+        if matches!(self.files(), Ok(None))
+            && let Ok(risks) = self.risks(http, peer, client)
+            && !risks.is_empty()
+        {
+            tracing::warn!("there is no TLS: {}; give --tls DIR", risks.join("; "));
+        }
+    }
+
+    /// Returns the risks of these addresses without TLS. Fails if a risk was not accepted.
+    fn risks(&self, http: &str, peer: &str, client: Option<&str>) -> Result<Vec<String>, Failure> {
         let overheard = "the network can read and change all requests and tokens";
         let taken = "anybody who reaches it can act as a member, and read and change all data";
         let mut risks = Vec::new();
@@ -88,10 +103,7 @@ impl Ports {
             }
             risks.push(format!("at {flag} {address}, {risk}"));
         }
-        if !risks.is_empty() {
-            tracing::warn!("there is no TLS: {}", risks.join("; "));
-        }
-        Ok(None)
+        Ok(risks)
     }
 }
 

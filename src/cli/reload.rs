@@ -47,7 +47,9 @@ impl Reload {
                  next start: {}",
                 waiting.join(", ")
             ),
-            Err(failure) => tracing::warn!("SIGHUP: nothing was changed: {}", failure.text),
+            Err(failure) => {
+                tracing::warn!("SIGHUP: nothing was changed: {}; correct that", failure.text)
+            }
         }
     }
 

@@ -315,6 +315,7 @@ impl Server {
             None => server.join(self.join)?,
         };
         signals::serve(vec![server.stopper()], reload.on_hangup())?;
+        self.ports.warn(&self.http, &self.peer, self.client.as_deref());
         self.tuning.tokens.enable(&server);
         service::attend(&server);
         Ok(server.wait()?)

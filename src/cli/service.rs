@@ -45,7 +45,10 @@ fn watch_over(probe: &Probe) {
         if probe.responds(interval) {
             tell(&[NotifyState::Watchdog]);
         } else if !probe.has_ended() {
-            tracing::warn!("this server has not responded for {} ms", interval.as_millis());
+            tracing::warn!(
+                "this server has not responded for {} ms: check its load",
+                interval.as_millis()
+            );
         }
         thread::sleep(interval);
     }

@@ -204,13 +204,15 @@ impl Link {
         let uploads = uploading.clone();
         let tasks = vec![
             task::spawn(async move {
-                let why = read(reader, &sender, &uploads, SILENCE).await;
-                tracing::debug!("the connection to server {server} ended: {why:?}");
+                if let Err(why) = read(reader, &sender, &uploads, SILENCE).await {
+                    tracing::debug!("the connection to server {server} ended: {why}");
+                }
                 sender.close();
             }),
             task::spawn(async move {
-                let why = write(writer, &frames, &uploading).await;
-                tracing::debug!("the connection to server {server} ended: {why:?}");
+                if let Err(why) = write(writer, &frames, &uploading).await {
+                    tracing::debug!("the connection to server {server} ended: {why}");
+                }
                 ended.close();
             }),
         ];

@@ -117,6 +117,19 @@ pub(super) struct Kept {
     pub(super) stamp: Option<Stamp>,
 }
 
+/// Warns if other users may read the directory.
+pub(super) fn look_at_rights(settings: &Settings, storage: &Storage<AnyDisk>) {
+    if let AnyDisk::File(disk) = storage.disk()
+        && let Some(mode) = disk.others_may()
+    {
+        let (id, place) = (settings.id, place(settings));
+        tracing::warn!(
+            "server {id}: others than its owner may look into {place} ({mode:04o}), where all keys \
+             and values are: chmod -R go= {place}"
+        );
+    }
+}
+
 /// Opens the disk and the storage on it.
 pub(super) fn open(settings: &Settings, traces: &mut Traces) -> Result<Kept, ServerError> {
     let disk = match &settings.storage {
@@ -132,17 +145,9 @@ pub(super) fn open(settings: &Settings, traces: &mut Traces) -> Result<Kept, Ser
             if traces.filled && traces.used {
                 tracing::warn!(
                     "server {}: {} holds nothing but LOCK: the files of an earlier start are gone \
-                     (is the right disk mounted?); this server begins anew",
+                     (is the right disk mounted?); this server begins anew: if that is wrong, \
+                     stop it",
                     settings.id,
-                    place(settings)
-                );
-            }
-            if let Some(mode) = disk.others_may() {
-                tracing::warn!(
-                    "server {}: others than its owner may look into {} ({mode:04o}), where all \
-                     keys and values are: chmod -R go= {}",
-                    settings.id,
-                    place(settings),
                     place(settings)
                 );
             }
@@ -164,7 +169,8 @@ fn look_at_small_files(settings: &Settings, storage: &Storage<AnyDisk>) -> Resul
     let (id, place) = (settings.id, place(settings));
     if let Some(name) = storage.opened().meta_lost {
         tracing::warn!(
-            "server {id}: {place}: {name} was missing or damaged; it is made anew from its copy"
+            "server {id}: {place}: {name} was missing or damaged; it is made anew from its copy; \
+             check the disk"
         );
     }
     let missing = storage.configuration().is_empty()
@@ -175,9 +181,13 @@ fn look_at_small_files(settings: &Settings, storage: &Storage<AnyDisk>) -> Resul
         return Ok(());
     };
     if storage.last_index() > 0 {
-        tracing::warn!("server {id}: {place}: {damage}; it is made anew from the log");
+        tracing::warn!(
+            "server {id}: {place}: {damage}; it is made anew from the log; check the disk"
+        );
     } else if !settings.join.is_empty() {
-        tracing::warn!("server {id}: {place}: {damage}; the members of --join are asked for it");
+        tracing::warn!(
+            "server {id}: {place}: {damage}; the members of --join are asked for it; check the disk"
+        );
     } else if storage.meta().cluster != 0 {
         return Err(ServerError::new(format!(
             "{place}: {damage}, and without a log only other members know it: start the server \
@@ -250,7 +260,7 @@ fn look_for_older_log(
     }
     tracing::warn!(
         "server {id}: {place}: {what}; it counts for nothing until it has all of the log again \
-         from its leader"
+         from its leader; wait for that"
     );
     meta.lost = true;
     Ok(())
@@ -341,7 +351,7 @@ fn repair(
     }
     tracing::warn!(
         "server {id}: {directory}: {damage}; asking the peers whether they go on without this \
-         server"
+         server: make sure that they run"
     );
     let begun = Instant::now();
     while !has_leader(&me, cluster, &*settings.transport, &peers) {
@@ -357,7 +367,7 @@ fn repair(
     let (storage, _) = opened.map_err(|e| ServerError::new(format!("{directory}: {e}")))?;
     tracing::warn!(
         "server {id}: {directory}: what was here is set aside until the log is back, which comes \
-         from the peers; {}",
+         from the peers; {}; check the disk",
         if damage.is_missing() {
             "nothing was deleted"
         } else {

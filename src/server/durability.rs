@@ -17,6 +17,16 @@ pub enum Durability {
     Never,
 }
 
+impl std::fmt::Display for Durability {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Always => f.write_str("always"),
+            Self::Interval(time) => write!(f, "interval={}ms", time.as_millis()),
+            Self::Never => f.write_str("never"),
+        }
+    }
+}
+
 impl Durability {
     fn number(self) -> u8 {
         match self {
@@ -66,13 +76,13 @@ pub(super) fn after_power_loss(meta: &mut Meta, alone: bool, last_index: u64) ->
     if alone {
         return format!(
             "{why}; there is no other server to ask: it goes on with what it has, through entry \
-             {last_index}"
+             {last_index}; check your latest writes"
         );
     }
     meta.lost = true;
     format!(
         "{why}: it counts as one that lost its log, and is not ready, until it has caught up with \
-         a leader"
+         a leader; wait for that"
     )
 }
 

@@ -71,7 +71,9 @@ fn run(
         if feeds.has_ended() {
             return;
         }
-        tracing::warn!("server {server}: listeners were too slow: some events were lost");
+        tracing::warn!(
+            "server {server}: listeners were too slow: some events were lost; shorten them"
+        );
         events = feeds.listen();
     }
 }

@@ -154,13 +154,16 @@ fn introduce(settings: &Settings, me: &Me, http: Option<SocketAddr>, storage: &S
     });
     let client = settings.client.as_deref().unwrap_or(peer);
     tracing::info!(
-        "copycat {}, server {}, {cluster}: data in {} through entry {last}{http}, peers at \
-         {peer}{}, native clients at {client}",
+        "copycat {} (commit {}), server {}, {cluster}: data in {} through entry {last}{http}, \
+         peers at {peer}{}, native clients at {client}, durability {}",
         env!("CARGO_PKG_VERSION"),
+        option_env!("COPYCAT_COMMIT").unwrap_or("unknown"),
         settings.id,
         place(settings),
-        others(peer, &me.peer)
+        others(peer, &me.peer),
+        settings.durability
     );
+    disks::look_at_rights(settings, storage);
 }
 
 /// Makes sure that the storage knows the cluster. What it knows takes precedence over the start
@@ -216,7 +219,7 @@ fn fit_segments(
     {
         tracing::warn!(
             "server {}: new log files have {} bytes, not the {asked} of --segment-size: an entry \
-             may have {largest} bytes",
+             may have {largest} bytes; raise --segment-size",
             settings.id,
             storage.options().segment_size
         );
@@ -279,7 +282,8 @@ fn engine(
     if !initial.members.is_empty() && !engine.configuration().same_members(initial) {
         tracing::warn!(
             "server {}: {} knows other members or addresses than --bootstrap lists: the members \
-             that it knows are in force, and it looks for them at both addresses",
+             that it knows are in force, and it looks for them at both addresses; correct the list \
+             if the change is intended",
             settings.id,
             place(settings)
         );

@@ -165,7 +165,9 @@ impl Tls {
         match &adopted {
             Ok(true) => tracing::info!("TLS: the files have changed, and are in force now"),
             Err(e) if demands.failed.as_ref() != Some(e) => {
-                tracing::warn!("TLS: the earlier certificates and CAs stay in force: {e}");
+                tracing::warn!(
+                    "TLS: the earlier certificates and CAs stay in force: {e}; correct the files"
+                );
             }
             _ => {}
         }

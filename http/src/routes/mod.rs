@@ -408,7 +408,8 @@ fn within(share: &Share, response: Response, command: bool) -> Response {
 }
 
 fn panicked(command: bool, id: &HeaderValue) -> Response {
-    tracing::error!("the handler of request {id:?} panicked");
+    let id = id.to_str().unwrap_or_default();
+    tracing::error!("the handler of request {id} panicked; please report it");
     let failure = crate::backend::Refusal::Internal;
     let problem =
         if command { Problem::of_command(failure, false) } else { Problem::of_query(failure) };

@@ -57,7 +57,7 @@ pub(super) async fn latest(Acting(app): Acting, request: Request) -> Result<Resp
         let _held = &place;
         piece
             .map(Bytes::from)
-            .map_err(|failure| io::Error::other(format!("the backup broke off: {failure:?}")))
+            .map_err(|failure| io::Error::other(format!("the backup broke off: {failure}")))
     });
     let mut response = Response::new(Body::from_stream(pieces));
     let headers = response.headers_mut();

@@ -127,7 +127,7 @@ async fn next(listener: &TcpListener, stop: &Receiver<()>) -> Option<(TcpStream,
             Err(e) if is_the_clients(&e) => debug!("a client gave up before it was accepted: {e}"),
             Err(e) => {
                 if !said {
-                    warn!("cannot accept connections: {e}; trying again");
+                    warn!("cannot accept connections: {e}; trying again: check ulimit -n");
                     said = true;
                 }
                 unless(stop, task::sleep(wait)).await?;

@@ -63,7 +63,10 @@ impl ServerBackend {
         // A server that is cut off must still be able to save what it has.
         if let Err(why) = self.catch_up(CATCH_UP.min(timeout / 4)).await {
             let id = self.port.id();
-            tracing::warn!("server {id}: the requested snapshot may lack the latest writes: {why}");
+            tracing::warn!(
+                "server {id}: the requested snapshot may lack the latest writes: {why}; take \
+                 another when there is a leader"
+            );
         }
         let timeout = timeout.saturating_sub(begun.elapsed());
         let taken = self

@@ -30,7 +30,10 @@ impl Driver {
         let disk = self.engine.storage().disk();
         let aside = format!("{}.damaged", corrupt.file);
         if let Err(e) = disk.rename(&corrupt.file, &aside).and_then(|()| disk.sync_dir()) {
-            warn!("server {}: {} could not be set aside: {e}", self.id, corrupt.file);
+            warn!(
+                "server {}: {} could not be set aside: {e}; check the disk",
+                self.id, corrupt.file
+            );
         }
     }
 
@@ -83,7 +86,11 @@ impl Driver {
     pub(super) fn leave(&mut self, now: Now, how: &str) {
         if self.state.shutting_down.is_none() {
             self.desk.close();
-            warn!("server {}: {how} it was removed from the cluster: it stops", self.id);
+            warn!(
+                "server {}: {how} it was removed from the cluster: it stops; to take it back, \
+                 start it with an empty directory and --join",
+                self.id
+            );
             self.state.shutting_down = Some(now.monotonic + self.engine.election_timeout() * 2);
         }
     }

@@ -5,6 +5,7 @@
 //! pending writes to the flusher, and routes the outputs: messages to peers, and replies to
 //! callers. It never waits for a disk, a peer or a client.
 
+mod advice;
 mod ending;
 mod inspect;
 mod monitoring;
@@ -508,7 +509,7 @@ impl Driver {
                     "the file of the configuration cannot be written ({why}); it goes on, and \
                      tries again"
                 );
-                warn!("server {id}: {text}");
+                advice::warn(id, &text);
                 self.feeds.note(id, storage.meta().term, &EngineEvent::Trouble { text });
                 Some(due)
             }
@@ -548,7 +549,7 @@ impl Driver {
                 Output::Refused { peer, identity, .. } => {
                     warn!(
                         "server {}: a message of server {peer} is refused: its directory has \
-                         identity {identity:016x}",
+                         identity {identity:016x}; remove that member, and let it join again",
                         self.id
                     );
                 }
@@ -585,14 +586,10 @@ impl Driver {
                 self.waiters.wake_all();
             }
             EngineEvent::NotTaken { peer, why } => {
-                warn!(
-                    "server {}: a message of server {peer} was not taken: {why}: if that server \
-                     runs on an older copy of its directory, stop it and keep this one's",
-                    self.id
-                );
+                advice::warn(self.id, &format!("a message of server {peer} was not taken: {why}"));
             }
             EngineEvent::Room { member, is_full } => self.note_room(*member, *is_full),
-            EngineEvent::Trouble { text } => warn!("server {}: {text}", self.id),
+            EngineEvent::Trouble { text } => advice::warn(self.id, text),
             EngineEvent::Removed { index } => {
                 self.leave(now, &format!("by configuration {index}"));
             }

@@ -100,7 +100,10 @@ pub(crate) fn join(
                 Err(e) => format!("cannot reach {address}: {e}"),
             };
             if why != said {
-                warn!("server {}: {why}; trying again", me.id);
+                warn!(
+                    "server {}: {why}; trying again: check --join, and that a majority runs",
+                    me.id
+                );
                 said = why;
             }
         }

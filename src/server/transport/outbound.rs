@@ -272,7 +272,10 @@ impl Link {
         way.refused = None;
         if way.trouble.is_told_now(why, clock::monotonic()) {
             let (me, id, at) = (self.door.me.id, self.id, &way.address);
-            warn!("server {me}: cannot reach server {id} at {at}: {why}; it tries again");
+            warn!(
+                "server {me}: cannot reach server {id} at {at}: {why}; it tries again: start that \
+                 server, or check the network"
+            );
         }
         self.door.unreached.note(self.id, &way.address, why.to_string());
     }

@@ -151,6 +151,8 @@ fn server_refuses_to_start_with_open_ports_or_unusable_certificates() {
     }
     let server = Process::start(certs.join("log"), &words(&format!("{line} {all}")));
     wait_for("the server", || is_ready(http).then_some(()));
+    wait_for("a warning", || server.output().find("there is no TLS: "));
+    assert!(server.output().lines().next().unwrap().ends_with("durability always"));
     assert_eq!(server.output().matches("there is no TLS: ").count(), 1);
     fails(&format!("get a --endpoint {http} --tls {here}"), 1, "does not speak TLS");
 }

@@ -1,0 +1,38 @@
+//! Advice for operators, which the log adds to the warnings of the engine.
+
+/// A part of a warning, and the advice for it. The first match counts.
+const ADVICE: [(&str, &str); 7] = [
+    (
+        "committed here",
+        "if that server runs on an older copy of its directory, stop it and keep this one's",
+    ),
+    ("is not a voter", "this passes after a change of members; if not, see copycat status"),
+    ("server leads", "look for a server that runs on a copy of a directory, and stop it"),
+    ("unacknowledged", "let its client acknowledge them, or raise the setting session-events"),
+    ("had acknowledged", "wait for that, and never put back a copy of a directory"),
+    ("a message of server", "check the release of that server, and who can reach the peer port"),
+    ("is refused", "check that all servers run the same release, and this server's disk"),
+];
+
+/// Logs a warning of the engine with advice. Those without a row are failures of the storage.
+pub(super) fn warn(server: u64, text: &str) {
+    tracing::warn!("server {server}: {text}; {}", advice(text));
+}
+
+fn advice(text: &str) -> &'static str {
+    let found = ADVICE.iter().find(|(part, _)| text.contains(part));
+    found.map_or("check the disk and its free space", |(_, advice)| advice)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_conflict_with_committed_entries_is_blamed_on_an_older_copy() {
+        let reasons = include_str!("../../engine/consensus/judging.rs").split("Err(\"").skip(1);
+        let blames = |why: &&str| advice(why).contains("older copy");
+        let blamed: Vec<_> = reasons.filter_map(|at| at.split('"').next()).filter(blames).collect();
+        assert_eq!(blamed, ["it would replace entries that are committed here"]);
+    }
+}
