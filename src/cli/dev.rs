@@ -103,6 +103,7 @@ impl Dev {
     }
 
     pub(super) fn run(self) -> Result<(), Failure> {
+        let hangups = signals::Hangups::defer()?;
         self.logs.start()?;
         limits::raise_open_files();
         let kept = Kept::read(&self.data)?;
@@ -132,7 +133,7 @@ impl Dev {
             servers.push(self.tuning.apply(server).bootstrap(members.clone())?);
         }
         let stoppers = servers.iter().map(Server::stopper).collect();
-        signals::serve(stoppers, reload.on_hangup())?;
+        signals::serve(hangups, stoppers, reload.on_hangup())?;
         if let Some(Place { http, peer, .. }) = places.first() {
             self.ports.warn(&http.to_string(), &peer.to_string(), None);
         }

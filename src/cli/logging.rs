@@ -1,5 +1,6 @@
 //! The log of a server: lines on standard error or in a file, for people or for programs.
 
+use super::repeats::{self, Repeats};
 use super::{Failure, out};
 use clap::{Args, ValueEnum};
 use serde_json::{Map, Value};
@@ -23,6 +24,8 @@ use tracing_subscriber::util::SubscriberInitExt;
 static FILE: Mutex<Option<File>> = Mutex::new(None);
 /// The lowest level that is logged. It can change while a server runs.
 static LEVEL: OnceLock<reload::Handle<LevelFilter, Registry>> = OnceLock::new();
+/// The format of the log, once it has started.
+static FORM: OnceLock<Form> = OnceLock::new();
 
 /// The log options of `server` and `dev`.
 #[derive(Args)]
@@ -92,7 +95,7 @@ impl Logs {
             .with_target(false)
             .with_ansi(has_colours);
         let (filter, level) = reload::Layer::new(self.filter());
-        let registry = tracing_subscriber::registry().with(filter);
+        let registry = tracing_subscriber::registry().with(filter).with(Repeats);
         // A second call in the same process has no effect.
         let begun = match self.log_format {
             Form::Text => registry.with(lines).try_init(),
@@ -100,6 +103,7 @@ impl Logs {
         };
         if begun.is_ok() {
             let _ = LEVEL.set(level);
+            let _ = FORM.set(self.log_format);
         }
         Ok(())
     }
@@ -127,6 +131,19 @@ impl Logs {
         *FILE.lock().unwrap_or_else(PoisonError::into_inner) = file;
         Ok(())
     }
+}
+
+/// Ends the log with the reason for which a server has ended, if a line of text on standard error
+/// is not part of it. Returns the result that is left to report there.
+pub(super) fn end(result: Result<(), Failure>) -> Result<(), Failure> {
+    repeats::flush();
+    let Err(failure) = result else { return result };
+    let has_file = FILE.lock().unwrap_or_else(PoisonError::into_inner).is_some();
+    if !has_file && FORM.get() != Some(&Form::Json) {
+        return Err(failure);
+    }
+    tracing::error!("{}", failure.text);
+    Err(if has_file { failure } else { Failure::with_code("", failure.code) })
 }
 
 /// The destination of the log. Errors are ignored, because a server must not end when its log

@@ -31,6 +31,7 @@ mod out;
 mod ports;
 mod recover;
 mod reload;
+mod repeats;
 mod semaphore;
 mod server;
 mod service;
@@ -275,8 +276,8 @@ pub(crate) fn run() -> ExitCode {
         }
     };
     let result = match cli.command {
-        Command::Dev(c) => c.run(),
-        Command::Server(c) => c.run(),
+        Command::Dev(c) => logging::end(c.run()),
+        Command::Server(c) => logging::end(c.run()),
         Command::Get(c) => c.run(),
         Command::Put(c) => c.run(),
         Command::Delete(c) => c.run(),

@@ -1,7 +1,7 @@
 //! SIGHUP: applies what a server can change while it runs, and names what has to wait.
 
 use super::config::{self, Setting};
-use super::{Cli, Command, Failure};
+use super::{Cli, Command, Failure, repeats};
 use clap::FromArgMatches;
 use copycat::Tls;
 
@@ -48,13 +48,15 @@ impl Reload {
                 waiting.join(", ")
             ),
             Err(failure) => {
-                tracing::warn!("SIGHUP: nothing was changed: {}; correct that", failure.text)
+                tracing::warn!("SIGHUP: nothing was changed: {}; correct that", failure.text);
             }
         }
     }
 
     /// Applies what can be applied, and returns the names of the other options that have changed.
     fn again(&mut self) -> Result<Vec<String>, Failure> {
+        // The operator waits for the result, even if it is the same as before.
+        repeats::flush();
         self.tls.iter().for_each(Tls::reload);
         let (cli, settings) = read()?;
         match &cli.command {

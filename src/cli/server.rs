@@ -288,6 +288,7 @@ impl Server {
     }
 
     pub(super) fn run(self) -> Result<(), Failure> {
+        let hangups = signals::Hangups::defer()?;
         self.logs.start()?;
         limits::raise_open_files();
         let (advertised, tls) = self.check()?;
@@ -314,7 +315,7 @@ impl Server {
             Some(Members(members)) => server.bootstrap(members)?,
             None => server.join(self.join)?,
         };
-        signals::serve(vec![server.stopper()], reload.on_hangup())?;
+        signals::serve(hangups, vec![server.stopper()], reload.on_hangup())?;
         self.ports.warn(&self.http, &self.peer, self.client.as_deref());
         self.tuning.tokens.enable(&server);
         service::attend(&server);

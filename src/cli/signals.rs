@@ -5,15 +5,30 @@ use copycat::server::Stopper;
 pub(super) use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
+/// The hangups that arrive while servers start, which may take minutes.
+pub(super) struct Hangups {
+    signals: Signals,
+    belongs_to_terminal: bool,
+}
+
+impl Hangups {
+    /// Keeps hangups from ending the process, until [`serve`] handles them.
+    pub(super) fn defer() -> Result<Self, Failure> {
+        let belongs_to_terminal = out::is_on_terminal() && !ignores_hangup();
+        Ok(Self { signals: Signals::new([SIGHUP]).map_err(Failure::new)?, belongs_to_terminal })
+    }
+}
+
 /// Stops the servers in an orderly way at the first SIGINT or SIGTERM, and ends the process at the
 /// second. At a SIGHUP, calls `reload`, or stops the servers if the terminal that they were started
 /// in has gone.
 pub(super) fn serve(
+    hangups: Hangups,
     stoppers: Vec<Stopper>,
     mut reload: impl FnMut() + Send + 'static,
 ) -> Result<(), Failure> {
-    let belongs_to_terminal = out::is_on_terminal() && !ignores_hangup();
-    let mut signals = Signals::new([SIGINT, SIGTERM, SIGHUP]).map_err(Failure::new)?;
+    let Hangups { mut signals, belongs_to_terminal } = hangups;
+    signals.add_signal(SIGINT).and(signals.add_signal(SIGTERM)).map_err(Failure::new)?;
     std::thread::spawn(move || {
         let mut is_stopping = false;
         for signal in signals.forever() {

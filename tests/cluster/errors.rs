@@ -188,9 +188,13 @@ fn a_peer_that_cannot_be_dialed_is_named() {
     let second = start(1);
     wait_for("both to be ready", || (ready().status == 200).then_some(()));
     assert!(!ready().text().contains("server 2"), "{}", ready().text());
-    // The connection worked in between, so the failure is reported again.
+    // The connection worked in between, so the failure counts again. Within a minute, it is only
+    // reported as a repeat, which a SIGHUP brings forward.
     second.kill();
-    wait_for("another warning", || (first.output().matches(&line).count() == 2).then_some(()));
+    wait_for("another warning", || {
+        first.signal(rustix::process::Signal::HUP);
+        (first.output().matches(&line).count() == 2).then_some(())
+    });
 }
 
 #[test]

@@ -227,7 +227,8 @@ fn deletes_free_space_in_a_full_cluster() {
     assert!(status.out.contains("the disks of servers"), "{}", status.out);
     let said = cluster.servers[usize::try_from(id).unwrap() - 1].process().output();
     let times = |text| said.matches(text).count();
-    assert_eq!(times("its disk is full"), times("its disk has room again") + 1, "{said}");
+    let occasions = times("its disk has room again") + 1;
+    assert!((1..=occasions).contains(&times("its disk is full")), "{said}");
     // Commands that free space or end ownership still work; all others are refused.
     assert_eq!(ask(http, "POST", "/v1/sessions", &[], b"").status, 507);
     assert_eq!(

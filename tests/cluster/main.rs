@@ -39,6 +39,7 @@ mod insistent;
 mod level;
 mod load;
 mod lock_jobs;
+mod logs;
 mod members;
 mod metrics;
 mod moved;

@@ -1,0 +1,39 @@
+//! The log of a server.
+
+use crate::harness::{Directory, Process, beside, copycat, free_ports, local};
+use crate::harness::{server_arguments, wait_for};
+use rustix::process::Signal;
+use serde_json::Value;
+
+#[test]
+fn reason_of_a_failed_start_is_a_line_of_the_log() {
+    let directory = Directory::new();
+    let file = directory.join("log").display().to_string();
+    let at = local(free_ports(1));
+    let line = server_arguments(1, &directory.join("data"), at, at, &format!("1={at}"));
+    let run = |more: [&str; 2]| copycat(&[&line[..], &more.map(String::from)].concat());
+    let said = run(["--log-format", "json"]);
+    let logged: Value = serde_json::from_str(&said.err).expect(&said.err);
+    assert_eq!((said.status.code(), &logged["level"]), (Some(2), &"error".into()));
+    let reason = logged["message"].as_str().unwrap();
+    assert!(run(["--log-file", &file]).err.contains(reason));
+    assert!(std::fs::read_to_string(file).unwrap().contains(reason));
+}
+
+/// A server that cannot join tries its addresses in turn, and would warn of each attempt.
+#[test]
+fn joining_server_warns_once_and_survives_a_hangup() {
+    let (_turn, directory, port) = (beside(), Directory::new(), free_ports(4));
+    let rude = std::net::TcpListener::bind(local(port + 2)).unwrap();
+    rude.set_nonblocking(true).unwrap();
+    let mut line = server_arguments(2, &directory.join("data"), local(port), local(port + 1), "");
+    line.truncate(line.len() - 2);
+    line.push(format!("--join={},{}", local(port + 3), local(port + 2)));
+    let server = Process::start(directory.join("log"), &line);
+    for _ in 0..3 {
+        wait_for("an attempt", || rude.accept().ok());
+        server.signal(Signal::HUP);
+    }
+    let warning = format!("cannot reach {}", local(port + 3));
+    assert_eq!(server.output().matches(&warning).count(), 1, "{}", server.output());
+}
