@@ -1,7 +1,7 @@
 //! The log of a server.
 
+use crate::harness::{Cluster, ask, json, server_arguments, turn, wait_for};
 use crate::harness::{Directory, Process, beside, copycat, free_ports, local};
-use crate::harness::{server_arguments, wait_for};
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -36,4 +36,25 @@ fn joining_server_warns_once_and_survives_a_hangup() {
     }
     let warning = format!("cannot reach {}", local(port + 3));
     assert_eq!(server.output().matches(&warning).count(), 1, "{}", server.output());
+}
+
+#[test]
+fn trace_is_in_the_logs_of_follower_and_leader() {
+    let _turn = turn();
+    let cluster = Cluster::start_with(&["--log", "debug", "--log-format", "json"], |_, _, _| {});
+    for (digit, path, level) in [("a", "/v1/kv/a", "debug"), ("b", "/v1/kv/b?trace", "info")] {
+        let trace = digit.repeat(32);
+        let parent = format!("00-{trace}-00f067aa0ba902b7-01");
+        let asked = &cluster.servers[(cluster.leader() + 1) % 3];
+        let answer = ask(asked.http, "PUT", path, &[("traceparent", &parent)], b"1");
+        let leader: usize = answer.header("copycat-served-by").unwrap().parse().unwrap();
+        for server in [asked, &cluster.servers[leader - 1]] {
+            let line = wait_for("a line with the trace", || {
+                let log = server.process().output();
+                let mut lines = log.lines().flat_map(serde_json::from_str::<Value>);
+                lines.find(|line| line["trace_id"] == trace)
+            });
+            assert_eq!((&line["level"], &line["index"]), (&level.into(), &json(&answer)["index"]));
+        }
+    }
 }

@@ -256,6 +256,9 @@ pub trait Backend: Send + Sync + 'static {
     /// by the index of its entry. `None` if they are not known, or if the entry is older: the
     /// command was then a repeat.
     fn stages(&self, index: u64, elapsed: Duration) -> Option<Stages>;
+    /// Notifies the member that has served a request of the trace that the request belongs to, for
+    /// its log. `is_asked` means that the request had `?trace`.
+    fn traced(&self, _server: u64, _trace: u128, _index: u64, _is_asked: bool) {}
     /// Returns the measurements of this server.
     fn figures(&self) -> Figures;
     /// Returns this server's id.

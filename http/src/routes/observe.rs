@@ -1,7 +1,7 @@
 //! Accounts for each request: it is counted, the times of its stages go into its response, and it
 //! is listed if it was slow or failed.
 
-use super::{Api, CONSISTENCY, INDEX, SERVED_BY, queries};
+use super::{Api, CONSISTENCY, INDEX, SERVED_BY, TRACE_PARENT, queries, trace_id};
 use crate::backend::Consistency;
 use crate::history::{Kind, is_failure};
 use crate::json::{SlowRequest, StageTimes};
@@ -19,6 +19,9 @@ const SERVER_TIMING: HeaderName = HeaderName::from_static("server-timing");
 /// The parameter that adds the followers' times to those of a command.
 pub(crate) const TRACE: &str = "trace";
 
+/// The flag of a `traceparent` whose trace is recorded.
+const SAMPLED: u8 = 1;
+
 /// Maximum number of characters of a path in the list of slow requests.
 const PATH: usize = 1024;
 
@@ -34,6 +37,8 @@ pub(super) struct Observed {
     kind: Option<Kind>,
     start: Instant,
     is_traced: bool,
+    /// The header `traceparent`.
+    parent: Option<HeaderValue>,
 }
 
 impl Observed {
@@ -41,7 +46,8 @@ impl Observed {
         // These clones share the bytes.
         let (method, uri) = (request.method().clone(), request.uri().clone());
         let kind = Kind::of(&method, &uri);
-        Self { method, uri, kind, start: Instant::now(), is_traced: false }
+        let parent = request.headers().get(TRACE_PARENT).cloned();
+        Self { method, uri, kind, start: Instant::now(), is_traced: false, parent }
     }
 
     /// Reads `?trace` of a command and removes it, so that no route has to know it.
@@ -100,6 +106,9 @@ impl Api {
         let recv = arrival.after(request.start).min(took);
         let timing = self.timing(&request, recv, took - recv, response.headers()).await;
         response.headers_mut().insert(SERVER_TIMING, timing.header());
+        if let Some(parent) = &request.parent {
+            self.log_trace(&request, parent, response);
+        }
         let served = response.headers().get(CONSISTENCY).map(HeaderValue::as_bytes);
         let kind = request.kind.map(|kind| kind.served(served));
         if let Some(kind) = kind {
@@ -132,6 +141,33 @@ impl Api {
             stages: StageTimes::from(&timing),
         };
         self.slow.add(listed.about(request.key().as_deref()));
+    }
+
+    /// Logs a request with a valid `traceparent`. If its trace is sampled, so does the member that
+    /// has served it.
+    fn log_trace(
+        &self,
+        request: &Observed,
+        parent: &HeaderValue,
+        response: &Response,
+    ) -> Option<()> {
+        let (id, headers) = (trace_id(parent)?, response.headers());
+        let (trace_id, index) = (id.to_str().ok()?, number(headers, &INDEX));
+        let (me, status) = (self.backend.id(), response.status().as_u16());
+        let (method, path) = (&request.method, request.uri.path());
+        let times = headers.get(SERVER_TIMING)?.to_str().ok()?;
+        let line = format_args!("server {me}: {method} {path:.PATH$}: {status} ({times})");
+        match request.is_traced {
+            true => tracing::info!(trace_id, index, "{line}"),
+            false => tracing::debug!(trace_id, index, "{line}"),
+        }
+        let flags = u8::from_str_radix(parent.to_str().ok()?.split('-').nth(3)?, 16).ok()?;
+        let server = number(headers, &SERVED_BY)?;
+        if server != me && (request.is_traced || flags & SAMPLED != 0) {
+            let trace = u128::from_str_radix(trace_id, 16).ok()?;
+            self.backend.traced(server, trace, index?, request.is_traced);
+        }
+        Some(())
     }
 
     /// Returns the times of a request's stages. `rest` is the time since its body had arrived.

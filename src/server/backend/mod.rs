@@ -24,6 +24,7 @@ use super::inbox::Event;
 use super::port::{Polled, Port, Typed};
 use crate::engine::machine::{Ask, Outcome, StateMachine};
 use crate::engine::sessions::{Batch, SessionInfo};
+use crate::server::transport::frame::Question;
 use crate::store::Store;
 use async_trait::async_trait;
 use copycat_http::{
@@ -255,6 +256,11 @@ impl Backend for ServerBackend {
 
     fn stages(&self, index: u64, elapsed: Duration) -> Option<Stages> {
         self.stages_of(index, elapsed)
+    }
+
+    fn traced(&self, server: u64, trace: u128, index: u64, is_asked: bool) {
+        // A line of the log is not worth a wait.
+        let _ = self.port.inquire(server, Question::Traced { trace, index, is_asked });
     }
 
     fn figures(&self) -> Figures {

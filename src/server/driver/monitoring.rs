@@ -144,6 +144,14 @@ impl Driver {
         let answer = match question {
             Question::Report => monitor.report(),
             Question::Followers(index) => encode(&monitor.timeline.followers(index)),
+            Question::Traced { trace, index, is_asked } => {
+                let trace_id = format!("{trace:032x}");
+                let line = format_args!("server {}: served a request of server {from}", self.id);
+                return match is_asked {
+                    true => tracing::info!(trace_id, index, "{line}"),
+                    false => tracing::debug!(trace_id, index, "{line}"),
+                };
+            }
         };
         self.links.send(from, Frame::Answer { id, answer });
     }

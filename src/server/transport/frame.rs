@@ -292,6 +292,9 @@ pub(crate) enum Question {
     Report,
     /// Requests the times of an entry at each follower.
     Followers(Index),
+    /// Requests a line in the log for a request that the server has served at this index: at the
+    /// level INFO if its client has asked for that, else at DEBUG. There is no answer.
+    Traced { trace: u128, index: Index, is_asked: bool },
 }
 
 impl Frame {
