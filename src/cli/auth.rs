@@ -7,6 +7,7 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 #[derive(Args)]
+#[command(after_help = "Example:\n  copycat auth enable")]
 pub(super) struct Auth {
     #[command(subcommand)]
     command: Command,
@@ -24,10 +25,10 @@ enum Command {
     #[command(after_help = "Example:\n  copycat auth whoami")]
     Whoami(Target),
     /// Shows and changes roles
-    #[command(subcommand)]
+    #[command(subcommand, after_help = "Example:\n  copycat auth role list")]
     Role(Role),
     /// Creates, lists and revokes tokens
-    #[command(subcommand)]
+    #[command(subcommand, after_help = "Example:\n  copycat auth token list")]
     Token(Token),
     /// Replaces a lost admin token, from the data directories of a stopped majority
     #[command(

@@ -78,6 +78,7 @@ fn look(directory: &Path) -> Found {
                 ),
                 e => Failure::new(e),
             };
+            let directory = directory.to_string_lossy();
             let json = json!({ "directory": directory, "sound": null, "error": failure.text });
             return Found {
                 text: format!("not checked: {}", failure.text),
@@ -101,7 +102,7 @@ fn look(directory: &Path) -> Found {
     text += &report.to_string();
     text.extend(start.iter().map(|start| format!("\nA start: {start}")));
     let json = json!({
-        "directory": directory,
+        "directory": directory.to_string_lossy(),
         "sound": report.is_sound(),
         "problems": report.problems,
         "notes": report.notes,

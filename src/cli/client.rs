@@ -161,7 +161,8 @@ impl Answer {
 
     /// Returns whether the same call may succeed later.
     fn is_passing(&self) -> bool {
-        (self.status == 429 || self.status >= 500) && self.problem()["retryable"] == true
+        self.is_of_a_proxy()
+            || (self.status == 429 || self.status >= 500) && self.problem()["retryable"] == true
     }
 
     /// Returns whether a proxy could not forward the request or the answer.
@@ -256,6 +257,7 @@ impl Client {
                         &format!("HTTP {}, which no Copycat server says", answer.status),
                     ));
                 }
+                Ok(answer) if answer.is_of_a_proxy() => refused = Some(answer),
                 Ok(answer) => return Ok(answer),
                 Err(e) if never_sent(&e) => last = format!("{endpoint}: {}", said(&e)),
                 Err(e) if call.method == "GET" => last = format!("{endpoint}: {}", said(&e)),
@@ -413,6 +415,11 @@ impl Pauses {
 
 /// Returns the failure for an answer that does not come from a Copycat server.
 fn stranger(status: u16) -> Failure {
+    if (502..=504).contains(&status) {
+        return Failure::new(format!(
+            "a proxy answers HTTP {status}: do the servers behind it run?"
+        ));
+    }
     Failure::new(format!(
         "the answer (HTTP {status}) does not come from a Copycat server: is --endpoint right?"
     ))
@@ -512,6 +519,17 @@ pub(super) mod tests {
         );
         let proxy = status(vec![answering("502 Bad Gateway", "<html>"), answering("200 OK", "{}")]);
         assert_eq!(proxy.expect_err("it may have been carried out").code, 5);
+    }
+
+    #[test]
+    fn repeatable_call_goes_on_after_the_error_of_a_proxy() {
+        let client = || {
+            let endpoints = vec![answering("502 Bad Gateway", "<html>"), answering("200 OK", "{}")];
+            Client::new(&Endpoints { endpoints, ..Endpoints::default() })
+        };
+        let (call, until) = (Call::new("GET", "/v1/changes"), Instant::now() + TIMEOUT);
+        assert_eq!(client().insist(&call, TIMEOUT, until).expect("an answer").status, 200);
+        assert_eq!(client().call(&call).expect("an answer").status, 200);
     }
 
     #[test]

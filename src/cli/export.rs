@@ -179,7 +179,8 @@ impl Export {
             Failure { text, ..failure }
         })?;
         file.sync_all().and_then(|()| fs::rename(&part, &self.file)).map_err(failed)?;
-        let told = json!({ "file": self.file, "keys": keys, "left_out": left_out });
+        let told =
+            json!({ "file": self.file.to_string_lossy(), "keys": keys, "left_out": left_out });
         self.target.print_done(&told, |_| format!("{place}: {}", counted(keys, left_out)))
     }
 }

@@ -5,6 +5,7 @@ use super::{Failure, Target};
 use clap::{Args, Subcommand, ValueEnum};
 
 #[derive(Args)]
+#[command(after_help = "Example:\n  copycat log compact")]
 pub(super) struct Log {
     #[command(subcommand)]
     command: Command,

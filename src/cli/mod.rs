@@ -62,7 +62,8 @@ use ureq::http::HeaderValue;
                   session or member, 4 the condition does not hold, 5 the outcome is unknown, 6 \
                   the directory is in use, 74 the output cannot be written (what was asked for is \
                   done), 141 nobody reads the output any more. Those of lock, elect \
-                  and semaphore stand in the help of lock."
+                  and semaphore stand in the help of lock.\n\nExamples:\n  copycat dev\n  \
+                  copycat put greeting hello\n  copycat status"
 )]
 struct Cli {
     #[command(subcommand)]
@@ -366,6 +367,20 @@ mod tests {
         rows.sort();
         commands.sort();
         assert_eq!(rows, commands, "tests/cluster/commands.txt");
+    }
+
+    fn without_example(command: &clap::Command, path: &str) -> Vec<String> {
+        let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+        let has_one = help.split_once("Example").is_some_and(|(_, rest)| rest.contains(path));
+        let shown = command.get_subcommands().filter(|sub| !sub.is_hide_set());
+        let below =
+            shown.flat_map(|sub| without_example(sub, &format!("{path} {}", sub.get_name())));
+        below.chain((!has_one).then(|| path.to_string())).collect()
+    }
+
+    #[test]
+    fn every_help_has_an_example() {
+        assert_eq!(without_example(&Cli::command(), "copycat"), [""; 0]);
     }
 
     #[test]

@@ -94,7 +94,7 @@ fn text(remains: &Remains, useless: &[Useless]) -> String {
 fn told(remains: &Remains, useless: &[Useless]) -> Value {
     let survivors = remains.survivors.iter().map(|one| {
         json!({
-            "directory": one.path,
+            "directory": one.path.to_string_lossy(),
             "server": one.server,
             "cluster_id": format!("{:032x}", one.cluster),
             "term": one.term,
@@ -106,10 +106,12 @@ fn told(remains: &Remains, useless: &[Useless]) -> Value {
             "log_lost": one.lost,
         })
     });
-    let useless = useless.iter().map(|(path, why)| json!({ "directory": path, "error": why }));
+    let useless = useless
+        .iter()
+        .map(|(path, why)| json!({ "directory": path.to_string_lossy(), "error": why }));
     json!({
         "directories": survivors.chain(useless).collect::<Vec<_>>(),
-        "best": remains.survivors[remains.best].path,
+        "best": remains.survivors[remains.best].path.to_string_lossy(),
         "missing_servers": remains.missing,
         "may_lack": remains.may_lack,
         "lacks": lacks(remains),
@@ -187,7 +189,7 @@ impl Recover {
             found["made"] = made
                 .iter()
                 .map(|(id, data, restored)| {
-                    json!({ "server": id, "data": data,
+                    json!({ "server": id, "data": data.to_string_lossy(),
                     "index": restored.index })
                 })
                 .collect();

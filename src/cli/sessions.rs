@@ -21,14 +21,19 @@ pub(super) struct Session {
 #[derive(Subcommand)]
 enum Command {
     /// Prints the open sessions
+    #[command(after_help = "Example:\n  copycat session list")]
     List(List),
     /// Prints a session, with the locks and keys that it holds
+    #[command(after_help = "Example:\n  copycat session show 42")]
     Show(One),
     /// Begins a session and prints its id
+    #[command(after_help = "Example:\n  copycat session create --timeout 1m --name worker-1")]
     Create(Create),
     /// Sends a keep-alive for a session
+    #[command(after_help = "Example:\n  copycat session keep-alive 42")]
     KeepAlive(One),
     /// Ends a session; its locks are released and its ephemeral keys deleted
+    #[command(after_help = "Example:\n  copycat session close 42")]
     Close(One),
 }
 

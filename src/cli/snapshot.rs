@@ -11,6 +11,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 #[derive(Args)]
+#[command(after_help = "Example:\n  copycat snapshot save ./copycat.backup")]
 pub(super) struct Snapshot {
     #[command(subcommand)]
     command: Command,
@@ -37,6 +38,7 @@ impl Snapshot {
 }
 
 #[derive(Args)]
+#[command(after_help = "Example:\n  copycat snapshot take --endpoint http://127.0.0.1:8701")]
 struct Take {
     #[command(flatten)]
     target: Target,
@@ -174,7 +176,7 @@ impl Save {
         }
         let Saved { header, contents, bytes } = done?;
         let told = serde_json::json!({
-            "file": self.file,
+            "file": self.file.to_string_lossy(),
             "index": header.index,
             "term": header.term,
             "keys": contents.map(|contents| contents.keys),
@@ -215,7 +217,7 @@ impl Save {
 
 #[derive(Args)]
 #[command(
-    after_help = "Once for each server of the new cluster, with the same list, before any is \
+    after_help = "Example, for each server of the new cluster, with the same list, before any is \
                   started:\n  copycat snapshot restore ./copycat.backup --data ./new-1 --id 1 \
                   \\\n    --bootstrap 1=127.0.0.1:9700,2=127.0.0.1:9701,3=127.0.0.1:9702\nThen \
                   each is started with that directory, number and list."
@@ -254,7 +256,7 @@ impl Restore {
         let (place, contents) = (job.data.display(), restored.contents);
         out::of_change(match self.output {
             Format::Json => out::line(serde_json::json!({
-                "data": job.data,
+                "data": job.data.to_string_lossy(),
                 "index": restored.index,
                 "term": restored.term,
                 "keys": contents.map(|contents| contents.keys),

@@ -11,6 +11,7 @@ pub(super) use status::Status;
 pub(super) use view::cell;
 
 #[derive(Args)]
+#[command(after_help = "Examples:\n  copycat cluster status\n  copycat cluster transfer 2")]
 pub(super) struct Cluster {
     #[command(subcommand)]
     command: Command,

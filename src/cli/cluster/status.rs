@@ -19,7 +19,7 @@ const NOBODY: &str = "there is no leader: a majority of the servers must run and
     after_help = "Whichever server is asked, the leader is asked in turn: only it knows how far \
                   each member is. The first lines say whose view it is and how old; without a \
                   leader, what cannot be known is not told, and the exit code is 1.\n\n\
-                  Examples:\n  copycat status --endpoint http://127.0.0.1:8701\n  \
+                  Examples:\n  copycat cluster status --endpoint http://127.0.0.1:8701\n  \
                   copycat status --watch"
 )]
 pub(in crate::cli) struct Status {

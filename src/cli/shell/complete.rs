@@ -139,7 +139,7 @@ impl Completer for Completion {
         _: &Context<'_>,
     ) -> rustyline::Result<(usize, Vec<Pair>)> {
         let line = &line[..cursor];
-        let start = line.rfind(char::is_whitespace).map_or(0, |at| at + 1);
+        let start = line.rfind([' ', '\t']).map_or(0, |at| at + 1);
         let (before, word) = line.split_at(start);
         // Within quotes, it is not known where the word begins.
         let Some(mut before) = shlex::split(before) else { return Ok((cursor, Vec::new())) };

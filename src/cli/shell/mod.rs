@@ -109,6 +109,10 @@ impl Shell {
         let mut last = 0;
         for line in stdin().lock().lines() {
             let line = line.map_err(|e| Failure::new(format!("standard input: {e}")))?;
+            // An empty line does not hide the failure before it.
+            if parse(&line) == Line::Nothing {
+                continue;
+            }
             match self.carry_out(&line) {
                 Some(code) => last = code,
                 None => break,

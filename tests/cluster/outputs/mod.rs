@@ -1,6 +1,8 @@
 //! Every subcommand, with output that is closed, full or read by a program, and with no server or a
 //! foreign one at the endpoint.
 
+mod inputs;
+
 use crate::harness::{
     BINARY, Directory, Process, Said, ask, beside, copycat, free_ports, is_ready, json, local,
     server_arguments, wait_for,
@@ -17,7 +19,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::Duration;
 
-const TABLE: &str = include_str!("commands.txt");
+const TABLE: &str = include_str!("../commands.txt");
 
 /// A row of `commands.txt`.
 #[derive(Clone, Copy)]
@@ -203,8 +205,12 @@ impl To {
 /// Runs a command until it ends, without a terminal. Meanwhile, writes to the keys that `watch`
 /// watches.
 fn run(stage: &Stage, words: &[String], out: &To, err: &To) -> Said {
+    run_by(Command::new(BINARY), stage, words, out, err)
+}
+
+/// Works like [`run`], with a command that starts the program.
+fn run_by(mut command: Command, stage: &Stage, words: &[String], out: &To, err: &To) -> Said {
     let (out_file, err_file) = (stage.new_path(), stage.new_path());
-    let mut command = Command::new(BINARY);
     command.args(words).stdin(Stdio::null()).process_group(0);
     let mut child =
         command.stdout(out.stdio(&out_file)).stderr(err.stdio(&err_file)).spawn().unwrap();
