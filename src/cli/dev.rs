@@ -39,6 +39,9 @@ pub(super) struct Dev {
     /// ports above
     #[arg(long, env = "COPYCAT_HTTP", default_value = "127.0.0.1:8700", value_name = "ADDR")]
     http: SocketAddr,
+    /// Delete the data of earlier runs, and begin with an empty cluster
+    #[arg(long)]
+    reset: bool,
     #[command(flatten)]
     tuning: Tuning,
     #[command(flatten)]
@@ -63,7 +66,7 @@ impl Dev {
             return Err(Failure::with_code(
                 format!(
                     "{} holds a cluster of {} servers: leave --servers out, or choose another \
-                     --data",
+                     --data, or delete it with --reset",
                     self.data.display(),
                     ids.len()
                 ),
@@ -107,11 +110,15 @@ impl Dev {
         self.logs.start()?;
         limits::raise_open_files();
         let kept = Kept::read(&self.data)?;
+        let (kept, old) = if self.reset { (Kept::default(), Some(kept)) } else { (kept, None) };
         let places = self.places(&kept)?;
         let tls = self.protect()?;
         // All ports are checked before a directory is created, so that a port in use leaves nothing
         // half-made.
         are_free(&places)?;
+        if let Some(old) = old {
+            old.delete(&self.data)?;
+        }
         let now: Vec<(u64, String)> =
             places.iter().map(|place| (place.id, place.peer.to_string())).collect();
         let (members, moved) =

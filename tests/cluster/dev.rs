@@ -145,6 +145,27 @@ fn dev_starts_again_after_a_killed_first_start() {
     assert!(dev.stop(Signal::INT).success());
 }
 
+#[test]
+fn reset_deletes_only_the_directories_of_stopped_servers() {
+    let (_turn, directory, port) = (turn(), Directory::new(), free_ports(5));
+    let (dev, http) = (start(&directory, port), local(port).to_string());
+    assert_eq!(ask(local(port), "PUT", "/v1/kv/old", &[], b"1").status, 201);
+    let reset = ["--reset", "--servers", "5", "--http", &http];
+    assert!(refused(&directory, &reset).contains("in use"));
+    dev.kill();
+    let (foreign, beside) = (directory.join("data/server-9"), directory.join("data/mine"));
+    std::fs::create_dir_all(foreign.join("precious")).unwrap();
+    assert!(refused(&directory, &reset).contains("nothing was deleted"));
+    std::fs::rename(foreign, &beside).unwrap();
+    let data = directory.join("data").display().to_string();
+    let line: Vec<_> =
+        ["dev", "--data", &data].into_iter().chain(reset).map(String::from).collect();
+    let _dev = Process::start(directory.join("dev.log"), &line);
+    wait_for("the fifth server", || is_ready(local(port + 4)).then_some(()));
+    assert_eq!(get(local(port + 4), "/v1/kv/old").status, 404);
+    assert!(beside.join("precious").exists());
+}
+
 /// `dev` does not start a member that was removed.
 #[test]
 fn dev_starts_without_a_server_that_was_removed() {

@@ -18,6 +18,7 @@ pub(super) fn directory(data: &Path, id: u64) -> PathBuf {
 
 /// The contents of the directories: the newest configuration of all, if there is one. Without a
 /// configuration nothing was promised yet, so an interrupted first start simply begins again.
+#[derive(Default)]
 pub(super) struct Kept {
     newest: Option<Configuration>,
     /// The servers whose directories exist.
@@ -81,6 +82,20 @@ impl Kept {
                 || member.identity.is_none() && (1..=u64::from(super::MOST)).contains(id)
         });
         Some(own.map(|(&id, _)| id).collect())
+    }
+
+    /// Deletes the directories of the servers, and nothing else in `data`.
+    pub(super) fn delete(self, data: &Path) -> Result<(), Failure> {
+        let paths: Vec<_> = self.there.iter().map(|&id| directory(data, id)).collect();
+        let has_files = |path: &Path| path.read_dir().is_ok_and(|mut all| all.next().is_some());
+        if let Some(path) = paths.iter().find(|path| has_files(path) && !is_of_one_server(path)) {
+            let text = format!("{} is no data directory: nothing was deleted", path.display());
+            return Err(Failure::with_code(text, 2));
+        }
+        paths.iter().try_for_each(|path| {
+            let failed = |e| Failure::new(format!("cannot delete {}: {e}", path.display()));
+            std::fs::remove_dir_all(path).map_err(failed)
+        })
     }
 
     /// Returns all members with their former peer addresses.
