@@ -120,3 +120,23 @@ fn incomplete_lists_and_special_files_are_refused() {
         assert!(!said.status.success() && said.err.contains(why), "{words:?}: {}", said.err);
     }
 }
+
+/// The files are the output of `etcdctl` 3.4 and `consul` 1.7.
+#[test]
+fn exports_of_etcd_and_consul_are_imported() {
+    let (_turn, directory) = (beside(), Directory::new());
+    let (_server, http) = server(&directory);
+    for (system, other, note) in [("etcd", "consul", "leases: 1"), ("consul", "etcd", "flags: 1")] {
+        let file = format!("tests/cluster/exports/{system}.json");
+        let import = |from| {
+            copycat(&["import", &format!("--from-{from}"), &file, "--endpoint", &http.to_string()])
+        };
+        assert!(import(other).err.contains("this is not the output of"));
+        let said = import(system);
+        let all = said.out + &said.err;
+        assert!(said.status.success() && all.contains("keys: 3") && all.contains(note), "{all}");
+        for (key, value) in [("text", "grüß".as_bytes()), ("bytes", &[0xff, 0]), ("empty", b"")] {
+            assert_eq!(get(http, &format!("/v1/kv/{system}/{key}")).body, value, "{system}");
+        }
+    }
+}

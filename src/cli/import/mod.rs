@@ -1,5 +1,7 @@
 //! `copycat import`
 
+mod foreign;
+
 use super::client::{Call, Client};
 use super::lease::{ATTEMPT, PATIENCE};
 use super::{Failure, Target, input};
@@ -7,7 +9,7 @@ use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Map, Value, json};
 use std::fs::File;
-use std::io::{BufRead, BufReader, Read};
+use std::io::{BufRead, BufReader, Cursor, Read};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -26,11 +28,18 @@ const BATCH_PATIENCE: Duration = Duration::from_secs(30);
                   import can be repeated. If it is interrupted, it says how many lines are done; \
                   --skip leaves them out the next time.\n\nExamples:\n  copycat import \
                   keys.ndjson\n  copycat import keys.ndjson --create --skip 12000\n  zcat \
-                  keys.ndjson.gz | copycat import -"
+                  keys.ndjson.gz | copycat import -\n  etcdctl get '' --prefix -w json | copycat \
+                  import --from-etcd -\n  consul kv export | copycat import --from-consul -"
 )]
 pub(super) struct Import {
     /// File to read; `-` is standard input
     file: PathBuf,
+    /// Read the output of `etcdctl get -w json`; keys with a lease are left out
+    #[arg(long, conflicts_with = "from_consul")]
+    from_etcd: bool,
+    /// Read the output of `consul kv export`; flags are dropped
+    #[arg(long)]
+    from_consul: bool,
     /// Leave keys that exist as they are
     #[arg(long)]
     create: bool,
@@ -199,27 +208,38 @@ fn faulty(batch: &Batch, error: &str) -> String {
 }
 
 impl Import {
+    /// Returns the lines to import, and their size in bytes if it is known.
+    fn open(&self) -> Result<(Box<dyn Read>, Option<u64>), Failure> {
+        let (from, size): (Box<dyn Read>, _) = if self.file == Path::new("-") {
+            (Box::new(input::standard("the list of keys")?), None)
+        } else {
+            let wrong = |e| Failure::new(format!("{}: {e}", self.file.display()));
+            let file = File::open(&self.file).map_err(wrong)?;
+            let size = file.metadata().ok().map(|file| file.len());
+            (Box::new(file), size)
+        };
+        let lines = match (self.from_etcd, self.from_consul) {
+            (true, _) => foreign::etcd(from)?,
+            (_, true) => foreign::consul(from)?,
+            _ => return Ok((from, size)),
+        };
+        let size = lines.len() as u64;
+        Ok((Box::new(Cursor::new(lines)), Some(size)))
+    }
+
     pub(super) fn run(self) -> Result<(), Failure> {
         let (client, create) = (self.target.client(), self.create);
         let mut importer = Importer { client, create, patience: PATIENCE, done: Done::default() };
         let style = |template| {
             ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar())
         };
+        let (from, size) = self.open()?;
         // Drawn on standard error, and only if that is a terminal.
-        let (bar, result) = if self.file == Path::new("-") {
-            let bar = ProgressBar::new_spinner();
-            let bar = bar.with_style(style("{spinner} {binary_bytes}, {binary_bytes_per_sec}"));
-            let input = input::standard("the list of keys")?;
-            let result = importer.run(input.lock(), self.skip, &bar);
-            (bar, result)
-        } else {
-            let wrong = |e| Failure::new(format!("{}: {e}", self.file.display()));
-            let file = File::open(&self.file).map_err(wrong)?;
-            let bar = ProgressBar::new(file.metadata().map_or(0, |file| file.len()));
-            let bar = bar.with_style(style("{wide_bar} {binary_bytes}/{binary_total_bytes} {eta}"));
-            let result = importer.run(file, self.skip, &bar);
-            (bar, result)
-        };
+        let bar = ProgressBar::new(size.unwrap_or(0)).with_style(style(match size {
+            Some(_) => "{wide_bar} {binary_bytes}/{binary_total_bytes} {eta}",
+            None => "{spinner} {binary_bytes}, {binary_bytes_per_sec}",
+        }));
+        let result = importer.run(from, self.skip, &bar);
         bar.finish_and_clear();
         let Done { lines, keys, existing, of_sessions } = importer.done;
         result.map_err(|failure| {
@@ -238,7 +258,8 @@ impl Import {
                 text += &format!("; left as they were: {existing}");
             }
             if of_sessions > 0 {
-                text += &format!("; left out, because they belonged to sessions: {of_sessions}");
+                let owners = if self.from_etcd { "leases" } else { "sessions" };
+                text += &format!("; left out, because they belonged to {owners}: {of_sessions}");
             }
             text
         })
