@@ -140,3 +140,24 @@ fn exports_of_etcd_and_consul_are_imported() {
         }
     }
 }
+
+#[test]
+fn bash_completes_keys_and_members() {
+    let (_turn, directory) = (beside(), Directory::new());
+    let (_server, http) = server(&directory);
+    for key in ["app/deep/er", "app/$(id)", "other"] {
+        assert_eq!(ask(http, "PUT", &format!("/v1/kv/{key}"), &[], b"").status, 201);
+    }
+    let script = r#"eval "$("$0" completions bash)"; COMP_LINE=$1 COMP_POINT=${#1}
+        _copycat_names "$0" "${1##* }"; printf %s "${COMPREPLY[*]}""#;
+    for (line, offered) in [
+        (format!("copycat get --endpoint {http} app/"), r"app/\$\(id\) app/deep/"),
+        (format!("copycat cluster remove --endpoint={http} "), "1"),
+    ] {
+        // A completion gives the server only a second.
+        wait_for(offered, || {
+            let said = Command::new("bash").args(["-c", script, BINARY, &line]).output();
+            (said.unwrap().stdout == offered.as_bytes()).then_some(())
+        });
+    }
+}

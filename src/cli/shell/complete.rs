@@ -28,14 +28,22 @@ enum Wanted {
     Locks,
 }
 
-pub(super) struct Completion {
+pub(in crate::cli) struct Completion {
     command: Command,
     client: Client,
 }
 
 impl Completion {
-    pub(super) fn new(command: Command, cluster: &Endpoints) -> Self {
+    pub(in crate::cli) fn new(command: Command, cluster: &Endpoints) -> Self {
         Self { command, client: Client::new(cluster) }
+    }
+
+    /// Returns the names in the cluster that complete `word`, or `None` if no name belongs there.
+    pub(in crate::cli) fn of_cluster(&self, before: &[String], word: &str) -> Option<Vec<String>> {
+        let wanted = wanted(&self.command, before, word);
+        let fits = |name: &String| name.starts_with(word) && !name.contains(char::is_control);
+        let names = || self.names(&wanted, word).into_iter().flatten().filter(fits).collect();
+        (!matches!(wanted, Wanted::Words(_))).then(names)
     }
 
     /// Returns the names that the cluster has and that begin with `word`.

@@ -4,7 +4,7 @@ mod complete;
 
 use super::{Endpoints, Failure, config, guarded, input, out, signals};
 use clap::Args;
-use complete::Completion;
+pub(super) use complete::Completion;
 use rustyline::error::ReadlineError;
 use rustyline::history::FileHistory;
 use rustyline::{CompletionType, Config, Editor};
