@@ -1,6 +1,6 @@
 //! Input that is sent to a server as a whole.
 
-use super::Failure;
+use super::{Failure, progress};
 use std::fs::File;
 use std::io::{Read, Stdin, stdin};
 
@@ -17,6 +17,8 @@ pub(super) fn read(from: impl Read, limit: u64, what: &str) -> Result<Vec<u8>, F
 
 /// Returns standard input, unless it is closed.
 pub(super) fn standard(what: &str) -> Result<Stdin, Failure> {
+    // Somebody may type, here or for the program before this one.
+    progress::end();
     let stdin = stdin();
     if is_closed(&stdin) {
         let text = format!("{what} is missing: standard input is closed; name it, or pipe it in");

@@ -29,6 +29,7 @@ mod logging;
 mod man;
 mod out;
 mod ports;
+mod progress;
 mod recover;
 mod reload;
 mod repeats;
@@ -136,6 +137,21 @@ enum Command {
     Completions(completions::Completions),
     /// Prints the manual page of a command
     Man(man::Man),
+}
+
+impl Command {
+    /// Returns the text of the spinner, unless the command runs on or shows its own progress.
+    fn activity(&self) -> Option<&'static str> {
+        match self {
+            Self::Dev(_) | Self::Server(_) | Self::Watch(_) | Self::Shell(_) => None,
+            Self::Export(_) | Self::Import(_) | Self::Bench(_) => None,
+            Self::Guarded(_) | Self::LockSupervise(_) | Self::Completions(_) => None,
+            Self::Lock(_) | Self::Elect(_) | Self::Semaphore(_) => Some("waiting for the lock"),
+            Self::Check(_) | Self::Doctor(_) => Some("checking"),
+            Self::Snapshot(_) | Self::Recover(_) | Self::Log(_) | Self::Cert(_) => Some("working"),
+            _ => Some("waiting for the cluster"),
+        }
+    }
 }
 
 /// The cluster to call, and the output format.
@@ -276,7 +292,16 @@ pub(crate) fn run() -> ExitCode {
             return code;
         }
     };
-    let result = match cli.command {
+    if let Some(text) = cli.command.activity().filter(|_| out::is_in_foreground()) {
+        progress::begin(text);
+    }
+    let code = carry_out(cli.command);
+    progress::end();
+    code
+}
+
+fn carry_out(command: Command) -> ExitCode {
+    let result = match command {
         Command::Dev(c) => logging::end(c.run()),
         Command::Server(c) => logging::end(c.run()),
         Command::Get(c) => c.run(),

@@ -1,7 +1,7 @@
 //! Standard output and standard error. Everything that the command line writes goes through this
 //! module, and nothing here panics if the other end is gone or full.
 
-use super::Failure;
+use super::{Failure, progress};
 use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, ErrorKind, IsTerminal, Write};
@@ -25,8 +25,12 @@ pub(super) fn failed(e: &io::Error) -> Failure {
 
 /// Writes bytes unchanged.
 pub(super) fn raw(bytes: &[u8]) -> Result<(), Failure> {
+    // A reader such as a pager may use the terminal from now on.
+    if !io::stdout().is_terminal() || !bytes.ends_with(b"\n") {
+        progress::end();
+    }
     let mut out = io::stdout().lock();
-    out.write_all(bytes).and_then(|()| out.flush()).map_err(|e| failed(&e))
+    progress::aside(|| out.write_all(bytes).and_then(|()| out.flush())).map_err(|e| failed(&e))
 }
 
 /// Returns standard output for the bytes of a file. Fails on a terminal, where nobody wants them.
@@ -72,7 +76,7 @@ pub(super) fn of_change(written: Result<(), Failure>) -> Result<(), Failure> {
 
 /// Writes a line to standard error, if possible.
 pub(super) fn note(text: impl Display) {
-    let _ = io::stderr().lock().write_all(format!("{text}\n").as_bytes());
+    let _ = progress::aside(|| io::stderr().lock().write_all(format!("{text}\n").as_bytes()));
 }
 
 /// Standard error for the log. Errors are ignored, because a server must not end when nobody reads
@@ -98,6 +102,11 @@ pub(super) fn is_interactive() -> bool {
 /// Returns whether standard error is a terminal. It is not any more when the terminal was closed.
 pub(super) fn is_on_terminal() -> bool {
     io::stderr().is_terminal()
+}
+
+/// Returns whether standard error is a terminal in whose foreground this process runs.
+pub(super) fn is_in_foreground() -> bool {
+    rustix::termios::tcgetpgrp(io::stderr()).is_ok_and(|group| group == rustix::process::getpgrp())
 }
 
 /// Returns whether standard error is a terminal that shows colours (<https://no-color.org>).

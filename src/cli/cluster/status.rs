@@ -187,6 +187,7 @@ impl Status {
             let is_led = seen.whose != Whose::Leaderless;
             return if is_led { Ok(()) } else { Err(Failure::new(NOBODY)) };
         }
+        crate::cli::progress::end();
         loop {
             // An outage is what it may be there to watch.
             match (Seen::get(&client), self.target.output) {

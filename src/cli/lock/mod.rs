@@ -190,6 +190,7 @@ impl Task {
             ("COPYCAT_LOCK_TOKEN", held.token.to_string().into()),
             ("COPYCAT_SESSION", lease.session.to_string().into()),
         ];
+        super::progress::end();
         let mut job = Job::start(
             &self.work.command,
             &environment,
