@@ -30,6 +30,7 @@ pub(super) struct Client {
     endpoints: Vec<String>,
     /// Selects the endpoint for the next attempt, modulo their number: the last one that helped.
     at: AtomicUsize,
+    timeout: Duration,
 }
 
 /// Checks an endpoint, `[http[s]://]HOST[:PORT][/PATH]`, before anything is sent. Returns it
@@ -235,7 +236,12 @@ impl Client {
             .build();
         let connecting = Connecting(DefaultConnector::default(), cluster.trust.clone());
         let agent = ureq::Agent::with_parts(config, connecting, Resolving::default());
-        Self { agent, endpoints: cluster.urls(), at: AtomicUsize::new(0) }
+        Self { agent, endpoints: cluster.urls(), at: AtomicUsize::new(0), timeout: TIMEOUT }
+    }
+
+    /// Sets the time that a server has to answer a [`call`](Self::call).
+    pub(super) fn with_timeout(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
     }
 
     /// Makes a call. A command is sent to the next server only if this one could not be reached at
@@ -248,7 +254,8 @@ impl Client {
             // While this server is silent, another one can be asked for a read. For a write, nobody
             // knows whether it was applied.
             let others = at + 1 < self.endpoints.len();
-            let time = if call.method == "GET" && others && !waits { SILENCE } else { TIMEOUT };
+            let time =
+                if call.method == "GET" && others && !waits { SILENCE } else { self.timeout };
             match self.try_one(endpoint, call, time) {
                 Ok(answer) if answer.is_for_another() => refused = Some(answer),
                 Ok(answer) if answer.is_of_a_proxy() && call.method != "GET" => {
@@ -449,6 +456,7 @@ fn said(e: &ureq::Error) -> String {
             }
         }
         ureq::Error::Io(e) => e.to_string(),
+        ureq::Error::Timeout(_) => "it is silent: it may be starting, paused or overloaded".into(),
         e => e.to_string(),
     }
 }

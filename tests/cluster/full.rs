@@ -225,6 +225,7 @@ fn deletes_free_space_in_a_full_cluster() {
     assert!(ready.status == 200 && ready.text().contains("is full: make room"), "{}", ready.text());
     let status = copycat(&["cluster", "status", "--endpoint", &format!("http://{http}")]);
     assert!(status.out.contains("the disks of servers"), "{}", status.out);
+    assert!(status.out.contains("writes are refused"), "{}", status.out);
     let said = cluster.servers[usize::try_from(id).unwrap() - 1].process().output();
     let times = |text| said.matches(text).count();
     let occasions = times("its disk has room again") + 1;

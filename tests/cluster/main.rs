@@ -54,6 +54,7 @@ mod recover;
 mod service;
 mod sessions;
 mod settings;
+mod status;
 mod tls;
 mod tour;
 mod transfer;

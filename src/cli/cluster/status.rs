@@ -12,6 +12,8 @@ use std::time::Duration;
 const VIEW: &str = "/v1/cluster/view";
 /// The pause between two looks of `--watch`.
 const PAUSE: Duration = Duration::from_secs(1);
+/// The time that a server has to answer. It waits up to three seconds for the others.
+const PATIENCE: Duration = Duration::from_secs(6);
 const NOBODY: &str = "there is no leader: a majority of the servers must run and reach each other";
 
 #[derive(Args)]
@@ -120,11 +122,25 @@ impl Seen {
         }
     }
 
+    /// Returns a reservation about voters that do not answer, but that the leader still counts.
+    fn doubt(&self) -> String {
+        let members = self.cluster["members"].as_array().into_iter().flatten();
+        let counted = members.filter(|m| m["type"] == "active" && m["status"] == "available");
+        let silent = counted.filter(|m| self.server(&m["id"])["error"].is_string());
+        silent.map(|m| format!(", if server {} still runs", m["id"])).collect()
+    }
+
     fn table(&self) -> String {
         let (told, mut text) = (self.json(), String::new());
         let (id, term, leader) =
             (cell(&told["cluster_id"]), cell(&told["term"]), cell(&told["leader"]));
-        let held = if told["level_held"] == true { " (held)" } else { "" };
+        // `--hold-level` is an option of the leader, of which the configuration knows nothing.
+        let supported = self.servers().filter_map(|one| one["server"]["supported_level"].as_u64());
+        let held = match supported.min().filter(|&all| Some(all) > told["level"].as_u64()) {
+            _ if told["level_held"] == true => " (held)".into(),
+            Some(level) => format!(" (held below the supported {level})"),
+            None => String::new(),
+        };
         let _ = writeln!(
             text,
             "cluster {id}, term {term}, leader {leader}, feature level {}{held}\n{}",
@@ -144,21 +160,21 @@ impl Seen {
             let version = cell(&self.server(&m["id"])["server"]["version"]);
             [id, view::type_of(m), priority, status, http, peer, matched, lag, heard, version]
         });
-        for [id, kind, priority, status, http, peer, matched, lag, heard, version] in
-            std::iter::once(heads).chain(rows)
-        {
-            let _ = writeln!(
-                text,
-                "{id:>4}  {kind:<17} {priority:>4} {status:<12} {http:<22} {peer:<22} \
-                 {matched:>12} {lag:>6} {heard:>11} {version}"
-            );
-        }
-        for one in self.servers().filter(|one| one["error"].is_string()) {
-            let _ = writeln!(text, "server {} does not answer: {}", one["id"], cell(&one["error"]));
+        text += &view::columns(&std::iter::once(heads).chain(rows).collect::<Vec<_>>());
+        for one in self.servers() {
+            let trouble = match one["error"].as_str() {
+                Some(why) => &format!("does not answer: {why}"),
+                None if one["server"]["log_lost"] == true => "has lost its log, and gets it back",
+                None if one["server"]["leader"].is_null() => "runs, but knows no leader",
+                None => continue,
+            };
+            let _ = writeln!(text, "server {} {trouble}", one["id"]);
         }
         let tolerance = view::Tolerance::of(&self.cluster);
         match self.whose {
-            Whose::Leader => text + &tolerance.to_string() + &view::full(&self.cluster),
+            Whose::Leader => {
+                format!("{text}{tolerance}{}{}", self.doubt(), view::full(&self.cluster))
+            }
             Whose::Follower(_) => {
                 format!(
                     "{text}as of configuration {}; {}",
@@ -177,7 +193,7 @@ fn milliseconds(ms: u64) -> String {
 
 impl Status {
     pub(in crate::cli) fn run(self) -> Result<(), Failure> {
-        let client = self.target.client();
+        let client = self.target.client().with_timeout(PATIENCE);
         if !self.watch {
             let seen = Seen::get(&client)?;
             match self.target.output {
@@ -226,7 +242,19 @@ mod tests {
         );
         assert!(text.contains("20 s ago") && text.contains("3 of 3 voters available"), "{text}");
         assert!(text.contains("7.8.9") && text.contains("server 3 does not answer: no route"));
+        assert!(text.ends_with("can lose 1, if server 3 still runs"), "{text}");
         assert_eq!(seen(Whose::Leader).json()["majority_heard_ms"], 7);
+    }
+
+    #[test]
+    fn voter_that_lost_its_log_is_not_counted() {
+        let mut seen = seen(Whose::Leader);
+        seen.cluster["servers"] = json!([{ "id": 2, "server": { "log_lost": true } }]);
+        let text = seen.table();
+        assert!(
+            text.contains("server 2 has lost its log") && text.ends_with("can lose 0"),
+            "{text}"
+        );
     }
 
     #[test]

@@ -13,6 +13,16 @@ pub(in crate::cli) fn cell(value: &Value) -> String {
     }
 }
 
+/// Returns the lines of a table whose columns are as wide as their longest cells.
+pub(super) fn columns<const N: usize>(rows: &[[String; N]]) -> String {
+    let width = |at: usize| rows.iter().map(|row| row[at].chars().count()).max().unwrap_or(0);
+    let line = |row: &[String; N]| {
+        let cells: String = (0..N).map(|at| format!("  {:1$}", row[at], width(at))).collect();
+        format!("{}\n", cells.trim_end())
+    };
+    rows.iter().map(line).collect()
+}
+
 /// Returns a member's type, and the type that it is changing to.
 pub(super) fn type_of(member: &Value) -> String {
     match member["becoming"].as_str() {
@@ -41,6 +51,8 @@ pub(super) fn full(cluster: &Value) -> String {
 pub(super) struct Tolerance {
     voters: usize,
     available: usize,
+    /// The number of available voters whose disks are full.
+    full: usize,
 }
 
 impl Tolerance {
@@ -48,9 +60,16 @@ impl Tolerance {
         let voters = || {
             cluster["members"].as_array().into_iter().flatten().filter(|m| m["type"] == "active")
         };
+        // It answers heartbeats, but neither votes nor counts for a commit.
+        let has_lost = |m: &Value| {
+            let mut servers = cluster["servers"].as_array().into_iter().flatten();
+            servers.any(|one| one["id"] == m["id"] && one["server"]["log_lost"] == true)
+        };
+        let available = || voters().filter(|m| m["status"] == "available" && !has_lost(m));
         Self {
             voters: voters().count(),
-            available: voters().filter(|m| m["status"] == "available").count(),
+            available: available().count(),
+            full: available().filter(|m| m["disk_full"] == true).count(),
         }
     }
 
@@ -74,7 +93,10 @@ impl fmt::Display for Tolerance {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} of {} voters available, ", self.available, self.voters)?;
         match self.spare() {
-            Some(spare) => write!(f, "can lose {spare}"),
+            Some(spare) if spare < self.full => {
+                f.write_str("but too few have room: writes are refused")
+            }
+            Some(spare) => write!(f, "can lose {}", spare - self.full),
             None => f.write_str("which is no majority: nothing is written"),
         }
     }
