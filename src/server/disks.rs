@@ -269,9 +269,10 @@ fn look_for_older_log(
 /// Reads the stamp of the directory, and warns if that is a copy.
 fn look_for_copy(settings: &Settings, storage: &Storage<AnyDisk>) -> Option<Stamp> {
     let Some(Place::Mapped(directory)) = &settings.storage else { return None };
-    let (stamp, is_copy) = Stamp::read(directory, storage.meta_counter());
+    let (mut stamp, is_copy) = Stamp::read(directory, storage.meta_counter());
     let (id, place, last) = (settings.id, place(settings), storage.last_index());
     if is_copy && last > 0 {
+        stamp.is_of_copy = true;
         tracing::warn!(
             "server {id}: {place} was copied or put back, and ends at entry {last}: that is safe \
              only if the original has not run since; if it has, stop this server, and bring back \

@@ -58,3 +58,5 @@ pub use probe::Probe;
 #[cfg(test)]
 pub(crate) use requests::Request;
 pub use running::{Server, Stopper};
+#[doc(hidden)]
+pub use stamp::is_copy;

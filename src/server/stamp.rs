@@ -20,6 +20,15 @@ pub(crate) struct Stamp {
     path: PathBuf,
     /// The counter of the meta file at the start, until a higher one is in the stamp.
     opened: Option<u64>,
+    /// True if the server has started on a copy that holds entries.
+    pub(super) is_of_copy: bool,
+}
+
+/// Returns whether a data directory is a copy on which no server has started yet.
+#[doc(hidden)]
+#[must_use]
+pub fn is_copy(directory: &Path) -> bool {
+    Stamp::read(directory, u64::MAX).1
 }
 
 fn nanos(time: io::Result<SystemTime>) -> u128 {
@@ -41,7 +50,7 @@ impl Stamp {
             Some(stamped.parse::<u64>().ok()? > counter || of != identity(&file, file.modified()))
         };
         let is_copy = differs().unwrap_or(false);
-        (Self { path, opened: Some(counter) }, is_copy)
+        (Self { path, opened: Some(counter), is_of_copy: false }, is_copy)
     }
 
     /// Writes the stamp once, when this start has changed the meta file durably.

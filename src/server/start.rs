@@ -339,6 +339,7 @@ pub(super) fn start(
     let mut door = Door::new(me, cluster, engine.configuration().clone());
     door.tls.clone_from(&settings.tls);
     door.monitor.budgets.limit_clients(settings.client_bytes_in, settings.client_bytes_out);
+    door.monitor.copies.set_own(stamp.as_ref().is_some_and(|stamp| stamp.is_of_copy));
     door.list(settings.bootstrap.iter().cloned());
     let (inbox, events) = Inbox::new();
     inbox.offer(Event::Met { id, identity, cluster, http: advertised, level: LEVEL });

@@ -1,6 +1,6 @@
-//! `copycat status` in each state of a cluster. `full.rs` has that of full disks.
+//! `copycat status` and `copycat doctor` in the states of a cluster. `full.rs` has full disks.
 
-use crate::harness::{turn, wait_for};
+use crate::harness::{Process, copycat, peek, server_arguments, turn, wait_for};
 use crate::members::Shape;
 
 /// Waits until the status at a server has this exit code and all of these parts. Returns it.
@@ -42,4 +42,30 @@ fn status_is_true_at_each_member_while_voters_fail() {
     shape.kill(leader);
     shape.run(first, &["--bootstrap", &shape.bootstrap(3)]);
     assert!(!says(&shape, first, 1, &["knows no leader"]).contains("available"));
+}
+
+#[test]
+fn doctor_finds_a_cloned_directory_before_and_after_its_start() {
+    let _turn = turn();
+    let mut shape = Shape::start(3, &[]);
+    let (list, copy, endpoint) = (shape.bootstrap(3), shape.data(9), shape.http(1).to_string());
+    let doctor =
+        |more: &[&str]| copycat(&[&["doctor", "--endpoint", &endpoint], more].concat()).out;
+    // Before it knows its cluster, a server cannot move.
+    for id in 1..=3 {
+        wait_for("the cluster's id", || {
+            peek(shape.http(id), "/v1/cluster")?["cluster_id"].as_str().map(drop)
+        });
+    }
+    shape.stop(3);
+    let copied = std::process::Command::new("cp").args(["-a", &shape.data(3), &copy]).status();
+    assert!(copied.unwrap().success());
+    assert!(!doctor(&["--data", &shape.data(3)]).contains("was copied"));
+    assert!(doctor(&["--data", &copy]).contains("was copied"));
+    let moved = list.replace(&shape.peer(3).to_string(), &shape.peer(9).to_string());
+    let line = server_arguments(3, copy.as_ref(), shape.http(9), shape.peer(9), &moved);
+    let _clone = Process::start(format!("{copy}.log").into(), &line);
+    wait_for("the copy to be found", || doctor(&[]).find("server 3 reports: the directory"));
+    shape.run(3, &["--bootstrap", &list]);
+    wait_for("the twins to be found", || doctor(&[]).find("two servers run as server 3"));
 }

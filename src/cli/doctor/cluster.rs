@@ -1,6 +1,6 @@
 //! The cluster: its members, as each of them answers itself.
 
-use super::Finding;
+use super::{Finding, notes};
 use crate::cli::client::{Answer, Call, Client};
 use crate::cli::{Endpoints, Failure};
 use serde_json::Value;
@@ -23,6 +23,7 @@ struct Seen {
     server: Value,
     /// The reason why it does not answer, or why it is not ready.
     trouble: Option<String>,
+    notes: Vec<String>,
     round_trip: Duration,
     /// The difference between its clock and that of this machine.
     apart: Duration,
@@ -65,9 +66,11 @@ fn ask(cluster: &Endpoints, member: &Value) -> Seen {
         return Seen { trouble: Some(failure.text), ..seen };
     }
     seen.round_trip = begun.elapsed();
-    let ready = client.attempt(&Call::new("GET", "/readyz"), TIME);
-    // A server that is not ready answers 503, which is passing.
-    seen.trouble = ready.err().map(|failure| failure.text);
+    let verbose = vec![("verbose", b"true".to_vec())];
+    let ready =
+        client.with_timeout(TIME).call(&Call { query: verbose, ..Call::new("GET", "/readyz") });
+    seen.notes = ready.as_ref().map(notes::read).unwrap_or_default();
+    seen.trouble = ready.and_then(|ready| ready.expect(&[200])).err().map(|failure| failure.text);
     seen
 }
 
@@ -75,9 +78,11 @@ pub(super) fn findings(
     endpoints: &Endpoints,
     slowest_flush: Option<Duration>,
 ) -> Result<Vec<Finding>, Failure> {
-    let client = Client::new(endpoints);
+    let client = Client::new(endpoints).with_timeout(TIME * 2);
     let get = |path| client.call(&Call::new("GET", path))?.expect(&[200])?.json();
-    let (cluster, settings) = (get("/v1/cluster")?, get("/v1/cluster/settings")?);
+    let settings = get("/v1/cluster/settings")?;
+    // Only the leader knows which members are full or behind.
+    let cluster = get("/v1/cluster/view").or_else(|_| get("/v1/cluster"))?;
     let members = cluster["members"].as_array().cloned().unwrap_or_default();
     let seen: Vec<Seen> = std::thread::scope(|scope| {
         let asked: Vec<_> =
@@ -90,6 +95,10 @@ pub(super) fn findings(
     all.extend([voters(&seen), versions(&cluster, &seen), clocks(&seen)]);
     all.extend(addresses(&seen));
     all.extend(seen.iter().filter_map(state));
+    let running: Vec<u64> = seen.iter().filter(|one| !one.server.is_null()).map(Seen::id).collect();
+    for one in &seen {
+        all.extend(one.notes.iter().filter_map(|note| notes::finding(one.id(), note, &running)));
+    }
     all.extend(timeout.map(|timeout| pace(timeout, &seen, slowest_flush)));
     Ok(all)
 }
@@ -160,7 +169,7 @@ fn versions(cluster: &Value, seen: &[Seen]) -> Finding {
         return Finding::advice("version", format!("the servers run {text}"), remedy);
     }
     let supported = answering().filter_map(|one| one.server["supported_level"].as_u64()).min();
-    if supported > cluster["level"].as_u64() && cluster["level_held"] == true {
+    if supported > cluster["level"].as_u64() {
         return Finding::advice(
             "version",
             format!("the feature level is held at {}", cluster["level"]),

@@ -1,6 +1,6 @@
 //! This machine: its disk and its limits.
 
-use super::Finding;
+use super::{Finding, notes};
 use rustix::fs::{StatFs, statfs, statvfs};
 use rustix::process::{Resource, getrlimit};
 use std::fs::File;
@@ -31,6 +31,12 @@ pub(super) fn findings(data: Option<&Path>) -> Machine {
         findings.push(Finding::skipped("disk", "name the data directory of a server with --data"));
         return Machine { findings, slowest_flush: None };
     };
+    for copy in
+        crate::cli::check::servers(data.into()).iter().filter(|one| copycat::server::is_copy(one))
+    {
+        let text = format!("{} was copied or put back", copy.display());
+        findings.push(Finding::advice("copy", text, notes::OF_COPY));
+    }
     // Before its first start, a server has no directory yet.
     let directory = data.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("."));
     if let Ok(kind) = statfs(directory) {

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod machine;
+mod notes;
 
 use super::{Failure, Format, Target, config, out};
 use clap::Args;

@@ -285,7 +285,7 @@ impl Backend for ServerBackend {
     }
 
     fn notes(&self) -> Vec<String> {
-        views::notes(&self.port.view())
+        [views::notes(&self.port.view()), self.port.monitor().copies.notes()].concat()
     }
 
     fn checks(&self) -> Checks {

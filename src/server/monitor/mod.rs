@@ -3,6 +3,7 @@
 //! The tasks and threads of the server raise counters here, which costs an atomic addition each.
 //! Only a reader adds anything up. Without the HTTP API there is no reader.
 
+mod copies;
 pub(crate) mod timeline;
 
 use crate::budget::Budgets;
@@ -41,6 +42,7 @@ pub(crate) struct Monitor {
     pub(crate) peers: Arc<AtomicU64>,
     pub(crate) clients: Arc<AtomicU64>,
     pub(crate) budgets: Budgets,
+    pub(crate) copies: copies::Copies,
     pub(crate) timeline: Timeline,
     round_trips: Mutex<BTreeMap<ServerId, Duration>>,
     reporter: OnceLock<Reporter>,

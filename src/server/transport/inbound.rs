@@ -229,7 +229,7 @@ impl Hall {
         }
         let member = door.admits(hello.from, hello.identity);
         let place = if member { place.of_member(hello.from) } else { place.of_stranger() };
-        if place.is_contested() {
+        if place.is_contested() && door.monitor.copies.add_twin(hello.from) {
             warn!(
                 "server {}: two servers run as server {}, and each ends the other's connections: \
                  stop the one that was started on a copy of its directory",

@@ -93,7 +93,7 @@ impl Places {
                     let (times, last) = state.contested.get(&id).copied().unwrap_or_default();
                     let times = if now.saturating_sub(last) < SOON { times + 1 } else { 1 };
                     state.contested.insert(id, (times, now));
-                    contested = times == CONTESTED;
+                    contested = times >= CONTESTED;
                 }
             }
         }
@@ -116,7 +116,7 @@ impl Place {
     }
 
     /// Returns whether connections have taken this place from each other so often by now that two
-    /// servers seem to run as the same member. This is true of one of these connections only.
+    /// servers seem to run as the same member.
     pub(crate) fn is_contested(&self) -> bool {
         self.contested
     }
@@ -202,7 +202,7 @@ mod tests {
             noticed.push(open.is_contested());
         }
         assert_eq!(noticed.iter().position(|&noticed| noticed), Some(CONTESTED as usize - 1));
-        assert_eq!(noticed.iter().filter(|&&noticed| noticed).count(), 1);
+        assert!(open.is_contested(), "it lasts");
         drop(open);
         for _ in 0..2 * CONTESTED {
             let again = places.greet(false).of_member(3);
