@@ -7,7 +7,11 @@ use std::future::pending;
 use std::pin::Pin;
 use std::time::Duration;
 
-/// A timer that is set anew only if it would fire too late, because setting one wakes the thread
+/// The time before an outdated timer fires from which on it is replaced. It is a little longer than
+/// the default interval of heartbeats, so that an idle server is not woken for nothing.
+const NEAR: Duration = Duration::from_millis(125);
+
+/// A timer that is rarely set anew unless it would be late, because setting one wakes the thread
 /// that waits for sockets. It may therefore fire before the current deadline, and callers must
 /// check the clock.
 pub(super) struct Alarm {
@@ -31,7 +35,8 @@ impl Alarm {
         what: impl Future<Output = T>,
     ) -> Option<T> {
         let now = clock::monotonic();
-        if until < self.at || self.at <= now {
+        let is_outdated = self.at < now + NEAR && self.at + NEAR <= until;
+        if until < self.at || self.at <= now || is_outdated {
             (self.at, self.timer) = (until, Box::pin(task::sleep(until.saturating_sub(now))));
         }
         let rings = async {
@@ -85,11 +90,10 @@ mod tests {
         let mut alarm = Alarm::default();
         let waits = async {
             let begun = clock::monotonic();
-            let (soon, late) =
-                (begun + Duration::from_millis(20), begun + Duration::from_secs(3600));
+            let (soon, late) = (begun + NEAR * 2, begun + Duration::from_secs(3600));
             assert_eq!(alarm.next(soon, async { 1 }).await, Some(1), "the alarm is left behind");
             let slow = async {
-                task::sleep(Duration::from_millis(60)).await;
+                task::sleep(NEAR * 3).await;
                 2
             };
             assert_eq!(alarm.next(late, slow).await, Some(2));

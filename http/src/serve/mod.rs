@@ -78,6 +78,7 @@ pub async fn serve(
         let connections = connections.clone();
         task::spawn(async move {
             loop {
+                connections.any().await;
                 task::sleep(connections.tick()).await;
                 connections.look();
             }

@@ -12,6 +12,7 @@ use std::collections::btree_map::Entry;
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 const LONGEST_TICK: Duration = Duration::from_millis(500);
@@ -39,6 +40,8 @@ pub(super) struct Connections {
     tick: Duration,
     budget: Arc<Budget>,
     all: Mutex<All>,
+    /// Wakes the ticker, which rests while there is no connection.
+    ticker: AtomicWaker,
 }
 
 #[derive(Debug, Default)]
@@ -75,7 +78,15 @@ impl Connections {
         };
         // Not 0, which means "no deadline".
         let clock = Arc::new(Clock(AtomicU64::new(1)));
-        Self { start: Instant::now(), clock, limits, tick, budget, all: Mutex::default() }
+        Self {
+            start: Instant::now(),
+            clock,
+            limits,
+            tick,
+            budget,
+            all: Mutex::default(),
+            ticker: AtomicWaker::new(),
+        }
     }
 
     pub(super) fn tick(&self) -> Duration {
@@ -116,6 +127,10 @@ impl Connections {
             linger: Deadline::default(),
         });
         let mut all = self.lock();
+        if all.open.is_empty() {
+            self.advance();
+            self.ticker.wake();
+        }
         let id = all.next;
         all.next += 1;
         all.open.insert(id, watched.clone());
@@ -126,10 +141,25 @@ impl Connections {
         Place { id, address, connections: self.clone(), watched }
     }
 
-    /// Advances the clock, and wakes the connections with a deadline that has passed.
-    pub(super) fn look(&self) {
+    /// Waits until there is a connection.
+    pub(super) async fn any(&self) {
+        std::future::poll_fn(|cx| {
+            self.ticker.register(cx.waker());
+            if self.len() > 0 { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+    }
+
+    /// Sets the clock, and returns its time.
+    fn advance(&self) -> u64 {
         let now = u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX / 2).max(1);
         self.clock.0.store(now, Ordering::Relaxed);
+        now
+    }
+
+    /// Advances the clock, and wakes the connections with a deadline that has passed.
+    pub(super) fn look(&self) {
+        let now = self.advance();
         for watched in self.lock().open.values() {
             if [&watched.head, &watched.body, &watched.write, &watched.linger]
                 .iter()

@@ -436,7 +436,10 @@ impl Link {
             if !self.still_knows(&mut peer) {
                 return Err(io::Error::other("it belongs to another cluster, or is too old"));
             }
-            let due = clock::monotonic() >= check_at;
+            // A ping that is nearly due goes with other frames, which saves both ends a wake-up.
+            let now = clock::monotonic();
+            let due =
+                now >= check_at || now + self.silence / 8 >= check_at && !pings.is_unanswered();
             if due {
                 if pings.is_unanswered() {
                     return Err(io::Error::new(io::ErrorKind::TimedOut, "the peer is silent"));
