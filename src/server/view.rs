@@ -124,7 +124,7 @@ impl Views {
         let turned = slot.1.status.role != status.role || slot.1.status.leader != status.leader;
         if turned || news || now >= slot.0 + INTERVAL {
             let before = slot.1.figures.take();
-            (slot.0, slot.1) = (now, whole());
+            (slot.0, slot.1) = (now, View { status, ..whole() });
             slot.1.figures = slot.1.figures.take().or(before);
             let (_, view, lags) = &mut *slot;
             lags.sample(now, view.matched_of);

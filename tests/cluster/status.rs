@@ -1,6 +1,6 @@
 //! `copycat status` and `copycat doctor` in the states of a cluster. `full.rs` has full disks.
 
-use crate::harness::{Process, copycat, peek, server_arguments, turn, wait_for};
+use crate::harness::{Process, copycat, get, peek, server_arguments, turn, wait_for};
 use crate::members::Shape;
 
 /// Waits until the status at a server has this exit code and all of these parts. Returns it.
@@ -35,6 +35,7 @@ fn status_is_true_at_each_member_while_voters_fail() {
     shape.kill(second);
     for at in [leader, 4] {
         assert!(!says(&shape, at, 1, &["2 of the 3 voters must run"]).contains("can lose"));
+        assert_eq!(get(shape.http(at), "/readyz").status, 503);
     }
     // One server waits to be let in, and another for a leader.
     shape.join(5, &[first], "passive");

@@ -120,6 +120,17 @@ impl<D: Disk> Engine<D> {
         }
     }
 
+    /// Returns the status for operators and probes, which names no leader that has been silent for
+    /// two election timeouts. A member that cannot stand for election would name it for ever.
+    pub fn status_at(&self, now: crate::Now) -> Status {
+        let status = self.status();
+        let is_old = |heard| now.monotonic > heard + self.vote_timeout() * 2;
+        if status.role == Role::Follower && self.heard.is_some_and(is_old) {
+            return Status { leader: None, ready: false, ..status };
+        }
+        status
+    }
+
     /// Returns the time, on the leader's monotonic clock, at which its lease ends; `None` without a
     /// lease.
     pub fn lease_until(&self) -> Option<Duration> {

@@ -626,7 +626,7 @@ impl Driver {
                 (now.monotonic, self.engine.applied());
             self.engine.storage().release_memory();
         }
-        let status = self.engine.status();
+        let status = self.engine.status_at(now);
         self.measure(&status);
         let committed = self.engine.committed_configuration();
         let news = self.door.update(self.engine.cluster(), self.engine.configuration(), committed);
