@@ -303,7 +303,7 @@ pub(crate) fn run() -> ExitCode {
 fn carry_out(command: Command) -> ExitCode {
     let result = match command {
         Command::Dev(c) => logging::end(c.run()),
-        Command::Server(c) => logging::end(c.run()),
+        Command::Server(c) => logging::end(service::finish(c.run())),
         Command::Get(c) => c.run(),
         Command::Put(c) => c.run(),
         Command::Delete(c) => c.run(),

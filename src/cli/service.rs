@@ -1,6 +1,7 @@
 //! The service manager that has started this server: readiness, status and watchdog of systemd
 //! (`Type=notify`). Without a manager, nothing here has an effect.
 
+use super::Failure;
 use copycat::Role;
 use copycat::server::{Probe, Server};
 use copycat::store::Store;
@@ -52,6 +53,15 @@ fn watch_over(probe: &Probe) {
         }
         thread::sleep(interval);
     }
+}
+
+/// Tells the manager that a removed server has nothing to do. An end before the server is ready
+/// would count as a failure whatever its exit code, and be followed by another start.
+pub(super) fn finish(result: Result<(), Failure>) -> Result<(), Failure> {
+    if let Err(Failure { text, code: 0 }) = &result {
+        tell(&[NotifyState::Ready, NotifyState::Status(text)]);
+    }
+    result
 }
 
 /// Tells the manager that this process is about to end.
