@@ -230,8 +230,6 @@ fn shell(directory: &Directory, words: &str) -> Command {
 /// Runs blocks that share a shell. Returns the faults found.
 fn run(page: &Path, blocks: &[Block]) -> Vec<String> {
     let directory = Directory::new();
-    // One block uploads this file, as from a checkout.
-    fs::copy(root().join("README.md"), directory.join("README.md")).unwrap();
     fs::write(directory.join("blocks.bash"), script(blocks)).unwrap();
     let log = directory.join("output");
     let output = File::create(&log).unwrap();
@@ -322,15 +320,14 @@ fn source(directory: &Path) -> String {
     text
 }
 
-/// Operators search the table for the message that they see.
 #[test]
-fn tour_of_the_readme_works_with_certificates_and_a_token() {
+fn tour_works_with_certificates_and_a_token() {
     let _turn = beside();
     if let Some(why) = missing() {
         println!("skipped: {why}");
         return;
     }
-    let page = root().join("README.md");
+    let page = root().join("docs/tour.md");
     let text = fs::read_to_string(&page).unwrap().replace("http://127", "https://127");
     let mut tour = shells(blocks(&text).unwrap()).remove(0);
     let start = [
@@ -348,6 +345,7 @@ fn tour_of_the_readme_works_with_certificates_and_a_token() {
     assert!(faults.is_empty(), "{}", faults.join("\n"));
 }
 
+/// Operators search the table for the message that they see.
 #[test]
 fn messages_in_the_manual_are_those_of_the_program() {
     let page = fs::read_to_string(root().join("docs/operations.md")).unwrap();

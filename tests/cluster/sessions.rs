@@ -75,7 +75,7 @@ impl Caller {
     }
 }
 
-/// The example of the README: one terminal has a lock, another one queues for it, and the first one
+/// The example of the tour: one terminal has a lock, another one queues for it, and the first one
 /// dies.
 #[test]
 fn a_lock_passes_on_when_its_holder_dies() {
