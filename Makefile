@@ -1,7 +1,7 @@
 # `make test` checks everything and needs nothing but the Rust toolchain: what a part needs besides (Node, Chromium, Python, ip, nft)
 # it uses if it is there, installs if it may, and else says that it was skipped.
 # Written outside of target/: by `fix`, `seeds`, `compare`, `curve` and `restart` the files that they are for; by `run` copycat-data/; by `browser` and its like
-# tests/browser/node_modules/; by `tools` the toolchain's directory; and packages of the system (apt-get), if root runs `cluster` or `browser`.
+# tests/browser/node_modules/; by `tools` the toolchain's directory; and packages of the system (apt-get), if root runs `cluster`, `browser` or `campaign`.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
@@ -19,7 +19,7 @@ STEPS ?= 4200
 TEST = $(CARGO) test --profile quick --workspace --features planted-bugs
 PROGRAM = "$${CARGO_TARGET_DIR:-target}/quick/copycat"
 
-.PHONY: help run test verify build unit simulate seeds cluster browser screenshots cost fuzz clients upgrade campaign long-seeds long-explorer long-cluster long-fuzz compare curve restart coordinate bench dist fix tools
+.PHONY: help run test verify build unit simulate seeds cluster browser screenshots cost fuzz clients upgrade campaign long-seeds long-explorer long-cluster long-fuzz stranger proxies idle site compare curve restart coordinate bench dist fix tools
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 15
@@ -105,7 +105,7 @@ upgrade: build ## a rolling upgrade from the commit in tests/upgrade/previous, a
 	export COPYCAT_PREVIOUS
 	$(TEST) --test cluster -- --nocapture --ignored upgrade::
 
-campaign: long-seeds long-explorer long-cluster upgrade long-fuzz ## the long versions, some four hours: upgrade and the four below
+campaign: long-seeds long-explorer long-cluster upgrade long-fuzz stranger proxies idle ## the long versions, some four hours: upgrade and the seven below
 
 SIMULATE = $(CARGO) test --release -p copycat-sim --features planted-bugs -- --nocapture
 
@@ -127,6 +127,13 @@ long-cluster: build ## real processes: more rounds, every damaged directory, and
 long-fuzz: build ## an hour of changed frames for each protocol, the codec, and more calls over HTTP
 	@COPYCAT_TEST_LONG=1 $(TEST) --lib --test cluster -- --nocapture --test-threads 2 fuzz
 	.ci/fuzz $(PROGRAM) 500
+
+stranger: ## the .deb in a fresh Debian: the tour, systemd, Prometheus, an alert; needs root
+proxies: ## the snippets of docs/proxies.md, with servers that are killed behind them; needs root
+idle: ## the cost of idle servers and of scrapes; needs root and a quiet machine
+stranger proxies idle:
+	@$(CARGO) build --release
+	tests/system/$@ "$${CARGO_TARGET_DIR:-target}/release/copycat"
 
 # Where the parts of the comparison are built.
 COMPARE_TARGET ?= $(CURDIR)/target/compare
