@@ -171,6 +171,9 @@ dist: ## a tarball and a .deb with man pages, completions and a systemd unit, in
 	@$(CARGO) build --release --locked
 	.ci/dist "$${CARGO_TARGET_DIR:-target}/release/copycat" target/dist
 
+site: ## the documentation as a site with a search, into target/site; installs mdBook if needed
+	@.ci/site
+
 fix: ## formats, and mends what the lints can mend
 	@$(CARGO) fmt --all
 	$(CARGO) fmt --all --manifest-path benches/compare/Cargo.toml -- --config-path rustfmt.toml
