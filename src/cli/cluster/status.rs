@@ -7,13 +7,15 @@ use clap::Args;
 use serde_json::{Value, json};
 use std::fmt::Write;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 const VIEW: &str = "/v1/cluster/view";
 /// The pause between two looks of `--watch`.
 const PAUSE: Duration = Duration::from_secs(1);
 /// The time that a server has to answer. It waits up to three seconds for the others.
 const PATIENCE: Duration = Duration::from_secs(6);
+/// The time for which a missing leader is taken for a change of leaders.
+const ELECTION: Duration = Duration::from_secs(2);
 const NOBODY: &str = "there is no leader: a majority of the servers must run and reach each other";
 
 #[derive(Args)]
@@ -51,6 +53,18 @@ enum Whose {
 }
 
 impl Seen {
+    /// Works like [`get`](Self::get), but sits out an election.
+    fn settled(client: &Client) -> Result<Self, Failure> {
+        let until = Instant::now() + ELECTION;
+        loop {
+            let seen = Self::get(client)?;
+            if seen.whose == Whose::Leader || Instant::now() >= until {
+                return Ok(seen);
+            }
+            thread::sleep(PAUSE / 10);
+        }
+    }
+
     /// Asks a server for the leader's view. Without that, returns the view of the server itself.
     fn get(client: &Client) -> Result<Self, Failure> {
         let call = Call { query: vec![("all", b"true".to_vec())], ..Call::new("GET", VIEW) };
@@ -195,7 +209,7 @@ impl Status {
     pub(in crate::cli) fn run(self) -> Result<(), Failure> {
         let client = self.target.client().with_timeout(PATIENCE);
         if !self.watch {
-            let seen = Seen::get(&client)?;
+            let seen = Seen::settled(&client)?;
             match self.target.output {
                 Format::Json => out::line(seen.json())?,
                 Format::Text => out::line(seen.table())?,
