@@ -269,9 +269,8 @@ impl Scrape {
             "kind",
             ["minor", "major"].map(String::from).into_iter().zip(figures.compactions),
         );
-        if let Some(time) = figures.snapshot {
-            self.gauge("copycat_snapshot_seconds", "Time that the latest snapshot took.", time);
-        }
+        let time = figures.snapshot.unwrap_or_default();
+        self.gauge("copycat_snapshot_seconds", "Time that the latest snapshot took.", time);
     }
 
     fn state(&mut self, server: &ServerView, figures: &Figures, has_keys: bool) {

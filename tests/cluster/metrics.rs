@@ -52,6 +52,7 @@ fn measurements_and_view_show_a_dead_follower() {
         is_settled.then_some(all)
     });
     assert!(all.iter().all(|found| names(found) == names(&all[0])));
+    assert!(names(&all[0]).contains("copycat_snapshot_seconds"), "before any snapshot");
     let leaders = all.iter().filter_map(|found| value(found, "copycat_raft_is_leader", &[]));
     assert!((leaders.sum::<f64>() - 1.0).abs() < 0.1);
     for name in ["copycat_flush_seconds_count", "copycat_flush_entries_total"] {
