@@ -114,7 +114,7 @@ fn settings(
             let contradicted = environment::contradicting(server, arg).into_iter().any(|id| {
                 server.get_arguments().any(|other| *other.get_id() == id && counts(other))
             });
-            (!contradicted).then_some((file, entry))
+            (!contradicted && !environment::is_overruled(arg, given)).then_some((file, entry))
         });
         if let Some((file, entry)) = entry {
             let source = Source::File(file.path.clone(), entry.line);
@@ -202,6 +202,19 @@ mod tests {
             assert_eq!(source("--bootstrap 1=a:1", &[], key), Source::Default, "{key}");
             let variable = [("COPYCAT_BOOTSTRAP", "1=a:1")];
             assert_eq!(source("", &variable, key), Source::Default, "{key}");
+        }
+    }
+
+    #[test]
+    fn flag_beats_options_that_overlap_with_it() {
+        for (flag, key, variable) in [
+            ("--tls certs", "tls-ca", "COPYCAT_TLS_CA"),
+            ("--insecure-http=false", "insecure", "COPYCAT_INSECURE"),
+            ("--insecure=false", "insecure-peers", "COPYCAT_INSECURE_PEERS"),
+        ] {
+            let source =
+                |line| found(line, &[(variable, "true")], &format!("{key} = 'true'"), key).1;
+            assert_eq!([source(""), source(flag)], [Source::Variable, Source::Default], "{flag}");
         }
     }
 
