@@ -230,6 +230,8 @@ impl Client {
         };
         let config = ureq::Agent::config_builder()
             .middleware(authorize)
+            // Clusters are rarely beyond a company's `http_proxy`, which would see their tokens.
+            .proxy(None)
             .http_status_as_error(false)
             .timeout_connect(Some(Duration::from_secs(2)))
             .timeout_global(Some(TIMEOUT))
@@ -266,6 +268,9 @@ impl Client {
                 }
                 Ok(answer) if answer.is_of_a_proxy() => refused = Some(answer),
                 Ok(answer) => return Ok(answer),
+                Err(ureq::Error::Http(e)) => {
+                    return Err(Failure::with_code(format!("{e}; nothing was sent"), 2));
+                }
                 Err(e) if never_sent(&e) => last = format!("{endpoint}: {}", said(&e)),
                 Err(e) if call.method == "GET" => last = format!("{endpoint}: {}", said(&e)),
                 Err(e) => return Err(unknown(endpoint, &said(&e))),

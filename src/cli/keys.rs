@@ -53,6 +53,7 @@ pub(super) struct Put {
     #[arg(required_unless_present = "prefix")]
     key: Option<OsString>,
     /// Value to set; read from standard input if left out
+    #[arg(allow_negative_numbers = true)]
     value: Option<OsString>,
     /// Create a key of its own below this prefix; only the value is given then
     #[arg(long, conflicts_with_all = ["if_version", "create", "returns", "value"])]

@@ -22,7 +22,7 @@ fn commands_work_in_pipelines_with_closed_input() {
     for row in Row::all().iter().filter(|row| !matches!(row.kind, "server" | "inner")) {
         let has_json = row.prints() && !row.kind.starts_with("text");
         for (script, applies, codes) in [
-            (r#"exec "$@" <&-"#, true, &[0][..]),
+            (r#"http_proxy=http://127.0.0.1:1 no_proxy= NO_PROXY= exec "$@" <&-"#, true, &[0][..]),
             (r#""$@" | head -n 1"#, row.prints(), &[0, 141]),
             (r#""$@" --output json | jq -e keys"#, has_json && has_jq, &[0]),
             // The names of new files are not UTF-8.
