@@ -206,6 +206,12 @@ pub struct Store {
 }
 
 impl Store {
+    /// Returns the timer that ends a key, if the key has this version and a TTL.
+    #[must_use]
+    pub fn timer_of(&self, key: &[u8], version: u64) -> Option<TimerId> {
+        Some(self.keys.get(key).filter(|record| record.version == version)?.expiry?.timer)
+    }
+
     /// Returns the number of keys.
     #[must_use]
     pub fn len(&self) -> usize {

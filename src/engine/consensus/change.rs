@@ -341,6 +341,34 @@ mod tests {
         Change::Type { id, member_type, configuration: 7, force: false }
     }
 
+    /// Returns a letter for a change: `-` if it is refused, else the number of voters after it.
+    fn verdict(c: &Configuration, asked: &Change) -> String {
+        change(c, asked)
+            .map_or("-".into(), |next| next.as_ref().unwrap_or(c).voters().count().to_string())
+    }
+
+    /// The dashboard's what-if repeats this arithmetic. `tests/browser/unit.test.mjs` builds the
+    /// same text for all types and failures of five members, and expects the same checksum.
+    #[test]
+    fn verdicts_for_five_members_are_those_of_the_dashboard() {
+        const TYPES: [MemberType; 3] = [Active, Passive, Reserve];
+        let mut text = String::new();
+        for case in 0..6_usize.pow(5) {
+            let digits = [0, 1, 2, 3, 4].map(|at| case / 6_usize.pow(at) % 6);
+            let mut c = of(&digits.map(|digit| TYPES[digit % 3]));
+            (1..).zip(digits).filter(|&(_, digit)| digit >= 3).for_each(|(id, _)| lose(&mut c, id));
+            let works = with_known(&c, |known| c.check_quorum(&of(&[]), known, false).is_ok());
+            text.push(if works { 'y' } else { 'n' });
+            for id in 1..=5 {
+                text.extend(TYPES.map(|to| verdict(&c, &turn(id, to))));
+                text += &verdict(&c, &Change::Remove { id, configuration: 7, force: false });
+            }
+        }
+        let fnv = |sum: u32, byte| (sum ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+        const WHAT_IF: u32 = 922_382_845;
+        assert_eq!(text.bytes().fold(0x811c_9dc5, fnv), WHAT_IF);
+    }
+
     #[test]
     fn a_stale_change_is_refused() {
         let c = of(&[Active, Active, Active]);

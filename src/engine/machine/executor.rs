@@ -197,6 +197,16 @@ impl<M: StateMachine> Executor<M> {
         &self.context.sessions
     }
 
+    /// Returns the id of the token that registered a session; 0 if there is none.
+    pub fn owner(&self, session: SessionId) -> u64 {
+        self.context.principals.owner(session)
+    }
+
+    /// Returns the log time at which a timer fires, unless it has fired or was cancelled.
+    pub fn due(&self, timer: TimerId) -> Option<u64> {
+        self.due_by_id.get(&timer).copied()
+    }
+
     /// Returns a checksum over everything that was applied, answered, published, held, released and
     /// scheduled so far. It is equal on all servers at an equal index.
     pub fn digest(&self) -> u32 {

@@ -20,6 +20,7 @@ mod depths;
 mod ended;
 mod events;
 mod keys;
+mod notes;
 pub(crate) mod sequencing;
 mod session;
 mod shares;
@@ -31,6 +32,7 @@ pub use copycat_protocol::entries::{
 pub use copycat_protocol::sessions::{
     Answer, Batch, EndReason, EventPage, Outcome, SessionError, SessionInfo,
 };
+pub use notes::Lost;
 pub(crate) use session::{Admission, Session};
 
 use copycat_protocol::codec::{DecodeError, Decoder, Encoder};
@@ -67,6 +69,7 @@ pub struct Sessions {
     /// The number of sessions that ended here for each [`EndReason`], for monitoring. No snapshot
     /// contains it.
     tally: [u64; 4],
+    notes: notes::Notes,
 }
 
 /// Returns a hash that tells a repeat of a command from a different command.
@@ -229,6 +232,7 @@ impl Sessions {
         self.by_deadline.remove(&(session.deadline(), item.session));
         self.depths.change(session.events.queued(), 0);
         self.tally[item.reason as usize] += 1;
+        self.notes.end(item.session, session, item.reason, time);
         self.full.remove(&item.session);
         self.open.remove(&item.session);
         self.ended.note(item.session, item.reason, is_old);
@@ -265,6 +269,7 @@ impl Sessions {
         let Some(session) = self.open.get_mut(&id).map(Arc::make_mut) else { return };
         let queued = session.events.queued();
         session.events.withdraw(unwanted);
+        self.notes.condense(id, session);
         self.depths.change(queued, session.events.queued());
     }
 
@@ -328,7 +333,7 @@ impl Sessions {
             .collect();
         let mut depths = Depths::default();
         open.values().for_each(|session: &Arc<Session>| depths.change(0, session.events.queued()));
-        Ok(Self { open, by_deadline, full, ended, keys, depths, tally: [0; 4] })
+        Ok(Self { open, by_deadline, full, ended, keys, depths, ..Self::default() })
     }
 
     /// Returns a description of an open session.

@@ -31,6 +31,29 @@ impl Lock {
 }
 
 impl Store {
+    /// Returns a search for up to `most` deadlocks, each a circle of sessions from its lowest id
+    /// on. The search works on a cheap copy, so it need not hold up the state machine.
+    pub fn deadlocks(&self, most: usize) -> impl FnOnce() -> Vec<Vec<SessionId>> + use<> {
+        let copy = (self.lock_waiters > 1).then(|| Self {
+            locks: self.locks.clone(),
+            parts: self.parts.clone(),
+            ..Self::default()
+        });
+        move || {
+            let (mut found, mut left) = (Vec::new(), 4 * STEPS);
+            let Some(store) = copy else { return found };
+            for (name, lock) in &store.locks {
+                let mut circle = store.circle(name, lock, &mut left);
+                let Some(first) = (0..circle.len()).min_by_key(|&at| circle[at]) else { continue };
+                circle.rotate_left(first);
+                if found.len() < most && !found.contains(&circle) {
+                    found.push(circle);
+                }
+            }
+            found
+        }
+    }
+
     /// Searches the waits from some sessions on, breadth first. Returns the path to the first
     /// session that waits for `goal`, at the lock `at` if that is given.
     fn path(
