@@ -71,6 +71,9 @@ pub struct HttpConfig {
     pub allow_origins: Vec<String>,
     /// The URL at which a proxy offers this server.
     pub public_url: Option<PublicUrl>,
+    /// The file that keeps the last hour over a restart, and the one in which its successor is
+    /// written. A server with a data directory has them there.
+    pub history: Option<[std::path::PathBuf; 2]>,
     /// Certificates with which the server speaks TLS, and nothing else.
     pub tls: Option<copycat_tls::Tls>,
 }
@@ -109,6 +112,7 @@ impl Default for HttpConfig {
             names: Vec::new(),
             allow_origins: Vec::new(),
             public_url: None,
+            history: None,
             tls: None,
         }
     }

@@ -1,21 +1,17 @@
-//! Request rates and latencies of this server in the last minutes, second by second.
+//! Request rates and latencies of this server: of the current second, and since its start.
 //!
-//! Invariant: the times of the points are strictly increasing; at most [`KEPT`] points are kept. A
-//! request costs one histogram update. The figures of a second are computed once, at its end.
+//! A request costs one histogram update. The figures of a second are computed once, at its end.
 
-use crate::backend::{Backend, Consistency, Distribution};
-use crate::json::{HistoryPoint, MemberLag, OperationRate};
+use crate::backend::{Consistency, Distribution};
+use crate::json::OperationRate;
 use crate::problem::Failure;
 use axum::http::{Method, StatusCode, Uri};
 use axum::response::Response;
 use copycat_protocol::{Code, CommandOutcome};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
-
-/// Number of seconds that are kept: ten minutes.
-pub(crate) const KEPT: usize = 600;
+use std::time::Duration;
 
 /// Histogram buckets per doubling of the latency. Reported latencies are at most an eighth too
 /// high.
@@ -229,12 +225,8 @@ impl Counts {
     fn told(&self, kind: Kind) -> OperationRate {
         let timed = |us| Some(us).filter(|_| kind != Kind::Wait);
         OperationRate {
-            operation: kind.name(),
-            consistency: if let Kind::Read(consistency) = kind {
-                Some(consistency.name())
-            } else {
-                None
-            },
+            operation: kind.name().into(),
+            consistency: kind.names().1.map(Into::into),
             count: self.count,
             failed: self.failed,
             p50_us: timed(self.within(50)),
@@ -268,7 +260,7 @@ fn top(bucket: usize) -> u64 {
     ((bucket - doubling * steps + 1) << doubling) - 1
 }
 
-/// The request history of the last minutes, and totals since the server's start.
+/// The requests of the current second, and totals since the server's start.
 #[derive(Debug)]
 pub(crate) struct History {
     kept: Mutex<Kept>,
@@ -278,7 +270,6 @@ pub(crate) struct History {
 #[derive(Debug)]
 struct Kept {
     running: Vec<Counts>,
-    points: VecDeque<HistoryPoint>,
     /// Without the latencies of the current second.
     totals: Vec<Total>,
     errors: BTreeMap<Code, u64>,
@@ -288,7 +279,7 @@ impl Default for History {
     fn default() -> Self {
         let running = KINDS.iter().map(|_| Counts::new()).collect();
         let (totals, errors) = (KINDS.map(Total::new).into(), BTreeMap::new());
-        let kept = Mutex::new(Kept { running, points: VecDeque::new(), totals, errors });
+        let kept = Mutex::new(Kept { running, totals, errors });
         Self { kept, connections: AtomicU64::new(0) }
     }
 }
@@ -344,18 +335,9 @@ impl History {
         (totals, kept.errors.iter().map(|(&code, &count)| (code, count)).collect())
     }
 
-    /// Ends the current second and stores its figures.
-    pub(crate) fn end_second(&self, backend: &dyn Backend) {
-        let (server, cluster) = (backend.server(), backend.cluster());
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let time_ms = u64::try_from(now.as_millis()).unwrap_or(u64::MAX);
-        let lags = cluster.members.iter().filter_map(|member| {
-            Some(MemberLag { id: member.id, lag: member.lag?, lag_ms: member.lag_ms.unwrap_or(0) })
-        });
-        let members = lags.collect();
+    /// Ends the current second and returns its figures.
+    pub(crate) fn end_second(&self) -> Vec<OperationRate> {
         let mut kept = self.lock();
-        // The wall clock may go back, but the times of the points may not.
-        let last = kept.points.back().map_or(0, |point| point.time_ms);
         let mut operations = Vec::new();
         let Kept { running, totals, .. } = &mut *kept;
         for (counts, total) in running.iter_mut().zip(totals) {
@@ -365,35 +347,7 @@ impl History {
                 counts.clear();
             }
         }
-        kept.points.push_back(HistoryPoint {
-            time_ms: time_ms.max(last + 1),
-            term: server.term,
-            leader: server.leader,
-            commit_index: server.commit_index,
-            applied_index: server.applied_index,
-            log_bytes: server.log.bytes,
-            memory_bytes: server.memory_bytes,
-            sessions: server.sessions,
-            operations,
-            members,
-        });
-        if kept.points.len() > KEPT {
-            kept.points.pop_front();
-        }
-    }
-
-    /// Returns up to `limit` points after this time, and whether there are more.
-    pub(crate) fn behind(&self, after: u64, limit: usize) -> (Vec<HistoryPoint>, bool) {
-        let kept = self.lock();
-        let from = kept.points.partition_point(|point| point.time_ms <= after);
-        let points: Vec<_> = kept.points.range(from..).take(limit).cloned().collect();
-        let more = from + points.len() < kept.points.len();
-        (points, more)
-    }
-
-    /// Returns the time of the last point, or 0 before the first.
-    pub(crate) fn last(&self) -> u64 {
-        self.lock().points.back().map_or(0, |point| point.time_ms)
+        operations
     }
 }
 

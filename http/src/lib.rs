@@ -65,8 +65,10 @@ mod metrics;
 mod name;
 mod openapi;
 mod params;
+mod patch;
 mod problem;
 mod public;
+mod recorder;
 mod routes;
 mod scan;
 mod serve;
@@ -75,7 +77,6 @@ mod status;
 mod timing;
 mod value;
 
-pub use backend::BudgetUse;
 pub use backend::{
     Answer, Auth, Backend, Backup, Batch, Caller, Change, ClusterEvent, Command, Compaction,
     Condition, ConfigurationError, Consistency, DelayState, Distribution, EndReason, EntryView,
@@ -86,11 +87,12 @@ pub use backend::{
     SessionInfo, SessionPage, SessionView, Setting, SnapshotTaken, Stages, Target, Told,
     Unanswered, WaiterState, Watched, WatchedLock,
 };
+pub use backend::{BudgetUse, Inspection, SessionNote, Troubles};
 pub use backend::{ChangeKind, Changes, Follow, KeyChange};
 pub use config::HttpConfig;
 pub use duration::parse_duration;
 pub use public::PublicUrl;
-pub use serve::serve;
+pub use serve::{Incident, serve};
 pub use status::{
     Checks, ClusterView, LogView, MemberView, SegmentView, ServerView, SettingsView, SnapshotView,
 };

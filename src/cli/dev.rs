@@ -13,7 +13,7 @@ use copycat::server::{Server, Storage};
 use copycat::store::Store;
 use kept::{Kept, Moved};
 use std::net::{SocketAddr, TcpListener};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// The distance of the peer ports from the HTTP ports.
 const PEER_PORTS: u16 = 1000;
@@ -42,6 +42,9 @@ pub(super) struct Dev {
     /// Delete the data of earlier runs, and begin with an empty cluster
     #[arg(long)]
     reset: bool,
+    /// Start no servers, and show an incident that a dashboard has saved
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["servers", "reset", "tls"])]
+    replay: Option<PathBuf>,
     #[command(flatten)]
     tuning: Tuning,
     #[command(flatten)]
@@ -106,6 +109,9 @@ impl Dev {
     }
 
     pub(super) fn run(self) -> Result<(), Failure> {
+        if let Some(file) = &self.replay {
+            return replay(file, self.http);
+        }
         let hangups = signals::Hangups::defer()?;
         self.logs.start()?;
         limits::raise_open_files();
@@ -163,6 +169,23 @@ impl Dev {
         }
         result
     }
+}
+
+/// Serves the dashboard with a saved incident until the process is ended.
+fn replay(file: &Path, http: SocketAddr) -> Result<(), Failure> {
+    if !http.ip().is_loopback() {
+        let text = format!("--http {http}: a replay has no TLS, so choose a loopback address");
+        return Err(Failure::with_code(text, 2));
+    }
+    let incident = copycat_http::Incident::read(file)
+        .map_err(|e| Failure::new(format!("{}: {e}", file.display())))?;
+    let listener = TcpListener::bind(http).map_err(|e| {
+        Failure::new(format!("cannot listen on {http}: {e}; choose another --http"))
+    })?;
+    let at = listener.local_addr().map_err(Failure::new)?;
+    let name = file.display();
+    let _ = out::line(format_args!("Replaying {name}. Ctrl-C stops it.\nOpen  http://{at}/"));
+    async_std::task::block_on(incident.serve(listener.into())).map_err(Failure::new)
 }
 
 fn are_free(places: &[Place]) -> Result<(), Failure> {

@@ -3,7 +3,7 @@
 use super::requests::{Refusal, Reply, ReplyTo, Request};
 use super::transport::frame::{Question, Refused};
 use crate::budget::Share;
-use crate::engine::{Identity, Message, RequestId, ServerId, Worked};
+use crate::engine::{Engine, Identity, Message, RequestId, ServerId, Worked};
 use async_channel::{Receiver, RecvError, Sender, TrySendError};
 use copycat_storage::{
     AnyDisk, Entry, MappedFile, Persisted, Prepared, SegmentInfo, SnapshotInfo, SnapshotStream,
@@ -21,6 +21,17 @@ pub(crate) struct Segment {
     /// The number of its entries that the state machine holds.
     pub(crate) live: usize,
     pub(crate) pinned_by: Option<&'static str>,
+}
+
+/// A function that reads the engine. It holds up the driver, so it must be short.
+pub(crate) struct Inspector(pub(crate) Box<Inspect>);
+
+type Inspect = dyn FnOnce(&Engine<AnyDisk>) + Send + Sync;
+
+impl std::fmt::Debug for Inspector {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Inspector")
+    }
 }
 
 /// A snapshot that was just taken or already existed.
@@ -141,6 +152,8 @@ pub(crate) enum Event {
         bytes: usize,
         reply: Sender<Result<Vec<Entry>, String>>,
     },
+    /// Reads the engine for monitoring.
+    Inspect(Inspector),
     /// Lists the segments of this server's log.
     Segments {
         reply: Sender<Vec<Segment>>,

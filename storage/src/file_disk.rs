@@ -20,9 +20,13 @@ const DIRECTORY_MODE: u32 = 0o700;
 /// Name of the lock file. The file is empty; the lock on it marks the directory as in use by a
 /// server.
 const LOCK: &str = "LOCK";
-/// Names that may exist next to a server's files: its lock, the marker of a restore, and a
-/// directory that some file systems have in their root.
-const BESIDE: [&str; 3] = [LOCK, "lost+found", RESTORING];
+/// Names of the file with a server's last hour, and of its successor while that is written. Older
+/// releases refuse a directory with an unknown name. They take these two for leftovers and delete
+/// them, so a server can go back. No segment has version 0.
+pub const HISTORY: [&str; 2] = ["0000000001-0000.tmp", "0000000002-0000.tmp"];
+/// Names that may exist next to a server's files: its lock, the marker of a restore, its history,
+/// and a directory that some file systems have in their root.
+const BESIDE: [&str; 5] = [LOCK, "lost+found", RESTORING, HISTORY[0], HISTORY[1]];
 /// Number of bytes that an open reads at once.
 const PIECE: usize = 1 << 20;
 /// Number of bytes ahead of small appends that are written with the next flush. The first write to

@@ -65,6 +65,8 @@ pub struct EntryView {
     pub mode: &'static str,
     /// Size of the entry's data in bytes.
     pub bytes: u64,
+    /// The session of the entry.
+    pub session: Option<u64>,
     /// The id of the token that submitted an entry without a session.
     pub token_id: Option<u64>,
     /// The command, if the entry holds one.

@@ -23,7 +23,10 @@ pub use copycat_protocol::{
     Refusal, Reply, Setting,
 };
 pub use locks::{LockOutput, LockRequest, WatchedLock};
-pub use monitoring::{BudgetUse, Distribution, Figures, FollowerStages, Process, Report, Stages};
+pub use monitoring::{
+    BudgetUse, Distribution, Figures, FollowerStages, Inspection, Process, Report, SessionNote,
+    Stages, Troubles,
+};
 pub use sessions::{EventPage, KeptAlive, Registered, SessionPage, SessionView};
 pub use snapshots::{Backup, Compaction, SnapshotTaken};
 
@@ -218,6 +221,9 @@ pub trait Backend: Send + Sync + 'static {
         limit: u64,
         max_bytes: u64,
     ) -> Result<Vec<EntryView>, Refusal>;
+    /// Returns some entries of this server's own log from index `from` downwards, and the index to
+    /// continue at, if there may be more.
+    async fn entries_down(&self, from: u64) -> Result<(Vec<EntryView>, Option<u64>), Refusal>;
     /// Returns the files of this server's log. The future is dropped when the request's time is
     /// over.
     async fn segments(&self) -> Result<Vec<SegmentView>, Refusal>;
@@ -271,6 +277,24 @@ pub trait Backend: Send + Sync + 'static {
     fn server(&self) -> ServerView;
     /// Returns the readiness checks of this server with their results.
     fn checks(&self) -> Checks;
+
+    /// Reads the state that is recorded once a second. It waits only briefly for a busy server.
+    async fn inspect(&self) -> Inspection {
+        Inspection::default()
+    }
+
+    /// Sets the JSON that this server's reports have as their `sample`.
+    fn publish(&self, _sample: String) {}
+
+    /// Returns the id of the token that registered each session, or nothing if that is not known.
+    async fn owners(&self, _sessions: Vec<u64>) -> Vec<u64> {
+        Vec::new()
+    }
+
+    /// Returns the log time at which this version of a key expires, if this server knows it.
+    async fn expiry(&self, _key: Vec<u8>, _version: u64) -> Option<u64> {
+        None
+    }
 
     /// Returns notes that do not affect readiness, such as members that this server cannot reach,
     /// and why.

@@ -1,6 +1,8 @@
 //! Measurements of a server, and reports of servers about themselves.
 
-use super::EndReason;
+use super::{ClusterEvent, EndReason};
+use crate::status::SegmentView;
+use serde::Serialize;
 use serde_json::Value;
 use std::time::{Duration, SystemTime};
 
@@ -116,6 +118,46 @@ pub struct Report {
     pub server: Value,
     /// The response of its `GET /v1/cluster`.
     pub cluster: Value,
+    /// The sample that it [published](super::Backend::publish) last; `null` if there is none.
+    pub sample: Value,
     /// Maximum age of the report.
     pub age: Duration,
+}
+
+/// The parts of a server's state that are recorded beside its views. A part is `None` if the server
+/// was too busy to read it.
+#[derive(Clone, Debug, Default)]
+pub struct Inspection {
+    /// The events that the server's feed keeps.
+    pub events: Vec<ClusterEvent>,
+    /// The files of the log.
+    pub segments: Option<Vec<SegmentView>>,
+    /// The sessions in trouble.
+    pub troubles: Option<Troubles>,
+    /// True while a compaction runs.
+    pub is_compacting: bool,
+}
+
+/// Sessions in trouble, a few of each kind.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Troubles {
+    /// Circles of sessions, each of which waits for the next.
+    pub deadlocks: Vec<Vec<SessionNote>>,
+    /// Sessions that have not acknowledged a `resync`.
+    pub resyncs: Vec<SessionNote>,
+    /// The latest sessions that ended although nobody closed them.
+    pub lost: Vec<SessionNote>,
+}
+
+/// A session in trouble.
+#[derive(Clone, Debug, Serialize)]
+pub struct SessionNote {
+    /// The session's id.
+    pub session: u64,
+    /// The name that the client gave it.
+    pub name: String,
+    /// The reason of its end.
+    pub reason: Option<&'static str>,
+    /// The log time of its end.
+    pub time_ms: Option<u64>,
 }

@@ -1,7 +1,7 @@
 //! Shapes of `GET /v1/dashboard`.
 
 use super::events::FeedEvent;
-use super::history::HistoryPoint;
+use super::history::{Frame, HistoryPoint};
 use crate::status::{ClusterView, ServerView};
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -49,4 +49,8 @@ pub(crate) struct DashboardDelta<'a> {
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     #[schema(required = false)]
     pub(crate) points: Vec<HistoryPoint>,
+    /// Frames of `/v1/cluster/history` since the previous message.
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    #[schema(required = false)]
+    pub(crate) frames: Vec<Frame>,
 }

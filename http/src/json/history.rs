@@ -1,17 +1,18 @@
-//! Shapes of `GET /v1/server/history`.
+//! Shapes of `GET /v1/server/history` and `GET /v1/cluster/history`.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use utoipa::ToSchema;
 
 /// Requests of one kind that this server answered in one second.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]
 pub(crate) struct OperationRate {
     /// `read`, `write`, `transaction`, `command`, `lock`, `session`, or `wait` for requests that
     /// are held until something happens.
-    pub(crate) operation: &'static str,
+    pub(crate) operation: String,
     /// The consistency that reads were actually served with.
     #[schema(required)]
-    pub(crate) consistency: Option<&'static str>,
+    pub(crate) consistency: Option<String>,
     /// Number of requests.
     pub(crate) count: u64,
     /// Number of requests that were answered with 429 or 5xx.
@@ -29,7 +30,7 @@ pub(crate) struct OperationRate {
 }
 
 /// The lag of a member behind the leader.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]
 pub(crate) struct MemberLag {
     pub(crate) id: u64,
     /// Lag in entries.
@@ -38,11 +39,14 @@ pub(crate) struct MemberLag {
     pub(crate) lag_ms: u64,
 }
 
-/// The figures of a server for one second.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+/// The figures of a server for one second, or for ten in a roll-up. A roll-up has the sums of the
+/// counts, the highest latencies, and the last of the other figures.
+#[derive(Clone, Debug, Default, Deserialize, Serialize, ToSchema)]
 pub(crate) struct HistoryPoint {
     /// End of the second in milliseconds since the Unix epoch, by this server's clock.
     pub(crate) time_ms: u64,
+    /// Milliseconds that the point covers.
+    pub(crate) span_ms: u64,
     pub(crate) term: u64,
     /// The leader.
     #[schema(required)]
@@ -71,4 +75,52 @@ pub(crate) struct HistoryPage {
     pub(crate) points: Vec<HistoryPoint>,
     /// True if there are more points after these.
     pub(crate) more: bool,
+}
+
+/// The whole cluster at the end of a second, or of ten in a roll-up, as this server saw it.
+#[derive(Clone, Debug, Default, Deserialize, Serialize, ToSchema)]
+pub(crate) struct Frame {
+    /// Milliseconds since the Unix epoch, by this server's clock.
+    pub(crate) time_ms: u64,
+    /// Milliseconds that the frame covers.
+    pub(crate) span_ms: u64,
+    /// The time of the frame to whose state `patch` applies; 0 if `patch` is the whole state.
+    pub(crate) previous_ms: u64,
+    /// A JSON merge patch (RFC 7396). `docs/dashboard.md` describes the state.
+    #[schema(value_type = Object)]
+    pub(crate) patch: Value,
+    /// The HTTP requests of all members that answered: summed counts, and the highest latencies.
+    pub(crate) operations: Vec<OperationRate>,
+    /// New events of all members, as in `/v1/cluster/events`, each with the member as `seen_by`.
+    #[schema(value_type = Vec<Object>)]
+    pub(crate) events: Vec<Value>,
+}
+
+/// Response of `GET /v1/cluster/history`.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct FramePage {
+    /// The frames, in the order of their times. The first has the whole state.
+    pub(crate) frames: Vec<Frame>,
+    /// True if there are more frames after these.
+    pub(crate) more: bool,
+    /// The time of the oldest frame that is kept; 0 before the first.
+    pub(crate) oldest_ms: u64,
+    /// The last 200 events of the frames before these, without votes.
+    #[schema(value_type = Vec<Object>)]
+    pub(crate) earlier: Vec<Value>,
+}
+
+impl OperationRate {
+    /// Adds requests to a list with one item per kind.
+    pub(crate) fn add_to(self, all: &mut Vec<Self>) {
+        let kind = (&self.operation, &self.consistency);
+        let Some(sum) = all.iter_mut().find(|o| (&o.operation, &o.consistency) == kind) else {
+            return all.push(self);
+        };
+        sum.count = sum.count.saturating_add(self.count);
+        sum.failed = sum.failed.saturating_add(self.failed);
+        sum.p50_us = sum.p50_us.max(self.p50_us);
+        sum.p99_us = sum.p99_us.max(self.p99_us);
+        sum.max_us = sum.max_us.max(self.max_us);
+    }
 }

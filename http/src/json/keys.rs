@@ -155,9 +155,21 @@ pub(crate) struct Key<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     changed_by: Option<String>,
+    /// Size of the whole value in bytes. Only in a preview.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    size: Option<usize>,
+    /// The log time at which the key expires. Only in a preview, if this server has the version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    expires_at_ms: Option<u64>,
 }
 
 impl Key<'_> {
+    pub(crate) fn previewed(self, size: usize, expires_at_ms: Option<u64>) -> Self {
+        Self { size: Some(size), expires_at_ms, ..self }
+    }
+
     pub(crate) fn by(self, changed_by: Option<String>) -> Self {
         Self { changed_by, ..self }
     }
@@ -178,6 +190,8 @@ impl<'a> From<&'a Item> for Key<'a> {
             ttl_ms: Some(item.ttl_ms).filter(|&ms| ms > 0),
             session: Some(item.session).filter(|&session| session != 0),
             changed_by: None,
+            size: None,
+            expires_at_ms: None,
         }
     }
 }

@@ -46,6 +46,10 @@ pub(crate) struct Entry {
     mode: &'static str,
     /// Size of the entry's data in bytes.
     bytes: u64,
+    /// The session of the entry.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    session: Option<u64>,
     /// The id of the token that submitted an entry without a session.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -57,9 +61,10 @@ pub(crate) struct Entry {
 
 impl From<&EntryView> for Entry {
     fn from(entry: &EntryView) -> Self {
-        let EntryView { index, term, time_ms, kind, mode, bytes, token_id, ref command } = *entry;
+        let EntryView { index, term, time_ms, kind, mode, bytes, session, token_id, ref command } =
+            *entry;
         let command = command.as_ref().and_then(encode::shown);
-        Self { index, term, time_ms, kind, mode, bytes, token_id, command }
+        Self { index, term, time_ms, kind, mode, bytes, session, token_id, command }
     }
 }
 

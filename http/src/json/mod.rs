@@ -33,7 +33,7 @@ pub(crate) use changes::ChangePage;
 pub(crate) use command::{CommandRequest, Query, QueryRequest, Transaction, Watch};
 pub(crate) use dashboard::{Dashboard, DashboardDelta, DashboardState};
 pub(crate) use events::{Batch, Events, FeedEvent, FeedPage};
-pub(crate) use history::{HistoryPage, HistoryPoint, MemberLag, OperationRate};
+pub(crate) use history::{Frame, FramePage, HistoryPage, HistoryPoint, MemberLag, OperationRate};
 pub(crate) use keys::{
     Added, Count, Deleted, DeletedMany, Key, ListItem, Page, Touched, Written, keys, previous,
 };

@@ -129,6 +129,10 @@ pub(crate) struct Session<'a> {
     /// The server that the client contacted last.
     #[schema(required)]
     server: Option<u64>,
+    /// The name of the token that registered the session, if this server knows it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    principal: Option<String>,
     /// Locks that the session holds, at most 100 of them. Left out in a list.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -145,6 +149,10 @@ pub(crate) struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
+    pub(crate) fn of(self, principal: Option<String>) -> Self {
+        Self { principal, ..self }
+    }
+
     /// Creates an item of a list.
     pub(crate) fn listed(view: &'a SessionView) -> Self {
         let info = &view.info;
@@ -161,6 +169,7 @@ impl<'a> Session<'a> {
             acknowledged_index: info.event_acknowledged,
             queue_depth: info.queued,
             server: Some(info.server).filter(|&server| server != 0),
+            principal: None,
             locks: None,
             ephemeral_keys: None,
             lock_delay_ms: None,

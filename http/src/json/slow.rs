@@ -2,12 +2,12 @@
 
 use super::text::{Encoding, owned};
 use crate::timing::{Timing, micros};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use utoipa::ToSchema;
 
 /// A request that was slow or failed.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]
 pub(crate) struct SlowRequest {
     /// The request's id, as in its header `Request-Id`.
     pub(crate) id: String,
@@ -25,15 +25,20 @@ pub(crate) struct SlowRequest {
     pub(crate) key_encoding: Option<Encoding>,
     /// The kind of request, as in `/v1/server/history`; `null` for requests about the server.
     #[schema(required)]
-    pub(crate) operation: Option<&'static str>,
+    pub(crate) operation: Option<String>,
     /// The consistency of a read.
     #[schema(required)]
-    pub(crate) consistency: Option<&'static str>,
+    pub(crate) consistency: Option<String>,
     /// The status of the response.
     pub(crate) status: u16,
     /// The code of the error; `null` if there was none.
     #[schema(required)]
-    pub(crate) code: Option<&'static str>,
+    pub(crate) code: Option<String>,
+    /// The server that received the request.
+    pub(crate) server: u64,
+    /// The name of the caller's token.
+    #[schema(required)]
+    pub(crate) principal: Option<String>,
     /// The server that served the request.
     #[schema(required)]
     pub(crate) served_by: Option<u64>,
@@ -56,7 +61,7 @@ impl SlowRequest {
 
 /// The times of a request's stages in microseconds; `null` for stages that it did not have, or
 /// whose time is not known. The leader flushes an entry while it replicates it.
-#[derive(Clone, Debug, Serialize, ToSchema)]
+#[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]
 pub(crate) struct StageTimes {
     /// Until the request's body had arrived.
     pub(crate) recv_us: u64,

@@ -56,6 +56,15 @@ fn of_keys(name: &str, operation: &str) -> Option<Meaning> {
             "Only this key; not together with `prefix`, `start` or `end`.",
             json!({ "type": "string", "minLength": 1, "maxLength": 4096 }),
         ),
+        ("key", "list_entries") => (
+            "Only entries that ask to change this key, from `from` downwards, or from the last.",
+            json!({ "type": "string", "minLength": 1, "maxLength": 4096 }),
+        ),
+        ("preview", _) => (
+            "As `meta`, with the first 128 bytes of the value, `size` and `expires_at_ms`; not \
+             together with `wait`.",
+            flag(),
+        ),
         ("key", _) => (
             "The key, for clients that would fold it in a path.",
             json!({ "type": "string", "minLength": 1, "maxLength": 4096 }),
@@ -112,6 +121,10 @@ fn of_keys(name: &str, operation: &str) -> Option<Meaning> {
             ("`none`: items without their values.", json!({ "type": "string", "enum": ["none"] }))
         }
         ("all", "get_view") => ("Also what each member says about itself.", flag()),
+        ("all", "get_slow") => {
+            ("Also those of the other members, up to 16 a second of each.", flag())
+        }
+        ("refused", _) => ("Instead, the requests that were answered with 401 or 403.", flag()),
         ("all", _) => ("Every key is meant.", flag()),
         ("ttl", _) => (
             "How long the key lives if it is not put again, 1ms to 8784h; for ever if left out.",
@@ -134,8 +147,8 @@ fn of_pages(name: &str, operation: &str) -> Option<Meaning> {
              or 1 MiB.",
             between(1, 1000),
         ),
-        ("limit", "get_history") => {
-            ("At most this many points; all that there are if left out.", between(1, 600))
+        ("limit", "get_history" | "get_frames") => {
+            ("At most this many points; 1,000 if left out.", between(1, 1000))
         }
         ("limit", "get_slow") => {
             ("At most this many requests; all that there are if left out.", between(1, 1000))
@@ -211,7 +224,7 @@ fn of_waits(name: &str, operation: &str) -> Option<Meaning> {
              or left out.",
             number(),
         ),
-        ("after", "get_history") => {
+        ("after", "get_history" | "get_frames") => {
             ("Only points behind this time; all that are kept if left out.", number())
         }
         ("after", "get_lock") => (

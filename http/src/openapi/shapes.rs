@@ -45,6 +45,7 @@ pub(super) fn all(has_keys: bool) -> Value {
     add::<json::Events<'_>>(&mut schemas);
     add::<json::FeedPage<'_>>(&mut schemas);
     add::<json::HistoryPage>(&mut schemas);
+    add::<json::FramePage>(&mut schemas);
     add::<json::SlowRequests>(&mut schemas);
     add::<json::ClusterReport>(&mut schemas);
     add::<json::Dashboard>(&mut schemas);

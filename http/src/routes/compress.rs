@@ -37,8 +37,19 @@ pub(super) fn response(
     body: Vec<u8>,
     headers: &HeaderMap,
 ) -> Response {
+    at_level(Compression::fast(), status, kind, body, headers)
+}
+
+/// Creates a response as [`response`] does, with this effort.
+pub(super) fn at_level(
+    level: Compression,
+    status: StatusCode,
+    kind: &'static str,
+    body: Vec<u8>,
+    headers: &HeaderMap,
+) -> Response {
     let worth = body.len() >= WORTH && is_taken(headers);
-    let packed = if worth { gzip(&body, Compression::fast()) } else { Vec::new() };
+    let packed = if worth { gzip(&body, level) } else { Vec::new() };
     let is_packed = !packed.is_empty();
     let mut response = Response::new(Body::from(if is_packed { packed } else { body }));
     *response.status_mut() = status;

@@ -9,11 +9,13 @@ use super::{Acting, Shared, accept, cluster, of_server};
 use crate::backend::{Feed, Refusal};
 use crate::json::{self, Dashboard, DashboardDelta, DashboardState, FeedEvent};
 use crate::params::Params;
+use crate::patch::patch;
 use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
-use serde_json::{Map, Value};
+use futures_lite::FutureExt;
+use serde_json::Value;
 use std::time::Duration;
 
 /// Interval at which the state is read while there are no events.
@@ -33,7 +35,7 @@ pub(super) async fn dashboard(Acting(app): Acting, request: Request) -> Result<R
     Params::parse(request.uri().query(), cluster::READ)?.timeout()?;
     // Read before the state, so that an event in between is reported twice rather than never.
     let (last_event, _) = events(&app, None, Duration::ZERO).await.map_err(Problem::of_query)?;
-    let snapshot = Dashboard { state: state(&app), last_event, last_point: app.history.last() };
+    let snapshot = Dashboard { state: state(&app), last_event, last_point: app.tape.last() };
     let mut response = if accept::names(request.headers(), sse::KIND) {
         let state = serde_json::to_value(&snapshot.state).unwrap_or_default();
         let told = Told { state, event: last_event, point: snapshot.last_point };
@@ -74,7 +76,11 @@ async fn events(
 /// Waits until there is something to report.
 async fn next(app: Shared, mut told: Told) -> Said<Told> {
     loop {
-        let (last, found) = match events(&app, Some(told.event), LOOK).await {
+        let recorded = async {
+            app.tape.passed(told.point).await;
+            Ok((told.event, Some(Vec::new())))
+        };
+        let (last, found) = match events(&app, Some(told.event), LOOK).or(recorded).await {
             Ok(found) => found,
             Err(failure) => return (sse::ending(&Problem::of_query(failure)), None),
         };
@@ -82,13 +88,15 @@ async fn next(app: Shared, mut told: Told) -> Said<Told> {
             .as_ref()
             .map_or(last, |events| events.last().map_or(told.event, |event| event.id));
         let now = serde_json::to_value(state(&app)).unwrap_or_default();
-        let (points, _) = app.history.behind(told.point, POINTS);
+        let (records, _) = app.tape.behind(told.point, POINTS);
+        let (points, frames): (Vec<_>, _) = records.into_iter().map(|r| (r.point, r.frame)).unzip();
         told.point = points.last().map_or(told.point, |point| point.time_ms);
         let delta = DashboardDelta {
             patch: patch(&told.state, &now),
             gap: found.is_none(),
             events: found.iter().flatten().map(FeedEvent::from).collect(),
             points,
+            frames,
         };
         told.state = now;
         if delta.patch.is_some()
@@ -98,54 +106,5 @@ async fn next(app: Shared, mut told: Told) -> Said<Told> {
         {
             return (sse::message(told.event, "delta", &delta), Some(told));
         }
-    }
-}
-
-/// Returns the JSON merge patch (RFC 7396) from `old` to `new`, or `None` if they are equal.
-fn patch(old: &Value, new: &Value) -> Option<Value> {
-    let (Value::Object(before), Value::Object(after)) = (old, new) else {
-        return (old != new).then(|| new.clone());
-    };
-    let mut changed = Map::new();
-    for name in before.keys().filter(|name| !after.contains_key(*name)) {
-        changed.insert(name.clone(), Value::Null);
-    }
-    for (name, value) in after {
-        let change = before.get(name).map_or_else(|| Some(value.clone()), |old| patch(old, value));
-        changed.extend(change.map(|change| (name.clone(), change)));
-    }
-    (!changed.is_empty()).then(|| changed.into())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::patch;
-    use serde_json::{Value, json};
-
-    /// Applies a merge patch (RFC 7396, section 2).
-    fn apply(target: &mut Value, patch: &Value) {
-        let Value::Object(patch) = patch else { return *target = patch.clone() };
-        if !target.is_object() {
-            *target = json!({});
-        }
-        let Value::Object(target) = target else { return };
-        for (name, value) in patch {
-            match value {
-                Value::Null => drop(target.remove(name)),
-                _ => apply(target.entry(name).or_insert(Value::Null), value),
-            }
-        }
-    }
-
-    #[test]
-    fn merge_patch_contains_only_changes() {
-        let old = json!({"a": 1, "b": {"c": [1, 2], "d": "x"}, "gone": 5, "e": {}});
-        let new = json!({"a": 1, "b": {"c": [1, 3], "d": "x"}, "e": {"f": true}});
-        let found = patch(&old, &new).expect("they differ");
-        assert_eq!(found, json!({"b": {"c": [1, 3]}, "gone": null, "e": {"f": true}}));
-        let mut patched = old.clone();
-        apply(&mut patched, &found);
-        assert_eq!(patched, new);
-        assert_eq!(patch(&new, &new), None);
     }
 }

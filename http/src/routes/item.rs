@@ -1,7 +1,7 @@
 //! Responses about a single key.
 
 use super::submit::at;
-use super::{empty, stamped};
+use super::{App, empty, stamped};
 use crate::backend::{Item, Reply};
 use crate::conditions::etag;
 use crate::json;
@@ -51,4 +51,33 @@ fn raw(item: Item) -> Response {
         HeaderValue::from_static("sandbox; default-src 'none'"),
     );
     response
+}
+
+/// Maximum number of bytes of a value in a preview.
+const PREVIEW: usize = 128;
+
+/// Returns a key with the beginning of its value, its size, and the time of its end.
+pub(super) async fn preview(
+    app: &App,
+    mut item: Item,
+    changed_by: Option<String>,
+    from: &Reply<()>,
+) -> Response {
+    let size = item.value.len();
+    item.value.truncate(PREVIEW);
+    // Text that is cut within a character stays text.
+    if let Err(cut) = std::str::from_utf8(&item.value)
+        && cut.error_len().is_none()
+        && size > PREVIEW
+    {
+        item.value.truncate(cut.valid_up_to());
+    }
+    let end = match item.ttl_ms {
+        0 => None,
+        _ => app.backend.expiry(item.key.clone(), item.version).await,
+    };
+    let body = json::Key::from(&item).by(changed_by).previewed(size, end);
+    let mut response = json::response(StatusCode::OK, &body);
+    response.headers_mut().insert(header::ETAG, etag(item.version));
+    stamped(response, from)
 }

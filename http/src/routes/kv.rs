@@ -20,7 +20,8 @@ use axum::response::{IntoResponse, Response};
 pub(crate) const PUT: &[&str] =
     &["ttl", "ephemeral", "return", "session", "lock", "token", "timeout"];
 pub(crate) const DELETE: &[&str] = &["return", "session", "lock", "token", "timeout"];
-pub(crate) const READ: &[&str] = &["meta", "wait", "after", "consistency", "index", "timeout"];
+pub(crate) const READ: &[&str] =
+    &["meta", "preview", "wait", "after", "consistency", "index", "timeout"];
 /// The parameters of `/v1/kv`: those of a single key, and those of many.
 pub(crate) const PUT_NAMED: &[&str] =
     &["key", "ttl", "ephemeral", "return", "session", "lock", "token", "timeout"];
@@ -31,6 +32,7 @@ pub(crate) const DELETE_NAMED: &[&str] = &[
 pub(crate) const READ_NAMED: &[&str] = &[
     "key",
     "meta",
+    "preview",
     "wait",
     "after",
     "prefix",
@@ -48,7 +50,7 @@ pub(crate) const READ_NAMED: &[&str] = &[
     "timeout",
 ];
 /// Parameters that need `key`.
-const OF_ONE: &[&str] = &["meta", "add", "touch"];
+const OF_ONE: &[&str] = &["meta", "preview", "add", "touch"];
 /// Parameters that exclude `key`.
 const OF_MANY: &[&str] = &[
     "prefix",
@@ -184,7 +186,11 @@ async fn get(
     headers: &HeaderMap,
 ) -> Result<Response, Problem> {
     let read = params.read(headers)?;
-    let meta = params.flag("meta")?;
+    let preview = params.flag("preview")?;
+    let meta = params.flag("meta")? || preview;
+    if preview && params.bytes("wait").is_some() {
+        return Err(Problem::bad_request("preview", "not together with wait"));
+    }
     if let Some(wait) = params.wait()? {
         return Box::pin(wait::wait(app, key, wait, params, read, headers)).await;
     }
@@ -206,6 +212,7 @@ async fn get(
             at(conditions::explained(mismatch(Some(item.version)), headers), &from).into_response()
         }
         Found::NotModified => item::not_modified(Some(item.version), &from),
+        Found::Send if preview => item::preview(app, item, changed_by, &from).await,
         Found::Send => item::found(item, meta, changed_by, &from),
     })
 }

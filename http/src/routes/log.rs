@@ -1,21 +1,26 @@
 //! `GET /v1/log` and `GET /v1/log/entries`: this server's own log, read without asking others.
 
 use super::paging::limit;
-use super::{Acting, cluster, of_server};
-use crate::backend::Refusal;
+use super::{Acting, App, cluster, of_server};
+use crate::backend::{EntryView, Refusal, Told};
 use crate::json;
+use crate::key;
 use crate::params::Params;
 use crate::problem::Problem;
 use async_io::Timer;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
+use copycat_protocol::access::{Need, Right};
 use futures_lite::FutureExt;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-pub(crate) const ENTRIES: &[&str] = &["from", "limit", "timeout"];
+pub(crate) const ENTRIES: &[&str] = &["key", "from", "limit", "timeout"];
 
 /// Maximum size of a page in bytes. A page has at least one entry.
 const PAGE_BYTES: u64 = 1024 * 1024;
+
+/// Time after which the search for a key ends its page, even an empty one.
+const SEARCH: Duration = Duration::from_millis(100);
 
 /// Ends a read of the log after the request's timeout. The backend has one timeout for all of them.
 async fn within<T>(
@@ -40,6 +45,11 @@ pub(super) async fn log(Acting(app): Acting, uri: Uri) -> Result<Response, Probl
 pub(super) async fn entries(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     let params = Params::parse(uri.query(), ENTRIES)?;
     let (limit, timeout) = (limit(&params)?, params.timeout()?);
+    if let Some(key) = params.bytes("key") {
+        let (key, from) = (key::checked(key.to_vec())?, params.number("from")?.unwrap_or(u64::MAX));
+        let page = within(timeout, search(&app, &key, from, limit)).await?;
+        return Ok(of_server(json::response(StatusCode::OK, &page), &app.backend.server()));
+    }
     let from = params.number("from")?.unwrap_or(0).max(1);
     let found = within(timeout, app.backend.entries(from, limit, PAGE_BYTES)).await?;
     // Read after the entries, so that the log has at least those that were found.
@@ -48,4 +58,35 @@ pub(super) async fn entries(Acting(app): Acting, uri: Uri) -> Result<Response, P
         found.last().filter(|last| last.index < server.log.last_index).map(|last| last.index + 1);
     let page = json::Entries { entries: found.iter().map(json::Entry::from).collect(), next };
     Ok(of_server(json::response(StatusCode::OK, &page), &server))
+}
+
+/// Returns true if an entry asks to change a key. Its condition may have failed.
+fn writes(entry: &EntryView, key: &[u8]) -> bool {
+    let Some(Told::Keys(command)) = &entry.command else { return false };
+    let mut found = false;
+    command.needs(&mut |need| {
+        found |= match need {
+            Need::Key(named, Right::Write) => named == key,
+            Need::Range(range, Right::Write) => range.contains(key),
+            _ => false,
+        };
+    });
+    found
+}
+
+/// Returns the entries that write a key, from an index downwards.
+async fn search(app: &App, key: &[u8], from: u64, limit: u64) -> Result<json::Entries, Refusal> {
+    let (begun, mut entries, mut bytes, mut next) = (Instant::now(), Vec::new(), 0, Some(from));
+    while let Some(from) = next.filter(|&at| at == from || begun.elapsed() < SEARCH) {
+        let found;
+        (found, next) = app.backend.entries_down(from).await?;
+        for entry in found.iter().filter(|entry| writes(entry, key)) {
+            bytes += entry.bytes;
+            if entries.len() as u64 == limit || bytes > PAGE_BYTES && !entries.is_empty() {
+                return Ok(json::Entries { entries, next: Some(entry.index) });
+            }
+            entries.push(entry.into());
+        }
+    }
+    Ok(json::Entries { entries, next })
 }

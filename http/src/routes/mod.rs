@@ -23,7 +23,7 @@ pub(crate) mod log;
 pub(crate) mod machine;
 pub(crate) mod monitoring;
 pub(crate) mod observe;
-mod page;
+pub(crate) mod page;
 mod paging;
 pub(crate) mod post;
 pub(crate) mod queries;
@@ -46,6 +46,7 @@ use crate::key;
 use crate::name;
 use crate::params;
 use crate::problem::Problem;
+use crate::recorder::{Recorder, Tape};
 use crate::slow::Slow;
 use crate::status::ServerView;
 use crate::timing::Arrival;
@@ -98,6 +99,7 @@ pub(crate) struct App {
     /// Generates the numbers of event streams.
     pub(crate) streams: Arc<Numbers>,
     pub(crate) history: Arc<History>,
+    tape: Arc<Tape>,
     slow: Arc<Slow>,
     budget: Arc<Budget>,
     /// Returns the OpenAPI document of a server with or without keys and locks, below a path.
@@ -162,7 +164,7 @@ impl Api {
         let served_by = backend.id().into();
         let admission = Arc::new(Admission::new(config.requests));
         let history = Arc::new(History::default());
-        let slow = Arc::new(Slow::new(config.slow));
+        let slow = Arc::new(Slow::new(config.slow, backend.id()));
         let has_keys = backend.keys().is_some();
         let routes = routes().into_iter().filter(|(path, _)| has_keys || !is_of_keys(path));
         let anonymous = Arc::new(App {
@@ -173,6 +175,7 @@ impl Api {
             streams: Arc::default(),
             history: history.clone(),
             slow: slow.clone(),
+            tape: Arc::default(),
             budget,
             openapi,
         });
@@ -194,19 +197,43 @@ impl Api {
         }
     }
 
+    /// Returns the recorder of the last hour, with the history of an earlier run.
+    pub(crate) fn recorder(&self) -> Recorder {
+        let App { backend, config, history, slow, tape, .. } = App::clone(&self.anonymous);
+        Recorder::new(backend, config, history, slow, tape)
+    }
+
+    /// Returns the origin of a request from another member's dashboard, while tokens are on. Such a
+    /// page cannot take its token to another address, so it calls this server when its own is gone.
+    /// It gains nothing without a token.
+    pub(crate) fn sibling(&self, headers: &HeaderMap) -> Option<HeaderValue> {
+        let origin = headers.get(header::ORIGIN)?;
+        let (scheme, host) = origin.to_str().ok()?.split_once("://")?;
+        let is_sibling = scheme == self.anonymous.config.scheme()
+            && self.backend.auth().table().0.is_enabled()
+            && self.backend.cluster().members.iter().any(|m| m.http.as_deref() == Some(host));
+        is_sibling.then(|| origin.clone())
+    }
+
     /// Checks whether a request is allowed, and returns its slot. Probes are always answered:
     /// whoever sends them would take a busy server for a dead one.
     fn admit(&self, request: &Request) -> Result<Option<InFlight>, Problem> {
         let advertised = || {
             self.backend.cluster().members.into_iter().filter_map(|member| member.http).collect()
         };
-        self.guard.check(
+        let checked = self.guard.check(
             request.method(),
             request.uri(),
             request.version(),
             request.headers(),
             advertised,
-        )?;
+        );
+        match checked {
+            Err(e)
+                if e.code() == Code::ForeignOrigin && self.sibling(request.headers()).is_some() => {
+            }
+            other => other?,
+        }
         let counted = request.uri().path().starts_with("/v1");
         counted.then(|| self.admission.admit()).transpose()
     }
@@ -244,6 +271,7 @@ impl Api {
             let policy = HeaderValue::from_static("same-origin");
             response.headers_mut().insert(RESOURCE_POLICY, policy);
         }
+        observed.token = visit.token.take();
         visit.end(&response);
         self.account(observed, arrival, &id, &mut response).await;
         self.sign(&mut response, id);
@@ -344,6 +372,7 @@ fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
         ("/v1/auth/tokens/{id}", get(auth::token).delete(auth::revoke)),
         ("/v1/cluster", get(cluster::cluster)),
         ("/v1/cluster/events", get(feed::feed)),
+        ("/v1/cluster/history", get(history::frames)),
         ("/v1/cluster/view", get(monitoring::view)),
         (
             "/v1/cluster/members/{member}",

@@ -14,7 +14,7 @@ use axum::response::Response;
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
-pub(crate) const SLOW: &[&str] = &["limit", "timeout"];
+pub(crate) const SLOW: &[&str] = &["all", "refused", "limit", "timeout"];
 pub(crate) const VIEW: &[&str] = &["all", "timeout"];
 
 /// Maximum time for which a server looks for a leader that can be asked. Pages about the state of a
@@ -51,7 +51,8 @@ pub(super) async fn slow(
         Some(Ok(limit @ 1..=KEPT)) => limit,
         Some(_) => return Err(Problem::bad_request("limit", format!("give 1 to {KEPT}"))),
     };
-    let body = json::line(&json::SlowRequests { requests: app.slow.latest(limit) });
+    let requests = app.slow.latest(limit, params.flag("refused")?, params.flag("all")?);
+    let body = json::line(&json::SlowRequests { requests });
     let response = compress::response(StatusCode::OK, "application/json", body, &headers);
     Ok(of_server(response, &app.backend.server()))
 }

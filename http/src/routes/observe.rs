@@ -8,10 +8,13 @@ use crate::json::{SlowRequest, StageTimes};
 use crate::key::{self, decoded};
 use crate::name;
 use crate::problem::{Failure, Problem};
+use crate::slow::is_refusal;
 use crate::timing::{Arrival, Timing, micros};
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
 use axum::response::Response;
+use copycat_protocol::access::Token;
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 const SERVER_TIMING: HeaderName = HeaderName::from_static("server-timing");
@@ -39,6 +42,8 @@ pub(super) struct Observed {
     is_traced: bool,
     /// The header `traceparent`.
     parent: Option<HeaderValue>,
+    /// The caller's token, once it is known.
+    pub(super) token: Option<Arc<Token>>,
 }
 
 impl Observed {
@@ -47,7 +52,7 @@ impl Observed {
         let (method, uri) = (request.method().clone(), request.uri().clone());
         let kind = Kind::of(&method, &uri);
         let parent = request.headers().get(TRACE_PARENT).cloned();
-        Self { method, uri, kind, start: Instant::now(), is_traced: false, parent }
+        Self { method, uri, kind, start: Instant::now(), is_traced: false, parent, token: None }
     }
 
     /// Reads `?trace` of a command and removes it, so that no route has to know it.
@@ -120,7 +125,8 @@ impl Api {
         }
         let is_slow = kind.is_some_and(Kind::is_timed) && self.slow.is_slow(took);
         let is_api = request.uri.path().starts_with("/v1");
-        if !(is_slow || is_api && is_failure(response.status())) {
+        let is_error = is_failure(response.status()) || is_refusal(response.status().as_u16());
+        if !(is_slow || is_api && is_error) {
             return;
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -132,10 +138,12 @@ impl Api {
             path: request.uri.path().chars().take(PATH).collect(),
             key: None,
             key_encoding: None,
-            operation,
-            consistency: consistency.flatten(),
+            operation: operation.map(Into::into),
+            consistency: consistency.flatten().map(Into::into),
             status: response.status().as_u16(),
-            code: failure.map(|failure| failure.code.name()),
+            code: failure.map(|failure| failure.code.name().into()),
+            server: self.backend.id(),
+            principal: request.token.as_ref().map(|token| token.name.to_string()),
             served_by: number(response.headers(), &SERVED_BY),
             took_us: micros(took),
             stages: StageTimes::from(&timing),

@@ -1,8 +1,7 @@
 //! The dashboard's files from `web-ui/`: `/` for browsers, and the other files below `/ui/`.
 //!
 //! A page may only load these files, run no inline code, and only send requests to this server. The
-//! addresses of the other members are allowed for one purpose: to ask them for `/livez` when this
-//! server is gone.
+//! addresses of the other members are allowed so that the page can go on when this server is gone.
 
 use super::{RESOURCE_POLICY, Shared, accept, compress};
 use crate::problem::Problem;
@@ -70,7 +69,7 @@ pub(super) fn wants_page(headers: &HeaderMap) -> bool {
 /// Returns the dashboard's page.
 pub(super) fn home(app: &Shared, headers: &HeaderMap) -> Response {
     match ASSETS.get("index.html") {
-        Some(asset) => send(app, asset, headers),
+        Some(asset) => send(&others(app), asset, headers),
         None => Problem::internal().into_response(),
     }
 }
@@ -79,12 +78,18 @@ pub(super) fn home(app: &Shared, headers: &HeaderMap) -> Response {
 pub(super) fn file(app: &Shared, method: &Method, path: &str, headers: &HeaderMap) -> Response {
     match path.strip_prefix(PATH).and_then(|path| ASSETS.get(path)) {
         Some(_) if !method.is_safe() => Problem::method_not_allowed().into_response(),
-        Some(asset) => send(app, asset, headers),
+        Some(asset) => send(&others(app), asset, headers),
         None => Problem::no_such_endpoint().into_response(),
     }
 }
 
-fn send(app: &Shared, asset: &'static Asset, headers: &HeaderMap) -> Response {
+/// Returns the page or one of its files for a dashboard without a cluster.
+pub(crate) fn alone(path: &str, headers: &HeaderMap) -> Option<Response> {
+    let name = if path == "/" { "index.html" } else { path.strip_prefix(PATH)? };
+    Some(send("", ASSETS.get(name)?, headers))
+}
+
+fn send(others: &str, asset: &'static Asset, headers: &HeaderMap) -> Response {
     let known =
         headers.get_all(header::IF_NONE_MATCH).iter().filter_map(|value| value.to_str().ok());
     let known = known
@@ -115,15 +120,14 @@ fn send(app: &Shared, asset: &'static Asset, headers: &HeaderMap) -> Response {
         HeaderName::from_static("cross-origin-opener-policy"),
         HeaderValue::from_static("same-origin"),
     );
-    if let Ok(policy) = HeaderValue::try_from(policy(app)) {
+    if let Ok(policy) = HeaderValue::try_from(policy(others)) {
         answer.insert(header::CONTENT_SECURITY_POLICY, policy);
     }
     response
 }
 
-/// Returns the content security policy. `script-src` and `style-src` need neither `unsafe-inline`
-/// nor hashes, because nothing is inline.
-fn policy(app: &Shared) -> String {
+/// Returns the members' origins, each after a space.
+fn others(app: &Shared) -> String {
     let mut others = String::new();
     for http in app.backend.cluster().members.iter().filter_map(|member| member.http.as_deref()) {
         let plain = |b: u8| b.is_ascii_alphanumeric() || b".-:[]".contains(&b);
@@ -131,6 +135,12 @@ fn policy(app: &Shared) -> String {
             others.push_str(&format!(" {}://{http}", app.config.scheme()));
         }
     }
+    others
+}
+
+/// Returns the content security policy. `script-src` and `style-src` need neither `unsafe-inline`
+/// nor hashes, because nothing is inline.
+fn policy(others: &str) -> String {
     format!(
         "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src \
          'self'{others}; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \

@@ -92,6 +92,16 @@ fn session_timeout(given: Option<&str>) -> Result<Duration, Problem> {
     }
 }
 
+/// Returns the name of each session's token, or nothing while tokens are off.
+async fn principals(app: &super::App, sessions: &[SessionView]) -> Vec<Option<String>> {
+    if app.token.is_none() {
+        return Vec::new();
+    }
+    let owners = app.backend.owners(sessions.iter().map(|s| s.info.session).collect()).await;
+    let (access, _) = app.backend.auth().table();
+    owners.into_iter().map(|id| Some(access.token(id)?.name.to_string())).collect()
+}
+
 pub(super) async fn list(
     Acting(app): Acting,
     uri: Uri,
@@ -108,7 +118,9 @@ pub(super) async fn list(
         app.backend.sessions(after, page.limit, page.read).await.map_err(Problem::of_query)?;
     let next = answer.output.next.map(|id| cursor::encode(&id.to_be_bytes()));
     let sessions: &[SessionView] = &answer.output.sessions;
-    let sessions = sessions.iter().map(json::Session::listed).collect();
+    let mut names = principals(&app, sessions).await.into_iter();
+    let sessions =
+        sessions.iter().map(|s| json::Session::listed(s).of(names.next().flatten())).collect();
     let body = json::Sessions { sessions, next, index: answer.index };
     let mut response = json::response(StatusCode::OK, &body);
     page.link(&mut response, PATH, &params, (body.next.as_deref(), answer.index))?;
@@ -122,7 +134,11 @@ pub(super) async fn one(
 ) -> Result<Response, Problem> {
     let read = Params::parse(uri.query(), READ)?.read(&headers)?;
     let answer = app.backend.session(in_path(&uri)?, read).await.map_err(Problem::of_query)?;
-    Ok(stamped(json::response(StatusCode::OK, &json::Session::whole(&answer.output)), &answer))
+    let name = principals(&app, std::slice::from_ref(&answer.output)).await.pop().flatten();
+    Ok(stamped(
+        json::response(StatusCode::OK, &json::Session::whole(&answer.output).of(name)),
+        &answer,
+    ))
 }
 
 /// Returns the session in the path and the timeout, for requests that may be repeated freely and so

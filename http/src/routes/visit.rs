@@ -77,6 +77,8 @@ pub(super) struct Visit<'a> {
     visitor: &'a Visitor,
     record: Option<Box<Record>>,
     is_recorded: bool,
+    /// The caller's token, once it is known.
+    pub(super) token: Option<Arc<Token>>,
 }
 
 impl<'a> Visit<'a> {
@@ -87,7 +89,7 @@ impl<'a> Visit<'a> {
         id: &HeaderValue,
         name: impl FnOnce() -> Option<Vec<u8>>,
     ) -> Self {
-        let mut visit = Self { anonymous, visitor, record: None, is_recorded: false };
+        let mut visit = Self { anonymous, visitor, record: None, is_recorded: false, token: None };
         if !anonymous.backend.auth().is_audited() {
             return visit;
         }
@@ -122,6 +124,7 @@ impl<'a> Visit<'a> {
         }
         let need = need(request.method(), request.uri().path());
         let (token, verdict) = auth.admit(secret, need).await;
+        self.token.clone_from(&token);
         if let Some(record) = &mut self.record {
             record.token.clone_from(&token);
         }

@@ -88,6 +88,7 @@ impl Connection<'_> {
             false => Body::new(TimedBody { inner, watched: watched.clone(), ended: false }),
         });
         let origin = cors::allowed(origins, request.headers()).cloned();
+        let origin = origin.or_else(|| self.api.sibling(request.headers()));
         let public = self.config.public_url.as_ref();
         let redirect = public.and_then(|url| url.strip(request.uri_mut()));
         let permission = origin.as_ref().and_then(|_| cors::preflight(&request));
@@ -101,7 +102,7 @@ impl Connection<'_> {
         if let Some(url) = public {
             url.prefix(response.headers_mut());
         }
-        if !origins.is_empty() {
+        if !origins.is_empty() || origin.is_some() {
             cors::grant(response.headers_mut(), origin);
         }
         // The client may still be sending the body, so the next request cannot be found.

@@ -7,11 +7,14 @@ mod detach;
 mod owed;
 mod parking;
 mod refusal;
+mod replay;
 mod socket;
 mod stream;
 mod timer;
 mod unread;
 mod watch;
+
+pub use replay::Incident;
 
 use crate::backend::Backend;
 use crate::budget::Budget;
@@ -37,8 +40,6 @@ const BACK_OFF: [Duration; 2] = [Duration::from_secs(1), Duration::from_millis(1
 /// Number of reserved file descriptors that may be used to tell clients that their connections are
 /// refused.
 const REFUSED_ABOVE: u64 = 8;
-/// Interval of the request history.
-const SECOND: Duration = Duration::from_secs(1);
 /// Interval at which a stopping server checks whether its connections have ended.
 const LOOK: Duration = Duration::from_millis(5);
 /// Time for connections that are cut off to end.
@@ -63,17 +64,9 @@ pub async fn serve(
         (config.connections, config.connections_per_address, config.drain);
     let descriptors = config.descriptors;
     let shared = Arc::new(config.clone());
-    let api = Api::new(backend.clone(), config, local, budget, openapi::text);
+    let api = Api::new(backend, config, local, budget, openapi::text);
     let refusals = Refusals::new(api.clone(), shared.tls.clone());
-    let counting = {
-        let history = api.history.clone();
-        task::spawn(async move {
-            loop {
-                task::sleep(SECOND).await;
-                history.end_second(backend.as_ref());
-            }
-        })
-    };
+    let recording = task::spawn(api.recorder().run());
     let ticking = {
         let connections = connections.clone();
         task::spawn(async move {
@@ -114,7 +107,7 @@ pub async fn serve(
     connections.cut();
     all_gone(&connections, LAST_LOOK).await;
     ticking.cancel().await;
-    counting.cancel().await;
+    recording.cancel().await;
     Ok(())
 }
 

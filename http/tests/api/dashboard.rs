@@ -230,7 +230,33 @@ fn history_counts_requests_per_second() {
         server.get("/v1/server/history?limit=1").json()["points"].as_array().map(Vec::len),
         Some(1)
     );
-    for (bad, field) in [("limit=0", "limit"), ("limit=601", "limit"), ("after=x", "after")] {
+    for (bad, field) in [("limit=0", "limit"), ("limit=1001", "limit"), ("after=x", "after")] {
         server.get(&format!("/v1/server/history?{bad}")).bad(field);
     }
+}
+
+#[test]
+fn entries_of_a_key_are_paged_from_the_latest_down() {
+    let server = server();
+    let index = |method, path| server.call(method, path, &[], b"").json()["index"].clone();
+    let put = index("PUT", "/v1/kv/a/b");
+    index("PUT", "/v1/kv/a/bc");
+    let deleted = index("DELETE", "/v1/kv?prefix=a/");
+    let (mut found, mut from) = (Vec::new(), json!(u64::MAX));
+    while !from.is_null() {
+        let page = server.get(&format!("/v1/log/entries?key=a/b&limit=1&from={from}")).json();
+        found.extend(page["entries"].get(0).map(|entry| entry["index"].clone()));
+        from = page["next"].clone();
+    }
+    assert_eq!(found, [deleted, put]);
+    server.get("/v1/log/entries?key=").bad("key");
+}
+
+#[test]
+fn preview_cuts_text_between_characters() {
+    let server = server();
+    server.call("PUT", "/v1/kv/a", &[], "€".repeat(100).as_bytes());
+    let preview = server.get("/v1/kv/a?preview").json();
+    assert_eq!((&preview["value"], &preview["size"]), (&json!("€".repeat(42)), &json!(300)));
+    server.get("/v1/kv/a?preview&wait=1s").bad("preview");
 }

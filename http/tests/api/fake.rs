@@ -348,6 +348,12 @@ impl Backend for Fake {
         Ok(found)
     }
 
+    async fn entries_down(&self, from: u64) -> Result<(Vec<EntryView>, Option<u64>), Refusal> {
+        let entry = self.state().log.iter().rfind(|entry| entry.index <= from).cloned();
+        let next = entry.as_ref().map(|entry| entry.index - 1);
+        Ok((entry.into_iter().collect(), next))
+    }
+
     async fn segments(&self) -> Result<Vec<SegmentView>, Refusal> {
         if self.state().log_is_silent {
             std::future::pending::<()>().await;
@@ -485,7 +491,12 @@ impl Backend for Fake {
             1 if !self.state().is_cut_off => {
                 let server = serde_json::to_value(self.server()).expect("JSON");
                 let cluster = serde_json::to_value(self.cluster()).expect("JSON");
-                Ok(Report { server, cluster, age: Duration::from_micros(3) })
+                Ok(Report {
+                    server,
+                    cluster,
+                    sample: serde_json::Value::Null,
+                    age: Duration::from_micros(3),
+                })
             }
             _ => unconnected(),
         };

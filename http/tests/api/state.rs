@@ -87,6 +87,7 @@ impl State {
     pub(crate) fn log(&mut self, command: &Command) {
         self.index += 1;
         self.log.push(EntryView {
+            session: None,
             token_id: None,
             index: self.index,
             term: 3,

@@ -31,7 +31,13 @@ impl Auth for ServerBackend {
             port: Typed::new(port.clone()),
             followers: keys.followers.clone(),
         });
-        Ok(Arc::new(Self { operations: self.operations.on(port.clone()), port, keys, ..*self }))
+        Ok(Arc::new(Self {
+            operations: self.operations.on(port.clone()),
+            port,
+            keys,
+            sample: self.sample.clone(),
+            ..*self
+        }))
     }
 
     fn table(&self) -> (Arc<Access>, u64) {

@@ -5,6 +5,7 @@ mod auth;
 mod changes;
 mod feed;
 mod followers;
+mod inspect;
 mod keys;
 mod locks;
 mod machine;
@@ -29,14 +30,14 @@ use crate::store::Store;
 use async_trait::async_trait;
 use copycat_http::{
     Auth, Backend, Backup, Caller, Change, Checks, ClusterView, Command, Compaction, Consistency,
-    EntryView, Event as Published, EventPage, Feed, Figures, FollowerStages, KeptAlive, Keys,
-    NamedSettings, Poll, Read, Refusal, Registered, Reply, Report, SegmentView, ServerView,
+    EntryView, Event as Published, EventPage, Feed, Figures, FollowerStages, Inspection, KeptAlive,
+    Keys, NamedSettings, Poll, Read, Refusal, Registered, Reply, Report, SegmentView, ServerView,
     SessionPage, SessionView, SettingsView, SnapshotTaken, Stages, Told, Unanswered,
 };
 use keys::StoreKeys;
 use machine::Operations;
 use serde_json::Value;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 /// The timeout for reading the log, which has to wait while the driver is busy.
@@ -48,6 +49,8 @@ pub(super) struct ServerBackend {
     operations: Box<dyn Operations>,
     started: Duration,
     keys: Option<StoreKeys>,
+    /// The recorder's latest sample as JSON, which is part of this server's report.
+    sample: Arc<Mutex<String>>,
     /// Decodes a published event.
     event: fn(&[u8]) -> Option<Told<Published>>,
     /// Decodes a logged command.
@@ -64,12 +67,17 @@ impl ServerBackend {
     /// Creates a backend for a state machine that is shown as JSON.
     pub(super) fn new<M: StateMachine>(port: Arc<Port>) -> Self {
         let started = clock::monotonic();
-        port.report_by(move |view| monitoring::told(view, started));
+        let sample = Arc::new(Mutex::new("null".to_string()));
+        let latest = sample.clone();
+        port.report_by(move |view| {
+            monitoring::told(view, started, &latest.lock().unwrap_or_else(PoisonError::into_inner))
+        });
         Self {
             operations: Box::new(Typed::<M>::new(port.clone())),
             port,
             started,
             keys: None,
+            sample,
             event: machine::told::<M, M::Event, _>,
             logged: machine::told::<M, M::Command, _>,
         }
@@ -206,6 +214,27 @@ impl Backend for ServerBackend {
             Refusal::Internal
         })?;
         Ok(entries.iter().map(|entry| views::entry(entry, self.logged)).collect())
+    }
+
+    async fn entries_down(&self, from: u64) -> Result<(Vec<EntryView>, Option<u64>), Refusal> {
+        self.read_down(from).await
+    }
+
+    async fn inspect(&self) -> Inspection {
+        self.inspection().await
+    }
+
+    fn publish(&self, sample: String) {
+        *self.sample.lock().unwrap_or_else(PoisonError::into_inner) = sample;
+    }
+
+    async fn owners(&self, sessions: Vec<u64>) -> Vec<u64> {
+        let owners = self.in_store(move |store| sessions.iter().map(|&s| store.owner(s)).collect());
+        owners.await.unwrap_or_default()
+    }
+
+    async fn expiry(&self, key: Vec<u8>, version: u64) -> Option<u64> {
+        self.in_store(move |store| store.due(store.machine().timer_of(&key, version)?)).await?
     }
 
     async fn segments(&self) -> Result<Vec<SegmentView>, Refusal> {

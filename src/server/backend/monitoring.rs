@@ -10,13 +10,13 @@ use crate::server::transport::frame::Question;
 use crate::server::view::View;
 use async_std::{future, task};
 use copycat_http::{BudgetUse, Distribution, Figures, FollowerStages, Report, Stages};
-use serde_json::{Value, json};
+use serde_json::{Value, to_string};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 /// The time for which a traced command waits for followers that do not have its entry yet, and the
 /// pause between two looks.
-const TRACE_PATIENCE: Duration = Duration::from_millis(50);
+const TRACE_PATIENCE: Duration = Duration::from_millis(500);
 const TRACE_PAUSE: Duration = Duration::from_millis(5);
 
 /// The difference that clock readings at different moments may make.
@@ -27,9 +27,12 @@ fn time(us: u32) -> Duration {
 }
 
 /// Returns the report of a server with this view. Other servers pass it on as it is.
-pub(super) fn told(view: &View, started: Duration) -> Vec<u8> {
+pub(super) fn told(view: &View, started: Duration, sample: &str) -> Vec<u8> {
     let (server, cluster) = (views::server(view, started), views::cluster(view));
-    json!({ "server": server, "cluster": cluster }).to_string().into_bytes()
+    // The driver calls this, so it builds no tree of values.
+    let [server, cluster] =
+        [to_string(&server), to_string(&cluster)].map(Result::unwrap_or_default);
+    format!(r#"{{"server":{server},"cluster":{cluster},"sample":{sample}}}"#).into_bytes()
 }
 
 /// Reads a report that was requested at `begun`.
@@ -42,7 +45,7 @@ fn read(report: &[u8], begun: Instant) -> Result<Report, String> {
     if !server.is_object() || !cluster.is_object() {
         return Err("its answer cannot be read".into());
     }
-    Ok(Report { server, cluster, age: begun.elapsed() })
+    Ok(Report { server, cluster, sample: report["sample"].take(), age: begun.elapsed() })
 }
 
 impl ServerBackend {

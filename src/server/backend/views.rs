@@ -155,6 +155,7 @@ pub(super) fn entry(entry: &Entry, command: fn(&[u8]) -> Option<Told<Command>>) 
         kind: kind.map_or("unknown", Kind::name),
         mode: CompactionMode::from_byte(entry.mode).name(),
         bytes: entry.data.len() as u64,
+        session: Some(entry.session).filter(|&session| session != 0),
         token_id: Some(entry.sequence).filter(|&token| entry.session == 0 && token != 0),
         command: operation.and_then(|bytes| command(&bytes)),
     }

@@ -321,10 +321,7 @@ impl<M: StateMachine> Builder<M> {
 
     fn start(self) -> Result<Server<M>, ServerError> {
         #[cfg(feature = "http")]
-        let serve = {
-            let own = [&self.settings.http, &self.settings.advertise_http];
-            Some(self.web.serve(own.into_iter().flatten().cloned(), self.settings.tls.clone()))
-        };
+        let serve = Some(self.web.serve(&self.settings));
         #[cfg(not(feature = "http"))]
         let serve = None;
         start::start(self.settings, self.machine, serve).map(Server::new)

@@ -4,14 +4,13 @@ use super::Builder;
 use crate::engine::machine::{MachineType, StateMachine};
 use crate::server::backend::ServerBackend;
 use crate::server::descriptors::Descriptors;
-use crate::server::plan::Serve;
+use crate::server::plan::{Serve, Settings, Storage};
 use crate::server::port::Port;
 use crate::store::Store;
 use async_channel::Receiver;
 use async_std::net::TcpListener;
 use async_std::task;
 use copycat_http::{Backend, HttpConfig};
-use copycat_tls::Tls;
 use std::sync::Arc;
 
 /// The backend for HTTP requests, and their limits.
@@ -26,11 +25,14 @@ impl Web {
         Self { limits: HttpConfig::default(), backend }
     }
 
-    /// Returns the function that serves HTTP. `names` are the names of this server.
-    pub(super) fn serve(self, names: impl Iterator<Item = String>, tls: Option<Tls>) -> Serve {
+    /// Returns the function that serves HTTP.
+    pub(super) fn serve(self, settings: &Settings) -> Serve {
         let Self { mut limits, backend } = self;
-        limits.tls = limits.tls.or(tls);
-        limits.names.extend(names);
+        limits.tls = limits.tls.or(settings.tls.clone());
+        limits.names.extend(settings.http.iter().chain(&settings.advertise_http).cloned());
+        if let Some(Storage::Mapped(directory)) = &settings.storage {
+            limits.history.get_or_insert(copycat_storage::HISTORY.map(|name| directory.join(name)));
+        }
         limits.descriptors = limits.descriptors.min(Descriptors::of_process().clients());
         Box::new(move |listener, port, ended| run(listener, backend(port), limits, ended))
     }

@@ -421,6 +421,10 @@ impl Driver {
                 let _ = reply.try_send(self.entries(from, limit, bytes));
                 return Ok(());
             }
+            Event::Inspect(inspector) => {
+                (inspector.0)(&self.engine);
+                return Ok(());
+            }
             Event::Segments { reply } => {
                 let _ = reply.try_send(self.segments());
                 return Ok(());

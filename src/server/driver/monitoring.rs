@@ -99,7 +99,10 @@ impl Driver {
     pub(super) fn record_work<D: Disk>(&mut self, now: Duration, work: &Work<D>) {
         match work {
             Work::Write { .. } => self.measured.snapshot_since = Some(now),
-            Work::Compact(job) => self.measured.is_major = job.is_major(),
+            Work::Compact(job) => {
+                self.measured.is_major = job.is_major();
+                self.door.monitor.is_compacting.store(true, Ordering::Relaxed);
+            }
             Work::Snapshot(_) | Work::Stage(_) => {}
         }
     }
@@ -107,6 +110,9 @@ impl Driver {
     /// Records the end of a snapshot or a compaction, if it has not failed.
     pub(super) fn record_worked(&mut self, now: Duration, worked: &Worked<AnyDisk>) {
         let monitor = &self.door.monitor;
+        if matches!(worked, Worked::Compacted(_)) {
+            monitor.is_compacting.store(false, Ordering::Relaxed);
+        }
         match worked {
             Worked::Snapshot(Ok(_)) => {
                 if let Some(since) = self.measured.snapshot_since.take() {

@@ -11,7 +11,7 @@ use crate::engine::ServerId;
 use crate::engine::sessions::EndReason;
 use std::collections::BTreeMap;
 use std::fmt;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use timeline::Timeline;
@@ -34,6 +34,8 @@ pub(crate) struct Monitor {
     pub(crate) flushed_entries: AtomicU64,
     /// The numbers of finished minor and major compactions.
     pub(crate) compactions: [AtomicU64; 2],
+    /// True while a compaction runs.
+    pub(crate) is_compacting: AtomicBool,
     /// The time that the latest snapshot took, in microseconds; 0 before the first.
     pub(crate) snapshot_us: AtomicU64,
     /// The numbers of sessions that have ended, in the order of [`END_REASONS`].

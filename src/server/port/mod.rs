@@ -261,6 +261,11 @@ impl Port {
         self.monitor.report_by(move || report(&views.get()));
     }
 
+    /// Returns all events that the feed keeps, whatever the rights of this port are.
+    pub(crate) fn recent_events(&self) -> Page {
+        self.feeds.behind(None)
+    }
+
     /// Asks another member a question. The answer is `None` if that member does not know such
     /// questions. The channel is closed if there is no connection to it.
     ///

@@ -170,13 +170,23 @@ pub(super) fn all() -> Vec<Operation> {
             "What this server did, second by second",
         )
         .about(
-            "The last ten minutes: how many requests it answered and how fast, by operation \
+            "The last hour: how many requests it answered and how fast, by operation \
                  and, for reads, by the consistency that they were served with. Requests that only \
-                 look at the server are not counted.",
+                 look at the server are not counted. Points older than ten minutes are rolled up \
+                 into ten seconds each. They outlast a restart.",
         )
         .takes(history::PARAMS, &[])
         .answers(200, "The points, in order of time.", vec![(JSON, shape("HistoryPage"))])
         .fails(&[TIMED]),
+        Operation::new("get", "/v1/cluster/history", "get_frames", "The cluster's last hour")
+            .about(
+                "Once a second, this server asks the members about themselves and records a \
+                 frame. It needs no leader. Frames older than ten minutes are rolled up into ten \
+                 seconds each. They outlast a restart.",
+            )
+            .takes(history::PARAMS, &[])
+            .answers(200, "The frames, in order of time.", vec![(JSON, shape("FramePage"))])
+            .fails(&[TIMED]),
         Operation::new(
             "get",
             "/v1/dashboard",
@@ -190,7 +200,8 @@ pub(super) fn all() -> Vec<Operation> {
                  delta` with at least one of `patch`, a JSON merge patch (RFC 7396) of `state`, in \
                  which arrays are whole; `events` that follow, as of `/v1/cluster/events`; `gap`, \
                  true when some of them are missing; and `points` that follow, as of \
-                 `/v1/server/history`. The last message is `event: error` with a problem. A stream \
+                 `/v1/server/history`, with their `frames`. \
+                 The last message is `event: error` with a problem. A stream \
                  that is opened again begins anew.",
         )
         .takes(cluster::READ, &[])
@@ -201,7 +212,11 @@ pub(super) fn all() -> Vec<Operation> {
             .answers(200, "The log.", vec![(JSON, shape("Log"))])
             .fails(&[BACKEND, TIMED]),
         Operation::new("get", "/v1/log/entries", "list_entries", "Entries of this server's log")
-            .about("Also those that are not yet committed. A page has at most 1 MiB, or one entry.")
+            .about(
+                "Also those that are not yet committed. A page has at most 1 MiB, or one entry. \
+                 With `key`, a page ends after 100 ms of searching, so it may be empty and still \
+                 have a `next`. The log has commands, not outcomes: a condition may have failed.",
+            )
             .takes(log::ENTRIES, &[])
             .answers(200, "Entries in order.", vec![(JSON, shape("Entries"))])
             .fails(&[BACKEND, TIMED]),

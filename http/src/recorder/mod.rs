@@ -1,0 +1,268 @@
+//! The recorder of the cluster's last hour.
+//!
+//! At each full second, a server publishes a sample of itself. A moment later it asks the members
+//! for their reports, which contain their samples, and records one frame. So each server knows the
+//! past of the others, also of one that is gone. `docs/dashboard.md` describes a frame's state.
+
+mod file;
+mod tape;
+
+pub(crate) use tape::Tape;
+
+use crate::backend::{Backend, Distribution, Inspection, Report};
+use crate::config::HttpConfig;
+use crate::history::History;
+use crate::json::{FeedEvent, Frame, HistoryPoint, MemberLag, OperationRate, SlowRequest};
+use crate::patch::{apply, patch};
+use crate::slow::Slow;
+use crate::timing::micros;
+use async_std::task;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use tape::Record;
+
+/// Time for the other members to publish their samples, and to answer.
+const SETTLE: Duration = Duration::from_millis(100);
+const ANSWER: Duration = Duration::from_millis(400);
+/// Maximum number of members that are asked. The cost grows with the square of it.
+const ASKED: usize = 9;
+/// Maximum number of segments in a frame.
+const SEGMENTS: usize = 256;
+/// Number of seconds in a sample, so that a late reader misses none.
+const SECONDS: usize = 3;
+/// Maximum numbers of slow and of refused requests of one second in a sample.
+const REQUESTS: usize = 16;
+/// Maximum number and age in milliseconds of the events in a sample.
+const EVENTS: usize = 48;
+const EVENT_AGE: u64 = 20_000;
+
+/// The part of a server's report that its recorder adds.
+#[derive(Default, Deserialize, Serialize)]
+#[serde(default)]
+struct Sample {
+    gauges: Value,
+    seconds: Vec<Second>,
+    events: Vec<Value>,
+}
+
+#[derive(Deserialize, Serialize)]
+struct Second {
+    time_ms: u64,
+    operations: Vec<OperationRate>,
+    requests: Vec<SlowRequest>,
+}
+
+fn millis(time: SystemTime) -> u64 {
+    micros(time.duration_since(UNIX_EPOCH).unwrap_or_default()) / 1000
+}
+
+/// Turns an array into an object by one field of its items, because a patch repeats a whole array.
+fn by(field: &str, list: Value) -> Value {
+    let Value::Array(list) = list else { return json!({}) };
+    list.into_iter().map(|item| (item[field].to_string(), item)).collect()
+}
+
+pub(crate) struct Recorder {
+    backend: Arc<dyn Backend>,
+    config: Arc<HttpConfig>,
+    history: Arc<History>,
+    slow: Arc<Slow>,
+    tape: Arc<Tape>,
+    sample: Sample,
+    flushes: Distribution,
+    /// The state of the last frame.
+    state: Value,
+    /// The time of the last recorded second of each member, and the id of its last recorded event.
+    seconds: BTreeMap<u64, u64>,
+    events: BTreeMap<u64, u64>,
+}
+
+impl Recorder {
+    pub(crate) fn new(
+        backend: Arc<dyn Backend>,
+        config: Arc<HttpConfig>,
+        history: Arc<History>,
+        slow: Arc<Slow>,
+        tape: Arc<Tape>,
+    ) -> Self {
+        let (sample, flushes, state, seconds, events) = Default::default();
+        let mut recorder =
+            Self { backend, config, history, slow, tape, sample, flushes, state, seconds, events };
+        recorder.load();
+        recorder
+    }
+
+    /// Reads the records of an earlier run, as far as each follows the one before.
+    fn load(&mut self) {
+        let now = millis(SystemTime::now());
+        for record in self.config.history.iter().flat_map(|[path, _]| file::read(path)) {
+            let (frame, last) = (&record.frame, self.tape.last());
+            if frame.previous_ms != last || !(last + 1..=now).contains(&frame.time_ms) {
+                break;
+            }
+            let seen = |e: &Value| e["seen_by"].as_u64().zip(e["id"].as_u64());
+            self.events.extend(frame.events.iter().filter_map(seen));
+            apply(&mut self.state, &frame.patch);
+            self.tape.add(&record);
+        }
+    }
+
+    /// Records until it is dropped.
+    pub(crate) async fn run(mut self) {
+        let mut writer = self.config.history.clone().map(file::Writer::new);
+        let started = millis(SystemTime::now());
+        // A shorter first second would have misleading rates.
+        task::sleep(Duration::from_millis(900)).await;
+        loop {
+            task::sleep(Duration::from_millis(1001 - millis(SystemTime::now()) % 1000)).await;
+            let (operations, inspection) =
+                (self.history.end_second(), self.backend.inspect().await);
+            self.publish(operations.clone(), &inspection, started);
+            task::sleep(SETTLE).await;
+            let previous_ms = self.tape.last();
+            // The wall clock may go back, but the times of the records may not.
+            let time_ms = millis(SystemTime::now()).max(previous_ms + 1);
+            let span_ms = time_ms.saturating_sub(previous_ms.max(started)).max(1);
+            let mut frame = Frame { time_ms, span_ms, previous_ms, ..Frame::default() };
+            let (point, is_full) = self.point(&frame, operations);
+            let state = self.gather(&mut frame, inspection).await;
+            frame.patch = patch(&self.state, &state).unwrap_or_else(|| json!({}));
+            self.state = state;
+            let line = self.tape.add(&Record { point, frame });
+            if let Some(writer) = &mut writer {
+                writer.write(line, &self.tape, is_full);
+            }
+        }
+    }
+
+    /// Returns this server's own figures, and whether its disk is full.
+    fn point(&self, frame: &Frame, operations: Vec<OperationRate>) -> (HistoryPoint, bool) {
+        let (server, members) = (self.backend.server(), self.backend.cluster().members);
+        let lags = members.iter().filter_map(|member| {
+            Some(MemberLag { id: member.id, lag: member.lag?, lag_ms: member.lag_ms.unwrap_or(0) })
+        });
+        let point = HistoryPoint {
+            time_ms: frame.time_ms,
+            span_ms: frame.span_ms,
+            term: server.term,
+            leader: server.leader,
+            commit_index: server.commit_index,
+            applied_index: server.applied_index,
+            log_bytes: server.log.bytes,
+            memory_bytes: server.memory_bytes,
+            sessions: server.sessions,
+            operations,
+            members: lags.collect(),
+        };
+        (point, members.iter().any(|m| m.id == server.id && m.disk_full == Some(true)))
+    }
+
+    fn publish(&mut self, operations: Vec<OperationRate>, inspection: &Inspection, started: u64) {
+        let (time_ms, figures) = (millis(SystemTime::now()), self.backend.figures());
+        let before = std::mem::replace(&mut self.flushes, figures.flushes);
+        let count = |times: Distribution| times.counts.iter().sum::<u64>();
+        let flushing = micros(self.flushes.sum.saturating_sub(before.sum));
+        let trips = figures.round_trips.iter().map(|&(id, time)| (id.to_string(), micros(time)));
+        let ends = self.config.tls.iter().flat_map(copycat_tls::Tls::ends);
+        let first = ends.min_by_key(|&(_, end)| end);
+        self.sample.gauges = json!({
+            "started_ms": started,
+            "flush_us": flushing.checked_div(count(self.flushes).saturating_sub(count(before))),
+            "disk_free_mib": figures.disk_free.map(|bytes| bytes >> 20),
+            "round_trip_us": trips.collect::<Value>(),
+            "certificate": first.map(|(file, at)| json!({ "file": file, "end_ms": millis(at) })),
+            "compacting": inspection.is_compacting,
+            "machine": figures.machine.into_iter().collect::<Value>(),
+            "checks": self.backend.checks().told(),
+        });
+        let seconds = &mut self.sample.seconds;
+        let since = seconds.last().map_or(0, |second| second.time_ms);
+        let mut requests =
+            [false, true].map(|refused| self.slow.latest(REQUESTS, refused, false)).concat();
+        requests.retain(|request| (since..time_ms).contains(&request.time_ms));
+        seconds.push(Second { time_ms, operations, requests });
+        seconds.drain(..seconds.len().saturating_sub(SECONDS));
+        let latest = inspection.events.iter().rev().take(EVENTS).rev();
+        let recent = latest.filter(|event| event.time_ms + EVENT_AGE > time_ms);
+        self.sample.events = recent.map(|event| json!(FeedEvent::from(event))).collect();
+        if let Some(first) = inspection.events.first().filter(|_| started + EVENT_AGE > time_ms) {
+            // The feed has no event for the start, but leaves the id before its first one unused.
+            let (id, member) = (first.id.saturating_sub(1), self.backend.id());
+            let start = json!({ "id": id, "time_ms": started, "type": "start", "member": member });
+            self.sample.events.insert(0, start);
+        }
+        if let Ok(sample) = serde_json::to_string(&self.sample) {
+            self.backend.publish(sample);
+        }
+    }
+
+    /// Asks the members, adds their requests and events to the frame, and returns the state.
+    async fn gather(&mut self, frame: &mut Frame, inspection: Inspection) -> Value {
+        let (me, own) = (self.backend.id(), self.backend.cluster());
+        let mut others: Vec<_> = own.members.iter().filter(|m| m.id != me).collect();
+        others.sort_by_key(|m| (Some(m.id) != own.leader, m.member_type));
+        let ids: Vec<u64> =
+            [me].into_iter().chain(others.iter().map(|m| m.id)).take(ASKED).collect();
+        let reports = self.backend.reports(&ids, ANSWER).await;
+        let (mut servers, mut leading) = (Map::new(), None);
+        for (id, report) in ids.into_iter().zip(reports) {
+            let server = match report {
+                Ok(Report { mut server, cluster, sample, .. }) => {
+                    if own.leader == Some(id) && cluster["leader"] == id {
+                        leading = Some((id, cluster));
+                    }
+                    let mut sample: Sample = serde_json::from_value(sample).unwrap_or_default();
+                    if sample.gauges.is_object() {
+                        apply(&mut server, &sample.gauges.take());
+                    }
+                    self.take_news(id, sample, frame);
+                    // These follow from the frame's time, and would be in every patch.
+                    apply(&mut server, &json!({ "uptime_ms": null, "time_ms": null }));
+                    server
+                }
+                Err(why) => json!({ "error": why }),
+            };
+            servers.insert(id.to_string(), server);
+        }
+        let (source, mut cluster) = leading.unwrap_or_else(|| (me, json!(own)));
+        cluster["members"] = by("id", cluster["members"].take());
+        let Inspection { segments, troubles, .. } = inspection;
+        let segments =
+            segments.map(|all| by("first_index", json!(all[all.len().saturating_sub(SEGMENTS)..])));
+        let parts = [
+            ("id", me.into()),
+            ("source", source.into()),
+            (
+                "election_timeout_ms",
+                (micros(self.backend.settings().election_timeout) / 1000).into(),
+            ),
+            ("cluster", cluster),
+            ("servers", servers.into()),
+            ("segments", segments.unwrap_or_else(|| self.state["segments"].clone())),
+            ("troubles", troubles.map_or_else(|| self.state["troubles"].clone(), |all| json!(all))),
+        ];
+        parts.into_iter().collect()
+    }
+
+    /// Adds the requests and events of a member's sample that no earlier frame has.
+    fn take_news(&mut self, id: u64, sample: Sample, frame: &mut Frame) {
+        let Some(last) = sample.seconds.last() else { return };
+        // Older seconds of a member that is new to this server belong to no frame.
+        let seen = self.seconds.insert(id, last.time_ms).unwrap_or(last.time_ms.saturating_sub(1));
+        for second in sample.seconds.into_iter().filter(|second| second.time_ms > seen) {
+            second.operations.into_iter().for_each(|one| one.add_to(&mut frame.operations));
+            let foreign = second.requests.into_iter().filter(|r| r.server != self.backend.id());
+            foreign.for_each(|request| self.slow.add(request));
+        }
+        let seen = self.events.entry(id).or_default();
+        for mut event in sample.events {
+            if let Some(number) = event["id"].as_u64().filter(|number| number > seen) {
+                (*seen, event["seen_by"]) = (number, id.into());
+                frame.events.push(event);
+            }
+        }
+    }
+}

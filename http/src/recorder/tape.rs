@@ -1,0 +1,242 @@
+//! The records of the last hour: one a second for ten minutes, and one for ten seconds before.
+//!
+//! Invariant: times rise strictly. The first frame has a whole state, and each other one a patch
+//! for the state before. Records are kept as text, which takes a tenth of the memory of values.
+
+use crate::json::{self, Frame, FramePage, HistoryPoint};
+use crate::patch::{apply, patch};
+use async_channel::{Receiver, Sender};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use std::collections::VecDeque;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The ages in milliseconds at which records are rolled up and dropped, and the span of a roll-up.
+const FINE: u64 = 600_000;
+const HOUR: u64 = 3_600_000;
+const ROLL_UP: u64 = 10_000;
+/// Maximum size of all records in bytes. The oldest ones give way.
+pub(super) const BYTES: usize = 6 * 1024 * 1024;
+/// Maximum number of events before a page.
+const EARLIER: usize = 200;
+
+/// The figures of this server, and the state of the cluster at the same time.
+#[derive(Debug, Default, Deserialize, Serialize)]
+pub(crate) struct Record {
+    pub(crate) point: HistoryPoint,
+    pub(crate) frame: Frame,
+}
+
+/// A record as a line of JSON.
+#[derive(Clone, Debug)]
+pub(super) struct Line {
+    time_ms: u64,
+    has_events: bool,
+    pub(super) text: Arc<[u8]>,
+}
+
+impl Line {
+    fn of(record: &Record) -> Self {
+        let Frame { time_ms, ref events, .. } = record.frame;
+        Self { time_ms, has_events: !events.is_empty(), text: json::line(record).into() }
+    }
+
+    fn record(&self) -> Record {
+        serde_json::from_slice(&self.text).unwrap_or_default()
+    }
+}
+
+#[derive(Debug, Default)]
+struct Kept {
+    coarse: VecDeque<Line>,
+    fine: VecDeque<Line>,
+    /// The state after the last roll-up.
+    edge: Value,
+    /// A channel that is closed with the next record.
+    bell: Option<(Sender<()>, Receiver<()>)>,
+}
+
+impl Kept {
+    fn lines(&self) -> impl Iterator<Item = &Line> {
+        self.coarse.iter().chain(&self.fine)
+    }
+
+    fn last(&self) -> u64 {
+        self.fine.back().or(self.coarse.back()).map_or(0, |line| line.time_ms)
+    }
+
+    /// Turns the oldest ten seconds into one record.
+    fn roll_up(&mut self) {
+        let slot = |line: &Line| line.time_ms / ROLL_UP;
+        let first = self.fine.front().map(slot);
+        let count = self.fine.partition_point(|line| Some(slot(line)) == first);
+        let (before, mut sum) = (self.edge.clone(), Record::default());
+        for line in self.fine.drain(..count) {
+            let Record { point, frame } = std::mem::replace(&mut sum, line.record());
+            apply(&mut self.edge, &sum.frame.patch);
+            point.operations.into_iter().for_each(|o| o.add_to(&mut sum.point.operations));
+            frame.operations.into_iter().for_each(|o| o.add_to(&mut sum.frame.operations));
+            sum.frame.events.splice(0..0, frame.events);
+            sum.frame.span_ms = sum.frame.span_ms.saturating_add(frame.span_ms);
+        }
+        sum.point.span_ms = sum.frame.span_ms;
+        sum.frame.previous_ms = self.coarse.back().map_or(0, |line| line.time_ms);
+        sum.frame.patch = patch(&before, &self.edge).unwrap_or_else(|| json!({}));
+        self.coarse.push_back(Line::of(&sum));
+    }
+
+    /// Drops the oldest roll-up, and gives the next record the whole state.
+    fn drop_oldest(&mut self) {
+        let Some(oldest) = self.coarse.pop_front() else { return };
+        if self.coarse.is_empty() {
+            self.edge = Value::Null;
+        }
+        if let Some(next) = self.coarse.front_mut().or(self.fine.front_mut()) {
+            let mut record = next.record();
+            make_whole(&mut record.frame, oldest.record().frame.patch);
+            *next = Line::of(&record);
+        }
+    }
+}
+
+fn make_whole(frame: &mut Frame, mut before: Value) {
+    apply(&mut before, &frame.patch);
+    (frame.previous_ms, frame.patch) = (0, before);
+}
+
+/// The records of the last hour.
+#[derive(Debug, Default)]
+pub(crate) struct Tape(Mutex<Kept>);
+
+impl Tape {
+    fn lock(&self) -> MutexGuard<'_, Kept> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Adds a record that follows the last one, and returns its line.
+    pub(super) fn add(&self, record: &Record) -> Line {
+        let (line, mut kept) = (Line::of(record), self.lock());
+        kept.fine.push_back(line.clone());
+        let is_older = |lines: &VecDeque<Line>, age| {
+            lines.front().is_some_and(|first| line.time_ms - first.time_ms > age)
+        };
+        loop {
+            let is_full = kept.lines().map(|line| line.text.len()).sum::<usize>() > BYTES;
+            if is_older(&kept.coarse, if is_full { 0 } else { HOUR }) {
+                kept.drop_oldest();
+            } else if is_older(&kept.fine, ROLL_UP + if is_full { 0 } else { FINE }) {
+                kept.roll_up();
+            } else {
+                kept.bell = None;
+                return line;
+            }
+        }
+    }
+
+    pub(super) fn lines(&self) -> Vec<Line> {
+        self.lock().lines().cloned().collect()
+    }
+
+    /// Returns the time of the last record, or 0 before the first.
+    pub(crate) fn last(&self) -> u64 {
+        self.lock().last()
+    }
+
+    /// Waits for a record after this time.
+    pub(crate) async fn passed(&self, time_ms: u64) {
+        let bell = self.lock().bell.get_or_insert_with(|| async_channel::bounded(1)).1.clone();
+        if self.last() <= time_ms {
+            let _ = bell.recv().await;
+        }
+    }
+
+    /// Returns up to `limit` records after this time, and whether there are more.
+    pub(crate) fn behind(&self, after: u64, limit: usize) -> (Vec<Record>, bool) {
+        let later: Vec<_> = self.lock().lines().filter(|l| l.time_ms > after).cloned().collect();
+        (later.iter().take(limit).map(Line::record).collect(), later.len() > limit)
+    }
+
+    /// Returns up to `limit` frames after this time, the first with the whole state.
+    pub(crate) fn frames(&self, after: u64, limit: usize) -> FramePage {
+        let kept = self.lock();
+        let lines: Vec<_> = kept.lines().cloned().collect();
+        let (before, later) = lines.split_at(lines.partition_point(|line| line.time_ms <= after));
+        let (mut state, patches) = match before.get(kept.coarse.len()..) {
+            Some(fine) => (kept.edge.clone(), fine),
+            None => (Value::Null, before),
+        };
+        drop(kept);
+        let mut frames: Vec<_> = later.iter().take(limit).map(|line| line.record().frame).collect();
+        if let Some(first) = frames.first_mut() {
+            patches.iter().for_each(|line| apply(&mut state, &line.record().frame.patch));
+            make_whole(first, state);
+        }
+        let eventful = before.iter().rev().filter(|line| line.has_events);
+        let events = eventful.flat_map(|line| line.record().frame.events.into_iter().rev());
+        let mut earlier: Vec<_> = events.filter(|e| e["voter"].is_null()).take(EARLIER).collect();
+        earlier.reverse();
+        let oldest_ms = lines.first().map_or(0, |line| line.time_ms);
+        FramePage { frames, more: later.len() > limit, oldest_ms, earlier }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn state(second: u64, weight: usize) -> Value {
+        let mut state = json!({ "fixed": 1, "load": second.to_string().repeat(weight) });
+        state[format!("part {}", second / 7 % 2)] = json!({ format!("{}", second / 3): true });
+        state
+    }
+
+    /// Records these seconds, and checks that a page from anywhere leads to the recorded states.
+    fn record(seconds: impl Iterator<Item = u64>, weight: usize) -> Tape {
+        let (tape, mut before) = (Tape::default(), Value::Null);
+        for second in seconds {
+            let now = state(second, weight);
+            let frame = json!({
+                "time_ms": second * 1000, "span_ms": 1000, "previous_ms": tape.last(),
+                "patch": patch(&before, &now), "events": [{ "id": second }],
+                "operations": [{ "operation": "write", "count": 2, "failed": 1 }],
+            });
+            let frame = serde_json::from_value(frame).expect("a frame");
+            tape.add(&Record { frame, ..Record::default() });
+            before = now;
+        }
+        for back in [u64::MAX, 2_000_000, 5000] {
+            let (mut found, mut previous) = (Value::Null, 0);
+            for frame in tape.frames(tape.last().saturating_sub(back), 1000).frames {
+                apply(&mut found, &frame.patch);
+                assert_eq!(found, state(frame.time_ms / 1000, weight));
+                assert_eq!(frame.previous_ms, std::mem::replace(&mut previous, frame.time_ms));
+                let seconds = frame.span_ms / 1000;
+                assert_eq!(
+                    (frame.operations[0].failed, frame.events.len() as u64),
+                    (seconds, seconds)
+                );
+            }
+            assert_eq!(previous, tape.last());
+        }
+        tape
+    }
+
+    #[test]
+    fn an_hour_is_kept_with_ten_minutes_in_seconds() {
+        let page = record(1..=4000, 1).frames(0, 1000);
+        let count = |span| page.frames.iter().filter(|frame| frame.span_ms == span).count();
+        assert_eq!((page.oldest_ms, count(10_000), count(1000)), (409_000, 299, 611));
+    }
+
+    #[test]
+    fn a_long_pause_drops_all_older_records() {
+        let tape = record((1..700).chain(9000..9700), 1);
+        assert_eq!(tape.frames(0, 1).oldest_ms, 9_009_000);
+    }
+
+    #[test]
+    fn large_records_shorten_the_hour() {
+        let lines = record(100..200, 30_000).lines();
+        assert!(lines.iter().map(|line| line.text.len()).sum::<usize>() <= BYTES);
+    }
+}

@@ -1,0 +1,109 @@
+//! Reads of this server's own state for monitoring. They need no leader, and check no rights.
+
+use super::{LOOK, ServerBackend, feed, views};
+use crate::engine::Engine;
+use crate::engine::machine::Executor;
+use crate::engine::sessions::Sessions;
+use crate::server::inbox::{Event, Inspector};
+use crate::store::Store;
+use copycat_http::{EntryView, Feed, Inspection, Refusal, SessionNote, Troubles};
+use copycat_storage::AnyDisk;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// The time after which monitoring does without the answer of a busy driver.
+const BRIEF: Duration = Duration::from_millis(200);
+/// The maximum number of deadlocks, of sessions in one of them, and of sessions with a resync.
+const NAMED: usize = 16;
+/// The maximum numbers of indexes, entries and bytes that the driver reads in one step.
+const INDEXES: u64 = 16 * 1024;
+const ENTRIES: usize = 1000;
+const BYTES: usize = 1024 * 1024;
+
+fn note(session: u64, name: &str) -> SessionNote {
+    SessionNote { session, name: name.into(), reason: None, time_ms: None }
+}
+
+fn troubles(sessions: &Sessions, circles: &[Vec<u64>]) -> Troubles {
+    let named = |&id: &u64| note(id, sessions.name(id).unwrap_or_default());
+    let lost = sessions.lost().map(|lost| SessionNote {
+        reason: Some(lost.reason.name()),
+        time_ms: Some(lost.time),
+        ..note(lost.session, &lost.name)
+    });
+    Troubles {
+        deadlocks: circles.iter().map(|ids| ids.iter().take(NAMED).map(named).collect()).collect(),
+        resyncs: sessions.condensed().take(NAMED).map(|(id, name)| note(id, name)).collect(),
+        lost: lost.collect(),
+    }
+}
+
+impl ServerBackend {
+    async fn in_engine<T: Send + 'static>(
+        &self,
+        timeout: Duration,
+        read: impl FnOnce(&Engine<AnyDisk>) -> T + Send + Sync + 'static,
+    ) -> Result<T, Refusal> {
+        let event = |reply: async_channel::Sender<T>| {
+            Event::Inspect(Inspector(Box::new(move |engine| drop(reply.try_send(read(engine))))))
+        };
+        self.port.hear(timeout, event).await
+    }
+
+    /// Reads the store. Returns `None` if the server has another state machine, or is busy.
+    pub(super) async fn in_store<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&Executor<Store>) -> T + Send + Sync + 'static,
+    ) -> Option<T> {
+        self.keys.as_ref()?;
+        self.in_engine(BRIEF, |engine| engine.executor().map(read)).await.ok()?
+    }
+
+    async fn troubles(&self) -> Option<Troubles> {
+        let circles = match self.keys {
+            Some(_) => self.in_store(|store| store.machine().deadlocks(NAMED)).await?(),
+            None => Vec::new(),
+        };
+        let read =
+            self.in_engine(BRIEF, move |engine| Some(troubles(engine.sessions()?, &circles)));
+        read.await.ok()?
+    }
+
+    pub(super) async fn inspection(&self) -> Inspection {
+        let segments = self.port.hear(BRIEF, |reply| Event::Segments { reply }).await.ok();
+        Inspection {
+            segments: segments.map(|all| all.iter().map(views::segment).collect()),
+            troubles: self.troubles().await,
+            events: match feed::feed(self.port.recent_events()) {
+                Feed::Events { events, .. } => events,
+                Feed::Trimmed { .. } => Vec::new(),
+            },
+            is_compacting: self.port.monitor().is_compacting.load(Ordering::Relaxed),
+        }
+    }
+
+    pub(super) async fn read_down(
+        &self,
+        from: u64,
+    ) -> Result<(Vec<EntryView>, Option<u64>), Refusal> {
+        let read = self.in_engine(LOOK, move |engine| {
+            let storage = engine.storage();
+            let first = storage.next_entry(1).unwrap_or(u64::MAX);
+            let (mut at, mut found, mut bytes) = (from.min(storage.last_index()), Vec::new(), 0);
+            let lowest = at.saturating_sub(INDEXES).max(first);
+            while at >= lowest && found.len() < ENTRIES && bytes < BYTES {
+                if let Some(entry) = storage.get(at).map_err(|e| e.to_string())? {
+                    bytes += entry.data.len();
+                    found.push(entry.to_owned());
+                }
+                at -= 1;
+            }
+            Ok((found, (at >= first).then_some(at)))
+        });
+        let (found, next) = read.await?.map_err(|e: String| {
+            tracing::error!("the log cannot be read: {e}");
+            Refusal::Internal
+        })?;
+        Ok((found.iter().map(|entry| views::entry(entry, self.logged)).collect(), next))
+    }
+}
