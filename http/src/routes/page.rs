@@ -114,8 +114,13 @@ fn send(others: &str, asset: &'static Asset, headers: &HeaderMap) -> Response {
         answer.insert(header::ETAG, etag);
     }
     answer.insert(header::VARY, HeaderValue::from_static("Accept, Accept-Encoding"));
-    answer.insert(header::REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
     answer.insert(RESOURCE_POLICY, HeaderValue::from_static("same-origin"));
+    // The other policies apply to documents only. On each module, they would be a seventh of the
+    // first load.
+    if asset.kind.starts_with("text/javascript") {
+        return response;
+    }
+    answer.insert(header::REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
     answer.insert(
         HeaderName::from_static("cross-origin-opener-policy"),
         HeaderValue::from_static("same-origin"),
