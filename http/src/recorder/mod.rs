@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tape::Record;
 
 /// Time for the other members to publish their samples, and to answer.
@@ -114,10 +114,13 @@ impl Recorder {
     pub(crate) async fn run(mut self) {
         let mut writer = self.config.history.clone().map(file::Writer::new);
         let started = millis(SystemTime::now());
+        let mut begun = Instant::now();
         // A shorter first second would have misleading rates.
         task::sleep(Duration::from_millis(900)).await;
         loop {
             task::sleep(Duration::from_millis(1001 - millis(SystemTime::now()) % 1000)).await;
+            let span = std::mem::replace(&mut begun, Instant::now()).elapsed();
+            let span_ms = micros(span).div_ceil(1000);
             let (operations, inspection) =
                 (self.history.end_second(), self.backend.inspect().await);
             self.publish(operations.clone(), &inspection, started);
@@ -125,7 +128,6 @@ impl Recorder {
             let previous_ms = self.tape.last();
             // The wall clock may go back, but the times of the records may not.
             let time_ms = millis(SystemTime::now()).max(previous_ms + 1);
-            let span_ms = time_ms.saturating_sub(previous_ms.max(started)).max(1);
             let mut frame = Frame { time_ms, span_ms, previous_ms, ..Frame::default() };
             let (point, is_full) = self.point(&frame, operations);
             let state = self.gather(&mut frame, inspection).await;
