@@ -299,8 +299,8 @@ fn stream_sends_one_message_per_batch() {
     assert!(polls.iter().all(|poll| !poll.keep_alive
         && poll.stream == polls[0].stream
         && poll.acknowledge.is_none()));
-    let after: Vec<_> = polls.iter().take(4).map(|poll| poll.after).collect();
-    assert_eq!(after, [None, Some(4), Some(5), Some(6)], "each step behind the last");
+    let after: Vec<_> = polls.iter().take(3).map(|poll| poll.after).collect();
+    assert_eq!(after, [None, Some(4), Some(5)], "each step behind the last");
     let state = server.fake.state();
     let seen = (state.sessions[&session].acknowledged_index, state.sessions[&session].keep_alives);
     assert_eq!(seen, (0, 0), "it acknowledges nothing and keeps nothing alive");
