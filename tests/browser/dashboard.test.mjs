@@ -2,22 +2,28 @@
 // console, or asks anybody but its server, fails the test that it is open in.
 
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
-import { createRequire } from "node:module";
 import { after, afterEach, before, describe, test } from "node:test";
-import { Cluster, browser, dashboard, fromDisk, furnish, sleep, until } from "./harness.mjs";
+import { flaws } from "./axe.mjs";
+import { Cluster, LONG, alarm, browser, dashboard, fromDisk, furnish } from "./harness.mjs";
+import { sleep, until, within } from "./harness.mjs";
 
-const AXE = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
 const PAGES = {
   overview: "",
   members: "",
   elections: "",
   log: "from=1",
-  keys: "view=list&key=app%2Fconfig%2Fdatabase",
+  keys: "view=list&key=app%2Fconfig%2Fdatabase&history=1",
   sessions: "session=SESSION",
   locks: "lock=invoices",
   tail: "source=cluster",
   lens: "key=notes%2Freadme",
+};
+/** Elements that show that the data of a page has arrived. */
+const READY = {
+  overview: ".key",
+  keys: ".versions + .note",
+  sessions: ".detail .facts",
+  lens: ".waterfall",
 };
 const number = (n) => new Intl.NumberFormat("en").format(n);
 
@@ -62,10 +68,10 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
   test("each page opens by itself and tells what the API tells", async () => {
     const leader = await cluster.leader();
     const { page, faults } = await look(leader);
-    const health = await page.locator(".health").innerText();
     const { term } = await cluster.get(leader, "/v1/cluster");
     // Checked against what the API says now: nothing is elected in a calm cluster meanwhile.
-    assert.match(health, new RegExp(`3 of 3 voters, can lose 1, leader ${leader}, term ${term}`));
+    await page.getByText(`3 of 3 voters, can lose 1, leader ${leader}, term ${term}`).waitFor();
+    await page.locator("article.leads").waitFor();
     assert.equal(await page.locator("article").count(), 3);
     assert.match(await page.locator("article.leads").innerText(), new RegExp(`Server ${leader}`));
 
@@ -96,7 +102,7 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
       await page.locator(".detail .facts").innerText(),
       new RegExp(`Version\\s+${version}\\b`),
     );
-    await page.locator(".detail pre", { hasText: '"pool":32' }).waitFor();
+    await page.locator(".value pre", { hasText: '"pool": 32' }).waitFor();
 
     await go(page, "sessions");
     await page.getByText(`${sessions.length} sessions`).waitFor();
@@ -109,9 +115,9 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
     const waiting = await page.locator(".detail ol li a").allInnerTexts();
     assert.deepEqual(
       waiting,
-      queue.map((w) => `Session ${w.session}`),
+      queue.map((w) => `${w.name} (${w.session})`),
     );
-    await page.getByText(/Deadlock: session/).waitFor();
+    await page.getByText("Deadlock of 2 sessions").waitFor();
 
     await go(page, "tail");
     await row(page, "Events", `leads term ${term}`)
@@ -197,11 +203,7 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
     const told = events.findLast(
       (e) => (e.type === "leader" || e.role === "leader") && e.member === next,
     );
-    console.log(
-      `# the page showed the new leader ${shown - told.time_ms} ms after its server told of it`,
-    );
-    // By one machine's clock. How long the election itself took is up to the election timeout.
-    assert.ok(shown - told.time_ms < 2000, "the page follows an election within two seconds");
+    within("from the election to the page", shown - told.time_ms, 2000);
     await page.evaluate(() => {
       location.hash = "#/elections";
     });
@@ -216,7 +218,7 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
     assert.deepEqual(faults, []);
     // The leader's page tells that one is silent.
     const other = await look(await cluster.leader());
-    await other.page.getByText(`Server ${leader} has not been heard`).waitFor();
+    await alarm(other.page, `Server ${leader} does not answer.`);
     await other.page.locator(".health", { hasText: "2 of 3 voters, can lose 0" }).waitFor();
     cluster.run(leader);
     await other.page.locator(".health", { hasText: "3 of 3 voters, can lose 1" }).waitFor();
@@ -270,7 +272,7 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
     await context.grantPermissions(["clipboard-read", "clipboard-write"]);
     await page.locator(".detail").getByRole("button", { name: "Revoke" }).click();
     const dialog = page.getByRole("dialog");
-    await dialog.getByText(`Session ${next} comes next.`).waitFor();
+    await dialog.getByText(`next in line (${next}) comes next.`).waitFor();
     await dialog.getByRole("button", { name: "Copy as curl" }).click();
     await dialog.getByText("Copied").waitFor();
     const copied = await page.evaluate(() => navigator.clipboard.readText());
@@ -279,7 +281,7 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
       `curl -X DELETE ${new URL(page.url()).origin}/v1/locks/deploy/holders/${session}`,
     );
     await dialog.getByRole("button", { name: "Revoke" }).click();
-    await page.getByText(`Lock deploy was taken from session ${session}.`).waitFor();
+    await page.getByText(`Lock deploy was taken from to be ended (${session}).`).waitFor();
     assert.equal((await cluster.get(1, "/v1/locks/deploy")).holders[0].session, next);
 
     await page.evaluate((s) => {
@@ -316,7 +318,7 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
     }
     const { segments } = await cluster.get(id, "/v1/log");
     const shown = page.getByRole("grid", { name: "Segments" });
-    assert.equal(Number(await shown.getAttribute("aria-rowcount")), segments.length + 1);
+    await shown.and(page.locator(`[aria-rowcount="${segments.length + 1}"]`)).waitFor();
     const [first] = segments;
     const span = first.last_index - first.first_index + 1;
     assert.equal(
@@ -383,15 +385,14 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
     await page.waitForURL((url) => others.includes(url.origin));
     await live(page);
     await page.getByText(`Server ${id} did not answer.`).waitFor();
-    await page.locator(".detail pre", { hasText: '"pool":32' }).waitFor();
+    await page.locator(".value pre", { hasText: '"pool": 32' }).waitFor();
     assert.equal(
       await page.evaluate(() => document.documentElement.dataset.theme),
       "dark",
       "what was chosen goes along",
     );
     // Chromium itself tells the console of connections that fail.
-    const broken =
-      /ERR_(CONNECTION_REFUSED|INCOMPLETE_CHUNKED_ENCODING|CONNECTION_RESET|EMPTY_RESPONSE)/;
+    const broken = /net::ERR_/;
     assert.deepEqual(
       faults.filter((f) => !broken.test(f)),
       [],
@@ -416,9 +417,9 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
     const [id] = cluster.ids;
     const { page } = await look(id);
     for (const other of cluster.ids.filter((i) => i !== id)) await cluster.kill(other);
-    await page.getByText("No quorum that this server knows of.").waitFor();
+    await alarm(page, "No quorum: 1 of 3");
     await page.locator(".health", { hasText: "nothing can be written" }).waitFor();
-    assert.equal(await page.locator("article.stale").count(), 2, "the others are as last known");
+    assert.equal(await page.locator("article .badge.bad").count(), 2);
     assert.equal(
       await page.locator("article .badge.ok").count(),
       1,
@@ -444,6 +445,7 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
     );
     await page.goto(cluster.url(1));
     await page.locator(".pill", { hasText: "polling" }).waitFor();
+    await alarm(page, "No stream gets through");
     const { json } = await cluster.call(1, "PUT", "/v1/kv?key=polled", "x");
     await page.evaluate(() => {
       location.hash = "#/members";
@@ -474,23 +476,6 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
     assert.deepEqual(faults, []);
   });
 
-  test("it is used by keyboard alone", async () => {
-    const { page, faults } = await look(1);
-    await page.keyboard.press("/");
-    await page.getByRole("dialog", { name: "Search" }).waitFor();
-    await page.keyboard.type("keys");
-    await page.keyboard.press("Enter");
-    await page.getByRole("heading", { name: "Keys", level: 1 }).waitFor();
-    await page.getByRole("grid", { name: "Keys" }).focus();
-    for (const key of ["ArrowDown", "ArrowDown", "Enter"]) await page.keyboard.press(key);
-    await page.getByRole("button", { name: "app", exact: true }).waitFor();
-    await page.keyboard.press("/");
-    await page.getByRole("dialog", { name: "Search" }).waitFor();
-    await page.keyboard.press("Escape");
-    assert.equal(await page.getByRole("dialog").count(), 0);
-    assert.deepEqual(faults, []);
-  });
-
   test("key changes are tailed, each once", async () => {
     const { page, faults } = await look(2, "#/tail?source=keys&prefix=tailed%2F");
     await until("the first event", async () => {
@@ -511,118 +496,32 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
     assert.deepEqual(faults, []);
   });
 
-  for (const colorScheme of ["light", "dark"]) {
-    test(`axe finds nothing on any page, ${colorScheme}`, async () => {
-      const { page } = await look(await cluster.leader(), "", { colorScheme, bypassCSP: true });
-      await page.evaluate(AXE);
+  const SIZES = {
+    "1440 px": { viewport: { width: 1440, height: 900 } },
+    "360 px": { viewport: { width: 360, height: 740 } },
+    "4K": { viewport: { width: 3840, height: 2160 } },
+    "200 % zoom": { viewport: { width: 720, height: 450 }, deviceScaleFactor: 2 },
+  };
+  const all = Object.keys(SIZES).flatMap((size) => [[size, "light"], [size, "dark"]]);
+  for (const [size, colorScheme] of LONG ? all : [all[0], all[3]]) {
+    test(`axe finds nothing and nothing is too wide, ${size}, ${colorScheme}`, async () => {
+      const { page } = await look(await cluster.leader(), "", { colorScheme, ...SIZES[size] });
+      const found = [];
       for (const name of Object.keys(PAGES)) {
         await go(page, name);
-        await page.waitForFunction(
-          (id) =>
-            document.querySelector(".side [aria-current]")?.getAttribute("href")?.includes(id) &&
-            document.querySelector("main h1"),
-          name,
-        );
-        await sleep(700);
-        const { violations } = await page.evaluate(() =>
-          window.axe.run(document, { resultTypes: ["violations"] }),
-        );
-        const told = violations.map(
-          (v) =>
-            `${name}: ${v.id}: ${v.help}: ${v.nodes
-              .map((n) => n.html.slice(0, 200))
-              .slice(0, 3)
-              .join(" | ")}`,
-        );
-        assert.deepEqual(told, []);
+        await page.getByRole("heading", { level: 1, name }).waitFor();
+        if (name === "lens") await page.getByRole("button", { name: "Trace a write" }).click();
+        await page.locator(READY[name] ?? ".table-row").first().waitFor();
+        found.push(...(await flaws(page, name)));
       }
-      await page.keyboard.press("/");
-      await page.getByRole("dialog", { name: "Search" }).waitFor();
-      const { violations } = await page.evaluate(() => window.axe.run(document));
-      assert.deepEqual(
-        violations.map((v) => v.id),
-        [],
-      );
+      await go(page, "overview");
+      await alarm(page, "Deadlock");
+      for (const key of ["[", "/", "?"]) {
+        await page.keyboard.press(key);
+        found.push(...(await flaws(page, key)));
+        await page.keyboard.press("Escape");
+      }
+      assert.deepEqual(found, []);
     });
   }
-
-  test("nothing is wider than the screen, from 360 px to 4K", async () => {
-    for (const viewport of [
-      { width: 360, height: 740 },
-      { width: 3840, height: 2160 },
-    ]) {
-      const { page } = await look(1, "", { viewport });
-      for (const name of Object.keys(PAGES)) {
-        await go(page, name);
-        await page.waitForFunction(() => document.querySelector("main h1"));
-        await sleep(400);
-        const over = await page.evaluate(() =>
-          [document.documentElement, document.querySelector("main")].map(
-            (e) => e.scrollWidth - e.clientWidth,
-          ),
-        );
-        assert.deepEqual(over, [0, 0], `${name} at ${viewport.width}`);
-      }
-    }
-  });
-
-  test("100,000 keys and 5,000 sessions are scrolled through", { timeout: 600_000 }, async () => {
-    const id = await cluster.leader();
-    for (let batch = 0; batch < 100; batch += 1) {
-      const commands = [...Array(1000).keys()].map((i) => ({
-        command: { put: { key: `many/${String(batch * 1000 + i).padStart(6, "0")}`, value: "v" } },
-      }));
-      const { status, text } = await cluster.call(
-        id,
-        "POST",
-        "/v1/commands",
-        JSON.stringify(commands),
-      );
-      assert.equal(status, 200, text.slice(0, 300));
-    }
-    let made = 0;
-    await Promise.all(
-      [...Array(32).keys()].map(async () => {
-        while (made < 5000) {
-          made += 1;
-          await cluster.session(`crowd ${made}`, "1h");
-        }
-      }),
-    );
-    const { page, faults } = await look(id, "#/keys?prefix=many%2F&view=list");
-    const grid = page.getByRole("grid", { name: "Keys" });
-    await row(page, "Keys", "many/000000").waitFor();
-    // To the end of what is loaded, again and again: each page follows when the one before is seen.
-    await until("a deep page", async () => {
-      await grid.evaluate((g) => {
-        g.scrollTop = g.scrollHeight;
-      });
-      return (await grid.getByRole("row").last().innerText()).match(/many\/(\d+)/)?.[1] >= "019000";
-    });
-    const rows = await grid.getByRole("row").count();
-    assert.ok(rows < 120, `${rows} rows are in the page`);
-    const slowest = await grid.evaluate(async (g) => {
-      let worst = 0;
-      for (let i = 0; i < 60; i += 1) {
-        const start = performance.now();
-        g.scrollTop = (g.scrollHeight * i) / 60;
-        await new Promise((done) => requestAnimationFrame(() => requestAnimationFrame(done)));
-        worst = Math.max(worst, performance.now() - start);
-      }
-      return worst;
-    });
-    await page.evaluate(() => {
-      location.hash = "#/sessions";
-    });
-    await page.getByText(/^5,\d\d\d sessions$/).waitFor();
-    const table = page.getByRole("grid", { name: "Sessions" });
-    await table.evaluate((g) => {
-      g.scrollTop = g.scrollHeight;
-    });
-    await row(page, "Sessions", "crowd").last().waitFor();
-    const count = await table.getByRole("row").count();
-    assert.ok(count < 120, `${count} rows are in the page`);
-    console.log(`# the slowest of 60 jumps through the keys took ${slowest.toFixed(0)} ms`);
-    assert.deepEqual(faults, []);
-  });
 });

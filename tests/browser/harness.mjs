@@ -1,4 +1,4 @@
-// Three real servers, a real browser, and what both are asked.
+// Real servers, a real browser, and what both are asked.
 
 import { spawn } from "node:child_process";
 import { existsSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
@@ -9,6 +9,9 @@ import { chromium } from "playwright-core";
 
 /** How long anything may take that should take no time: on a busy machine, or never. */
 export const PATIENCE = Number(process.env.COPYCAT_PATIENCE || 90_000);
+
+/** True in the campaign, which has a quiet machine and checks limits of time. */
+export const LONG = process.env.COPYCAT_TEST_LONG === "1";
 
 const CHROMIUM = process.env.COPYCAT_CHROMIUM || "/usr/bin/chromium";
 const BINARY = process.env.COPYCAT_BINARY;
@@ -49,7 +52,7 @@ async function freePorts(count) {
 }
 
 export class Cluster {
-  static async start(arguments_ = []) {
+  static async start(arguments_ = [], size = 3) {
     if (!BINARY || !existsSync(BINARY))
       throw new Error("COPYCAT_BINARY names no program: run `make browser`");
     const cluster = new this();
@@ -57,12 +60,12 @@ export class Cluster {
     cluster.first = await freePorts(20);
     cluster.arguments = arguments_;
     cluster.processes = new Map();
+    cluster.ids = Array.from({ length: size }, (_, i) => i + 1);
+    await cluster.prepare?.();
     for (const id of cluster.ids) cluster.run(id);
     await Promise.all(cluster.ids.map((id) => cluster.ready(id)));
     return cluster;
   }
-
-  ids = [1, 2, 3];
 
   url(id) {
     return `http://127.0.0.1:${this.first + id - 1}`;
@@ -72,11 +75,17 @@ export class Cluster {
     return `127.0.0.1:${this.first + 9 + id}`;
   }
 
+  addresses(id) {
+    return ["--peer", this.peer(id)];
+  }
+
   run(id, how = ["--bootstrap", this.ids.map((i) => `${i}=${this.peer(i)}`).join(",")]) {
     const log = openSync(join(this.directory, `server-${id}.log`), "a");
+    const [program, ...before] = [...(this.wrapper?.(id) ?? []), BINARY];
     const child = spawn(
-      BINARY,
+      program,
       [
+        ...before,
         "server",
         "--id",
         String(id),
@@ -84,8 +93,7 @@ export class Cluster {
         join(this.directory, `server-${id}`),
         "--http",
         new URL(this.url(id)).host,
-        "--peer",
-        this.peer(id),
+        ...this.addresses(id),
         ...how,
         ...this.arguments,
       ],
@@ -110,6 +118,7 @@ export class Cluster {
   async kill(id) {
     const child = this.processes.get(id);
     this.processes.delete(id);
+    if (child.exitCode !== null) return;
     const gone = new Promise((done) => child.once("exit", done));
     child.kill("SIGKILL");
     await gone;
@@ -185,7 +194,8 @@ export class Cluster {
         [...this.processes.keys()].map((id) => this.get(id, "/v1/cluster").catch(() => ({}))),
       );
       const named = views.map((v) => v.leader).filter(Boolean);
-      return named.find((l) => this.processes.has(l) && named.filter((n) => n === l).length >= 2);
+      const isNamed = (id) => named.filter((n) => n === id).length > this.ids.length / 2;
+      return named.find((id) => this.processes.has(id) && isNamed(id));
     });
   }
 
@@ -247,6 +257,7 @@ export function dashboard(cluster, chrome, open) {
       });
       open.push(context);
       await fromDisk(context);
+      if (others.length === 0) await stay(context);
       const { page, faults } = await watched(context, [cluster.url(id), ...others]);
       await page.goto(`${cluster.url(id)}/${hash}`);
       await live(page);
@@ -264,6 +275,33 @@ export function dashboard(cluster, chrome, open) {
     row: (page, table, text) =>
       page.getByRole("grid", { name: table }).getByRole("row").filter({ hasText: text }),
   };
+}
+
+/** Hides the other members. On a busy machine, a page might leave a server that is late. */
+function stay(context) {
+  return context.addInitScript(() => {
+    const { fetch } = window;
+    window.fetch = (url, ...rest) => (/livez$/.test(url) ? Promise.reject() : fetch(url, ...rest));
+  });
+}
+
+/** Shows an address of the dashboard. */
+export const visit = (page, to) => page.evaluate((hash) => void (location.hash = hash), `#/${to}`);
+
+/** Prints a time. Only the campaign holds it against its limit. */
+export function within(what, took, limit) {
+  console.log(`# ${what}: ${Math.round(took)} ms`);
+  if (LONG && !(took <= limit)) throw new Error(`${what} took ${took} ms, the limit is ${limit}`);
+}
+
+/** Waits for an alarm in the strip, also behind a worse one, and returns its item. */
+export async function alarm(page, hasText) {
+  const item = page.locator(".alarms li", { hasText }).first();
+  await until(`the alarm ${hasText}`, async () => {
+    await page.evaluate(() => document.querySelector(".alarms [aria-expanded=false]")?.click());
+    return item.count();
+  });
+  return item;
 }
 
 /** Everything that a page can show, in one cluster. */
@@ -311,22 +349,9 @@ export async function fromDisk(context) {
     const { pathname } = new URL(route.request().url());
     const path = join(place, pathname === "/" ? "index.html" : pathname.slice("/ui/".length));
     if (!existsSync(path)) return route.continue();
+    if (pathname !== "/") return route.fulfill({ path });
+    // The page itself needs the server's security policy.
     const answer = await route.fetch().catch(() => null);
-    return answer
-      ? route.fulfill({
-          response: answer,
-          status: 200,
-          body: readFileSync(path),
-          headers: { ...answer.headers(), "content-type": kindOf(path) },
-        })
-      : route.abort();
+    return answer ? route.fulfill({ response: answer, path }) : route.abort();
   });
-}
-
-function kindOf(path) {
-  return (
-    { html: "text/html", css: "text/css", js: "text/javascript", svg: "image/svg+xml" }[
-      path.split(".").pop()
-    ] || "text/plain"
-  );
 }

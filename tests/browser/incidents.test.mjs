@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { after, afterEach, before, describe, test } from "node:test";
-import { Cluster, browser, dashboard, until } from "./harness.mjs";
+import { Cluster, alarm, browser, dashboard, until, within } from "./harness.mjs";
 
 const MIB = 1024 * 1024;
 
@@ -44,7 +44,7 @@ describe("the dashboard in trouble", { timeout: 1_200_000 }, () => {
       location.hash = next;
     }, hash);
 
-  test("eight tabs of one browser share a stream, whichever closes or is frozen", async () => {
+  test("ten tabs of one browser share a stream, whichever closes or is frozen", async () => {
     const id = await cluster.leader();
     // From the first on: the context comes from another server, whose tabs are none of these.
     const { page, faults, context } = await look(await follower(), "", {}, [cluster.url(id)]);
@@ -69,6 +69,8 @@ describe("the dashboard in trouble", { timeout: 1_200_000 }, () => {
       "locks",
       "tail?source=keys",
       "elections",
+      "lens",
+      "overview",
     ]) {
       const tab = await context.newPage();
       pages.push(tab);
@@ -112,7 +114,7 @@ describe("the dashboard in trouble", { timeout: 1_200_000 }, () => {
     await cluster.put("draft/one", "as it was");
     await cluster.put("draft/two", "another");
     const { page } = await look(1, "#/overview");
-    await page.getByRole("link", { name: "Keys" }).click();
+    await page.getByRole("link", { name: "Keys", exact: true }).click();
     await to(page, "#/keys?prefix=draft%252F");
     await row(page, "Keys", "one").click();
     const detail = page.locator(".detail");
@@ -161,7 +163,7 @@ describe("the dashboard in trouble", { timeout: 1_200_000 }, () => {
     const { page, faults } = await look(1, "#/keys");
     await row(page, "Keys", "steps/").click();
     await row(page, "Keys", "a/").click();
-    await row(page, "Keys", "b").click();
+    await row(page, "Keys", /^b/).click();
     await page.locator(".detail pre", { hasText: "x" }).waitFor();
     await page.goBack();
     await page.locator(".detail").waitFor({ state: "detached" });
@@ -250,9 +252,10 @@ describe("the dashboard in trouble", { timeout: 1_200_000 }, () => {
     }
     const drawn = await page.evaluate(() => window.drawn);
     assert.ok(drawn < 1000, `a keystroke makes ${drawn} bytes anew`);
-    console.log(`# a keystroke in 1 MiB takes ${times.map((t) => t.toFixed(0)).join(", ")} ms`);
-    const text = `${value.slice(0, 10)}${"y".repeat(8)}${value.slice(10, MIB - 10)}"}`;
-    await area.fill(text);
+    within("the median keystroke in 1 MiB", times.sort((a, b) => a - b)[4], 50);
+    await detail.getByRole("button", { name: "Next part" }).click();
+    await area.fill((await area.inputValue()).slice(8));
+    const text = `${value.slice(0, 10)}${"y".repeat(8)}${value.slice(18)}`;
     await detail.getByRole("button", { name: "Save" }).click();
     await detail.getByRole("button", { name: "Edit" }).waitFor();
     assert.equal((await cluster.call(1, "GET", "/v1/kv?key=large/value")).text, text);
@@ -281,7 +284,7 @@ describe("the dashboard in trouble", { timeout: 1_200_000 }, () => {
     const start = Date.now();
     cluster.signal(id, "SIGSTOP");
     await page.waitForURL((url) => others.includes(url.origin));
-    console.log(`# left after ${left - start} ms`);
+    within("a paused server is left", left - start, 2500);
     assert.equal(asked, 1);
     for (const tab of pages) {
       await tab.waitForURL((url) => others.includes(url.origin));
@@ -323,8 +326,8 @@ describe("the dashboard in trouble", { timeout: 1_200_000 }, () => {
         async () => (await lag()) > 4000,
       );
       const { page, faults } = await look(leader);
-      await page.locator(".alarms", { hasText: "No alarm" }).waitFor();
-      await page.locator("article", { hasText: "Server 4" }).getByText("keeps no log").waitFor();
+      await page.locator(".alarms:not(.bad, .warn, :has(.off))").waitFor();
+      await row(page, "Members", "reserve").getByText("keeps no log").waitFor();
       assert.equal(await page.locator(".chart .key", { hasText: "server 4" }).count(), 0);
       await to(page, "#/members");
       await row(page, "Members", "reserve").getByText("keeps no log").waitFor();
@@ -350,15 +353,9 @@ describe("the dashboard in trouble", { timeout: 1_200_000 }, () => {
       await cluster.lock(name, session, "&queue");
     const pages = [];
     for (const id of cluster.ids) pages.push(await look(id));
-    for (const { page } of pages)
-      await page
-        .locator(".alarms li.bad", {
-          hasText: /Deadlock: session \d+ waits for session \d+, and that for session/,
-        })
-        .waitFor();
+    for (const { page } of pages) await alarm(page, `Deadlock: a (${a}) and b (${b})`);
     await cluster.call(1, "DELETE", `/v1/sessions/${a}`);
-    for (const { page } of pages)
-      await page.locator(".alarms").filter({ hasText: "No alarm" }).waitFor();
+    for (const { page } of pages) await page.getByText("Deadlock:").waitFor({ state: "detached" });
 
     const slow = await cluster.session("slow");
     // Only the events of its own locks can fill a session's queue.
@@ -371,11 +368,7 @@ describe("the dashboard in trouble", { timeout: 1_200_000 }, () => {
       async () => (await cluster.call(1, "GET", `/v1/sessions/${slow}`)).status === 410,
     );
     for (const { page, faults } of pages) {
-      await page
-        .locator(".alarms li", {
-          hasText: `session ${slow} was ended: it left too many events unacknowledged`,
-        })
-        .waitFor();
+      await alarm(page, `session ${slow} was ended: it left too many events unacknowledged`);
       assert.deepEqual(faults, []);
     }
     await cluster.call(1, "DELETE", `/v1/sessions/${b}`);
@@ -399,10 +392,10 @@ describe("the dashboard in trouble", { timeout: 1_200_000 }, () => {
     const dead = cluster.ids.find((id) => id !== leader);
     const { page } = await look(leader);
     await cluster.kill(dead);
-    const alarm = page.locator(".alarms li", { hasText: `Server ${dead} has not been heard for` });
-    await alarm.getByRole("link", { name: "Look" }).focus();
-    const before_ = await alarm.innerText();
-    await until("its words to change", async () => (await alarm.innerText()) !== before_);
+    const item = await alarm(page, `Server ${dead} does not answer.`);
+    await item.getByRole("link", { name: "Look" }).focus();
+    const before_ = await item.innerText();
+    await until("its words to change", async () => (await item.innerText()) !== before_);
     assert.equal(await page.evaluate(() => document.activeElement?.textContent), "Look");
   });
 
@@ -415,7 +408,7 @@ describe("the dashboard in trouble", { timeout: 1_200_000 }, () => {
     for (const id of cluster.ids) {
       const seen = await look(id, "#/elections");
       await row(seen.page, "Elections", `hands over to server ${next}`).first().waitFor();
-      await seen.page.locator(".lane-mark", { hasText: "⇄" }).first().waitFor();
+      await seen.page.locator(".lane-mark[data-form=⇄]").first().waitFor({ state: "attached" });
     }
     assert.deepEqual(faults, []);
   });
@@ -610,31 +603,13 @@ describe("the dashboard in trouble", { timeout: 1_200_000 }, () => {
 
   test("marks of charts differ, and their legends tell of now", async () => {
     const leader = await cluster.leader();
-    const { page, context } = await look(leader, "#/members");
-    await context.addInitScript(() => {
-      const { clearRect, fillText } = CanvasRenderingContext2D.prototype;
-      CanvasRenderingContext2D.prototype.clearRect = function (...all) {
-        this.canvas.said = [];
-        return clearRect.apply(this, all);
-      };
-      CanvasRenderingContext2D.prototype.fillText = function (text, ...all) {
-        this.canvas.said?.push(text);
-        return fillText.call(this, text, ...all);
-      };
-    });
-    await page.goto("about:blank");
-    await page.goto(`${cluster.url(leader)}/#/overview`);
-    await live(page);
+    const { page } = await look(leader);
     await cluster.call(leader, "GET", "/v1/kv?key=any");
-    const legend = page.locator(".chart").nth(1).locator(".key", { hasText: "read, linearizable" });
-    await legend.waitFor();
-    await legend.filter({ hasText: "–" }).waitFor();
-    await page.locator(".chart", { hasText: "server" }).waitFor();
-    const twice = await page.evaluate(() =>
-      [...document.querySelectorAll("canvas")].flatMap((c) =>
-        (c.said || []).filter((t, i, all) => t !== "" && all.indexOf(t) !== i),
-      ),
-    );
-    assert.deepEqual(twice, []);
+    const chart = page.locator(".chart", { hasText: "Latency" });
+    await chart.locator(".key", { hasText: "read, linearizable –" }).waitFor();
+    for (const plot of await page.locator(".plot").all()) {
+      const marks = await plot.locator("span").allInnerTexts();
+      assert.ok(marks.length > 2 && new Set(marks).size === marks.length, marks.join());
+    }
   });
 });

@@ -1,103 +1,115 @@
-// Every page, light and dark, wide and narrow, into target/screenshots. Look at them.
+// Every page in both themes and three sizes, and the frames of an election, into
+// target/screenshots. Look at them. An argument is a pattern for the names of the pictures.
 
 import { mkdirSync } from "node:fs";
-import { Cluster, browser, fromDisk, furnish, sleep, until } from "./harness.mjs";
+import { browser, fromDisk, furnish, sleep } from "./harness.mjs";
+import { Delayed, load } from "./scenes.mjs";
 
 const OUT = process.env.COPYCAT_SHOTS || "../../target/screenshots";
-const only = process.argv.slice(2);
-const PAGES = [
-  ["overview", ""],
-  ["members", ""],
-  ["elections", "span=60"],
-  ["log", "from=SEGMENT"],
-  ["keys", "prefix=app%2F&key=app%2Fconfig%2Fdatabase"],
-  ["keys-list", "view=list"],
-  ["sessions", "session=SESSION"],
-  ["locks", "lock=invoices"],
-  ["tail", "source=log"],
-  ["lens", "key=app%2Fconfig%2Fdatabase"],
-];
-const SIZES = { wide: { width: 1440, height: 900 }, narrow: { width: 360, height: 780 } };
-
-/** A load like somebody's: reads of each kind and writes. */
-function load(cluster, stop) {
-  const kinds = ["linearizable", "lease", "sequential"];
-  const one = async (i) => {
-    while (!stop.done) {
-      const id = [...cluster.processes.keys()][i % cluster.processes.size];
-      await cluster
-        .call(id, "GET", `/v1/kv?key=app/users/0001&consistency=${kinds[i % 3]}`)
-        .catch(() => {});
-      if (i % 2 === 0)
-        await cluster.call(id, "PUT", `/v1/kv?key=load/${i}`, "x".repeat(8000)).catch(() => {});
-      await sleep(5 + ((i * 7) % 20));
-    }
-  };
-  return Promise.all([...Array(6).keys()].map(one));
-}
+const ONLY = new RegExp(process.argv[2] || "");
+const SIZES = { wide: [1440, 900], narrow: [360, 780], "4k": [3840, 2160] };
 
 mkdirSync(OUT, { recursive: true });
-const cluster = await Cluster.start([
-  "--segment-size",
-  String(2 * 1024 * 1024),
-  "--largest-entry",
-  "1500000",
-]);
+const flags = ["--segment-size", "2097152", "--largest-entry", "1500000"];
+const cluster = await Delayed.start([...flags, "--election-timeout", "1500ms"]);
 const chrome = await browser();
-const stop = { done: false };
-try {
-  const { sessions } = await furnish(cluster);
-  const loading = load(cluster, stop);
-  await sleep(6000);
-  // An election to look at.
-  const dead = await cluster.leader();
-  await cluster.kill(dead);
-  await cluster.leader();
-  await sleep(1500);
-  cluster.run(dead);
-  await cluster.ready(dead);
-  await sleep(5000);
-  const leader = await cluster.leader();
-  for (const [size, viewport] of Object.entries(SIZES)) {
-    for (const theme of ["light", "dark"]) {
-      const context = await chrome.newContext({
-        viewport,
-        colorScheme: theme,
-        deviceScaleFactor: size === "narrow" ? 2 : 1,
-      });
-      await fromDisk(context);
-      const page = await context.newPage();
-      for (const [name, query] of PAGES) {
-        if (only.length && !only.includes(name)) continue;
-        const id =
-          name === "elections" ? [1, 2, 3].find((i) => i !== leader && i !== dead) : leader;
-        await page.goto("about:blank");
-        const { segments } = await (await fetch(`${cluster.url(id)}/v1/log`)).json();
-        const filled = query
-          .replace("SESSION", String(sessions[0]))
-          .replace("SEGMENT", String(segments.at(-1).first_index));
-        await page.goto(`${cluster.url(id)}/#/${name.replace("-list", "")}?${filled}`);
-        await until("the page to be live", () => page.locator(".pill .badge.ok").count());
-        await sleep(name === "lens" || name === "tail" ? 2500 : 1200);
-        await page.screenshot({ path: `${OUT}/${name}-${size}-${theme}.png` });
-      }
-      await context.close();
+const context = await chrome.newContext();
+await fromDisk(context);
+const page = await context.newPage();
+page.on("pageerror", (e) => console.error(e));
+const go = (to) => page.evaluate((hash) => void (location.hash = hash), `#/${to}`);
+const post = (path, body, headers, method = "POST") =>
+  cluster.call(cluster.alive(), method, path, JSON.stringify(body), headers);
+
+async function shoot(name, address, prepare) {
+  for (const [size, [width, height]] of Object.entries(SIZES)) {
+    for (const theme of ["light", "dark"].filter((one) => ONLY.test(`${name}-${size}-${one}`))) {
+      await page.setViewportSize({ width, height });
+      await go(`${address}&theme=${theme}`);
+      await prepare?.();
+      await page.locator("main h1").waitFor();
+      await sleep(1000);
+      await page.screenshot({ path: `${OUT}/${name}-${size}-${theme}.png` });
     }
   }
-  if (!only.length || only.includes("noquorum")) {
-    const context = await chrome.newContext({ viewport: SIZES.wide, colorScheme: "light" });
-    const page = await context.newPage();
-    await page.goto(`${cluster.url(leader)}/`);
-    await until("the page to be live", () => page.locator(".pill .badge.ok").count());
-    for (const id of [1, 2, 3].filter((i) => i !== leader)) await cluster.kill(id);
-    await until("the alarm", () => page.getByText("No quorum that this server knows of").count());
-    await page.screenshot({ path: `${OUT}/noquorum-wide-light.png` });
-    await context.close();
+}
+
+const { sessions } = await furnish(cluster);
+const [a, , scheduler, , odd] = sessions;
+await post(`/v1/sessions/${odd}`, undefined, {}, "DELETE");
+await post(`/v1/locks/ledger?session=${a}`, undefined, {}, "DELETE");
+const loading = load(150, (n) => {
+  const url = cluster.url([...cluster.processes.keys()][n % cluster.processes.size]);
+  const kind = Math.random();
+  if (kind < 0.3) return ["PUT", `${url}/v1/kv/load/${n % 50}?timeout=1s`, "x".repeat(500)];
+  const consistency = kind < 0.85 ? "linearizable" : "lease";
+  return ["GET", `${url}/v1/kv/app/users/0001?timeout=1s&consistency=${consistency}`];
+});
+try {
+  await sleep(12000);
+  const [dead, killed] = [await cluster.leader(), Date.now()];
+  await cluster.kill(dead);
+  const next = await cluster.leader();
+  const id = cluster.ids.find((one) => one !== dead && one !== next);
+  await sleep(4000);
+  cluster.run(dead);
+  await sleep(6000);
+  await cluster.call(id, "POST", "/v1/snapshots");
+  await sleep(3000);
+  await post("/v1/cluster/leader", { member: dead });
+  await page.goto(cluster.url(id));
+  await sleep(16000);
+  await shoot("overview", "overview?");
+  await shoot("elections", "elections?");
+  await shoot("past", `overview?at=${killed + 3000}`);
+  await page.setViewportSize({ width: 1440, height: 900 });
+  for (let second = -3; second < 11 && ONLY.test("film"); second += 1) {
+    await go(`overview?at=${killed + second * 1000}&zoom=${killed - 8000}-${killed + 14000}`);
+    await sleep(100);
+    await page.screenshot({ path: `${OUT}/film-${second + 13}.png` });
   }
-  stop.done = true;
-  await loading;
+  await shoot("members", `members?if=${dead}-active-dead`);
+  await shoot("log", "log?from=500");
+  for (const [pool, host] of [[48, "db-1"], [64, "db-2"]]) {
+    const value = { host: `${host}.internal`, pool, tls: true };
+    const type = { "Content-Type": "application/json" };
+    await post(`/v1/kv/app/database?session=${scheduler}`, value, type, "PUT");
+  }
+  await cluster.put("app/banner", "Maintenance at 22:00", "&ttl=1h");
+  await cluster.put("app/owner", "10.0.0.7:80", `&session=${scheduler}&ephemeral`);
+  for (const name of ["region", "replicas", "schema"]) await cluster.put(`app/${name}`, "3");
+  await shoot("keys", "keys?prefix=app/&key=app/database&history=1");
+  await shoot("tail", "tail?source=log");
+  cluster.delays[next] = 4;
+  await shoot("lens", "lens?", () => page.getByRole("button", { name: "Trace a write" }).click());
+  cluster.delays = {};
+  await shoot("reads", "lens?key=app/database");
+  for (const n of [1, 2, 3])
+    await cluster.lock("reports", await cluster.session(`exporter-${n}`, `${n}0m`), "&queue");
+  await cluster.lock("ledger", a, "&queue");
+  await sleep(2000);
+  await shoot("sessions", `sessions?session=${a}`);
+  await shoot("locks", "locks?lock=invoices");
+  await post(`/v1/sessions/${a}`, undefined, {}, "DELETE");
+  loading.stop();
+  const { token } = (await post("/v1/auth", { enabled: true })).json;
+  const admin = { Authorization: `Bearer ${token}` };
+  for (const [name, ttl] of Object.entries({ billing: "2d", search: "30d", deploy: "90d" })) {
+    const rules = [{ prefix: `${name}/`, keys: "write" }, { prefix: "app/", keys: "read" }];
+    await post(`/v1/auth/roles/${name}`, { rules, sessions: true }, admin, "PUT");
+    const { json } = await post("/v1/auth/tokens", { name, roles: [name], ttl }, admin);
+    await post("/v1/kv/app/database", 0, { Authorization: `Bearer ${json.token}` }, "PUT");
+  }
+  await page.getByLabel("Token", { exact: true }).fill(token);
+  await page.keyboard.press("Enter");
+  await sleep(1500);
+  await shoot("access", "access?");
+  for (const other of [dead, next]) await cluster.kill(other);
+  await sleep(4000);
+  await page.locator(".alarms > button").click();
+  await shoot("noquorum", "members?");
 } finally {
-  stop.done = true;
+  loading.stop();
   await chrome.close();
   await cluster.stop();
 }

@@ -3,13 +3,11 @@
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
-import { createRequire } from "node:module";
 import { after, afterEach, before, describe, test } from "node:test";
 import { caller, may, mayAll, maySome } from "../../web-ui/lib/rights.js";
-import { Cluster, PATIENCE, browser, fromDisk, furnish, until } from "./harness.mjs";
+import { flaws } from "./axe.mjs";
+import { Cluster, LONG, PATIENCE, browser, fromDisk, furnish, until } from "./harness.mjs";
 
-const AXE = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8");
-const LONG = process.env.COPYCAT_TEST_LONG === "1";
 const ROLES = {
   reader: { cluster: "read", rules: [{ prefix: "", keys: "read", locks: "read" }] },
   writer: {
@@ -28,26 +26,27 @@ const ROLES = {
 const KEY = "keys?prefix=app/config/&key=app/config/database";
 /** Each page with its address, and an element that shows that its data has arrived. */
 const PAGES = {
-  Overview: ["overview", ".alarms:not(:has(.badge.off))"],
+  Overview: ["overview", ".key"],
   Members: ["members", ".table-row"],
   Elections: ["elections", "h1"],
   Log: ["log?from=1", "[aria-label=Entries] .table-row"],
   Keys: [KEY, ".detail :is(.value, .trouble)"],
   Sessions: ["sessions?session=SESSION", ".detail .facts"],
   Locks: ["locks?lock=invoices", ".holders"],
-  "Live tail": ["tail?source=log", ".choice"],
-  "Read lens": ["lens?key=app/config/database", ".lens > :last-child :is(pre, .trouble)"],
+  Lens: ["lens?key=app/config/database", ".lens > :last-child :is(pre, .trouble)"],
+  Tail: ["tail?source=log", ".choice"],
+  Access: ["access", ".roles dt"],
 };
 const ACTIONS = /^(Change|Compact|Snapshot|New key|Edit|Delete|Expire|Revoke|Send away)/;
 /** The pages of each role, with their actions. */
 const OFFERS = {
   admin:
     "Overview; Members: Change; Elections; Log: Compact, Snapshot; Keys: New key, Edit, Delete; " +
-    "Sessions: Expire; Locks: Revoke, Send away; Live tail; Read lens",
-  reader: "Overview; Members; Elections; Keys; Sessions; Locks; Live tail; Read lens",
-  writer: "Keys: New key, Edit, Delete; Sessions: Expire; Locks; Live tail; Read lens",
-  notes: "Keys; Live tail; Read lens",
-  ...(LONG && { monitor: "Overview; Members; Elections; Sessions; Live tail" }),
+    "Sessions: Expire; Locks: Revoke, Send away; Lens; Tail; Access",
+  reader: "Overview; Members; Elections; Keys; Sessions; Locks; Lens; Tail",
+  writer: "Keys: New key, Edit, Delete; Sessions: Expire; Locks; Lens; Tail",
+  notes: "Keys; Lens; Tail",
+  ...(LONG && { monitor: "Overview; Members; Elections; Sessions; Tail" }),
 };
 
 describe("the dashboard with tokens", { timeout: 1_200_000 }, () => {
@@ -181,7 +180,7 @@ describe("the dashboard with tokens", { timeout: 1_200_000 }, () => {
           continue;
         }
         await page.locator(`main:has(h1:text-is("${title}")) ${ready}`).first().waitFor();
-        const texts = await page.locator("main button").allInnerTexts();
+        const texts = await page.locator("main button:visible").allInnerTexts();
         const actions = [...new Set(texts.flatMap((text) => text.match(ACTIONS)?.[0] ?? []))];
         found.push(actions.length ? `${title}: ${actions.join(", ")}` : title);
       }
@@ -275,12 +274,9 @@ describe("the dashboard with tokens", { timeout: 1_200_000 }, () => {
   for (const theme of LONG ? ["light", "dark"] : ["light"]) {
     test(`axe finds nothing, ${theme}`, async () => {
       const page = await tab(null, `${KEY}&theme=${theme}`);
-      await page.evaluate(AXE);
       const check = async (name, text) => {
         await shows(page, text);
-        const { violations } = await page.evaluate(() => window.axe.run({ preload: false }));
-        assert.deepEqual(violations.map((v) => `${name}: ${v.id}: ${v.nodes[0].html}`), []);
-        assert.ok(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth));
+        assert.deepEqual(await flaws(page, name), []);
         const place = process.env.COPYCAT_SHOTS;
         if (place) await page.screenshot({ path: `${place}/${name}-${theme}.png` });
       };
@@ -291,23 +287,52 @@ describe("the dashboard with tokens", { timeout: 1_200_000 }, () => {
       await page.setViewportSize({ width: 360, height: 720 });
       await button(page, "Signed in as writer").click();
       await check("rights", "longest prefix");
+      const access = await tab(tokens.admin, `access?theme=${theme}`);
+      await access.locator(".roles dt").first().waitFor();
+      for (const width of LONG ? [360, 720, 1440, 3840] : [360]) {
+        await access.setViewportSize({ width, height: Math.max(450, (width * 9) / 16) });
+        await until("no flaw", async () => !assert.deepEqual(await flaws(access, width), []));
+      }
     });
   }
 
-  test("a page stays signed in while its server is gone, and offers the others", async () => {
+  test("Access shows rights, ends and the refusals of all servers, and revokes", async () => {
+    const token = await issue("brief", { roles: ["notes"], ttl: "1h" });
+    const page = await tab(tokens.admin, "access");
+    const rows = (name) => page.getByRole("grid", { name }).locator(".table-row");
+    await until("the refusal at another server", async () => {
+      await send(token, "PUT", "/v1/kv/not/mine", 1, 2);
+      return rows("Refusals").filter({ hasText: /2PUT .*not.mine403 forbiddenbrief/ }).count();
+    });
+    await rows("Tokens").first().filter({ hasText: /brief.*in (59 min|1 h)/ }).waitFor();
+    await page.getByRole("grid", { name: "Tokens" }).press("ArrowDown");
+    await page.keyboard.press("Enter");
+    await shows(page, "Rights of brief");
+    assert.equal(await page.locator(".roles dd").innerText(), "write keys notes/…");
+    await button(page, "Revoke").press("Enter");
+    await button(page.getByRole("dialog"), "Revoke").press("Enter");
+    await until("its end", async () => (await send(token, "GET", "/v1/auth/self")).status === 401);
+    await go(page, "sessions");
+    await rows("Sessions").filter({ hasText: new RegExp(`session ${session}.*writer`) }).waitFor();
+  });
+
+  test("a page with a token goes on through another server", async () => {
     const id = (await admin("GET", "/v1/cluster")).leader === 2 ? 3 : 2;
-    const pages = [await tab(tokens.reader, "members", id), await tab(tokens.notes, "keys", id)];
-    const offer = pages[0].getByRole("link", { name: "Try server 1" });
-    await pages[0].getByRole("link", { name: "Server 1" }).waitFor();
-    await Promise.all([pages[0].waitForRequest(/livez/), cluster.kill(id)]);
-    for (const page of pages) await shows(page, "This page keeps trying.");
-    assert.equal(await offer.getAttribute("href"), `${cluster.url(1)}/#/members?left=${id}`);
+    const [page, blind] = [await tab(tokens.admin, "log", id), await tab(tokens.notes, "keys", id)];
+    await page.evaluate("import('/ui/pages/keys.js').then(() => {})");
+    await cluster.kill(id);
+    await shows(page, `Server ${id} did not answer.`);
+    await go(page, "keys?create=moved");
+    await button(page, "Create").click();
+    await shows(page, "Key moved is made.");
+    assert.equal(new URL(page.url()).origin, cluster.url(id), "the token stays in its tab");
+    const from = async (Origin) => (await cluster.call(1, "GET", "/v1/kv", null, { Origin })).json;
+    assert.equal((await from(cluster.url(id))).code, "unauthenticated");
+    assert.equal((await from(cluster.url(9))).code, "foreign_origin");
+    // A token without a right to the cluster knows no other member.
+    await shows(blind, "This page keeps trying.");
     cluster.run(id);
-    for (const page of pages) {
-      await live(page);
-      await button(page, "Sign out").waitFor();
-      assert.equal(new URL(page.url()).origin, cluster.url(id));
-    }
+    await live(blind);
   });
 
   test("a page opens up when tokens are turned off", async () => {
@@ -316,6 +341,8 @@ describe("the dashboard with tokens", { timeout: 1_200_000 }, () => {
     await page.getByRole("link", { name: "Log", exact: true }).waitFor();
     await live(page);
     assert.equal(await button(page, "Sign out").count(), 0);
+    const { json } = await cluster.call(1, "GET", "/v1/kv", null, { Origin: cluster.url(2) });
+    assert.equal(json.code, "foreign_origin", "without tokens, a member's page is foreign again");
     assert.equal(await stored(page), "[{},{}]");
   });
 });

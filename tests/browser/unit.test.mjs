@@ -1,18 +1,22 @@
 // The dashboard's arithmetic, without a browser.
 
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { test } from "node:test";
+import { alarms } from "../../web-ui/lib/alarms.js";
 import { diff } from "../../web-ui/lib/diff.js";
-import { bands } from "../../web-ui/lib/events.js";
-import { bytes, duration, visible } from "../../web-ui/lib/format.js";
-import { cycles, edges, places } from "../../web-ui/lib/graph.js";
-import { alarms, health, preview, quorum, quorumSentence } from "../../web-ui/lib/health.js";
+import { bytes, clock, duration, visible, zone } from "../../web-ui/lib/format.js";
+import { blockers, deadlocks, waitsOf } from "../../web-ui/lib/graph.js";
+import { health } from "../../web-ui/lib/health.js";
+import { momentOf } from "../../web-ui/lib/moment.js";
+import { abilities, preview } from "../../web-ui/lib/quorum.js";
+import { addFrames, clear, merge, tape, total } from "../../web-ui/lib/tape.js";
+import { pretty } from "../../web-ui/pages/keys/value.js";
 import { dump, parse, plain } from "../../web-ui/lib/hex.js";
 
 globalThis.location ??= { origin: "http://127.0.0.1:8700", hash: "" };
 const { curl, fromTyped, nameOf, percent, typedOf, unpercent } =
   await import("../../web-ui/lib/api.js");
-const { merge } = await import("../../web-ui/lib/live.js");
 
 const member = (id, more = {}) => ({
   id,
@@ -23,156 +27,76 @@ const member = (id, more = {}) => ({
   ...more,
 });
 
-test("a quorum and what it can lose", () => {
-  assert.deepEqual(quorum([member(1), member(2), member(3)]), {
-    voters: 3,
-    up: 3,
-    needed: 2,
-    spare: 1,
-  });
-  assert.deepEqual(quorum([member(1), member(2, { heard_ms: 9000 }), member(3)]), {
-    voters: 3,
-    up: 2,
-    needed: 2,
-    spare: 0,
-  });
-  assert.equal(
-    quorum([member(1), member(2, { status: "unavailable" }), member(3, { type: "passive" })]).spare,
-    -1,
-  );
-  assert.equal(quorum([member(1), member(2), member(3), member(4)]).needed, 3);
+test("what-if agrees with the engine for all types and failures of five members", () => {
+  const types = ["active", "passive", "reserve"];
+  let text = "";
+  for (let n = 0; n < 6 ** 5; n += 1) {
+    const digits = [0, 1, 2, 3, 4].map((at) => Math.floor(n / 6 ** at) % 6);
+    const members = digits.map((d, at) => ({ id: at + 1, type: types[d % 3], up: d < 3 }));
+    text += abilities(members).works ? "y" : "n";
+    for (const { id } of members) {
+      const all = [...types, "gone"].map((to) => preview(members, id, to));
+      text += all.map((p) => (p.refused ? "-" : p.after.voters)).join("");
+    }
+  }
+  const sum = Buffer.from(text).reduce((h, b) => Math.imul(h ^ b, 0x01000193) >>> 0, 0x811c9dc5);
+  // A test in this file computes the same from the engine's own functions.
+  const engine = readFileSync(new URL("../../src/engine/consensus/change.rs", import.meta.url));
+  assert.equal(sum, Number(/WHAT_IF: u32 = ([\d_]+)/.exec(engine)[1].replaceAll("_", "")));
 });
 
-test("what would lose the quorum is refused", () => {
-  const three = [member(1), member(2), member(3)];
-  assert.equal(preview(three, 3, "gone").refused, null);
-  assert.match(preview(three, 3, "gone").warning, /one more failure/);
-  const hurt = [member(1), member(2, { status: "unavailable" }), member(3)];
-  assert.match(preview(hurt, 3, "gone").refused, /the cluster would stop/);
-  assert.equal(preview(hurt, 2, "gone").refused, null, "the dead one may go");
-  assert.equal(preview(hurt, 2, "gone").after.voters, 2);
-  assert.match(preview([member(1)], 1, "passive").refused, /No voter/);
-  assert.equal(preview([...three, member(4, { type: "passive" })], 4, "active").after.needed, 3);
+/** Returns a moment at server 1, with these changes to a healthy cluster that server 2 leads. */
+function moment(patch) {
+  const each = (make) => Object.fromEntries([1, 2, 3].map((id) => [id, make(id)]));
+  const cluster = { cluster_id: "c", leader: 2, term: 14, level: 3, members: each(member) };
+  const servers = each((id) => ({ id, type: "active", supported_level: 3 }));
+  return momentOf(merge({ id: 1, source: 2, cluster, servers }, patch), 1e6, -1);
+}
+
+test("each state has its alarms, and no others", () => {
+  const third = (of) => ({ cluster: { members: { 3: of } } });
+  const mute = { id: null, error: "no answer within 400 ms" };
+  const cut = { id: null, error: "there is no connection to it" };
+  for (const [patch, expected] of [
+    [{}, ""],
+    [third({ lag: 90000 }), "warn lag 3"],
+    [third({ lag: 90000, type: "reserve" }), ""],
+    [third({ heard_ms: 9000 }), "bad member 3"],
+    [{ servers: { 3: cut } }, "warn member 3"],
+    [{ servers: { 3: { flush_us: 900000 } } }, "warn flush 3"],
+    [{ cluster: { level: 2, level_held: true } }, "info level"],
+    [{ source: 1, servers: { 2: mute, 3: mute } }, "warn member 2,warn member 3"],
+    [{ source: 1, servers: { 2: cut, 3: cut } }, "bad leader,bad member 2,bad member 3"],
+  ])
+    assert.equal(alarms(moment(patch)).map((a) => `${a.kind} ${a.id}`).join(), expected);
+  assert.equal(health({ ...moment({}), fresh: false }).kind, "off", "old data is no all-clear");
 });
 
-test("health in a sentence", () => {
-  const state = (leader, members) => ({
-    server: { id: 1, commit_index: 5, applied_index: 5 },
-    cluster: { leader, term: 14, members },
-    checks: {},
-  });
-  const three = [member(1), member(2), member(3)];
-  assert.deepEqual(health(state(2, three), true), {
-    kind: "ok",
-    text: "3 of 3 voters, can lose 1, leader 2, term 14",
-  });
-  assert.equal(health(state(null, three), true).kind, "bad");
-  assert.equal(
-    health(state(2, three), false).kind,
-    "off",
-    "what is old is not told as if it were so",
-  );
-  assert.match(alarms(state(null, three))[0].next, /2 of the 3 voters must run/);
-  assert.deepEqual(alarms(state(2, three)), []);
-  const trouble = [
-    { type: "trouble", member: 1, time_ms: 5000, reason: "a snapshot was not written" },
-  ];
-  assert.match(
-    alarms(state(2, three), { events: trouble, now: 6000 })[0].title,
-    /a snapshot was not written/,
-  );
-  assert.deepEqual(alarms(state(2, three), { events: trouble, now: 5e6 }), [], "long ago");
-  const full = [1, 2, 3].map((id) => member(id, { disk_full: id > 1 }));
-  assert.equal(alarms(state(2, full))[0].title, "The disks of servers 2, 3 are full.");
+test("a page that stays open keeps an hour, and every request in it", () => {
+  for (let time_ms = 1000; time_ms <= 4e6; time_ms += 1000) {
+    const operations = [{ operation: "write", count: 2, failed: 0, p99_us: time_ms % 7000 }];
+    addFrames([{ time_ms, span_ms: 1000, previous_ms: time_ms - 1000, patch: {}, operations }]);
+  }
+  assert.deepEqual([tape.frames.length, total(tape.frames, "count")], [910, 2 * 3601]);
+  assert.equal(tape.frames[0].operations[0].p99_us, 6000);
+  clear();
 });
 
-test("what nobody tells is not told", () => {
-  const cluster = (leader) => ({
-    leader,
-    term: 14,
-    members: [1, 2, 3].map((id) => member(id, { match_index: null, heard_ms: null })),
-  });
-  assert.equal(quorumSentence(cluster(1), true), "3 of 3 voters up, majority 2, can lose 1");
-  assert.equal(
-    quorumSentence(cluster(null), true),
-    "3 voters, majority 2: too few answer for a leader",
-  );
-  assert.equal(
-    quorumSentence(cluster(1), false),
-    "3 voters, majority 2: how many are up is not known now",
-  );
-  const state = (members) => ({
-    server: { id: 1, commit_index: 5, applied_index: 5 },
-    cluster: { leader: 1, members },
-    checks: {},
-  });
-  const reserve = member(4, { type: "reserve", match_index: 0, lag: 90000, lag_ms: 900000 });
-  assert.deepEqual(
-    alarms(state([member(1), member(2), member(3), reserve])),
-    [],
-    "a reserve member keeps no log",
-  );
-  assert.match(
-    alarms(state([member(1)]), { silent: 2000 })[0].title,
-    /^Server 1 has not answered for 2.0 s/,
-  );
-});
-
-test("an alarm is the same one while its words change", () => {
-  const state = (heard_ms) => ({
-    server: { id: 1, commit_index: 5, applied_index: 5 },
-    cluster: { leader: 1, members: [member(1), member(2, { heard_ms }), member(3)] },
-    checks: {},
-  });
-  const [early, late] = [2000, 9000].map((heard) =>
-    alarms(state(heard), { circles: [heard > 5000 ? [7, 5] : [5, 7]] }),
-  );
-  assert.notDeepEqual(
-    early.map((a) => a.title),
-    late.map((a) => a.title),
-  );
-  assert.deepEqual(
-    early.map((a) => a.id),
-    late.map((a) => a.id),
-  );
-  const told = (times) => ({
-    events: [...Array(times).keys()].map((n) => ({
-      type: "trouble",
-      member: 1,
-      time_ms: 5000,
-      reason: `session ${n} was ended`,
-    })),
-    now: 6000,
-  });
-  assert.equal(alarms(state(10), told(3)).length, 1, "what happens again is one alarm");
-  assert.match(alarms(state(10), told(3))[0].next, /3 times/);
-});
-
-test("waits in a circle are found, and only those", () => {
-  const lock = (name, holders, queue) => ({
-    name: { text: name },
-    holders: holders.map((session) => ({ session })),
-    queue: queue.map((session) => ({ session })),
-  });
-  const chain = edges([lock("a", [1], [2, 3]), lock("b", [2], [3])]);
-  assert.equal(chain.length, 3);
-  assert.deepEqual(cycles(chain), []);
-  const ring = edges([lock("a", [1], [2]), lock("b", [2], [3]), lock("c", [3], [1, 9])]);
-  const [found, ...others] = cycles(ring);
-  assert.deepEqual([[...found].sort(), others], [[1, 2, 3], []]);
-  found.forEach((session, i) =>
-    assert.ok(
-      ring.some((e) => e.from === session && e.to === found[(i + 1) % found.length]),
-      "each waits for the next",
-    ),
-  );
-  assert.deepEqual(cycles(edges([lock("a", [1], [1])])), [], "nobody waits for itself");
-  const permits = edges([{ ...lock("a", [1, 3], [2]), limit: 2 }, lock("b", [2], [1])]);
-  assert.deepEqual(cycles(permits), [], "3 can give a permit back");
-  const spots = [...places(ring).values()].map(({ x, y }) => `${x} ${y}`);
-  assert.equal(new Set(spots).size, spots.length, "no two in one place");
-  const long = edges([...Array(3000).keys()].map((i) => lock(String(i), [i], [i + 1])));
-  assert.deepEqual(cycles(long), []);
+test("blockers are counted through chains, shared locks and circles", () => {
+  const places = (ids) => ids.map((session) => ({ session }));
+  const lock = (has, wait, deadlock) => ({ holders: places(has), queue: places(wait), deadlock });
+  const trees = (...locks) =>
+    blockers(waitsOf(locks), deadlocks(locks, waitsOf(locks))).map(
+      (tree) => `${tree.root.session} blocks ${tree.rows.length}, frees ${tree.frees}`,
+    );
+  assert.deepEqual(trees(lock([1], [2, 3]), lock([2, 9], [4]), lock([5], [5])), [
+    "1 blocks 3, frees 2",
+    "9 blocks 1, frees 0",
+  ]);
+  const circle = [lock([1], [2], [1, 3, 2]), lock([2], [3]), lock([3], [1, 9])];
+  assert.deepEqual(trees(...circle), ["3 blocks 3, frees 3"]);
+  const chain = Array.from({ length: 20000 }, (_, i) => lock([i + 1], [i + 2]));
+  assert.deepEqual(trees(...chain), ["1 blocks 20000, frees 20000"]);
 });
 
 test("bytes stand in a URL and come back", () => {
@@ -247,24 +171,10 @@ test("names that look alike are told apart", () => {
   assert.equal(visible("a\u200bb\u202e"), "a⟨U+200B⟩b⟨U+202E⟩");
 });
 
-test("who led when", () => {
-  const e = (time_ms, more) => ({ id: time_ms, time_ms, ...more });
-  const events = [
-    e(10, { type: "leader", member: 1, term: 1 }),
-    e(50, { type: "vote_granted", member: 2, voter: 3, term: 2 }),
-    e(51, { type: "leader", member: 2, term: 2 }),
-  ];
-  assert.deepEqual(bands(events, { leader: 2, term: 2 }, 100), [
-    { member: 1, term: 1, from: 10, to: 51 },
-    { member: 2, term: 2, from: 51, to: 100 },
-  ]);
-  const lost = [...events, e(70, { type: "role", role: "candidate", member: 3, term: 2 })];
-  assert.deepEqual(bands(lost, { leader: null, term: 2 }, 100).at(-1), {
-    member: 2,
-    term: 2,
-    from: 51,
-    to: 70,
-  });
+test("JSON is indented with all its digits", () => {
+  const plainly = { a: [1, {}, []], 'b" ,:': "{ x" };
+  assert.equal(pretty(JSON.stringify(plainly)), JSON.stringify(plainly, null, 2));
+  assert.match(pretty('{"id": 9007199254740993}'), /9007199254740993/);
 });
 
 test("sizes and times", () => {
@@ -274,6 +184,9 @@ test("sizes and times", () => {
   );
   assert.deepEqual(
     [duration(12), duration(1500), duration(90000), duration(7300000)],
-    ["12 ms", "1.5 s", "90 s", "2 h 2 min"],
+    ["12 ms", "1.5 s", "1 min 30 s", "2 h 2 min"],
   );
+  assert.deepEqual([999.7, 179700, 3599800].map(duration), ["1.0 s", "3 min", "1 h"]);
+  zone.utc = true;
+  assert.equal(clock(86400123), "1970-01-02 00:00:00.123");
 });

@@ -75,7 +75,7 @@ export async function ask(call, { patience = PATIENCE, signal } = {}) {
   let response;
   let text;
   try {
-    response = await fetch(ROOT + call.path, {
+    response = await fetch(token.base + ROOT + call.path, {
       method: call.method || "GET",
       headers: { ...bearer(), ...call.headers },
       body: /** @type {BodyInit | undefined} */ (call.body),
@@ -120,7 +120,7 @@ export async function get(path) {
 }
 
 /** Quotes a word for the shell. @param {string} text */
-function quoted(text) {
+export function quoted(text) {
   return /^[A-Za-z0-9_./:=@%-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }
 
@@ -129,7 +129,7 @@ export function curl(call) {
   const words = ["curl"];
   const method = call.method || "GET";
   if (method !== "GET") words.push("-X", method);
-  words.push(quoted(location.origin + ROOT + call.path));
+  words.push(quoted((token.base || location.origin) + ROOT + call.path));
   if (token.secret) words.push("-H", '"Authorization: Bearer $COPYCAT_TOKEN"');
   for (const [name, value] of Object.entries(call.headers || {}))
     words.push("-H", quoted(`${name}: ${value}`));
@@ -248,4 +248,24 @@ export function nameOf(bytes) {
 /** Returns the bytes of a value. @param {any} item */
 export function valueOf(item) {
   return item.encoding === "base64" ? fromBase64(item.value) : toBytes(item.value);
+}
+
+/** Maximum number of sessions or locks that are listed. */
+export const MOST = 20000;
+
+/**
+ * Reads the sessions or the locks in this server's own state, page by page.
+ * @param {"sessions" | "locks"} kind @param {AbortSignal} [signal]
+ */
+export async function getAll(kind, signal) {
+  /** @type {any[]} */
+  const items = [];
+  let cursor = "";
+  do {
+    const path = `/v1/${kind}?consistency=sequential&limit=1000${cursor}`;
+    const { json } = await ask({ path }, { signal });
+    items.push(...json[kind]);
+    cursor = json.next ? `&cursor=${json.next}` : "";
+  } while (cursor && items.length < MOST);
+  return { items, more: cursor !== "" };
 }

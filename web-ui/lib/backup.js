@@ -2,24 +2,20 @@
 
 import { Problem } from "./api.js";
 import { html, useState } from "./html.js";
+import { saveFile } from "./incident.js";
 import { Trouble } from "./parts.js";
 import { isOpen } from "./rights.js";
 import { ROOT } from "./root.js";
-import { bearer } from "./token.js";
+import { bearer, token } from "./token.js";
 
 const PATH = `${ROOT}/v1/snapshots/latest`;
-/** Time in milliseconds for the browser to begin saving the file. */
-const SAVING = 60000;
 
 async function download() {
-  const response = await fetch(PATH, { headers: bearer(), cache: "no-store", redirect: "error" });
+  const url = token.base + PATH;
+  const response = await fetch(url, { headers: bearer(), cache: "no-store", redirect: "error" });
   if (!response.ok) throw new Problem(response.status, await response.json());
   const name = response.headers.get("content-disposition")?.match(/filename="(.+)"/)?.[1];
-  const link = document.createElement("a");
-  link.href = URL.createObjectURL(await response.blob());
-  link.download = name || "copycat.backup";
-  link.click();
-  setTimeout(() => URL.revokeObjectURL(link.href), SAVING);
+  saveFile(await response.blob(), name || "copycat.backup");
 }
 
 export function Backup() {

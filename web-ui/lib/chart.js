@@ -1,166 +1,98 @@
-// Line charts over time, drawn by uPlot. Lines also differ by their dashes and names, and the
-// latest values are shown below as text.
+// Line charts of the frames. Lines also differ by their dashes, and the values at the cursor or at
+// the moment are shown as text.
 
-import uPlot from "../vendor/uplot.js";
-import { clock } from "./format.js";
-import { html, useEffect, useRef } from "./html.js";
-
-/**
- * @typedef {{
- *   name: string,
- *   values: (number | null)[],
- *   color: number,
- *   dash?: number[],
- *   unit?: string,
- * }} Line
- */
-
-const DASHES = [[], [8, 3], [2, 3], [10, 3, 2, 3], [5, 5], [1, 2], [12, 4], [4, 2, 1, 2]];
-
-/** Steps of an axis. Finer ones would be shown as equal numbers. */
-const STEPS = [...Array(13).keys()].flatMap((power) => [1, 2, 5].map((n) => n * 10 ** power));
+import { Plot, useCursor } from "./axis.js";
+import { timeOfDay } from "./format.js";
+import { html, useMemo } from "./html.js";
+import { axisOf, isGap } from "./moment.js";
+import { indexAt, tape } from "./tape.js";
 
 /**
- * Keeps only the powers of ten on a logarithmic axis.
- * @param {any} _u @param {(number | null)[]} marks
+ * @typedef {object} Line
+ * @property {string} name
+ * @property {number} color 1 to 10
+ * @property {(frame: import("./tape.js").Frame, index: number) => number | undefined} of
  */
-function decades(_u, marks) {
-  return marks.map((v) =>
-    v !== null && v > 0 && Number.isInteger(Math.round(Math.log10(v) * 1e6) / 1e6) ? v : null,
-  );
+
+/** Returns round values for an axis, from its bottom to its top. @param {number[]} values */
+export function levels(values, log = false) {
+  const most = Math.max(2, ...values);
+  if (!log) {
+    const unit = 10 ** Math.floor(Math.log10(most / 2));
+    const step = unit * ([1, 2, 3, 5].find((n) => 2 * n * unit >= most) ?? 10);
+    return [0, step, 2 * step];
+  }
+  if (values.length === 0) return [100, 1000, 10000];
+  const top = Math.floor(Math.log10(most)) + 1;
+  const bottom = Math.floor(Math.log10(Math.max(1, Math.min(...values))));
+  return Array.from({ length: top - bottom + 1 }, (_, i) => 10 ** (bottom + i));
 }
 
-/** Returns the colours of the current theme. @param {HTMLElement} element */
-function palette(element) {
-  const style = getComputedStyle(element);
-  const one = (/** @type {string} */ name) => style.getPropertyValue(name).trim();
-  return {
-    text: one("--muted"),
-    grid: one("--line"),
-    series: [1, 2, 3, 4, 5, 6, 7, 8].map((n) => one(`--series-${n}`)),
-  };
+/** @param {Line[]} all @param {import("./axis.js").Axis} axis @param {boolean} log */
+function draw(all, axis, log) {
+  const first = indexAt(axis.from);
+  const frames = tape.frames.slice(first, indexAt(axis.to) + 2);
+  const lines = all
+    .map((line) => ({ ...line, values: frames.map((f, i) => line.of(f, first + i) ?? NaN) }))
+    .filter((line) => line.values.some(Number.isFinite));
+  const marks = levels(lines.flatMap((line) => line.values.filter(Number.isFinite)), log);
+  const bend = log ? (/** @type {number} */ v) => Math.log(Math.max(1, v)) : Number;
+  const [low, high] = [bend(marks[0]), bend(marks[marks.length - 1])];
+  const path = (/** @type {number[]} */ values) =>
+    values.map((v, i) => {
+      if (!Number.isFinite(v)) return "";
+      const x = (((frames[i].time - axis.from) / (axis.to - axis.from)) * 1000).toFixed(1);
+      const y = (99 - ((bend(v) - low) / (high - low)) * 98).toFixed(1);
+      const joins = Number.isFinite(values[i - 1]) && !isGap(frames[i - 1], frames[i]);
+      return joins ? `L${x} ${y}` : `M${x} ${y}h1`;
+    });
+  return { marks, lines: lines.map((line) => ({ ...line, path: path(line.values).join("") })) };
 }
 
 /**
  * @param {object} props
- * @param {string} props.label
- * @param {number[]} props.times in seconds
+ * @param {import("./moment.js").Moment} props.moment
+ * @param {string} props.title
  * @param {Line[]} props.lines
  * @param {(value: number) => string} props.show
  * @param {boolean} [props.log]
- * @param {number} [props.least] smallest difference that is shown
- * @param {string} props.theme
- * @param {number} [props.height]
  */
-export function Chart({ label, times, lines, show, log = false, least = 1, theme, height = 170 }) {
-  const place = useRef(/** @type {HTMLDivElement | null} */ (null));
-  const plot = useRef(/** @type {any} */ (null));
-  const shape = `${theme} ${log} ${lines.map((l) => l.name).join("\n")}`;
-  useEffect(() => {
-    const element = place.current;
-    if (!element) return undefined;
-    const colors = palette(element);
-    const font = "11px system-ui, sans-serif";
-    const axis = {
-      stroke: colors.text,
-      font,
-      grid: { stroke: colors.grid, width: 1 },
-      ticks: { show: false },
-    };
-    const made = new uPlot(
-      {
-        width: element.clientWidth || 300,
-        height,
-        padding: [8, 8, 0, 0],
-        cursor: { drag: { x: false, y: false }, y: false, points: { size: 6 } },
-        legend: { show: false },
-        scales: {
-          y: log
-            ? { distr: 3 }
-            : {
-                range: (
-                  /** @type {any} */ _u,
-                  /** @type {number} */ _min,
-                  /** @type {number} */ max,
-                ) => [0, Math.max(least * 2, max * 1.1)],
-              },
-        },
-        axes: [
-          {
-            ...axis,
-            space: 76,
-            size: 26,
-            values: (/** @type {any} */ _u, /** @type {number[]} */ marks) =>
-              marks.map((t) => clock(t * 1000).slice(0, 8)),
-          },
-          {
-            ...axis,
-            ...(log
-              ? { filter: decades, grid: { stroke: colors.grid, width: 1, filter: decades } }
-              : { incrs: least < 1 ? [0.1, 0.2, 0.5, ...STEPS] : STEPS }),
-            size: 52,
-            space: 34,
-            values: (/** @type {any} */ _u, /** @type {(number | null)[]} */ marks) =>
-              marks.map((v) => (v === null ? "" : show(v))),
-          },
-        ],
-        series: [
-          {},
-          ...lines.map((line, i) => ({
-            label: line.name,
-            stroke: colors.series[line.color % 8],
-            width: 1.5,
-            dash: line.dash || DASHES[i % 8],
-            points: { show: false },
-            spanGaps: false,
-          })),
-        ],
-      },
-      [times, ...lines.map((l) => l.values)],
-      element,
-    );
-    plot.current = made;
-    const observer = new ResizeObserver(() => made.setSize({ width: element.clientWidth, height }));
-    observer.observe(element);
-    return () => {
-      observer.disconnect();
-      made.destroy();
-    };
-  }, [shape]);
-  useEffect(() => {
-    plot.current?.setData([times, ...lines.map((l) => l.values)]);
-  }, [times, shape]);
-  // The newest second, even if it has no value: an older value is not current.
-  const latest = (/** @type {Line} */ line) => {
-    const value = line.values.at(-1);
-    return value === undefined || value === null ? "–" : show(value);
+export function Chart({ moment, title, lines: all, show, log = false }) {
+  const axis = axisOf(moment);
+  const about = [tape.frames, axis.from, axis.to, all.length];
+  const { marks, lines } = useMemo(() => draw(all, axis, log), about);
+  const cursor = useCursor();
+  const index = cursor ? indexAt(cursor) : moment.index;
+  const frame = tape.frames[index];
+  const value = (/** @type {Line} */ line) => {
+    const found = (frame && line.of(frame, index)) ?? NaN;
+    return Number.isFinite(found) ? show(found) : "–";
   };
-  const said = lines.map((l) => `${l.name} ${latest(l)}`).join(", ");
+  const leader = frame?.state.cluster.leader;
+  const when = frame && `${timeOfDay(frame.time)} · ${leader ? `leader ${leader}` : "no leader"}`;
   return html`
-    <figure class="chart">
-      <div
-        ref=${place}
-        class="plot"
-        role="img"
-        aria-label=${`${label}: ${said || "nothing yet"}`}
-      ></div>
+    <figure class="chart panel">
+      <header class="panel-head"><h2>${title}</h2><p class="hint actions">${when}</p></header>
+      <${Plot} moment=${moment} label=${title}>
+        ${marks.map((v, i) => html`
+          <i class="level" style=${{ bottom: `${(i / (marks.length - 1)) * 100}%` }}>
+            <span>${show(v).replace(/\.0+ /, " ")}</span>
+          </i>
+        `)}
+        <svg viewBox="0 0 1000 100" preserveAspectRatio="none">
+          ${lines.map((line) => html`<path class=${`line line-${line.color}`} d=${line.path} />`)}
+        </svg>
+      </${Plot}>
       <figcaption>
-        ${lines.map((line, i) => html`
+        ${lines.map((line) => html`
           <span key=${line.name} class="key">
-            <svg width="22" height="8" aria-hidden="true">
-              <line
-                x1="0"
-                y1="4"
-                x2="22"
-                y2="4"
-                class=${`stroke-${(line.color % 8) + 1}`}
-                stroke-width="2"
-                stroke-dasharray=${(line.dash || DASHES[i % 8] || []).join(" ")}
-              />
+            <svg viewBox="0 0 18 8" aria-hidden="true">
+              <path class=${`line line-${line.color}`} d="M0 4h18" />
             </svg>
-            ${line.name} <b>${latest(line)}</b>
+            ${line.name} <b>${value(line)}</b>
           </span>
         `)}
+        ${lines.length === 0 && "Nothing was measured in this time."}
       </figcaption>
     </figure>
   `;

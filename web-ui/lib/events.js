@@ -6,6 +6,8 @@ export function sentence(e) {
   switch (e.type) {
     case "role":
       return `Server ${e.member} is ${e.role} in term ${e.term}${because}`;
+    case "start":
+      return `Server ${e.member} was started`;
     case "leader":
       return `Server ${e.member} leads term ${e.term}`;
     case "vote_granted":
@@ -66,6 +68,10 @@ export function mark(e) {
       return { form: "•", kind: "off", word: "would vote", lane: e.voter };
     case "poll_refused":
       return { form: "◦", kind: "off", word: "would not vote", lane: e.voter };
+    case "start":
+      return { form: "↻", kind: "warn", word: "started", lane: e.member };
+    case "compaction":
+      return { form: "▼", kind: "off", word: "compaction", lane: e.member };
     case "transfer":
       return { form: "⇄", kind: "info", word: "transfer", lane: e.member };
     default:
@@ -81,38 +87,12 @@ export function mark(e) {
 
 /** Returns true if an event helps to explain a change of leaders. @param {any} e */
 export function isOfElections(e) {
-  return /^(role|leader|vote_|poll_|transfer|election|join|leave|type$|status|removed)/.test(
+  return /^(role|leader|vote_|poll_|transfer|start|join|leave|type$|status|removed)/.test(
     e.type,
   );
 }
 
-/**
- * Returns who led when, as far as this server saw it: one band per leader and term.
- * @param {any[]} events @param {any} cluster @param {number} now
- * @returns {{member: number, term: number, from: number, to: number}[]}
- */
-export function bands(events, cluster, now) {
-  const found = [];
-  /** @type {any} */
-  let open = null;
-  const close = (/** @type {number} */ at) => {
-    if (open) found.push({ ...open, to: at });
-    open = null;
-  };
-  for (const e of events) {
-    const leads = e.type === "leader" || (e.type === "role" && e.role === "leader");
-    if (leads) {
-      if (open && open.term === e.term && open.member === e.member) continue;
-      close(e.time_ms);
-      open = { member: e.member, term: e.term, from: e.time_ms };
-    } else if (e.type === "role" && open) {
-      close(e.time_ms);
-    }
-  }
-  if (open && cluster && cluster.leader !== open.member) close(events.at(-1)?.time_ms ?? now);
-  close(now);
-  // This server may have known a leader before the first event that it keeps.
-  if (found.length === 0 && cluster?.leader)
-    found.push({ member: cluster.leader, term: cluster.term, from: 0, to: now });
-  return found;
+/** Returns true if an event is a mark on the time axis. @param {any} e */
+export function isMilestone(e) {
+  return e.role === "leader" || /^(start|compaction|snapshot|install)$/.test(e.type);
 }

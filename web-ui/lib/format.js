@@ -32,13 +32,14 @@ export function bytes(n) {
 /** @param {number|null|undefined} ms */
 export function duration(ms) {
   if (ms === null || ms === undefined) return "–";
-  if (ms < 1000) return `${Math.round(ms)} ms`;
-  const s = ms / 1000;
-  if (s < 10) return `${s.toFixed(1)} s`;
-  if (s < 120) return `${Math.round(s)} s`;
-  if (s < 7200) return `${Math.floor(s / 60)} min ${Math.round(s % 60)} s`;
-  if (s < 172800) return `${Math.floor(s / 3600)} h ${Math.round((s % 3600) / 60)} min`;
-  return `${Math.floor(s / 86400)} d ${Math.round((s % 86400) / 3600)} h`;
+  if (ms < 999.5) return `${Math.max(0, Math.round(ms))} ms`;
+  if (ms < 9950) return `${(ms / 1000).toFixed(1)} s`;
+  // Rounds before it splits, so that the smaller unit never reaches the larger one.
+  const [s, min, h] = [1000, 60000, 3600000].map((unit) => Math.round(ms / unit));
+  if (s < 60) return `${s} s`;
+  const [n, per, large, small] =
+    s < 3600 ? [s, 60, "min", "s"] : min < 1440 ? [min, 60, "h", "min"] : [h, 24, "d", "h"];
+  return `${Math.floor(n / per)} ${large}${n % per ? ` ${n % per} ${small}` : ""}`;
 }
 
 /** Formats a duration as the API writes it. @param {number} ms */
@@ -49,17 +50,50 @@ export function apiDuration(ms) {
 /** @param {number|null|undefined} us */
 export function micros(us) {
   if (us === null || us === undefined) return "–";
-  if (us < 1000) return `${us} µs`;
+  if (us < 1000) return `${Math.round(us)} µs`;
   if (us < 100000) return `${(us / 1000).toFixed(us < 10000 ? 2 : 1)} ms`;
   return duration(us / 1000);
 }
 
+/** The time zone of all times. */
+export const zone = { utc: false };
+
 /** @param {number} ms */
+function iso(ms) {
+  const shifted = new Date(zone.utc ? ms : ms - new Date(ms).getTimezoneOffset() * 60000);
+  return shifted.toJSON() ?? "";
+}
+
+/** Formats a time of day for an axis. @param {number} ms */
+export function timeOfDay(ms) {
+  return iso(ms).slice(11, 19);
+}
+
+/** Formats a time to the millisecond, with its date unless that is today. @param {number} ms */
 export function clock(ms) {
-  const d = new Date(ms);
-  const two = (/** @type {number} */ n) => String(n).padStart(2, "0");
-  const thousandths = String(d.getMilliseconds()).padStart(3, "0");
-  return `${two(d.getHours())}:${two(d.getMinutes())}:${two(d.getSeconds())}.${thousandths}`;
+  const [day, rest = ""] = iso(ms).slice(0, -1).split("T");
+  return iso(Date.now()).startsWith(day) ? rest : `${day} ${rest}`;
+}
+
+/** Formats a time to the second. @param {number} ms */
+export function time(ms) {
+  return clock(ms).slice(0, -4);
+}
+
+/** Returns the width of a column of times, of which this is the oldest. @param {number} [ms] */
+export function timeWidth(ms) {
+  return `${clock(ms || Date.now()).length * 0.48 + 0.3}rem`;
+}
+
+/** Lists servers in words: "servers 1, 2 and 3". @param {number[]} ids */
+export function servers(ids) {
+  if (ids.length < 2) return ids.length ? `server ${ids[0]}` : "no server";
+  return `servers ${ids.slice(0, -1).join(", ")} and ${ids.at(-1)}`;
+}
+
+/** Names a session. @param {{session: number, name?: string}} s */
+export function who(s) {
+  return s.name ? `${visible(s.name)} (${s.session})` : `session ${s.session}`;
 }
 
 /** @param {number} n @param {string} one @param {string} [many] */

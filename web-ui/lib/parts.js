@@ -1,78 +1,10 @@
-// Components that several pages use: buttons, loading states, dialogs, curl commands.
+// Components that several pages use: buttons, badges, panels, curl commands.
 
-import { Problem, ask, curl } from "./api.js";
-import { html, useCallback, useEffect, useReducer, useRef, useState } from "./html.js";
-import { isFresh, live, subscribe } from "./live.js";
+import { Problem, curl } from "./api.js";
+import { who } from "./format.js";
+import { html, useState } from "./html.js";
 import { mayCluster } from "./rights.js";
-import { href } from "./route.js";
-
-/** Redraws the component whenever data arrives. */
-export function useLive() {
-  const [, draw] = useReducer((/** @type {number} */ n) => n + 1, 0);
-  useEffect(() => subscribe(() => draw(undefined)), []);
-  return live;
-}
-
-/**
- * Loads data, and reloads it while the page is visible and not paused.
- * @template T
- * @param {(signal: AbortSignal, before: T | undefined) => Promise<T>} load receives its previous
- * result
- * @param {any[]} about the values that the data depends on
- * @param {{
- *   every?: number,
- *   quiet?: boolean,
- * }} [options] every: interval in ms; quiet: only reload if something was committed since
- * @returns {{
- *   data: T | undefined,
- *   problem: Problem | null,
- *   loading: boolean,
- *   refresh: () => void,
- *   at: number,
- * }}
- */
-export function useAsked(load, about, { every = 0, quiet = false } = {}) {
-  const [state, setState] = useState(
-    /** @type {any} */ ({ data: undefined, problem: null, loading: true, at: 0 }),
-  );
-  const [round, again] = useReducer((/** @type {number} */ n) => n + 1, 0);
-  const seen = useRef(-1);
-  const kept = useRef(/** @type {T | undefined} */ (undefined));
-  useEffect(() => {
-    kept.current = undefined;
-    setState((/** @type {any} */ s) => ({ ...s, data: undefined, problem: null, loading: true }));
-  }, about);
-  useEffect(() => {
-    const stop = new AbortController();
-    /** @type {ReturnType<typeof setTimeout>} */
-    let timer;
-    const step = async (/** @type {boolean} */ first) => {
-      const commit = live.state?.server.commit_index;
-      const idle = quiet && commit === seen.current && !first;
-      if (first || (!document.hidden && isFresh() && !idle)) {
-        try {
-          const data = await load(stop.signal, kept.current);
-          if (stop.signal.aborted) return;
-          kept.current = data;
-          seen.current = commit;
-          setState({ data, problem: null, loading: false, at: performance.now() });
-        } catch (e) {
-          if (stop.signal.aborted) return;
-          const problem =
-            e instanceof Problem ? e : new Problem(0, { code: "fault", detail: String(e) });
-          setState((/** @type {any} */ s) => ({ ...s, problem, loading: false }));
-        }
-      }
-      if (every && !stop.signal.aborted) timer = setTimeout(() => step(false), every);
-    };
-    void step(true);
-    return () => {
-      stop.abort();
-      clearTimeout(timer);
-    };
-  }, [...about, round]);
-  return { ...state, refresh: useCallback(() => again(undefined), []) };
-}
+import { change, href, route } from "./route.js";
 
 /** Copies text, even if the page has no access to the clipboard API. @param {string} text */
 async function copy(text) {
@@ -114,7 +46,7 @@ export function Curl({ call, label = "Copy as curl" }) {
       title=${typeof call === "function" ? undefined : curl(call)}
     >
       <${Icon} of="copy" />
-      <span aria-live="polite">${said || label}</span>
+      <span class=${said ? "" : "wordy"} aria-live="polite">${said || label}</span>
     </button>
   `;
 }
@@ -133,7 +65,6 @@ const ICONS = {
   key:
     "M4 2.500h5.500L12.500 5.500V13a.5.5 0 0 1-.5.500H4a.5.5 0 0 1-.5-.500V3A.5.5 0 0 1 4 2.500z" +
     "M9.500 2.500v3h3",
-  pin: "M8 10v4M5 2.500h6l-1 4 1.500 3.500h-7L6 6.500z",
 };
 
 /** @param {{of: keyof typeof ICONS}} props */
@@ -203,118 +134,50 @@ export function Badge({ kind, children, title }) {
   `;
 }
 
-/** @param {{children?: any}} props */
-export function Empty({ children }) {
-  return html`<p class="empty">${children}</p>`;
+/**
+ * Says what would be here, with the call that makes it.
+ * @param {{children?: any, call?: import("./api.js").Call}} props
+ */
+export function Empty({ children, call }) {
+  return html`<p class="empty">${children}${call && html`<code>${curl(call)}</code>`}</p>`;
+}
+
+/** A list of names and values. @param {{of: any[][]}} props */
+export function Facts({ of }) {
+  return html`
+    <dl class="facts">
+      ${of.map(([name, value]) => html`<div key=${name}><dt>${name}</dt><dd>${value}</dd></div>`)}
+    </dl>
+  `;
+}
+
+/** A field whose text is the parameter `filter` of the address. @param {{label: string}} props */
+export function Filter({ label }) {
+  return html`
+    <input
+      class="filter"
+      aria-label=${label}
+      placeholder=${label}
+      value=${route().params.get("filter") || ""}
+      onInput=${(/** @type {any} */ e) => change({ filter: e.currentTarget.value })}
+      spellcheck=${false}
+    />
+  `;
 }
 
 /**
  * A bar that shows a share, with a label beside it.
- * @param {{share: number, kind?: string, label: string}} props
+ * @param {{share: number, label: string}} props
  */
-export function Bar({ share, kind = "info", label }) {
+export function Bar({ share, label }) {
   const percent = Math.max(0, Math.min(1, share)) * 100;
   return html`
     <span class="bar-cell">
-      <span class=${`bar ${kind}`} aria-hidden="true">
+      <span class="bar" aria-hidden="true">
         <span style=${{ width: `${percent}%` }}></span>
       </span>
       <span class="bar-label">${label}</span>
     </span>
-  `;
-}
-
-/**
- * A dialog over the page. Escape closes it, and the focus returns to where it was.
- * @param {{title: string, children?: any, onClose: () => void, wide?: boolean}} props
- */
-export function Dialog({ title, children, onClose, wide }) {
-  const ref = useRef(/** @type {HTMLDialogElement | null} */ (null));
-  useEffect(() => {
-    const before = document.activeElement;
-    ref.current?.showModal();
-    return () => {
-      if (before instanceof HTMLElement) before.focus();
-    };
-  }, []);
-  const id = `dialog-${title.replace(/\W+/g, "-")}`;
-  const cancel = (/** @type {Event} */ e) => {
-    e.preventDefault();
-    onClose();
-  };
-  return html`
-    <dialog ref=${ref} class=${wide ? "wide" : ""} aria-labelledby=${id} onCancel=${cancel}>
-      <header class="panel-head">
-        <h2 id=${id}>${title}</h2>
-        <div class="actions">
-          <${Close} onClick=${onClose} />
-        </div>
-      </header>
-      ${children}
-    </dialog>
-  `;
-}
-
-/**
- * A dialog that asks before an action, and shows its effect and the call that performs it.
- * @param {object} props
- * @param {string} props.title
- * @param {any} [props.children]
- * @param {import("./api.js").Call} props.call
- * @param {string} props.verb
- * @param {boolean} [props.danger]
- * @param {string | null} [props.refused] why it cannot be done now
- * @param {() => void} props.onClose
- * @param {(answer: import("./api.js").Answer) => void} [props.onDone]
- */
-export function Confirm({ title, children, call, verb, danger, refused, onClose, onDone }) {
-  const [busy, setBusy] = useState(false);
-  const [problem, setProblem] = useState(/** @type {Problem | null} */ (null));
-  const run = async () => {
-    setBusy(true);
-    setProblem(null);
-    try {
-      const answer = await ask(call);
-      onDone?.(answer);
-      onClose();
-    } catch (e) {
-      setProblem(e instanceof Problem ? e : new Problem(0, { detail: String(e) }));
-      setBusy(false);
-    }
-  };
-  return html`
-    <${Dialog} title=${title} onClose=${onClose}>
-      <div class="dialog-body">
-        ${children}
-        <pre class="curl" tabindex="0" role="region" aria-label="The same as a command">
-          ${curl(call)}
-        </pre>
-        ${refused && html`
-          <p class="trouble" role="alert">
-            <span class="mark" aria-hidden="true">
-              !
-            </span>
-            ${refused}
-          </p>
-        `}
-        <${Trouble} problem=${problem} />
-      </div>
-      <footer class="dialog-foot">
-        <${Curl} call=${call} />
-        <span class="spring"></span>
-        <button type="button" onClick=${onClose}>
-          Cancel
-        </button>
-        <button
-          type="button"
-          class=${danger ? "danger" : "primary"}
-          disabled=${busy || Boolean(refused)}
-          onClick=${run}
-        >
-          ${busy ? "…" : verb}
-        </button>
-      </footer>
-    </${Dialog}>
   `;
 }
 
@@ -337,11 +200,11 @@ export function NameText({ name, show }) {
 
 /**
  * A link to a session, or only its text if the caller may not read the sessions of others.
- * @param {{id: number, word?: string}} props
+ * @param {{of: {session: number, name?: string}}} props
  */
-export function SessionLink({ id, word = "Session" }) {
-  if (!mayCluster("read")) return `${word} ${id}`;
-  return html`<a href=${href("sessions", { session: String(id) })}>${word} ${id}</a>`;
+export function SessionLink({ of }) {
+  if (!mayCluster("read")) return who(of);
+  return html`<a href=${href("sessions", { session: String(of.session) })}>${who(of)}</a>`;
 }
 
 /** A text field with a label. @param {any} props */

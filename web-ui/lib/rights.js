@@ -85,6 +85,7 @@ export function mayTail(source) {
 
 /** @param {string} page */
 export function mayVisit(page) {
+  if (page === "access") return !isOpen() && mayCluster("admin");
   if (page === "keys" || page === "lens") return maySome("read", "keys");
   if (page === "locks") return maySome("read", "locks");
   if (page === "sessions") return mayCluster("read") || mayHaveSessions();

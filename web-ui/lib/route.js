@@ -17,9 +17,9 @@ export function route() {
 }
 
 /** Parameters that are kept when the page changes. */
-const KEPT = ["theme"];
+const KEPT = ["theme", "utc", "at", "span", "zoom"];
 /** Parameters whose changes create no history entry. */
-const QUIET = ["theme", "left"];
+const QUIET = ["theme", "utc", "left", "do", "filter"];
 
 /**
  * Returns the hash of a page.
@@ -34,6 +34,7 @@ export function href(page, params = {}) {
   }
   for (const [name, value] of Object.entries(params)) {
     if (value !== null && value !== undefined && value !== "") query.set(name, value);
+    else query.delete(name);
   }
   const text = query.toString();
   return `#/${page}${text ? `?${text}` : ""}`;
@@ -55,7 +56,7 @@ function placeOf(hash) {
 let current = "";
 
 /** @param {string} hash @param {boolean} [quiet] creates no history entry */
-function step(hash, quiet = false) {
+export function step(hash, quiet = false) {
   if (hash === location.hash || (placeOf(hash) !== placeOf(location.hash) && !mayLeave())) return;
   if (quiet) history.replaceState(null, "", hash);
   else history.pushState(null, "", hash);
@@ -69,15 +70,21 @@ export function go(page, params) {
 }
 
 /**
- * Changes some parameters of the current page.
+ * Returns the hash of the current page with some parameters changed.
  * @param {Record<string, string | null | undefined>} changes
  */
-export function change(changes) {
+export function here(changes) {
   const { page, params } = route();
-  step(
-    href(page, { ...Object.fromEntries(params), ...changes }),
-    Object.keys(changes).every((name) => QUIET.includes(name)),
-  );
+  return href(page, { ...Object.fromEntries(params), ...changes });
+}
+
+/**
+ * Changes some parameters of the current page.
+ * @param {Record<string, string | null | undefined>} changes
+ * @param {boolean} [quiet] creates no history entry
+ */
+export function change(changes, quiet) {
+  step(here(changes), quiet || Object.keys(changes).every((name) => QUIET.includes(name)));
 }
 
 /** Shows another page instead of the current one, which does not exist. @param {string} page */

@@ -31,11 +31,11 @@ const ME = Math.random().toString(36).slice(2).padEnd(12, "0");
 /**
  * Follows the tab that leads, or takes the lead if there is none.
  * @param {Tab} tab
- * @param {number | null} [token] the id of the tab's token: only tabs with the same one share
+ * @param {string} group the tab's token and server: only tabs with the same ones share
  */
-export function join(tab, token) {
+export function join(tab, group) {
   // Several clusters may share an origin.
-  const name = `copycat-dashboard-1${token ? `-token-${token}` : ""}` + ROOT;
+  const name = `copycat-dashboard-2 ${group}${ROOT}`;
   const channel = typeof BroadcastChannel === "undefined" ? null : new BroadcastChannel(name);
   let leads = false;
   /** @type {ReturnType<typeof setTimeout> | undefined} */

@@ -21,7 +21,7 @@ export function openStream(path) {
 /** @param {string} path @param {EventTarget} target @param {AbortSignal} signal */
 async function read(path, target, signal) {
   const headers = { Accept: "text/event-stream", ...bearer() };
-  const url = ROOT + path;
+  const url = token.base + ROOT + path;
   const response = await fetch(url, { headers, signal, cache: "no-store", redirect: "error" });
   if (!response.ok || !response.body) return;
   const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();

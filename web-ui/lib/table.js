@@ -1,6 +1,8 @@
 // A table that renders only its visible rows.
 
-import { html, useEffect, useLayoutEffect, useRef, useState } from "./html.js";
+import { scale } from "./hooks.js";
+import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from "./html.js";
+import { here, route, step } from "./route.js";
 
 /** Number of rows that are rendered beyond each edge. */
 const MARGIN = 8;
@@ -10,11 +12,31 @@ const MARGIN = 8;
  * @property {string} title
  * @property {(row: any) => any} cell
  * @property {string} [width] as in grid-template-columns
- * @property {"end"} [align]
+ * @property {string} [align] `end` for numbers
+ * @property {(row: any) => number | string} [order] makes the column sortable
  * @property {number} [from] shown where the table is at least this wide, in px
  */
 
 let tables = 0;
+
+/** @param {any[]} rows @param {Column[]} columns @param {string} sort a title; `-` reverses */
+function sorted(rows, columns, sort) {
+  const order = columns.find((column) => column.title === sort.replace(/^-/, ""))?.order;
+  if (!order) return rows;
+  const sign = sort.startsWith("-") ? -1 : 1;
+  return rows.toSorted((a, b) => (order(a) < order(b) ? -sign : order(a) > order(b) ? sign : 0));
+}
+
+/** @param {{column: Column, sort: string}} props */
+function Header({ column: { title, align, order }, sort }) {
+  const way = { [title]: "ascending", [`-${title}`]: "descending" }[order ? sort : ""];
+  const next = sort === title ? `-${title}` : way ? null : title;
+  return html`
+    <div role="columnheader" class=${align} aria-sort=${way}>
+      ${order ? html`<a class="plain" href=${here({ sort: next })}>${title}</a>` : title}
+    </div>
+  `;
+}
 
 /**
  * @param {object} props
@@ -23,6 +45,7 @@ let tables = 0;
  * @param {any[]} props.rows
  * @param {(row: any) => string} props.rowKey
  * @param {(row: any) => void} [props.onOpen] Enter, or a click
+ * @param {(row: any) => string} [props.link] the address that a row leads to
  * @param {string | null} [props.selected]
  * @param {() => void} [props.onEnd] called when the last rows come into sight
  * @param {number} [props.height] of a row, px
@@ -33,17 +56,21 @@ let tables = 0;
 export function Table({
   label,
   columns,
-  rows,
+  rows: given,
   rowKey,
-  onOpen,
+  link,
+  onOpen = link && ((row) => step(link(row))),
   selected,
   onEnd,
-  height = 30,
+  height: plain = 30,
   empty,
   follow,
   total,
 }) {
   const [id] = useState(() => `table-${(tables += 1)}`);
+  const height = Math.round(plain * scale());
+  const sort = route().params.get("sort") || "";
+  const rows = useMemo(() => sorted(given, columns, sort), [given, sort]);
   const scroller = useRef(/** @type {HTMLDivElement | null} */ (null));
   const [view, setView] = useState({ top: 0, height: 600, width: 1000 });
   const [active, setActive] = useState(-1);
@@ -78,7 +105,7 @@ export function Table({
     if (onEnd && last >= rows.length - MARGIN) onEnd();
   }, [last, rows.length]);
 
-  const shown = columns.filter((column) => !column.from || view.width >= column.from);
+  const shown = columns.filter((column) => !column.from || view.width >= column.from * scale());
   const template = {
     gridTemplateColumns: shown.map((column) => column.width || "minmax(0, 1fr)").join(" "),
   };
@@ -116,9 +143,9 @@ export function Table({
       atEnd.current = element.scrollTop + element.clientHeight > element.scrollHeight - 2 * height;
     measure();
   };
-  const open = (/** @type {number} */ at) => {
+  const open = (/** @type {any} */ e, /** @type {number} */ at) => {
     setActive(at);
-    onOpen?.(rows[at]);
+    if (!e.target.closest("a, button")) onOpen?.(rows[at]);
   };
   const visible = rows.slice(first, last);
   return html`
@@ -135,9 +162,7 @@ export function Table({
     >
       <div class="table-head" role="row" aria-rowindex="1" style=${template}>
         ${shown.map((column) => html`
-          <div role="columnheader" key=${column.title} class=${column.align || ""}>
-            ${column.title}
-          </div>
+          <${Header} key=${column.title} column=${column} sort=${sort} />
         `)}
       </div>
       <div class="table-body" role="rowgroup" style=${{ height: `${rows.length * height}px` }}>
@@ -157,11 +182,13 @@ export function Table({
               aria-rowindex=${at + 2}
               aria-selected=${name === selected ? "true" : undefined}
               style=${{ ...template, top: `${at * height}px`, height: `${height}px` }}
-              onClick=${onOpen ? () => open(at) : undefined}
+              onClick=${onOpen && ((/** @type {Event} */ e) => open(e, at))}
             >
-              ${shown.map((column) => html`
+              ${shown.map((column, place) => html`
                 <div role="gridcell" key=${column.title} class=${column.align || ""}>
-                  ${column.cell(row)}
+                  ${link && place === 0
+                    ? html`<a class="plain" tabindex="-1" href=${link(row)}>${column.cell(row)}</a>`
+                    : column.cell(row)}
                 </div>
               `)}
             </div>

@@ -1,6 +1,7 @@
-// Live events: of this server's feed, of keys, and of the log. Gaps are reported.
+// Live events: of the cluster, of keys, and of the log. Gaps are reported.
 
 import { Problem, ask, get, named } from "./api.js";
+import { entryInWords } from "./commands.js";
 import { isOfElections, sentence } from "./events.js";
 
 /** Maximum number of rows that are kept. */
@@ -19,25 +20,25 @@ export const KEPT = 2000;
 /** @param {any} e @returns {Row} */
 export function feedRow(e) {
   return {
-    id: String(e.id),
+    id: `${e.seen_by} ${e.id}`,
     time: e.time_ms,
     what: isOfElections(e) ? e.type.replaceAll("_", " ") : e.type,
     text: sentence(e),
-    index: `term ${e.term}`,
+    index: String(e.term ?? ""),
     data: e,
   };
 }
 
 /** @param {any} entry @returns {Row} */
 function entryRow(entry) {
-  const text = entry.command ? JSON.stringify(entry.command) : `${entry.bytes} bytes`;
   return {
     id: String(entry.index),
     time: entry.time_ms,
     what: entry.kind.replaceAll("_", " "),
-    text,
+    text: entryInWords(entry),
     index: String(entry.index),
-    data: entry,
+    // Thousands of large values would fill the memory.
+    data: entry.bytes > 4096 ? { ...entry, command: "(large: see the log)" } : entry,
   };
 }
 

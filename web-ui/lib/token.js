@@ -16,6 +16,8 @@ export function storedSecret() {
 
 export const token = {
   secret: storedSecret(),
+  /** The origin of the member that is asked since the page's own server has gone. */
+  base: "",
   /** Called when the server refuses a request with 401 or 403. */
   onRefused: () => {},
 };

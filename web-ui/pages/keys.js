@@ -1,37 +1,23 @@
 // Keys, as a tree or by prefix, a page at a time, with the selected key beside the list.
 
 import { fromTyped, get, named, percent, typedOf, unpercent, utf8 } from "../lib/api.js";
-import { clock, count, number, visible } from "../lib/format.js";
-import { html, useEffect, useRef, useState } from "../lib/html.js";
+import { count, number, time, visible } from "../lib/format.js";
+import { html, useEffect, useMemo, useRef, useState } from "../lib/html.js";
+import { isFresh, live } from "../lib/live.js";
 import { Choice, Curl, Empty, Icon, NameText, Panel, Trouble } from "../lib/parts.js";
-import { isFresh, live as store } from "../lib/live.js";
 import { forbidden, mayAll, maySome } from "../lib/rights.js";
+import { change, here, route } from "../lib/route.js";
 import { Table } from "../lib/table.js";
-import { change, route } from "../lib/route.js";
-import { Editor } from "./key.js";
+import { KeyCount, Life, Preview } from "./keys/cells.js";
+import { Editor } from "./keys/key.js";
 
 const PAGE = 500;
 
 /** Maximum number of names that are listed. */
 const MOST = 200000;
 
-/**
- * Returns the consistency parameter for reads from this server. Without a leader, it can only offer
- * its own state.
- * @param {any} cluster
- */
-export function consistency(cluster) {
-  return cluster.leader ? "" : "&consistency=sequential";
-}
-
-/**
- * @param {{
- *   live: typeof import("../lib/live.js").live,
- *   fresh: boolean,
- *   say: (text: string) => void,
- * }} props
- */
-export default function Keys({ live, say }) {
+/** @param {import("../lib/moment.js").PageProps} props */
+export default function Keys({ say }) {
   const { params } = route();
   const prefix = percent(unpercent(params.get("prefix") || ""));
   const tree = params.get("view") !== "list";
@@ -40,19 +26,21 @@ export default function Keys({ live, say }) {
   const [round, again] = useState(0);
   useEffect(() => type(typedOf(prefix)), [prefix]);
   const separator = tree ? "&separator=/" : "";
-  const stale = consistency(live.state.cluster);
+  // Without a leader, the server can only offer its own state.
+  const stale = live.state.cluster.leader ? "" : "&consistency=sequential";
   const base = `/v1/kv?prefix=${prefix}&values=none&limit=${PAGE}${separator}${stale}`;
   const list = useListing(base, round, prefix);
   const search = (/** @type {Event} */ e) => {
     e.preventDefault();
     change({ prefix: typed === typedOf(prefix) ? prefix : fromTyped(typed), key: null });
   };
-  const open = (/** @type {any} */ row) =>
-    row.folder ? change({ prefix: row.name.id }) : change({ key: row.name.id, create: null });
+  const link = (/** @type {any} */ row) =>
+    here(row.folder ? { prefix: row.name.id } : { key: row.name.id, create: null, before: null });
   const show = (/** @type {any} */ name) =>
     tree && name.isText
       ? name.text.slice((utf8(unpercent(prefix)) || "").length) || name.text
       : name.text;
+  /** @type {import("../lib/table.js").Column[]} */
   const columns = [
     {
       title: "Key",
@@ -69,26 +57,23 @@ export default function Keys({ live, say }) {
       `,
     },
     {
-      title: "Version",
-      width: "6rem",
-      align: /** @type {"end"} */ ("end"),
-      from: 380,
-      cell: (/** @type {any} */ r) => (r.folder ? "" : number(r.item.version)),
+      title: "Value",
+      width: "minmax(0, 1.5fr)",
+      cell: (r) => html`<${r.folder ? KeyCount : Preview} id=${r.name.id} item=${r.item} />`,
     },
     {
       title: "Lives",
-      width: "6.5rem",
-      from: 520,
-      cell: (/** @type {any} */ r) => (r.folder ? "" : owner(r.item)),
+      width: "10rem",
+      from: 560,
+      cell: (r) => r.item && html`<${Life} id=${r.name.id} item=${r.item} />`,
     },
-    {
-      title: "Type",
-      width: "minmax(5rem, 12rem)",
-      from: 640,
-      cell: (/** @type {any} */ r) =>
-        r.folder ? "" : html`<span class="muted">${r.item.content_type}</span>`,
-    },
+    { title: "Version", width: "5rem", align: "end", from: 800, cell: (r) => r.item?.version },
   ];
+  const rows = useMemo(
+    () => list.rows.toSorted((/** @type {any} */ a, /** @type {any} */ b) => b.folder - a.folder),
+    [list.rows],
+  );
+  const example = { method: "PUT", path: `/v1/kv/${prefix}hello`, body: "world" };
   const rest = !list.next ? "" : list.rows.length < MOST ? ", more below" : ", the first of more";
   const whole = mayAll("read", "keys", prefix);
   const none = whole ? "No key begins so." : "No key that you may read begins so.";
@@ -144,7 +129,7 @@ export default function Keys({ live, say }) {
         <${Trouble} problem=${list.problem} />
         ${list.behind && html`
           <p class="note row" role="status">
-            Read at ${clock(list.at).slice(0, 8)}, and something was written since. So long a list
+            Read at ${time(list.at)}, and something was written since. So long a list
             is not read again by itself.${" "}
             <button type="button" onClick=${list.again}>
               Read it again
@@ -154,12 +139,12 @@ export default function Keys({ live, say }) {
         <${Table}
           label="Keys"
           columns=${columns}
-          rows=${list.rows}
+          rows=${rows}
           rowKey=${(/** @type {any} */ r) => `${r.folder}${r.name.id}`}
-          onOpen=${open}
+          link=${link}
           onEnd=${list.more}
           selected=${key ? `false${key}` : null}
-          empty=${list.busy ? "Asking…" : html`<${Empty}>${none}</${Empty}>`}
+          empty=${list.busy ? "Asking…" : html`<${Empty} call=${example}>${none}</${Empty}>`}
         />
       </${Panel}>
       ${(key || params.has("create")) && html`
@@ -167,22 +152,12 @@ export default function Keys({ live, say }) {
           key=${key || "new"}
           id=${key}
           start=${params.get("create") || ""}
-          live=${live}
           say=${say}
           onChanged=${() => again(round + 1)}
         />
       `}
     </div>
   `;
-}
-
-/** @param {any} item */
-function owner(item) {
-  if (item.session)
-    return html`<span title="goes with its session">with ${item.session}</span>`;
-  return item.ttl_ms ? html`
-    <span title="from its last change on">${number(item.ttl_ms / 1000)} s</span>
-  ` : html`<span class="muted">until deleted</span>`;
 }
 
 /** The path to a prefix, level by level. @param {{prefix: string}} props */
@@ -263,7 +238,7 @@ function useListing(base, round, prefix) {
   };
   useEffect(() => {
     current.current = `${base} ${round}`;
-    seen.current = store.state.server.commit_index;
+    seen.current = live.state.server.commit_index;
     setState((/** @type {any} */ s) =>
       s.base === base
         ? s
@@ -273,7 +248,7 @@ function useListing(base, round, prefix) {
   }, [base, round]);
   useEffect(() => {
     const timer = setInterval(() => {
-      const now = store.state.server.commit_index;
+      const now = live.state?.server.commit_index;
       if (busy.current || now === seen.current || document.hidden || !isFresh()) return;
       seen.current = now;
       if (length.current > PAGE)

@@ -1,14 +1,17 @@
 // Live events of the cluster, of keys, and of the log.
 
-import { clock, count, visible } from "../lib/format.js";
-import { html, useEffect, useMemo, useRef, useState } from "../lib/html.js";
 import { Problem, fromTyped, percent, typedOf, unpercent } from "../lib/api.js";
+import { stretches } from "../lib/axis.js";
+import { clock, count, duration, number, timeWidth, visible } from "../lib/format.js";
+import { html, useEffect, useMemo, useRef, useState } from "../lib/html.js";
 import { hasKeys, isFresh } from "../lib/live.js";
-import { Choice, Curl, Empty, Panel, Trouble } from "../lib/parts.js";
+import { eventsOf } from "../lib/moment.js";
+import { Choice, Curl, Empty, Filter, Panel, Trouble } from "../lib/parts.js";
 import { forbidden, maySome, mayTail } from "../lib/rights.js";
+import { change, route } from "../lib/route.js";
 import { Table } from "../lib/table.js";
 import { KEPT, feedRow, followLog, gapRow, watchKeys } from "../lib/tail.js";
-import { change, route } from "../lib/route.js";
+import { tape } from "../lib/tape.js";
 
 /** @type {[string, string][]} */
 const SOURCES = [
@@ -17,21 +20,22 @@ const SOURCES = [
   ["log", "Log entries"],
 ];
 
-/** @param {{live: typeof import("../lib/live.js").live, fresh: boolean}} props */
-export default function Tail({ live }) {
+/** @param {import("../lib/moment.js").PageProps} props */
+export default function Tail({ moment }) {
   const { params } = route();
-  const source = [params.get("source") || "cluster", "cluster"].find(mayTail) || "keys";
+  // Only the events of the cluster are recorded.
+  const sources = SOURCES.filter(
+    ([id]) => mayTail(id) && (id !== "keys" || hasKeys()) && (id === "cluster" || !moment.past),
+  );
+  const [source] = sources.find(([id]) => id === params.get("source")) ?? sources[0];
   const prefix = percent(unpercent(params.get("prefix") || ""));
   const [typed, type] = useState("");
   useEffect(() => type(typedOf(prefix)), [prefix]);
-  const [filter, setFilter] = useState("");
+  const filter = params.get("filter");
   const [held, setHeld] = useState(false);
   const [open, setOpen] = useState(/** @type {any} */ (null));
   const other = useTail(source, prefix);
-  const feed = useMemo(
-    () => (source === "cluster" ? gaps(live.events) : []),
-    [source, live.events.length, live.events.at(-1)?.id],
-  );
+  const feed = useMemo(() => feedRows(moment), [tape.events, moment.past && moment.time]);
   const all = source === "cluster" ? feed : other.rows;
   const kept = useRef(all);
   if (!held) kept.current = all;
@@ -49,7 +53,7 @@ export default function Tail({ live }) {
   const columns = [
     {
       title: "Time",
-      width: "clamp(5.6rem, 28vw, 7.5rem)",
+      width: timeWidth(shown[0]?.time ?? 0),
       cell: (/** @type {any} */ r) => (r.time ? html`<time>${clock(r.time)}</time>` : ""),
     },
     {
@@ -57,11 +61,12 @@ export default function Tail({ live }) {
       width: "6rem",
       align: /** @type {"end"} */ ("end"),
       from: 480,
-      cell: (/** @type {any} */ r) => r.index,
+      cell: (/** @type {any} */ r) => r.index && number(Number(r.index)),
     },
     {
       title: "What",
-      width: "clamp(4.8rem, 20vw, 9rem)",
+      width: "7rem",
+      from: source === "keys" ? 0 : 480,
       cell: (/** @type {any} */ r) => html`
         <span class=${r.what === "gap" ? "gap" : "what"}>
           ${r.what === "gap" ? "⋯ gap" : r.what}
@@ -73,12 +78,13 @@ export default function Tail({ live }) {
       cell: (/** @type {any} */ r) => html`<span class="one-line name">${visible(r.text)}</span>`,
     },
   ];
+  const example = { method: "PUT", path: `/v1/kv/${prefix}hello`, body: "world" };
   const newer = Math.max(0, all.length - kept.current.length);
   const hint =
     `${count(shown.length, "line")}, the last ${KEPT.toLocaleString("en")} are kept` +
     (held ? `; held, ${newer} new` : "");
   return html`
-    <h1>Live tail</h1>
+    <h1>Tail</h1>
     <${Panel}
       title="As it happens"
       hint=${hint}
@@ -100,7 +106,7 @@ export default function Tail({ live }) {
         <${Choice}
           label="Source"
           value=${source}
-          options=${SOURCES.filter(([id]) => (id !== "keys" || hasKeys()) && mayTail(id))}
+          options=${sources}
           onChange=${(/** @type {string} */ v) => change({ source: v })}
         />
         ${source === "keys" && html`
@@ -114,15 +120,8 @@ export default function Tail({ live }) {
             />
           </label>
         `}
-        <label class="field grow">
-          <span class="offscreen">Only lines with</span>
-          <input
-            value=${filter}
-            placeholder="only lines with…"
-            onInput=${(/** @type {any} */ e) => setFilter(e.currentTarget.value)}
-            spellcheck=${false}
-          />
-        </label>
+        <${Filter} label="Only lines with…" />
+        <button type="submit" hidden></button>
       </form>
       <${Trouble} problem=${other.problem} />
       ${other.end && html`<p class="caution">${other.end}</p>`}
@@ -135,7 +134,7 @@ export default function Tail({ live }) {
         onOpen=${setOpen}
         selected=${open?.id ?? null}
         height=${28}
-        empty=${html`<${Empty}>Nothing yet. It appears here when it happens.</${Empty}>`}
+        empty=${html`<${Empty} call=${source !== "cluster" && example}>Nothing yet.<//>`}
       />
       ${open && html`
         <pre class="entry" tabindex="0" role="region" aria-label="The event">
@@ -147,22 +146,16 @@ export default function Tail({ live }) {
 }
 
 /**
- * Returns the rows of the feed, with an additional row for each gap in its numbers.
- * @param {any[]} events
+ * Returns the rows of the cluster's events, and one for each gap in the recording.
+ * @param {import("../lib/moment.js").Moment} moment
  */
-function gaps(events) {
-  const rows = [];
-  let last = 0;
-  for (const e of events) {
-    if (last && e.id !== last + 1) {
-      const missing = e.id - last - 1 < 1e6 ? e.id - last - 1 : "some";
-      const text = `${missing} events were not kept, or the server was started anew`;
-      rows.push(gapRow(String(e.id), text));
-    }
-    rows.push(feedRow(e));
-    last = e.id;
-  }
-  return rows.slice(-KEPT);
+function feedRows(moment) {
+  const gaps = stretches(() => "").filter((s) => s.value && s.from < moment.time);
+  const rows = gaps.map(({ from, to }) => ({
+    ...gapRow(String(from), `nothing was recorded for ${duration(to - from)}`),
+    time: from,
+  }));
+  return [...eventsOf(moment).map(feedRow), ...rows].sort((a, b) => (a.time ?? 0) - (b.time ?? 0));
 }
 
 /** @param {string} source @param {string} prefix */

@@ -1,19 +1,20 @@
-// The search dialog: finds pages, servers, and existing keys, sessions, locks and log entries.
+// The search dialog: pages, members, actions, and existing keys, sessions, locks and log entries.
 
-import { fromTyped, get, named } from "./api.js";
-import { count, visible } from "./format.js";
-import { html, useEffect, useRef, useState } from "./html.js";
-import { hasKeys, live, others, pageAt } from "./live.js";
-import { Dialog } from "./parts.js";
-import { maySome, mayVisit } from "./rights.js";
-import { go } from "./route.js";
+import { fromTyped, get, getAll, named } from "../lib/api.js";
+import { Dialog } from "../lib/dialog.js";
+import { count, visible } from "../lib/format.js";
+import { html, useEffect, useLayoutEffect, useRef, useState } from "../lib/html.js";
+import { saveIncident } from "../lib/incident.js";
+import { hasKeys, live } from "../lib/live.js";
+import { shown } from "../lib/moment.js";
+import { others, pageAt } from "../lib/peers.js";
+import { mayCluster, maySome, mayVisit } from "../lib/rights.js";
+import { go } from "../lib/route.js";
 
 /** @typedef {{title: string, about: string, run: () => void}} Target */
 
 /** Maximum number of results of each kind. */
 const OFFERED = 5;
-/** Maximum number of sessions and of locks that are searched. */
-const LOOKED = 1000;
 /** Pause in typing after which the search starts, in milliseconds. */
 const REST = 150;
 /** The kinds of results, each with the page that it needs. */
@@ -26,7 +27,10 @@ const KINDS = Object.entries({
 
 /** @param {{pages: {id: string, title: string}[], onClose: () => void}} props */
 export function Search({ pages, onClose }) {
-  const [text, setText] = useState("");
+  const [written, setText] = useState("");
+  const text = written.trim();
+  // Read once, because there may be thousands.
+  const lists = useRef(/** @type {Promise<any[][]> | null} */ (null));
   const [at, setAt] = useState(0);
   const [stored, setStored] = useState(
     /** @type {{of: string, targets: Target[]}} */ ({ of: "", targets: [] }),
@@ -34,12 +38,12 @@ export function Search({ pages, onClose }) {
   const input = useRef(/** @type {HTMLInputElement | null} */ (null));
   // The text for which Enter was pressed before the results arrived.
   const eager = useRef("");
-  useEffect(() => input.current?.focus(), []);
+  useLayoutEffect(() => input.current?.focus(), []);
   useEffect(() => {
     if (!text) return undefined;
     let current = true;
     const timer = setTimeout(async () => {
-      const targets = await lookUp(text);
+      const targets = await lookUp(text, (lists.current ??= listed()));
       if (!current) return;
       setStored({ of: text, targets });
       if (eager.current === text) run(targets[0]);
@@ -83,9 +87,9 @@ export function Search({ pages, onClose }) {
           aria-activedescendant=${found.length ? `search-${at}` : undefined}
           aria-label=${`Search: ${what}`}
           placeholder=${what}
-          value=${text}
+          value=${written}
           onInput=${(/** @type {any} */ e) => {
-            setText(e.currentTarget.value.trim());
+            setText(e.currentTarget.value);
             setAt(0);
           }}
           onKeyDown=${key}
@@ -116,6 +120,33 @@ export function Search({ pages, onClose }) {
   `;
 }
 
+/** Returns the members, and the actions that are possible now. @returns {Target[]} */
+function actions() {
+  const moment = shown();
+  if (!moment || !mayCluster("read")) return [];
+  /** @type {(title: string, page: string, params: Record<string, string>) => Target} */
+  const to = (title, page, params) => {
+    return { title, about: params.do ? "action" : "open it", run: () => go(page, params) };
+  };
+  const found = moment.members.map((m) => to(`Member ${m.id}`, "members", { member: `${m.id}` }));
+  if (moment.index >= 0) found.push({ title: "Save incident", about: "action", run: saveIncident });
+  if (moment.past || !mayCluster("admin")) return found;
+  const heirs = moment.members.filter((m) => m.type === "active" && m.up && !m.leads);
+  for (const { id } of moment.cluster.leader ? heirs : [])
+    found.push(to(`Transfer to ${id}`, "members", { do: `lead ${id}` }));
+  for (const kind of ["minor", "major"]) found.push(to(`Compact, ${kind}`, "log", { do: kind }));
+  return [...found, to("Take a snapshot", "log", { do: "snapshot" })];
+}
+
+/** Returns the sessions and the locks that the caller may see. */
+function listed() {
+  const all = async (/** @type {"sessions" | "locks"} */ kind) => {
+    if (!live.state || !mayVisit(kind) || (kind === "locks" && !hasKeys())) return [];
+    return (await getAll(kind).catch(() => null))?.items ?? [];
+  };
+  return Promise.all([all("sessions"), all("locks")]);
+}
+
 /**
  * Returns the matching pages and servers.
  * @param {{id: string, title: string}[]} pages @param {string} text @returns {Target[]}
@@ -126,6 +157,7 @@ function places(pages, text) {
     ...pages
       .filter((p) => p.title.toLowerCase().includes(low))
       .map((p) => ({ title: p.title, about: "page", run: () => go(p.id) })),
+    ...actions().filter((a) => low && a.title.toLowerCase().includes(low)),
     ...others()
       .filter((o) => `server ${o.id}`.includes(low))
       .map((o) => ({
@@ -138,25 +170,14 @@ function places(pages, text) {
 
 /**
  * Returns the matching keys, sessions, locks and log entries of this server.
- * @param {string} text @returns {Promise<Target[]>}
+ * @param {string} text @param {Promise<any[][]>} lists @returns {Promise<Target[]>}
  */
-async function lookUp(text) {
+async function lookUp(text, lists) {
   const id = fromTyped(text);
-  const seen = "consistency=sequential";
-  const [sessions, keys = {}, locks = {}] = (
-    await Promise.allSettled([
-      mayVisit("sessions") ? get(`/v1/sessions?limit=${LOOKED}&${seen}`) : {},
-      ...(hasKeys()
-        ? [
-            maySome("read", "keys", id)
-              ? get(`/v1/kv?prefix=${id}&values=none&limit=${OFFERED + 1}&${seen}`)
-              : {},
-            mayVisit("locks") ? get(`/v1/locks?limit=${LOOKED}&${seen}`) : {},
-          ]
-        : []),
-    ])
-  ).map((r) => (r.status === "fulfilled" ? /** @type {any} */ (r.value) : {}));
-  const { items = [] } = keys;
+  const path = `/v1/kv?prefix=${id}&values=none&limit=${OFFERED + 1}&consistency=sequential`;
+  const mayList = live.state && hasKeys() && maySome("read", "keys", id);
+  const { items = [] } = mayList ? await get(path).catch(() => ({})) : {};
+  const [sessions, locks] = await lists;
   /** @type {Target[]} */
   const found = items.slice(0, OFFERED).map((/** @type {any} */ item) => {
     const name = named(item, "key");
@@ -172,7 +193,7 @@ async function lookUp(text) {
       about: "list them",
       run: () => go("keys", { prefix: id, view: "list" }),
     });
-  const ofSessions = (sessions.sessions || []).filter(
+  const ofSessions = sessions.filter(
     (/** @type {any} */ s) => String(s.session) === text || s.name.includes(text),
   );
   for (const s of ofSessions.slice(0, OFFERED)) {
@@ -182,7 +203,7 @@ async function lookUp(text) {
       run: () => go("sessions", { session: String(s.session) }),
     });
   }
-  const ofLocks = (locks.locks || [])
+  const ofLocks = locks
     .map((/** @type {any} */ l) => named(l, "lock"))
     .filter((/** @type {any} */ l) => l.text.includes(text));
   for (const l of ofLocks.slice(0, OFFERED))

@@ -1,12 +1,13 @@
 // The sign-in page, and the signed-in token in the frame.
 
-import { Problem, named } from "./api.js";
-import { auth, signIn, signOut } from "./auth.js";
-import { mayLeave } from "./draft.js";
-import { visible } from "./format.js";
-import { html, useEffect, useRef, useState } from "./html.js";
-import { Dialog, NameText, Trouble } from "./parts.js";
-import { caller } from "./rights.js";
+import { Problem, named } from "../lib/api.js";
+import { auth, signIn, signOut } from "../lib/auth.js";
+import { Dialog } from "../lib/dialog.js";
+import { mayLeave } from "../lib/draft.js";
+import { time, visible } from "../lib/format.js";
+import { html, useEffect, useRef, useState } from "../lib/html.js";
+import { NameText, Trouble } from "../lib/parts.js";
+import { caller } from "../lib/rights.js";
 
 export function SignInPage() {
   useEffect(() => document.querySelector("input")?.focus(), []);
@@ -19,7 +20,7 @@ export function SignInPage() {
         ${auth.reason && html`<p class="notice" role="status">${auth.reason}</p>`}
         <p>This cluster needs a token. Its administrator can give you one.</p>
         <${Form} />
-        <p class="note">The token stays in this tab, and is sent only to ${location.host}.</p>
+        <p class="note">The token stays in this tab, and is sent only to this cluster.</p>
       </div>
     </main>
   `;
@@ -84,7 +85,7 @@ export function Account({ onOpen }) {
 
 /** @param {{self: any, onClose: () => void}} props */
 export function Rights({ self, onClose }) {
-  const [end] = useState(() => new Date(Date.now() + self.expires_in_ms).toLocaleString());
+  const [end] = useState(() => time(Date.now() + self.expires_in_ms));
   const facts = [
     ["Token id", self.id],
     ["Roles", self.roles.join(", ") || "none"],

@@ -1,0 +1,84 @@
+// Clusters with a slow network, a load, and a crowd.
+
+import { Agent, request } from "node:http";
+import { connect, createServer } from "node:net";
+import { Cluster, sleep } from "./harness.mjs";
+
+/**
+ * A cluster with a proxy before each peer port. `delays[id]` holds back what that server gets, for
+ * some milliseconds or until a promise is kept.
+ */
+export class Delayed extends Cluster {
+  delays = {};
+
+  addresses(id) {
+    return ["--peer", this.peer(id + 5), "--advertise-peer", this.peer(id)];
+  }
+
+  prepare() {
+    const port = (id) => Number(this.peer(id).split(":")[1]);
+    const pass = (id) => (near) => {
+      const far = connect({ port: port(id + 5), host: "127.0.0.1", noDelay: true });
+      let order = Promise.resolve();
+      near.on("data", (bytes) => {
+        const delay = this.delays[id];
+        const due = delay > 0 ? sleep(delay) : delay;
+        order = order.then(() => due).then(() => far.write(bytes));
+      });
+      far.pipe(near);
+      const end = () => [near, far].forEach((socket) => socket.destroy());
+      for (const socket of [near, far]) socket.on("error", end).on("close", end);
+    };
+    for (const id of this.ids)
+      createServer({ noDelay: true }, pass(id)).listen(port(id), "127.0.0.1").unref();
+  }
+}
+
+/**
+ * Sends requests at a steady rate, whatever the answers are. Returns a count and a way to stop.
+ * @param {(n: number) => [string, string, string?]} make the method, URL and body of the nth
+ */
+export function load(rate, make) {
+  const agent = new Agent({ keepAlive: true, maxSockets: 64 });
+  const start = performance.now();
+  const state = { sent: 0, open: 0, done: 0 };
+  const timer = setInterval(() => {
+    for (; state.sent < ((performance.now() - start) * rate) / 1000; state.sent += 1) {
+      if (state.open > rate) continue;
+      const [method, url, body] = make(state.sent);
+      state.open += 1;
+      request(url, { agent, method }, (answer) => (state.done += answer.resume().statusCode < 300))
+        .on("error", () => {})
+        .on("close", () => (state.open -= 1))
+        .end(body);
+    }
+  }, 10);
+  state.stop = () => {
+    clearInterval(timer);
+    agent.destroy();
+  };
+  return state;
+}
+
+/** Fills a cluster with this share of 200,000 keys, 10,000 sessions, 2,000 locks, 500 waiters. */
+export async function crowd(cluster, share) {
+  const id = await cluster.leader();
+  const each = async (count, lanes, run) => {
+    let next = 0;
+    const lane = async () => {
+      while (next < count * share) await run(next++);
+    };
+    await Promise.all(Array.from({ length: lanes }, lane));
+  };
+  await each(200, 1, async (batch) => {
+    const commands = Array.from({ length: 1000 }, (_, i) => ({
+      command: { put: { key: `many/${String(batch * 1000 + i).padStart(6, "0")}`, value: "v" } },
+    }));
+    const answer = await cluster.call(id, "POST", "/v1/commands", JSON.stringify(commands));
+    if (answer.status !== 200) throw new Error(answer.text);
+  });
+  const sessions = [];
+  await each(10000, 32, async (n) => (sessions[n] = await cluster.session(`crowd ${n}`, "2h")));
+  await each(2000, 32, (n) => cluster.lock(`job ${n}`, sessions[n]));
+  await each(500, 32, (n) => cluster.lock(`job ${Math.floor(n / 15)}`, sessions[n + 5], "&queue"));
+}

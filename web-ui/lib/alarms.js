@@ -1,0 +1,224 @@
+// Everything that is wrong at a moment: since when, why, and what cures it.
+
+import { quoted } from "./api.js";
+import { count, duration, micros, number, servers, time, who } from "./format.js";
+import { momentOf } from "./moment.js";
+import { quorum } from "./quorum.js";
+import { tape, total } from "./tape.js";
+
+/** @typedef {import("./moment.js").Moment} Moment */
+/**
+ * @typedef {object} Alarm
+ * @property {string} id stays the same while the text changes
+ * @property {"bad" | "warn" | "info"} kind
+ * @property {string} title
+ * @property {string} next the cure
+ * @property {string} [cause]
+ * @property {string} [page]
+ * @property {Record<string, string>} [params]
+ * @property {(string | import("./api.js").Call)[]} [commands]
+ * @property {number} [since]
+ */
+
+/** Lag in entries and in milliseconds above which a member is behind. */
+const LAG_ENTRIES = 5000;
+const LAG_MS = 3000;
+/** Microseconds of a flush or a round trip above which a member is slow. */
+const SLOW = 250000;
+/** Milliseconds for which news and failed requests are shown, and for which trouble is. */
+const NEWS = 15000;
+const TROUBLE = 60000;
+const DAY = 86400000;
+
+/** @param {Moment} moment @returns {Generator<Alarm>} */
+function* ofCluster({ members, cluster, server }) {
+  const q = quorum(members);
+  const down = members.filter((m) => m.type === "active" && !m.up).map((m) => m.id);
+  const commands = [{ path: "/readyz?verbose" }];
+  if (q.spare < 0) {
+    const title = `No quorum: ${q.up} of ${q.voters} voters answer server ${server.id}.`;
+    const next = `Start or reconnect ${-q.spare} of ${servers(down)}.`;
+    const cause = "Nothing can be written. If they are lost for good, see copycat recover.";
+    yield { id: "leader", kind: "bad", title, next, cause, page: "members", commands };
+  } else if (!cluster.leader) {
+    const next = "A majority answers, so an election should end this. If not, read the votes.";
+    yield { id: "leader", kind: "bad", title: "No leader.", next, page: "elections", commands };
+  }
+  const levels = members.map((m) => m.report.supported_level ?? 0);
+  const level = Math.min(...levels);
+  if (cluster.cluster_id && cluster.level < (cluster.level_held ? Math.max(...levels) : level)) {
+    yield {
+      id: "level",
+      kind: "info",
+      title: `The feature level is held at ${cluster.level}.`,
+      next: "Raise it, and drop --hold-level, once you need no way back to the older release.",
+      page: "members",
+      commands: [
+        { method: "PUT", path: "/v1/cluster/level", body: `{"level":${Math.max(...levels)}}` },
+      ],
+    };
+  }
+}
+
+/** @param {any} m @param {Moment} moment @returns {Generator<Alarm>} */
+function* ofMember(m, { cluster, server, time: now }) {
+  const { report } = m;
+  const name = `Server ${m.id}`;
+  /** @type {(id: string, kind: Alarm["kind"], title: string, next: string) => Alarm} */
+  const alarm = (id, kind, title, next) => {
+    const [params, commands] = [{ member: String(m.id) }, [{ path: "/v1/cluster/view?all" }]];
+    return { id: `${id} ${m.id}`, kind, title, next, page: "members", params, commands };
+  };
+  const cause = m.error && `Server ${server.id} says: ${m.error}.`;
+  if (!m.up) {
+    const path = `/v1/cluster/members/${m.id}?configuration=${cluster.configuration_index}`;
+    const next = m.mute
+      ? "It is connected but silent: see whether it is paused or overloaded."
+      : "Start it again. If its machine is gone for good, remove it and join another.";
+    const kind = m.type === "active" ? "bad" : "warn";
+    const removal = ["# Only if it is gone for good:", { method: "DELETE", path }];
+    const commands = cluster.leader ? removal : [];
+    yield { ...alarm("member", kind, `${name} does not answer.`, next), cause, commands };
+    return;
+  }
+  if (m.cut && m.type === "active" && server.type === "active") {
+    const title = `Server ${server.id} cannot reach server ${m.id}.`;
+    yield { ...alarm("member", "warn", title, `Check the network to ${m.peer}.`), cause };
+  }
+  if (m.mute) {
+    const next = "See whether it is paused or overloaded.";
+    yield { ...alarm("member", "warn", `${name} does not answer in time.`, next), cause };
+  }
+  if (m.disk_full) {
+    const next = "Make room there, or delete keys. Writes are refused when no majority has room.";
+    const commands = [`copycat log compact --endpoint ${quoted(String(m.http))}`];
+    yield { ...alarm("disk", "bad", `The disk of server ${m.id} is full.`, next), commands };
+  }
+  const unapplied = report.commit_index - report.applied_index;
+  if (report.log_lost) {
+    const next = "Leave it running: it neither votes nor counts until it has caught up.";
+    yield alarm("log", "bad", `${name} lost its log and is getting it back.`, next);
+  } else if (m.type !== "reserve" && (m.lag > LAG_ENTRIES || m.lag_ms > LAG_MS)) {
+    const title = `${name} is ${count(m.lag, "entry", "entries")} (${duration(m.lag_ms)}) behind.`;
+    yield alarm("lag", "warn", title, "It catches up if its disk and network are fast enough.");
+  } else if (m.type !== "reserve" && unapplied > LAG_ENTRIES) {
+    const title = `${name} has yet to apply ${number(unapplied)} entries.`;
+    yield alarm("lag", "warn", title, "If this lasts, its processor is too busy.");
+  }
+  for (const [us, what, where] of [
+    [report.flush_us, "flush", "disk"],
+    [m.trip, "round trip", "network"],
+  ].filter(([took]) => took > SLOW)) {
+    const next = `Look at its ${where}${m.leads ? ", and let another member lead" : ""}.`;
+    yield alarm(what, "warn", `${name} is slow: a ${what} takes ${micros(us)}.`, next);
+  }
+  const left = report.certificate?.end_ms - now;
+  if (left < 14 * DAY) {
+    const { file, end_ms } = report.certificate;
+    const ends = left > 0 ? `ends in ${duration(left)}` : "has ended";
+    const title = `A certificate of server ${m.id} ${ends}.`;
+    const next = "Renew it. The server reads the new one without a restart.";
+    yield {
+      ...alarm("certificate", left < 2 * DAY ? "bad" : "warn", title, next),
+      cause: `${file} is valid until ${time(end_ms)}.`,
+      commands: [`copycat cert ${/ca\.crt$/.test(file) ? "rotate" : "renew"} "$CA_DIRECTORY"`],
+    };
+  }
+}
+
+/** @param {Moment} moment @returns {Generator<Alarm>} */
+function* ofSessions({ troubles, time: now }) {
+  for (const circle of troubles.deadlocks) {
+    const names = circle.slice(0, 3).map(who).join(circle.length > 2 ? ", " : " and ");
+    yield {
+      id: `deadlock ${circle.map((s) => s.session)}`,
+      kind: "bad",
+      title: `Deadlock: ${names}${circle.length > 3 ? " and more" : ""} wait for each other.`,
+      next: "Revoke one of their locks, or end one of them.",
+      page: "locks",
+      commands: [{ method: "DELETE", path: `/v1/sessions/${circle.at(-1).session}` }],
+    };
+  }
+  const some = (/** @type {any[]} */ all) => who(all[0]) + (all.length > 1 ? " and others" : "");
+  if (troubles.resyncs.length) {
+    const session = String(troubles.resyncs[0].session);
+    yield {
+      id: "resync",
+      kind: "warn",
+      title: `Events were dropped for ${some(troubles.resyncs)}: a resync is unread.`,
+      next: "The client must poll its events faster, and read its keys again.",
+      page: "sessions",
+      params: { session },
+      commands: [{ path: `/v1/sessions/${session}` }],
+    };
+  }
+  // A full queue is also an event of the kind `trouble`.
+  const expired = troubles.lost.filter((s) => s.reason === "timeout" && now - s.time_ms < NEWS);
+  if (expired.length) {
+    const title = `Expired without a keep-alive: ${some(expired)}.`;
+    const next = "Locks and ephemeral keys are gone. Check the client, or use a longer timeout.";
+    yield { id: "expired", kind: "info", title, next, page: "sessions", since: expired[0].time_ms };
+  }
+}
+
+/** @param {Moment} moment @returns {Generator<Alarm>} */
+function* ofRecent({ time: now, index, cluster }) {
+  const frames = tape.frames.slice(Math.max(0, index - NEWS / 1000), index + 1);
+  const recent = frames.filter((f) => now - f.time < NEWS);
+  const failed = total(recent, "failed");
+  if (failed) {
+    const all = count(total(recent, "count"), "request");
+    const title = `${number(failed)} of ${all} failed in ${duration(NEWS)}.`;
+    const next = "They got 429 or 5xx. The lens lists each with its code.";
+    const commands = [{ path: "/v1/server/slow?all" }];
+    yield { id: "failed", kind: "warn", title, next, page: "lens", commands };
+  }
+  const events = tape.events.filter((e) => e.time_ms <= now && now - e.time_ms < TROUBLE);
+  // Repeated trouble is one alarm.
+  const troubles = events.filter((e) => e.type === "trouble");
+  const latest = new Map(troubles.map((e) => [String(e.reason).replace(/\d+/g, ""), e]));
+  for (const [id, e] of [...latest].slice(-5)) {
+    const next = `The log of server ${e.seen_by} says more.`;
+    yield { id, kind: "warn", title: `Server ${e.member}: ${e.reason}.`, next, page: "tail" };
+  }
+  const ofTerm = events.filter((e) => e.term === cluster.term && now - e.time_ms < NEWS);
+  const won = ofTerm.find((e) => e.role === "leader" && e.member === cluster.leader);
+  if (won && cluster.term > 1) {
+    const [title, next] = ofTerm.some((e) => e.type === "transfer")
+      ? [`Leadership was transferred to server ${won.member}.`, "Nothing needs to be done."]
+      : [`Server ${won.member} was elected.`, "Find out why the leader before it was missed."];
+    yield { id: "elected", kind: "info", title, next, page: "elections", since: won.time_ms };
+  }
+}
+
+/** Returns the alarms of a moment, the worst first. @param {Moment} moment */
+export function alarms(moment) {
+  const members = moment.members.flatMap((m) => [...ofMember(m, moment)]);
+  const found = [...ofCluster(moment), ...members, ...ofSessions(moment), ...ofRecent(moment)];
+  return ["bad", "warn", "info"].flatMap((kind) => found.filter((a) => a.kind === kind));
+}
+
+/** @type {WeakMap<object, {ids: string[], worst?: string}>} */
+const known = new WeakMap();
+
+/** Returns the ids of the alarms in a frame, and the kind of the worst. @param {number} index */
+export function alarmsAt(index) {
+  const frame = tape.frames[index];
+  let found = known.get(frame);
+  if (!found) {
+    const all = alarms(momentOf(frame.state, frame.time, index));
+    known.set(frame, (found = { ids: all.map((a) => a.id), worst: all[0]?.kind }));
+  }
+  return found;
+}
+
+/**
+ * Returns the time at which an alarm began, and whether it may be older than the frames.
+ * @param {Alarm} alarm @param {Moment} moment
+ */
+export function beginning(alarm, moment) {
+  if (alarm.since) return { since: alarm.since, older: false };
+  let first = moment.index + 1;
+  while (first > 0 && alarmsAt(first - 1).ids.includes(alarm.id)) first -= 1;
+  return { since: first > moment.index ? moment.time : tape.frames[first].time, older: !first };
+}

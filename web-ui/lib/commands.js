@@ -1,0 +1,40 @@
+// The commands in log entries.
+
+import { valueOf } from "./api.js";
+import { bytes, number, visible } from "./format.js";
+import { hasKeys } from "./live.js";
+
+/**
+ * Returns the single operations of a command. The log does not say whether a condition held, so
+ * an operation is `sure` only if it has none.
+ * @param {any} command @returns {{verb: string, of: any, sure: boolean}[]}
+ */
+export function operations(command, sure = true) {
+  if (Array.isArray(command)) return command.flatMap((one) => operations(one, sure));
+  const [verb, of] = Object.entries(command ?? {})[0] ?? [];
+  if (verb === "guarded") return operations(of.command, false);
+  if (verb === "transaction")
+    return [...operations(of.then, sure && !of.if), ...operations(of.else, false)];
+  return verb ? [{ verb, of, sure: sure && !of.if }] : [];
+}
+
+/** Says who has sent an entry. @param {any} entry */
+export function author(entry) {
+  if (entry.session) return `session ${entry.session}`;
+  return entry.token_id ? `token ${entry.token_id}` : "";
+}
+
+/** Describes an entry: "put load/2/47 · 200 B · session 12". @param {any} entry */
+export function entryInWords(entry) {
+  if (entry.kind === "access") return "a change of roles or tokens";
+  if (entry.command && !hasKeys()) return JSON.stringify(entry.command);
+  const [first, ...rest] = operations(entry.command);
+  const { key, lock, prefix, value } = first?.of ?? {};
+  const parts = [
+    `${(first?.verb ?? entry.kind).replaceAll("_", " ")} ${visible(key ?? lock ?? prefix ?? "")}`,
+    typeof value === "string" && bytes(valueOf(first.of).length),
+    rest.length > 0 && `and ${number(rest.length)} more`,
+    author(entry),
+  ];
+  return parts.filter(Boolean).join(" · ").trim();
+}

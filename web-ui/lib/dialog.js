@@ -1,0 +1,99 @@
+// Dialogs.
+
+import { Problem, ask, curl } from "./api.js";
+import { html, useLayoutEffect, useRef, useState } from "./html.js";
+import { Close, Curl, Trouble } from "./parts.js";
+
+/**
+ * A dialog over the page. Escape closes it, and the focus returns to where it was.
+ * @param {{title: string, children?: any, onClose: () => void, wide?: boolean}} props
+ */
+export function Dialog({ title, children, onClose, wide }) {
+  const ref = useRef(/** @type {HTMLDialogElement | null} */ (null));
+  useLayoutEffect(() => {
+    const before = document.activeElement;
+    ref.current?.showModal();
+    return () => {
+      if (before instanceof HTMLElement) before.focus();
+    };
+  }, []);
+  const id = `dialog-${title.replace(/\W+/g, "-")}`;
+  const cancel = (/** @type {Event} */ e) => {
+    e.preventDefault();
+    onClose();
+  };
+  return html`
+    <dialog ref=${ref} class=${wide ? "wide" : ""} aria-labelledby=${id} onCancel=${cancel}>
+      <header class="panel-head">
+        <h2 id=${id}>${title}</h2>
+        <div class="actions">
+          <${Close} onClick=${onClose} />
+        </div>
+      </header>
+      ${children}
+    </dialog>
+  `;
+}
+
+/**
+ * A dialog that asks before an action, and shows its effect and the call that performs it.
+ * @param {object} props
+ * @param {string} props.title
+ * @param {any} [props.children]
+ * @param {import("./api.js").Call} props.call
+ * @param {string} props.verb
+ * @param {boolean} [props.danger]
+ * @param {string | null} [props.refused] why it cannot be done now
+ * @param {() => void} props.onClose
+ * @param {(answer: import("./api.js").Answer) => void} [props.onDone]
+ */
+export function Confirm({ title, children, call, verb, danger, refused, onClose, onDone }) {
+  const [busy, setBusy] = useState(false);
+  const [problem, setProblem] = useState(/** @type {Problem | null} */ (null));
+  const run = async () => {
+    setBusy(true);
+    setProblem(null);
+    try {
+      const answer = await ask(call);
+      onDone?.(answer);
+      onClose();
+    } catch (e) {
+      setProblem(e instanceof Problem ? e : new Problem(0, { detail: String(e) }));
+      setBusy(false);
+    }
+  };
+  return html`
+    <${Dialog} title=${title} onClose=${onClose}>
+      <div class="dialog-body">
+        ${children}
+        <pre class="curl" tabindex="0" role="region" aria-label="The same as a command">
+          ${curl(call)}
+        </pre>
+        ${refused && html`
+          <p class="trouble" role="alert">
+            <span class="mark" aria-hidden="true">
+              !
+            </span>
+            ${refused}
+          </p>
+        `}
+        <${Trouble} problem=${problem} />
+      </div>
+      <footer class="dialog-foot">
+        <${Curl} call=${call} />
+        <span class="spring"></span>
+        <button type="button" onClick=${onClose}>
+          Cancel
+        </button>
+        <button
+          type="button"
+          class=${danger ? "danger" : "primary"}
+          disabled=${busy || Boolean(refused)}
+          onClick=${run}
+        >
+          ${busy ? "…" : verb}
+        </button>
+      </footer>
+    </${Dialog}>
+  `;
+}

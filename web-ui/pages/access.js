@@ -1,0 +1,107 @@
+// Tokens and roles: who may do what, which tokens end soon, and who was refused.
+
+import { get } from "../lib/api.js";
+import { Confirm } from "../lib/dialog.js";
+import { count, duration, number, visible } from "../lib/format.js";
+import { useAsked } from "../lib/hooks.js";
+import { html, useState } from "../lib/html.js";
+import { Badge, Close, Curl, Panel, Trouble } from "../lib/parts.js";
+import { caller } from "../lib/rights.js";
+import { change, here, route } from "../lib/route.js";
+import { Table } from "../lib/table.js";
+import { Requests } from "./lens/requests.js";
+
+/** Milliseconds before its end from which on a token is marked. */
+const SOON = 7 * 86400000;
+
+async function load() {
+  const [{ tokens }, { roles }] = await Promise.all(["/v1/auth/tokens", "/v1/auth/roles"].map(get));
+  const end = (/** @type {any} */ t) => t.expires_in_ms ?? Number.MAX_VALUE;
+  return { tokens: [...tokens].sort((a, b) => end(a) - end(b)), roles: [...roles] };
+}
+
+/** @param {any} t */
+function ends({ expires_in_ms: left }) {
+  if (left === null || left > SOON) return left ? `in ${duration(left)}` : "never";
+  return left ? html`<${Badge} kind="warn">in ${duration(left)}<//>` : "has ended";
+}
+
+/** Returns the rights of a role in words. @param {any} role */
+function rights({ rules, cluster, sessions }) {
+  const ofRule = (/** @type {any} */ rule) =>
+    ["keys", "locks"].filter((space) => rule[space]).map((space) => {
+      const verb = rule[space] === "none" ? "no" : rule[space];
+      return rule.prefix ? `${verb} ${space} ${visible(rule.prefix)}…` : `${verb} all ${space}`;
+    });
+  const all = [cluster !== "none" && `${cluster} cluster`, sessions && "own sessions"];
+  return [...all.filter(Boolean), ...rules.flatMap(ofRule)];
+}
+
+/** @param {import("../lib/moment.js").PageProps} props */
+export default function Access({ say }) {
+  const asked = useAsked(load, [], { every: 3000 });
+  const { tokens = [], roles = [] } = asked.data ?? {};
+  const [revoking, setRevoking] = useState(false);
+  const chosen = tokens.find((t) => t.id === Number(route().params.get("id")));
+  /** @type {import("../lib/table.js").Column[]} */
+  const columns = [
+    { title: "Token", cell: (t) => html`<b>${t.name}</b> <span class="muted">${t.id}</span>` },
+    { title: "Roles", cell: (t) => t.roles.join(", ") },
+    { title: "Rate", width: "4rem", from: 480, cell: (t) => number(t.requests_per_second) },
+    { title: "Ends", width: "8.5rem", align: "end", cell: ends },
+  ];
+  return html`
+    <h1>Access</h1>
+    <${Trouble} problem=${asked.problem} />
+    <div class="pair">
+      <${Panel}
+        title=${count(tokens.length, "token")}
+        hint="the next to end first"
+        class="tokens"
+        actions=${html`<${Curl} call=${{ path: "/v1/auth/tokens" }} />`}
+      >
+        <${Table}
+          label="Tokens"
+          columns=${columns}
+          rows=${tokens}
+          rowKey=${(/** @type {any} */ t) => String(t.id)}
+          link=${(/** @type {any} */ t) => here({ id: t.id })}
+          selected=${String(chosen?.id)}
+        />
+      <//>
+      <${Panel}
+        title=${chosen ? `Rights of ${chosen.name}` : count(roles.length, "role")}
+        hint="the longest prefix decides"
+        actions=${chosen && html`
+          <button type="button" class="danger-quiet" onClick=${() => setRevoking(true)}>
+            Revoke
+          </button>
+          <${Close} onClick=${() => change({ id: null })} />
+        `}
+      >
+        <dl class="roles">
+          ${roles.filter((r) => !chosen || chosen.roles.includes(r.name)).map((role) => html`
+            <dt>${role.name}</dt>
+            <dd>${rights(role).map((right) => html`<span class="tag">${right}</span>`)}</dd>
+          `)}
+        </dl>
+      <//>
+    </div>
+    <${Requests} title="Refusals" refused />
+    ${revoking && chosen && html`
+      <${Confirm}
+        title=${`Revoke the token ${chosen.name}`}
+        verb="Revoke"
+        danger
+        call=${{ method: "DELETE", path: `/v1/auth/tokens/${chosen.id}` }}
+        onClose=${() => setRevoking(false)}
+        onDone=${() => {
+          say(`The token ${chosen.name} is revoked.`);
+          asked.refresh();
+        }}
+      >
+        <p>Its requests will be refused. ${chosen.id === caller.self.id && "It is yours."}</p>
+      <//>
+    `}
+  `;
+}

@@ -1,0 +1,67 @@
+// A text field for values of any length. A browser takes some 200 ms for a keystroke in 1 MiB, so a
+// long text is shown in parts.
+
+import { html, useLayoutEffect, useRef, useState } from "../../lib/html.js";
+
+/** Number of characters in a part. */
+const PART = 32768;
+
+/** Returns true if all lines end alike, as those in a field do. @param {string} text */
+export function fitsField(text) {
+  return !text.includes("\r") || !/[\r\n]/.test(text.replaceAll("\r\n", ""));
+}
+
+/** Cuts a text into parts, at a line or at least at a character. @param {string} text */
+function split(text) {
+  const parts = [];
+  let rest = text;
+  while (rest.length > 2 * PART) {
+    const line = rest.lastIndexOf("\n", PART) + 1;
+    const end = line > PART / 2 ? line : PART + Number(/[\udc00-\udfff]/.test(rest[PART]));
+    parts.push(rest.slice(0, end));
+    rest = rest.slice(end);
+  }
+  return [...parts, rest];
+}
+
+/**
+ * @param {object} props
+ * @param {string} props.label
+ * @param {string} props.start
+ * @param {{current: () => string}} props.content gets a function that returns the whole text
+ * @param {() => void} props.onInput
+ */
+export function Area({ label, start, content, onInput }) {
+  const field = useRef(/** @type {HTMLTextAreaElement | null} */ (null));
+  const [{ parts, at }, show] = useState(() => {
+    return { parts: split(start.replaceAll("\r", "")), at: 0 };
+  });
+  useLayoutEffect(() => {
+    if (field.current) field.current.value = parts[at];
+  }, [parts, at]);
+  const edited = () => parts.with(at, field.current?.value ?? "");
+  content.current = () => edited().join("").replaceAll("\n", start.includes("\r") ? "\r\n" : "\n");
+  const turn = (/** @type {number} */ n) => show({ parts: edited(), at: (at + n) % parts.length });
+  return html`
+    <label class="field">
+      <span>${label}${parts.length > 1 && `, part ${at + 1} of ${parts.length}`}</span>
+      <textarea
+        rows="12"
+        class="mono"
+        ref=${field}
+        wrap=${start.length > PART ? "off" : "soft"}
+        spellcheck=${false}
+        onInput=${onInput}
+      ></textarea>
+    </label>
+    ${parts.length > 1 && html`
+      <div class="row">
+        <button type="button" onClick=${() => turn(parts.length - 1)}>Part before</button>
+        <button type="button" onClick=${() => turn(1)}>Next part</button>
+        <button type="button" onClick=${() => show({ parts: [edited().join("")], at: 0 })}>
+          All at once
+        </button>
+      </div>
+    `}
+  `;
+}

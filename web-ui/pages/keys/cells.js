@@ -1,0 +1,71 @@
+// The parts of a row that a listing lacks. They are read only for rows that stay in sight.
+
+import { get, valueOf } from "../../lib/api.js";
+import { bytes, count, duration, visible } from "../../lib/format.js";
+import { plain } from "../../lib/hex.js";
+import { html, useEffect, useState } from "../../lib/html.js";
+import { live, serverNow } from "../../lib/live.js";
+import { SessionLink } from "../../lib/parts.js";
+import { mayCluster } from "../../lib/rights.js";
+import { keyPath } from "./value.js";
+
+/** Milliseconds that a row must be in sight, and after which counts and ends are read again. */
+const REST = 80;
+const AGAIN = 10000;
+
+/** The last request in each lane. Three lanes leave connections for everything else. */
+const lanes = Array(3).fill(Promise.resolve());
+
+/** @param {string} path empty for no request @param {any} [round] reads again when it changes */
+function useLater(path, round) {
+  const [found, setFound] = useState(/** @type {any} */ (null));
+  useEffect(() => {
+    let wanted = Boolean(path) && !document.hidden;
+    const load = async () => {
+      const json = wanted && (await get(`${path}&consistency=sequential`).catch(() => null));
+      if (json) setFound(json);
+    };
+    const timer = setTimeout(() => lanes.push(lanes.shift().then(load)), REST);
+    return () => {
+      wanted = false;
+      clearTimeout(timer);
+    };
+  }, [path, round, document.hidden]);
+  return found;
+}
+
+/** @typedef {{id: string, item: any}} Listed */
+
+const previewPath = (/** @type {Listed} */ { id, item }) =>
+  `${keyPath(id)}&preview&index=${item.version}`;
+const round = () => Math.floor(live.heard / AGAIN);
+
+/** @param {{id: string}} props */
+export function KeyCount({ id }) {
+  const found = useLater(`/v1/kv?prefix=${id}&count`, round());
+  return found && html`<span class="muted">${count(found.count, "key")}</span>`;
+}
+
+/** @param {Listed} props */
+export function Preview(props) {
+  const found = useLater(previewPath(props));
+  if (!found) return null;
+  const text = found.encoding === "base64" ? plain(valueOf(found).slice(0, 16)) : found.value;
+  const length = found.size > 128 && `${bytes(found.size)} · `;
+  return html`<code class="muted">${length}${visible(text)}</code>`;
+}
+
+/** @param {Listed} props */
+export function Life({ id, item }) {
+  const end = useLater(item.ttl_ms ? previewPath({ id, item }) : "", round())?.expires_at_ms;
+  const left = end ? `${duration(end - serverNow())} left` : `TTL ${duration(item.ttl_ms)}`;
+  const owner = item.session && html`<${Owner} session=${item.session} />`;
+  if (item.ttl_ms) return html`${left} ${owner}`;
+  return owner || html`<span class="muted">until deleted</span>`;
+}
+
+/** @param {{session: number}} props */
+function Owner({ session }) {
+  const found = useLater(mayCluster("read") ? `/v1/sessions/${session}?index=${session}` : "");
+  return html`with <${SessionLink} of=${found ?? { session }} />`;
+}

@@ -1,0 +1,229 @@
+// Forms for a new key and for a new value.
+
+import { Problem, ask, fromTyped, get, toBytes, typedOf } from "../../lib/api.js";
+import { Dialog } from "../../lib/dialog.js";
+import { setUnsaved } from "../../lib/draft.js";
+import { number, visible } from "../../lib/format.js";
+import { parse, plain } from "../../lib/hex.js";
+import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from "../../lib/html.js";
+import { Close, Curl, Field, Panel, Trouble } from "../../lib/parts.js";
+import { may } from "../../lib/rights.js";
+import { change } from "../../lib/route.js";
+import { Area } from "./area.js";
+import { Diff, decoded, isParsed, keyPath, unchanged } from "./value.js";
+
+/** Pause in typing after which the text is checked, in milliseconds. */
+const REST = 400;
+const UNWRITABLE = "Your token may not write this key.";
+
+/** @param {{start: string, say: (text: string) => void, onChanged: () => void}} props */
+export function New({ start, say, onChanged }) {
+  const [name, setName] = useState(start === "1" ? "" : typedOf(start));
+  const [ttl, setTtl] = useState("");
+  const [written, setWritten] = useState(false);
+  const [problem, setProblem] = useState(/** @type {Problem | null} */ (null));
+  const area = useRef(/** @type {HTMLTextAreaElement | null} */ (null));
+  const [first] = useState(name);
+  useUnsaved(written || name !== first || ttl !== "");
+  const id = fromTyped(name);
+  const refused = name !== "" && !may("write", "keys", id);
+  const call = () => ({
+    method: "PUT",
+    path: `${keyPath(id)}${ttl ? `&ttl=${encodeURIComponent(ttl)}` : ""}`,
+    headers: { "If-None-Match": "*", "Content-Type": "text/plain; charset=utf-8" },
+    body: toBytes(area.current?.value || ""),
+  });
+  const save = async (/** @type {Event} */ e) => {
+    e.preventDefault();
+    try {
+      await ask(call());
+      setUnsaved(false);
+      say(`Key ${visible(name)} is made.`);
+      change({ key: id, create: null });
+      onChanged();
+    } catch (wrong) {
+      setProblem(wrong instanceof Problem ? wrong : null);
+    }
+  };
+  return html`
+    <${Panel}
+      title="A new key"
+      class="grow detail"
+      actions=${html`
+        <${Curl} call=${call} />
+        <${Close} onClick=${() => change({ create: null })} />
+      `}
+    >
+      <form class="form" onSubmit=${save}>
+        <${Field}
+          label="Key"
+          value=${name}
+          onInput=${(/** @type {any} */ e) => setName(e.currentTarget.value)}
+          required
+          maxlength="4096"
+        />
+        <label class="field">
+          <span>Value</span>
+          <textarea
+            rows="8"
+            ref=${area}
+            onInput=${() => setWritten(true)}
+            spellcheck=${false}
+          ></textarea>
+        </label>
+        <${Field}
+          label="Time to live"
+          hint="such as 30s or 5m; empty: until it is deleted"
+          value=${ttl}
+          onInput=${(/** @type {any} */ e) => setTtl(e.currentTarget.value)}
+        />
+        <${Trouble} problem=${problem} />
+        <div class="row">
+          <button type="submit" class="primary" disabled=${name === "" || refused}>
+            Create
+          </button>
+          <span class="note">${refused ? UNWRITABLE : "Only if there is no such key."}</span>
+        </div>
+      </form>
+    </${Panel}>
+  `;
+}
+
+/** Makes the page ask before it is left while something is unsaved. @param {boolean} unsaved */
+function useUnsaved(unsaved) {
+  useLayoutEffect(() => {
+    setUnsaved(unsaved);
+    return () => setUnsaved(false);
+  }, [unsaved]);
+}
+
+/**
+ * The editor of a value. Only the text field holds the text, so that a keystroke costs the same
+ * whatever the length.
+ * @param {{
+ *   id: string,
+ *   item: any,
+ *   draft: any,
+ *   onDiscard: () => void,
+ *   onSaved: (answer: any) => void,
+ *   onConflict: (conflict: any) => void,
+ * }} props
+ */
+export function Draft({ id, item, draft, onDiscard, onSaved, onConflict }) {
+  const [problem, setProblem] = useState(/** @type {Problem | null} */ (null));
+  const [written, setWritten] = useState(false);
+  const [broken, setBroken] = useState("");
+  const [ttl, setTtl] = useState(draft.ttl);
+  const content = useRef(() => "");
+  const timer = useRef(/** @type {ReturnType<typeof setTimeout> | undefined} */ (undefined));
+  useUnsaved(written || ttl !== draft.ttl);
+  useEffect(() => () => clearTimeout(timer.current), []);
+  const text = () => content.current();
+  const body = () => (draft.hex ? parse(text()) : toBytes(text()));
+  const isJson = /json/.test(item.content_type);
+  const check = () => {
+    const wrong = draft.hex
+      ? body() === null && "That is no hexadecimal."
+      : isJson && !isParsed(text()) && "That is no JSON, which its type says it is.";
+    setBroken(wrong || "");
+    return !draft.hex || !wrong;
+  };
+  const input = () => {
+    setWritten(true);
+    clearTimeout(timer.current);
+    if (draft.hex || isJson) timer.current = setTimeout(check, REST);
+  };
+  // An ephemeral key stays with its session.
+  const life = item.session
+    ? `&session=${item.session}&ephemeral`
+    : ttl
+      ? `&ttl=${encodeURIComponent(ttl)}`
+      : "";
+  const call = () => ({
+    method: "PUT",
+    path: keyPath(id) + life,
+    headers: { ...unchanged(draft.version), "Content-Type": item.content_type },
+    body: body() || new Uint8Array(),
+  });
+  const save = async (/** @type {Event} */ e) => {
+    e.preventDefault();
+    setProblem(null);
+    if (!check()) return;
+    try {
+      onSaved(await ask(call()));
+    } catch (wrong) {
+      const theirs =
+        wrong instanceof Problem && wrong.code === "version_mismatch"
+          ? await get(`${keyPath(id)}&meta`).catch(() => null)
+          : null;
+      if (theirs) onConflict({ theirs, mine: text() });
+      else setProblem(wrong instanceof Problem ? wrong : null);
+    }
+  };
+  const label = draft.hex ? "Value, hexadecimal" : "Value";
+  return html`
+    <form class="form" onSubmit=${save}>
+      <${Area} label=${label} start=${draft.text} content=${content} onInput=${input} />
+      ${!item.session && html`
+        <${Field}
+          label="Time to live"
+          hint="from now on; empty: until it is deleted"
+          value=${ttl}
+          onInput=${(/** @type {any} */ e) => setTtl(e.currentTarget.value)}
+        />
+      `}
+      ${!may("write", "keys", id) && html`<p class="caution">${UNWRITABLE}</p>`}
+      ${broken && html`
+        <p class="caution" role="status">
+          ${broken}
+        </p>
+      `}
+      <${Trouble} problem=${problem} />
+      <div class="row">
+        <button type="submit" class="primary" disabled=${!may("write", "keys", id)}>
+          Save
+        </button>
+        <button type="button" onClick=${onDiscard}>
+          Discard
+        </button>
+        <${Curl} call=${call} />
+        <span class="note">Only if nobody else has changed it.</span>
+      </div>
+    </form>
+  `;
+}
+
+/**
+ * Shows that somebody else changed the key first, and how their value differs from the draft.
+ * @param {any} props
+ */
+export function Conflict({ name, conflict: { theirs, mine }, draft, onClose, onTheirs, onMine }) {
+  const other = useMemo(() => {
+    const { bytes = new Uint8Array(), text } = decoded(theirs);
+    return draft.hex || typeof text !== "string" ? plain(bytes) : text;
+  }, [theirs]);
+  return html`
+    <${Dialog} title="Somebody else changed it meanwhile" onClose=${onClose} wide>
+      <div class="dialog-body">
+        <p>
+          <b class="name">${visible(name.text)}</b> is now at version ${number(theirs.version)};
+          yours began from ${number(draft.version)}. <span class="out">− theirs</span>${" "}
+          <span class="in">+ yours</span>
+        </p>
+        <${Diff} from=${other} to=${mine} />
+      </div>
+      <footer class="dialog-foot">
+        <button type="button" onClick=${onTheirs}>
+          Take theirs
+        </button>
+        <span class="spring"></span>
+        <button type="button" onClick=${onClose}>
+          Go on editing
+        </button>
+        <button type="button" class="primary" onClick=${onMine}>
+          Keep mine, against version ${number(theirs.version)}
+        </button>
+      </footer>
+    </${Dialog}>
+  `;
+}

@@ -1,0 +1,200 @@
+// A single key: its value as text, JSON or bytes. Changes are saved only if nobody else has changed
+// the key meanwhile.
+
+import { get, nameOf, unpercent } from "../../lib/api.js";
+import { author } from "../../lib/commands.js";
+import { Confirm } from "../../lib/dialog.js";
+import { apiDuration, number, bytes as size, visible } from "../../lib/format.js";
+import { plain } from "../../lib/hex.js";
+import { useAsked } from "../../lib/hooks.js";
+import { html, useState } from "../../lib/html.js";
+import { live } from "../../lib/live.js";
+import { Close, Curl, Facts, Panel, Trouble } from "../../lib/parts.js";
+import { isOpen, may, mayCluster } from "../../lib/rights.js";
+import { change } from "../../lib/route.js";
+import { fitsField } from "./area.js";
+import { Life } from "./cells.js";
+import { Conflict, Draft, New } from "./draft.js";
+import { EDITABLE, Value, keyPath, readKey, unchanged } from "./value.js";
+import { Versions } from "./versions.js";
+
+/**
+ * @param {{
+ *   id: string | null,
+ *   start: string,
+ *   say: (text: string) => void,
+ *   onChanged: () => void,
+ * }} props
+ */
+export function Editor({ id, start, say, onChanged }) {
+  return id ? html`<${Existing} id=${id} say=${say} onChanged=${onChanged} />` : html`
+    <${New} start=${start} say=${say} onChanged=${onChanged} />
+  `;
+}
+
+const close = () => change({ key: null, create: null });
+
+/**
+ * @param {{
+ *   id: string,
+ *   say: (text: string) => void,
+ *   onChanged: () => void,
+ * }} props
+ */
+function Existing({ id, say, onChanged }) {
+  const [view, setView] = useState("json");
+  const [draft, setDraft] = useState(/** @type {any} */ (null));
+  const [conflict, setConflict] = useState(/** @type {any} */ (null));
+  const [deleting, setDeleting] = useState(false);
+  const [anyway, setAnyway] = useState(false);
+  const name = nameOf(unpercent(id));
+  const stale = live.state.cluster.leader ? "" : "&consistency=sequential";
+  const asked = useAsked((_, before) => readKey(id, anyway, stale, before), [id, anyway, stale], {
+    every: 1000,
+    quiet: true,
+  });
+  const guarded = asked.data?.guarded || 0;
+  // While a user edits, the item that the draft is based on stays the same.
+  const {
+    item,
+    bytes = new Uint8Array(),
+    text = null,
+  } = draft ? draft.from : asked.problem ? {} : asked.data || {};
+  const edit = () => {
+    const hex = text === null || view === "hex" || !fitsField(text);
+    setDraft({
+      text: hex ? plain(bytes) : text,
+      hex,
+      ttl: item.ttl_ms ? apiDuration(item.ttl_ms) : "",
+      version: item.version,
+      from: asked.data,
+    });
+  };
+  const saved = (/** @type {any} */ answer) => {
+    setDraft(null);
+    setConflict(null);
+    say(`Key ${visible(name.text)} is at version ${answer.json.version ?? "–"}.`);
+    asked.refresh();
+    onChanged();
+  };
+  const gone = asked.problem?.code === "key_not_found";
+  const latest = gone ? undefined : asked.data?.item;
+  // An ephemeral key is saved through its session, which only its own token may use.
+  const actions = html`
+    <${Curl} call=${{ path: `${keyPath(id)}&meta` }} />
+    ${item && !draft && may("write", "keys", id) && html`
+      ${(isOpen() || !item.session) && html`
+        <button type="button" onClick=${edit} disabled=${bytes.length > EDITABLE}>
+          Edit
+        </button>
+      `}
+      <button type="button" class="danger-quiet" onClick=${() => setDeleting(true)}>
+        Delete
+      </button>
+    `}
+    <${Close} onClick=${close} />
+  `;
+  return html`
+    <${Panel}
+      title=${visible(name.text)}
+      hint=${name.isText ? "" : "bytes that are no text, as base64"}
+      class="grow detail"
+      actions=${actions}
+    >
+      ${gone && !draft ? html`<p class="empty">There is no such key any more.</p>` : html`
+        <${Trouble} problem=${draft ? null : asked.problem} />
+      `}
+      ${guarded > 0 && !gone && html`
+        <p class="caution">
+          Its value has ${size(guarded)}.${" "}
+          <button type="button" onClick=${() => setAnyway(true)}>
+            Show it anyway
+          </button>
+        </p>
+      `}
+      ${item && html`<${About} id=${id} item=${item} length=${bytes.length} />`}
+      ${item && !draft && html`
+        <${Value} bytes=${bytes} text=${text} view=${view} onView=${setView} />
+      `}
+      ${draft && gone && html`
+        <p class="caution" role="status">It was deleted while you edit. Saving makes it again.</p>
+      `}
+      ${draft && latest?.version > draft.version && html`<${Changed} item=${latest} />`}
+      ${!draft && (latest || gone) && mayCluster("admin") && html`
+        <${Versions} id=${id} item=${latest} onRestored=${saved} />
+      `}
+      ${draft && html`
+        <${Draft}
+          id=${id}
+          item=${item}
+          draft=${gone ? { ...draft, version: 0 } : draft}
+          onDiscard=${() => setDraft(null)}
+          onSaved=${saved}
+          onConflict=${setConflict}
+        />
+      `}
+      ${conflict && draft && html`
+        <${Conflict}
+          name=${name}
+          conflict=${conflict}
+          draft=${draft}
+          onClose=${() => setConflict(null)}
+          onTheirs=${() => {
+            setConflict(null);
+            setDraft(null);
+            asked.refresh();
+          }}
+          onMine=${() => {
+            setDraft({ ...draft, version: conflict.theirs.version });
+            setConflict(null);
+          }}
+        />
+      `}
+      ${deleting && item && html`
+        <${Confirm}
+          title="Delete this key"
+          verb="Delete"
+          danger
+          onClose=${() => setDeleting(false)}
+          onDone=${() => {
+            say(`Key ${visible(name.text)} is deleted.`);
+            close();
+            onChanged();
+          }}
+          call=${{ method: "DELETE", path: keyPath(id), headers: unchanged(item.version) }}
+        >
+          <p>
+            Key <b class="name">${visible(name.text)}</b>, if it still is at version${" "}
+            ${number(item.version)}.
+          </p>
+        </${Confirm}>
+      `}
+    </${Panel}>
+  `;
+}
+
+/** @param {{id: string, item: any, length: number}} props */
+function About({ id, item, length }) {
+  const facts = [
+    ["Version", number(item.version)],
+    ...(item.changed_by ? [["Changed by", item.changed_by]] : []),
+    ["Made at", number(item.created_index)],
+    ["Size", size(length)],
+    ["Type", item.content_type.replace("; charset=utf-8", "")],
+    ["Lives", html`<${Life} id=${id} item=${item} />`],
+  ];
+  return html`<${Facts} of=${facts} />`;
+}
+
+/** Says that somebody else has written the key during an edit. @param {{item: any}} props */
+function Changed({ item: { version, changed_by } }) {
+  const path = `/v1/log/entries?from=${version}&limit=1`;
+  const entry = useAsked(async () => mayCluster("admin") && (await get(path)).entries[0], [path]);
+  const logged = entry.data?.index === version && author(entry.data);
+  return html`
+    <p class="caution" role="status">
+      Changed by ${changed_by || logged || "another client"} while you edit: it is now at
+      version ${number(version)}. Saving shows both.
+    </p>
+  `;
+}

@@ -1,0 +1,135 @@
+// Reads a value, and shows it as text, JSON or bytes.
+
+import { Problem, ask, utf8, valueOf } from "../../lib/api.js";
+import { diff } from "../../lib/diff.js";
+import { bytes as size } from "../../lib/format.js";
+import { dump } from "../../lib/hex.js";
+import { html, useMemo } from "../../lib/html.js";
+import { Choice } from "../../lib/parts.js";
+import { forbidden, may } from "../../lib/rights.js";
+
+/** Size in bytes above which a value is only shown on request. */
+const GUARD = 64 * 1024;
+/** Maximum size in bytes of values that can be edited. */
+export const EDITABLE = 1024 * 1024;
+
+/** @param {string} id */
+export const keyPath = (id) => `/v1/kv?key=${id}`;
+
+/**
+ * A key that was read: its item, its bytes, and their text if they are text. For a value that is
+ * too large to fetch without asking, only its size.
+ * @typedef {{item?: any, bytes?: Uint8Array, text?: string | null, guarded?: number}} Read
+ */
+
+/** @param {any} item @returns {Read} */
+export function decoded(item) {
+  const bytes = valueOf(item);
+  return { item, bytes, text: utf8(bytes) };
+}
+
+/**
+ * Reads the key. What is already known is not sent again.
+ * @param {string} id @param {boolean} anyway @param {string} stale @param {Read | undefined} before
+ * @returns {Promise<Read>}
+ */
+export async function readKey(id, anyway, stale, before) {
+  if (!may("read", "keys", id)) throw forbidden("read this key");
+  /** @type {Record<string, string>} */
+  const headers = before?.item ? { "If-None-Match": `"${before.item.version}"` } : {};
+  if (!anyway) {
+    const head = await ask({ method: "HEAD", path: keyPath(id) + stale, headers }).catch((e) => e);
+    if (before && head.status === 304) return before;
+    // A HEAD response has no body to describe an error: the GET below reports it.
+    const length = head instanceof Problem ? 0 : Number(head.headers.get("content-length"));
+    if (length > GUARD) return { guarded: length };
+  }
+  const answer = await ask({ path: `${keyPath(id)}&meta${stale}`, headers });
+  return before && answer.status === 304 ? before : decoded(answer.json);
+}
+
+/** @param {string} text */
+export function isParsed(text) {
+  try {
+    JSON.parse(text);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+/**
+ * Indents a JSON object or array. It keeps each token, because parsing would round large numbers.
+ * @param {string | null} text
+ */
+export function pretty(text) {
+  if (!text || text.length > GUARD || !/^\s*[[{]/.test(text) || !isParsed(text)) return null;
+  let depth = 0;
+  const line = (/** @type {number} */ by) => `\n${"  ".repeat(Math.min(32, (depth += by)))}`;
+  return text.replace(/"(?:\\.|[^"\\])*"|\[\]|\{\}|[[\]{},:\s]/g, (part) => {
+    if ("[{,".includes(part)) return part + line(part === "," ? 0 : 1);
+    if ("]}".includes(part)) return line(-1) + part;
+    return part === ":" ? ": " : part.trim();
+  });
+}
+
+/**
+ * @param {{
+ *   bytes: Uint8Array,
+ *   text: string | null,
+ *   view: string,
+ *   onView: (view: string) => void,
+ * }} props
+ */
+export function Value({ bytes, text, view, onView }) {
+  const json = useMemo(() => pretty(text), [bytes]);
+  /** @type {[string, string][]} */
+  const options = [
+    ["json", "JSON"],
+    ["text", "Text"],
+    ["hex", "Hex"],
+  ];
+  const able = options.filter(
+    ([v]) => v === "hex" || (v === "text" ? text !== null : json !== null),
+  );
+  const now = able.some(([v]) => v === view) ? view : able[0][0];
+  const shown = useMemo(
+    () =>
+      now === "hex" ? dump(bytes, GUARD) : now === "json" ? json : text?.slice(0, GUARD),
+    [bytes, now],
+  );
+  return html`
+    <div class="value">
+      <${Choice} label="Shown as" value=${now} options=${able} onChange=${onView} />
+      <pre tabindex="0" role="region" aria-label="Value">
+        ${shown || html`<span class="muted">(the empty value)</span>`}
+      </pre>
+      ${bytes.length > GUARD && html`
+        <p class="note">
+          The beginning of ${size(bytes.length)}. The editor and curl have all of it.
+        </p>
+      `}
+    </div>
+  `;
+}
+
+/** The lines in which two texts differ. @param {{from: string, to: string}} props */
+export function Diff({ from, to }) {
+  const lines = useMemo(() => diff(from, to), [from, to]);
+  const signs = { same: " ", out: "−", in: "+" };
+  return html`
+    <pre class="diff" tabindex="0" role="region" aria-label="Differences">
+      ${lines.map(({ kind, text }) => html`
+        <span class=${kind}>${signs[kind]} ${text.slice(0, GUARD)}${text[GUARD] && "…"}</span>
+      `)}
+    </pre>
+  `;
+}
+
+/**
+ * Returns the header for a write on the condition that a key has this version, or is absent.
+ * @param {number} [version] @returns {Record<string, string>}
+ */
+export function unchanged(version) {
+  return version ? { "If-Match": `"${version}"` } : { "If-None-Match": "*" };
+}

@@ -1,0 +1,98 @@
+// One lock with its holders and its queue, and the dialog that takes a place from a session.
+
+import { typedOf } from "../../lib/api.js";
+import { Confirm } from "../../lib/dialog.js";
+import { duration, number, time, visible, who } from "../../lib/format.js";
+import { html } from "../../lib/html.js";
+import { isFresh, serverNow } from "../../lib/live.js";
+import { Close, Curl, Empty, Panel, SessionLink } from "../../lib/parts.js";
+import { may, mayCluster } from "../../lib/rights.js";
+import { change } from "../../lib/route.js";
+
+/** Maximum number of holders and of waiters that are listed. */
+const LISTED = 100;
+
+/** Returns the time since a lock was taken or asked for. @param {number} ms */
+export function elapsed(ms) {
+  return isFresh() ? duration(serverNow() - ms) : "–";
+}
+
+/** @param {{lock: any, place: any, onTake: (plan: any) => void}} props */
+export function Take({ lock, place, onTake }) {
+  return mayCluster("admin") && may("write", "locks", lock.name.id) && html`
+    <button type="button" class="danger-quiet small" onClick=${() => onTake({ lock, place })}>
+      ${place.token ? "Revoke" : "Send away"}
+    </button>
+  `;
+}
+
+/** @param {{id: string, lock: any, known: boolean, onTake: (plan: any) => void}} props */
+export function OneLock({ id, lock, known, onTake }) {
+  const missing = may("read", "locks", id)
+    ? "Nobody has it or waits for it any more."
+    : "Your token may not read this lock.";
+  const actions = html`
+    <${Curl} call=${{ path: `/v1/locks/${id}` }} />
+    <${Close} onClick=${() => change({ lock: null })} />
+  `;
+  const items = (/** @type {any[]} */ places) => html`
+    ${places.slice(0, LISTED).map((p) => html`
+      <li key=${p.session}>
+        <div>
+          <${SessionLink} of=${p} />
+          <div class="note">
+            ${p.permits ? `${p.permits} of ${lock.limit} permits` : p.mode}
+            ${p.token && ` · token ${number(p.token)}`} · for ${elapsed(p.since_ms)}
+          </div>
+        </div>
+        <${Take} lock=${lock} place=${p} onTake=${onTake} />
+      </li>
+    `)}
+    ${places.length > LISTED && html`<li>and ${number(places.length - LISTED)} more</li>`}
+    ${places.length === 0 && html`<li class="muted">nobody</li>`}
+  `;
+  return html`
+    <${Panel} title=${visible(typedOf(id))} class="grow detail" actions=${actions}>
+      ${!lock && known && html`<${Empty}>${missing}<//>`}
+      ${lock && html`
+        <h3>Held by</h3>
+        <ul class="holders">${items(lock.holders)}</ul>
+        ${(lock.delays || []).map((/** @type {any} */ d) => html`
+          <p class="note" key=${d.session}>
+            Session ${d.session} has expired. Nobody gets what it had before ${time(d.until_ms)}.
+          </p>
+        `)}
+        <h3>Waiting, first come first</h3>
+        <ol class="holders">${items(lock.queue)}</ol>
+      `}
+    <//>
+  `;
+}
+
+/** @param {{lock: any, place: any, onClose: () => void, onDone: (text: string) => void}} props */
+export function Taking({ lock, place, onClose, onDone }) {
+  const name = visible(lock.name.text);
+  const [title, verb, list, done] = place.token
+    ? ["Revoke this lock", "Revoke", "holders", `Lock ${name} was taken from ${who(place)}.`]
+    : ["Take this place away", "Send away", "waiters", `${who(place)} no longer waits.`];
+  const call = { method: "DELETE", path: `/v1/locks/${lock.name.id}/${list}/${place.session}` };
+  return html`
+    <${Confirm} ...${{ title, verb, call, onClose }} danger onDone=${() => onDone(done)}>
+      ${place.token ? html`
+        <p>
+          ${who(place)} loses <b class="name">${name}</b> and is told so; its
+          token ${number(place.token)} is void at once.${" "}
+          ${lock.queue[0] ? `${who(lock.queue[0])} comes next.` : "Nobody waits for it."}
+        </p>
+        <p class="caution">
+          Its work goes on until it reads the event: only writes that name the token are fenced.
+        </p>
+      ` : html`
+        <p>
+          ${who(place)} leaves the queue of <b class="name">${name}</b> and is told so. It may ask
+          again, and comes last then.
+        </p>
+      `}
+    <//>
+  `;
+}

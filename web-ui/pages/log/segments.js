@@ -1,0 +1,128 @@
+// Pictures and words for the segments of a log.
+
+import { number } from "../../lib/format.js";
+import { html } from "../../lib/html.js";
+
+export const STATES = /** @type {const} */ (["live", "released", "tombstones", "holes"]);
+
+/**
+ * Counts the indexes of a segment by state. Each index has one of the four states.
+ * @param {any} s
+ */
+function parts(s) {
+  const span = Math.max(0, s.last_index - s.first_index + 1);
+  // The released entries include the tombstones.
+  return {
+    span,
+    live: s.live,
+    released: s.released - s.tombstones,
+    tombstones: s.tombstones,
+    holes: s.holes,
+  };
+}
+
+/** Returns the named positions in the log. @param {any} server @param {any} log */
+export function cursors(server, log) {
+  const all = [
+    ["snapshot", server.snapshot?.index, "through here the state is in a durable snapshot"],
+    ["global", server.global_index, "durable on every available member"],
+    ["applied", server.applied_index, "what queries here see"],
+    ["commit", server.commit_index, "durable on a majority"],
+    ["durable", Math.max(log.durable_index, server.log.durable_index), "on this server's disk"],
+    ["last", Math.max(log.last_index, server.log.last_index), "the end of the log"],
+  ];
+  return all
+    .filter(([, index]) => index !== undefined && index !== null)
+    .map(([name, index, about]) => ({
+      name: String(name),
+      index: Number(index),
+      about: String(about),
+    }));
+}
+
+/** @param {any} s */
+export function inNumbers(s) {
+  const p = parts(s);
+  return (
+    STATES.filter((k) => p[k] > 0)
+      .map((k) => `${number(p[k])} ${k}`)
+      .join(", ") || "no entry yet"
+  );
+}
+
+/** @param {{segment: any, marks: {name: string, index: number}[]}} props */
+export function Contents({ segment: s, marks }) {
+  const p = parts(s);
+  const width = (/** @type {number} */ n) => `${(n / Math.max(1, p.span)) * 100}%`;
+  const here = marks.filter((m) => m.index >= s.first_index && m.index <= s.last_index);
+  const place = (/** @type {number} */ index) =>
+    `${((index - s.first_index + 1) / Math.max(1, p.span)) * 100}%`;
+  const named = here.map((m) => `${m.name} ${m.index}`).join(", ");
+  return html`
+    <div class="strip" role="img" aria-label=${inNumbers(s) + (named ? `; here: ${named}` : "")}>
+      <div class="strip-parts">
+        ${STATES.map(
+          (k) =>
+            p[k] > 0 && html`<span key=${k} class=${k} style=${{ width: width(p[k]) }}></span>`,
+        )}
+      </div>
+      ${here.map((m) => html`
+        <i
+          key=${m.name}
+          class=${`cursor ${m.name}`}
+          style=${{ left: place(m.index) }}
+        ></i>
+      `)}
+    </div>
+  `;
+}
+
+/**
+ * The whole log with its named positions.
+ * @param {{log: any, marks: ReturnType<typeof cursors>, fresh: boolean}} props
+ */
+export function Ruler({ log, marks, fresh }) {
+  const end = Math.max(log.last_index, ...marks.map((m) => m.index));
+  const span = Math.max(1, end - log.first_index + 1);
+  const left = (/** @type {number} */ index) =>
+    `${Math.max(0, Math.min(1, (index - log.first_index + 1) / span)) * 100}%`;
+  return html`
+    <div class=${`ruler ${fresh ? "" : "stale"}`}>
+      <div class="ruler-line" aria-hidden="true">
+        ${log.segments.map((/** @type {any} */ s) => html`
+          <span key=${s.first_index} style=${{ left: left(s.first_index - 1) }}></span>
+        `)}
+        ${marks.map((m) => html`
+          <i
+            key=${m.name}
+            class=${`cursor ${m.name}`}
+            style=${{ left: left(m.index) }}
+          ></i>
+        `)}
+      </div>
+      <dl class="cursors">
+        ${marks.map((m) => html`
+          <div key=${m.name} title=${m.about}>
+            <dt>
+              <i class=${`cursor-key ${m.name}`} aria-hidden="true"></i>
+              ${m.name}
+            </dt>
+            <dd>${number(m.index)}</dd>
+          </div>
+        `)}
+      </dl>
+    </div>
+  `;
+}
+
+/** Says why compaction has not dropped a segment. @param {any} s @param {any} server */
+export function whyKept(s, { snapshot, global_index }) {
+  if (!s.sealed || s.pinned_by === "active") return "New entries are written to it.";
+  if (s.pinned_by === "above the snapshot")
+    return snapshot
+      ? `A restart needs it: the snapshot ends at ${number(snapshot.index)}.`
+      : "A restart needs it: there is no snapshot yet.";
+  if (s.pinned_by === "above the global index")
+    return `A member still needs its deletions: all have only ${number(global_index)}.`;
+  return s.pinned_by ? "The snapshot refers to values in it." : "Nothing: compaction may drop it.";
+}
