@@ -19,7 +19,7 @@ STEPS ?= 4200
 TEST = $(CARGO) test --profile quick --workspace --features planted-bugs
 PROGRAM = "$${CARGO_TARGET_DIR:-target}/quick/copycat"
 
-.PHONY: help run test verify build unit simulate seeds cluster browser screenshots cost fuzz clients upgrade campaign long-seeds long-explorer long-cluster long-fuzz stranger proxies idle site compare curve restart coordinate bench dist fix tools
+.PHONY: help run test verify build unit simulate seeds cluster browser screenshots cost fuzz clients upgrade campaign long-seeds long-explorer long-cluster long-fuzz long-browser stranger proxies idle site compare curve restart coordinate bench dist fix tools
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 15
@@ -83,10 +83,10 @@ cluster: build ## real processes: kills, pauses, cut connections, members that c
 	@.ci/hosts
 	$(TEST) --test cluster -- --nocapture --test-threads 16
 
-browser: build ## the dashboard in Chromium, against three real processes; needs Node, installs Chromium where it may
+browser: build ## the dashboard in Chromium, against real processes; needs Node, installs Chromium where it may
 	@.ci/browser $(PROGRAM) test
 
-screenshots: ## every page of the dashboard, light and dark, wide and narrow, into target/screenshots
+screenshots: ## every page of the dashboard, light and dark, in three sizes, into target/screenshots
 	@$(CARGO) build --profile quick
 	.ci/browser $(PROGRAM) screenshots
 
@@ -105,7 +105,7 @@ upgrade: build ## a rolling upgrade from the commit in tests/upgrade/previous, a
 	export COPYCAT_PREVIOUS
 	$(TEST) --test cluster -- --nocapture --ignored upgrade::
 
-campaign: long-seeds long-explorer long-cluster upgrade long-fuzz stranger proxies idle ## the long versions, some four hours: upgrade and the seven below
+campaign: long-seeds long-explorer long-cluster upgrade long-fuzz long-browser stranger proxies idle ## the long versions, some five hours: upgrade and the eight below
 
 SIMULATE = $(CARGO) test --release -p copycat-sim --features planted-bugs -- --nocapture
 
@@ -127,6 +127,9 @@ long-cluster: build ## real processes: more rounds, every damaged directory, and
 long-fuzz: build ## an hour of changed frames for each protocol, the codec, and more calls over HTTP
 	@COPYCAT_TEST_LONG=1 $(TEST) --lib --test cluster -- --nocapture --test-threads 2 fuzz
 	.ci/fuzz $(PROGRAM) 500
+
+long-browser: cost ## the dashboard with limits of time, axe at all sizes, 200,000 keys, and its memory over 30 minutes; needs a quiet machine
+	@COPYCAT_TEST_LONG=1 .ci/browser "$${CARGO_TARGET_DIR:-target}/release/copycat" test
 
 stranger: ## the .deb in a fresh Debian: the tour, systemd, Prometheus, an alert; needs root
 proxies: ## the snippets of docs/proxies.md, with servers that are killed behind them; needs root
