@@ -121,9 +121,10 @@ describe("the pages", { timeout: 600_000 }, () => {
     await says(".health", "3 of 3 voters");
   });
 
-  test("the palette takes spaces", async () => {
+  test("the palette keeps a space through a redraw", async () => {
     await page.keyboard.press("Control+k");
     await page.getByRole("combobox").pressSequentially("server 1 ");
+    await page.evaluate(() => dispatchEvent(new HashChangeEvent("hashchange")));
     assert.equal(await page.getByRole("combobox").inputValue(), "server 1 ");
     await page.keyboard.press("Escape");
   });

@@ -34,6 +34,10 @@ export function allAlarms(moment) {
     const next = "The page polls. Turn off buffering in the proxy, or close other tabs.";
     found.push({ id: "starved", kind: "info", title: "No stream gets through.", next, since: -1 });
   }
+  if (moment.server.type === "reserve") {
+    const next = "Look through another member to see deadlocks and lost sessions.";
+    found.push({ id: "reserve", kind: "info", title: `${name} keeps no state.`, next, since: -1 });
+  }
   return found;
 }
 

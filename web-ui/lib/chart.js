@@ -44,9 +44,14 @@ function draw(all, axis, log) {
       const x = (((frames[i].time - axis.from) / (axis.to - axis.from)) * 1000).toFixed(1);
       const y = (99 - ((bend(v) - low) / (high - low)) * 98).toFixed(1);
       const joins = Number.isFinite(values[i - 1]) && !isGap(frames[i - 1], frames[i]);
-      return joins ? `L${x} ${y}` : `M${x} ${y}h1`;
+      return joins ? `L${x} ${y}` : `M${x} ${y}`;
     });
   return { marks, lines: lines.map((line) => ({ ...line, path: path(line.values).join("") })) };
+}
+
+/** Returns the points of a path that no line leads to or from. @param {string} path */
+function dots(path) {
+  return (path.match(/M[^ML]+(?=M|$)/g) ?? []).map((point) => `${point}h0.1`).join("");
 }
 
 /**
@@ -80,7 +85,10 @@ export function Chart({ moment, title, lines: all, show, log = false }) {
           </i>
         `)}
         <svg viewBox="0 0 1000 100" preserveAspectRatio="none">
-          ${lines.map((line) => html`<path class=${`line line-${line.color}`} d=${line.path} />`)}
+          ${lines.map((line) => html`
+            <path class=${`line line-${line.color}`} d=${line.path} />
+            <path class=${`line line-${line.color} dots`} d=${dots(line.path)} />
+          `)}
         </svg>
       </${Plot}>
       <figcaption>

@@ -8,7 +8,7 @@ import { bytes, count, number, time } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { live } from "../lib/live.js";
 import { eventsOf } from "../lib/moment.js";
-import { Curl, Panel } from "../lib/parts.js";
+import { Badge, Curl, Panel } from "../lib/parts.js";
 import { change, here, route } from "../lib/route.js";
 import { Table } from "../lib/table.js";
 import { Entries } from "./log/entries.js";
@@ -81,6 +81,7 @@ export default function Log({ moment, say }) {
     { title: "Bytes", width: "4.5rem", align: "end", cell: (s) => bytes(s.bytes) },
     { title: "Why it is kept", width: "23rem", from: 700, cell: (s) => whyKept(s, server) },
   ];
+  const running = server.compacting && html`<${Badge} kind="info">A compaction is running<//>`;
   const until = past ? log.last_index : Infinity;
   const part = segments.length && segments.length < server.log.segments - 1;
   return html`
@@ -89,9 +90,8 @@ export default function Log({ moment, say }) {
       title=${`${count(server.log.segments, "segment")}, ${bytes(log.bytes)}`}
       hint=${`on server ${server.id}${part ? `; the last ${segments.length} are listed` : ""}`}
       class="segments"
-      actions=${actions}
+      actions=${[running, actions]}
     >
-      ${server.compacting && html`<p class="caution" role="status">▼ A compaction is running.</p>`}
       <${Ruler} log=${log} marks=${marks} fresh=${moment.fresh} />
       <${Table}
         label="Segments"
@@ -111,7 +111,7 @@ export default function Log({ moment, say }) {
     ${!live.state ? html`<p class="note">An incident contains no entries.</p>` : from ? html`
       <${Entries} key=${from} from=${from} segment=${at} until=${until} />
     ` : html`<p class="note">Choose a segment to see its entries.</p>`}
-    ${plan?.call && html`
+    ${plan?.verb && html`
       <${Confirm}
         ...${plan}
         onClose=${() => change({ do: null })}

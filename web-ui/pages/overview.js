@@ -59,7 +59,9 @@ export default function Overview({ moment }) {
 }
 
 /** @param {{moment: Moment}} props */
-function Numbers({ moment: { index, time: now, server } }) {
+function Numbers({ moment: { index, time: now, server: own, members } }) {
+  // This server may be behind, or keep no state.
+  const server = members.find((m) => m.leads && m.report.machine)?.report ?? own;
   const last = tape.frames.slice(Math.max(0, index - 9), index + 1);
   const frames = last.filter((f) => now - f.time < 11000);
   const seconds = frames.reduce((sum, f) => sum + f.span, 0) / 1000;

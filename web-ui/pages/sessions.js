@@ -41,7 +41,8 @@ const left = (/** @type {any} */ s) => s.timeout_ms - s.keep_alive_age_ms;
 /** @param {import("../lib/moment.js").PageProps} props */
 export default function Sessions({ moment, say }) {
   const { params } = route();
-  const [wanted, filter] = [params.get("session"), params.get("filter") || ""];
+  const wanted = params.get("session")?.match(/^\d+$/)?.[0];
+  const filter = params.get("filter") || "";
   const many = live.state.server.sessions > MANY;
   const asked = useAsked(load, [], { every: many ? 15000 : 2000 });
   const troubles = tape.frames.at(-1)?.state.troubles;
