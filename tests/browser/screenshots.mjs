@@ -70,7 +70,7 @@ try {
   }
   await shoot("members", `members?if=${dead}-active-dead`);
   await shoot("log", "log?from=500");
-  for (const [pool, host] of [[48, "db-1"], [64, "db-2"]]) {
+  for (const [pool, host] of [[16, "db-1"], [48, "db-1"], [64, "db-2"]]) {
     const value = { host: `${host}.internal`, pool, tls: true };
     const type = { "Content-Type": "application/json" };
     await post(`/v1/kv/app/database?session=${scheduler}`, value, type, "PUT");

@@ -196,7 +196,9 @@ export function unpercent(text) {
       bytes.push(parseInt(hex, 16));
       i += 2;
     } else {
-      bytes.push(...toBytes(text[i] || ""));
+      const character = String.fromCodePoint(text.codePointAt(i) ?? 0);
+      bytes.push(...toBytes(character));
+      i += character.length - 1;
     }
   }
   return Uint8Array.from(bytes);

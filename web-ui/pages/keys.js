@@ -21,7 +21,7 @@ export default function Keys({ say }) {
   const { params } = route();
   const prefix = percent(unpercent(params.get("prefix") || ""));
   const tree = params.get("view") !== "list";
-  const key = params.get("key");
+  const key = percent(unpercent(params.get("key") || ""));
   const [typed, type] = useState("");
   const [round, again] = useState(0);
   useEffect(() => type(typedOf(prefix)), [prefix]);

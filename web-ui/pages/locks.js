@@ -1,5 +1,6 @@
 // Locks: deadlocks, the sessions that block others, and all holders and queues.
 
+import { percent, unpercent } from "../lib/api.js";
 import { count, number, time, visible, who } from "../lib/format.js";
 import { blockers, deadlocks, waitsOf } from "../lib/graph.js";
 import { useAsked } from "../lib/hooks.js";
@@ -17,7 +18,8 @@ const CARDS = 8;
 /** @param {import("../lib/moment.js").PageProps} props */
 export default function Locks({ say }) {
   const { params } = route();
-  const [chosen, filter] = [params.get("lock"), params.get("filter") || ""];
+  const chosen = percent(unpercent(params.get("lock") || ""));
+  const filter = params.get("filter") || "";
   const asked = useAsked(allLocks, [], { every: 2000, quiet: true });
   const [plan, setPlan] = useState(/** @type {any} */ (null));
   const locks = asked.data?.locks ?? [];
