@@ -12,7 +12,7 @@ const TIMED = ["overview", "members", "elections", "log", "tail"];
 const PARTS = ".health, .alarms, h2, .facts, .cursors, .chart .hint, [aria-rowindex='2'] a";
 
 describe("the last hour", { timeout: 600_000 }, () => {
-  let cluster, chrome, ui, page, faults, id, old, next, then, file, seen;
+  let cluster, chrome, ui, page, faults, id, old, next, then, killed, file, seen;
 
   const open = async (tab, name) => {
     await tab.locator(".side").getByRole("link", { name }).click();
@@ -76,6 +76,7 @@ describe("the last hour", { timeout: 600_000 }, () => {
     const { points } = await cluster.get(id, "/v1/server/history");
     then = points.at(-1);
     await cluster.kill(old);
+    killed = Date.now();
     next = await cluster.leader();
     await says(".health", `4 of 5 voters, can lose 1, leader ${next}`);
     await page.locator(".reign:is(.term-0, .term-1)").nth(1).waitFor();
@@ -125,6 +126,7 @@ describe("the last hour", { timeout: 600_000 }, () => {
 
   test("the killed server still has its past, and shows the gap", async () => {
     appendFileSync(join(cluster.directory, `server-${old}`, "0000000001-0000.tmp"), '{"torn');
+    await until("an absence that counts as a gap", () => Date.now() - killed > 4000);
     const started = Date.now();
     cluster.run(old);
     const points = await until("a new point", async () => {
