@@ -29,8 +29,8 @@ impl Mapping {
             // our back. This crate never changes a file's length after creating it, its blocks are
             // allocated before it is mapped (so no access can fail for lack of space), and the
             // directory's lock keeps other servers out (a file in memory has no name by which
-            // anybody could open it). Inside this process a file is written only by the owner of its
-            // one writable mapping, while no reference into that exists.
+            // anybody could open it). Inside this process a file is written only by the owner of
+            // its one writable mapping, while no reference into that exists.
             let map = unsafe { MmapMut::map_mut(file)? };
             Ok(Mapping::Write(map))
         } else {
