@@ -198,8 +198,10 @@ fn every_response_names_its_stages() {
     }
     // The body of this one takes its time.
     let mut client = Client::connect(&server);
-    let bytes = request("PUT", "/v1/kv/a", &[], b"x");
+    let bytes = request("PUT", "/v1/kv/a", &[("Expect", "100-continue")], b"x");
     client.send(&bytes[..bytes.len() - 1]);
+    // This shows that the server has read the head.
+    assert_eq!(client.answer("PUT").status, 100);
     std::thread::sleep(Duration::from_millis(30));
     client.send(b"x");
     let answer = client.answer("PUT");
