@@ -169,6 +169,9 @@ pub(crate) fn bad_duration(field: &str, detail: &str) -> Problem {
 
 /// Percent-decodes text. A plus sign is a space, as in forms.
 fn decode(field: &str, text: &str) -> Result<Vec<u8>, Problem> {
+    if !text.bytes().any(|b| matches!(b, b'%' | b'+')) {
+        return Ok(text.into());
+    }
     let spaced: Vec<u8> = text.bytes().map(|b| if b == b'+' { b' ' } else { b }).collect();
     key::decoded(field, &spaced)
 }
