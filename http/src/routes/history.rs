@@ -33,7 +33,11 @@ async fn answer(
 ) -> Response {
     // The history is a large part of the dashboard's first load.
     let level = flate2::Compression::default();
+    // One at a time, even if its client leaves: each takes a thread, and memory outside the budget.
+    static TURN: async_std::sync::Mutex<()> = async_std::sync::Mutex::new(());
+    let turn = TURN.lock().await;
     let build = move || {
+        let _turn = turn;
         let response = compress::at_level(
             level,
             StatusCode::OK,
