@@ -109,7 +109,7 @@ pub(super) struct Tuning {
     #[command(flatten)]
     requests: limits::Requests,
     /// Bytes of log entries after which a snapshot is taken and the log that it covers is compacted
-    /// [default: half a segment]
+    /// [default: half a segment]; after a snapshot of 16 MiB or more, at least its size
     #[arg(long, env = "COPYCAT_SNAPSHOT_BYTES",
         value_parser = clap::value_parser!(u64).range(64 * 1024..))]
     snapshot_bytes: Option<u64>,
