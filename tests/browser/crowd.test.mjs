@@ -72,6 +72,7 @@ describe("a crowded cluster", { timeout: 3_600_000 }, () => {
       }, [entry, LONG ? 3000 : 0]);
       assert.ok(found.rows < 120, JSON.stringify(found));
       all.push(found);
+      if (found.to === "sessions") await page.waitForURL(/filter=o\+12/);
     }
     const rate = ((writes.done - before_) * 1000) / (Date.now() - start);
     if (LONG) console.table(all);

@@ -4,9 +4,15 @@ import { getAll, named } from "./api.js";
 import { hasKeys } from "./live.js";
 import { maySome } from "./rights.js";
 
+/** Lets the browser handle input between two steps over thousands of locks. */
+export const nextTask = () => new Promise((done) => setTimeout(done));
+
 /** Returns the locks in this server's own state. */
 export async function allLocks() {
   if (!hasKeys() || !maySome("read", "locks")) return { locks: [], more: false };
   const { items, more } = await getAll("locks");
-  return { locks: items.map((lock) => ({ ...lock, name: named(lock, "lock") })), more };
+  await nextTask();
+  for (const lock of items) lock.name = named(lock, "lock");
+  await nextTask();
+  return { locks: items, more };
 }

@@ -2,7 +2,7 @@
 
 import { Problem, curl } from "./api.js";
 import { who } from "./format.js";
-import { html, useState } from "./html.js";
+import { html, useEffect, useState } from "./html.js";
 import { mayCluster } from "./rights.js";
 import { change, href, route } from "./route.js";
 
@@ -153,13 +153,23 @@ export function Facts({ of }) {
 
 /** A field whose text is the parameter `filter` of the address. @param {{label: string}} props */
 export function Filter({ label }) {
+  // The letter is painted before thousands of rows are filtered.
+  const [typed, type] = useState(/** @type {string | null} */ (null));
+  useEffect(() => {
+    if (typed === null) return;
+    const timer = setTimeout(() => {
+      change({ filter: typed });
+      type((now) => (now === typed ? null : now));
+    });
+    return () => clearTimeout(timer);
+  }, [typed]);
   return html`
     <input
       class="filter"
       aria-label=${label}
       placeholder=${label}
-      value=${route().params.get("filter") || ""}
-      onInput=${(/** @type {any} */ e) => change({ filter: e.currentTarget.value })}
+      value=${typed ?? route().params.get("filter") ?? ""}
+      onInput=${(/** @type {any} */ e) => type(e.currentTarget.value)}
       spellcheck=${false}
     />
   `;

@@ -89,7 +89,7 @@ export function Table({
     );
   };
   useLayoutEffect(() => {
-    measure();
+    // Its first call comes before the next paint. To measure here would force one more layout.
     const observer = new ResizeObserver(measure);
     if (scroller.current) observer.observe(scroller.current);
     return () => observer.disconnect();

@@ -5,7 +5,7 @@ import { count, number, time, visible, who } from "../lib/format.js";
 import { blockers, deadlocks, waitsOf } from "../lib/graph.js";
 import { useAsked } from "../lib/hooks.js";
 import { html, useMemo, useState } from "../lib/html.js";
-import { allLocks } from "../lib/locks.js";
+import { allLocks, nextTask } from "../lib/locks.js";
 import { Curl, Empty, Filter, NameText, Panel, SessionLink, Trouble } from "../lib/parts.js";
 import { mayAll, mayCluster } from "../lib/rights.js";
 import { here, href, route } from "../lib/route.js";
@@ -15,19 +15,23 @@ import { OneLock, Take, Taking, elapsed } from "./locks/lock.js";
 /** Maximum number of deadlocks that get a card, and of sessions on one. */
 const CARDS = 8;
 
+async function load() {
+  const { locks, more } = await allLocks();
+  const waits = waitsOf(locks);
+  const circles = deadlocks(locks, waits);
+  const trees = blockers(waits, circles);
+  await nextTask();
+  return { locks, more, circles, trees };
+}
+
 /** @param {import("../lib/moment.js").PageProps} props */
 export default function Locks({ say }) {
   const { params } = route();
   const chosen = percent(unpercent(params.get("lock") || ""));
   const filter = params.get("filter") || "";
-  const asked = useAsked(allLocks, [], { every: 2000, quiet: true });
+  const asked = useAsked(load, [], { every: 2000, quiet: true });
   const [plan, setPlan] = useState(/** @type {any} */ (null));
-  const locks = asked.data?.locks ?? [];
-  const { circles, trees } = useMemo(() => {
-    const waits = waitsOf(locks);
-    const found = deadlocks(locks, waits);
-    return { circles: found, trees: blockers(waits, found) };
-  }, [asked.data]);
+  const { locks = [], circles = [], trees = [] } = asked.data ?? {};
   const rows = useMemo(() => locks.filter((l) => l.name.text.includes(filter)), [locks, filter]);
   /** @type {import("../lib/table.js").Column[]} */
   const columns = [
