@@ -1,7 +1,7 @@
 //! A memory budget for long frames, shared by all connections of a port. Memory is taken as bytes
 //! arrive, not by the announced length.
 
-use async_std::task;
+use copycat_runtime as runtime;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -143,7 +143,7 @@ impl Share {
                     "too many long frames are under way",
                 ));
             }
-            task::sleep(LOOK).await;
+            runtime::sleep(LOOK).await;
         }
         Ok(())
     }
@@ -183,7 +183,7 @@ mod tests {
 
     #[test]
     fn budget_is_limited_until_shares_are_dropped() {
-        task::block_on(async {
+        runtime::block_on(async {
             let budget = Budget::new(100);
             let (mut first, mut second) = (budget.share(), budget.share());
             first.grow(60).await.expect("room");
@@ -199,11 +199,11 @@ mod tests {
 
     #[test]
     fn starved_share_is_refused_so_that_others_can_grow() {
-        task::block_on(async {
+        runtime::block_on(async {
             let budget = Budget::new(100);
             let shares: Vec<Share> = (0..3).map(|_| budget.share()).collect();
             let waiting = shares.into_iter().map(|mut share| {
-                task::spawn(async move {
+                runtime::spawn(async move {
                     share.grow(30).await.expect("room");
                     share.grow(60).await
                 })

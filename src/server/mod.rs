@@ -6,7 +6,6 @@
 //!                    └──── Persisted ◄── flusher ◄─┘ flush job
 //! ```
 
-mod alarm;
 mod audit;
 #[cfg(feature = "http")]
 mod backend;

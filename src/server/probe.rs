@@ -3,7 +3,7 @@
 use super::inbox::{Event, Inbox};
 use super::view::Views;
 use crate::engine::Status;
-use async_std::{future, task};
+use copycat_runtime as runtime;
 use std::time::Duration;
 
 /// A handle that tells how a running server is.
@@ -49,7 +49,7 @@ impl Probe {
         let (reply, answer) = async_channel::bounded(1);
         // Reading no entries has no effect but the answer.
         let question = Event::Pick { indexes: Vec::new(), bytes: 0, reply };
-        task::block_on(future::timeout(time, async {
+        runtime::block_on(runtime::timeout(time, async {
             self.inbox.bring(question).await;
             answer.recv().await.is_ok()
         }))

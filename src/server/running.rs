@@ -16,8 +16,7 @@ use crate::engine::{
     ServerId, Status, Term,
 };
 use async_channel::Receiver;
-use async_std::future;
-use async_std::task::{self, JoinHandle};
+use copycat_runtime::{self as runtime, JoinHandle};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -68,7 +67,7 @@ impl Stopper {
     pub fn stop(&self) {
         // The queue of a busy server may be full.
         let inbox = self.0.clone();
-        task::spawn(async move { inbox.bring(Event::Shutdown).await });
+        runtime::spawn(async move { inbox.bring(Event::Shutdown).await });
     }
 }
 
@@ -291,7 +290,7 @@ impl<M: StateMachine> Server<M> {
             if begun.elapsed() >= LEAVING {
                 return Err(again);
             }
-            task::sleep(PAUSE).await;
+            runtime::sleep(PAUSE).await;
         }
     }
 
@@ -318,8 +317,8 @@ impl<M: StateMachine> Server<M> {
     /// Returns an error if the server had to stop by itself.
     pub fn wait(self) -> Result<(), ServerError> {
         let Parts { driving, http_done, listeners, port, .. } = self.parts;
-        let result = task::block_on(driving);
-        task::block_on(async {
+        let result = runtime::block_on(driving);
+        runtime::block_on(async {
             // All callers have been answered. The HTTP server sends these replies and ends.
             let closing = async {
                 if let Some(done) = http_done {
@@ -329,7 +328,7 @@ impl<M: StateMachine> Server<M> {
                     listener.await;
                 }
             };
-            let _ = future::timeout(CLOSING, closing).await;
+            let _ = runtime::timeout(CLOSING, closing).await;
         });
         port.audit.iter().for_each(super::audit::Audit::drain);
         match result {
@@ -364,6 +363,6 @@ mod tests {
             }
             false
         };
-        assert_eq!(task::block_on(future::timeout(Duration::from_secs(20), asked)), Ok(true));
+        assert_eq!(runtime::block_on(runtime::timeout(Duration::from_secs(20), asked)), Ok(true));
     }
 }

@@ -27,27 +27,13 @@ use crate::engine::{
     Configuration, ConfigurationError, Engine, Fatal, Index, LARGEST_ENTRY, LEVEL, decode, encode,
 };
 use crate::transport::{Listener, secured};
-use async_global_executor::GlobalExecutorConfig;
 use async_std::net::TcpListener;
-use async_std::task;
+use copycat_runtime as runtime;
 use copycat_storage::{AnyDisk, Storage};
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-
-/// Starts the threads on which sockets are served, before async-std would start one for each
-/// processor. A single thread serves more requests, because they are short and passing them between
-/// threads costs more than it gains (see `docs/benchmarks.md`). The environment variable
-/// `ASYNC_STD_THREAD_COUNT` overrides this. In a program that has already started the runtime,
-/// nothing changes.
-fn start_runtime() {
-    let one = GlobalExecutorConfig::default().with_min_threads(1).with_max_threads(1);
-    let named = one
-        .with_env_var("ASYNC_STD_THREAD_COUNT")
-        .with_thread_name_fn(|| "copycat-sockets".to_string());
-    async_global_executor::init_with_config(named);
-}
 
 fn no_thread(error: &io::Error) -> ServerError {
     ServerError::new(format!("cannot start a thread: {error}"))
@@ -67,14 +53,14 @@ struct Doors {
 impl Doors {
     fn open(settings: &Settings, peer: &str) -> Result<Self, ServerError> {
         let http = settings.http.as_ref().map(|at| {
-            let bound = task::block_on(TcpListener::bind(at));
+            let bound = runtime::block_on(TcpListener::bind(at));
             listening(
                 "the HTTP address",
                 at,
                 bound.and_then(|l| l.local_addr().map(|local| (l, local))),
             )
         });
-        let bind = |what, at| listening(what, at, task::block_on(settings.transport.listen(at)));
+        let bind = |what, at| listening(what, at, runtime::block_on(settings.transport.listen(at)));
         let client = settings.client.as_ref().map(|at| bind("the client address", at)).transpose();
         Ok(Self { http: http.transpose()?, peer: bind("the peer address", peer)?, client: client? })
     }
@@ -304,7 +290,7 @@ pub(super) fn start(
     machine: MachineType,
     serve: Option<Serve>,
 ) -> Result<Parts, ServerError> {
-    start_runtime();
+    runtime::start().map_err(|e| no_thread(&e))?;
     if let Some(setting) = settings.given.out_of_range() {
         return Err(ServerError::new(ConfigurationError::OutOfRange(setting)));
     }
@@ -392,9 +378,10 @@ pub(super) fn start(
     // Clients have their own address, or share that of the peers.
     let at_peers =
         doors.client.as_ref().map_or_else(|| clients.clone(), |own| clients.send_to(own.address()));
-    let mut listeners = vec![task::spawn(listen(doors.peer, hall(at_peers, true), ended.clone()))];
+    let mut listeners =
+        vec![runtime::spawn(listen(doors.peer, hall(at_peers, true), ended.clone()))];
     listeners.extend(
-        doors.client.map(|own| task::spawn(listen(own, hall(clients, false), ended.clone()))),
+        doors.client.map(|own| runtime::spawn(listen(own, hall(clients, false), ended.clone()))),
     );
     let http_done = doors
         .http
@@ -404,7 +391,7 @@ pub(super) fn start(
         let _running = running;
         driver::run(driver, events).await
     };
-    let driving = task::spawn(drive);
+    let driving = runtime::spawn(drive);
     let timeout = settings.timeout;
     Ok(Parts { port, inbox, http, http_done, feeds, timeout, driving, listeners })
 }

@@ -1,76 +1,28 @@
 //! TCP connections, without delay for small writes.
 
 use super::{Connection, Listener, Transport};
-use async_io::Async;
 use async_std::net::{TcpListener, TcpStream};
 use async_trait::async_trait;
+use copycat_runtime::{self as runtime, Socket};
 use futures_lite::{AsyncRead, AsyncWrite};
 use std::io;
-use std::pin::Pin;
-use std::sync::Arc;
-use std::task::{Context, Poll, ready};
+use std::net::SocketAddr;
 
 /// The TCP transport. Addresses have the form `HOST:PORT`. To listen, port 0 selects any free port.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tcp;
 
 struct Bound {
-    listener: TcpListener,
+    listener: runtime::Listener,
     address: String,
 }
 
-/// One direction of a connection.
-struct Half {
-    socket: Arc<Async<std::net::TcpStream>>,
-    /// True if the last read took all that there was. A link is polled for each frame that it
-    /// sends, and would ask the kernel in vain each time.
-    drained: bool,
-}
-
-impl AsyncRead for Half {
-    fn poll_read(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buffer: &mut [u8],
-    ) -> Poll<io::Result<usize>> {
-        if self.drained {
-            ready!(self.socket.poll_readable(cx))?;
-        }
-        let read = Pin::new(&mut &*self.socket).poll_read(cx, buffer);
-        self.drained = match read {
-            Poll::Ready(Ok(bytes)) => bytes > 0 && bytes < buffer.len(),
-            Poll::Ready(Err(_)) => false,
-            Poll::Pending => true,
-        };
-        read
-    }
-}
-
-impl AsyncWrite for Half {
-    fn poll_write(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        bytes: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut &*self.socket).poll_write(cx, bytes)
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-
-    fn poll_close(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Ok(()))
-    }
-}
-
-fn connection(stream: TcpStream) -> io::Result<Connection> {
-    // If this fails, the peer is gone, which the first use of the connection reports.
-    let _ = stream.set_nodelay(true);
-    let remote = stream.peer_addr().ok().map(|address| address.ip());
-    let socket = Arc::new(Async::new(std::net::TcpStream::try_from(stream)?)?);
-    let half = || Box::new(Half { socket: socket.clone(), drained: false });
-    Ok(Connection { reader: half(), writer: half(), remote })
+fn connection(
+    stream: impl AsyncRead + AsyncWrite + Clone + Send + Unpin + 'static,
+    remote: SocketAddr,
+) -> Connection {
+    let (reader, writer) = (Box::new(stream.clone()), Box::new(stream));
+    Connection { reader, writer, remote: Some(remote.ip()) }
 }
 
 #[async_trait]
@@ -78,18 +30,26 @@ impl Transport for Tcp {
     async fn listen(&self, address: &str) -> io::Result<Box<dyn Listener>> {
         let listener = TcpListener::bind(address).await?;
         let address = listener.local_addr()?.to_string();
-        Ok(Box::new(Bound { listener, address }))
+        Ok(Box::new(Bound { listener: runtime::Listener::new(listener.try_into()?)?, address }))
     }
 
     async fn dial(&self, address: &str) -> io::Result<Connection> {
-        connection(TcpStream::connect(address).await?)
+        let stream = TcpStream::connect(address).await?;
+        let remote = stream.peer_addr()?;
+        // The thread that uses a socket waits for it: a server's loop, or async-std's for a client.
+        if runtime::is_on_loop() {
+            return Ok(connection(Socket::new(stream.try_into()?)?, remote));
+        }
+        stream.set_nodelay(true)?;
+        Ok(connection(stream, remote))
     }
 }
 
 #[async_trait]
 impl Listener for Bound {
     async fn accept(&self) -> io::Result<Connection> {
-        connection(self.listener.accept().await?.0)
+        let (stream, remote) = self.listener.accept().await?;
+        Ok(connection(Socket::new(stream)?, remote))
     }
 
     fn address(&self) -> &str {

@@ -4,7 +4,7 @@
 //! it is at most that much larger than the tape. No error here affects the server.
 
 use super::tape::{BYTES, Line, Record, Tape};
-use async_std::task;
+use copycat_runtime as runtime;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
@@ -57,7 +57,7 @@ pub(super) struct Writer {
 impl Writer {
     pub(super) fn new(paths: [PathBuf; 2]) -> Self {
         let (jobs, waiting) = async_channel::bounded::<Job>(WAITING);
-        task::spawn_blocking(move || {
+        runtime::spawn_blocking(move || {
             let mut file = None;
             // The directory may belong to another server once this one has stopped.
             while let Ok(job) = waiting.recv_blocking()

@@ -16,7 +16,7 @@ use crate::json::{FeedEvent, Frame, HistoryPoint, MemberLag, OperationRate, Slow
 use crate::patch::{apply, patch};
 use crate::slow::Slow;
 use crate::timing::micros;
-use async_std::task;
+use copycat_runtime as runtime;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
@@ -116,15 +116,15 @@ impl Recorder {
         let started = millis(SystemTime::now());
         let mut begun = Instant::now();
         // A shorter first second would have misleading rates.
-        task::sleep(Duration::from_millis(900)).await;
+        runtime::sleep(Duration::from_millis(900)).await;
         loop {
-            task::sleep(Duration::from_millis(1001 - millis(SystemTime::now()) % 1000)).await;
+            runtime::sleep(Duration::from_millis(1001 - millis(SystemTime::now()) % 1000)).await;
             let span = std::mem::replace(&mut begun, Instant::now()).elapsed();
             let span_ms = micros(span).div_ceil(1000);
             let (operations, inspection) =
                 (self.history.end_second(), self.backend.inspect().await);
             self.publish(operations.clone(), &inspection, started);
-            task::sleep(SETTLE).await;
+            runtime::sleep(SETTLE).await;
             let previous_ms = self.tape.last();
             // The wall clock may go back, but the times of the records may not.
             let time_ms = millis(SystemTime::now()).max(previous_ms + 1);

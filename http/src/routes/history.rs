@@ -7,6 +7,7 @@ use crate::problem::Problem;
 use crate::recorder::Tape;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
+use copycat_runtime as runtime;
 
 /// Maximum number of items in a page. An hour has some 900.
 const PAGE: usize = 1000;
@@ -47,7 +48,7 @@ async fn answer(
         );
         of_server(response, &app.backend.server())
     };
-    async_std::task::spawn_blocking(build).await
+    runtime::spawn_blocking(build).await
 }
 
 pub(super) async fn history(

@@ -7,10 +7,10 @@ use crate::json;
 use crate::key;
 use crate::params::Params;
 use crate::problem::Problem;
-use async_io::Timer;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use copycat_protocol::access::{Need, Right};
+use copycat_runtime as runtime;
 use futures_lite::FutureExt;
 use std::time::{Duration, Instant};
 
@@ -28,7 +28,7 @@ async fn within<T>(
     read: impl Future<Output = Result<T, Refusal>>,
 ) -> Result<T, Problem> {
     let late = async {
-        Timer::after(timeout).await;
+        runtime::sleep(timeout).await;
         Err(Refusal::Timeout { maybe_applied: false })
     };
     read.or(late).await.map_err(Problem::of_query)

@@ -8,9 +8,9 @@ use crate::params::Params;
 use crate::problem::Problem;
 use crate::slow::KEPT;
 use crate::timing::micros;
-use async_io::Timer;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
 use axum::response::Response;
+use copycat_runtime as runtime;
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
@@ -92,7 +92,7 @@ async fn leader_report(app: &App, until: Instant) -> Result<Report, Problem> {
             let detail = format!("server {leader} leads, but cannot be asked: {why}");
             return Err(Problem::of_query(Refusal::NoLeader).about(detail));
         }
-        Timer::after(PAUSE).await;
+        runtime::sleep(PAUSE).await;
     }
 }
 

@@ -13,11 +13,11 @@ use crate::cors;
 use crate::problem::Problem;
 use crate::routes::Api;
 use crate::routes::visit::Visitor;
-use async_std::net::TcpStream;
 use axum::body::Body;
 use axum::http::{HeaderValue, header};
 use axum::response::Response;
 use copycat_protocol::Code;
+use copycat_runtime as runtime;
 use futures_lite::{AsyncRead, FutureExt};
 use http_body::Body as _;
 use hyper::Request;
@@ -27,6 +27,7 @@ use hyper::service::service_fn;
 use std::convert::Infallible;
 use std::future::{pending, poll_fn};
 use std::io;
+use std::net::TcpStream;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -48,6 +49,7 @@ async fn open(
     config: &HttpConfig,
     watched: &Arc<Watched>,
 ) -> io::Result<Box<dyn Duplex>> {
+    let stream = runtime::Socket::new(stream)?;
     let Some(tls) = &config.tls else { return socket::open(stream, watched.clone(), None).await };
     let opened = async {
         if socket::speaks_tls(&stream).await? {
@@ -66,7 +68,7 @@ async fn open(
             Order::Finish | Order::Cut => Poll::Ready(Err(io::Error::other("the server stops"))),
         }
     });
-    async_std::io::timeout(config.header_timeout, opened.or(stopped)).await
+    runtime::io_timeout(config.header_timeout, opened.or(stopped)).await
 }
 
 /// The state of a connection that outlives hyper's.

@@ -1,5 +1,4 @@
-//! The server: async-std's sockets, hyper's HTTP/1, and the limits of connections. Only this module
-//! knows about a runtime.
+//! The server: sockets, hyper's HTTP/1, and the limits of connections.
 
 mod body;
 mod connection;
@@ -22,12 +21,12 @@ use crate::config::HttpConfig;
 use crate::openapi;
 use crate::routes::Api;
 use async_channel::Receiver;
-use async_std::net::{TcpListener, TcpStream};
-use async_std::task;
+use async_std::net::TcpListener;
+use copycat_runtime as runtime;
 use futures_lite::FutureExt;
 use refusal::{Refusal, Refusals};
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, TcpStream};
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -50,7 +49,7 @@ const LAST_LOOK: Duration = Duration::from_millis(100);
 /// cuts off the rest.
 ///
 /// # Errors
-/// Returns an error if the listener's address cannot be determined.
+/// Returns an error if the listener cannot be used.
 pub async fn serve(
     listener: TcpListener,
     backend: Arc<dyn Backend>,
@@ -58,6 +57,7 @@ pub async fn serve(
     stop: Receiver<()>,
 ) -> io::Result<()> {
     let local = listener.local_addr()?;
+    let listener = runtime::Listener::new(listener.try_into()?)?;
     let budget = Arc::new(Budget::new(config.bytes_in, config.bytes_out));
     let connections = Arc::new(Connections::new(&config, budget.clone()));
     let (limit, per_address, drain) =
@@ -66,13 +66,13 @@ pub async fn serve(
     let shared = Arc::new(config.clone());
     let api = Api::new(backend, config, local, budget, openapi::text);
     let refusals = Refusals::new(api.clone(), shared.tls.clone());
-    let recording = task::spawn(api.recorder().run());
+    let recording = runtime::spawn(api.recorder().run());
     let ticking = {
         let connections = connections.clone();
-        task::spawn(async move {
+        runtime::spawn(async move {
             loop {
                 connections.any().await;
-                task::sleep(connections.tick()).await;
+                runtime::sleep(connections.tick()).await;
                 connections.look();
             }
         })
@@ -90,11 +90,7 @@ pub async fn serve(
             refusals.refuse(stream, Refusal::Address);
             continue;
         }
-        if let Err(e) = stream.set_nodelay(true) {
-            debug!("a connection ended before it began: {e}");
-            continue;
-        }
-        task::spawn(connection::run(
+        runtime::spread(connection::run(
             stream,
             api.clone(),
             shared.clone(),
@@ -112,7 +108,7 @@ pub async fn serve(
 }
 
 /// Returns the next connection, or `None` once the server must stop.
-async fn next(listener: &TcpListener, stop: &Receiver<()>) -> Option<(TcpStream, IpAddr)> {
+async fn next(listener: &runtime::Listener, stop: &Receiver<()>) -> Option<(TcpStream, IpAddr)> {
     let [longest, mut wait] = BACK_OFF;
     let mut said = false;
     loop {
@@ -124,7 +120,7 @@ async fn next(listener: &TcpListener, stop: &Receiver<()>) -> Option<(TcpStream,
                     warn!("cannot accept connections: {e}; trying again: check ulimit -n");
                     said = true;
                 }
-                unless(stop, task::sleep(wait)).await?;
+                unless(stop, runtime::sleep(wait)).await?;
                 wait = (wait * 2).min(longest);
             }
         }
@@ -148,6 +144,6 @@ fn is_the_clients(e: &io::Error) -> bool {
 async fn all_gone(connections: &Connections, patience: Duration) {
     let deadline = Instant::now() + patience;
     while connections.len() > 0 && Instant::now() < deadline {
-        task::sleep(LOOK).await;
+        runtime::sleep(LOOK).await;
     }
 }

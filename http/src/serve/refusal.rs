@@ -3,12 +3,11 @@
 use super::socket::speaks_tls;
 use crate::problem::Problem;
 use crate::routes::Api;
-use async_std::net::TcpStream;
-use async_std::task;
+use copycat_runtime as runtime;
 use copycat_tls::Tls;
 use futures_lite::{AsyncReadExt, AsyncWriteExt};
 use std::io;
-use std::net::Shutdown;
+use std::net::TcpStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -52,8 +51,9 @@ impl Refusals {
             }
         });
         let tls = self.tls.clone();
-        task::spawn(async move {
+        runtime::spawn(async move {
             let said = async {
+                let stream = runtime::Socket::new(stream)?;
                 match tls {
                     Some(tls) if speaks_tls(&stream).await? => {
                         let mut secured = tls.accept(stream.clone()).await?;
@@ -64,7 +64,7 @@ impl Refusals {
                     _ => say(stream, &answer).await,
                 }
             };
-            let _ = async_std::future::timeout(PATIENCE, said).await;
+            let _ = runtime::timeout(PATIENCE, said).await;
             running.fetch_sub(1, Ordering::Relaxed);
         });
     }
@@ -72,9 +72,9 @@ impl Refusals {
 
 /// Sends a refusal. The request is read and discarded: if the connection were closed with unread
 /// bytes, the client would lose the response.
-pub(super) async fn say(mut stream: TcpStream, answer: &[u8]) -> io::Result<()> {
+pub(super) async fn say(mut stream: runtime::Socket, answer: &[u8]) -> io::Result<()> {
     stream.write_all(answer).await?;
-    stream.shutdown(Shutdown::Write)?;
+    stream.close().await?;
     let mut piece = [0; 4096];
     while stream.read(&mut piece).await? > 0 {}
     Ok(())

@@ -3,8 +3,8 @@
 use super::keys::StoreKeys;
 use crate::server::clock;
 use crate::store::{Answer, Changes, Follow, Query};
-use async_std::task;
 use copycat_http::{Consistency, Read, Refusal, Reply};
+use copycat_runtime as runtime;
 use std::time::Duration;
 
 impl StoreKeys {
@@ -52,7 +52,7 @@ impl StoreKeys {
             follow.after = follow.after.max(Some(through.unwrap_or(reply.index)));
             read = Read { consistency: Consistency::Sequential, index: reply.index, ..read };
             if through.is_some() {
-                task::yield_now().await;
+                runtime::yield_now().await;
                 continue;
             }
             let left = end.saturating_sub(clock::monotonic());

@@ -14,8 +14,8 @@ use crate::server::port::Typed;
 use crate::server::waiters::Waiter;
 use crate::store::{ANY_KEY, Answer, Changes, Follow, KeyRange, Query, Store};
 use async_channel::{Receiver, Sender};
-use async_std::{future, task};
 use copycat_http::{Consistency, Read, Refusal};
+use copycat_runtime as runtime;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -101,7 +101,7 @@ impl Followers {
         let mut table = self.lock();
         if table.position.is_none() {
             let waiter = self.port.wait(Topic::Machine(ANY_KEY.to_vec()))?;
-            task::spawn(self.clone().run(waiter, seen));
+            runtime::spawn(self.clone().run(waiter, seen));
         }
         let since = *table.position.get_or_insert(seen);
         table.last_id += 1;
@@ -141,8 +141,8 @@ impl Followers {
             }
             wake(due).await;
             match through {
-                Some(_) => task::yield_now().await,
-                None => drop(future::timeout(PATIENCE, waiter.woken()).await),
+                Some(_) => runtime::yield_now().await,
+                None => drop(runtime::timeout(PATIENCE, waiter.woken()).await),
             }
         }
         // Each follower finds out by its own query whether it can go on.
@@ -166,7 +166,7 @@ async fn wake(due: Vec<(Group, Index)>) {
             let _ = sender.try_send(quiet);
             count += 1;
             if count.is_multiple_of(SLICE) {
-                task::yield_now().await;
+                runtime::yield_now().await;
             }
         }
     }
@@ -186,7 +186,7 @@ impl Follower<'_> {
     /// Waits until the range may have changed, but at most for `time`. Returns an index up to which
     /// it has not changed after `since`.
     pub(super) async fn wait(self, time: Duration) -> Index {
-        if let Ok(woken) = future::timeout(time, self.woken.recv()).await {
+        if let Ok(woken) = runtime::timeout(time, self.woken.recv()).await {
             return woken.unwrap_or(self.since);
         }
         let position = self.followers.lock().remove(&self.range, self.id);

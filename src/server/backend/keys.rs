@@ -6,12 +6,12 @@ use crate::engine::{Configuration, ConfigurationError};
 use crate::server::clock;
 use crate::server::port::Typed;
 use crate::store::{Changes, Follow, Store};
-use async_std::future;
 use async_trait::async_trait;
 use copycat_http::{
     Answer, Caller, Command, Consistency, Keys, LockOutput, LockRequest, Output, Query, Read,
     Refusal, Reply, Told, Watched, WatchedLock,
 };
+use copycat_runtime as runtime;
 use serde::de::DeserializeOwned;
 use std::time::Duration;
 
@@ -146,7 +146,7 @@ impl Keys for StoreKeys {
             };
             let changed = after.map_or(item.is_some(), |after| changed > after);
             let left = end.saturating_sub(clock::monotonic());
-            if !changed && let Ok(index) = future::timeout(left, waiter.woken()).await {
+            if !changed && let Ok(index) = runtime::timeout(left, waiter.woken()).await {
                 // An entry that this server applies late may be older than the state that was seen.
                 let index = index.max(seen.index);
                 read = Read { consistency: Consistency::Sequential, index, ..read };

@@ -11,8 +11,8 @@ use crate::server::clock;
 use crate::server::port::Typed;
 use crate::server::waiters::Waiter;
 use crate::store::{self, LockMode, LockPlace, Store};
-use async_std::{future, task};
 use copycat_http::{Caller, Consistency, LockOutput, LockRequest, Read, Refusal, Reply};
+use copycat_runtime as runtime;
 use futures_lite::future::zip;
 use std::time::Duration;
 
@@ -122,7 +122,7 @@ impl StoreKeys {
                 return Err(Refusal::Timeout { maybe_applied: true });
             }
             let Ok((seen, store::Answer::Place(place))) = looked else {
-                task::sleep(AGAIN).await;
+                runtime::sleep(AGAIN).await;
                 continue;
             };
             let event_index = reply.event_index;
@@ -154,7 +154,7 @@ impl StoreKeys {
                 false if now + LAST_LOOK < end => end - LAST_LOOK,
                 _ => end.max(now) + SLACK,
             };
-            read = match future::timeout(until.saturating_sub(now), waiter.woken()).await {
+            read = match runtime::timeout(until.saturating_sub(now), waiter.woken()).await {
                 // An entry that this server applies late may be older than the state that was seen.
                 Ok(index) => Read { index: index.max(seen.index), ..local },
                 Err(_) if until < end => Read { index: seen.index, ..local },
@@ -203,7 +203,7 @@ impl StoreKeys {
                 }
                 Err(_) => {}
             }
-            task::sleep(AGAIN).await;
+            runtime::sleep(AGAIN).await;
         }
     }
 

@@ -8,8 +8,8 @@ use crate::server::monitor::END_REASONS;
 use crate::server::monitor::timeline::FollowerStages as Followed;
 use crate::server::transport::frame::Question;
 use crate::server::view::View;
-use async_std::{future, task};
 use copycat_http::{BudgetUse, Distribution, Figures, FollowerStages, Report, Stages};
+use copycat_runtime as runtime;
 use serde_json::{Value, to_string};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -77,7 +77,7 @@ impl ServerBackend {
             reports.push(match asked {
                 None => read(&self.port.monitor().report(), begun),
                 Some(Err(refusal)) => Err(refusal.to_string()),
-                Some(Ok(answer)) => match future::timeout(left, answer.recv()).await {
+                Some(Ok(answer)) => match runtime::timeout(left, answer.recv()).await {
                     Ok(Ok(Some(report))) => read(&report, begun),
                     Ok(Ok(None)) => Err("it runs an older release, which cannot be asked".into()),
                     Ok(Err(_)) => Err(self.unconnected(member)),
@@ -96,7 +96,7 @@ impl ServerBackend {
         let Ok(answer) = self.port.inquire(server, Question::Followers(index)) else {
             return Vec::new();
         };
-        match future::timeout(TRACE_PATIENCE, answer.recv()).await {
+        match runtime::timeout(TRACE_PATIENCE, answer.recv()).await {
             Ok(Ok(Some(found))) => decode(&found).unwrap_or_default(),
             _ => Vec::new(),
         }
@@ -114,7 +114,7 @@ impl ServerBackend {
                 };
                 return found.into_iter().map(shown).collect();
             }
-            task::sleep(TRACE_PAUSE).await;
+            runtime::sleep(TRACE_PAUSE).await;
         }
     }
 

@@ -5,8 +5,8 @@ use crate::engine::machine::Topic;
 use crate::server::clock;
 use crate::server::requests::Reply as Seen;
 use crate::store::{Answer, Query};
-use async_std::future;
 use copycat_http::{Consistency, Read, Refusal, Reply, WatchedLock};
+use copycat_runtime as runtime;
 use std::time::Duration;
 
 impl StoreKeys {
@@ -55,7 +55,7 @@ impl StoreKeys {
             let is_held = lock.as_ref().is_some_and(|lock| !lock.holders.is_empty());
             let changed = after.map_or(is_held, |after| version > after);
             let left = end.saturating_sub(clock::monotonic());
-            if !changed && let Ok(index) = future::timeout(left, waiter.woken()).await {
+            if !changed && let Ok(index) = runtime::timeout(left, waiter.woken()).await {
                 // An entry that this server applies late may be older than the state that was seen.
                 let index = index.max(seen.index);
                 read = Read { consistency: Consistency::Sequential, index, ..read };

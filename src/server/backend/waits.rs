@@ -5,7 +5,7 @@ use crate::server::port::{Caller, Typed};
 use crate::server::requests::{Refusal, Reply};
 use crate::store::{Command, Store};
 use async_channel::Receiver;
-use async_std::task;
+use copycat_runtime as runtime;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -77,7 +77,7 @@ impl Drop for Wait {
         let asked = std::mem::replace(&mut self.asked, Asked::Over);
         if !self.known && !matches!(asked, Asked::Over) {
             let (port, lock) = (self.port.clone(), std::mem::take(&mut self.lock));
-            task::spawn(give_up(port, lock, self.session, asked, self.until));
+            runtime::spawn(give_up(port, lock, self.session, asked, self.until));
         }
     }
 }
@@ -99,7 +99,7 @@ async fn give_up(port: Typed<Store>, lock: Vec<u8>, session: u64, asked: Asked, 
     while let Some(left) = until.checked_sub(clock::monotonic()).filter(|left| !left.is_zero()) {
         match port.operate(command.clone(), Caller::default(), left).await {
             Ok(_) | Err(Refusal::ShuttingDown | Refusal::Access(_)) => return,
-            Err(_) => task::sleep(AGAIN).await,
+            Err(_) => runtime::sleep(AGAIN).await,
         }
     }
 }

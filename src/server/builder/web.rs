@@ -9,8 +9,8 @@ use crate::server::port::Port;
 use crate::store::Store;
 use async_channel::Receiver;
 use async_std::net::TcpListener;
-use async_std::task;
 use copycat_http::{Backend, HttpConfig};
+use copycat_runtime as runtime;
 use std::sync::Arc;
 
 /// The backend for HTTP requests, and their limits.
@@ -47,7 +47,7 @@ fn run(
     ended: Receiver<()>,
 ) -> Receiver<()> {
     let (end, done) = async_channel::bounded(1);
-    task::spawn(async move {
+    runtime::spawn(async move {
         if let Err(e) = copycat_http::serve(listener, backend, limits, ended).await {
             tracing::error!("the HTTP server ended: {e}");
         }

@@ -6,7 +6,7 @@ use crate::engine::{Configuration, Now, Role, ServerId};
 use crate::server::inbox::{Arriving, Event};
 use crate::server::settings::Learned;
 use crate::server::transport::frame::{Refused, Rejection};
-use async_std::{future, task};
+use copycat_runtime as runtime;
 use copycat_storage::{Corrupt, Disk};
 use std::collections::BTreeSet;
 use tracing::warn;
@@ -141,7 +141,7 @@ impl Driver {
                 return Ok(true);
             } else {
                 // The flusher still has a job.
-                match task::block_on(future::timeout(self.engine.flush_stall(), inbox.next())) {
+                match runtime::block_on(runtime::timeout(self.engine.flush_stall(), inbox.next())) {
                     Ok(Ok(Event::Persisted(result))) => {
                         self.engine.storage_mut().persisted(result.map_err(Stopped::Disk)?);
                     }

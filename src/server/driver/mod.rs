@@ -11,7 +11,6 @@ mod inspect;
 mod monitoring;
 mod requests;
 
-use super::alarm::Alarm;
 use super::clock;
 use super::durability::{CommitRecord, Durability, Rest};
 use super::error::ServerErrorKind;
@@ -34,7 +33,7 @@ use crate::engine::node::{Desk, Origin};
 use crate::engine::{
     Engine, Event as EngineEvent, Fatal, Input, MemberType, Now, Output, RequestId, Role, ServerId,
 };
-use async_std::task;
+use copycat_runtime as runtime;
 use copycat_storage::AnyDisk;
 use futures_lite::FutureExt;
 use monitoring::Measured;
@@ -118,18 +117,19 @@ pub(crate) async fn run(
     let result = AssertUnwindSafe(drive(&shared, &inbox)).catch_unwind().await;
     // The end waits for disks and threads, so it must not block the threads that serve sockets.
     let end = AssertUnwindSafe(move || end(&shared, inbox, result));
-    task::spawn_blocking(|| catch_unwind(end).flatten()).await
+    runtime::spawn_blocking(|| catch_unwind(end).flatten()).await
 }
 
 async fn drive(shared: &Shared, inbox: &Arriving) -> Result<(), Stopped> {
-    let (mut next, mut alarm) = (Turn::Again, Alarm::default());
+    let mut next = Turn::Again;
     loop {
         let first = if let Turn::Again = next {
-            task::yield_now().await;
+            runtime::yield_now().await;
             inbox.take()
         } else {
             let until = lock(shared).as_ref().map_or(Duration::ZERO, Driver::deadline);
-            alarm.until(until, inbox.next()).await.and_then(Result::ok)
+            let time = until.saturating_sub(clock::monotonic());
+            runtime::timeout(time, inbox.next()).await.ok().and_then(Result::ok)
         };
         match lock(shared).as_mut().map_or(Ok(Turn::End), |driver| driver.turn(first, inbox))? {
             Turn::End => return Ok(()),

@@ -21,9 +21,9 @@ use crate::engine::sessions::{KeepAlive, SessionError, Submit};
 use crate::engine::{ServerId, SessionId};
 use crate::wire::{self, Cluster, ToClient, ToServer, Welcome};
 use async_channel::{Receiver, Sender};
-use async_std::io::{self, Read, Write, WriteExt, timeout};
-use async_std::task;
+use async_std::io::{self, Read, Write, WriteExt};
 use copycat_protocol::access::ClusterRight;
+use copycat_runtime as runtime;
 use futures_lite::future::or;
 use gauge::Gauge;
 use std::sync::Arc;
@@ -137,7 +137,7 @@ impl Clients {
         if !wire::put(&mut bytes, &welcome, wire::ANSWER_LIMIT) {
             return Err(wire::invalid("a welcome that is too long"));
         }
-        timeout(WRITE_TIMEOUT, writer.write_all(&bytes)).await?;
+        runtime::io_timeout(WRITE_TIMEOUT, writer.write_all(&bytes)).await?;
         let Welcome::Accepted { cluster, .. } = welcome else { return Ok(()) };
         // The gauge bounds both. A bound here would be allocated in full for each connection.
         let (answers, arrived) = async_channel::unbounded();
@@ -291,13 +291,16 @@ impl Client<'_> {
             // and other connections need this thread in between.
             if answered >= WRITE_BYTES {
                 answered = 0;
-                task::yield_now().await;
+                runtime::yield_now().await;
             }
             self.gauge.room(OUTSTANDING, OUTSTANDING_BYTES).await;
             self.unsent.room().await;
             let mut share = self.budget.share();
-            let bytes =
-                timeout(SILENCE, wire::read_bytes(reader, wire::REQUEST_LIMIT, &mut share)).await?;
+            let bytes = runtime::io_timeout(
+                SILENCE,
+                wire::read_bytes(reader, wire::REQUEST_LIMIT, &mut share),
+            )
+            .await?;
             let sent = || io::Error::from(io::ErrorKind::BrokenPipe);
             match wire::parse(&bytes)? {
                 ToServer::Request { id, request } => {
@@ -408,7 +411,7 @@ impl Client<'_> {
                 counted += weight(&next);
                 put(&mut buffer, next)?;
             }
-            timeout(WRITE_TIMEOUT, writer.write_all(&buffer)).await?;
+            runtime::io_timeout(WRITE_TIMEOUT, writer.write_all(&buffer)).await?;
             self.unsent.sent(counted);
             buffer.clear();
             // Otherwise, a connection would keep the memory of its largest reply.

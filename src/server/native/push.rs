@@ -9,8 +9,9 @@ use crate::server::port::Port;
 use crate::server::requests::Refusal;
 use crate::wire::{Cluster, ToClient};
 use async_channel::{Receiver, Sender};
-use async_std::{future, io, task};
+use copycat_runtime as runtime;
 use futures_lite::future::or;
+use std::io;
 use std::time::Duration;
 
 /// The pause before a failed query is repeated.
@@ -32,8 +33,8 @@ pub(super) async fn news(
 ) -> io::Result<()> {
     let waiter = port.wait_for_news().map_err(|_| io::Error::other("too many wait"))?;
     loop {
-        let _ = future::timeout(LOOK, waiter.woken()).await;
-        task::sleep(SETTLES).await;
+        let _ = runtime::timeout(LOOK, waiter.woken()).await;
+        runtime::sleep(SETTLES).await;
         if port.has_ended() {
             return Err(ended());
         }
@@ -91,11 +92,11 @@ async fn follow(
                 return std::future::pending().await;
             }
             // The client learns of this from its next keep-alive.
-            Err(Refusal::Access(_)) => task::sleep(LOOK).await,
+            Err(Refusal::Access(_)) => runtime::sleep(LOOK).await,
             Err(Refusal::ShuttingDown) => return Err(ended()),
             // No leader is known, or the server is overloaded. The state may be recent enough
             // later.
-            Err(_) => task::sleep(RETRY).await,
+            Err(_) => runtime::sleep(RETRY).await,
         }
     }
 }

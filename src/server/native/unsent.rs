@@ -7,7 +7,7 @@ use crate::budget::{Budgets, LOOK, Share};
 use crate::server::requests::{Refusal, Reply};
 use crate::wire::ToClient;
 use async_channel::{Receiver, Sender};
-use async_std::task;
+use copycat_runtime as runtime;
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -106,7 +106,7 @@ impl<'a> Unsent<'a> {
         if !is_short() && !budget.admits(bytes) {
             drop(events);
             while !is_short() && !budget.has_room(bytes) {
-                task::sleep(LOOK).await;
+                runtime::sleep(LOOK).await;
             }
             return Ok(false);
         }

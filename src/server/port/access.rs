@@ -11,6 +11,7 @@ use copycat_protocol::access::{
     ANONYMOUS, Access, AccessChange, AccessError, ClusterRight, MEMBER, Token, TokenId,
 };
 use copycat_protocol::codec::Decoder;
+use copycat_runtime as runtime;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -152,7 +153,7 @@ impl Port {
             match step {
                 Ok(()) => return Ok(Some(secret)),
                 Err(end @ (Refusal::ShuttingDown | Refusal::Configuration(_))) => return Err(end),
-                Err(_) => async_std::task::sleep(Duration::from_millis(100)).await,
+                Err(_) => runtime::sleep(Duration::from_millis(100)).await,
             }
         }
     }

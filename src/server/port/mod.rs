@@ -30,8 +30,8 @@ use crate::engine::machine::{Ask, MachineType, Outcome, Topic};
 use crate::engine::sessions::{EventPage, KeepAlive, SessionError, Submit};
 use crate::engine::{Consistency, Index, ServerId, SessionId};
 use async_channel::{Receiver, Sender};
-use async_std::future;
 use copycat_protocol::access::{ANONYMOUS, ClusterRight, TokenId};
+use copycat_runtime as runtime;
 use polls::Polls;
 use std::sync::Arc;
 use std::time::Duration;
@@ -293,7 +293,7 @@ impl Port {
     ) -> Result<T, Refusal> {
         let (reply, answer) = async_channel::bounded(1);
         self.inbox.try_offer(event(reply))?;
-        let answer = future::timeout(timeout, answer.recv()).await;
+        let answer = runtime::timeout(timeout, answer.recv()).await;
         answer
             .map_err(|_| Refusal::Timeout { maybe_applied: true })?
             .map_err(|_| Refusal::ShuttingDown)
@@ -321,7 +321,7 @@ impl Port {
         if !wait.is_zero()
             && !found.is_trimmed
             && found.events.is_empty()
-            && future::timeout(wait, waiter.woken()).await.is_ok()
+            && runtime::timeout(wait, waiter.woken()).await.is_ok()
         {
             if self.has_ended() {
                 return Err(Refusal::ShuttingDown);

@@ -9,8 +9,8 @@ use crate::engine::{Consistency, Index};
 use crate::server::requests::{Refusal, Reply, Request};
 use crate::server::waiters::Waiter;
 use async_channel::{Receiver, RecvError};
-use async_std::future;
 use copycat_protocol::access::ANONYMOUS;
+use copycat_runtime as runtime;
 use futures_lite::future::or;
 use std::time::Duration;
 
@@ -162,7 +162,7 @@ impl Port {
             }
             let changed = async { Woken::Changed(waiter.woken().await) };
             let told = async { Woken::Announced(heard(announced.as_ref()).await) };
-            match future::timeout(left, or(changed, told)).await.unwrap_or(Woken::Over) {
+            match runtime::timeout(left, or(changed, told)).await.unwrap_or(Woken::Over) {
                 Woken::Changed(index) => floor = floor.max(index),
                 Woken::Announced(heard) => settle(ticket, announced, heard)?,
                 Woken::Over => {}

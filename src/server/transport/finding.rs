@@ -9,7 +9,7 @@ use super::join::ask;
 use crate::engine::{Configuration, ServerId};
 use crate::server::inbox::{Event, Inbox};
 use crate::transport::Transport;
-use async_std::io;
+use copycat_runtime as runtime;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ pub(super) async fn find(
     let hello = door.hello(Purpose::Members);
     let mut answered = false;
     for address in members {
-        match io::timeout(PATIENCE, ask(&*transport, &address, &hello)).await {
+        match runtime::io_timeout(PATIENCE, ask(&*transport, &address, &hello)).await {
             Ok(Welcome::Joined { configuration, .. }) => {
                 answered = true;
                 if let Some(peer) = address_in(&configuration, hello.cluster, id) {
@@ -58,7 +58,6 @@ mod tests {
     use super::*;
     use crate::engine::NamedSettings;
     use crate::transport::{LocalNetwork, Transport};
-    use async_std::task;
 
     /// Returns the address that is found for server 9 if member 2 gives this answer, or none.
     fn found(answer: Option<Welcome>) -> Option<String> {
@@ -73,9 +72,9 @@ mod tests {
         };
         let network = LocalNetwork::new();
         let (inbox, arriving) = Inbox::new();
-        task::block_on(async {
+        runtime::block_on(async {
             let listener = network.host("b").listen("b:1").await.expect("it is free");
-            let other = task::spawn(async move {
+            let other = runtime::spawn(async move {
                 let mut stream = listener.accept().await.expect("a connection");
                 let greeting = frame::read_greeting(&mut stream.reader).await.expect("a greeting");
                 assert!(matches!(greeting, frame::Greeting::Peer(hello)

@@ -10,7 +10,6 @@ use crate::budget::Share;
 use crate::clock;
 use crate::engine::machine::Outcome;
 use crate::engine::{Change, MemberType, decode};
-use crate::server::alarm::Alarm;
 use crate::server::descriptors::{Accepting, Descriptors};
 use crate::server::inbox::{Event, Inbox};
 use crate::server::monitor::Open;
@@ -19,10 +18,10 @@ use crate::server::requests::{Refusal, Reply, ReplyTo, Request};
 use crate::transport::secured::{self, Proof};
 use crate::transport::{Connection, Listener, Transport};
 use async_channel::Receiver;
-use async_std::io::{self, timeout};
 use async_std::io::{BufReader, WriteExt};
-use async_std::task;
+use copycat_runtime as runtime;
 use futures_lite::{AsyncBufReadExt, AsyncRead, AsyncWrite, FutureExt};
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tracing::{debug, info, warn};
@@ -74,14 +73,14 @@ pub(crate) async fn listen(listener: Box<dyn Listener>, hall: Hall, ended: Recei
             Some(Ok(stream)) => stream,
             Some(Err(e)) => {
                 accepting.failed(listener.address(), &e);
-                task::sleep(RETRY).await;
+                runtime::sleep(RETRY).await;
                 continue;
             }
         };
         accepting.went_well(listener.address());
         let (hall, ended, place) =
             (hall.clone(), ended.clone(), hall.places.greet(!descriptors.has_room()));
-        task::spawn(async move {
+        runtime::spawn(async move {
             let over = async {
                 let _ = ended.recv().await;
                 Ok(())
@@ -91,29 +90,24 @@ pub(crate) async fn listen(listener: Box<dyn Listener>, hall: Hall, ended: Recei
             }
         });
         // A connection that lost its place ends before the next one is accepted.
-        task::yield_now().await;
+        runtime::yield_now().await;
     }
 }
 
 /// Reads the next frame. It must begin soon, since peers ping, but a long one may take its time.
 async fn next_frame(
     reader: &mut Reader,
-    alarm: &mut Alarm,
     silence: Duration,
     share: &mut Share,
 ) -> io::Result<Frame> {
-    let silent = || io::Error::new(io::ErrorKind::TimedOut, "the peer is silent");
-    if reader.buffer().is_empty() {
-        let until = clock::monotonic() + silence * SILENCES;
-        alarm.next(until, reader.fill_buf()).await.ok_or_else(silent)??;
-    }
-    let until = clock::monotonic() + FRAME_TIMEOUT;
-    alarm.next(until, frame::read(reader, share)).await.ok_or_else(silent)?
+    let silent = |_| io::Error::new(io::ErrorKind::TimedOut, "the peer is silent");
+    runtime::timeout(silence * SILENCES, reader.fill_buf()).await.map_err(silent)??;
+    runtime::timeout(FRAME_TIMEOUT, frame::read(reader, share)).await.map_err(silent)?
 }
 
 /// Sends the reply to a greeting.
 async fn answer(writer: &mut Writer, welcome: Welcome) -> io::Result<()> {
-    timeout(GREETING_TIMEOUT, frame::write(writer, &welcome)).await
+    runtime::io_timeout(GREETING_TIMEOUT, frame::write(writer, &welcome)).await
 }
 
 /// A peer that was accepted.
@@ -149,7 +143,7 @@ impl Hall {
 
     async fn receive(&self, stream: Connection, place: Place) -> io::Result<()> {
         let remote = stream.remote.map(|address| address.to_string()).unwrap_or_default();
-        let greeted = timeout(GREETING_TIMEOUT, async {
+        let greeted = runtime::io_timeout(GREETING_TIMEOUT, async {
             let (mut stream, proof) = secured::accept(self.door.tls.as_ref(), stream).await?;
             Ok((frame::read_greeting(&mut stream.reader).await?, stream, proof))
         });
@@ -254,7 +248,7 @@ impl Hall {
             self.serve(reader, writer, &guest).await
         };
         if !guest.member {
-            return guest.place.keep(timeout(STRANGER, serve)).await.map(drop);
+            return guest.place.keep(runtime::io_timeout(STRANGER, serve)).await.map(drop);
         }
         // Both ends notice independently that a connection broke. Until the sender does, replies
         // are still lost. Requests that are repeated when the connection ends are therefore
@@ -284,11 +278,10 @@ impl Hall {
             inbox.offer(Event::Stranger { id: from, peer: hello.peer.clone() });
         }
         let budgets = &door.monitor.budgets;
-        let (budget, mut alarm) =
-            (if guest.member { &budgets.members } else { &budgets.strangers }, Alarm::default());
+        let budget = if guest.member { &budgets.members } else { &budgets.strangers };
         loop {
             let mut share = budget.share();
-            let frame = next_frame(&mut reader, &mut alarm, self.silence, &mut share).await?;
+            let frame = next_frame(&mut reader, self.silence, &mut share).await?;
             let generation = door.generation();
             if generation != judged {
                 if hello.cluster == 0 {
@@ -333,10 +326,14 @@ impl Hall {
                     inbox.bring(Event::Forwarded { from, id, request, timeout, share }).await;
                 }
                 Frame::Ping => {
-                    timeout(GREETING_TIMEOUT, writer.write_all(&[door.pong(&guest.proof)])).await?;
+                    runtime::io_timeout(
+                        GREETING_TIMEOUT,
+                        writer.write_all(&[door.pong(&guest.proof)]),
+                    )
+                    .await?;
                 }
                 Frame::Last => {
-                    timeout(GREETING_TIMEOUT, writer.write_all(&[ALL_READ])).await?;
+                    runtime::io_timeout(GREETING_TIMEOUT, writer.write_all(&[ALL_READ])).await?;
                     return Ok(End::Renewed);
                 }
                 Frame::Question { .. } if !guest.member => {
@@ -393,26 +390,26 @@ mod tests {
         let long = Frame::Request { id: 1, request: Request::Submit(submit), timeout_ms: 1 };
         let mut bytes = Vec::new();
         assert!(frame::put(&mut bytes, long.clone()));
-        task::block_on(async {
+        runtime::block_on(async {
             let network = LocalNetwork::new();
             let listener = network.host("b").listen("b").await.expect("it is free");
             let mut sender = network.host("a").dial("b").await.expect("it listens");
             let receiver = listener.accept().await.expect("a connection");
             let mut reader = BufReader::with_capacity(READ_BUFFER, receiver.reader);
             sender.writer.write_all(&bytes[..1000]).await.expect("there is room");
-            let rest = task::spawn(async move {
+            let rest = runtime::spawn(async move {
                 // Longer than the peer may be silent.
                 for piece in bytes[1000..].chunks(20 << 10) {
-                    task::sleep(silence).await;
+                    runtime::sleep(silence).await;
                     sender.writer.write_all(piece).await.expect("it is read");
                 }
                 sender
             });
-            let (mut alarm, mut share) = (Alarm::default(), Budget::new(1 << 20).share());
-            let frame = next_frame(&mut reader, &mut alarm, silence, &mut share).await;
+            let mut share = Budget::new(1 << 20).share();
+            let frame = next_frame(&mut reader, silence, &mut share).await;
             assert_eq!(frame.expect("a frame"), long);
             let _sender = rest.await;
-            let frame = next_frame(&mut reader, &mut alarm, silence, &mut share).await;
+            let frame = next_frame(&mut reader, silence, &mut share).await;
             assert_eq!(frame.expect_err("nothing is sent").kind(), io::ErrorKind::TimedOut);
         });
     }

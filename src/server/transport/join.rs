@@ -3,10 +3,10 @@
 use super::frame::{self, Greeting, Hello, Me, Purpose, Rejection, Welcome, greet};
 use crate::engine::{Configuration, ConfigurationError, Index, MemberType};
 use crate::transport::{Listener, Transport, secured};
-use async_std::io;
-use async_std::task;
+use copycat_runtime as runtime;
 use copycat_tls::Tls;
 use futures_lite::FutureExt;
+use std::io;
 use std::time::{Duration, Instant};
 use tracing::{info, warn};
 
@@ -30,7 +30,7 @@ pub(super) async fn ask(
 
 /// Returns whether a server that wants to join answers at the address in its greeting.
 pub(super) async fn answers(transport: &dyn Transport, joining: &Hello, hello: &Hello) -> bool {
-    let answer = io::timeout(LOOK, ask(transport, &joining.peer, hello)).await;
+    let answer = runtime::io_timeout(LOOK, ask(transport, &joining.peer, hello)).await;
     matches!(answer, Ok(Welcome::Accepted { identity, .. }) if identity == joining.identity)
 }
 
@@ -38,7 +38,7 @@ pub(super) async fn answers(transport: &dyn Transport, joining: &Hello, hello: &
 async fn answer(me: &Me, listener: &dyn Listener, tls: Option<&Tls>) -> io::Result<Welcome> {
     loop {
         let Ok(stream) = listener.accept().await else {
-            task::sleep(PAUSE).await;
+            runtime::sleep(PAUSE).await;
             continue;
         };
         let answer = async {
@@ -55,7 +55,7 @@ async fn answer(me: &Me, listener: &dyn Listener, tls: Option<&Tls>) -> io::Resu
             Ok(())
         };
         // Members that already send frames dial again.
-        let _ = io::timeout(LOOK, answer).await;
+        let _ = runtime::io_timeout(LOOK, answer).await;
     }
 }
 
@@ -77,7 +77,7 @@ pub(crate) fn join(
     loop {
         for address in addresses {
             let asked = ask(transport, address, &hello).or(answer(me, listener, tls));
-            let why = match task::block_on(io::timeout(JOIN_TIMEOUT + PAUSE, asked)) {
+            let why = match runtime::block_on(runtime::io_timeout(JOIN_TIMEOUT + PAUSE, asked)) {
                 Ok(Welcome::Joined { index, configuration }) => {
                     info!("server {}: joined through {address}, configuration {index}", me.id);
                     return Ok((index, *configuration));
@@ -110,7 +110,7 @@ pub(crate) fn join(
         if begun.elapsed() >= PATIENCE {
             return Err(format!("cannot join: {said}"));
         }
-        task::block_on(task::sleep(PAUSE));
+        runtime::block_on(runtime::sleep(PAUSE));
     }
 }
 
@@ -125,7 +125,7 @@ pub(crate) fn has_leader(
 ) -> bool {
     let hello = Hello::new(me, cluster, None, Purpose::Look);
     addresses.iter().any(|address| {
-        let answer = task::block_on(io::timeout(LOOK, ask(transport, address, &hello)));
+        let answer = runtime::block_on(runtime::io_timeout(LOOK, ask(transport, address, &hello)));
         matches!(answer, Ok(Welcome::Leader { leader: Some(leader) }) if leader != me.id)
     })
 }

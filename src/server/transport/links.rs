@@ -8,6 +8,7 @@ use crate::engine::{Configuration, MEMBERS, ServerId};
 use crate::server::inbox::Inbox;
 use crate::server::requests::Request;
 use crate::transport::Transport;
+use copycat_runtime as runtime;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -87,7 +88,7 @@ impl Links {
         let others = configuration.members.iter().filter(|&(&id, _)| id != self.door.me.id);
         let members = others.map(|(_, member)| member.peer.clone()).collect();
         let with = (self.door.clone(), self.inbox.clone(), self.transport.clone());
-        async_std::task::spawn(find(with, members, id, claimed));
+        runtime::spawn(find(with, members, id, claimed));
     }
 
     /// Records the address of a server of this cluster that is not in the configuration.

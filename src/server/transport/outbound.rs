@@ -6,13 +6,11 @@ use super::proving::{ALL_READ, OUTDATED};
 use super::queue::{Leaving, Waiting, queue};
 use crate::clock;
 use crate::engine::{ConfigurationError, Identity, Refusal, ServerId};
-use crate::server::alarm::Alarm;
 use crate::server::inbox::{Event, Inbox};
 use crate::server::requests::{ReplyTo, Request};
 use crate::transport::{Connection, Transport};
-use async_std::io;
-use async_std::io::{ReadExt, WriteExt};
-use async_std::task;
+use async_std::io::{self, ReadExt, WriteExt};
+use copycat_runtime as runtime;
 use futures_lite::FutureExt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -59,7 +57,7 @@ impl Peer {
         let (door, inbox, transport) = (door.clone(), inbox.clone(), transport.clone());
         let link =
             Link { id, door, inbox, transport, silence, frames, connected: connected.clone() };
-        task::spawn(link.run());
+        runtime::spawn(link.run());
         Self { frames: waiting, connected }
     }
 
@@ -199,9 +197,9 @@ impl Link {
             }
             // A server that has just connected may be this peer. It must not wait for its leader.
             let until = clock::monotonic() + backoff;
-            task::sleep(BACKOFF_FIRST).await;
+            runtime::sleep(BACKOFF_FIRST).await;
             while clock::monotonic() < until && self.door.claims() == claims {
-                task::sleep(until.saturating_sub(clock::monotonic()).min(LOOK)).await;
+                runtime::sleep(until.saturating_sub(clock::monotonic()).min(LOOK)).await;
             }
             backoff = (backoff * 2).min(BACKOFF_LAST);
         }
@@ -228,8 +226,11 @@ impl Link {
     /// none. `flaps` counts the brief connections in a row.
     async fn connect(&self, ways: &mut [Way], flaps: &mut u32) -> bool {
         for way in &mut *ways {
-            match io::timeout(DIAL_TIMEOUT, self.dial(&way.address, Purpose::Peer { to: self.id }))
-                .await
+            match runtime::io_timeout(
+                DIAL_TIMEOUT,
+                self.dial(&way.address, Purpose::Peer { to: self.id }),
+            )
+            .await
             {
                 Ok(Ok((stream, peer, http))) => {
                     let (me, id, at) = (self.door.me.id, self.id, &way.address);
@@ -347,7 +348,8 @@ impl Link {
     ) -> io::Result<()> {
         let (me, to, identity) = (self.door.me.id, self.id, peer.identity);
         while self.transmit(stream, address, peer).await? {
-            let dialed = io::timeout(DIAL_TIMEOUT, self.dial(address, Purpose::Renewal { to }));
+            let dialed =
+                runtime::io_timeout(DIAL_TIMEOUT, self.dial(address, Purpose::Renewal { to }));
             (stream, peer, _) = dialed.await?.map_err(|e| io::Error::other(e.to_string()))?;
             if peer.identity != identity {
                 return Err(io::Error::other("it has another directory now"));
@@ -414,12 +416,13 @@ impl Link {
         mut peer: Judged,
     ) -> io::Result<()> {
         let mut buffer = Vec::with_capacity(WRITE_BYTES);
-        let (mut alarm, mut check_at) = (Alarm::default(), clock::monotonic() + self.silence);
+        let mut check_at = clock::monotonic() + self.silence;
         loop {
-            match alarm.until(check_at, self.frames.next()).await {
-                Some(Some(frame)) => self.put(&mut buffer, frame, peer.version),
-                Some(None) => return Ok(()),
-                None => {}
+            let time = check_at.saturating_sub(clock::monotonic());
+            match runtime::timeout(time, self.frames.next()).await {
+                Ok(Some(frame)) => self.put(&mut buffer, frame, peer.version),
+                Ok(None) => return Ok(()),
+                Err(_) => {}
             }
             while buffer.len() < WRITE_BYTES
                 && let Some(frame) = self.frames.take_urgent()
@@ -453,12 +456,12 @@ impl Link {
                 self.put(&mut buffer, Frame::Last, peer.version);
             }
             for piece in buffer.chunks(PIECE) {
-                io::timeout(self.silence * 2, stream.write_all(piece)).await?;
+                runtime::io_timeout(self.silence * 2, stream.write_all(piece)).await?;
             }
             buffer.clear();
             if is_last {
                 // The peer's answer ends this wait.
-                task::sleep(self.silence * 2).await;
+                runtime::sleep(self.silence * 2).await;
                 return Err(io::Error::new(io::ErrorKind::TimedOut, "the peer is silent"));
             }
             if due {

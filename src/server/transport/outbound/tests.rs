@@ -57,7 +57,7 @@ fn link(network: &LocalNetwork, silence: Duration) -> (Waiting, Link, Inbox, Arr
 fn write(link: &Link, writer: &mut (impl io::Write + Unpin)) -> io::Result<()> {
     let (generation, version) = (link.door.generation(), frame::WIRE_VERSION);
     let judged = Judged { generation, cluster: 7, identity: 20, version, certificates: 0 };
-    task::block_on(link.write(writer, &Pings::default(), "b", judged))
+    runtime::block_on(link.write(writer, &Pings::default(), "b", judged))
 }
 
 #[test]
@@ -141,7 +141,7 @@ fn long_frame_takes_the_time_that_a_slow_link_needs() {
     drop(waiting);
     let taken = AtomicUsize::new(0);
     // The frame takes 2.6 s, which is more than the time limit of 2 s for a piece.
-    let pause = || Box::pin(task::sleep(Duration::from_millis(40)));
+    let pause = || Box::pin(runtime::sleep(Duration::from_millis(40)));
     let mut next = pause();
     let mut slow = Writer(|cx: &mut Context<'_>, bytes: &[u8]| {
         ready!(next.as_mut().poll(cx));
@@ -160,9 +160,9 @@ fn full_inbox_delays_a_new_connection_and_does_not_end_it() {
     let network = LocalNetwork::new();
     let (_waiting, link, inbox, _arriving) = link(&network, Duration::from_secs(60));
     while inbox.offer(Event::Applied) {}
-    task::block_on(async {
+    runtime::block_on(async {
         let listener = network.host("b").listen("b").await.expect("it is free");
-        task::spawn(link.run());
+        runtime::spawn(link.run());
         let accept = async {
             let mut stream = listener.accept().await.expect("a connection");
             let greeting = frame::read_greeting(&mut stream.reader).await.expect("a greeting");
@@ -174,7 +174,7 @@ fn full_inbox_delays_a_new_connection_and_does_not_end_it() {
         };
         let _first = accept.await;
         let patience = DIAL_TIMEOUT + Duration::from_millis(500);
-        let again = io::timeout(patience, listener.accept()).await;
+        let again = runtime::io_timeout(patience, listener.accept()).await;
         assert!(again.is_err(), "it has a connection");
     });
 }
