@@ -84,6 +84,12 @@ fn moved_servers_are_found_by_their_identity() {
     let _turn = turn();
     let mut three = Three::start(Some(Directory::new("moved")));
     assert_eq!(three.add(1, 4), Ok(4));
+    // A server that does not know its cluster yet is refused with another bootstrap list.
+    let has_joined = |server: &Server<Tally>| {
+        block(server.query((), Consistency::Sequential))
+            .is_ok_and(|own| own.output == 4)
+    };
+    until("all know their cluster", || three.running().all(has_joined).then_some(()));
     let start = |three: &mut Three, id, list: &[(u64, String)]| {
         let address = list[Three::place(id)].1.clone();
         let server = three.builder(id).peer_address(address).bootstrap(list.to_vec()).unwrap();
