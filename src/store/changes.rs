@@ -9,7 +9,6 @@ use super::{ChangeKind, Changes, Context, Event, Follow, KeyChange, Record, Stor
 use copycat_engine::planted_here;
 use copycat_protocol::access::Visible;
 use std::collections::VecDeque;
-use std::sync::Arc;
 
 /// The default size of the window of changes in bytes.
 pub const CHANGES_BYTES: u64 = 64 * 1024 * 1024;
@@ -31,24 +30,29 @@ const EXAMINED: usize = 32 * 1024;
 struct Kept {
     index: u64,
     kind: ChangeKind,
-    key: Box<[u8]>,
     version: u64,
     /// Shared with the map of keys until the key changes again.
-    record: Option<Arc<Record>>,
+    /// That of a removal has only the key.
+    record: Record,
 }
 
 impl Kept {
+    fn put(&self) -> Option<&Record> {
+        matches!(self.kind, ChangeKind::Created | ChangeKind::Replaced).then_some(&self.record)
+    }
+
     fn bytes(&self, values: bool) -> u64 {
-        let record = self.record.as_ref().filter(|_| values);
-        let value = record.map_or(0, |record| record.value.len() + record.content_type.len());
-        OVERHEAD + (self.key.len() + value) as u64
+        let record = self.put().filter(|_| values);
+        let value = record.map_or(0, |record| record.value().len() + record.content_type().len());
+        OVERHEAD + (self.record.key().len() + value) as u64
     }
 
     fn change(&self, values: bool) -> KeyChange {
         let Self { index, kind, version, .. } = *self;
-        let record = self.record.as_ref().filter(|_| values);
-        let value = record.map(|record| (record.value.clone().into(), record.content_type.clone()));
-        KeyChange { index, kind, key: self.key.to_vec(), version, value }
+        let record = self.put().filter(|_| values);
+        let value = record
+            .map(|record| (record.value().to_vec().into(), record.content_type().to_string()));
+        KeyChange { index, kind, key: self.record.key().to_vec(), version, value }
     }
 }
 
@@ -97,7 +101,8 @@ impl Window {
             self.floor = 0;
         }
         self.splits = planted_here!(context, PageSplitsIndex);
-        let kept = Kept { index, kind, key: key.into(), version, record: record.cloned() };
+        let record = record.map_or_else(|| Record::bare(key, &[]), Record::clone);
+        let kept = Kept { index, kind, version, record };
         self.bytes += kept.bytes(true);
         self.kept.push_back(kept);
         while let Some(first) = self.kept.front()
@@ -127,7 +132,7 @@ impl Window {
                 return Changes::Page { changes, through: Some(last) };
             }
             last = kept.index;
-            if !follow.range.contains(&kept.key) || !visible.has(&kept.key) {
+            if !follow.range.contains(kept.record.key()) || !visible.has(kept.record.key()) {
                 continue;
             }
             bytes += kept.bytes(follow.values);

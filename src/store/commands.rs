@@ -26,7 +26,7 @@ impl Store {
             Predicate::Version { key, version } => self.version(key).unwrap_or(0) == *version,
             Predicate::Exists { key, exists } => self.keys.contains_key(key.as_slice()) == *exists,
             Predicate::Value { key, value } => {
-                self.keys.get(key.as_slice()).is_some_and(|r| r.value == *value)
+                self.keys.get(key.as_slice()).is_some_and(|r| r.value() == *value)
             }
             Predicate::Lock { lock, token } => self.token_holds(lock, *token),
             Predicate::VersionBetween { key, above, below } => {
@@ -34,10 +34,10 @@ impl Store {
             }
             Predicate::ValueBetween { key, above, below } => {
                 let there = self.keys.get(key.as_slice());
-                there.is_some_and(|r| is_between(&r.value, above.as_ref(), below.as_ref()))
+                there.is_some_and(|r| is_between(r.value(), above.as_deref(), below.as_deref()))
             }
             Predicate::NumberBetween { key, above, below } => {
-                let number = self.keys.get(key.as_slice()).and_then(|r| number(&r.value));
+                let number = self.keys.get(key.as_slice()).and_then(|r| number(r.value()));
                 number.is_some_and(|n| is_between(&n, above.as_ref(), below.as_ref()))
             }
             Predicate::Empty { range, empty } => {
@@ -55,7 +55,7 @@ impl Store {
                 Operation::Put { key, value, .. } => drop(written.insert(key, value.len())),
                 Operation::Delete { key } => drop(written.insert(key, 0)),
                 Operation::Get { key } => {
-                    let stored = || self.keys.get(key.as_slice()).map_or(0, |r| r.value.len());
+                    let stored = || self.keys.get(key.as_slice()).map_or(0, |r| r.value().len());
                     bytes += written.get(key.as_slice()).copied().unwrap_or_else(stored) as u64;
                 }
                 _ => {}
@@ -77,13 +77,13 @@ impl Store {
             Operation::Put { key, value, content_type, ttl_ms } => {
                 let (life, place) = (Life::New(ttl_ms), take(place));
                 let value = Value { value, content_type, life, session: 0, place };
-                OperationOutput::Put { created: self.put(key, value, context) }
+                OperationOutput::Put { created: self.put(&key, value, context) }
             }
             Operation::PutEphemeral { key, value, content_type, ttl_ms, session } => {
                 let session = if session == 0 { own } else { session };
                 let (life, place) = (Life::New(ttl_ms), take(place));
                 let value = Value { value, content_type, life, session, place };
-                OperationOutput::Put { created: self.put(key, value, context) }
+                OperationOutput::Put { created: self.put(&key, value, context) }
             }
             Operation::Delete { key } => {
                 OperationOutput::Deleted { version: self.remove(&key, context) }
@@ -93,7 +93,7 @@ impl Store {
                 OperationOutput::DeletedMany { deleted, more }
             }
             Operation::Get { key } => {
-                OperationOutput::Value(self.keys.get(key.as_slice()).map(|r| r.item(&key, true)))
+                OperationOutput::Value(self.keys.get(key.as_slice()).map(|r| r.item(true)))
             }
             Operation::List(scan) => {
                 let (items, next) = list::page(&self.keys, &scan, &Visible::ALL);
@@ -102,7 +102,7 @@ impl Store {
             Operation::Add { key, by } => {
                 // The rehearsal has found the same sum.
                 let value = updates::sum(&self.keys, &key, by).unwrap_or_default();
-                self.put_number(key, value, 0, context);
+                self.put_number(&key, value, 0, context);
                 OperationOutput::Added { value }
             }
         }
@@ -140,7 +140,7 @@ impl Store {
                 let session = if ephemeral { session } else { 0 };
                 let life = Life::New(ttl_ms);
                 let value = Value { value, content_type, life, session, place: own };
-                Output::Put { created: self.put(key, value, context) }
+                Output::Put { created: self.put(&key, value, context) }
             }
             Command::Delete { key, .. } => Output::Deleted { version: self.remove(&key, context) },
             Command::DeletePrefix { prefix, limit } => {
@@ -220,7 +220,7 @@ impl Store {
             Command::Returning { command, max_bytes } => {
                 self.returning(*command, max_bytes, (session, own), context)
             }
-            Command::Add { key, by, ttl_ms, .. } => self.add(key, by, ttl_ms, context),
+            Command::Add { key, by, ttl_ms, .. } => self.add(&key, by, ttl_ms, context),
             Command::Create { prefix, value, content_type, ttl_ms, ephemeral } => {
                 let (life, session) = (Life::New(ttl_ms), if ephemeral { session } else { 0 });
                 let value = Value { value, content_type, life, session, place: own };

@@ -11,8 +11,10 @@ mod access;
 mod bounds;
 mod changes;
 mod commands;
+mod keys;
 mod list;
 mod locks;
+mod record;
 mod rehearsal;
 mod removed;
 mod resync;
@@ -37,12 +39,14 @@ pub use snapshot::keys as keys_in_snapshot;
 
 use copycat_engine::SessionId;
 use copycat_engine::machine::{
-    Bincode, Commit, CompactionMode, Context, Frozen, HELD_BYTES, Held, Sessions, SnapshotError,
+    Bincode, Commit, CompactionMode, Context, Frozen, HELD_BYTES, Sessions, SnapshotError,
     SnapshotReader, StateMachine, Timer, TimerId, decode_operation, encode_operation,
 };
 use copycat_protocol::access::{AccessError, Need, Rights, Visible};
 use imbl::{OrdMap, OrdSet};
+use keys::Keys;
 use locks::Lock;
+use record::{Expiry, Record, Source};
 use removed::{Local, Removed};
 use serde::{Deserialize, Serialize};
 use snapshot::FrozenStore;
@@ -58,33 +62,6 @@ const INLINE: usize = 64;
 /// Number of holders and waiters after which a page of locks ends, so that an answer has a bounded
 /// size. The last lock of a page is complete.
 const LISTED: usize = 4096;
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Record {
-    value: Vec<u8>,
-    content_type: String,
-    version: u64,
-    created_index: u64,
-    /// The log entry of the last put, if the value is large.
-    held: Option<Held>,
-    /// Number of that put among the puts of its entry.
-    place: u32,
-    expiry: Option<Expiry>,
-    /// The session that the key is bound to; 0 if there is none.
-    session: SessionId,
-    /// The name of the token of the last put.
-    author: Option<Arc<String>>,
-}
-
-/// A running TTL.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Expiry {
-    ttl_ms: u64,
-    timer: TimerId,
-}
-
-/// The keys and their records.
-type Keys = OrdMap<Arc<[u8]>, Arc<Record>>;
 
 /// The lifetime that a put gives its key.
 enum Life {
@@ -146,43 +123,30 @@ fn expiry(key: &[u8], ttl_ms: u64, context: &mut Context<Event>) -> Option<Expir
     })
 }
 
-impl Record {
-    fn item(&self, key: &[u8], value: bool) -> Item {
-        Item {
-            key: key.to_vec(),
-            value: if value { self.value.clone() } else { Vec::new() },
-            content_type: self.content_type.clone(),
-            version: self.version,
-            created_index: self.created_index,
-            ttl_ms: self.expiry.map_or(0, |e| e.ttl_ms),
-            session: self.session,
-        }
-    }
-}
-
 /// The total size in bytes of the values.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Sizes {
     all: u64,
     /// Only the values whose log entries are held.
     held: u64,
+    /// The number of values that have an author.
+    authored: u64,
 }
 
 impl Sizes {
-    /// Returns the sizes of a record's value.
-    fn of(record: &Record) -> Self {
-        let all = record.value.len() as u64;
-        Self { all, held: if record.held.is_some() { all } else { 0 } }
-    }
-
     fn add(&mut self, record: &Record) {
-        let Self { all, held } = Self::of(record);
-        (self.all, self.held) = (self.all + all, self.held + held);
+        self.count(record, |sum, part| *sum += part);
     }
 
     fn remove(&mut self, record: &Record) {
-        let Self { all, held } = Self::of(record);
-        (self.all, self.held) = (self.all - all, self.held - held);
+        self.count(record, |sum, part| *sum -= part);
+    }
+
+    fn count(&mut self, record: &Record, change: fn(&mut u64, u64)) {
+        let bytes = record.value().len() as u64;
+        change(&mut self.all, bytes);
+        change(&mut self.held, if record.held.is_some() { bytes } else { 0 });
+        change(&mut self.authored, record.author.is_some().into());
     }
 }
 
@@ -209,7 +173,7 @@ impl Store {
     /// Returns the timer that ends a key, if the key has this version and a TTL.
     #[must_use]
     pub fn timer_of(&self, key: &[u8], version: u64) -> Option<TimerId> {
-        Some(self.keys.get(key).filter(|record| record.version == version)?.expiry?.timer)
+        Some(self.keys.get(key).filter(|record| record.version == version)?.expiry()?.timer)
     }
 
     /// Returns the number of keys.
@@ -221,7 +185,7 @@ impl Store {
     /// Returns whether the store has no keys.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.keys.is_empty()
+        self.len() == 0
     }
 
     fn version(&self, key: &[u8]) -> Option<u64> {
@@ -239,41 +203,29 @@ impl Store {
     }
 
     /// Stores a value. Returns whether the key is new.
-    fn put(&mut self, key: Vec<u8>, value: Value, context: &mut Context<Event>) -> bool {
-        context.touch(&[b"k", &key]);
+    fn put(&mut self, key: &[u8], value: Value, context: &mut Context<Event>) -> bool {
+        context.touch(&[b"k", key]);
         let version = context.index();
         let Value { value, content_type, life, session, place } = value;
         let held = (value.len() > INLINE).then(|| context.hold());
         if session != 0 {
-            self.part(session).keys.insert(key.as_slice().into());
+            self.part(session).keys.insert(key.into());
         }
-        let there = self.keys.get_mut(key.as_slice());
+        let there = self.keys.get(key);
         let expiry = match life {
-            Life::New(ttl_ms) => expiry(&key, ttl_ms, context),
-            Life::Kept => there.as_ref().and_then(|there| there.expiry),
+            Life::New(ttl_ms) => expiry(key, ttl_ms, context),
+            Life::Kept => there.and_then(Record::expiry),
         };
-        let created_index = there.as_ref().map_or(version, |there| there.created_index);
-        let created = there.is_none();
-        let record = Arc::new(Record {
-            value,
-            content_type,
-            version,
-            created_index,
-            held,
-            place,
-            expiry,
-            session,
-            author: context.author().cloned(),
-        });
-        self.watches.tell(&key, &Change::Put { record: &record, created }, &self.parts, context);
-        self.changes.0.note(&key, &Change::Put { record: &record, created }, context);
+        let created_index = there.map_or(version, |there| there.created_index);
+        let (created, author) = (there.is_none(), context.author().cloned());
+        let source = Source { version, created_index, held, place, author };
+        let record = Record::new(key, value, &content_type, source, expiry, session);
+        self.watches.tell(key, &Change::Put { record: &record, created }, &self.parts, context);
+        self.changes.0.note(key, &Change::Put { record: &record, created }, context);
         self.sizes.add(&record);
-        if let Some(there) = there {
-            let before = std::mem::replace(there, record);
-            self.forget(&key, &before, session, context);
-        } else {
-            self.removed.forget(&key);
-            self.keys.insert(key.into(), record);
+        match self.keys.insert(record) {
+            Some(before) => self.forget(key, &before, session, context),
+            None => self.removed.forget(key),
         }
         created
     }
@@ -292,16 +244,16 @@ impl Store {
         if let Some(held) = &record.held {
             context.release(held.clone());
         }
-        if let Some(expiry) = record.expiry
-            && self.keys.get(key).is_none_or(|now| now.expiry != record.expiry)
+        if let Some(expiry) = record.expiry()
+            && self.keys.get(key).is_none_or(|now| now.expiry() != record.expiry())
         {
             context.cancel(expiry.timer);
         }
-        if record.session != 0 && record.session != session {
-            if let Some(part) = self.parts.get_mut(&record.session) {
+        if record.session() != 0 && record.session() != session {
+            if let Some(part) = self.parts.get_mut(&record.session()) {
                 part.keys.remove(key);
             }
-            self.forget_empty_part(record.session);
+            self.forget_empty_part(record.session());
         }
     }
 
@@ -313,12 +265,12 @@ impl Store {
     }
 
     fn remove_telling(&mut self, key: &[u8], change: &Change<'_>, context: &mut Context<Event>) {
-        let Some((key, record)) = self.keys.remove_with_key(key) else { return };
-        context.touch(&[b"k", &key]);
-        self.watches.tell(&key, change, &self.parts, context);
-        self.changes.0.note(&key, change, context);
-        self.forget(&key, &record, 0, context);
-        self.removed.note(key, context.index());
+        let Some(record) = self.keys.remove(key) else { return };
+        context.touch(&[b"k", key]);
+        self.watches.tell(key, change, &self.parts, context);
+        self.changes.0.note(key, change, context);
+        self.forget(key, &record, 0, context);
+        self.removed.note(key.into(), context.index());
     }
 
     fn list_locks(&self, after: Option<&[u8]>, limit: u64, visible: &Visible) -> Answer {
@@ -479,7 +431,7 @@ impl StateMachine for Store {
         match decode_operation(&timer.data) {
             Some(TimerData::Key(key)) => {
                 if let Some(record) = self.keys.get(key.as_slice())
-                    && record.expiry.is_some_and(|e| e.timer == timer.id)
+                    && record.expiry().is_some_and(|e| e.timer == timer.id)
                 {
                     let version = record.version;
                     self.remove_telling(&key, &Change::Expire { version }, context);
@@ -543,14 +495,14 @@ impl Store {
         match query {
             Query::Get { key } => match self.keys.get(key.as_slice()) {
                 Some(record) => {
-                    Answer::Value { item: Some(record.item(&key, true)), changed: record.version }
+                    Answer::Value { item: Some(record.item(true)), changed: record.version }
                 }
                 None => Answer::Value { item: None, changed: self.removed.last(&key) },
             },
             Query::Meta { key } => {
                 let record = self.keys.get(key.as_slice());
                 let changed_by = record.and_then(|record| record.author.as_deref().cloned());
-                Answer::Meta { item: record.map(|record| record.item(&key, true)), changed_by }
+                Answer::Meta { item: record.map(|record| record.item(true)), changed_by }
             }
             Query::List(listing) => self.list(listing, visible),
             Query::Changes(follow) => Answer::Changes(self.changes.0.page(&follow, visible)),

@@ -1,12 +1,9 @@
 //! Ranges of keys: paginated lists in both directions, and counts.
 
+use super::keys::Records;
 use super::{Answer, KeyRange, Keys, Listed, Listing, Record, Scan, Store};
 use copycat_protocol::access::Visible;
 use copycat_protocol::ranges::{Span, behind};
-use imbl::ordmap::RangedIter;
-use imbl::shared_ptr::DefaultSharedPtr;
-use std::ops::Bound;
-use std::sync::Arc;
 
 /// Maximum number of items in the answer to a query, whatever it asks for.
 pub(super) const ITEMS: u64 = 16 * 1024;
@@ -16,19 +13,13 @@ const PAGE_BYTES: u64 = 4 * 1024 * 1024;
 /// to go on.
 const COUNTED: u64 = 1_000_000;
 
-/// The keys in a range, in order. A list replaces this iterator to skip folded keys.
-type Found<'a> = RangedIter<'a, Arc<[u8]>, Arc<Record>, DefaultSharedPtr>;
-
-/// Returns the keys between two bounds.
-fn between<'a>(keys: &'a Keys, span: &Span) -> Found<'a> {
-    // The end may lie before the start.
-    let behind = span.behind.as_ref().map(|behind| behind.max(&span.first).as_slice());
-    let end = behind.map_or(Bound::Unbounded, Bound::Excluded);
-    keys.range::<_, [u8]>((Bound::Included(span.first.as_slice()), end))
+/// Returns the records between two bounds.
+fn between<'a>(keys: &'a Keys, span: &Span) -> Records<'a> {
+    keys.between(&span.first, span.behind.as_deref())
 }
 
-/// Returns the keys in a range, in order.
-pub(super) fn within<'a>(keys: &'a Keys, range: &KeyRange) -> Found<'a> {
+/// Returns the records in a range, in order.
+pub(super) fn within<'a>(keys: &'a Keys, range: &KeyRange) -> Records<'a> {
     between(keys, &range.span())
 }
 
@@ -48,7 +39,8 @@ pub(super) fn page(keys: &Keys, scan: &Scan, visible: &Visible) -> (Vec<Listed>,
         None => {}
     }
     let mut rest = between(keys, &span);
-    while let Some((key, record)) = if *descending { rest.next_back() } else { rest.next() } {
+    while let Some(record) = if *descending { rest.next_back() } else { rest.next() } {
+        let key = record.key();
         if let Some(hidden) = visible.hides(key) {
             match &hidden.behind {
                 _ if *descending => span.behind = Some(hidden.first.clone()),
@@ -65,13 +57,13 @@ pub(super) fn page(keys: &Keys, scan: &Scan, visible: &Visible) -> (Vec<Listed>,
         });
         bytes += match folded {
             Some(folded) => folded.len(),
-            None => key.len() + if *values { record.value.len() } else { 0 },
+            None => key.len() + if *values { record.value().len() } else { 0 },
         } as u64;
         if items.len() as u64 >= scan.limit || (!items.is_empty() && bytes > scan.max_bytes) {
             return (items, Some(key.to_vec()));
         }
         let Some(folded) = folded else {
-            items.push(Listed::Key(record.item(key, *values)));
+            items.push(Listed::Key(record.item(*values)));
             continue;
         };
         items.push(Listed::Prefix(folded.to_vec()));
@@ -116,7 +108,11 @@ impl Store {
         span.first = span.first.max(from.unwrap_or_default());
         let mut rest = between(&self.keys, &span);
         let mut count = 0;
-        while let Some((key, _)) = rest.next() {
+        if *visible == Visible::ALL {
+            // This reads no record, which would be a cache miss each.
+            count = (0..COUNTED).zip(&mut rest).count() as u64;
+        }
+        while let Some(key) = rest.next().map(Record::key) {
             match visible.hides(key).map(|hidden| &hidden.behind) {
                 None if count == COUNTED => {
                     return Answer::Count { count, next: Some(key.to_vec()) };

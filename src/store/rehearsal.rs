@@ -4,22 +4,6 @@
 use super::{Context, Event, Keys, Listed, Operation, Output, Record, SessionId, Store};
 use super::{list, updates};
 use copycat_protocol::access::Visible;
-use std::sync::Arc;
-
-/// Returns a record with a value and nothing else, which is all that the rehearsal looks at.
-fn drafted(value: &[u8]) -> Arc<Record> {
-    Arc::new(Record {
-        value: value.to_vec(),
-        content_type: String::new(),
-        version: 0,
-        created_index: 0,
-        held: None,
-        place: 0,
-        expiry: None,
-        session: 0,
-        author: None,
-    })
-}
 
 /// Returns how many bytes of keys and values a list contains.
 fn bytes_of(items: &[Listed]) -> u64 {
@@ -53,7 +37,7 @@ impl Store {
         for operation in operations {
             let read = match operation {
                 Operation::Put { key, value, .. } => {
-                    keys.insert(key.as_slice().into(), drafted(value));
+                    keys.insert(Record::bare(key, value));
                     0
                 }
                 Operation::PutEphemeral { key, value, session, .. } => {
@@ -64,12 +48,12 @@ impl Store {
                         }
                         _ => {}
                     }
-                    keys.insert(key.as_slice().into(), drafted(value));
+                    keys.insert(Record::bare(key, value));
                     0
                 }
                 Operation::Add { key, by } => {
                     let sum = updates::sum(&keys, key, *by)?;
-                    keys.insert(key.as_slice().into(), drafted(sum.to_string().as_bytes()));
+                    keys.insert(Record::bare(key, sum.to_string().as_bytes()));
                     0
                 }
                 Operation::Delete { key } => {
@@ -78,14 +62,14 @@ impl Store {
                 }
                 Operation::DeleteRange { range, limit } => {
                     let limit = usize::try_from(*limit).unwrap_or(usize::MAX);
-                    let gone = list::within(&keys, range).map(|(key, _)| Arc::clone(key));
-                    for key in gone.take(limit).collect::<Vec<_>>() {
-                        keys.remove(&*key);
+                    let gone = list::within(&keys, range).cloned();
+                    for record in gone.take(limit).collect::<Vec<_>>() {
+                        keys.remove(record.key());
                     }
                     0
                 }
                 Operation::Get { key } => {
-                    keys.get(key.as_slice()).map_or(0, |record| record.value.len() as u64)
+                    keys.get(key.as_slice()).map_or(0, |record| record.value().len() as u64)
                 }
                 Operation::List(scan) => bytes_of(&list::page(&keys, scan, &Visible::ALL).0),
             };

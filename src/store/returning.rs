@@ -3,12 +3,11 @@
 use super::{Command, Context, Event, KeyRange, Output, Record, SessionId, Store, list};
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use copycat_engine::planted_here;
-use std::sync::Arc;
 
 /// Returns the size of a returned key, in bytes. It decides how many keys a command removes, so it
 /// never changes without a new feature level.
-fn size(key: &[u8], record: &Record) -> u64 {
-    (key.len() + record.content_type.len() + record.value.len()) as u64
+fn size(record: &Record) -> u64 {
+    (record.key().len() + record.content_type().len() + record.value().len()) as u64
 }
 
 impl Store {
@@ -20,13 +19,14 @@ impl Store {
         context: &mut Context<Event>,
     ) -> (u64, bool) {
         let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-        let mut matching = list::within(&self.keys, range).map(|(key, _)| Arc::clone(key));
-        let keys: Vec<Arc<[u8]>> = matching.by_ref().take(limit).collect();
+        let mut matching = list::within(&self.keys, range).cloned();
+        let records: Vec<Record> = matching.by_ref().take(limit).collect();
         let more = matching.next().is_some();
-        for key in &keys {
-            self.remove(key, context);
+        drop(matching);
+        for record in &records {
+            self.remove(record.key(), context);
         }
-        (keys.len() as u64, more)
+        (records.len() as u64, more)
     }
 
     /// Removes the first keys in a range and returns them. It removes no more than it may return.
@@ -40,14 +40,15 @@ impl Store {
         let (mut items, mut room) = (Vec::new(), max_bytes);
         let mut matching = list::within(&self.keys, range).peekable();
         while (items.len() as u64) < limit
-            && let Some((key, record)) = matching.peek()
-            && let Some(left) = room.checked_sub(size(key, record))
+            && let Some(record) = matching.peek()
+            && let Some(left) = room.checked_sub(size(record))
         {
-            items.push(record.item(key, true));
+            items.push(record.item(true));
             room = left;
             matching.next();
         }
         let more = matching.peek().is_some();
+        drop(matching);
         if items.is_empty() && more && limit > 0 {
             return Output::ResultTooLarge;
         }
@@ -79,12 +80,12 @@ impl Store {
             Command::Put { key, condition, .. } | Command::Delete { key, condition } => {
                 let there = self.keys.get(key.as_slice());
                 let is_large = there.is_some_and(|record| {
-                    size(key, record) > max_bytes && condition.holds(Some(record.version))
+                    size(record) > max_bytes && condition.holds(Some(record.version))
                 });
                 if is_large {
                     return Output::ResultTooLarge;
                 }
-                there.map(|record| record.item(key, true))
+                there.map(|record| record.item(true))
             }
             _ => None,
         };

@@ -13,7 +13,7 @@
 use super::locks::{Lock, More, Wait};
 use super::removed::{FrozenRemoved, Local, Removed};
 use super::{Command, Operation, Target};
-use super::{Expiry, Part, Record, Store};
+use super::{Expiry, Keys, Part, Record, Source, Store};
 use copycat_engine::SessionId;
 use copycat_engine::machine::{
     Frozen, Held, SnapshotError, SnapshotReader, SnapshotWriter, TimerId,
@@ -86,7 +86,8 @@ fn values(command: Command, index: u64, to: &mut Vec<(Vec<u8>, Vec<u8>)>) {
 
 /// The store at the time of a snapshot.
 pub(super) struct FrozenStore {
-    keys: OrdMap<Arc<[u8]>, Arc<Record>>,
+    keys: Keys,
+    has_authors: bool,
     locks: OrdMap<Vec<u8>, Lock>,
     parts: OrdMap<SessionId, Part>,
     removed: FrozenRemoved,
@@ -98,6 +99,7 @@ impl FrozenStore {
     pub(super) fn of(store: &Store) -> Self {
         Self {
             keys: store.keys.clone(),
+            has_authors: store.sizes.authored > 0,
             locks: store.locks.clone(),
             parts: store.parts.clone(),
             removed: store.removed.freeze(),
@@ -140,15 +142,16 @@ type OwnedHead = (String, u64, u64, SessionId, Option<(u64, TimerId)>, bool);
 
 impl Frozen for FrozenStore {
     fn write(&self, writer: &mut SnapshotWriter) {
-        let has_authors = self.keys.values().any(|record| record.author.is_some());
+        let has_authors = self.has_authors;
         let version = if has_authors { VERSION } else { 2 + u8::from(self.has_more()) };
         writer.write(&(version, self.last_token, self.last_watch, self.keys.len() as u64));
-        for (key, record) in &self.keys {
-            let expiry = record.expiry.map(|Expiry { ttl_ms, timer }| (ttl_ms, timer));
-            let Record { content_type, version, created_index, session, held, .. } = &**record;
+        for record in self.keys.iter() {
+            let expiry = record.expiry().map(|Expiry { ttl_ms, timer }| (ttl_ms, timer));
+            let (content_type, session) = (record.content_type(), record.session());
+            let Source { version, created_index, held, .. } = &**record;
             let head: Head<'_> =
-                (content_type, *version, *created_index, *session, expiry, held.is_some());
-            writer.write(&(Bytes::new(key), head));
+                (content_type, *version, *created_index, session, expiry, held.is_some());
+            writer.write(&(Bytes::new(record.key()), head));
             if has_authors {
                 writer.write(&record.author.as_deref());
             }
@@ -156,7 +159,7 @@ impl Frozen for FrozenStore {
                 writer.write_reference(held);
                 writer.write(&record.place);
             } else {
-                writer.write(&Bytes::new(&record.value));
+                writer.write(&Bytes::new(record.value()));
                 writer.write(&record.place);
             }
         }
@@ -208,25 +211,25 @@ struct Wanted {
 /// Fetches the values that are in the log, in log order, and reads each entry once.
 fn fetch(
     mut wanted: Vec<Wanted>,
-    records: &mut [(Arc<[u8]>, Record)],
+    records: &mut [Record],
     reader: &SnapshotReader<'_>,
 ) -> Result<(), SnapshotError> {
-    wanted.sort_by_key(|wanted| wanted.held.index());
+    wanted.sort_unstable_by_key(|wanted| wanted.held.index());
     for same in wanted.chunk_by(|a, b| a.held == b.held) {
         let mut carried = Vec::new();
         if let [Wanted { held, .. }, ..] = same {
             values(reader.resolve::<Store>(held)?, held.index(), &mut carried);
         }
         for Wanted { held, place, at } in same {
-            let (key, record) = &mut records[*at];
-            let put = carried.get_mut(*place as usize).filter(|(of, _)| **of == **key);
+            let record = &mut records[*at];
+            let put = carried.get_mut(*place as usize).filter(|(of, _)| of == record.key());
             let Some((_, value)) = put else {
                 return Err(SnapshotError::Malformed(format!(
                     "entry {} holds no such put",
                     held.index()
                 )));
             };
-            record.value = std::mem::take(value);
+            *record = record.with_value(std::mem::take(value));
         }
     }
     Ok(())
@@ -252,28 +255,21 @@ pub(super) fn read(reader: &mut SnapshotReader<'_>) -> Result<Store, SnapshotErr
         let place = reader.read()?;
         wanted.extend(held.clone().map(|held| Wanted { held, place, at: records.len() }));
         let expiry = expiry.map(|(ttl_ms, timer)| Expiry { ttl_ms, timer });
-        let record = Record {
-            value,
-            content_type,
-            version,
-            created_index,
-            held,
-            place,
-            expiry,
-            session,
-            author,
-        };
-        records.push((Arc::from(key.into_vec()), record));
+        if records.last().is_some_and(|last: &Record| last.key() >= &key[..]) {
+            return Err(SnapshotError::Malformed("keys out of order".into()));
+        }
+        let source = Source { version, created_index, held, place, author };
+        records.push(Record::new(&key, value, &content_type, source, expiry, session));
     }
     fetch(wanted, &mut records, reader)?;
     let mut store = Store { last_token, last_watch, ..Store::default() };
-    for (key, record) in records {
-        if record.session != 0 {
-            store.part(record.session).keys.insert(Arc::clone(&key));
+    for record in &records {
+        if record.session() != 0 {
+            store.part(record.session()).keys.insert(record.key().into());
         }
-        store.sizes.add(&record);
-        store.keys.insert(key, Arc::new(record));
+        store.sizes.add(record);
     }
+    store.keys = Keys::of_sorted(records);
     for _ in 0..reader.read::<u64>()? {
         let (name, mut lock): (ByteBuf, Lock) = reader.read()?;
         lock.restored_at(reader.index());

@@ -3,7 +3,6 @@
 use super::{Context, Event, Keys, Life, Output, Store, Value, expiry, snapshot};
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use copycat_engine::planted_here;
-use std::sync::Arc;
 
 /// The media type of a number that a command creates.
 const NUMBER: &str = "text/plain; charset=utf-8";
@@ -22,7 +21,7 @@ pub(super) fn number(value: &[u8]) -> Option<i64> {
 }
 
 /// Returns whether a value lies between two bounds, neither of which it may equal.
-pub(super) fn is_between<T: Ord>(value: &T, above: Option<&T>, below: Option<&T>) -> bool {
+pub(super) fn is_between<T: Ord + ?Sized>(value: &T, above: Option<&T>, below: Option<&T>) -> bool {
     above.is_none_or(|above| value > above) && below.is_none_or(|below| value < below)
 }
 
@@ -30,7 +29,7 @@ pub(super) fn is_between<T: Ord>(value: &T, above: Option<&T>, below: Option<&T>
 /// them.
 pub(super) fn sum(keys: &Keys, key: &[u8], by: i64) -> Result<i64, Output> {
     let before = match keys.get(key) {
-        Some(record) => number(&record.value).ok_or(Output::NotANumber)?,
+        Some(record) => number(record.value()).ok_or(Output::NotANumber)?,
         None => 0,
     };
     before.checked_add(by).ok_or(Output::OutOfRange)
@@ -41,13 +40,13 @@ impl Store {
     /// lifetime.
     pub(super) fn put_number(
         &mut self,
-        key: Vec<u8>,
+        key: &[u8],
         number: i64,
         ttl_ms: u64,
         context: &mut Context<Event>,
     ) {
-        let (content_type, life, session) = match self.keys.get(key.as_slice()) {
-            Some(there) => (there.content_type.clone(), Life::Kept, there.session),
+        let (content_type, life, session) = match self.keys.get(key) {
+            Some(there) => (there.content_type().to_string(), Life::Kept, there.session()),
             None => (NUMBER.to_string(), Life::New(ttl_ms), 0),
         };
         // The value is small, so a snapshot never looks for it in the log.
@@ -58,12 +57,12 @@ impl Store {
     /// Adds to a number.
     pub(super) fn add(
         &mut self,
-        key: Vec<u8>,
+        key: &[u8],
         by: i64,
         ttl_ms: u64,
         context: &mut Context<Event>,
     ) -> Output {
-        match sum(&self.keys, &key, by) {
+        match sum(&self.keys, key, by) {
             Ok(value) => {
                 self.put_number(key, value, ttl_ms, context);
                 Output::Added { value }
@@ -79,16 +78,16 @@ impl Store {
         ttl_ms: u64,
         context: &mut Context<Event>,
     ) -> Output {
-        let Some(record) = self.keys.get_mut(key) else { return Output::KeyNotFound };
-        let record = Arc::make_mut(record);
-        if let Some(before) = record.expiry {
+        let Some(record) = self.keys.get(key) else { return Output::KeyNotFound };
+        let version = record.version;
+        if let Some(before) = record.expiry() {
             if planted_here!(context, TouchKeepsTimer) {
-                return Output::Touched { version: record.version };
+                return Output::Touched { version };
             }
             context.cancel(before.timer);
         }
-        record.expiry = expiry(key, ttl_ms, context);
-        Output::Touched { version: record.version }
+        self.keys.insert(record.with_expiry(expiry(key, ttl_ms, context)));
+        Output::Touched { version }
     }
 
     /// Creates a key of its own below a prefix.
@@ -105,7 +104,7 @@ impl Store {
         if let Some(version) = self.version(&key) {
             return Output::ConditionFailed { version: Some(version) };
         }
-        self.put(key.clone(), value, context);
+        self.put(&key, value, context);
         Output::Created { key }
     }
 }

@@ -10,7 +10,6 @@ use copycat_engine::SessionId;
 use copycat_engine::machine::Context;
 use copycat_protocol::access::{Right, Space};
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 /// Maximum total size of the events of one entry, in bytes, up to which they carry values. Each
 /// session that wants the value gets a copy, so one large value could otherwise take all memory.
@@ -35,7 +34,7 @@ pub(super) struct Watches {
 
 /// A change of a key.
 pub(super) enum Change<'a> {
-    Put { record: &'a Arc<Record>, created: bool },
+    Put { record: &'a Record, created: bool },
     Delete { version: u64 },
     Expire { version: u64 },
 }
@@ -43,7 +42,7 @@ pub(super) enum Change<'a> {
 impl Change<'_> {
     /// Returns the size of the new value in bytes.
     fn value_bytes(&self) -> u64 {
-        if let Self::Put { record, .. } = self { record.value.len() as u64 } else { 0 }
+        if let Self::Put { record, .. } = self { record.value().len() as u64 } else { 0 }
     }
 
     fn event(&self, watcher: Watcher, key: &[u8]) -> Event {
@@ -53,8 +52,8 @@ impl Change<'_> {
             Change::Put { record, created } => Event::Put {
                 watch,
                 key,
-                value: values.then(|| serde_bytes::ByteBuf::from(record.value.clone())),
-                content_type: record.content_type.clone(),
+                value: values.then(|| serde_bytes::ByteBuf::from(record.value().to_vec())),
+                content_type: record.content_type().to_string(),
                 version: record.version,
                 created,
             },

@@ -1,0 +1,245 @@
+//! The records in the order of their keys: a B+ tree whose clones share their nodes.
+//!
+//! A general persistent map has a second copy of each key, and has to be built key by key. Here a
+//! leaf is a list of records, which have their keys in them. Nodes are dropped when they are empty,
+//! and never merged (Sen and Tarjan, "Deletion Without Rebalancing in Multiway Search Trees").
+
+use super::record::Record;
+use std::sync::Arc;
+
+/// Maximum number of items in a node. Tests have few keys, and must fill nodes, too.
+const WIDTH: usize = if cfg!(any(test, feature = "planted-bugs")) { 4 } else { 32 };
+
+/// A node with a bound: its keys are not below it, and those of the nodes before it are. The bound
+/// of a first child is never compared.
+type Child = (Arc<[u8]>, Arc<Node>);
+
+/// Invariants: keys rise. No node has more than [`WIDTH`] items, and only the root may be empty.
+#[derive(Clone, Debug)]
+enum Node {
+    Leaf(Vec<Record>),
+    Branch(Vec<Child>),
+}
+
+impl Default for Node {
+    fn default() -> Self {
+        Self::Leaf(Vec::new())
+    }
+}
+
+/// Records in the order of their keys.
+pub(super) type Records<'a> = Box<dyn DoubleEndedIterator<Item = &'a Record> + 'a>;
+
+fn find(records: &[Record], key: &[u8]) -> Result<usize, usize> {
+    records.binary_search_by(|record| record.key().cmp(key))
+}
+
+/// Returns the position of the child in which a key would be.
+fn child_for(children: &[Child], key: &[u8]) -> usize {
+    children[1..].partition_point(|(bound, _)| **bound <= *key)
+}
+
+/// Splits off the upper half of a node's items if there are too many.
+fn excess<T>(items: &mut Vec<T>) -> Option<Vec<T>> {
+    let upper = (items.len() > WIDTH).then(|| items.split_off(WIDTH / 2 + 1))?;
+    items.shrink_to_fit();
+    Some(upper)
+}
+
+/// Puts items into full nodes.
+fn packed<T>(items: Vec<T>, node: fn(Vec<T>) -> Node) -> Vec<Child> {
+    let (count, mut rest) = (items.len().div_ceil(WIDTH), items.into_iter());
+    (0..count).map(|_| node(rest.by_ref().take(WIDTH).collect()).into_child()).collect()
+}
+
+impl Node {
+    fn into_child(self) -> Child {
+        let bound = match &self {
+            Self::Leaf(records) => records[0].key().into(),
+            Self::Branch(children) => children[0].0.clone(),
+        };
+        (bound, Arc::new(self))
+    }
+
+    fn is_empty(&self) -> bool {
+        match self {
+            Self::Leaf(records) => records.is_empty(),
+            Self::Branch(children) => children.is_empty(),
+        }
+    }
+
+    fn get(&self, key: &[u8]) -> Option<&Record> {
+        match self {
+            Self::Leaf(records) => find(records, key).ok().map(|at| &records[at]),
+            Self::Branch(children) => children[child_for(children, key)].1.get(key),
+        }
+    }
+
+    /// Returns the record that is replaced, and a new node that must follow this one.
+    fn insert(&mut self, record: Record) -> (Option<Record>, Option<Self>) {
+        match self {
+            Self::Leaf(records) => match find(records, record.key()) {
+                Ok(at) => (Some(std::mem::replace(&mut records[at], record)), None),
+                Err(at) => {
+                    records.insert(at, record);
+                    (None, excess(records).map(Self::Leaf))
+                }
+            },
+            Self::Branch(children) => {
+                let at = child_for(children, record.key());
+                let (before, next) = Arc::make_mut(&mut children[at].1).insert(record);
+                if let Some(next) = next {
+                    children.insert(at + 1, next.into_child());
+                }
+                (before, excess(children).map(Self::Branch))
+            }
+        }
+    }
+
+    fn remove(&mut self, key: &[u8]) -> Option<Record> {
+        match self {
+            Self::Leaf(records) => find(records, key).ok().map(|at| records.remove(at)),
+            Self::Branch(children) => {
+                let at = child_for(children, key);
+                let removed = Arc::make_mut(&mut children[at].1).remove(key);
+                if children[at].1.is_empty() {
+                    children.remove(at);
+                }
+                removed
+            }
+        }
+    }
+
+    /// `behind` must not be below `first`.
+    fn between(&self, first: Option<&[u8]>, behind: Option<&[u8]>) -> Records<'_> {
+        match self {
+            Self::Leaf(records) => {
+                let at = |key| records.partition_point(|record| record.key() < key);
+                Box::new(records[first.map_or(0, at)..behind.map_or(records.len(), at)].iter())
+            }
+            Self::Branch(children) => {
+                let at = |key| child_for(children, key);
+                let (low, high) = (first.map_or(0, at), behind.map_or(children.len() - 1, at));
+                if low == high {
+                    return children[low].1.between(first, behind);
+                }
+                let inner =
+                    children[low + 1..high].iter().flat_map(|one| one.1.between(None, None));
+                let front = children[low].1.between(first, None);
+                Box::new(front.chain(inner).chain(children[high].1.between(None, behind)))
+            }
+        }
+    }
+}
+
+/// The keys and their records. Cloning is cheap.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Keys {
+    root: Arc<Node>,
+    len: usize,
+}
+
+/// The shape of the tree depends on the order of changes, and is not part of the state.
+impl PartialEq for Keys {
+    fn eq(&self, other: &Self) -> bool {
+        self.iter().eq(other.iter())
+    }
+}
+
+impl Eq for Keys {}
+
+impl Keys {
+    /// Creates a tree of records whose keys rise.
+    pub(super) fn of_sorted(records: Vec<Record>) -> Self {
+        let (len, mut level) = (records.len(), packed(records, Node::Leaf));
+        while level.len() > 1 {
+            level = packed(level, Node::Branch);
+        }
+        Self { root: level.pop().map(|(_, root)| root).unwrap_or_default(), len }
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(super) fn get(&self, key: &[u8]) -> Option<&Record> {
+        self.root.get(key)
+    }
+
+    pub(super) fn contains_key(&self, key: &[u8]) -> bool {
+        self.get(key).is_some()
+    }
+
+    /// Adds a record. Returns the one that it replaces.
+    pub(super) fn insert(&mut self, record: Record) -> Option<Record> {
+        let (before, next) = Arc::make_mut(&mut self.root).insert(record);
+        if let Some(next) = next {
+            let children = vec![(Arc::default(), self.root.clone()), next.into_child()];
+            self.root = Arc::new(Node::Branch(children));
+        }
+        self.len += usize::from(before.is_none());
+        before
+    }
+
+    pub(super) fn remove(&mut self, key: &[u8]) -> Option<Record> {
+        let removed = Arc::make_mut(&mut self.root).remove(key)?;
+        // So a branch at the root never becomes empty.
+        while let Node::Branch(children) = &*self.root
+            && let [(_, only)] = &children[..]
+        {
+            self.root = only.clone();
+        }
+        self.len -= 1;
+        Some(removed)
+    }
+
+    pub(super) fn iter(&self) -> Records<'_> {
+        self.root.between(None, None)
+    }
+
+    /// Returns the records from the key `first` on, and before the key `behind`.
+    pub(super) fn between(&self, first: &[u8], behind: Option<&[u8]>) -> Records<'_> {
+        self.root.between(Some(first), behind.map(|behind| behind.max(first)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+    use std::collections::BTreeMap;
+
+    fn key() -> impl Strategy<Value = Vec<u8>> {
+        prop::collection::vec(0u8..6, 0..4)
+    }
+
+    proptest! {
+        #[test]
+        fn keys_match_btreemap_model(
+            steps in prop::collection::vec((any::<u8>(), key(), prop::option::of(key())), 1..300),
+        ) {
+            let (mut keys, mut plain) = (Keys::default(), BTreeMap::<_, Record>::new());
+            let mut frozen = (keys.clone(), plain.clone());
+            for (step, key, behind) in steps {
+                prop_assert_eq!(keys.get(&key), plain.get(&key));
+                let within = plain.range(key.clone()..).map(|(_, record)| record);
+                let within = within.filter(|r| behind.as_deref().is_none_or(|end| r.key() < end));
+                prop_assert!(keys.between(&key, behind.as_deref()).eq(within.clone()));
+                prop_assert!(keys.between(&key, behind.as_deref()).rev().eq(within.rev()));
+                let record = Record::bare(&key, &[step]);
+                match step {
+                    0 => keys = Keys::of_sorted(plain.values().cloned().collect()),
+                    1..8 => frozen = (keys.clone(), plain.clone()),
+                    8..90 => prop_assert_eq!(keys.remove(&key), plain.remove(&key)),
+                    _ => prop_assert_eq!(keys.insert(record.clone()), plain.insert(key, record)),
+                }
+                prop_assert_eq!(keys.len(), plain.len());
+                prop_assert!(frozen.0.iter().eq(frozen.1.values()));
+            }
+            for (key, record) in plain {
+                prop_assert_eq!(keys.remove(&key), Some(record));
+            }
+            prop_assert!(keys.root.is_empty() && keys.get(b"").is_none());
+        }
+    }
+}

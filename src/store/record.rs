@@ -1,0 +1,176 @@
+//! A key with its value and all that is known of it, in one allocation.
+
+use super::Item;
+use copycat_engine::SessionId;
+use copycat_engine::machine::{Held, TimerId};
+use std::ops::Deref;
+use std::sync::Arc;
+use triomphe::ThinArc;
+
+/// Media types that take no memory in a record.
+const COMMON: [&str; 4] =
+    ["", "application/octet-stream", "application/json", "text/plain; charset=utf-8"];
+/// Size in bytes from which a value keeps its own allocation, so that it is not copied.
+const LARGE: usize = 4096;
+
+/// A running TTL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Expiry {
+    pub(super) ttl_ms: u64,
+    pub(super) timer: TimerId,
+}
+
+/// Where a value came from.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Source {
+    pub(super) version: u64,
+    pub(super) created_index: u64,
+    /// The log entry of the last put, if the value is not written into snapshots.
+    pub(super) held: Option<Held>,
+    /// Number of that put among the puts of its entry.
+    pub(super) place: u32,
+    /// The name of the token of the last put.
+    pub(super) author: Option<Arc<String>>,
+}
+
+/// What most records do not have.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Rare {
+    expiry: Option<Expiry>,
+    session: SessionId,
+    large: Option<Arc<Vec<u8>>>,
+}
+
+impl Rare {
+    fn boxed(self) -> Option<Box<Self>> {
+        (self != Self::default()).then(|| Box::new(self))
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Head {
+    source: Source,
+    rare: Option<Box<Rare>>,
+    key_end: u32,
+    type_end: u32,
+    /// The position of the media type in [`COMMON`].
+    common: Option<u8>,
+}
+
+/// A key's record. It never changes, so the map of keys, snapshots and the window of changes share
+/// it. Its bytes are the key, the media type unless it is common, and the value unless it is large.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Record(ThinArc<Head, u8>);
+
+impl Deref for Record {
+    type Target = Source;
+
+    fn deref(&self) -> &Source {
+        &self.head().source
+    }
+}
+
+impl Record {
+    /// Creates a record. `session` is 0 if the key is bound to none.
+    pub(super) fn new(
+        key: &[u8],
+        value: Vec<u8>,
+        content_type: &str,
+        source: Source,
+        expiry: Option<Expiry>,
+        session: SessionId,
+    ) -> Self {
+        let common = (0..).zip(COMMON).find(|(_, one)| *one == content_type).map(|(at, _)| at);
+        let own = if common.is_some() { "" } else { content_type };
+        let (small, large) =
+            if value.len() < LARGE { (value, None) } else { (Vec::new(), Some(Arc::new(value))) };
+        let end = |bytes| u32::try_from(bytes).expect("the codec reads nothing of 4 GiB");
+        let (key_end, type_end) = (end(key.len()), end(key.len() + own.len()));
+        let rare = Rare { expiry, session, large }.boxed();
+        let head = Head { source, rare, key_end, type_end, common };
+        Self(ThinArc::from_header_and_slice(head, &[key, own.as_bytes(), &small].concat()))
+    }
+
+    /// Creates a record with a value and nothing else.
+    pub(super) fn bare(key: &[u8], value: &[u8]) -> Self {
+        Self::new(key, value.to_vec(), "", Source::default(), None, 0)
+    }
+
+    pub(super) fn with_value(&self, value: Vec<u8>) -> Self {
+        let source = self.head().source.clone();
+        Self::new(self.key(), value, self.content_type(), source, self.expiry(), self.session())
+    }
+
+    pub(super) fn with_expiry(&self, expiry: Option<Expiry>) -> Self {
+        let mut head = self.head().clone();
+        head.rare = Rare { expiry, ..*head.rare.unwrap_or_default() }.boxed();
+        Self(ThinArc::from_header_and_slice(head, &self.0.slice))
+    }
+
+    fn head(&self) -> &Head {
+        &self.0.header.header
+    }
+
+    pub(super) fn key(&self) -> &[u8] {
+        &self.0.slice[..self.head().key_end as usize]
+    }
+
+    pub(super) fn content_type(&self) -> &str {
+        let Head { key_end, type_end, common, .. } = *self.head();
+        match common {
+            Some(at) => COMMON[usize::from(at)],
+            None => str::from_utf8(&self.0.slice[key_end as usize..type_end as usize])
+                .expect("it was a string"),
+        }
+    }
+
+    pub(super) fn value(&self) -> &[u8] {
+        let large = self.head().rare.as_ref().and_then(|rare| rare.large.as_deref());
+        large.map_or(&self.0.slice[self.head().type_end as usize..], Vec::as_slice)
+    }
+
+    pub(super) fn expiry(&self) -> Option<Expiry> {
+        self.head().rare.as_ref()?.expiry
+    }
+
+    /// Returns the session that the key is bound to; 0 if there is none.
+    pub(super) fn session(&self) -> SessionId {
+        self.head().rare.as_ref().map_or(0, |rare| rare.session)
+    }
+
+    /// Returns the key for an answer, with or without its value.
+    pub(super) fn item(&self, value: bool) -> Item {
+        Item {
+            key: self.key().to_vec(),
+            value: if value { self.value().to_vec() } else { Vec::new() },
+            content_type: self.content_type().into(),
+            version: self.version,
+            created_index: self.created_index,
+            ttl_ms: self.expiry().map_or(0, |e| e.ttl_ms),
+            session: self.session(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn record_returns_what_it_was_given() {
+        let expiry = Some(Expiry { ttl_ms: 5, timer: 6 });
+        for kind in COMMON.into_iter().chain(["text/é"]) {
+            for (length, session) in [(0, 0), (LARGE - 1, 9), (LARGE, 0)] {
+                let value = vec![7; length];
+                let plain =
+                    Record::new(b"k", value.clone(), kind, Source::default(), None, session);
+                let ending = plain.with_expiry(expiry);
+                assert_eq!((ending.key(), ending.value()), (&b"k"[..], &value[..]));
+                assert_eq!((ending.content_type(), ending.session()), (kind, session));
+                assert_eq!((plain.expiry(), ending.expiry()), (None, expiry));
+                assert_eq!(ending.with_expiry(None), plain);
+                assert_eq!(ending.with_value(vec![1]).with_value(value), ending);
+            }
+        }
+    }
+}
