@@ -123,3 +123,14 @@ pub trait Flush: Send + 'static {
     /// the system may have dropped the pages.
     fn run(&self) -> io::Result<()>;
 }
+
+/// Flushes a long file that is being written, if the bytes just written complete a piece of it. One
+/// flush of the whole file would hold up those of the log for as long as it takes.
+pub(crate) fn flush_piece(file: &impl DiskFile, written: Range<usize>) -> io::Result<()> {
+    const PIECE: usize = 2 << 20;
+    if written.start / PIECE != written.end / PIECE {
+        file.release();
+        file.flusher(0..file.len()).run()?;
+    }
+    Ok(())
+}

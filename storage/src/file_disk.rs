@@ -10,6 +10,7 @@ use std::sync::Arc;
 use rustix::fs::{Advice, FallocateFlags, OFlags, fadvise, fallocate, fstatvfs};
 use rustix::io::Errno;
 
+use crate::closer;
 use crate::disk::{Disk, DiskFile, Flush};
 use crate::mapping::Mapping;
 use crate::names;
@@ -363,7 +364,10 @@ impl Disk for FileDisk {
 
     fn remove(&self, name: &str) -> io::Result<()> {
         self.writable()?;
-        fs::remove_file(self.file(name))
+        let open = new_file().open(self.file(name));
+        fs::remove_file(self.file(name))?;
+        open.into_iter().filter(closer::may_wait).for_each(closer::close);
+        Ok(())
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -394,6 +398,17 @@ pub struct MappedFile {
 impl MappedFile {
     pub(crate) fn new(file: Arc<File>, mapping: Mapping) -> MappedFile {
         MappedFile { file, mapping, touched: 0 }
+    }
+}
+
+impl Drop for MappedFile {
+    fn drop(&mut self) {
+        if closer::may_wait(&self.file) {
+            closer::close((
+                std::mem::replace(&mut self.mapping, Mapping::Empty),
+                self.file.clone(),
+            ));
+        }
     }
 }
 

@@ -14,6 +14,7 @@
 mod archive;
 mod bytes;
 mod check;
+mod closer;
 mod configuration;
 mod disk;
 mod entries;

@@ -10,7 +10,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::disk::Disk;
+use crate::disk::{Disk, DiskFile};
 use crate::entry::{Entry, EntryRef};
 use crate::error::{AppendError, Corrupt, OpenError};
 use crate::job::{FlushJob, Persisted};
@@ -397,6 +397,7 @@ impl<D: Disk> Storage<D> {
     /// log that was read from end to end would count as this process's memory.
     pub fn release_memory(&self) {
         self.log.release_memory();
+        self.snapshots.current.iter().for_each(|snapshot| snapshot.file.release());
     }
 
     /// Returns a job that makes every write so far durable. Returns `None` if all are durable,

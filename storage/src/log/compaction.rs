@@ -280,11 +280,15 @@ impl<D: Disk> CompactionJob<D> {
             stuck: 0,
         };
         let (mut keep, mut contents, mut dropped) = (Vec::new(), Contents::default(), 0);
+        // For each snapshot, the first of its references that is not passed yet.
+        let mut next: Vec<_> =
+            self.keep.iter().map(|s| s.references_below(segment.first())).collect();
         for position in 0..segment.entries() {
             let index = segment.index_at(position);
             let header = segment.peek(index)?.ok_or(WorkError::Missing(index))?;
             let released = source.marks.get(position);
-            let referred = self.keep.iter().any(|snapshot| snapshot.refers(index));
+            let referred =
+                self.keep.iter().zip(&mut next).any(|(s, next)| s.refers_from(next, index));
             if !referred && self.is_due(index, header.mode, released) {
                 dropped += 1;
                 continue;
@@ -388,7 +392,7 @@ impl<D: Disk> CompactionJob<D> {
                 return Ok(());
             }
             let entry = scanned.segment.get(*index)?.ok_or(WorkError::Missing(*index))?;
-            writing.writer.push(entry);
+            writing.writer.push_flushing(entry)?;
             writing.at += 1;
             left = left.saturating_sub(entry::footprint(entry.data.len()));
         }
@@ -438,10 +442,14 @@ pub(crate) fn runs_between(runs: &[(u64, u64)], first: u64, last: u64) -> Vec<(u
 
 /// Returns the compact marks of a new version: the current marks of its sources.
 pub(crate) fn carry<F: DiskFile>(sources: &[Segment<F>], new: &Segment<F>) -> Marks {
-    let mut marks = Marks::default();
+    let (mut marks, mut place) = (Marks::default(), 0);
     for source in sources {
         for position in source.marks.positions() {
-            if let Some(place) = new.position(source.index_at(position)) {
+            let index = source.index_at(position);
+            while place < new.entries() && new.index_at(place) < index {
+                place += 1;
+            }
+            if place < new.entries() && new.index_at(place) == index {
                 marks.set(place);
             }
         }

@@ -83,11 +83,7 @@ impl<D: Disk> Log<D> {
         let mut next = 0;
         for segment in self.segments.iter_mut().take_while(|segment| segment.first() <= through) {
             for position in 0..segment.below(through + 1) {
-                let index = segment.index_at(position);
-                while next < snapshot.references() && snapshot.reference(next).index < index {
-                    next += 1;
-                }
-                if next == snapshot.references() || snapshot.reference(next).index != index {
+                if !snapshot.refers_from(&mut next, segment.index_at(position)) {
                     segment.marks.set(position);
                 }
             }

@@ -2,8 +2,8 @@
 
 use std::io;
 
-use crate::bytes::narrow;
-use crate::disk::{Disk, DiskFile};
+use crate::bytes::{at, narrow};
+use crate::disk::{Disk, DiskFile, flush_piece};
 use crate::entry::{self, EntryRef};
 use crate::log::header::{self, SegmentHeader};
 use crate::log::segment::{Places, Segment};
@@ -86,6 +86,13 @@ impl<F: DiskFile> Writer<F> {
         }
         self.taken.push((entry.index, offset));
         self.end = offset + narrow(entry::footprint(entry.data.len()));
+    }
+
+    /// Writes the next entry, and flushes the file now and then.
+    pub(crate) fn push_flushing(&mut self, entry: EntryRef<'_>) -> io::Result<()> {
+        let start = at(self.end);
+        self.push(entry);
+        flush_piece(&self.file, start..at(self.end))
     }
 
     /// Writes the table and the header, without a flush.

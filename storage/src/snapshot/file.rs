@@ -328,10 +328,19 @@ impl<F: DiskFile> SnapshotFile<F> {
         low
     }
 
-    /// Returns whether the snapshot refers to the entry at `index`.
-    pub(crate) fn refers(&self, index: u64) -> bool {
-        let place = self.references_below(index);
-        place < self.references() && self.reference(place).index == index
+    /// Returns the reference to the entry at `index`, if there is one.
+    pub(crate) fn reference_to(&self, index: u64) -> Option<Reference> {
+        let mut place = self.references_below(index);
+        self.refers_from(&mut place, index).then(|| self.reference(place))
+    }
+
+    /// Returns whether the snapshot refers to the entry at `index`. The search begins at the
+    /// reference with the number `next`, and moves that on, so indexes must rise from call to call.
+    pub(crate) fn refers_from(&self, next: &mut usize, index: u64) -> bool {
+        while *next < self.references() && self.reference(*next).index < index {
+            *next += 1;
+        }
+        *next < self.references() && self.reference(*next).index == index
     }
 
     /// Returns block number `i` of the payload after checking it.

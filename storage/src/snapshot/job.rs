@@ -1,6 +1,6 @@
 //! Writing a snapshot on another thread.
 
-use crate::disk::{Disk, DiskFile, Flush};
+use crate::disk::{Disk, DiskFile, Flush, flush_piece};
 use crate::entry::EntryRef;
 use crate::error::WorkError;
 use crate::log::compaction::remove_leftover;
@@ -143,21 +143,21 @@ impl<D: Disk> SnapshotJob<D> {
             if left == 0 {
                 return Ok(None);
             }
-            file.write((head.front() + self.blocks.len() * BLOCK) as u64, block);
+            let at = head.front() + self.blocks.len() * BLOCK;
+            file.write(at as u64, block);
+            flush_piece(file, at..at + block.len())?;
             self.blocks.push(crc32c::crc32c(block));
             left = left.saturating_sub(block.len());
         }
-        let Some((mut file, mut head)) = self.file.take() else {
-            return Ok(None);
-        };
         let tables = tables(&self.runs, &self.resolved, &self.blocks, payload.len());
         head.info.checksum = crc32c::crc32c(&tables);
-        file.write(HEADER as u64, &tables);
-        file.write(0, &head.encode());
-        if let Err(error) = file.flusher(0..file.len()).run() {
-            let _ = self.disk.remove(WRITING);
-            return Err(error.into());
+        for (at, block) in (HEADER..).step_by(BLOCK).zip(tables.chunks(BLOCK)) {
+            file.write(at as u64, block);
+            flush_piece(file, at..at + block.len())?;
         }
-        Ok(Some(Written { file: SnapshotFile { name: NAME, file, head }, epoch: self.epoch }))
+        file.write(0, &head.encode());
+        file.flusher(0..file.len()).run()?;
+        let file = self.file.take().map(|(file, head)| SnapshotFile { name: NAME, file, head });
+        Ok(file.map(|file| Written { file, epoch: self.epoch }))
     }
 }

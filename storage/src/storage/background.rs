@@ -48,8 +48,7 @@ impl<D: Disk> Storage<D> {
     /// [`Corrupt`] if its bytes have changed since they were written.
     pub fn referred(&self, index: u64) -> Result<Option<EntryRef<'_>>, Corrupt> {
         let found = self.get(index)?;
-        let snapshot = self.snapshots.current.as_ref().filter(|snapshot| snapshot.refers(index));
-        let known = snapshot.map(|found| found.reference(found.references_below(index)));
+        let known = self.snapshots.current.as_ref().and_then(|file| file.reference_to(index));
         Ok(found.filter(|&entry| known.is_none_or(|known| Incoming::<D>::matches(&known, entry))))
     }
 

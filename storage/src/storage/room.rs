@@ -47,8 +47,13 @@ impl<D: Disk> Storage<D> {
     /// # Errors
     /// Any I/O error.
     pub fn has_room(&self, more: u64) -> io::Result<bool> {
+        Ok(self.is_enough(self.disk.available()?, more))
+    }
+
+    /// Like [`Storage::has_room`], if `free` bytes are free.
+    pub fn is_enough(&self, free: u64, more: u64) -> bool {
         let next = if self.log.wants_segment() { u64::from(self.log.segment_size()) } else { 0 };
-        Ok(self.disk.available()? >= self.reserve().saturating_add(more.max(next)))
+        free >= self.reserve().saturating_add(more.max(next))
     }
 
     /// Returns whether an entry with `bytes` bytes of data can be appended while the space to
