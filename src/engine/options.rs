@@ -18,6 +18,8 @@ pub struct Options {
     /// Maximum number of append messages with entries in flight to one member. At the limit, the
     /// leader waits for replies.
     pub append_inflight: usize,
+    /// Size in bytes from which a command may wait at a leader while smaller ones overtake it.
+    pub large_command: usize,
     /// Maximum number of entries above the commit index. Further commands are refused as
     /// [`Overloaded`](super::Refusal::Overloaded).
     pub uncommitted_entries: u64,
@@ -67,6 +69,7 @@ impl Options {
             append_entries: 1024,
             append_bytes: 256 * 1024,
             append_inflight: 32,
+            large_command: 64 * 1024,
             uncommitted_entries: 16 * 1024,
             waiting_queries: 16 * 1024,
             apply_batch: 1024,
@@ -283,6 +286,8 @@ pub enum Bug {
     RefusedNotParked,
     /// A request that found no leader is not submitted to the next one.
     ParkedForgotten,
+    /// A large command that waits for its turn gets it only when another one arrives.
+    LargeForgotten,
     /// A request to a known but unreachable leader waits until it times out.
     PatienceForgotten,
     /// A query that only a leader could make answerable waits although no leader is known.
@@ -457,6 +462,7 @@ impl Bug {
         Self::AbandonedHandedOver,
         Self::RefusedNotParked,
         Self::ParkedForgotten,
+        Self::LargeForgotten,
         Self::PatienceForgotten,
         Self::LeaderlessReadsHeld,
         Self::TimeoutsForgotten,

@@ -127,6 +127,13 @@ impl Encoder {
         self.0.extend_from_slice(bytes);
     }
 
+    /// Like [`put_bytes`](Self::put_bytes), but reuses the memory of the byte string.
+    pub fn put_long(&mut self, mut bytes: Vec<u8>) {
+        self.put(&(bytes.len() as u64));
+        bytes.splice(..0, self.0.drain(..));
+        self.0 = bytes;
+    }
+
     /// Returns all encoded bytes.
     pub fn finish(self) -> Vec<u8> {
         self.0

@@ -79,7 +79,7 @@ impl View {
             segments: segments.len(),
             log_bytes: segments.iter().map(|segment| u64::from(segment.bytes)).sum(),
             log_space: segments.iter().map(|segment| u64::from(segment.size)).sum(),
-            disk_free: engine.storage().available().ok(),
+            disk_free: engine.free_space(),
             figures: engine.sessions().zip(engine.figures()).map(|(sessions, machine)| {
                 StateFigures { longest_queue: sessions.longest_queue(), machine }
             }),

@@ -5,12 +5,15 @@
 
 use crate::engine::machine::Topic;
 use async_channel::{Receiver, Sender};
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The maximum number of requests that wait on one server. Further ones are refused as overloaded.
 const WAITERS: usize = 16 * 1024;
+
+/// The maximum number of waiters that a driver wakes in one turn. They take about a millisecond.
+const SLICE: usize = 64;
 
 type ByTopic = HashMap<Topic, HashMap<u64, Sender<u64>>>;
 
@@ -60,9 +63,6 @@ impl Waiters {
 
     /// Wakes the waiters for these topics, which entries through `index` have changed.
     pub(super) fn wake(&self, topics: &[Topic], index: u64) {
-        if topics.is_empty() {
-            return;
-        }
         let by_topic = self.lock();
         for sender in
             topics.iter().filter_map(|topic| by_topic.get(topic)).flat_map(HashMap::values)
@@ -78,6 +78,34 @@ impl Waiters {
         for sender in self.lock().values().flat_map(HashMap::values) {
             let _ = sender.try_send(0);
         }
+    }
+}
+
+/// The waiters that a driver has yet to wake. Woken all at once, thousands of them would hold up
+/// other requests and heartbeats.
+///
+/// Invariant: `order` has the same waiters as `indexes`, each once.
+#[derive(Debug, Default)]
+pub(super) struct Due {
+    order: VecDeque<(u64, Sender<u64>)>,
+    indexes: HashMap<u64, u64>,
+}
+
+impl Due {
+    /// Adds the waiters for these topics, which entries through `index` have changed, and wakes
+    /// some. Returns whether others are left.
+    pub(super) fn wake(&mut self, waiters: &Waiters, topics: &[Topic], index: u64) -> bool {
+        let by_topic = waiters.lock();
+        for (&id, sender) in topics.iter().filter_map(|topic| by_topic.get(topic)).flatten() {
+            if self.indexes.insert(id, index).is_none() {
+                self.order.push_back((id, sender.clone()));
+            }
+        }
+        drop(by_topic);
+        for (id, sender) in self.order.drain(..self.order.len().min(SLICE)) {
+            let _ = sender.try_send(self.indexes.remove(&id).unwrap_or(index));
+        }
+        !self.order.is_empty()
     }
 }
 
@@ -127,6 +155,19 @@ mod tests {
         assert_eq!(async_std::task::block_on(also_a.woken()), 9);
         drop((also_a, b));
         assert!(!waiters.any() && waiters.lock().is_empty());
+    }
+
+    #[test]
+    fn many_waiters_are_woken_in_turn_although_changes_go_on() {
+        let (waiters, mut due) = (Waiters::default(), Due::default());
+        let all: Vec<_> = (0..3 * SLICE).filter_map(|_| waiters.register(key("a"))).collect();
+        for index in 1..=3 {
+            assert!(due.wake(&waiters, &[key("a"), key("a")], index));
+        }
+        let woken: Vec<_> = all.iter().filter_map(|one| one.woken.try_recv().ok()).collect();
+        assert_eq!([1, 2, 3].map(|i| woken.iter().filter(|&&at| at == i).count()), [SLICE; 3]);
+        assert!(due.wake(&waiters, &[], 4) && !due.wake(&waiters, &[], 4));
+        assert_eq!(all.iter().filter(|one| one.woken.try_recv() == Ok(3)).count(), 2 * SLICE);
     }
 
     #[test]

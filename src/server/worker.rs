@@ -49,11 +49,15 @@ impl Worker {
     }
 }
 
-fn run(queue: &Receiver<Work<AnyDisk>>, inbox: &Inbox, stopping: &AtomicBool) {
+fn run(queue: &Receiver<Work<AnyDisk>>, inbox: &Inbox, stopping: &Arc<AtomicBool>) {
     while let Ok(work) = queue.recv() {
-        let rest = || {
-            thread::sleep(REST);
-            !stopping.load(Ordering::Acquire)
+        let stopping = stopping.clone();
+        let rest = move || {
+            let goes_on = !stopping.load(Ordering::Acquire);
+            if goes_on {
+                thread::sleep(REST);
+            }
+            goes_on
         };
         // The state machine writes its snapshots here. If it panics, the server stops.
         let worked = catch_unwind(AssertUnwindSafe(|| work.run(SLICE, rest)));

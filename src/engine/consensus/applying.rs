@@ -9,6 +9,9 @@ use copycat_storage::Disk;
 /// again.
 const TOLD_AGAIN: u64 = 60_000;
 
+/// Number of bytes after which no further entry is applied in the same `poll`.
+const BYTES: u64 = 2 << 20;
+
 impl<D: Disk> Engine<D> {
     /// Applies a bounded number of committed entries. Returns whether there are more.
     pub(super) fn apply(&mut self) -> Result<bool, Fatal> {
@@ -17,12 +20,15 @@ impl<D: Disk> Engine<D> {
             return Ok(false);
         }
         let until = self.commit.min(self.applied() + self.options.apply_batch);
+        let mut left = BYTES;
         while let Some(executor) = self.executor_slot.resident_mut()
             && executor.applied() < until
+            && left > 0
         {
             let index = executor.applied() + 1;
             let entry = self.storage.get(index)?.ok_or(Fatal::Missing(index))?;
             let bytes = weight(entry.data.len());
+            left = left.saturating_sub(bytes);
             let applied = executor.apply(entry)?;
             self.note_applied(bytes, &applied);
             self.answer_commands(applied);

@@ -400,6 +400,11 @@ impl<D: Disk> Engine<D> {
         &mut self.storage
     }
 
+    /// Returns [`Options::large_command`].
+    pub(crate) fn large_command(&self) -> usize {
+        self.options.large_command
+    }
+
     /// Returns this server's storage.
     pub fn storage(&self) -> &Storage<D> {
         &self.storage

@@ -27,6 +27,8 @@ const AGAIN: u32 = 4;
 pub(super) struct Room {
     /// True if the reserve is not free, or if the next segment would use part of it.
     pub(super) is_full: bool,
+    /// The free space in bytes at the last check.
+    free: Option<u64>,
     /// Time of the next check.
     at: Duration,
     /// True if entries applied since the last snapshot will make the next snapshot, or the log,
@@ -40,6 +42,12 @@ pub(super) struct Room {
 }
 
 impl<D: Disk> Engine<D> {
+    /// Returns the free space of the disk in bytes as of the last heartbeat interval, if the system
+    /// reports it.
+    pub fn free_space(&self) -> Option<u64> {
+        self.room.free
+    }
+
     /// Checks the disk once per heartbeat interval.
     pub(super) fn look_for_room(&mut self, now: Now) {
         if now.monotonic < self.room.at {
@@ -51,7 +59,8 @@ impl<D: Disk> Engine<D> {
         let more =
             if self.room.is_full { u64::from(self.storage.options().segment_size) } else { 0 };
         // If the system does not report the free space, appending will show it.
-        let is_full = !self.storage.has_room(more).unwrap_or(true);
+        self.room.free = self.storage.available().ok();
+        let is_full = self.room.free.is_some_and(|free| !self.storage.is_enough(free, more));
         self.set_full(is_full);
         if is_full
             && self.room.frees

@@ -1,6 +1,6 @@
 //! Jobs that an engine has run on another thread.
 
-use crate::machine::FrozenExecutor;
+use crate::machine::{FrozenExecutor, SnapshotWriter};
 use copycat_storage::{
     Compacted, CompactionJob, Disk, InstallError, Snapshot, SnapshotJob, StageJob, Staged,
     WorkError, Written,
@@ -63,18 +63,20 @@ impl<D: Disk> std::fmt::Debug for Worked<D> {
 impl<D: Disk> Work<D> {
     /// Runs the job and blocks until it is done. Calls `rest` after each slice of `slice` bytes.
     /// `rest` may sleep, to leave the disk to flushes. If it returns false, the job is dropped and
-    /// `None` is returned, and the engine cannot be used any further.
-    pub fn run(self, slice: usize, mut rest: impl FnMut() -> bool) -> Option<Worked<D>> {
+    /// `None` is returned, and the engine cannot be used any further. (Encoding the state is never
+    /// dropped.)
+    pub fn run(
+        self,
+        slice: usize,
+        rest: impl Fn() -> bool + Send + Sync + 'static,
+    ) -> Option<Worked<D>> {
         Some(match self {
             Self::Write { frozen, configuration, time } => {
                 let index = frozen.index();
-                let (state, references) = frozen.write();
-                let mut payload = Vec::with_capacity(4 + configuration.len() + state.len());
-                payload.extend_from_slice(
-                    &u32::try_from(configuration.len()).unwrap_or(u32::MAX).to_le_bytes(),
-                );
-                payload.extend_from_slice(&configuration);
-                payload.extend_from_slice(&state);
+                let writer = SnapshotWriter::resting(move || _ = rest());
+                let (mut payload, references) = frozen.write_with(writer);
+                let length = u32::try_from(configuration.len()).unwrap_or(u32::MAX).to_le_bytes();
+                payload.splice(..0, length.into_iter().chain(configuration));
                 Worked::Written(Snapshot { index, time, references, payload })
             }
             Self::Snapshot(mut job) => loop {

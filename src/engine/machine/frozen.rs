@@ -91,6 +91,11 @@ impl FrozenExecutor {
     /// If the machine refers to an entry that it does not hold.
     #[must_use]
     pub fn write(self) -> (Vec<u8>, Vec<Index>) {
+        self.write_with(SnapshotWriter::new())
+    }
+
+    /// Like [`write`](Self::write), with this empty writer for the machine.
+    pub(crate) fn write_with(self, mut writer: SnapshotWriter) -> (Vec<u8>, Vec<Index>) {
         let mut to = Encoder::default();
         let had_tokens = self.principals.access.index() > 0;
         to.put(&if had_tokens { VERSION } else { 2 });
@@ -106,7 +111,6 @@ impl FrozenExecutor {
         self.sessions.save(&mut to);
         match &self.machine {
             FrozenMachine::Whole(machine) => {
-                let mut writer = SnapshotWriter::new();
                 machine.write(&mut writer);
                 let (bytes, references) = writer.finish();
                 let unknown = references.iter().find(|&&index| !self.live.has(index));
@@ -115,7 +119,7 @@ impl FrozenExecutor {
                     "the machine refers to entry {unknown:?}, which it does not hold"
                 );
                 to.put(&true);
-                to.put_bytes(&bytes);
+                to.put_long(bytes);
             }
             FrozenMachine::Entries(origins) => {
                 to.put(&false);

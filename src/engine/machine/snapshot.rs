@@ -46,10 +46,20 @@ impl From<DecodeError> for SnapshotError {
 
 /// A writer for a state machine's state. A value that a held entry carries can be written as a
 /// reference to that entry.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub struct SnapshotWriter {
     bytes: Vec<u8>,
     references: Vec<Index>,
+    rest: Option<Box<dyn Fn() + Send + Sync>>,
+}
+
+/// Number of bytes between two rests of a writer. Each few of them cost a cache miss.
+const SLICE: usize = 128 * 1024;
+
+impl std::fmt::Debug for SnapshotWriter {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SnapshotWriter").field("written", &self.bytes.len()).finish_non_exhaustive()
+    }
 }
 
 impl SnapshotWriter {
@@ -59,13 +69,24 @@ impl SnapshotWriter {
         Self::default()
     }
 
+    /// Creates an empty writer that calls `rest` now and then.
+    pub(crate) fn resting(rest: impl Fn() + Send + Sync + 'static) -> Self {
+        Self { rest: Some(Box::new(rest)), ..Self::default() }
+    }
+
     /// Writes a value.
     ///
     /// # Panics
     /// If the value's `Serialize` implementation fails.
     pub fn write<T: Serialize>(&mut self, value: &T) {
+        let before = self.bytes.len();
         bincode::serde::encode_into_std_write(value, &mut self.bytes, config())
             .expect("a value below 64 MiB, written into memory");
+        if let Some(rest) = &self.rest
+            && before / SLICE != self.bytes.len() / SLICE
+        {
+            rest();
+        }
     }
 
     /// Writes a reference to a held entry instead of the data that it carries.

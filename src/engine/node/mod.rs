@@ -14,6 +14,7 @@
 //!   ends as "unknown" within an election timeout.
 //! - A request is not submitted after its caller has disconnected.
 
+mod large;
 mod returns;
 mod table;
 
@@ -25,6 +26,7 @@ pub use table::Origin;
 use super::options::planted;
 use super::{Engine, Fatal, Input, Now, Query, RequestId, Role, ServerId, Unserved};
 use copycat_storage::Disk;
+use large::Large;
 use returns::Returns;
 use std::time::Duration;
 use table::{Pending, Place, Table};
@@ -70,6 +72,7 @@ pub enum Effect<C> {
 pub struct Desk<C> {
     id: ServerId,
     table: Table<C>,
+    large: Large,
     retry_at: Option<Duration>,
     /// Replies for servers that could not take them.
     unreturned: Returns,
@@ -96,6 +99,7 @@ impl<C: Caller> Desk<C> {
         Self {
             id,
             table: Table::new(first),
+            large: Large::default(),
             retry_at: None,
             unreturned: Returns::default(),
             leader: None,
@@ -160,6 +164,16 @@ impl<C: Caller> Desk<C> {
             self.table.remove(id);
             return Ok(());
         }
+        if engine.role() == Role::Leader
+            && self.large.takes(now.monotonic, &pending.request, engine.large_command())
+        {
+            if pending.place != Place::Queued {
+                self.table.hand_to(id, Place::Queued);
+                self.large.waiting.push_back(id);
+                return self.submit_large(engine, now);
+            }
+            self.large.submitted.push((id, pending.request.command().map_or(0, <[u8]>::len)));
+        }
         let sequential = matches!(
             pending.request,
             Request::Query { consistency: super::Consistency::Sequential, .. }
@@ -186,6 +200,24 @@ impl<C: Caller> Desk<C> {
             self.finish_without_leader(id);
         } else {
             self.forward(now, id, engine.leader());
+        }
+        Ok(())
+    }
+
+    /// Hands over the large commands whose turn it is, or all if this server no longer leads.
+    fn submit_large<D: Disk>(&mut self, engine: &mut Engine<D>, now: Now) -> Result<(), Fatal> {
+        let place = |table: &Table<C>, id| table.get(id).map(|pending| pending.place);
+        self.large.submitted.retain(|&(id, _)| place(&self.table, id) == Some(Place::Engine));
+        while let Some(&id) = self.large.waiting.front() {
+            if place(&self.table, id) == Some(Place::Queued) {
+                if engine.role() != Role::Leader {
+                    self.restart_wait(now, id);
+                } else if !self.large.has_room(now.monotonic, engine.large_command()) {
+                    break;
+                }
+                self.hand_over(engine, now, id)?;
+            }
+            self.large.waiting.pop_front();
         }
         Ok(())
     }
@@ -225,10 +257,14 @@ impl<C: Caller> Desk<C> {
     /// Parks a request that its holder gave back without any effect. It waits for the next leader
     /// as long as a new one.
     fn park_anew(&mut self, now: Now, id: RequestId) {
+        self.restart_wait(now, id);
+        self.park(now, id);
+    }
+
+    fn restart_wait(&mut self, now: Now, id: RequestId) {
         if let Some(pending) = self.table.get_mut(id) {
             pending.waits_since = now.monotonic;
         }
-        self.park(now, id);
     }
 
     fn park(&mut self, now: Now, id: RequestId) {
@@ -236,8 +272,8 @@ impl<C: Caller> Desk<C> {
         self.retry_at.get_or_insert(now.monotonic + RETRY);
     }
 
-    /// Processes the passing of time: ends overdue requests and offers parked ones to a leader
-    /// again.
+    /// Processes the passing of time: ends overdue requests, offers parked ones to a leader
+    /// again, and submits large commands that have waited. Call it after the engine's replies.
     ///
     /// # Errors
     /// If the engine must stop.
@@ -248,7 +284,10 @@ impl<C: Caller> Desk<C> {
         if self.retry_at.is_some_and(|at| now.monotonic >= at) {
             self.retry(engine, now)?;
         }
-        Ok(())
+        if planted!(self, LargeForgotten) {
+            return Ok(());
+        }
+        self.submit_large(engine, now)
     }
 
     fn retry<D: Disk>(&mut self, engine: &mut Engine<D>, now: Now) -> Result<(), Fatal> {

@@ -28,6 +28,8 @@ pub enum Origin<C> {
 pub(super) enum Place {
     /// No holder: the request waits for a leader.
     Parked,
+    /// No holder: a large command waits for its turn at this leader.
+    Queued,
     /// This server's engine.
     Engine,
     /// The member that it was forwarded to.
@@ -53,7 +55,7 @@ impl<C> Pending<C> {
     /// Returns whether the request may have had an effect, or may yet have one.
     pub(super) fn may_have_effect(&self) -> bool {
         !matches!(self.request, Request::Query { .. })
-            && (self.uncertain || self.place != Place::Parked)
+            && (self.uncertain || !matches!(self.place, Place::Parked | Place::Queued))
     }
 
     /// Returns the refusal to send. A member that refuses a repeat does not know the outcome of the

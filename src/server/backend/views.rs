@@ -11,6 +11,9 @@ use copycat_http::{
     SettingsView, SnapshotView, Told,
 };
 use copycat_storage::Entry;
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 pub(super) fn cluster(view: &View) -> ClusterView {
@@ -181,7 +184,10 @@ pub(super) fn segment(segment: &Segment) -> SegmentView {
 
 /// Returns the resident memory in bytes.
 fn memory() -> Option<u64> {
-    let statm = std::fs::read_to_string("/proc/self/statm").ok()?;
-    let pages: u64 = statm.split_whitespace().nth(1)?.parse().ok()?;
+    // It stays open: each member asks for this once a second.
+    static STATM: LazyLock<Option<File>> = LazyLock::new(|| File::open("/proc/self/statm").ok());
+    let mut statm = [b' '; 64];
+    STATM.as_ref()?.read_at(&mut statm, 0).ok()?;
+    let pages: u64 = str::from_utf8(&statm).ok()?.split_whitespace().nth(1)?.parse().ok()?;
     Some(pages * rustix::param::page_size() as u64)
 }

@@ -27,7 +27,7 @@ use super::transport::frame::{Frame, Refused, Rejection};
 use super::transport::{Door, Links};
 use super::view::{View, Views};
 use super::votes::Ballot;
-use super::waiters::Waiters;
+use super::waiters::{Due, Waiters};
 use super::worker::Worker;
 use crate::engine::node::{Desk, Origin};
 use crate::engine::{
@@ -212,6 +212,7 @@ struct Progress {
     sent_away_at: Duration,
     /// The time at which writing the configuration file is retried, if it failed.
     save_at: Option<Duration>,
+    due: Due,
     rest: Rest,
     commit_record: CommitRecord,
 }
@@ -284,9 +285,11 @@ impl Driver {
         let (began, now) = (now.monotonic, clock::now());
         self.serve(now)?;
         self.engine.listen(self.waiters.any());
-        let mut more = self.engine.poll(now)?;
+        // Twice, so that the next round of heartbeats leaves in one write with the last replies.
+        let mut more = self.engine.poll(now)? && self.engine.poll(now)?;
         self.record_progress(began, now.monotonic);
-        self.waiters.wake(&self.engine.take_touched(), self.engine.applied());
+        more |=
+            self.state.due.wake(&self.waiters, &self.engine.take_touched(), self.engine.applied());
         more |= self.flush(now)?;
         self.publish_access();
         if let Some(work) = self.engine.work() {

@@ -86,8 +86,7 @@ fn moved_servers_are_found_by_their_identity() {
     assert_eq!(three.add(1, 4), Ok(4));
     // A server that does not know its cluster yet is refused with another bootstrap list.
     let has_joined = |server: &Server<Tally>| {
-        block(server.query((), Consistency::Sequential))
-            .is_ok_and(|own| own.output == 4)
+        block(server.query((), Consistency::Sequential)).is_ok_and(|own| own.output == 4)
     };
     until("all know their cluster", || three.running().all(has_joined).then_some(()));
     let start = |three: &mut Three, id, list: &[(u64, String)]| {

@@ -14,13 +14,18 @@ use std::time::Duration;
 fn start(servers: u64) -> Node {
     let mut node =
         Node::new(1, MemDisk::new(), Options::default(), MachineType::new(Store::default));
+    node.segment_size = 2 << 20;
     node.start(at(0), 1, &bootstrap(1..=servers));
     node
 }
 
 /// Returns a put, with or without an idempotency key.
 fn put(key: Option<&str>) -> Request {
-    let (value, content_type, condition) = (Vec::new(), String::new(), Condition::Always);
+    sized_put(key, 0)
+}
+
+fn sized_put(key: Option<&str>, bytes: usize) -> Request {
+    let (value, content_type, condition) = (vec![0; bytes], String::new(), Condition::Always);
     let put = Command::Put {
         key: b"a".to_vec(),
         value,
@@ -179,4 +184,26 @@ fn refused_repeat_of_a_lost_request_has_an_unknown_outcome() {
     let effects = node.serve(at(110)).expect("no fault");
     let unknown = matches!(effects[..], [Outgoing::Answer(_, Err(Refusal::LeaderLost))]);
     assert!(unknown, "{effects:?}");
+}
+
+#[test]
+fn small_command_overtakes_large_ones_which_keep_their_order() {
+    let mut leader = Leader::start();
+    let (large, long) = (600 << 10, Duration::from_secs(9));
+    let all = [
+        (0, long),
+        (large, long),
+        (large, long),
+        (large, Duration::ZERO),
+        (large, long),
+        (0, long),
+    ];
+    for (id, (bytes, timeout)) in (0..).zip(all) {
+        let frame = Frame::Request(id, sized_put(None, bytes), timeout);
+        leader.node.receive(leader.now, 2, frame).expect("no fault");
+    }
+    let returned = (0..5).flat_map(|_| leader.pass(1));
+    let ends: Vec<_> = returned.map(|answer| (answer.id, answer.result.err())).collect();
+    let unsent = Some(Refusal::Timeout { maybe_applied: false });
+    assert_eq!(ends, [(0, None), (1, None), (5, None), (3, unsent), (2, None), (4, None)]);
 }

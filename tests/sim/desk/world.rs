@@ -71,7 +71,9 @@ pub(crate) fn run(seed: u64, options: &Options) -> Report {
 
 impl World {
     fn new(seed: u64, options: &Options) -> Self {
-        let options = Options { snapshot_bytes: u64::MAX, ..options.clone() };
+        // In some runs every command is large, and waits for the one before it.
+        let large_command = if seed % 3 == 1 { 0 } else { options.large_command };
+        let options = Options { snapshot_bytes: u64::MAX, large_command, ..options.clone() };
         let node = |id| Node {
             segment_size: 1 << 20,
             ..Node::new(id, MemDisk::new(), options.clone(), MachineType::new(Store::default))
