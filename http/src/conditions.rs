@@ -7,8 +7,7 @@ use copycat_protocol::Code;
 
 /// Returns the ETag of a version.
 pub(crate) fn etag(version: u64) -> HeaderValue {
-    HeaderValue::try_from(format!("\"{version}\""))
-        .unwrap_or_else(|_| HeaderValue::from_static("\"0\""))
+    crate::digits::quoted(version)
 }
 
 /// The value of `If-Match` or `If-None-Match`.

@@ -23,13 +23,15 @@ pub(crate) fn is_api(path: &str) -> bool {
     path.starts_with("/v1") || path == METRICS
 }
 
+const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
+
 /// Headers that decide who asks. If one were given twice, a proxy and this server might read
 /// different ones.
-const SINGLE: [(HeaderName, &str); 4] = [
+static SINGLE: [(HeaderName, &str); 4] = [
     (header::AUTHORIZATION, "Authorization"),
     (header::ORIGIN, "Origin"),
     (header::USER_AGENT, "User-Agent"),
-    (HeaderName::from_static("sec-fetch-site"), "Sec-Fetch-Site"),
+    (FETCH_SITE, "Sec-Fetch-Site"),
 ];
 
 #[derive(Debug)]
@@ -78,7 +80,8 @@ impl Guard {
             let detail = format!("the header block has more than {} bytes", self.header_bytes);
             return Err(Problem::new(Code::HeadersTooLarge, detail).closing());
         }
-        for (name, shown) in SINGLE {
+        // Few requests repeat any header.
+        for (name, shown) in SINGLE.iter().filter(|_| headers.len() > headers.keys_len()) {
             if headers.get_all(name).iter().nth(1).is_some() {
                 return Err(Problem::bad_request(shown, "given twice"));
             }
@@ -201,7 +204,7 @@ fn bare(host: &str) -> &str {
 
 fn is_foreign(host: &str, headers: &HeaderMap) -> bool {
     // `same-site` means another port or subdomain, which is foreign. `none` means the address bar.
-    let site = headers.get("sec-fetch-site").map(|v| v.to_str().unwrap_or("?"));
+    let site = headers.get(FETCH_SITE).map(|v| v.to_str().unwrap_or("?"));
     if site.is_some_and(|site| !matches!(site, "same-origin" | "none")) {
         return true;
     }

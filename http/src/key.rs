@@ -2,6 +2,7 @@
 
 use crate::problem::Problem;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, percent_encode};
+use std::borrow::Cow;
 
 /// Maximum length of a key in bytes.
 pub(crate) const KEY_BYTES: usize = 4096;
@@ -46,7 +47,7 @@ pub(crate) fn decoded(field: &str, text: &[u8]) -> Result<Vec<u8>, Problem> {
             }
         }
     }
-    Ok(percent_decode(text).collect())
+    Ok(Cow::from(percent_decode(text)).into_owned())
 }
 
 /// Returns the key in a request's path, which must be as it came over the wire.

@@ -55,6 +55,7 @@ mod conditions;
 mod config;
 mod cors;
 mod cursor;
+mod digits;
 mod duration;
 mod fence;
 mod guard;

@@ -24,10 +24,15 @@ impl Params {
         let mut found: Vec<(&'static str, Vec<u8>)> = Vec::new();
         for pair in query.unwrap_or("").split('&').filter(|p| !p.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-            let name = String::from_utf8(decode("query", name)?)
-                .map_err(|_| Problem::bad_request("query", "a parameter's name is not UTF-8"))?;
-            let Some(&known) = allowed.iter().find(|known| **known == name) else {
-                return Err(unknown(&name, allowed));
+            let find = |name: &str| allowed.iter().copied().find(|known| *known == name);
+            let known = match find(name) {
+                Some(known) => known,
+                None => {
+                    let name = String::from_utf8(decode("query", name)?).map_err(|_| {
+                        Problem::bad_request("query", "a parameter's name is not UTF-8")
+                    })?;
+                    find(&name).ok_or_else(|| unknown(&name, allowed))?
+                }
             };
             if found.iter().any(|(other, _)| *other == known) {
                 return Err(Problem::bad_request(known, "given twice"));

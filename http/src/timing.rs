@@ -1,6 +1,7 @@
 //! The times of a request's stages, as the header `Server-Timing` has them.
 
 use crate::backend::{FollowerStages, Stages};
+use crate::digits;
 use axum::http::HeaderValue;
 use bytes::Bytes;
 use std::sync::LazyLock;
@@ -86,23 +87,13 @@ fn put(text: &mut Vec<u8>, name: &str, member: Option<u64>, time: Option<Duratio
     text.extend_from_slice(name.as_bytes());
     if let Some(member) = member {
         text.push(b'-');
-        digits(text, member, 1);
+        digits::append(text, member, 1);
     }
     text.extend_from_slice(b";dur=");
     let us = micros(time);
-    digits(text, us / 1000, 1);
+    digits::append(text, us / 1000, 1);
     text.push(b'.');
-    digits(text, us % 1000, 3);
-}
-
-/// Appends a number with at least this many digits.
-fn digits(text: &mut Vec<u8>, mut number: u64, least: usize) {
-    let start = text.len();
-    while number > 0 || text.len() < start + least {
-        text.push(b'0' + u8::try_from(number % 10).unwrap_or_default());
-        number /= 10;
-    }
-    text[start..].reverse();
+    digits::append(text, us % 1000, 3);
 }
 
 #[cfg(test)]

@@ -16,6 +16,8 @@ use std::task::{Context, Poll, ready};
 const BOTH: Interest = Interest::READABLE.add(Interest::WRITABLE);
 /// What a system call costs a task of its share, besides its bytes.
 const CALL: usize = 4096;
+/// The size in bytes up to which pieces are joined before they are written.
+const SHORT: usize = 1024;
 
 #[derive(Debug)]
 struct Registered<T: AsRawFd> {
@@ -176,6 +178,12 @@ impl AsyncWrite for Socket {
         cx: &mut Context<'_>,
         pieces: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        // A short head and body are copied sooner than the kernel gathers them.
+        if let [head, body] = pieces
+            && head.len() + body.len() <= SHORT
+        {
+            return self.poll_write(cx, &[&**head, &**body].concat());
+        }
         let write = || (&self.0.io).write_vectored(pieces);
         self.0.readiness.write.poll(cx, write).map_ok(|(n, _)| spend(n))
     }

@@ -40,6 +40,7 @@ pub(crate) mod watches;
 use crate::backend::{Backend, Keys, Reply};
 use crate::budget::{Budget, NoRoom, Share};
 use crate::config::HttpConfig;
+use crate::digits::{decimal, request_id};
 use crate::guard::{Guard, METRICS, is_api};
 use crate::history::History;
 use crate::key;
@@ -493,11 +494,7 @@ impl Numbers {
         match (headers.get(REQUEST_ID), headers.get(TRACE_PARENT).and_then(trace_id)) {
             (Some(given), _) if is_sane(given.as_bytes()) => given.clone(),
             (_, Some(id)) => id,
-            _ => {
-                let number = self.next.fetch_add(1, Ordering::Relaxed);
-                let id = format!("{:08x}-{number:x}", self.life >> 32);
-                HeaderValue::try_from(id).unwrap_or_else(|_| HeaderValue::from_static("-"))
-            }
+            _ => request_id(self.life, self.next.fetch_add(1, Ordering::Relaxed)),
         }
     }
 }
@@ -519,9 +516,9 @@ fn is_sane(id: &[u8]) -> bool {
 
 /// Adds headers that say which server sent the reply, and at which index and term.
 fn stamp<T>(headers: &mut HeaderMap, answer: &Reply<T>) {
-    headers.insert(INDEX, answer.index.into());
-    headers.insert(TERM, answer.term.into());
-    headers.insert(SERVED_BY, answer.served_by.into());
+    headers.insert(INDEX, decimal(answer.index));
+    headers.insert(TERM, decimal(answer.term));
+    headers.insert(SERVED_BY, decimal(answer.served_by));
     if let Some(index) = answer.event_index {
         headers.insert(EVENT_INDEX, index.into());
     }

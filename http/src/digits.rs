@@ -1,0 +1,72 @@
+//! Numbers in headers. Every response has several, so this does without `format!`, and allocates
+//! at most once.
+
+use axum::http::HeaderValue;
+
+/// The end of a short text, which is written from right to left.
+struct Backwards {
+    bytes: [u8; 32],
+    start: usize,
+}
+
+impl Backwards {
+    fn new() -> Self {
+        Self { bytes: [0; 32], start: 32 }
+    }
+
+    fn byte(&mut self, byte: u8) -> &mut Self {
+        self.start -= 1;
+        self.bytes[self.start] = byte;
+        self
+    }
+
+    fn digits<const BASE: u64>(&mut self, mut number: u64, least: usize) -> &mut Self {
+        let end = self.start;
+        while number > 0 || end - self.start < least {
+            self.byte(b"0123456789abcdef"[usize::try_from(number % BASE).unwrap_or_default()]);
+            number /= BASE;
+        }
+        self
+    }
+
+    fn value(&self) -> HeaderValue {
+        HeaderValue::from_bytes(&self.bytes[self.start..]).expect("it is ASCII")
+    }
+}
+
+pub(crate) fn decimal(number: u64) -> HeaderValue {
+    match usize::try_from(number) {
+        Ok(digit @ ..10) => HeaderValue::from_static(&"0123456789"[digit..=digit]),
+        _ => Backwards::new().digits::<10>(number, 1).value(),
+    }
+}
+
+pub(crate) fn quoted(number: u64) -> HeaderValue {
+    Backwards::new().byte(b'"').digits::<10>(number, 1).byte(b'"').value()
+}
+
+/// Returns the id of a request: the upper half of the server's random number, and its own number.
+pub(crate) fn request_id(life: u64, number: u64) -> HeaderValue {
+    Backwards::new().digits::<16>(number, 1).byte(b'-').digits::<16>(life >> 32, 8).value()
+}
+
+/// Appends a number with at least this many digits.
+pub(crate) fn append(text: &mut Vec<u8>, number: u64, least: usize) {
+    let mut digits = Backwards::new();
+    digits.digits::<10>(number, least);
+    text.extend_from_slice(&digits.bytes[digits.start..]);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn numbers_are_written_as_format_writes_them() {
+        for n in [0, 9, 10, 16, 1 << 40, u64::MAX] {
+            assert_eq!(decimal(n), n.to_string());
+            assert_eq!(quoted(n), format!("\"{n}\""));
+            assert_eq!(request_id(n, n), format!("{:08x}-{n:x}", n >> 32));
+        }
+    }
+}
