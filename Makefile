@@ -1,6 +1,6 @@
 # `make test` checks everything and needs nothing but the Rust toolchain: what a part needs besides (Node, Chromium, Python, ip, nft)
 # it uses if it is there, installs if it may, and else says that it was skipped.
-# Written outside of target/: by `fix`, `seeds`, `compare`, `curve` and `restart` the files that they are for; by `run` copycat-data/; by `browser` and its like
+# Written outside of target/: by `fix`, `seeds`, `compare`, `curve`, `strain` and `restart` the files that they are for; by `run` copycat-data/; by `browser` and its like
 # tests/browser/node_modules/; by `tools` the toolchain's directory; and packages of the system (apt-get), if root runs `cluster`, `browser` or `campaign`.
 
 SHELL := /bin/bash
@@ -19,7 +19,7 @@ STEPS ?= 4200
 TEST = $(CARGO) test --profile quick --workspace --features planted-bugs
 PROGRAM = "$${CARGO_TARGET_DIR:-target}/quick/copycat"
 
-.PHONY: help run test verify build unit simulate seeds cluster browser screenshots cost fuzz clients upgrade campaign long-seeds long-explorer long-cluster long-fuzz long-browser stranger proxies idle site compare curve restart coordinate bench dist fix tools
+.PHONY: help run test verify build unit simulate seeds cluster browser screenshots cost fuzz clients upgrade campaign long-seeds long-explorer long-cluster long-fuzz long-browser stranger proxies idle site compare curve restart coordinate strain bench dist fix tools
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 15
@@ -166,6 +166,12 @@ coordinate: ## a counter, a lock and many watchers on this, etcd and ZooKeeper, 
 	@benches/compare/peers/install.sh
 	$(MEASURE) coordinate --copycat $(COMPARE_TARGET)/release/copycat --data $(COMPARE_TARGET)/data \
 		--write docs/benchmarks.md $(COORDINATE)
+
+strain: ## the tail, large values, many keys, more members, bursts, into docs/ (STRAIN="--only large" for a look)
+	@benches/compare/peers/install.sh
+	ulimit -n hard
+	$(MEASURE) strain --copycat $(COMPARE_TARGET)/release/copycat --data $(COMPARE_TARGET)/data \
+		--picture docs/images/tail.svg --write docs/benchmarks.md $(STRAIN)
 
 bench: ## benchmarks
 	@$(CARGO) bench --workspace

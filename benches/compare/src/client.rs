@@ -146,21 +146,25 @@ impl Client {
     }
 
     pub async fn put(&mut self, key: &str) -> io::Result<()> {
+        self.put_value(key, &VALUE).await
+    }
+
+    pub async fn put_value(&mut self, key: &str, value: &[u8]) -> io::Result<()> {
         match self {
             Self::Copycat(http) => {
-                expect(&http.call("PUT", &format!("/v1/kv?key={key}"), &VALUE).await?)
+                expect(&http.call("PUT", &format!("/v1/kv?key={key}"), value).await?)
             }
-            Self::Native(keys) => keys.put(key, VALUE).await.map(drop).map_err(io::Error::other),
+            Self::Native(keys) => keys.put(key, value).await.map(drop).map_err(io::Error::other),
             Self::EtcdJson(http) => {
                 let body = format!(
                     r#"{{"key":"{}","value":"{}"}}"#,
                     STANDARD.encode(key),
-                    STANDARD.encode(VALUE)
+                    STANDARD.encode(value)
                 );
                 expect(&http.call("POST", "/v3/kv/put", body.as_bytes()).await?)
             }
-            Self::EtcdGrpc(etcd) => etcd.put(key, &VALUE).await,
-            Self::ZooKeeper(zk) => zk.set(key, &VALUE).await,
+            Self::EtcdGrpc(etcd) => etcd.put(key, value).await,
+            Self::ZooKeeper(zk) => zk.set(key, value).await,
         }
     }
 
@@ -205,8 +209,8 @@ impl Client {
         }
     }
 
-    pub async fn run(&mut self, operation: Operation, random: u64) -> io::Result<()> {
-        let key = key((random >> 8) % KEYS);
+    pub async fn run(&mut self, operation: Operation, random: u64, keys: u64) -> io::Result<()> {
+        let key = key((random >> 8) % keys);
         match operation {
             Operation::Put => self.put(&key).await,
             Operation::Mixed if random.is_multiple_of(5) => self.put(&key).await,

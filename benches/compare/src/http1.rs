@@ -20,6 +20,27 @@ fn bad(text: impl Into<String>) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text.into())
 }
 
+struct Head {
+    status: u16,
+    /// The offset of the body.
+    end: usize,
+    length: usize,
+    is_chunked: bool,
+}
+
+/// Reads the head of a reply, if it is complete.
+fn head(bytes: &[u8]) -> io::Result<Option<Head>> {
+    let mut headers = [httparse::EMPTY_HEADER; 32];
+    let mut reply = httparse::Response::new(&mut headers);
+    let httparse::Status::Complete(end) = reply.parse(bytes).map_err(io::Error::other)? else {
+        return Ok(None);
+    };
+    let field = |name| reply.headers.iter().find(|field| field.name.eq_ignore_ascii_case(name));
+    let length = field("content-length").and_then(|f| str::from_utf8(f.value).ok()?.parse().ok());
+    let (status, is_chunked) = (reply.code.unwrap_or(0), field("transfer-encoding").is_some());
+    Ok(Some(Head { status, end, length: length.unwrap_or(0), is_chunked }))
+}
+
 impl Http {
     pub fn new(address: &str) -> Self {
         Self { address: address.to_string(), stream: None, buffer: Vec::with_capacity(16 * 1024) }
@@ -52,23 +73,16 @@ impl Http {
     }
 
     async fn read(&mut self, stream: &mut TcpStream) -> io::Result<Answer> {
-        let end = loop {
-            if let Some(at) = self.buffer.windows(4).position(|w| w == b"\r\n\r\n") {
-                break at + 4;
-            }
+        let head = loop {
             self.more(stream).await?;
+            if let Some(head) = head(&self.buffer)? {
+                break head;
+            }
         };
-        let head = String::from_utf8_lossy(&self.buffer[..end]).to_ascii_lowercase();
-        let status =
-            head.get(9..12).and_then(|s| s.parse().ok()).ok_or_else(|| bad("no status"))?;
-        let field = |name: &str| {
-            head.lines()
-                .find_map(|l| l.strip_prefix(name).and_then(|l| l.strip_prefix(':')).map(str::trim))
-        };
-        let body = if field("transfer-encoding").is_some_and(|v| v.contains("chunked")) {
+        let Head { status, end, length, is_chunked } = head;
+        let body = if is_chunked {
             self.chunked(stream, end).await?
         } else {
-            let length: usize = field("content-length").and_then(|v| v.parse().ok()).unwrap_or(0);
             while self.buffer.len() < end + length {
                 self.more(stream).await?;
             }

@@ -1,9 +1,10 @@
 //! One cell of the table: a number of clients that repeat one operation for some seconds.
 
-use crate::client::{Client, KEYS, Operation, Target, key};
+use crate::client::{Client, Operation, Target, key};
 use crate::servers::{Cluster, MEMBERS, machine_cpu, own_cpu};
 use hdrhistogram::Histogram;
 use std::cell::Cell;
+use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
@@ -18,6 +19,8 @@ pub struct Sample {
     pub p99: f64,
     /// CPU time per operation in microseconds, summed over all servers.
     pub cpu: f64,
+    /// The leader's part of it.
+    pub leader_cpu: f64,
     /// Share of the machine's CPU that neither the servers nor this tool used.
     pub others: f64,
 }
@@ -25,7 +28,7 @@ pub struct Sample {
 const WARM_UP: Duration = Duration::from_millis(400);
 
 /// SplitMix64 (Steele, Lea, Flood 2014).
-fn draw(state: &mut u64) -> u64 {
+pub fn draw(state: &mut u64) -> u64 {
     *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
     let z = (*state ^ (*state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -38,7 +41,9 @@ pub async fn addresses(
     cluster: &Cluster,
     clients: usize,
 ) -> io::Result<Vec<String>> {
-    if matches!(target, Target::CopycatLeader | Target::CopycatNative | Target::Bare) {
+    if cluster.asks_leader
+        || matches!(target, Target::CopycatLeader | Target::CopycatNative | Target::Bare)
+    {
         let leader = cluster.leader().await?;
         return Ok(vec![cluster.kind.address(leader); clients]);
     }
@@ -51,18 +56,22 @@ pub async fn addresses(
 
 /// Writes every key once.
 pub async fn fill(target: Target, cluster: &Cluster) -> io::Result<()> {
-    let next = Rc::new(Cell::new(0));
-    let writers = addresses(target, cluster, 32).await?;
+    let (next, keys) = (Rc::new(Cell::new(0)), cluster.keys);
+    let writers = addresses(target, cluster, 256).await?;
+    let first = Client::connect(target, &writers[0]).await?;
     LocalSet::new()
         .run_until(async {
             let mut all = JoinSet::new();
             for address in writers {
                 let next = next.clone();
+                let mut client = match first.share() {
+                    Some(client) => client,
+                    None => Client::connect(target, &address).await?,
+                };
                 all.spawn_local(async move {
-                    let mut client = Client::connect(target, &address).await?;
                     loop {
                         let n = next.replace(next.get() + 1);
-                        if n >= KEYS {
+                        if n >= keys {
                             return Ok(());
                         }
                         client.create(&key(n)).await?;
@@ -82,6 +91,7 @@ pub async fn run(
     duration: Duration,
 ) -> io::Result<Sample> {
     let addresses = addresses(target, cluster, clients).await?;
+    let (leader, keys) = (cluster.leader().await?, cluster.keys);
     let (counting, over) = (Rc::new(Cell::new(false)), Rc::new(Cell::new(false)));
     LocalSet::new()
         .run_until(async {
@@ -100,10 +110,11 @@ pub async fn run(
                     };
                     let mut times =
                         Histogram::new_with_bounds(1, 60_000_000, 3).map_err(io::Error::other)?;
-                    let mut random = number as u64 + 1;
+                    // Other keys in each round, or they would all be in the caches.
+                    let mut random = RandomState::new().hash_one(number);
                     while !over.get() {
                         let begin = Instant::now();
-                        client.run(operation, draw(&mut random)).await?;
+                        client.run(operation, draw(&mut random), keys).await?;
                         if counting.get() {
                             times.saturating_record(
                                 u64::try_from(begin.elapsed().as_micros()).unwrap_or(u64::MAX),
@@ -116,11 +127,12 @@ pub async fn run(
             tokio::time::sleep(WARM_UP).await;
             let (servers, own, machine, begin) =
                 (cluster.cpu(), own_cpu(), machine_cpu(), Instant::now());
+            let leading = cluster.cpu_of(leader);
             counting.set(true);
             tokio::time::sleep(duration).await;
             counting.set(false);
             let took = begin.elapsed();
-            let used = cluster.cpu() - servers;
+            let (used, leading) = (cluster.cpu() - servers, cluster.cpu_of(leader) - leading);
             let others = (machine_cpu() - machine).saturating_sub(used + own_cpu() - own);
             over.set(true);
             let mut times: Histogram<u64> =
@@ -135,6 +147,7 @@ pub async fn run(
                 p50: times.value_at_quantile(0.5) as f64 / 1000.0,
                 p99: times.value_at_quantile(0.99) as f64 / 1000.0,
                 cpu: used as f64 / count,
+                leader_cpu: leading as f64 / count,
                 others: others as f64 / (took.as_micros() as f64 * cores),
             })
         })

@@ -12,6 +12,7 @@ mod picture;
 mod report;
 mod restart;
 mod servers;
+mod strain;
 mod zookeeper;
 
 use clap::{Args, Parser};
@@ -39,6 +40,8 @@ enum Comparison {
     Restart(restart::Restart),
     /// Compare Copycat, etcd and ZooKeeper: a counter, a lock, and many watchers of one key
     Coordinate(coordinate::Coordinate),
+    /// Measure the tail, large values beside small ones, many keys, more members, and bursts
+    Strain(strain::Strain),
 }
 
 /// Options of all subcommands.
@@ -275,5 +278,6 @@ async fn main() -> io::Result<()> {
         Comparison::Curve(curve) => curve.run().await,
         Comparison::Restart(restart) => restart.run().await,
         Comparison::Coordinate(coordinate) => coordinate.run().await,
+        Comparison::Strain(strain) => strain.run().await,
     }
 }

@@ -28,6 +28,13 @@ const NOTES: Marks = ["<!-- notes -->", "<!-- end of notes -->"];
 pub const CURVE: Marks = ["<!-- curve -->", "<!-- end of curve -->"];
 pub const COORDINATE: Marks = ["<!-- coordinate -->", "<!-- end of coordinate -->"];
 pub const RESTART: Marks = ["<!-- restart -->", "<!-- end of restart -->"];
+pub const STRAIN: [(&str, Marks); 5] = [
+    ("The tail", ["<!-- tail -->", "<!-- end of tail -->"]),
+    ("Large beside small", ["<!-- large -->", "<!-- end of large -->"]),
+    ("Many keys", ["<!-- growth -->", "<!-- end of growth -->"]),
+    ("More members", ["<!-- members -->", "<!-- end of members -->"]),
+    ("Bursts", ["<!-- bursts -->", "<!-- end of bursts -->"]),
+];
 
 /// Returns the text between two markers, or `None` if the page lacks them.
 fn between(page: &str, marks: Marks) -> Option<&str> {
@@ -170,7 +177,8 @@ impl Report {
              one run mean anything.\n\n{}\n{skipped}\n## Notes\n\n{}\n\n## Ratios\n\n{}\n## All \
              cells\n\n{}\n## Events, fail-over, memory\n\n{}\n## Overwrites and compaction\n\nBy \
              `make curve`.\n\n{}\n\n## Restart\n\nBy `make restart`.\n\n{}\n\n## \
-             Coordination\n\nBy `make coordinate`.\n\n{}\n",
+             Coordination\n\nBy `make coordinate`.\n\n{}\n\n## Under strain\n\nBy `make \
+             strain`.\n{}",
             self.machine,
             kept(NOTES),
             self.ratios(),
@@ -179,6 +187,7 @@ impl Report {
             kept(CURVE),
             kept(RESTART),
             kept(COORDINATE),
+            STRAIN.map(|(title, marks)| format!("\n### {title}\n\n{}\n", kept(marks))).concat(),
         )
     }
 

@@ -1,6 +1,6 @@
 //! The processes of the compared systems, and the resources that they use.
 
-use crate::client::Target;
+use crate::client::{KEYS, Target};
 use crate::http1::Http;
 use std::fs::File;
 use std::io;
@@ -13,6 +13,11 @@ pub const MEMBERS: usize = 3;
 /// A cluster of one system. Its processes are killed when it is dropped.
 pub struct Cluster {
     pub kind: Kind,
+    /// The number of keys that loads use.
+    pub keys: u64,
+    /// True if all clients of a load are the leader's.
+    pub asks_leader: bool,
+    voters: usize,
     children: Vec<Option<Child>>,
     directory: PathBuf,
     program: PathBuf,
@@ -89,16 +94,48 @@ impl Cluster {
         data: &Path,
         flags: &[&str],
     ) -> io::Result<Self> {
+        Self::shaped(kind, [kind.members(), 0], program, data, flags).await
+    }
+
+    /// Starts so many voters and passive members on empty directories, and waits until they serve.
+    pub async fn shaped(
+        kind: Kind,
+        [voters, passive]: [usize; 2],
+        program: &Path,
+        data: &Path,
+        flags: &[&str],
+    ) -> io::Result<Self> {
         let directory = data.join(format!("{kind:?}").to_lowercase());
+        let _ = std::fs::remove_dir_all(&directory);
         std::fs::create_dir_all(&directory)?;
-        let children = (0..kind.members()).map(|_| None).collect();
-        let flags = flags.iter().map(|&flag| flag.to_string()).collect();
-        let mut cluster = Self { kind, children, directory, program: program.to_path_buf(), flags };
-        for member in 0..kind.members() {
+        let mut cluster = Self {
+            kind,
+            keys: KEYS,
+            asks_leader: false,
+            voters,
+            children: Vec::new(),
+            directory,
+            program: program.to_path_buf(),
+            flags: flags.iter().map(|&flag| flag.to_string()).collect(),
+        };
+        for member in 0..voters + passive {
+            cluster.children.push(None);
             cluster.start_member(member)?;
+            if member + 1 >= voters {
+                cluster.wait_until_ready().await?;
+            }
         }
-        cluster.wait_until_ready().await?;
         Ok(cluster)
+    }
+
+    /// Kills a follower, and returns the seconds from its start until it serves.
+    pub async fn restart_follower(&mut self) -> io::Result<f64> {
+        let follower = (self.leader().await? + 1) % self.voters;
+        self.kill(follower);
+        let begin = Instant::now();
+        self.start_member(follower)?;
+        self.wait_until_ready().await?;
+        Ok(begin.elapsed().as_secs_f64())
     }
 
     pub fn start_member(&mut self, member: usize) -> io::Result<()> {
@@ -113,15 +150,13 @@ impl Cluster {
                 };
                 let peer = |i: usize| format!("127.0.0.1:{}", first + i);
                 let list: Vec<String> =
-                    (0..self.kind.members()).map(|i| format!("{}={}", i + 1, peer(i))).collect();
+                    (0..self.voters).map(|i| format!("{}={}", i + 1, peer(i))).collect();
                 let mut command = Command::new(&self.program);
-                command.args([
-                    "server",
-                    "--id",
-                    &(member + 1).to_string(),
-                    "--bootstrap",
-                    &list.join(","),
-                ]);
+                command.args(["server", "--id", &(member + 1).to_string()]);
+                match member < self.voters {
+                    true => command.args(["--bootstrap", &list.join(",")]),
+                    false => command.args(["--join", &peer(0), "--type", "passive"]),
+                };
                 command
                     .args(["--http", &self.kind.address(member), "--peer", &peer(member), "--data"])
                     .arg(&directory);
@@ -140,7 +175,7 @@ impl Cluster {
                     ("zookeeper.sh", "18900")
                 };
                 let mut command = Command::new(scripts.join(script));
-                command.args([&member.to_string(), &MEMBERS.to_string(), base]).arg(&directory);
+                command.args([&member.to_string(), &self.voters.to_string(), base]).arg(&directory);
                 command
             }
         };
@@ -153,7 +188,7 @@ impl Cluster {
     /// Waits until every member accepts a write or a read.
     pub async fn wait_until_ready(&self) -> io::Result<()> {
         let end = Instant::now() + Duration::from_secs(60);
-        for member in 0..self.kind.members() {
+        for member in 0..self.members() {
             loop {
                 if self.is_ready(member).await {
                     break;
@@ -165,14 +200,14 @@ impl Cluster {
                         self.directory.display()
                     )));
                 }
-                tokio::time::sleep(Duration::from_millis(100)).await;
+                tokio::time::sleep(Duration::from_millis(20)).await;
             }
         }
         Ok(())
     }
 
     pub fn members(&self) -> usize {
-        self.kind.members()
+        self.children.len()
     }
 
     /// Returns the data directory of a member.
@@ -201,7 +236,7 @@ impl Cluster {
 
     /// Returns the member that leads.
     pub async fn leader(&self) -> io::Result<usize> {
-        for member in 0..self.kind.members() {
+        for member in 0..self.members() {
             let address = self.kind.address(member);
             let leads = match self.kind {
                 Kind::Bare => true,
@@ -247,7 +282,11 @@ impl Cluster {
 
     /// Returns the CPU time used by all members so far, in microseconds.
     pub fn cpu(&self) -> u64 {
-        self.processes().map(|pid| cpu_of(&format!("/proc/{pid}/stat"))).sum()
+        (0..self.members()).map(|member| self.cpu_of(member)).sum()
+    }
+
+    pub fn cpu_of(&self, member: usize) -> u64 {
+        self.children[member].as_ref().map_or(0, |one| cpu_of(&format!("/proc/{}/stat", one.id())))
     }
 
     /// Returns the resident memory of each member in bytes.

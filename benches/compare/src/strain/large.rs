@@ -1,0 +1,84 @@
+//! One client's small puts, alone and beside writers of large values.
+
+use super::{Strain, medians};
+use crate::client::{Client, KEYS, Target, key};
+use crate::load::addresses;
+use crate::servers::Cluster;
+use std::fs::File;
+use std::io::{self, Write};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
+use tokio::task::{JoinSet, LocalSet, spawn_blocking};
+
+const WRITERS: usize = 16;
+/// ZooKeeper takes no request of a whole mebibyte.
+const BYTES: usize = 1023 * 1024;
+
+/// Writes large values until `over` is set, and returns their number.
+async fn write(target: Target, addresses: Vec<String>, over: Arc<AtomicBool>) -> io::Result<u64> {
+    let mut all = JoinSet::new();
+    for (n, address) in (0..).zip(addresses) {
+        let (mut client, over) = (Client::connect(target, &address).await?, over.clone());
+        all.spawn_local(async move {
+            let (value, mut count) = (vec![b'x'; BYTES], 0);
+            while !over.load(Ordering::Relaxed) {
+                client.put_value(&key(n), &value).await?;
+                count += 1;
+            }
+            Ok(count)
+        });
+    }
+    all.join_all().await.into_iter().sum()
+}
+
+impl Strain {
+    /// Returns the megabytes that the disk takes in a second, with a flush after each value.
+    fn disk(&self) -> io::Result<f64> {
+        let (mut file, value) = (File::create(self.common.data.join("disk"))?, vec![b'x'; BYTES]);
+        let begin = Instant::now();
+        (0..500).try_for_each(|_| file.write_all(&value).and_then(|()| file.sync_data()))?;
+        Ok(500.0 * BYTES as f64 / 1e6 / begin.elapsed().as_secs_f64())
+    }
+
+    async fn beside(&self, target: Target, cluster: &Cluster) -> io::Result<[f64; 5]> {
+        let alone = self.puts(target, cluster, 1).await?;
+        let over = Arc::new(AtomicBool::new(false));
+        let (addresses, flag) = (addresses(target, cluster, WRITERS).await?, over.clone());
+        let (cpu, begin) = (cluster.cpu(), Instant::now());
+        // On a thread of their own, so that only the servers delay the small puts.
+        let writers = spawn_blocking(move || {
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+            LocalSet::new().block_on(&runtime, write(target, addresses, flag))
+        });
+        let beside = self.puts(target, cluster, 1).await;
+        over.store(true, Ordering::Relaxed);
+        let (values, beside) = (writers.await?? as f64, beside?);
+        let rate = values * BYTES as f64 / 1e6 / begin.elapsed().as_secs_f64();
+        Ok([alone.p99, beside.p50, beside.p99, rate, (cluster.cpu() - cpu) as f64 / 1e3 / values])
+    }
+
+    pub(super) async fn large(&self) -> io::Result<String> {
+        let mut text = format!(
+            "One client puts 256 B while {WRITERS} others put 1023 KiB. Medians of {} rounds.\nThe \
+             disk takes {:.0} MB/s, and three servers share it.\n\n| system | alone: p99 ms | \
+             beside: p50 | p99 | MB/s of values | CPU ms a value |\n|---|{}\n",
+            self.rounds,
+            self.disk()?,
+            "---:|".repeat(5)
+        );
+        for target in self.targets() {
+            let (cluster, mut rounds) = (self.filled(target, KEYS).await?, Vec::new());
+            let mut failure = None;
+            while rounds.len() < self.rounds && failure.is_none() {
+                failure = self.beside(target, &cluster).await.map(|round| rounds.push(round)).err();
+            }
+            let cells = match failure {
+                Some(e) => format!("failed in round {}: {e} | | | |", rounds.len() + 1),
+                None => medians(&rounds).map(|cell| format!("{cell:.1}")).join(" | "),
+            };
+            text += &format!("| {} | {cells} |\n", target.name());
+        }
+        Ok(text)
+    }
+}

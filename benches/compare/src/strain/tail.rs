@@ -1,0 +1,78 @@
+//! An open loop at half of a system's own peak. A put's time counts from when it was due, so a
+//! stall delays all puts that fall into it (Tene, "How NOT to Measure Latency").
+
+use super::{Strain, medians, micros, ms};
+use crate::client::{Client, Target, key};
+use crate::load::{addresses, draw};
+use crate::overwrite::{Times, times};
+use crate::picture;
+use crate::servers::Cluster;
+use std::io;
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until};
+
+const CONNECTIONS: usize = 256;
+
+impl Strain {
+    async fn open_loop(&self, target: Target, cluster: &Cluster, rate: f64) -> io::Result<Times> {
+        let mut clients = Vec::new();
+        for address in addresses(target, cluster, CONNECTIONS).await? {
+            let mut client = Client::connect(target, &address).await?;
+            client.put(&key(0)).await?;
+            clients.push(client);
+        }
+        let (begin, keys) = (Instant::now() + Duration::from_millis(100), cluster.keys);
+        let count = (rate * self.open_seconds as f64) as u64;
+        let mut all: JoinSet<io::Result<Vec<u64>>> = JoinSet::new();
+        for (first, mut client) in (0..).zip(clients) {
+            all.spawn_local(async move {
+                let (mut seen, mut random) = (Vec::new(), !first);
+                for n in (first..count).step_by(CONNECTIONS) {
+                    let due = begin + Duration::from_secs_f64(n as f64 / rate);
+                    sleep_until(due).await;
+                    client.put(&key(draw(&mut random) % keys)).await?;
+                    seen.push(micros(due.elapsed()));
+                }
+                Ok(seen)
+            });
+        }
+        let mut seen = times()?;
+        for one in all.join_all().await {
+            one?.into_iter().for_each(|time| seen.saturating_record(time));
+        }
+        Ok(seen)
+    }
+
+    pub(super) async fn tail(&self) -> io::Result<String> {
+        let (keys, seconds) = (self.keys[0], self.open_seconds);
+        let mut text = format!(
+            "{keys} keys. Puts arrive on a schedule for {seconds} s, at half of what 64 clients \
+             reach.\nTimes count from when a put was due, and include the tool's timer (1 to 2 \
+             ms). One run each.\nThen a follower is killed and started again.\n\n| system | puts/s \
+             | p50 ms | p99 | p99.9 | longest | MB of a server | restart s |\n|---|{}\n",
+            "---:|".repeat(7)
+        );
+        let mut curves = Vec::new();
+        for target in self.targets() {
+            let (mut cluster, mut peaks) = (self.filled(target, keys).await?, Vec::new());
+            for _ in 0..self.rounds {
+                peaks.push([self.puts(target, &cluster, 64).await?.rate]);
+            }
+            let (name, rate) = (target.name(), medians(&peaks)[0] / 2.0);
+            eprintln!("{name}: open loop");
+            let seen = self.open_loop(target, &cluster, rate).await?;
+            let cells = [0.5, 0.99, 0.999, 1.0].map(|q| format!("{:.1}", ms(&seen, q))).join(" | ");
+            let memory = cluster.memory()[cluster.leader().await?] / 1_000_000;
+            let restart = cluster.restart_follower().await?;
+            text += &format!("| {name} | {rate:.0} | {cells} | {memory} | {restart:.1} |\n");
+            curves.push((format!("{name}, {rate:.0} puts/s"), seen));
+        }
+        if let Some(path) = &self.picture {
+            picture::tail(path, &curves).map_err(|e| io::Error::other(e.to_string()))?;
+            let file = path.file_name().unwrap_or_default().display();
+            text += &format!("\n![The time of a put by percentile](images/{file})\n");
+        }
+        Ok(text)
+    }
+}
