@@ -95,7 +95,7 @@ pub trait DiskFile: Send + Sync + 'static {
     fn write(&mut self, offset: u64, data: &[u8]);
 
     /// Writes `head` and `data` one after the other, like [`write`](Self::write), to a file that
-    /// grows by such records and is flushed after every few of them.
+    /// grows by such records and is flushed while it grows.
     fn append(&mut self, offset: u64, head: &[u8], data: &[u8]) {
         self.write(offset, head);
         if !data.is_empty() {

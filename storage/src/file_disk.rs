@@ -441,7 +441,7 @@ impl DiskFile for MappedFile {
             self.mapping.read_ahead(false);
         }
         // After an error the mapping is tried. If the disk has failed, the flush reports that.
-        if data.len() >= LARGE
+        if end - start >= LARGE
             && parts.iter().all(|(at, bytes)| self.file.write_all_at(bytes, *at).is_ok())
         {
             return;

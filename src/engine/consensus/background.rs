@@ -152,7 +152,8 @@ impl<D: Disk> Engine<D> {
         };
         (self.background.applied, self.background.wanted) = (0, false);
         let (frozen, time) = (Box::new(self.state().freeze()), self.state().time());
-        Some(Work::Write { frozen, configuration, time })
+        let size = usize::try_from(last).unwrap_or_default();
+        Some(Work::Write { frozen, configuration, time, size })
     }
 
     fn compacting(&mut self) -> Option<Work<D>> {

@@ -17,6 +17,8 @@ pub enum Work<D: Disk> {
         configuration: Vec<u8>,
         /// Log time of the state, in milliseconds.
         time: u64,
+        /// The expected size in bytes. A buffer that grows would be copied without a rest.
+        size: usize,
     },
     /// Write a snapshot.
     Snapshot(SnapshotJob<D>),
@@ -71,9 +73,9 @@ impl<D: Disk> Work<D> {
         rest: impl Fn() -> bool + Send + Sync + 'static,
     ) -> Option<Worked<D>> {
         Some(match self {
-            Self::Write { frozen, configuration, time } => {
+            Self::Write { frozen, configuration, time, size } => {
                 let index = frozen.index();
-                let writer = SnapshotWriter::resting(move || _ = rest());
+                let writer = SnapshotWriter::resting(size, move || _ = rest());
                 let (mut payload, references) = frozen.write_with(writer);
                 let length = u32::try_from(configuration.len()).unwrap_or(u32::MAX).to_le_bytes();
                 payload.splice(..0, length.into_iter().chain(configuration));

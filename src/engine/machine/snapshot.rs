@@ -69,9 +69,9 @@ impl SnapshotWriter {
         Self::default()
     }
 
-    /// Creates an empty writer that calls `rest` now and then.
-    pub(crate) fn resting(rest: impl Fn() + Send + Sync + 'static) -> Self {
-        Self { rest: Some(Box::new(rest)), ..Self::default() }
+    /// Creates an empty writer with room for `size` bytes, which calls `rest` now and then.
+    pub(crate) fn resting(size: usize, rest: impl Fn() + Send + Sync + 'static) -> Self {
+        Self { bytes: Vec::with_capacity(size), rest: Some(Box::new(rest)), ..Self::default() }
     }
 
     /// Writes a value.

@@ -80,10 +80,7 @@ impl<F: DiskFile> Writer<F> {
         let offset = self.end;
         // Everything that a settled segment covers was durable before the segment was started.
         let head = entry::encode(entry, self.header.mark, self.header.salt, offset);
-        self.file.write(u64::from(offset), &head);
-        if !entry.data.is_empty() {
-            self.file.write(u64::from(offset) + entry::HEADER as u64, entry.data);
-        }
+        self.file.append(u64::from(offset), &head, entry.data);
         self.taken.push((entry.index, offset));
         self.end = offset + narrow(entry::footprint(entry.data.len()));
     }
@@ -130,6 +127,7 @@ impl<F: DiskFile> Writer<F> {
         runs: usize,
     ) -> Segment<F> {
         file.write(0, &header.encode());
+        file.end_appends();
         let last = header.mark;
         Segment::found(file, header, last, end, places, runs)
     }

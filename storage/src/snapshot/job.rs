@@ -102,6 +102,7 @@ impl<D: Disk> SnapshotJob<D> {
         if !self.sorted {
             self.snapshot.references.sort_unstable();
             self.snapshot.references.dedup();
+            self.resolved.reserve_exact(self.snapshot.references.len());
             self.sorted = true;
         }
         let mut left = bytes;
@@ -144,7 +145,7 @@ impl<D: Disk> SnapshotJob<D> {
                 return Ok(None);
             }
             let at = head.front() + self.blocks.len() * BLOCK;
-            file.write(at as u64, block);
+            file.append(at as u64, block, &[]);
             flush_piece(file, at..at + block.len())?;
             self.blocks.push(crc32c::crc32c(block));
             left = left.saturating_sub(block.len());
@@ -152,10 +153,11 @@ impl<D: Disk> SnapshotJob<D> {
         let tables = tables(&self.runs, &self.resolved, &self.blocks, payload.len());
         head.info.checksum = crc32c::crc32c(&tables);
         for (at, block) in (HEADER..).step_by(BLOCK).zip(tables.chunks(BLOCK)) {
-            file.write(at as u64, block);
+            file.append(at as u64, block, &[]);
             flush_piece(file, at..at + block.len())?;
         }
         file.write(0, &head.encode());
+        file.end_appends();
         file.flusher(0..file.len()).run()?;
         let file = self.file.take().map(|(file, head)| SnapshotFile { name: NAME, file, head });
         Ok(file.map(|file| Written { file, epoch: self.epoch }))
