@@ -123,6 +123,8 @@ long-explorer: ## an hour of the explorer
 long-cluster: build ## real processes: more rounds, every damaged directory, and limits of time; needs a quiet machine
 	@.ci/hosts
 	COPYCAT_TEST_LONG=1 $(TEST) --test cluster -- --nocapture --test-threads 16 --include-ignored --skip upgrade:: --skip fuzz::
+	# As on a machine with six cores.
+	ASYNC_STD_THREAD_COUNT=3 $(TEST) --test cluster -- --nocapture --test-threads 16
 
 long-fuzz: build ## an hour of changed frames for each protocol, the codec, and more calls over HTTP
 	@COPYCAT_TEST_LONG=1 $(TEST) --lib --test cluster -- --nocapture --test-threads 2 fuzz

@@ -48,13 +48,19 @@ pub fn start() -> io::Result<()> {
 }
 
 pub(crate) fn loops() -> io::Result<&'static [&'static Loop]> {
-    static ALL: OnceLock<io::Result<Vec<&'static Loop>>> = OnceLock::new();
-    let all = ALL.get_or_init(|| {
-        let asked = env::var("ASYNC_STD_THREAD_COUNT").ok().and_then(|count| count.parse().ok());
-        let fitting = || thread::available_parallelism().map_or(1, |n| (n.get() / 2).min(LOOPS));
-        (0..asked.unwrap_or_else(fitting).max(1)).map(|_| Loop::start()).collect()
-    });
-    all.as_deref().map_err(|e| io::Error::new(e.kind(), e.to_string()))
+    static ALL: OnceLock<Vec<&Loop>> = OnceLock::new();
+    // After a failure, the next call goes on from here.
+    static STARTED: Mutex<Vec<&Loop>> = Mutex::new(Vec::new());
+    if let Some(all) = ALL.get() {
+        return Ok(all);
+    }
+    let asked = env::var("ASYNC_STD_THREAD_COUNT").ok().and_then(|count| count.parse().ok());
+    let fitting = || thread::available_parallelism().map_or(1, |n| (n.get() / 2).min(LOOPS));
+    let (count, mut started) = (asked.unwrap_or_else(fitting).max(1), lock(&STARTED));
+    while started.len() < count {
+        started.push(Loop::start()?);
+    }
+    Ok(ALL.get_or_init(|| started.clone()))
 }
 
 /// One direction of a socket.

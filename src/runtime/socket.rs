@@ -136,11 +136,13 @@ impl Socket {
     }
 
     /// Lets the next read find an end of the stream that came with the last bytes. Otherwise that
-    /// is found in the next turn of the loop.
-    pub fn look_for_end(&self) {
-        if self.0.readiness.has_ended.load(Ordering::Acquire) {
+    /// is found in the next turn of the loop. Returns whether there is one.
+    pub fn look_for_end(&self) -> bool {
+        let has_ended = self.0.readiness.has_ended.load(Ordering::Acquire);
+        if has_ended {
             self.0.readiness.read.edges.fetch_add(1, Ordering::AcqRel);
         }
+        has_ended
     }
 }
 
@@ -153,6 +155,7 @@ impl AsyncRead for Socket {
         let Registered { io, on, token, readiness } = &*self.0;
         let (bytes, edges) = ready!(readiness.read.poll(cx, || (&*io).read(buffer)))?;
         // Fewer bytes than there was room for are all that there were (epoll(7), question 9).
+        // Urgent data is the exception. No protocol here has any, and its sender times out.
         if (1..buffer.len()).contains(&bytes) {
             readiness.read.seen.store(edges, Ordering::Relaxed);
             if readiness.has_ended.load(Ordering::Acquire) {

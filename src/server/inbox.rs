@@ -207,6 +207,10 @@ impl Arriving {
         self.0.recv().await
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Returns the next event, if there is one already.
     pub(crate) fn take(&self) -> Option<Event> {
         self.0.try_recv().ok()

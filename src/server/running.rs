@@ -349,6 +349,37 @@ impl<M: StateMachine> Server<M> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::server::inbox::Inspector;
+    use crate::{LocalNetwork, Storage, store::Store};
+
+    /// Keeps an inbox from becoming empty until the channel is closed.
+    fn refill(inbox: &Inbox, goes_on: async_channel::Sender<()>) {
+        let same = inbox.clone();
+        inbox.offer(Event::Inspect(Inspector(Box::new(move |_| {
+            if goes_on.force_send(()).is_ok() {
+                refill(&same, goes_on);
+            }
+        }))));
+    }
+
+    #[test]
+    fn driver_whose_inbox_is_never_empty_lets_other_tasks_run() {
+        let builder = Server::<Store>::builder(1).storage(Storage::Memory);
+        let builder = builder.transport(LocalNetwork::new().host("a"));
+        let server = builder.bootstrap([(1, "a")]).expect("it starts");
+        let (goes_on, has_begun) = async_channel::bounded(1);
+        refill(&server.parts.inbox, goes_on);
+        has_begun.recv_blocking().expect("the driver runs");
+        let other = runtime::spawn(async {
+            for _ in 0..100 {
+                runtime::yield_now().await;
+            }
+        });
+        let ran = runtime::block_on(runtime::timeout(Duration::from_secs(60), other));
+        drop(has_begun);
+        server.shutdown().expect("it stops");
+        assert_eq!(ran, Ok(()));
+    }
 
     #[test]
     fn busy_server_is_stopped() {

@@ -21,7 +21,7 @@ pub(super) async fn speaks_tls(socket: &Socket) -> io::Result<bool> {
 /// The socket of a client.
 ///
 /// A request may have been there for long while the process was suspended, and its client may be
-/// gone by now. If it may change something, or wait, that is noticed before anything is done for it.
+/// gone by now. If it may change something, or wait, that is noticed before it is carried out.
 struct Doubting {
     inner: Socket,
     watched: Arc<Watched>,
@@ -33,12 +33,9 @@ impl AsyncRead for Doubting {
         cx: &mut Context<'_>,
         buffer: &mut [u8],
     ) -> Poll<io::Result<usize>> {
-        let doubted = self.watched.doubted.load(Ordering::Relaxed);
-        if doubted {
-            self.inner.look_for_end();
-        }
+        let is_there = self.watched.doubted.load(Ordering::Relaxed) && !self.inner.look_for_end();
         let polled = Pin::new(&mut self.inner).poll_read(cx, buffer);
-        if doubted && polled.is_pending() {
+        if is_there && polled.is_pending() {
             self.watched.doubted.store(false, Ordering::Relaxed);
         }
         polled

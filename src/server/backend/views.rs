@@ -13,7 +13,7 @@ use copycat_http::{
 use copycat_storage::Entry;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
-use std::sync::LazyLock;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 pub(super) fn cluster(view: &View) -> ClusterView {
@@ -185,9 +185,12 @@ pub(super) fn segment(segment: &Segment) -> SegmentView {
 /// Returns the resident memory in bytes.
 fn memory() -> Option<u64> {
     // It stays open: each member asks for this once a second.
-    static STATM: LazyLock<Option<File>> = LazyLock::new(|| File::open("/proc/self/statm").ok());
+    static STATM: OnceLock<File> = OnceLock::new();
+    if STATM.get().is_none() {
+        let _ = STATM.set(File::open("/proc/self/statm").ok()?);
+    }
     let mut statm = [b' '; 64];
-    STATM.as_ref()?.read_at(&mut statm, 0).ok()?;
+    STATM.get()?.read_at(&mut statm, 0).ok()?;
     let pages: u64 = str::from_utf8(&statm).ok()?.split_whitespace().nth(1)?.parse().ok()?;
     Some(pages * rustix::param::page_size() as u64)
 }

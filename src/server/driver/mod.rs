@@ -123,12 +123,13 @@ pub(crate) async fn run(
 async fn drive(shared: &Shared, inbox: &Arriving) -> Result<(), Stopped> {
     let mut next = Turn::Again;
     loop {
-        let first = if let Turn::Again = next {
+        let until = lock(shared).as_ref().map_or(Duration::ZERO, Driver::deadline);
+        let time = until.saturating_sub(clock::monotonic());
+        // Other threads may keep the inbox full. Heartbeats leave only if other tasks run, too.
+        let first = if matches!(next, Turn::Again) || time.is_zero() || !inbox.is_empty() {
             runtime::yield_now().await;
             inbox.take()
         } else {
-            let until = lock(shared).as_ref().map_or(Duration::ZERO, Driver::deadline);
-            let time = until.saturating_sub(clock::monotonic());
             runtime::timeout(time, inbox.next()).await.ok().and_then(Result::ok)
         };
         match lock(shared).as_mut().map_or(Ok(Turn::End), |driver| driver.turn(first, inbox))? {

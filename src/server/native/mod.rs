@@ -318,8 +318,8 @@ impl Client<'_> {
         }
     }
 
-    /// Passes on a request. Requests stay in the order of their arrival. Returns the size of the
-    /// reply if there is one already.
+    /// Passes on a request. Numbered commands stay in the order of their arrival. Returns the size
+    /// of the reply if there is one already.
     fn request(
         &self,
         id: u64,

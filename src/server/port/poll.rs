@@ -12,6 +12,7 @@ use async_channel::{Receiver, RecvError};
 use copycat_protocol::access::ANONYMOUS;
 use copycat_runtime as runtime;
 use futures_lite::future::or;
+use std::sync::Mutex;
 use std::time::Duration;
 
 /// The time for which a poll without a wait is held, if this server has applied less than its
@@ -78,13 +79,17 @@ impl Port {
                 self.query(ask, Read { consistency: Consistency::Linearizable, ..read }).await?;
             }
         }
-        let ticket = self.polls.begin(session, poll.stream).ok_or(Refusal::Superseded)?;
-        let topic = Topic::Session(session);
-        if ticket.new {
-            self.waiters.wake(std::slice::from_ref(&topic), 0);
-        }
-        let waiter = self.wait(topic)?;
-        let mut announced = self.announce(&poll, ticket.new, timeout)?;
+        let (ticket, waiter, mut announced) = {
+            // Polls on two threads must be logged in the order in which they began here.
+            static ORDER: Mutex<()> = Mutex::new(());
+            let _order = ORDER.lock();
+            let ticket = self.polls.begin(session, poll.stream).ok_or(Refusal::Superseded)?;
+            let (topic, is_new) = (Topic::Session(session), ticket.new);
+            if is_new {
+                self.waiters.wake(std::slice::from_ref(&topic), 0);
+            }
+            (ticket, self.wait(topic)?, self.announce(&poll, is_new, timeout)?)
+        };
         let answer = self.hold(&poll, &ticket, &waiter, &mut announced, timeout).await;
         // Wait until the announcement is logged. If it were logged after this reply, it would
         // supersede the next poll on another server. If no leader accepts it, it will not be
