@@ -86,8 +86,10 @@ impl One {
     }
 }
 
+/// Puts a value, again if the outcome is unknown: the leader may have just been killed.
 pub(crate) fn put(server: SocketAddr, key: &str, value: &[u8]) {
-    let answer = ask(server, "PUT", &format!("/v1/kv/{key}"), &[], value);
+    let put = || ask(server, "PUT", &format!("/v1/kv/{key}"), &[], value);
+    let answer = Some(put()).filter(|answer| answer.status != 504).unwrap_or_else(put);
     assert!(matches!(answer.status, 200 | 201), "{} {}", answer.status, answer.text());
 }
 
