@@ -35,6 +35,8 @@ struct Transfer {
     deadline: Duration,
     /// True once `TimeoutNow` was sent.
     sent: bool,
+    /// True if any other voter would do as well.
+    is_open: bool,
 }
 
 /// The state of a leader.
@@ -113,6 +115,7 @@ impl Leader {
         if let Some(p) = self.progress.get_mut(&id) {
             let next = p.next;
             p.probe_from(next);
+            p.is_cut_off = false;
         }
     }
 }
@@ -598,7 +601,7 @@ impl<D: Disk> Engine<D> {
         let closest = || {
             let key = |v: &ServerId| {
                 let (p, priority) = (leader.progress.get(v)?, priorities[v]);
-                Some((p.answered.is_some(), priority > 0, p.counted(), priority))
+                Some((!p.is_cut_off, p.answered.is_some(), priority > 0, p.counted(), priority))
             };
             voters.iter().copied().filter(heard).max_by_key(key)
         };
@@ -615,15 +618,29 @@ impl<D: Disk> Engine<D> {
         if let (Some(reply), Some(error)) = (reply, error) {
             return self.decline(reply, Refusal::Configuration(error));
         }
+        let is_open = target.is_none() && reply.is_none();
         let successor = target.filter(|v| voters.contains(v)).or_else(closest);
         if let Some(target) = successor.filter(|_| leader.transfer.is_none() && target != Some(id))
         {
-            leader.transfer = Some(Transfer { target, deadline: now.monotonic + t, sent: false });
+            leader.transfer =
+                Some(Transfer { target, deadline: now.monotonic + t, sent: false, is_open });
             self.transfer_reply = reply;
             self.continue_transfer(target);
         } else if let Some(reply) = reply {
             // This server stays the leader.
             self.name_leader(reply, id);
+        }
+    }
+
+    /// Handles a broken connection to a member. If that was to take over, it may never hear so, and
+    /// another one is chosen. Two candidates are no danger: each needs a majority.
+    pub(super) fn lose_member(&mut self, now: Now, id: ServerId) {
+        let Some(leader) = self.leading() else { return };
+        leader.progress.entry(id).and_modify(|p| p.is_cut_off = true);
+        let Some(lost) = leader.transfer.take_if(|t| t.is_open && t.target == id) else { return };
+        self.start_transfer(now, None, None);
+        if let Some(transfer) = self.leading().and_then(|leader| leader.transfer.as_mut()) {
+            transfer.deadline = lost.deadline;
         }
     }
 

@@ -305,7 +305,10 @@ impl<D: Disk> Engine<D> {
             Input::Peer { id, identity, cluster, http, level } => {
                 self.peer(id, Met { identity, cluster, http, level });
             }
-            Input::Disconnected(id) => self.lose_sight(id),
+            Input::Disconnected(id) => {
+                self.lose_member(now, id);
+                self.lose_sight(id);
+            }
             Input::Transfer { target, reply } => self.start_transfer(now, target, reply),
             Input::Change { id, change } => self.ask_for_change(id, change),
         }

@@ -41,6 +41,8 @@ pub(super) struct Progress {
     pub(super) commit_sent: Index,
     /// The highest index whose commit the member waits for.
     pub(super) wants: Index,
+    /// True if the connection to the member broke, and there is no new one yet.
+    pub(super) is_cut_off: bool,
     /// True if the member's disk is full.
     pub(super) is_full: bool,
     /// Set if the member lost its log: the index through which it must hold the log before it
@@ -69,6 +71,7 @@ impl Progress {
             configuration: 0,
             commit_sent: 0,
             wants: 0,
+            is_cut_off: false,
             is_full: false,
             lost_until: None,
             promised: 0,

@@ -44,6 +44,11 @@ fn every_request_ends_in_time_and_truthfully() {
 }
 
 #[test]
+fn stopping_leader_passes_over_a_successor_that_has_just_restarted() {
+    assert_eq!(run(2575, &Options::default()).violation, None);
+}
+
+#[test]
 fn the_same_seed_gives_the_same_run() {
     for seed in 0..3 {
         let (a, b) = (run(seed, &Options::default()), run(seed, &Options::default()));
