@@ -1,7 +1,6 @@
 //! hyper's timer. On the server side it has one use, the time limit for header blocks; without a
 //! timer, hyper silently disables that limit. A timer of the runtime would be created, registered
-//! and removed for each request, and would wake the reactor each time. This one sets a number that
-//! the ticker checks.
+//! and removed for each request. This one sets a number that the ticker checks.
 
 use super::watch::Watched;
 use hyper::rt::{Sleep, Timer};
