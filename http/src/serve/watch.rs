@@ -27,14 +27,24 @@ const LINGER: Duration = Duration::from_secs(1);
 /// keep the response in memory for ever by accepting a byte now and then.
 const SLOWEST: usize = 64 * 1024;
 
-/// Milliseconds since the server's start, as of the last tick.
+/// Milliseconds since the server's start.
 #[derive(Debug)]
-struct Clock(AtomicU64);
+struct Clock {
+    start: Instant,
+    /// The time of the last tick. No deadline is counted from it, because a tick may be late.
+    ticked: AtomicU64,
+}
+
+impl Clock {
+    fn now(&self) -> u64 {
+        let now = u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX / 2);
+        now.max(self.ticked.load(Ordering::Relaxed))
+    }
+}
 
 /// The connections of a server.
 #[derive(Debug)]
 pub(super) struct Connections {
-    start: Instant,
     clock: Arc<Clock>,
     limits: Limits,
     tick: Duration,
@@ -53,8 +63,7 @@ struct All {
     finishing: bool,
 }
 
-/// Limits in milliseconds. Each is a tick longer than configured, because the clock is up to a tick
-/// late.
+/// Limits in milliseconds. Each is one more than configured, because the clock rounds down.
 #[derive(Clone, Copy, Debug)]
 struct Limits {
     head: u64,
@@ -67,8 +76,7 @@ struct Limits {
 impl Connections {
     pub(super) fn new(config: &HttpConfig, budget: Arc<Budget>) -> Self {
         let tick = (config.header_timeout / 4).clamp(SHORTEST_TICK, LONGEST_TICK);
-        let ms =
-            |limit: Duration| u64::try_from((limit + tick).as_millis()).unwrap_or(u64::MAX / 2);
+        let ms = |limit: Duration| u64::try_from(limit.as_millis() + 1).unwrap_or(u64::MAX / 2);
         let limits = Limits {
             head: ms(config.header_timeout),
             body: ms(config.body_timeout),
@@ -76,17 +84,8 @@ impl Connections {
             idle: ms(config.idle_timeout),
             linger: ms(LINGER),
         };
-        // Not 0, which means "no deadline".
-        let clock = Arc::new(Clock(AtomicU64::new(1)));
-        Self {
-            start: Instant::now(),
-            clock,
-            limits,
-            tick,
-            budget,
-            all: Mutex::default(),
-            ticker: AtomicWaker::new(),
-        }
+        let clock = Arc::new(Clock { start: Instant::now(), ticked: AtomicU64::new(0) });
+        Self { clock, limits, tick, budget, all: Mutex::default(), ticker: AtomicWaker::new() }
     }
 
     pub(super) fn tick(&self) -> Duration {
@@ -128,7 +127,6 @@ impl Connections {
         });
         let mut all = self.lock();
         if all.open.is_empty() {
-            self.advance();
             self.ticker.wake();
         }
         let id = all.next;
@@ -150,16 +148,10 @@ impl Connections {
         .await;
     }
 
-    /// Sets the clock, and returns its time.
-    fn advance(&self) -> u64 {
-        let now = u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX / 2).max(1);
-        self.clock.0.store(now, Ordering::Relaxed);
-        now
-    }
-
     /// Advances the clock, and wakes the connections with a deadline that has passed.
     pub(super) fn look(&self) {
-        let now = self.advance();
+        let now = self.clock.now();
+        self.clock.ticked.store(now, Ordering::Relaxed);
         for watched in self.lock().open.values() {
             if [&watched.head, &watched.body, &watched.write, &watched.linger]
                 .iter()
@@ -265,7 +257,7 @@ pub(super) struct Watched {
 
 impl Watched {
     fn now(&self) -> u64 {
-        self.clock.0.load(Ordering::Relaxed)
+        self.clock.now()
     }
 
     fn order(&self, order: Order) {
@@ -282,7 +274,7 @@ impl Watched {
     }
 
     pub(super) fn passed(&self, deadline: &Deadline) -> bool {
-        deadline.passed(self.now())
+        deadline.passed(self.clock.ticked.load(Ordering::Relaxed))
     }
 
     /// Starts the deadline of a header block. The first one has its own time limit, because the
@@ -351,15 +343,17 @@ mod tests {
 
     #[test]
     fn client_must_accept_a_response_at_a_minimum_rate() {
+        // Of the true time, so that only the ticks count.
+        const AHEAD: u64 = 3_600_000;
         let config = HttpConfig { write_timeout: Duration::from_secs(30), ..HttpConfig::default() };
         let connections = Arc::new(Connections::new(&config, Arc::new(Budget::new(0, 0))));
         // Returns the second in which a client that accepts so much per second is cut off.
         let cut_off = |bytes: usize| {
             let place = connections.begin(Ipv4Addr::LOCALHOST.into());
-            connections.clock.0.store(1000, Ordering::Relaxed);
+            connections.clock.ticked.store(AHEAD + 1000, Ordering::Relaxed);
             place.watched.await_write();
             (2..200).find(|second| {
-                connections.clock.0.store(second * 1000, Ordering::Relaxed);
+                connections.clock.ticked.store(AHEAD + second * 1000, Ordering::Relaxed);
                 place.watched.wrote(bytes);
                 place.watched.passed(&place.watched.write)
             })
@@ -370,9 +364,9 @@ mod tests {
         assert_eq!(cut_off(SLOWEST), None);
         let place = connections.begin(Ipv4Addr::LOCALHOST.into());
         place.watched.await_write();
-        let now = connections.clock.0.load(Ordering::Relaxed);
+        let now = connections.clock.ticked.load(Ordering::Relaxed);
         place.watched.wrote(1000 * SLOWEST);
-        connections.clock.0.store(now + 31_000, Ordering::Relaxed);
+        connections.clock.ticked.store(now + 31_000, Ordering::Relaxed);
         assert!(place.watched.passed(&place.watched.write), "nothing is saved up");
         place.watched.flushed();
         assert!(!place.watched.passed(&place.watched.write));

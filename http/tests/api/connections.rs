@@ -97,8 +97,8 @@ fn a_slow_header_is_cut() {
     let mut second = Client::connect(&server);
     second.send(&request("GET", "/livez", &[], b""));
     assert_eq!(second.answer("GET").status, 200);
-    second.send(b"GET /v1/kv/a HTTP/1.1\r\nX: ");
     let start = Instant::now();
+    second.send(b"GET /v1/kv/a HTTP/1.1\r\nX: ");
     // Sending a byte now and then does not extend the limit.
     while second.try_send(b"x").is_ok() && start.elapsed() < SOON {
         thread::sleep(Duration::from_millis(20));
@@ -110,7 +110,7 @@ fn a_slow_header_is_cut() {
 
 #[test]
 fn idle_timeout_is_separate_from_header_timeout() {
-    let idle = Duration::from_millis(600);
+    let idle = Duration::from_millis(1500);
     let config = HttpConfig { header_timeout: SHORT, idle_timeout: idle, ..HttpConfig::default() };
     let server = Server::start(config);
     let mut client = Client::connect(&server);
@@ -119,9 +119,11 @@ fn idle_timeout_is_separate_from_header_timeout() {
         assert_eq!(client.answer("GET").status, 200);
         thread::sleep(SHORT + SHORT / 2);
     }
+    let start = Instant::now();
     client.send(&request("GET", "/livez", &[], b""));
     assert_eq!(client.answer("GET").status, 200);
-    let kept = closed_after(&mut client);
+    assert!(client.closed());
+    let kept = start.elapsed();
     assert!((idle..SOON).contains(&kept), "{kept:?}");
 }
 
@@ -131,8 +133,8 @@ fn slow_body_gets_408() {
         HttpConfig { header_timeout: SHORT, body_timeout: SHORT * 2, ..HttpConfig::default() };
     let server = Server::start(config);
     let mut client = Client::connect(&server);
-    client.send(b"PUT /v1/kv/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000\r\n\r\n");
     let start = Instant::now();
+    client.send(b"PUT /v1/kv/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1000\r\n\r\n");
     while start.elapsed() < SHORT * 2 - Duration::from_millis(50) {
         client.send(b"x");
         thread::sleep(Duration::from_millis(20));
