@@ -12,7 +12,7 @@ use std::task::Waker;
 use std::time::{Duration, Instant};
 use std::{env, io, mem, thread};
 
-/// The maximum number of loops, unless more are asked for. One driver keeps no more busy.
+/// The maximum number of loops, unless more are asked for. The driver uses only one.
 const LOOPS: usize = 4;
 /// The time after which a busy loop looks at its sockets and timers again.
 const BUSY: Duration = Duration::from_micros(500);
@@ -24,7 +24,7 @@ const WAKE: Token = Token(usize::MAX);
 
 thread_local! {
     pub(crate) static CURRENT: Cell<Option<&'static Loop>> = const { Cell::new(None) };
-    /// What the running task has left of its [`SHARE`].
+    /// The bytes that the running task has left of its [`SHARE`].
     pub(crate) static SHARE_LEFT: Cell<usize> = const { Cell::new(SHARE) };
 }
 
@@ -71,12 +71,12 @@ pub(crate) fn loops() -> io::Result<&'static [&'static Loop]> {
 pub(crate) struct Direction {
     /// The number of times that the kernel has reported the socket as ready.
     pub(crate) edges: AtomicU64,
-    /// What `edges` was before the last call that left nothing to do.
+    /// The value of `edges` before the last call that left nothing to do.
     pub(crate) seen: AtomicU64,
     pub(crate) waker: AtomicWaker,
 }
 
-/// What the kernel has reported of a socket.
+/// The state of a socket, as the kernel has reported it.
 #[derive(Debug, Default)]
 pub(crate) struct Readiness {
     pub(crate) read: Direction,

@@ -14,7 +14,7 @@ use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 
 const BOTH: Interest = Interest::READABLE.add(Interest::WRITABLE);
-/// What a system call costs a task of its share, besides its bytes.
+/// The part of a task's share that a system call takes besides its bytes.
 const CALL: usize = 4096;
 /// The size in bytes up to which pieces are joined before they are written.
 const SHORT: usize = 1024;
@@ -181,7 +181,7 @@ impl AsyncWrite for Socket {
         cx: &mut Context<'_>,
         pieces: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        // A short head and body are copied sooner than the kernel gathers them.
+        // `send` skips the file layer of the kernel, which `writev` goes through.
         if let [head, body] = pieces
             && head.len() + body.len() <= SHORT
         {

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// The maximum number of requests that wait on one server. Further ones are refused as overloaded.
 const WAITERS: usize = 16 * 1024;
 
-/// The maximum number of waiters that a driver wakes in one turn. They take about a millisecond.
+/// The maximum number of waiters that a driver wakes in one turn.
 const SLICE: usize = 64;
 
 type ByTopic = HashMap<Topic, HashMap<u64, Sender<u64>>>;

@@ -20,7 +20,7 @@ pub(super) struct Expiry {
     pub(super) timer: TimerId,
 }
 
-/// Where a value came from.
+/// The origin of a value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Source {
     pub(super) version: u64,
@@ -33,7 +33,7 @@ pub(super) struct Source {
     pub(super) author: Option<Arc<String>>,
 }
 
-/// What most records do not have.
+/// The fields that most records do not have.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Rare {
     expiry: Option<Expiry>,

@@ -1,7 +1,7 @@
 //! The thread that closes deleted files.
 //!
-//! Whoever closes a deleted file last waits until its cache and its blocks are freed, which takes
-//! about a millisecond for each mebibyte. That must not be the thread that appends or flushes.
+//! The last close of a deleted file waits until its cache and its blocks are freed. That must not
+//! hold up the thread that appends or flushes.
 
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;

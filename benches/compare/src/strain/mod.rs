@@ -1,5 +1,4 @@
-//! What a user meets before any peak rate: the tail, large values, many keys, more members, and
-//! bursts.
+//! Measurements of the tail, large values, many keys, more members, and bursts.
 
 mod bursts;
 mod growth;
