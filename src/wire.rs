@@ -31,6 +31,9 @@ pub(crate) const ANSWER_LIMIT: u32 = 32 * 1024 * 1024;
 /// [`REQUEST_LIMIT`] for the rest of the frame.
 pub(crate) const OPERATION_LIMIT: usize = 4 * 1024 * 1024;
 
+/// The size of a frame's length in bytes.
+pub(crate) const LENGTH: usize = 4;
+
 /// A client's greeting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Hello {
@@ -147,7 +150,7 @@ pub(crate) enum ToClient {
 #[must_use]
 pub(crate) fn put<T: Encode>(buffer: &mut Vec<u8>, frame: &T, limit: u32) -> bool {
     let start = buffer.len();
-    buffer.extend_from_slice(&[0; 4]);
+    buffer.extend_from_slice(&[0; LENGTH]);
     let length = bincode::encode_into_std_write(frame, buffer, copycat_protocol::codec::config());
     let Some(length) = length.ok().and_then(|n| u32::try_from(n).ok()).filter(|&n| n <= limit)
     else {
@@ -155,7 +158,7 @@ pub(crate) fn put<T: Encode>(buffer: &mut Vec<u8>, frame: &T, limit: u32) -> boo
         buffer.shrink_to_fit();
         return false;
     };
-    buffer[start..start + 4].copy_from_slice(&length.to_le_bytes());
+    buffer[start..start + LENGTH].copy_from_slice(&length.to_le_bytes());
     true
 }
 
@@ -195,7 +198,7 @@ pub(crate) async fn read_bytes(
     limit: u32,
     share: &mut Share,
 ) -> io::Result<Vec<u8>> {
-    let mut length = [0; 4];
+    let mut length = [0; LENGTH];
     stream.read_exact(&mut length).await?;
     let length = u32::from_le_bytes(length);
     if length > limit {
@@ -211,6 +214,20 @@ pub(crate) async fn read_bytes(
         bytes.reserve_exact(next - arrived);
         bytes.resize(next, 0);
         stream.read_exact(&mut bytes[arrived..]).await?;
+    }
+    Ok(bytes)
+}
+
+/// Returns the bytes of the frame at the start of a buffer, if all of them are there. The memory
+/// for its structure is taken from the share. The size of the buffer is the only limit.
+pub(crate) async fn arrived<'a>(
+    buffer: &'a [u8],
+    share: &mut Share,
+) -> io::Result<Option<&'a [u8]>> {
+    let frame = buffer.split_first_chunk::<LENGTH>();
+    let bytes = frame.and_then(|(length, rest)| rest.get(..u32::from_le_bytes(*length) as usize));
+    if let Some(bytes) = bytes.filter(|bytes| bytes.len() > FIRST) {
+        share.grow(bytes.len()).await?;
     }
     Ok(bytes)
 }

@@ -8,6 +8,7 @@
 //! All futures of this crate work on any executor, and those of async-std work on a loop.
 
 mod event_loop;
+pub mod queue;
 mod socket;
 mod task;
 #[cfg(test)]

@@ -4,7 +4,8 @@ use super::requests::{Refusal, Reply, ReplyTo, Request};
 use super::transport::frame::{Question, Refused};
 use crate::budget::Share;
 use crate::engine::{Engine, Identity, Message, RequestId, ServerId, Worked};
-use async_channel::{Receiver, RecvError, Sender, TrySendError};
+use async_channel::Sender;
+use copycat_runtime::queue::{self, Unsent};
 use copycat_storage::{
     AnyDisk, Entry, MappedFile, Persisted, Prepared, SegmentInfo, SnapshotInfo, SnapshotStream,
 };
@@ -195,15 +196,15 @@ impl Event {
 
 /// The sending side of a driver's queue.
 #[derive(Clone, Debug)]
-pub(crate) struct Inbox(Sender<Event>);
+pub(crate) struct Inbox(queue::Sender<Event>);
 
 /// The receiving side of a driver's queue. Dropping it refuses the requests that are queued.
 #[derive(Debug)]
-pub(crate) struct Arriving(Receiver<Event>);
+pub(crate) struct Arriving(queue::Receiver<Event>);
 
 impl Arriving {
-    /// Waits for the next event. Returns an error if there will be none.
-    pub(crate) async fn next(&self) -> Result<Event, RecvError> {
+    /// Waits for the next event. Returns `None` if there will be none.
+    pub(crate) async fn next(&self) -> Option<Event> {
         self.0.recv().await
     }
 
@@ -213,22 +214,19 @@ impl Arriving {
 
     /// Returns the next event, if there is one already.
     pub(crate) fn take(&self) -> Option<Event> {
-        self.0.try_recv().ok()
+        self.0.try_recv()
     }
 }
 
 impl Drop for Arriving {
     fn drop(&mut self) {
-        self.0.close();
-        while let Ok(event) = self.0.try_recv() {
-            event.refuse();
-        }
+        self.0.close().into_iter().for_each(Event::refuse);
     }
 }
 
 impl Inbox {
     pub(crate) fn new() -> (Self, Arriving) {
-        let (sender, receiver) = async_channel::bounded(INBOX);
+        let (sender, receiver) = queue::bounded(INBOX);
         (Self(sender), Arriving(receiver))
     }
 
@@ -250,24 +248,24 @@ impl Inbox {
     /// Adds an event if there is room. Returns an error if there is none or the driver has ended.
     pub(crate) fn try_offer(&self, event: Event) -> Result<(), Refusal> {
         self.0.try_send(event).map_err(|e| match e {
-            TrySendError::Full(_) => Refusal::Overloaded,
-            TrySendError::Closed(_) => Refusal::ShuttingDown,
+            Unsent::Full => Refusal::Overloaded,
+            Unsent::Closed => Refusal::ShuttingDown,
         })
     }
 
     /// Sends a request to the driver and waits for its reply.
     pub(crate) async fn ask(&self, request: Request, timeout: Duration) -> Result<Reply, Refusal> {
-        let (reply, answer) = async_channel::bounded(1);
+        let (reply, answer) = queue::bounded(1);
         self.try_offer(Event::Request { request, timeout, reply: ReplyTo::One(reply) })?;
         // The driver replies in time to every request that it accepts, and refuses the others when
         // it ends.
         answer.recv().await.unwrap_or(Err(Refusal::LeaderLost))
     }
 
-    /// Adds an event from one of the server's own threads, blocking until there is room. Does
-    /// nothing if the driver has ended.
+    /// Adds an event from one of the server's own threads, even if the queue is full. Each has one
+    /// job at a time, and a stop comes once. Does nothing if the driver has ended.
     pub(crate) fn deliver(&self, event: Event) {
-        let _ = self.0.send_blocking(event);
+        let _ = self.0.force(event);
     }
 }
 
@@ -280,7 +278,7 @@ mod tests {
     #[test]
     fn requests_that_an_ended_driver_has_not_seen_are_refused() {
         let (inbox, arriving) = Inbox::new();
-        let (reply, answer) = async_channel::bounded(1);
+        let (reply, answer) = queue::bounded(1);
         let request = || Request::Change(Change::Remove { id: 1, configuration: 0, force: false });
         let timeout = Duration::from_secs(60);
         inbox
@@ -289,7 +287,7 @@ mod tests {
         drop(arriving);
         let heard = future::timeout(Duration::from_secs(20), answer.recv());
         let heard = task::block_on(heard).expect("an end of the waiting");
-        assert_eq!(heard, Ok(Err(Refusal::ShuttingDown)), "it is certain that nothing was done");
+        assert_eq!(heard, Some(Err(Refusal::ShuttingDown)), "it is certain that nothing was done");
         assert_eq!(task::block_on(inbox.ask(request(), timeout)), Err(Refusal::ShuttingDown));
         assert!(!inbox.offer(Event::Shutdown));
         inbox.deliver(Event::Shutdown);

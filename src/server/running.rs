@@ -387,7 +387,7 @@ mod tests {
         while inbox.offer(Event::Applied) {}
         Stopper(inbox).stop();
         let asked = async {
-            while let Ok(event) = arriving.next().await {
+            while let Some(event) = arriving.next().await {
                 if let Event::Shutdown = event {
                     return true;
                 }

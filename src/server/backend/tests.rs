@@ -65,7 +65,7 @@ impl Stage {
 
     async fn request(&self) -> (Request, ReplyTo) {
         match self.requests.next().await {
-            Ok(Event::Request { request, reply, .. }) => (request, reply),
+            Some(Event::Request { request, reply, .. }) => (request, reply),
             other => panic!("{other:?}"),
         }
     }

@@ -142,11 +142,11 @@ impl Driver {
             } else {
                 // The flusher still has a job.
                 match runtime::block_on(runtime::timeout(self.engine.flush_stall(), inbox.next())) {
-                    Ok(Ok(Event::Persisted(result))) => {
+                    Ok(Some(Event::Persisted(result))) => {
                         self.engine.storage_mut().persisted(result.map_err(Stopped::Disk)?);
                     }
-                    Ok(Ok(event)) => event.refuse(),
-                    Ok(Err(_)) | Err(_) => return Ok(false),
+                    Ok(Some(event)) => event.refuse(),
+                    Ok(None) | Err(_) => return Ok(false),
                 }
             }
         }

@@ -130,7 +130,7 @@ async fn drive(shared: &Shared, inbox: &Arriving) -> Result<(), Stopped> {
             runtime::yield_now().await;
             inbox.take()
         } else {
-            runtime::timeout(time, inbox.next()).await.ok().and_then(Result::ok)
+            runtime::timeout(time, inbox.next()).await.ok().flatten()
         };
         match lock(shared).as_mut().map_or(Ok(Turn::End), |driver| driver.turn(first, inbox))? {
             Turn::End => return Ok(()),
@@ -159,7 +159,7 @@ fn end(
         // The engine is in an unknown state, so it is not used any more.
         Err(panic) => Err(panic),
     };
-    // Dropped first, so that no thread waits for room in the inbox.
+    // Dropped first, so that the requests in it are refused.
     drop(inbox);
     driver.end();
     result

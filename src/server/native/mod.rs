@@ -23,7 +23,7 @@ use crate::wire::{self, Cluster, ToClient, ToServer, Welcome};
 use async_channel::{Receiver, Sender};
 use async_std::io::{self, Read, Write, WriteExt};
 use copycat_protocol::access::ClusterRight;
-use copycat_runtime as runtime;
+use copycat_runtime::{self as runtime, queue};
 use futures_lite::future::or;
 use gauge::Gauge;
 use std::sync::Arc;
@@ -139,13 +139,13 @@ impl Clients {
         }
         runtime::io_timeout(WRITE_TIMEOUT, writer.write_all(&bytes)).await?;
         let Welcome::Accepted { cluster, .. } = welcome else { return Ok(()) };
-        // The gauge bounds both. A bound here would be allocated in full for each connection.
-        let (answers, arrived) = async_channel::unbounded();
-        let (admitted, answered) = async_channel::unbounded();
+        // The gauge bounds both.
+        let (answers, arrived) = queue::bounded(usize::MAX);
+        let (admitted, answered) = queue::bounded(usize::MAX);
         let unsent = Unsent::new(&self.port.monitor().budgets);
         // Replies are counted as they arrive, also while the writer waits for the client.
         let admit = async {
-            while let Ok((number, result)) = arrived.recv().await {
+            while let Some((number, result)) = arrived.recv().await {
                 let _ = admitted.try_send((number, unsent.admit(number, result)));
             }
             Ok(())
@@ -270,7 +270,7 @@ struct Client<'a> {
     budget: &'a Budget,
     unsent: &'a Unsent<'a>,
     gauge: Gauge,
-    answers: Sender<Answered>,
+    answers: queue::Sender<Answered>,
     pushes: Sender<ToClient>,
     follow: Sender<(SessionId, u64)>,
 }
@@ -387,14 +387,13 @@ impl Client<'_> {
     async fn write(
         &self,
         writer: &mut (impl Write + Unpin),
-        answered: Receiver<Answered>,
+        answered: queue::Receiver<Answered>,
         pushed: Receiver<ToClient>,
     ) -> io::Result<()> {
         let mut buffer = Vec::new();
         loop {
-            let answer = async {
-                answered.recv().await.ok().map(|(number, result)| self.reply(number, result))
-            };
+            let answer =
+                async { answered.recv().await.map(|(number, result)| self.reply(number, result)) };
             let push = async { pushed.recv().await.ok() };
             // Both channels live as long as this connection.
             let Some(first) = or(answer, push).await else { return Ok(()) };
@@ -402,8 +401,8 @@ impl Client<'_> {
             put(&mut buffer, first)?;
             while buffer.len() < WRITE_BYTES {
                 let next = match answered.try_recv() {
-                    Ok((number, result)) => self.reply(number, result),
-                    Err(_) => match pushed.try_recv() {
+                    Some((number, result)) => self.reply(number, result),
+                    None => match pushed.try_recv() {
                         Ok(push) => push,
                         Err(_) => break,
                     },

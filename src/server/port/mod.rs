@@ -31,7 +31,7 @@ use crate::engine::sessions::{EventPage, KeepAlive, SessionError, Submit};
 use crate::engine::{Consistency, Index, ServerId, SessionId};
 use async_channel::{Receiver, Sender};
 use copycat_protocol::access::{ANONYMOUS, ClusterRight, TokenId};
-use copycat_runtime as runtime;
+use copycat_runtime::{self as runtime, queue};
 use polls::Polls;
 use std::sync::Arc;
 use std::time::Duration;
@@ -123,8 +123,8 @@ impl Port {
         &self,
         request: Request,
         timeout: Duration,
-    ) -> Result<Receiver<Answered>, Refusal> {
-        let (reply, answer) = async_channel::bounded(1);
+    ) -> Result<queue::Receiver<Answered>, Refusal> {
+        let (reply, answer) = queue::bounded(1);
         self.hand_in_for(request, timeout, ReplyTo::One(reply))?;
         Ok(answer)
     }

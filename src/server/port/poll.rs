@@ -8,9 +8,9 @@ use crate::engine::sessions::{EventPage, KeepAlive, SessionError, Submit};
 use crate::engine::{Consistency, Index};
 use crate::server::requests::{Refusal, Reply, Request};
 use crate::server::waiters::Waiter;
-use async_channel::{Receiver, RecvError};
 use copycat_protocol::access::ANONYMOUS;
 use copycat_runtime as runtime;
+use copycat_runtime::queue::Receiver;
 use futures_lite::future::or;
 use std::sync::Mutex;
 use std::time::Duration;
@@ -30,7 +30,7 @@ pub(crate) struct Polled {
 }
 
 type Announcement = Receiver<Answered>;
-type Heard = Result<Answered, RecvError>;
+type Heard = Option<Answered>;
 
 /// The reason why a held poll continues.
 enum Woken {
@@ -96,7 +96,7 @@ impl Port {
         // logged, and the events found here are returned. A stream continues and must know the
         // entry by which it took over, or no poll on another server would supersede it.
         if let Some(announced) = announced
-            && let Ok(Ok(reply)) = announced.recv().await
+            && let Some(Ok(reply)) = announced.recv().await
         {
             ticket.announced(reply.index);
         }

@@ -17,6 +17,7 @@ use crate::server::native::Clients;
 use crate::server::requests::{Refusal, Reply, ReplyTo, Request};
 use crate::transport::secured::{self, Proof};
 use crate::transport::{Connection, Listener, Transport};
+use crate::wire;
 use async_channel::Receiver;
 use async_std::io::{BufReader, WriteExt};
 use copycat_runtime as runtime;
@@ -101,7 +102,14 @@ async fn next_frame(
     share: &mut Share,
 ) -> io::Result<Frame> {
     let silent = |_| io::Error::new(io::ErrorKind::TimedOut, "the peer is silent");
-    runtime::timeout(silence * SILENCES, reader.fill_buf()).await.map_err(silent)??;
+    let arrived =
+        runtime::timeout(silence * SILENCES, reader.fill_buf()).await.map_err(silent)??;
+    // Most frames are there at once, and are decoded where they are.
+    if let Some(bytes) = wire::arrived(arrived, share).await? {
+        let (frame, length) = (wire::parse(bytes), bytes.len());
+        reader.consume(wire::LENGTH + length);
+        return frame;
+    }
     runtime::timeout(FRAME_TIMEOUT, frame::read(reader, share)).await.map_err(silent)?
 }
 
@@ -355,17 +363,17 @@ impl Hall {
 async fn introduce(hello: Hello, member_type: MemberType, inbox: &Inbox) -> Welcome {
     let Hello { from: id, identity, http, peer, .. } = hello;
     let request = Request::Change(Change::Join { id, identity, peer, http, member_type });
-    let (reply, answer) = async_channel::bounded(1);
+    let (reply, answer) = runtime::queue::bounded(1);
     let reply = ReplyTo::One(reply);
     if inbox.try_offer(Event::Request { request, timeout: JOIN_TIMEOUT, reply }).is_err() {
         return Welcome::Later;
     }
     match answer.recv().await {
-        Ok(Ok(Reply { index, output: Outcome::Output(bytes), .. })) => match decode(&bytes) {
+        Some(Ok(Reply { index, output: Outcome::Output(bytes), .. })) => match decode(&bytes) {
             Ok(configuration) => Welcome::Joined { index, configuration: Box::new(configuration) },
             Err(_) => Welcome::Later,
         },
-        Ok(Err(Refusal::Configuration(error))) => Welcome::Rejected(Rejection::MayNotJoin(error)),
+        Some(Err(Refusal::Configuration(error))) => Welcome::Rejected(Rejection::MayNotJoin(error)),
         _ => Welcome::Later,
     }
 }

@@ -6,8 +6,8 @@
 //! after a round of messages, and a keep-alive that was sent before its answer must count.
 
 use super::frame::Frame;
-use async_channel::{Receiver, Sender};
 use copycat_protocol::{Request, Submit};
+use copycat_runtime::queue::{Receiver, Sender, bounded};
 use futures_lite::FutureExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,7 +20,7 @@ const BYTES: u64 = 64 * 1024 * 1024;
 
 /// Creates the two ends of a pair of queues.
 pub(super) fn queue() -> (Waiting, Leaving) {
-    let (urgent, bulk) = (async_channel::bounded(FRAMES), async_channel::bounded(FRAMES));
+    let (urgent, bulk) = (bounded(FRAMES), bounded(FRAMES));
     let bytes = Arc::new(AtomicU64::new(0));
     let waiting = Waiting { urgent: urgent.0, bulk: bulk.0, bytes: bytes.clone() };
     (waiting, Leaving { urgent: urgent.1, bulk: bulk.1, bytes })
@@ -102,17 +102,17 @@ impl Leaving {
         let bulk = async { self.bulk.recv().await.map(|frame| self.took(frame)) };
         let next = self.urgent.recv().or(bulk).await;
         // One queue may have ended before the other.
-        next.ok().or_else(|| self.take_urgent()).or_else(|| self.take())
+        next.or_else(|| self.take_urgent()).or_else(|| self.take())
     }
 
     /// Takes a frame that goes before the others, if there is one.
     pub(super) fn take_urgent(&self) -> Option<Frame> {
-        self.urgent.try_recv().ok()
+        self.urgent.try_recv()
     }
 
     /// Takes a request or a reply, if there is one.
     pub(super) fn take(&self) -> Option<Frame> {
-        self.bulk.try_recv().ok().map(|frame| self.took(frame))
+        self.bulk.try_recv().map(|frame| self.took(frame))
     }
 
     fn took(&self, frame: Frame) -> Frame {
@@ -127,7 +127,7 @@ impl Leaving {
 
     /// Returns whether the other end is gone.
     pub(super) fn is_closed(&self) -> bool {
-        self.urgent.is_closed()
+        self.urgent.is_abandoned()
     }
 }
 
