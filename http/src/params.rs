@@ -145,7 +145,9 @@ fn unknown(name: &str, allowed: &[&str]) -> Problem {
 
 /// Returns the value of a header, which must be given only once.
 pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>, Problem> {
-    let mut values = headers.get_all(name).iter();
+    // A request has few headers. Comparing their names costs less than parsing and hashing this.
+    let named = headers.iter().filter(|(own, _)| own.as_str().eq_ignore_ascii_case(name));
+    let mut values = named.map(|(_, value)| value);
     match (values.next(), values.next()) {
         (_, Some(_)) => Err(Problem::bad_request(name, "given twice")),
         (None, None) => Ok(None),

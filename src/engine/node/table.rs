@@ -92,7 +92,8 @@ impl<C> Pending<C> {
 #[derive(Debug)]
 pub(super) struct Table<C> {
     next: RequestId,
-    by_id: BTreeMap<RequestId, Pending<C>>,
+    /// Boxed, because the map moves its values around with each removal.
+    by_id: BTreeMap<RequestId, Box<Pending<C>>>,
     by_due: BTreeSet<(Duration, RequestId)>,
     parked: BTreeSet<RequestId>,
 }
@@ -131,23 +132,23 @@ impl<C> Table<C> {
             doubted_until: None,
             uncertain: false,
         };
-        self.by_id.insert(id, pending);
+        self.by_id.insert(id, Box::new(pending));
         self.by_due.insert((deadline, id));
         Ok(id)
     }
 
     pub(super) fn get(&self, id: RequestId) -> Option<&Pending<C>> {
-        self.by_id.get(&id)
+        self.by_id.get(&id).map(Box::as_ref)
     }
 
     pub(super) fn get_mut(&mut self, id: RequestId) -> Option<&mut Pending<C>> {
-        self.by_id.get_mut(&id)
+        self.by_id.get_mut(&id).map(Box::as_mut)
     }
 
     pub(super) fn remove(&mut self, id: RequestId) -> Option<Pending<C>> {
         let pending = self.by_id.remove(&id)?;
         self.by_due.remove(&(pending.due(), id));
-        Some(pending)
+        Some(*pending)
     }
 
     /// Assigns the request to `place`, from which a reply is expected.
@@ -181,7 +182,7 @@ impl<C> Table<C> {
         let late = valid_until.is_some_and(|until| at >= until);
         if late
             && let Some(Pending { request: Request::Query { consistency, .. }, .. }) =
-                self.by_id.get_mut(&id)
+                self.get_mut(id)
         {
             *consistency = Consistency::Linearizable;
         }
