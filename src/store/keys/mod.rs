@@ -4,7 +4,10 @@
 //! leaf is a list of records, which have their keys in them. Nodes are dropped when they are empty,
 //! and never merged (Sen and Tarjan, "Deletion Without Rebalancing in Multiway Search Trees").
 
+mod sorted;
+
 use super::record::Record;
+use sorted::{Keyed, Sorted};
 use std::sync::Arc;
 
 /// Maximum number of items in a node. Tests have few keys, and must fill nodes, too.
@@ -12,97 +15,106 @@ const WIDTH: usize = if cfg!(any(test, feature = "planted-bugs")) { 4 } else { 3
 
 /// A node with a bound: its keys are not below it, and those of the nodes before it are. The bound
 /// of a first child is never compared.
-type Child = (Arc<[u8]>, Arc<Node>);
+#[derive(Clone, Debug)]
+struct Child {
+    bound: Arc<[u8]>,
+    node: Arc<Node>,
+}
+
+impl Keyed for Child {
+    const UNORDERED: usize = 1;
+
+    fn key(&self) -> &[u8] {
+        &self.bound
+    }
+}
+
+impl Keyed for Record {
+    const UNORDERED: usize = 0;
+
+    fn key(&self) -> &[u8] {
+        Self::key(self)
+    }
+}
 
 /// Invariants: keys rise. No node has more than [`WIDTH`] items, and only the root may be empty.
 #[derive(Clone, Debug)]
 enum Node {
-    Leaf(Vec<Record>),
-    Branch(Vec<Child>),
+    Leaf(Sorted<Record>),
+    Branch(Sorted<Child>),
 }
 
 impl Default for Node {
     fn default() -> Self {
-        Self::Leaf(Vec::new())
+        Self::Leaf(Sorted::new([]))
     }
 }
 
 /// Records in the order of their keys.
 pub(super) type Records<'a> = Box<dyn DoubleEndedIterator<Item = &'a Record> + 'a>;
 
-fn find(records: &[Record], key: &[u8]) -> Result<usize, usize> {
-    records.binary_search_by(|record| record.key().cmp(key))
-}
-
 /// Returns the position of the child in which a key would be.
-fn child_for(children: &[Child], key: &[u8]) -> usize {
-    children[1..].partition_point(|(bound, _)| **bound <= *key)
-}
-
-/// Splits off the upper half of a node's items if there are too many.
-fn excess<T>(items: &mut Vec<T>) -> Option<Vec<T>> {
-    let upper = (items.len() > WIDTH).then(|| items.split_off(WIDTH / 2 + 1))?;
-    items.shrink_to_fit();
-    Some(upper)
+fn child_for(children: &Sorted<Child>, key: &[u8]) -> usize {
+    children.find(key).unwrap_or_else(|after| after - 1)
 }
 
 /// Puts items into full nodes.
-fn packed<T>(items: Vec<T>, node: fn(Vec<T>) -> Node) -> Vec<Child> {
+fn packed<T: Keyed>(items: Vec<T>, node: fn(Sorted<T>) -> Node) -> Vec<Child> {
     let (count, mut rest) = (items.len().div_ceil(WIDTH), items.into_iter());
-    (0..count).map(|_| node(rest.by_ref().take(WIDTH).collect()).into_child()).collect()
+    (0..count).map(|_| node(Sorted::new(rest.by_ref().take(WIDTH))).into_child()).collect()
 }
 
 impl Node {
     fn into_child(self) -> Child {
         let bound = match &self {
-            Self::Leaf(records) => records[0].key().into(),
-            Self::Branch(children) => children[0].0.clone(),
+            Self::Leaf(records) => records.at(0).key().into(),
+            Self::Branch(children) => children.at(0).bound.clone(),
         };
-        (bound, Arc::new(self))
+        Child { bound, node: Arc::new(self) }
     }
 
     fn is_empty(&self) -> bool {
         match self {
-            Self::Leaf(records) => records.is_empty(),
-            Self::Branch(children) => children.is_empty(),
+            Self::Leaf(records) => records.len() == 0,
+            Self::Branch(children) => children.len() == 0,
         }
     }
 
     fn get(&self, key: &[u8]) -> Option<&Record> {
         match self {
-            Self::Leaf(records) => find(records, key).ok().map(|at| &records[at]),
-            Self::Branch(children) => children[child_for(children, key)].1.get(key),
+            Self::Leaf(records) => records.find(key).ok().map(|at| records.at(at)),
+            Self::Branch(children) => children.at(child_for(children, key)).node.get(key),
         }
     }
 
     /// Returns the record that is replaced, and a new node that must follow this one.
     fn insert(&mut self, record: Record) -> (Option<Record>, Option<Self>) {
         match self {
-            Self::Leaf(records) => match find(records, record.key()) {
-                Ok(at) => (Some(std::mem::replace(&mut records[at], record)), None),
+            Self::Leaf(records) => match records.find(record.key()) {
+                Ok(at) => (Some(std::mem::replace(records.at_mut(at), record)), None),
                 Err(at) => {
                     records.insert(at, record);
-                    (None, excess(records).map(Self::Leaf))
+                    (None, records.excess(WIDTH).map(Self::Leaf))
                 }
             },
             Self::Branch(children) => {
                 let at = child_for(children, record.key());
-                let (before, next) = Arc::make_mut(&mut children[at].1).insert(record);
+                let (before, next) = Arc::make_mut(&mut children.at_mut(at).node).insert(record);
                 if let Some(next) = next {
                     children.insert(at + 1, next.into_child());
                 }
-                (before, excess(children).map(Self::Branch))
+                (before, children.excess(WIDTH).map(Self::Branch))
             }
         }
     }
 
     fn remove(&mut self, key: &[u8]) -> Option<Record> {
         match self {
-            Self::Leaf(records) => find(records, key).ok().map(|at| records.remove(at)),
+            Self::Leaf(records) => records.find(key).ok().map(|at| records.remove(at)),
             Self::Branch(children) => {
                 let at = child_for(children, key);
-                let removed = Arc::make_mut(&mut children[at].1).remove(key);
-                if children[at].1.is_empty() {
+                let removed = Arc::make_mut(&mut children.at_mut(at).node).remove(key);
+                if children.at(at).node.is_empty() {
                     children.remove(at);
                 }
                 removed
@@ -114,19 +126,19 @@ impl Node {
     fn between(&self, first: Option<&[u8]>, behind: Option<&[u8]>) -> Records<'_> {
         match self {
             Self::Leaf(records) => {
-                let at = |key| records.partition_point(|record| record.key() < key);
-                Box::new(records[first.map_or(0, at)..behind.map_or(records.len(), at)].iter())
+                let at = |key| records.find(key).unwrap_or_else(|at| at);
+                Box::new(records.range(first.map_or(0, at), behind.map_or(records.len(), at)))
             }
             Self::Branch(children) => {
                 let at = |key| child_for(children, key);
                 let (low, high) = (first.map_or(0, at), behind.map_or(children.len() - 1, at));
                 if low == high {
-                    return children[low].1.between(first, behind);
+                    return children.at(low).node.between(first, behind);
                 }
                 let inner =
-                    children[low + 1..high].iter().flat_map(|one| one.1.between(None, None));
-                let front = children[low].1.between(first, None);
-                Box::new(front.chain(inner).chain(children[high].1.between(None, behind)))
+                    children.range(low + 1, high).flat_map(|one| one.node.between(None, None));
+                let front = children.at(low).node.between(first, None);
+                Box::new(front.chain(inner).chain(children.at(high).node.between(None, behind)))
             }
         }
     }
@@ -155,7 +167,7 @@ impl Keys {
         while level.len() > 1 {
             level = packed(level, Node::Branch);
         }
-        Self { root: level.pop().map(|(_, root)| root).unwrap_or_default(), len }
+        Self { root: level.pop().map(|root| root.node).unwrap_or_default(), len }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -174,8 +186,8 @@ impl Keys {
     pub(super) fn insert(&mut self, record: Record) -> Option<Record> {
         let (before, next) = Arc::make_mut(&mut self.root).insert(record);
         if let Some(next) = next {
-            let children = vec![(Arc::default(), self.root.clone()), next.into_child()];
-            self.root = Arc::new(Node::Branch(children));
+            let first = Child { bound: Arc::default(), node: self.root.clone() };
+            self.root = Arc::new(Node::Branch(Sorted::new([first, next.into_child()])));
         }
         self.len += usize::from(before.is_none());
         before
@@ -185,9 +197,9 @@ impl Keys {
         let removed = Arc::make_mut(&mut self.root).remove(key)?;
         // So a branch at the root never becomes empty.
         while let Node::Branch(children) = &*self.root
-            && let [(_, only)] = &children[..]
+            && children.len() == 1
         {
-            self.root = only.clone();
+            self.root = children.at(0).node.clone();
         }
         self.len -= 1;
         Some(removed)
@@ -209,8 +221,11 @@ mod tests {
     use proptest::prelude::*;
     use std::collections::BTreeMap;
 
+    /// Returns keys that differ before, within and behind the bytes that a node keeps of them.
     fn key() -> impl Strategy<Value = Vec<u8>> {
-        prop::collection::vec(0u8..6, 0..4)
+        let run = (0u8..3, prop::sample::select(vec![1, 1, 1, 7, 46]));
+        prop::collection::vec(run, 0..4)
+            .prop_map(|runs| runs.into_iter().flat_map(|(byte, count)| vec![byte; count]).collect())
     }
 
     proptest! {
