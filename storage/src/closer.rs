@@ -1,25 +1,53 @@
 //! The thread that closes deleted files.
 //!
 //! The last close of a deleted file waits until its cache and its blocks are freed. That must not
-//! hold up the thread that appends or flushes.
+//! hold up the thread that appends or flushes. On a file system that is mounted with `discard` it
+//! also holds up the disk, and every flush with it: some 40 ms for 60 MB. So the blocks are freed
+//! bit by bit before the close, as RocksDB's `DeleteScheduler` does.
+//!
+//! **Invariant:** only a file that nobody can read any more loses its blocks. It has no name, and
+//! no other reader has it open: each holds a shared lock ([`keep`]) for as long as it has.
 
 use std::fs::File;
+use std::io;
 use std::os::unix::fs::MetadataExt;
-use std::sync::LazyLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::{Arc, LazyLock};
 use std::thread;
 use std::time::Duration;
 
-use rustix::fs::fstatvfs;
+use rustix::fs::{FallocateFlags, fallocate, fstatvfs};
+
+use crate::mapping::Mapping;
 
 /// Maximum number of files that wait. Further ones are closed by their owners.
 const FILES: usize = 16;
-/// The pause before each file.
+/// The pause before each file, and after each step.
 const REST: Duration = Duration::from_millis(10);
+/// The number of bytes that are freed in one step.
+const STEP: u64 = 1 << 20;
 /// Size in bytes from which closing a file takes long.
 const LARGE: u64 = 4 << 20;
 /// The free space, as a multiple of a file's size, below which its blocks are needed at once.
 const AMPLE: u64 = 32;
+
+/// The number of files that were handed to [`close`] and are not closed yet.
+static WAITING: AtomicUsize = AtomicUsize::new(0);
+
+/// Protects the contents of a file that was just opened, until it is closed.
+///
+/// # Errors
+///
+/// `NotFound` if the file was deleted since it was opened: its contents may be gone. The system's
+/// error if it cannot be locked.
+pub(crate) fn keep(file: &File) -> io::Result<()> {
+    let locked = file.try_lock_shared();
+    if file.metadata()?.nlink() == 0 {
+        return Err(io::ErrorKind::NotFound.into());
+    }
+    Ok(locked?)
+}
 
 /// Returns whether a file is deleted, and is better closed by [`close`].
 pub(crate) fn may_wait(file: &File) -> bool {
@@ -28,19 +56,118 @@ pub(crate) fn may_wait(file: &File) -> bool {
         .is_ok_and(|it| it.nlink() == 0 && it.len() >= LARGE && free() / AMPLE >= it.len())
 }
 
-/// Drops a value on another thread, if that has room for it.
-pub(crate) fn close(file: impl Send + 'static) {
-    static QUEUE: LazyLock<SyncSender<Box<dyn Send>>> = LazyLock::new(|| {
-        let (queue, files) = sync_channel(FILES);
+/// Closes a deleted file on another thread, if that has room for it.
+pub(crate) fn close(file: Arc<File>, mapping: Mapping) {
+    static QUEUE: LazyLock<SyncSender<(Arc<File>, Mapping)>> = LazyLock::new(|| {
+        let (queue, files) = sync_channel::<(Arc<File>, Mapping)>(FILES);
         // Without the thread the queue is closed, and takes nothing.
         let named = thread::Builder::new().name("copycat-close".into());
         let _ = named.spawn(|| {
-            for _file in files {
-                // The owner lets go first, and the disk gets its work bit by bit.
+            for (file, mapping) in files {
+                // The owner lets go first.
                 thread::sleep(REST);
+                drop(mapping);
+                // After an error, the close frees the rest.
+                let _ = free(file, || {
+                    thread::sleep(REST);
+                    WAITING.load(Ordering::Relaxed) <= FILES / 2
+                });
+                WAITING.fetch_sub(1, Ordering::Relaxed);
             }
         });
         queue
     });
-    drop(QUEUE.try_send(Box::new(file)));
+    WAITING.fetch_add(1, Ordering::Relaxed);
+    if QUEUE.try_send((file, mapping)).is_err() {
+        WAITING.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// Frees the blocks of a file that nobody can read any more, for as long as `rest` returns true.
+///
+/// It punches holes. Shortening the file would crash a program that has mapped it without a lock.
+fn free(file: Arc<File>, mut rest: impl FnMut() -> bool) -> io::Result<()> {
+    let Some(file) = Arc::into_inner(file) else { return Ok(()) };
+    let metadata = file.metadata()?;
+    if metadata.nlink() > 0 || file.try_lock().is_err() {
+        return Ok(());
+    }
+    // A crash must not bring the file back with holes in it.
+    file.sync_all()?;
+    let hole = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+    for step in 0..metadata.len() / STEP {
+        if !may_wait(&file) {
+            break;
+        }
+        fallocate(&file, hole, step * STEP, STEP)?;
+        if !rest() {
+            break;
+        }
+    }
+    Ok(())
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+    use crate::{Disk, DiskFile, FileDisk};
+    use std::fs;
+    use std::path::PathBuf;
+
+    /// Returns a directory with a large file, `old`, and a handle to that for [`free`].
+    fn directory(name: &str) -> (PathBuf, FileDisk, Arc<File>) {
+        let path = std::env::temp_dir().join(format!("copycat-{name}-{}", std::process::id()));
+        let disk = FileDisk::open(&path).expect("a directory");
+        disk.create("old", LARGE).expect("a file").write(0, b"precious");
+        let file = File::options().write(true).open(path.join("old")).expect("the file");
+        (path, disk, Arc::new(file))
+    }
+
+    fn steps(file: Arc<File>) -> u64 {
+        let mut steps = 0;
+        let rest = || {
+            steps += 1;
+            true
+        };
+        free(file, rest).expect("holes");
+        steps
+    }
+
+    #[test]
+    fn deleted_file_is_freed_in_steps_and_cannot_be_kept_any_more() {
+        let (path, _disk, file) = directory("freed");
+        let late = File::open(path.join("old")).expect("the file");
+        fs::remove_dir_all(path).expect("it is ours");
+        assert_eq!(steps(file), LARGE / STEP);
+        assert!(late.metadata().expect("its size").blocks() * 512 < STEP);
+        assert_eq!(keep(&late).map_err(|error| error.kind()), Err(io::ErrorKind::NotFound));
+    }
+
+    #[test]
+    fn file_that_somebody_can_read_keeps_its_contents() {
+        for reader in ["open", "open_cached", "read", "create", "handle", "link"] {
+            let (path, disk, mut file) = directory(reader);
+            let mapped = match reader {
+                "open" => Some(disk.open("old")),
+                "open_cached" => Some(disk.open_cached("old")),
+                "read" => Some(disk.read("old")),
+                "create" => {
+                    let created = disk.create("new", LARGE);
+                    fs::rename(path.join("new"), path.join("old")).expect("a rename");
+                    let again = File::options().write(true).open(path.join("old"));
+                    file = Arc::new(again.expect("the file"));
+                    Some(created)
+                }
+                _ => None,
+            };
+            let _mapped = mapped.transpose().expect("the file");
+            let _handle = (reader == "handle").then(|| file.clone());
+            if reader == "link" {
+                fs::hard_link(path.join("old"), path.join("copy")).expect("a link");
+            }
+            fs::remove_file(path.join("old")).expect("it is ours");
+            assert_eq!(steps(file), 0, "{reader}");
+            fs::remove_dir_all(path).expect("it is ours");
+        }
+    }
 }

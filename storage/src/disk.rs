@@ -30,6 +30,15 @@ pub trait Disk: Clone + Send + Sync + 'static {
     /// the file, or another I/O error.
     fn open(&self, name: &str) -> io::Result<Self::File>;
 
+    /// Maps an existing file like [`open`](Self::open), but may take its bytes from the system's
+    /// cache. So they are those on the disk only if no flush of them can have failed.
+    ///
+    /// # Errors
+    /// As [`open`](Self::open).
+    fn open_cached(&self, name: &str) -> io::Result<Self::File> {
+        self.open(name)
+    }
+
     /// Maps an existing file that may already be mapped, to read what has been written to it so
     /// far.
     ///

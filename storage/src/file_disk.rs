@@ -137,6 +137,21 @@ impl FileDisk {
         self.sync_dir()
     }
 
+    fn open_file(&self, name: &str, write: bool) -> io::Result<File> {
+        let open = || {
+            let file = OpenOptions::new().read(true).write(write).open(self.file(name))?;
+            // Nobody deletes files in a directory that is open for a check.
+            if self.shared.writable {
+                closer::keep(&file)?;
+            }
+            Ok(file)
+        };
+        // A file that was deleted meanwhile may have been replaced by another.
+        open().or_else(
+            |e: io::Error| if e.kind() == io::ErrorKind::NotFound { open() } else { Err(e) },
+        )
+    }
+
     fn is_restoring(&self) -> bool {
         self.file(RESTORING).exists()
     }
@@ -319,6 +334,7 @@ impl Disk for FileDisk {
                 ),
                 error => io::Error::from(error),
             })
+            .and_then(|()| closer::keep(&file))
             .and_then(|()| Mapping::new(&file, true));
         match made {
             Ok(mapping) => Ok(MappedFile::new(Arc::new(file), mapping)),
@@ -332,7 +348,7 @@ impl Disk for FileDisk {
 
     fn open(&self, name: &str) -> io::Result<MappedFile> {
         let writable = self.shared.writable;
-        let file = OpenOptions::new().read(true).write(writable).open(self.file(name))?;
+        let file = self.open_file(name, writable)?;
         // After a failed flush the page cache holds bytes that are marked clean but are not on the
         // disk. Write out the dirty pages, then drop the cache, so that the disk itself is read.
         if writable {
@@ -344,8 +360,20 @@ impl Disk for FileDisk {
         Ok(MappedFile::new(Arc::new(file), mapping))
     }
 
+    fn open_cached(&self, name: &str) -> io::Result<MappedFile> {
+        // An offline check is asked about the disk itself.
+        if !self.shared.writable {
+            return self.open(name);
+        }
+        let file = self.open_file(name, true)?;
+        file.sync_data()?;
+        read_all(&file)?;
+        let mapping = Mapping::new(&file, true)?;
+        Ok(MappedFile::new(Arc::new(file), mapping))
+    }
+
     fn read(&self, name: &str) -> io::Result<MappedFile> {
-        let file = File::open(self.file(name))?;
+        let file = self.open_file(name, false)?;
         let mapping = Mapping::new(&file, false)?;
         Ok(MappedFile::new(Arc::new(file), mapping))
     }
@@ -366,7 +394,9 @@ impl Disk for FileDisk {
         self.writable()?;
         let open = new_file().open(self.file(name));
         fs::remove_file(self.file(name))?;
-        open.into_iter().filter(closer::may_wait).for_each(closer::close);
+        if let Some(file) = open.ok().filter(closer::may_wait) {
+            closer::close(Arc::new(file), Mapping::Empty);
+        }
         Ok(())
     }
 
@@ -404,10 +434,7 @@ impl MappedFile {
 impl Drop for MappedFile {
     fn drop(&mut self) {
         if closer::may_wait(&self.file) {
-            closer::close((
-                std::mem::replace(&mut self.mapping, Mapping::Empty),
-                self.file.clone(),
-            ));
+            closer::close(self.file.clone(), std::mem::replace(&mut self.mapping, Mapping::Empty));
         }
     }
 }

@@ -158,6 +158,10 @@ impl Disk for AnyDisk {
         either!(self, open, name)
     }
 
+    fn open_cached(&self, name: &str) -> io::Result<MappedFile> {
+        either!(self, open_cached, name)
+    }
+
     fn read(&self, name: &str) -> io::Result<MappedFile> {
         either!(self, read, name)
     }

@@ -194,7 +194,7 @@ pub(crate) fn inspect<D: Disk>(
             continue;
         };
         next_id = next_id.max(id.saturating_add(1));
-        let file = disk.open(name).map_err(|source| OpenError::open(name, source))?;
+        let file = open(disk, name).map_err(|source| OpenError::open(name, source))?;
         match SegmentHeader::decode(name, file.bytes())? {
             None => dead.push(name.clone()),
             Some(header) => {
@@ -243,6 +243,18 @@ pub(crate) fn inspect<D: Disk>(
     read_chain(used, &unused, &chain, floor.max(snapshot.index), &mut plan)?;
     check_floor(&plan, snapshot)?;
     Ok(plan)
+}
+
+/// Opens a segment. One is sealed only after all of it was flushed, so the system's cache has what
+/// the disk has, and a large log need not be read again.
+fn open<D: Disk>(disk: &D, name: &str) -> std::io::Result<D::File> {
+    let file = disk.open_cached(name)?;
+    if matches!(SegmentHeader::decode(name, file.bytes()), Ok(Some(header)) if header.sealed) {
+        return Ok(file);
+    }
+    // The system keeps pages that are mapped.
+    drop(file);
+    disk.open(name)
 }
 
 /// Returns the name of a missing segment. Its last version is known only if the file still exists

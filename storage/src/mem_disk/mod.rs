@@ -337,6 +337,12 @@ impl Disk for MemDisk {
         Ok(MemFile { disk: self.clone(), id, life, bytes: node.current.clone() })
     }
 
+    fn open_cached(&self, name: &str) -> io::Result<MemFile> {
+        let file = self.read(name)?;
+        let is_unreadable = self.lock().nodes.get(&file.id).is_some_and(|node| node.unreadable);
+        if is_unreadable { self.open(name) } else { Ok(file) }
+    }
+
     fn read(&self, name: &str) -> io::Result<MemFile> {
         let inner = self.lock();
         inner.alive()?;

@@ -62,8 +62,10 @@ pub(crate) fn read_snapshot<D: Disk>(
     if !names.iter().any(|name| name == snapshot::NAME) {
         return Ok(None);
     }
-    let file =
-        disk.open(snapshot::NAME).map_err(|source| OpenError::open(snapshot::NAME, source))?;
+    // It got this name after it was flushed.
+    let file = disk
+        .open_cached(snapshot::NAME)
+        .map_err(|source| OpenError::open(snapshot::NAME, source))?;
     SnapshotFile::new(snapshot::NAME, file).map(Some)
 }
 
