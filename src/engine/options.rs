@@ -18,6 +18,9 @@ pub struct Options {
     /// Maximum number of append messages with entries in flight to one member. At the limit, the
     /// leader waits for replies.
     pub append_inflight: usize,
+    /// The minimum interval between two messages with entries to a member that no commit and no
+    /// request waits for. Such a member then flushes less often. With zero, entries leave at once.
+    pub append_pace: Duration,
     /// Size in bytes from which a command may wait at a leader while smaller ones overtake it.
     pub large_command: usize,
     /// Maximum number of entries above the commit index. Further commands are refused as
@@ -37,8 +40,12 @@ pub struct Options {
     /// Maximum number of entries that a follower may knowingly be behind the leader and still
     /// answer sequential queries.
     pub sequential_lag: u64,
-    /// Take a snapshot once this many bytes of entries were applied since the last one.
+    /// Take a snapshot once this many bytes of entries were applied, or released, since the last
+    /// one.
     pub snapshot_bytes: u64,
+    /// The size in bytes of the unacknowledged events of all sessions above which this leader asks
+    /// its state machine to make room ([`Upkeep`](crate::machine::Upkeep)).
+    pub event_bytes: u64,
     /// Replace unreachable members by standby members, see [`Configuration`](super::Configuration).
     pub auto_replace: bool,
     /// The feature level above which this leader does not raise that of the cluster by itself.
@@ -69,6 +76,7 @@ impl Options {
             append_entries: 1024,
             append_bytes: 256 * 1024,
             append_inflight: 32,
+            append_pace: Duration::ZERO,
             large_command: 64 * 1024,
             uncommitted_entries: 16 * 1024,
             waiting_queries: 16 * 1024,
@@ -77,6 +85,7 @@ impl Options {
             promotion_lag: 128,
             sequential_lag: 16 * 1024,
             snapshot_bytes: u64::from(copycat_storage::DEFAULT_SEGMENT) / 2,
+            event_bytes: 256 * 1024 * 1024,
             auto_replace: false,
             hold_level: LEVEL,
             #[cfg(feature = "planted-bugs")]
@@ -336,12 +345,20 @@ pub enum Bug {
     ResyncForgotten,
     /// A resync also replaces the events of locks.
     ResyncDropsLocks,
+    /// A leader paces the members whose copies a commit needs, too.
+    MajorityPaced,
+    /// A value whose entry is released is not written into snapshots.
+    InlineKeepsReference,
+    /// The bound on the events of all sessions drops events without a resync.
+    UpkeepWithoutResync,
     /// Sessions that want to share a lock go on waiting after a downgrade.
     DowngradePromotesNobody,
     /// A request that refuses deadlocks closes a circle.
     DeadlockAccepted,
     /// A member on an older copy of its directory keeps voting until an append matches its log.
     LossAcceptedLate,
+    /// A member that has its log back gives up its vote again when an older append arrives.
+    LateLossAccepted,
     /// A leader looks only at the room on its own disk.
     FullFollowersIgnored,
     /// Deletes are refused like other writes while disks are full.
@@ -438,6 +455,8 @@ impl Bug {
         Self::FullQueueEnds,
         Self::ResyncForgotten,
         Self::ResyncDropsLocks,
+        Self::InlineKeepsReference,
+        Self::UpkeepWithoutResync,
         Self::DowngradePromotesNobody,
         Self::DeadlockAccepted,
         Self::QuorumOfTheRemembered,
@@ -445,6 +464,7 @@ impl Bug {
         Self::StaysWithoutRoom,
         Self::PromisesForgotten,
         Self::LossAcceptedLate,
+        Self::LateLossAccepted,
         Self::FullFollowersIgnored,
         Self::DeletesNeedRoom,
         Self::MoveIgnored,
@@ -487,6 +507,7 @@ impl Bug {
         Self::RepeatsNeedRoom,
         Self::ReadsWaitForHeartbeat,
         Self::RoundPerFailedEnd,
+        Self::MajorityPaced,
     ];
 }
 

@@ -137,6 +137,8 @@ fn commands() -> Vec<Command> {
         Command::SetLockValue { lock, token: Some(9), value: lock_value() },
         Command::Subscribe { target: Target::Key(text("k")), values: true, limit: 1000 },
         Command::Downgrade { lock: text("l"), token: Some(9) },
+        Command::Inline { keys: vec![text("k").into()] },
+        Command::Resync { sessions: vec![7] },
     ]
 }
 
@@ -274,6 +276,7 @@ fn outputs() -> Vec<Output> {
             ],
         },
         Output::LimitMismatch { limit: 5, permits: 2 },
+        Output::Done,
     ]
 }
 

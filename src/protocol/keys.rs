@@ -274,6 +274,18 @@ pub enum Command {
         /// If set, only if the session holds the lock with this token.
         token: Option<u64>,
     },
+    /// Writes the values of these keys into snapshots from now on, so that the log can drop the
+    /// entries of their puts. Nothing changes for clients. Only a leader logs this.
+    Inline {
+        /// The keys.
+        keys: Vec<serde_bytes::ByteBuf>,
+    },
+    /// Replaces the queued events of these sessions' watches by [`Event::Resync`], as if their
+    /// queues were full. Only a leader logs this.
+    Resync {
+        /// The sessions. Those that have not subscribed keep their events.
+        sessions: Vec<SessionId>,
+    },
 }
 
 impl Command {
@@ -302,6 +314,7 @@ impl Command {
             }
             Self::Claim { .. } | Self::SetLockValue { .. } => 3,
             Self::Subscribe { .. } | Self::Downgrade { .. } => 3,
+            Self::Inline { .. } | Self::Resync { .. } => crate::UPKEEP,
             Self::Batch(commands) => commands.iter().map(Self::level).max().unwrap_or(1),
             Self::Guarded { command, .. } => command.level(),
         }
@@ -530,4 +543,6 @@ pub enum Output {
         /// Number of permits that the session has or waits for; 0 if there are none.
         permits: u64,
     },
+    /// A command that the leader logged by itself was carried out.
+    Done,
 }

@@ -29,7 +29,7 @@ pub use entries::{CompactionMode, Kind};
 pub use ids::{Consistency, Identity, Index, Now, RequestId, Role, ServerId, SessionId, Term};
 pub use members::{
     Change, ConfigurationError, DEFAULT_PRIORITY, HIGHEST_PRIORITY, LEVEL, LOCK_DELAYS, MEMBERS,
-    MemberStatus, MemberType, PRIORITIES,
+    MemberStatus, MemberType, PRIORITIES, UPKEEP,
 };
 pub use refusal::{CommandOutcome, Refusal};
 pub use request::{Ask, Caller, Poll, Read, Reply, Request, Submit};

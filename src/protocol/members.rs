@@ -19,9 +19,13 @@ pub const MEMBERS: usize = 64;
 /// - 3: commands on ranges of keys, numbers, lifetimes and generated keys, and those that return
 ///   previous values; permits, values and delays of locks; downgrades; watches with `resync`;
 ///   roles and tokens.
+/// - 4: the commands by which a leader frees space.
 ///
 /// `tests/upgrade/previous` names a commit of the level before.
-pub const LEVEL: u32 = 3;
+pub const LEVEL: u32 = 4;
+
+/// The feature level that the store's upkeep needs.
+pub const UPKEEP: u32 = 4;
 
 /// The feature level that priorities need.
 pub const PRIORITIES: u32 = 2;

@@ -223,6 +223,10 @@ fn lose_unflushed(settings: &Settings, engine: &mut Engine<AnyDisk>) {
     tracing::warn!("server {}: {}: {said}", settings.id, place(settings));
 }
 
+/// The interval at which members get entries that no commit waits for. A stall of another member's
+/// disk delays writes by up to this time.
+const APPEND_PACE: Duration = Duration::from_millis(4);
+
 /// Creates the engine on this storage, and the gate for the tokens in it.
 fn engine(
     settings: &Settings,
@@ -232,6 +236,7 @@ fn engine(
 ) -> Result<(Engine<AnyDisk>, Gate), ServerError> {
     let own = crate::engine::Settings::default().with(&settings.given);
     let mut options = crate::engine::Options::with_settings(own);
+    options.append_pace = APPEND_PACE;
     options.auto_replace = settings.auto_replace;
     options.hold_level = settings.hold_level;
     options.machine_thread = settings.machine_thread;

@@ -118,6 +118,7 @@ impl Sums {
             | Command::Revoke { .. }
             | Command::Dismiss { .. }
             | Command::Touch { .. } => true,
+            Command::Inline { .. } | Command::Resync { .. } => false,
         }
     }
 

@@ -227,6 +227,8 @@ impl Store {
                 self.create(&prefix, value, context)
             }
             Command::Touch { key, ttl_ms, .. } => self.touch(&key, ttl_ms, context),
+            Command::Inline { keys } => self.inline(&keys, context),
+            Command::Resync { sessions } => self.resync(&sessions, context),
         }
     }
 }

@@ -2,12 +2,14 @@
 //!
 //! # Invariants
 //! - A key's version is the log index of its last change, so a version is never used twice.
-//! - Each key with a large value holds the log entry of its last put. No other entry is held.
+//! - Each key with a large value holds the log entry of its last put, until it is inlined. No other
+//!   entry is held.
 //! - A key that was put with a TTL has one timer, which removes it. A key without a TTL has none.
 //! - The session of an ephemeral key is open, and `parts` names the key.
 //! - A session without keys, watches, locks and a lock delay has no part, unless it has subscribed.
 
 mod access;
+mod batches;
 mod bounds;
 mod changes;
 mod commands;
@@ -37,10 +39,11 @@ pub use copycat_protocol::ranges::{KeyRange, Scan};
 pub use locks::wait_topic;
 pub use snapshot::keys as keys_in_snapshot;
 
+use batches::Batches;
 use copycat_engine::SessionId;
 use copycat_engine::machine::{
     Bincode, Commit, CompactionMode, Context, Frozen, HELD_BYTES, Sessions, SnapshotError,
-    SnapshotReader, StateMachine, Timer, TimerId, decode_operation, encode_operation,
+    SnapshotReader, StateMachine, Timer, TimerId, Upkeep, decode_operation, encode_operation,
 };
 use copycat_protocol::access::{AccessError, Need, Rights, Visible};
 use imbl::{OrdMap, OrdSet};
@@ -154,6 +157,7 @@ impl Sizes {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Store {
     keys: Keys,
+    batches: Batches,
     removed: Removed,
     changes: Local<changes::Window>,
     locks: OrdMap<Vec<u8>, Lock>,
@@ -223,6 +227,7 @@ impl Store {
         self.watches.tell(key, &Change::Put { record: &record, created }, &self.parts, context);
         self.changes.0.note(key, &Change::Put { record: &record, created }, context);
         self.sizes.add(&record);
+        self.batches.add(&record);
         match self.keys.insert(record) {
             Some(before) => self.forget(key, &before, session, context),
             None => self.removed.forget(key),
@@ -241,6 +246,7 @@ impl Store {
         context: &mut Context<Event>,
     ) {
         self.sizes.remove(record);
+        self.batches.remove(record);
         if let Some(held) = &record.held {
             context.release(held.clone());
         }
@@ -353,7 +359,9 @@ impl StateMachine for Store {
             | Command::Subscribe { .. }
             | Command::Downgrade { .. }
             | Command::Claim { .. }
-            | Command::SetLockValue { .. } => CompactionMode::Snapshot,
+            | Command::SetLockValue { .. }
+            | Command::Inline { .. }
+            | Command::Resync { .. } => CompactionMode::Snapshot,
         }
     }
 
@@ -373,7 +381,9 @@ impl StateMachine for Store {
             | Command::Unwatch { .. }
             | Command::Unlock { .. }
             | Command::Revoke { .. }
-            | Command::Dismiss { .. } => true,
+            | Command::Dismiss { .. }
+            | Command::Inline { .. }
+            | Command::Resync { .. } => true,
             Command::Transaction { then, otherwise, .. } => {
                 let deletes = |one: &Operation| {
                     matches!(one, Operation::Delete { .. } | Operation::DeleteRange { .. })
@@ -402,7 +412,17 @@ impl StateMachine for Store {
     }
 
     fn apply(&mut self, commit: Commit<Command>, context: &mut Context<Event>) -> Output {
-        self.command(commit.operation, commit.session, &mut 0, context)
+        self.batches.begin(commit.index, &commit.operation);
+        let output = self.command(commit.operation, commit.session, &mut 0, context);
+        self.batches.end(commit.index);
+        output
+    }
+
+    fn upkeep(&self, upkeep: &Upkeep<'_>) -> Vec<Command> {
+        if upkeep.level < copycat_protocol::UPKEEP {
+            return Vec::new();
+        }
+        [self.wanted_resyncs(upkeep), self.wanted_inlines(upkeep)].concat()
     }
 
     fn register(&mut self, session: SessionId, context: &mut Context<Event>) {

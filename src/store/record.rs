@@ -107,6 +107,18 @@ impl Record {
         Self(ThinArc::from_header_and_slice(head, &self.0.slice))
     }
 
+    /// Returns the record without its hold on the log.
+    pub(super) fn inlined(&self) -> Self {
+        let mut head = self.head().clone();
+        head.source.held = None;
+        Self(ThinArc::from_header_and_slice(head, &self.0.slice))
+    }
+
+    /// Returns the size of the key and the value in bytes.
+    pub(super) fn bytes(&self) -> u64 {
+        (self.key().len() + self.value().len()) as u64
+    }
+
     fn head(&self) -> &Head {
         &self.0.header.header
     }

@@ -10,6 +10,7 @@
 //! During an upgrade, servers of the release before read these snapshots. So the state that only
 //! newer commands create comes last, and the version says whether there is any.
 
+use super::batches::Batches;
 use super::locks::{Lock, More, Wait};
 use super::removed::{FrozenRemoved, Local, Removed};
 use super::{Command, Operation, Target};
@@ -59,7 +60,7 @@ pub(super) fn puts(command: &Command) -> u32 {
 
 /// Collects the key and value of each put of the command at an index, in the order of their
 /// numbers.
-fn values(command: Command, index: u64, to: &mut Vec<(Vec<u8>, Vec<u8>)>) {
+pub(super) fn values(command: Command, index: u64, to: &mut Vec<(Vec<u8>, Vec<u8>)>) {
     match command {
         Command::Put { key, value, .. } => to.push((key, value)),
         Command::Create { prefix, value, .. } => {
@@ -212,14 +213,15 @@ struct Wanted {
 fn fetch(
     mut wanted: Vec<Wanted>,
     records: &mut [Record],
+    batches: &mut Batches,
     reader: &SnapshotReader<'_>,
 ) -> Result<(), SnapshotError> {
     wanted.sort_unstable_by_key(|wanted| wanted.held.index());
     for same in wanted.chunk_by(|a, b| a.held == b.held) {
-        let mut carried = Vec::new();
-        if let [Wanted { held, .. }, ..] = same {
-            values(reader.resolve::<Store>(held)?, held.index(), &mut carried);
-        }
+        let (held, mut carried) = (&same[0].held, Vec::new());
+        let command = reader.resolve::<Store>(held)?;
+        batches.begin(held.index(), &command);
+        values(command, held.index(), &mut carried);
         for Wanted { held, place, at } in same {
             let record = &mut records[*at];
             let put = carried.get_mut(*place as usize).filter(|(of, _)| of == record.key());
@@ -230,7 +232,9 @@ fn fetch(
                 )));
             };
             *record = record.with_value(std::mem::take(value));
+            batches.add(record);
         }
+        batches.end(held.index());
     }
     Ok(())
 }
@@ -261,8 +265,8 @@ pub(super) fn read(reader: &mut SnapshotReader<'_>) -> Result<Store, SnapshotErr
         let source = Source { version, created_index, held, place, author };
         records.push(Record::new(&key, value, &content_type, source, expiry, session));
     }
-    fetch(wanted, &mut records, reader)?;
     let mut store = Store { last_token, last_watch, ..Store::default() };
+    fetch(wanted, &mut records, &mut store.batches, reader)?;
     for record in &records {
         if record.session() != 0 {
             store.part(record.session()).keys.insert(record.key().into());

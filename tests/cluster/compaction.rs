@@ -42,7 +42,8 @@ fn overwrite(servers: &[SocketAddr], keys: usize, writes: usize) {
     });
 }
 
-fn bytes(directory: &Path) -> (u64, u64) {
+/// Returns the sizes of the log and of the snapshot.
+pub(crate) fn bytes(directory: &Path) -> (u64, u64) {
     let (mut log, mut snapshot) = (0, 0);
     for file in fs::read_dir(directory).unwrap().flatten() {
         let size = file.metadata().map_or(0, |m| m.len());

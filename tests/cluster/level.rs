@@ -18,14 +18,14 @@ fn feature_level_is_held_raised_and_lowered() {
     let set = |level: u64| send(at, "PUT", "/v1/cluster/level", &json!({ "level": level }));
     assert_eq!(json(&get(at, "/v1/cluster/level")), json!({ "level": 1, "held": false }));
     let server = json(&get(at, "/v1/server"));
-    assert_eq!((&server["level"], &server["supported_level"]), (&json!(1), &json!(3)));
+    assert_eq!((&server["level"], &server["supported_level"]), (&json!(1), &json!(4)));
     let said = shape.cli(1, &["priority", "1", "9"]);
     assert!(!said.status.success() && said.err.contains("level_too_low"), "{}", said.err);
-    assert_eq!(set(3), (200, json!({ "level": 3, "held": false })));
+    assert_eq!(set(4), (200, json!({ "level": 4, "held": false })));
     assert_eq!(set(1), (200, json!({ "level": 1, "held": true })));
     let said = shape.change(1, &["status"]);
     assert!(said.contains("feature level 1 (held)"), "{said}");
-    assert_eq!(set(4).1["code"], "configuration_conflict");
+    assert_eq!(set(5).1["code"], "configuration_conflict");
     assert_eq!(set(2).0, 200);
     shape.change(1, &["priority", "1", "9"]);
     assert_eq!(json(&get(at, "/v1/cluster"))["members"][0]["priority"], 9);

@@ -60,4 +60,5 @@ mod tour;
 mod transfer;
 mod ttl;
 mod upgrade;
+mod upkeep;
 mod waits;

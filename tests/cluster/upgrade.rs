@@ -7,6 +7,7 @@ use crate::full_rounds::leave_behind;
 use crate::harness::{BINARY, Cluster, alone, ask, beside, copycat, get, json, peek, wait_for};
 use crate::load::{Load, assert_kept, read_all};
 use crate::sessions::{Caller, Ends, contend, count_up};
+use crate::upkeep::thin_out;
 use copycat::engine::LEVEL;
 use serde_json::json as value;
 use std::net::SocketAddr;
@@ -16,7 +17,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::thread;
 
 const ARCHIVE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/upgrade/0.1.0.tar.gz");
-/// A command that the previous release does not know.
+/// A command that version 0.1.0 does not know.
 const NEW: &str = "/v1/kv/counter?add=1";
 
 fn unpack(id: u64, data: &Path, _: &str) {
@@ -84,8 +85,6 @@ fn mix(cluster: &mut Cluster, leader: usize, follower: usize) {
     lead(cluster, leader);
     for server in cluster.servers.iter().filter(|server| server.program == BINARY) {
         let mut caller = Caller::new(&[server.http], 1);
-        let refused = caller.until_sure("POST", NEW, &[], b"");
-        assert_eq!(json(&refused)["code"], "level_too_low", "{}", refused.text());
         for path in ["/v1/locks", "/v1/sessions", "/v1/kv?prefix=none", "/v1/cluster"] {
             let answer = caller.until_sure("GET", path, &[], b"");
             assert_eq!(answer.status, 200, "{path}: {}", answer.text());
@@ -132,10 +131,15 @@ fn up_down_and_up(cluster: &mut Cluster, previous: &str) {
     assert_eq!(set_level(cluster, LEVEL - 1), 200);
     wait_for_level(cluster, LEVEL - 1);
     roll(cluster, previous);
+    // New leaders would free these batches by a command that the previous release does not know.
+    thin_out(&cluster.addresses(), 10);
     roll(cluster, BINARY);
     wait_for("the level to be raised", || (set_level(cluster, LEVEL) == 200).then_some(()));
     wait_for_level(cluster, LEVEL);
-    assert_eq!(json(&ask(cluster.servers[0].http, "POST", NEW, &[], b""))["value"], 1);
+    wait_for("the level to be used", || {
+        let feed = peek(cluster.servers[0].http, "/v1/cluster/events?after=0")?;
+        feed.to_string().contains(&format!("level {LEVEL} are in use")).then_some(())
+    });
     assert_eq!(set_level(cluster, LEVEL - 1), 409, "there is no way back now");
 }
 

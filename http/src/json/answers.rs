@@ -445,6 +445,7 @@ impl<'a> CommandOutput<'a> {
             backend::Output::LimitMismatch { .. } => not_done(Code::LimitMismatch, None),
             backend::Output::Batch(_)
             | backend::Output::Returned { .. }
+            | backend::Output::Done
             | backend::Output::NoSession => return None,
         })
     }

@@ -151,6 +151,8 @@ fn one(command: &backend::Command) -> Option<Command> {
             let (lock, lock_encoding) = owned(lock);
             Some(Command::Downgrade(Unlock { lock, lock_encoding, token: *token }))
         }
+        // No client can send these.
+        backend::Command::Inline { .. } | backend::Command::Resync { .. } => None,
         backend::Command::Batch(_) => None,
     }
 }

@@ -9,7 +9,7 @@ use copycat_storage::Disk;
 /// again.
 const TOLD_AGAIN: u64 = 60_000;
 
-/// Number of bytes after which no further entry is applied in the same `poll`.
+/// Number of bytes after which no further entry is applied in the same `poll`. Events count, too.
 const BYTES: u64 = 2 << 20;
 
 impl<D: Disk> Engine<D> {
@@ -28,8 +28,8 @@ impl<D: Disk> Engine<D> {
             let index = executor.applied() + 1;
             let entry = self.storage.get(index)?.ok_or(Fatal::Missing(index))?;
             let bytes = weight(entry.data.len());
-            left = left.saturating_sub(bytes);
             let applied = executor.apply(entry)?;
+            left = left.saturating_sub(bytes + applied.work);
             self.note_applied(bytes, &applied);
             self.answer_commands(applied);
         }
@@ -89,7 +89,7 @@ impl<D: Disk> Engine<D> {
             self.storage.release(applied.index);
         }
         for &index in &applied.released {
-            self.storage.release(index);
+            self.background.released += self.storage.release(index);
         }
         // A starting server applies old entries again. Their events are not reported a second time.
         let is_new = self.seen().time + TOLD_AGAIN >= self.clock.last().0;

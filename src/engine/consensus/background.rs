@@ -50,6 +50,8 @@ pub(super) struct Background {
     busy: bool,
     /// Bytes of entries applied since the state was last frozen.
     pub(super) applied: u64,
+    /// Bytes of held entries released since then. A few small deletes may free much of the log.
+    pub(super) released: u64,
     /// Snapshot contents that wait to be written.
     contents: Option<Snapshot>,
     /// Index of the last durable snapshot that was noticed.
@@ -133,8 +135,9 @@ impl<D: Disk> Engine<D> {
             return self.storage.take_snapshot(contents).map(Work::Snapshot);
         }
         let last = self.storage.snapshot().map_or(0, |s| s.size);
-        let due = self.background.wanted
-            || self.background.applied >= growth(self.options.snapshot_bytes, last, self.id);
+        let Background { applied: grown, released, wanted, .. } = self.background;
+        let enough = growth(self.options.snapshot_bytes, last, self.id);
+        let due = wanted || grown.max(released) >= enough;
         let (entry, configuration) = self.configurations.committed();
         let applied = self.applied();
         let news = applied > self.storage.snapshot().map_or(0, |s| s.index) && entry <= applied;
@@ -150,7 +153,8 @@ impl<D: Disk> Engine<D> {
         } else {
             encode(&(entry, configuration.clone()))
         };
-        (self.background.applied, self.background.wanted) = (0, false);
+        (self.background.applied, self.background.released) = (0, 0);
+        self.background.wanted = false;
         let (frozen, time) = (Box::new(self.state().freeze()), self.state().time());
         let size = usize::try_from(last).unwrap_or_default();
         Some(Work::Write { frozen, configuration, time, size })
@@ -278,7 +282,8 @@ impl<D: Disk> Engine<D> {
         let damage: RefCell<Option<Corrupt>> = RefCell::new(None);
         let executor =
             self.executor_slot.resident_mut().expect("a state is replaced when it is here");
-        let resolve = |index| match self.storage.referred(index) {
+        let hint = RefCell::new(0);
+        let resolve = |index| match self.storage.referred(index, &mut hint.borrow_mut()) {
             Ok(found) => found.and_then(|entry| operation(&entry)),
             Err(corrupt) => {
                 damage.borrow_mut().get_or_insert(corrupt);
@@ -294,7 +299,7 @@ impl<D: Disk> Engine<D> {
         if let Some(before) = self.configurations.learn(entry, configuration) {
             self.configurations_committed(&[(0, before)]);
         }
-        self.background.applied = 0;
+        (self.background.applied, self.background.released) = (0, 0);
         Ok(())
     }
 

@@ -257,6 +257,7 @@ impl<D: Disk> Engine<D> {
         if let Some(index) = recover_to
             && !self.storage.meta().lost
             && has < index
+            && !self.has_of_this_term(index)
         {
             let mut meta = self.storage.meta().clone();
             meta.lost = true;
@@ -269,6 +270,14 @@ impl<D: Disk> Engine<D> {
             );
             self.outputs.push(Output::Event(Event::Trouble { text }));
         }
+    }
+
+    /// Returns whether the entry at an index is durable and of the current term. Then the log is
+    /// the leader's through it (Raft paper, 5.3), however little a late append proves.
+    fn has_of_this_term(&self, index: Index) -> bool {
+        index <= self.storage.durable_index()
+            && self.storage.term(index) == Some(self.term())
+            && !planted!(self.options, LateLossAccepted)
     }
 
     /// Ends the loss of the log once this server durably holds everything that the leader had when

@@ -37,6 +37,8 @@ pub(super) struct Feeding {
     fed: BTreeMap<ServerId, Fed>,
     /// Time of the next check for lost messages.
     again_at: Duration,
+    /// The time at which entries that are held back must leave.
+    held_until: Option<Duration>,
 }
 
 impl Feeding {
@@ -46,7 +48,7 @@ impl Feeding {
     }
 
     pub(super) fn deadline(&self) -> Option<Duration> {
-        (!self.fed.is_empty()).then_some(self.again_at)
+        (!self.fed.is_empty()).then(|| self.again_at.min(self.held_until.unwrap_or(Duration::MAX)))
     }
 }
 
@@ -77,7 +79,11 @@ impl<D: Disk> Engine<D> {
             self.feeding.again_at = now.monotonic + self.heartbeat_interval();
         }
         let ids: Vec<ServerId> = self.feeding.fed.keys().copied().collect();
+        self.feeding.held_until = None;
         for id in ids {
+            if !again && self.holds_feed(now, id) {
+                continue;
+            }
             if again && let Some(fed) = self.feeding.fed.get_mut(&id) {
                 fed.progress.probe_again();
             }
@@ -93,6 +99,9 @@ impl<D: Disk> Engine<D> {
                 }
                 self.send_feed(id, true)?;
                 sent = true;
+            }
+            if sent && let Some(fed) = self.feeding.fed.get_mut(&id) {
+                fed.progress.pace(self.commit, now.monotonic + self.options.append_pace);
             }
             if again
                 && let Some(fed) = self.feeding.fed.get(&id)
@@ -113,6 +122,16 @@ impl<D: Disk> Engine<D> {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether a member's entries wait for further ones. A member that is to become a voter
+    /// must not lag.
+    fn holds_feed(&mut self, now: Now, id: ServerId) -> bool {
+        let stays = self.configuration().members.get(&id).is_some_and(|m| m.becoming.is_none());
+        let behind = self.feeding.fed.get(&id).filter(|fed| fed.progress.next <= self.commit);
+        let until = behind.filter(|_| stays).and_then(|fed| fed.progress.held_until(now.monotonic));
+        self.feeding.held_until = self.feeding.held_until.into_iter().chain(until).min();
+        until.is_some()
     }
 
     fn choose_fed(&mut self, now: Now) {

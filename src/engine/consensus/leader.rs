@@ -1,4 +1,4 @@
-//! The leader: replication, commits, rounds of heartbeats, the lease, and leadership transfer.
+//! The leader: commits, rounds of heartbeats, the lease, and leadership transfer.
 
 use super::expiry::Expiry;
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
@@ -6,14 +6,12 @@ use super::planted;
 use super::preference::SETTLE;
 use super::progress::Progress;
 use super::quorum::reached_by_majority;
+use super::upkeep::NextUpkeep;
 use super::{Change, ConfigurationError};
 use super::{
-    CompactionMode, Engine, Event, Fatal, Kind, MemberType, Output, Refusal, RoleState, Unserved,
-    encode,
+    CompactionMode, Engine, Event, Kind, MemberType, Output, Refusal, RoleState, Unserved, encode,
 };
 use crate::machine::Outcome;
-#[cfg(feature = "planted-bugs")]
-use crate::machine::Replica;
 use crate::message::{AppendOutcome, Message};
 use crate::sessions::KeepAlive;
 use crate::sessions::sequencing::Sequencing;
@@ -22,9 +20,6 @@ use copycat_storage::Disk;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-/// Maximum number of messages with entries to one member per `poll`. A member that is far behind
-/// catches up over several polls.
-const APPENDS_A_POLL: usize = 4;
 /// Number of recent rounds from which a lease may still be counted.
 const ROUNDS_KEPT: usize = 64;
 
@@ -49,7 +44,7 @@ pub(super) struct Leader {
     /// Time at which it became the leader.
     pub(super) since: Duration,
     pub(super) progress: BTreeMap<ServerId, Progress>,
-    round: u64,
+    pub(super) round: u64,
     /// Start times of the latest rounds.
     rounds: VecDeque<(u64, Duration)>,
     /// The highest round that a majority has answered, and its start time.
@@ -58,7 +53,9 @@ pub(super) struct Leader {
     /// It is the highest round answered by a majority of members that know the leader's settings.
     leased: Option<(Duration, Duration)>,
     /// Members to which nothing was sent yet in the current round.
-    round_unsent: BTreeSet<ServerId>,
+    pub(super) round_unsent: BTreeSet<ServerId>,
+    /// The time at which entries that are held back must leave.
+    pub(super) held_until: Option<Duration>,
     heartbeat_at: Duration,
     transfer: Option<Transfer>,
     /// True once `TimeoutNow` was sent: another server may then lead before any lease expires.
@@ -77,6 +74,7 @@ pub(super) struct Leader {
     /// The last entry with keep-alives.
     pub(super) keep_alive_at: Index,
     pub(super) expiry: Expiry,
+    pub(super) upkeep: NextUpkeep,
     /// The highest feature level of a command that waits until that level is marked as used.
     pub(super) wants_level: u32,
     /// The earliest time at which leadership is handed to a preferred voter.
@@ -91,8 +89,8 @@ impl Leader {
     /// Returns the time at which the leader must act next. `is_resident` is true if the state
     /// machine is here, so that work that needs it can be done.
     pub(super) fn deadline(&self, is_resident: bool) -> Duration {
-        let next =
-            self.transfer.as_ref().map_or(self.heartbeat_at, |t| t.deadline.min(self.heartbeat_at));
+        let own = [self.transfer.as_ref().map(|transfer| transfer.deadline), self.held_until];
+        let next = own.into_iter().flatten().fold(self.heartbeat_at, Duration::min);
         if !is_resident {
             return next;
         }
@@ -138,6 +136,7 @@ impl<D: Disk> Engine<D> {
             confirmed: (0, Duration::ZERO),
             leased: None,
             round_unsent: BTreeSet::new(),
+            held_until: None,
             heartbeat_at: now.monotonic,
             transfer: None,
             no_lease: false,
@@ -149,6 +148,7 @@ impl<D: Disk> Engine<D> {
             keep_alives: Vec::new(),
             keep_alive_at: 0,
             expiry: Expiry::default(),
+            upkeep: NextUpkeep::default(),
             wants_level: 0,
             prefer_at: now.monotonic + t * SETTLE,
             digests: BTreeMap::new(),
@@ -442,110 +442,6 @@ impl<D: Disk> Engine<D> {
                 self.reads.learn(self.commit);
             }
         }
-    }
-
-    /// Sends each member the entries that it lacks, within the window, and at least a heartbeat if
-    /// a new round or a waiting reader requires one.
-    pub(super) fn replicate(&mut self, now: Now) -> Result<(), Fatal> {
-        let members: Vec<ServerId> = match &self.role {
-            RoleState::Leader(leader) => leader.progress.keys().copied().collect(),
-            _ => return Ok(()),
-        };
-        for id in members {
-            let votes = self.configuration().is_voter(id);
-            let mut told = false;
-            for _ in 0..APPENDS_A_POLL {
-                if !votes || !self.may_send_entries(id) {
-                    break;
-                }
-                told |= self.send_append(now, id, true)?;
-            }
-            let commit = self.commit;
-            let Some(leader) = self.leading() else { return Ok(()) };
-            let unsent = leader.round_unsent.remove(&id);
-            let wants = |p: &Progress| p.wants > p.commit_sent && commit > p.commit_sent;
-            let awaited = votes && leader.progress.get(&id).is_some_and(wants);
-            if unsent && !votes {
-                self.configure(id);
-            }
-            if !told && (unsent || awaited) {
-                self.send_append(now, id, false)?;
-            }
-            // The entries that the member lacks are no longer in the log. The offer must follow the
-            // append, which turns the member back into a follower. The member knows only an older
-            // configuration, so its election timeout may be shorter than this leader's heartbeat
-            // interval.
-            if unsent
-                && votes
-                && let Some(has) = self.lacks_entries(id)
-            {
-                self.offer(now, id, has);
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the index through which a member has the log, if it lacks entries that are no longer
-    /// in the log here.
-    fn lacks_entries(&self, id: ServerId) -> Option<Index> {
-        let RoleState::Leader(leader) = &self.role else { return None };
-        let progress = leader.progress.get(&id).filter(|p| !self.has_entries_from(p.next))?;
-        Some(progress.match_index)
-    }
-
-    fn may_send_entries(&self, id: ServerId) -> bool {
-        let RoleState::Leader(leader) = &self.role else { return false };
-        leader.progress.get(&id).is_some_and(|p| {
-            p.next <= self.storage.last_index()
-                && self.has_entries_from(p.next)
-                && p.is_free(self.options.append_inflight)
-        })
-    }
-
-    /// Sends an append. Returns whether it tells the commit index.
-    fn send_append(&mut self, now: Now, to: ServerId, with_entries: bool) -> Result<bool, Fatal> {
-        let (term, commit, digest, global) = (self.term(), self.commit, self.agreed, self.global);
-        let (count, bytes) = (self.options.append_entries, self.options.append_bytes);
-        let votes = self.configuration().is_voter(to);
-        let needs_full = with_entries && self.needs_full(now, to);
-        let RoleState::Leader(leader) = &mut self.role else { return Ok(false) };
-        let Some(p) = leader.progress.get_mut(&to) else { return Ok(false) };
-        // Nonvoting members are fed by other servers. For them, this is a heartbeat that matches
-        // any log.
-        let previous_index = if votes { p.next - 1 } else { 0 };
-        let previous_term =
-            self.storage.term(previous_index).ok_or(Fatal::Missing(previous_index))?;
-        #[allow(unused_mut)] // only a planted bug changes it
-        let mut entries =
-            if with_entries { self.storage.entries(p.next, count, bytes)? } else { Vec::new() };
-        #[cfg(feature = "planted-bugs")]
-        if planted!(self.options, ReleasedSkippedInAppends) {
-            let applied = self.executor_slot.resident().map_or(0, Replica::applied);
-            let live = |index| self.executor_slot.resident().is_some_and(|e| e.held().has(index));
-            entries.retain(|e| e.index > applied || live(e.index) || e.kind != Kind::Command as u8);
-        }
-        if let Some(last) = entries.last() {
-            p.sent_entries(last.index);
-        }
-        // A member whose disk is full gives its last room only to entries that it takes for
-        // uncommitted.
-        let hides = needs_full && entries.first().is_some_and(|entry| entry.index <= commit);
-        if !hides {
-            p.commit_sent = commit;
-        }
-        let message = Message::Append {
-            term,
-            previous_index,
-            previous_term,
-            entries: entries.into_iter().map(Into::into).collect(),
-            commit: if hides { 0 } else { commit },
-            round: leader.round,
-            recover_to: p.lost_until,
-            digest,
-            global,
-        };
-        self.send(to, message);
-        Ok(!hides)
     }
 
     /// Appends a tick if a timer of the machine or a sweep of idempotency keys is due, and no other

@@ -18,7 +18,7 @@ use super::{Configuration, Member, MemberStatus, MemberType};
 use super::{Event, MemberChange};
 use crate::machine::Outcome;
 use crate::message::Message;
-use copycat_protocol::{Index, LEVEL, Now, RequestId, ServerId};
+use copycat_protocol::{Index, LEVEL, Now, RequestId, ServerId, UPKEEP};
 use copycat_storage::Disk;
 
 /// Maximum number of queued changes.
@@ -315,6 +315,10 @@ impl<D: Disk> Engine<D> {
             let level = after.feature_level.allowed;
             if before.cluster != 0 && before.feature_level.allowed != level {
                 let reason = format!("the feature level is {level}");
+                self.outputs.push(Output::Event(Event::Settings { index, reason }));
+            } else if before.feature_level.used < UPKEEP && after.feature_level.used >= UPKEEP {
+                // No request has caused this, so nobody else would know.
+                let reason = format!("features of level {UPKEEP} are in use: it cannot be lowered");
                 self.outputs.push(Output::Event(Event::Settings { index, reason }));
             } else if before.settings.is_some() && before.settings != after.settings
                 || after.priorities.iter().any(|(id, p)| before.priorities.get(id) != Some(p))

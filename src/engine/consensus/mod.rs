@@ -38,10 +38,12 @@ mod progress;
 mod promises;
 mod quorum;
 mod reads;
+mod replication;
 mod room;
 mod status;
 mod submit;
 mod timing;
+mod upkeep;
 mod work;
 
 pub use background::Failed;
@@ -342,6 +344,7 @@ impl<D: Disk> Engine<D> {
             self.prefer(now);
             self.append_keep_alives(now)?;
             self.expire_sessions(now);
+            self.keep_up(now)?;
             self.replicate(now)?;
             self.advance_commit();
         }

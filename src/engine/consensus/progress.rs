@@ -41,6 +41,8 @@ pub(super) struct Progress {
     pub(super) commit_sent: Index,
     /// The highest index whose commit the member waits for.
     pub(super) wants: Index,
+    /// The time until which new entries may be held back; see [`pace`](Self::pace).
+    paced_until: Duration,
     /// True if the connection to the member broke, and there is no new one yet.
     pub(super) is_cut_off: bool,
     /// True if the member's disk is full.
@@ -71,6 +73,7 @@ impl Progress {
             configuration: 0,
             commit_sent: 0,
             wants: 0,
+            paced_until: Duration::ZERO,
             is_cut_off: false,
             is_full: false,
             lost_until: None,
@@ -92,6 +95,19 @@ impl Progress {
             Mode::Probe { waiting } => !waiting,
             Mode::Replicate => self.inflight.len() < inflight,
         }
+    }
+
+    /// Lets further entries wait until a time, if the member was just sent all through `last`.
+    pub(super) fn pace(&mut self, last: Index, until: Duration) {
+        if self.next > last {
+            self.paced_until = until;
+        }
+    }
+
+    /// Returns the time until which the member's entries wait, or `None` if they must leave now.
+    pub(super) fn held_until(&self, now: Duration) -> Option<Duration> {
+        let may_wait = self.mode == Mode::Replicate && self.wants < self.next;
+        Some(self.paced_until).filter(|&until| may_wait && now < until)
     }
 
     /// Allows the next probe, because the last one may be lost by now.

@@ -35,12 +35,12 @@ const KEEP_ALIVES: usize = 1024;
 const UNSEEN_MS: u64 = 50;
 
 /// The content of an entry that is to be appended.
-struct Draft {
-    kind: Kind,
-    mode: u8,
-    session: SessionId,
-    sequence: u64,
-    data: Vec<u8>,
+pub(super) struct Draft {
+    pub(super) kind: Kind,
+    pub(super) mode: u8,
+    pub(super) session: SessionId,
+    pub(super) sequence: u64,
+    pub(super) data: Vec<u8>,
 }
 
 impl<D: Disk> Engine<D> {
@@ -289,7 +289,7 @@ impl<D: Disk> Engine<D> {
 
     /// Appends an entry that these requests wait for. Returns whether it is in the log. If not, the
     /// requests have been declined.
-    fn append_for(
+    pub(super) fn append_for(
         &mut self,
         now: Now,
         requests: &[RequestId],

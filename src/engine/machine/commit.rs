@@ -126,6 +126,8 @@ pub struct Context<E> {
     published: BTreeMap<SessionId, Published>,
     /// The total size of these events.
     event_bytes: u64,
+    /// See [`Applied::work`](super::Applied::work).
+    pub(super) work: u64,
     encode: fn(&E) -> Vec<u8>,
     pub(super) sessions: Sessions,
     pub(super) principals: Principals,
@@ -158,6 +160,7 @@ impl<E> Context<E> {
             cancelled: Vec::new(),
             published: BTreeMap::new(),
             event_bytes: 0,
+            work: 0,
             encode,
             sessions: Sessions::default(),
             principals: Principals::default(),
@@ -176,7 +179,7 @@ impl<E> Context<E> {
     /// Sets the current entry. One context serves all entries, so that its lists are not allocated
     /// for each of them.
     pub(super) fn turn_to(&mut self, index: Index, time: u64) {
-        (self.index, self.time) = (index, time);
+        (self.index, self.time, self.work) = (index, time, 0);
     }
 
     /// Discards everything that the machine did through this context.
@@ -399,6 +402,8 @@ impl<E> Context<E> {
     ///
     /// The summaries are sent even if they do not fit into the queue. So the number of subjects
     /// must be bounded, and each summary must have its subject, so that the next call replaces it.
+    /// If any event is replaced, this entry must send the session at least one: its client waits
+    /// for the last event that an answer names, or a later one.
     pub fn condense<S: Ord>(
         &mut self,
         session: SessionId,
@@ -411,7 +416,7 @@ impl<E> Context<E> {
         }
         let mut subjects = BTreeSet::from_iter(also);
         let mut unwanted = |event: &[u8]| subject(event).map(|s| subjects.insert(s)).is_some();
-        self.sessions.withdraw(session, &mut unwanted);
+        self.work += self.sessions.withdraw(session, self.index, &mut unwanted);
         if let Some(Published { mut events, .. }) = self.published.remove(&session) {
             events.retain(|event| !unwanted(event));
             let bytes = events.iter().map(|event| event.len() as u64).sum();

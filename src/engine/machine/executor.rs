@@ -18,7 +18,7 @@ use crate::consensus::configuration::Configuration;
 use crate::planted_here;
 use crate::sessions::{
     Admission, Answer, CommandName, EndReason, KeepAlive, Keyed, Outcome, Register, Session,
-    Sessions, Unregister, hash, hash_of,
+    Sessions, Tails, Unregister, hash, hash_of,
 };
 use copycat_protocol::access::{ANONYMOUS, AccessError};
 use copycat_protocol::{DecodeError, Kind, Settings, decode, encode};
@@ -64,8 +64,12 @@ pub struct Applied {
     /// Entries that the machine released without holding them, which has no effect. It has released
     /// the same [`Held`](super::Held) twice.
     pub unheld: Vec<Index>,
+    /// The effort for the entry's events, as the number of bytes of entries that take as long.
+    pub work: u64,
 }
 
+/// The effort of sending an event beside that for its bytes; see [`Applied::work`].
+const EVENT_WORK: u64 = 1024;
 /// Number of applied entries between two kept digests.
 const DIGEST_EVERY: Index = 64;
 /// Number of kept digests.
@@ -306,7 +310,8 @@ impl<M: StateMachine> Executor<M> {
         let frees = !released.is_empty()
             || kind == Kind::Unregister
             || mode == CompactionMode::Tombstone as u8;
-        Ok(Applied { index, term, answers, held, overflowed, released, frees, unheld })
+        let work = self.context.work;
+        Ok(Applied { index, term, answers, held, overflowed, released, frees, unheld, work })
     }
 
     /// Returns whether the answers kept for repeats have reached a bound. A leader does not log
@@ -535,15 +540,17 @@ impl<M: StateMachine> Executor<M> {
 
     /// Queues the events of this entry as one batch per session.
     fn publish(&mut self, index: Index) {
+        let mut tails = Tails::default();
         for (session, Published { events, exempt, .. }) in self.context.take_published() {
             for event in &events {
                 self.digest = crc32c::crc32c_append(self.digest, event);
+                self.context.work += EVENT_WORK + event.len() as u64;
             }
             #[cfg(feature = "planted-bugs")]
             if planted_here!(self.context, EventsTrimmed) {
                 self.context.sessions.trim(session);
             }
-            if self.context.sessions.publish(session, index, events, exempt) {
+            if self.context.sessions.publish(session, index, events, exempt, &mut tails) {
                 self.context.touch_session(session);
                 #[cfg(feature = "planted-bugs")]
                 if planted_here!(self.context, WrongBackPointer) {

@@ -112,14 +112,13 @@ impl FrozenExecutor {
         match &self.machine {
             FrozenMachine::Whole(machine) => {
                 machine.write(&mut writer);
-                let (bytes, references) = writer.finish();
-                let unknown = references.iter().find(|&&index| !self.live.has(index));
+                let unknown = writer.find_unheld(|index| self.live.has(index));
                 assert!(
                     unknown.is_none(),
                     "the machine refers to entry {unknown:?}, which it does not hold"
                 );
                 to.put(&true);
-                to.put_long(bytes);
+                to.put_long(writer.finish().0);
             }
             FrozenMachine::Entries(origins) => {
                 to.put(&false);

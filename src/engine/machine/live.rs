@@ -6,6 +6,7 @@ use copycat_protocol::codec::{DecodeError, Decoder, Encoder};
 use copycat_protocol::{Index, SessionId};
 use imbl::OrdMap;
 use std::collections::BTreeMap;
+use std::iter::successors;
 use std::sync::Arc;
 
 /// Number of indexes in a chunk.
@@ -46,6 +47,12 @@ impl Chunk {
         self.bits[usize::from(at / 64)] & 1 << (at % 64) != 0
     }
 
+    /// Sets a bit that is not set.
+    fn set(&mut self, at: u16) {
+        self.bits[usize::from(at / 64)] |= 1 << (at % 64);
+        self.count += 1;
+    }
+
     /// Returns the number of held entries from `first` to `last`, inclusive.
     fn between(&self, first: u16, last: u16) -> u32 {
         let (from, to) = (usize::from(first / 64), usize::from(last / 64));
@@ -59,7 +66,9 @@ impl Chunk {
 
     fn indexes(&self) -> impl Iterator<Item = u16> + '_ {
         self.bits.iter().zip((0u16..).step_by(64)).flat_map(|(&word, base)| {
-            (0..64).filter(move |bit| word & 1 << bit != 0).map(move |bit| base + bit)
+            let rests = successors(Some(word), |rest| Some(rest & rest.wrapping_sub(1)));
+            #[allow(clippy::cast_possible_truncation)] // below 64
+            rests.take_while(|&rest| rest != 0).map(move |rest| base + rest.trailing_zeros() as u16)
         })
     }
 }
@@ -113,8 +122,7 @@ impl Live {
         if chunk.has(at) {
             *chunk.more.entry(at).or_default() += 1;
         } else {
-            chunk.bits[usize::from(at / 64)] |= 1 << (at % 64);
-            chunk.count += 1;
+            chunk.set(at);
             self.count += 1;
         }
     }
@@ -164,7 +172,7 @@ impl Live {
     }
 
     pub(super) fn load(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        let mut live = Self::default();
+        let mut chunks: Vec<(u64, Chunk)> = Vec::new();
         let (count, mut index): (u64, Index) = (from.take()?, 0);
         for _ in 0..count {
             let (step, more): (u64, u32) = from.take()?;
@@ -172,16 +180,19 @@ impl Live {
                 .checked_add(step)
                 .filter(|_| step > 0)
                 .ok_or_else(|| DecodeError::new("held out of order"))?;
-            live.hold(index);
+            let (number, at) = place(index);
+            if chunks.last().is_none_or(|(last, _)| *last != number) {
+                chunks.push((number, Chunk::EMPTY));
+            }
+            let Some((_, chunk)) = chunks.last_mut() else { unreachable!("it is there") };
+            chunk.set(at);
             if more > 0 {
-                let (number, at) = place(index);
-                let Some(chunk) = live.chunks.get_mut(&number).map(Arc::make_mut) else {
-                    unreachable!("it is held")
-                };
                 chunk.more.insert(at, more);
             }
         }
-        Ok(live)
+        let count = chunks.iter().map(|(_, chunk)| chunk.count as usize).sum();
+        let chunks = chunks.into_iter().map(|(number, chunk)| (number, Arc::new(chunk))).collect();
+        Ok(Self { chunks, count })
     }
 }
 

@@ -14,6 +14,7 @@ mod snapshot;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+mod upkeep;
 
 pub use codec::{
     Bincode, Codec, Json, decode_operation, decode_output, decode_query_output, encode_operation,
@@ -27,6 +28,7 @@ pub(crate) use principals::changed_access;
 pub use replica::MachineType;
 pub(crate) use replica::Replica;
 pub use snapshot::{Frozen, Resolve, SnapshotError, SnapshotReader, SnapshotWriter, operation};
+pub use upkeep::Upkeep;
 
 pub use crate::sessions::Sessions;
 use copycat_protocol::access::{AccessError, Need, Right, Rights};
@@ -191,6 +193,16 @@ pub trait StateMachine: Send + 'static {
     fn expire(&mut self, _session: SessionId, _context: &mut Context<Self::Event>) {}
     /// Called when a session has ended, for any reason.
     fn close(&mut self, _session: SessionId, _context: &mut Context<Self::Event>) {}
+
+    /// Returns commands that free space, if the state takes more than it should. A leader calls
+    /// this at most once per heartbeat, when the commands of the last call are applied, and logs
+    /// them with all rights and without a session. [`accepts`](Self::accepts) is not asked.
+    ///
+    /// The choice need not be deterministic, but the commands must be. They may be applied to a
+    /// later state, or never.
+    fn upkeep(&self, _upkeep: &Upkeep<'_>) -> Vec<Self::Command> {
+        Vec::new()
+    }
 
     /// Returns figures about the state for monitoring, each with a name like `open_orders`. A
     /// server's `/metrics` shows them, and [`HELD_BYTES`] as a part of the log's size. This is

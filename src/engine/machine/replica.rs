@@ -3,7 +3,7 @@
 
 use super::{
     Applied, ApplyError, Codec, CompactionMode, Executor, FrozenExecutor, Live, Resolve,
-    SnapshotError, StateMachine, Topic, is_command, is_query,
+    SnapshotError, StateMachine, Topic, Upkeep, is_command, is_query,
 };
 use crate::sessions::Sessions;
 use copycat_protocol::access::{Access, AccessError};
@@ -36,6 +36,8 @@ pub(crate) trait Replica: Any + Send {
     fn sessions(&self) -> &Sessions;
     fn take_touched(&mut self) -> Vec<Topic>;
     fn time(&self) -> u64;
+    /// Returns the commands of [`StateMachine::upkeep`], with their modes and feature levels.
+    fn upkeep(&self, upkeep: &Upkeep<'_>) -> Vec<(Vec<u8>, CompactionMode, u32)>;
     #[cfg(feature = "planted-bugs")]
     fn plant(&mut self, bug: Option<crate::options::Bug>);
 }
@@ -102,6 +104,10 @@ impl<M: StateMachine> Replica for Executor<M> {
     }
     fn time(&self) -> u64 {
         Self::time(self)
+    }
+    fn upkeep(&self, upkeep: &Upkeep<'_>) -> Vec<(Vec<u8>, CompactionMode, u32)> {
+        let commands = self.machine().upkeep(upkeep);
+        commands.iter().map(|it| (M::Codec::encode(it), M::mode(it), M::level(it))).collect()
     }
     #[cfg(feature = "planted-bugs")]
     fn plant(&mut self, bug: Option<crate::options::Bug>) {

@@ -95,6 +95,14 @@ impl SnapshotWriter {
         self.write(&held.index);
     }
 
+    /// Returns a referenced entry that is not held, if there is one.
+    pub(super) fn find_unheld(&self, is_held: impl Fn(Index) -> bool) -> Option<Index> {
+        self.references.chunks(SLICE / 16).find_map(|some| {
+            self.rest.iter().for_each(|rest| rest());
+            some.iter().copied().find(|&index| !is_held(index))
+        })
+    }
+
     /// Returns the written bytes and the indexes of the referenced entries.
     #[must_use]
     pub fn finish(self) -> (Vec<u8>, Vec<Index>) {

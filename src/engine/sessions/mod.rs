@@ -32,6 +32,8 @@ pub use copycat_protocol::entries::{
 pub use copycat_protocol::sessions::{
     Answer, Batch, EndReason, EventPage, Outcome, SessionError, SessionInfo,
 };
+pub use depths::Depth;
+pub(crate) use events::Tails;
 pub use notes::Lost;
 pub(crate) use session::{Admission, Session};
 
@@ -64,7 +66,6 @@ pub struct Sessions {
     full: BTreeSet<SessionId>,
     ended: Ended,
     pub(crate) keys: Keys,
-    /// The lengths of the event queues, for monitoring.
     depths: Depths,
     /// The number of sessions that ended here for each [`EndReason`], for monitoring. No snapshot
     /// contains it.
@@ -135,6 +136,20 @@ impl Sessions {
         self.depths.longest()
     }
 
+    /// Returns the sum of the [weights](Depth::weight) of all event queues, in bytes.
+    #[must_use]
+    pub fn queued_weight(&self) -> u64 {
+        self.depths.weight
+    }
+
+    /// Returns the event queues that have grown since they were last
+    /// [condensed](crate::machine::Context::condense). Servers may differ in this after a snapshot,
+    /// so no command's effect may depend on it.
+    pub fn grown_queues(&self) -> impl Iterator<Item = (SessionId, Depth)> {
+        let grown = self.open.iter().filter(|(_, session)| session.events.has_grown());
+        grown.map(|(&id, session)| (id, session.events.depth()))
+    }
+
     /// Returns how many sessions have ended for this reason since this value was created or loaded.
     #[must_use]
     pub fn ended_for(&self, reason: EndReason) -> u64 {
@@ -201,9 +216,9 @@ impl Sessions {
         }
         let Some(session) = self.get_mut(item.session) else { unreachable!("it is open") };
         session.acknowledge(item.sequence);
-        let queued = session.events.queued();
+        let queued = session.events.depth();
         session.events.acknowledge(item.event_index);
-        let left = session.events.queued();
+        let left = session.events.depth();
         if item.server != 0 {
             session.server = item.server;
         }
@@ -230,7 +245,7 @@ impl Sessions {
             return false;
         }
         self.by_deadline.remove(&(session.deadline(), item.session));
-        self.depths.change(session.events.queued(), 0);
+        self.depths.change(session.events.depth(), Depth::default());
         self.tally[item.reason as usize] += 1;
         self.notes.end(item.session, session, item.reason, time);
         self.full.remove(&item.session);
@@ -264,13 +279,20 @@ impl Sessions {
         !self.full.contains(&id) && session.events.fit(events, bytes, session.limits)
     }
 
-    /// Removes events from a session's queue.
-    pub(crate) fn withdraw(&mut self, id: SessionId, unwanted: impl FnMut(&[u8]) -> bool) {
-        let Some(session) = self.open.get_mut(&id).map(Arc::make_mut) else { return };
-        let queued = session.events.queued();
-        session.events.withdraw(unwanted);
+    /// Removes events from a session's queue, by the entry at `at`. Returns the weight that the
+    /// queue had.
+    pub(crate) fn withdraw(
+        &mut self,
+        id: SessionId,
+        at: Index,
+        unwanted: impl FnMut(&[u8]) -> bool,
+    ) -> u64 {
+        let Some(session) = self.open.get_mut(&id).map(Arc::make_mut) else { return 0 };
+        let queued = session.events.depth();
+        session.events.withdraw(at, unwanted);
         self.notes.condense(id, session);
-        self.depths.change(queued, session.events.queued());
+        self.depths.change(queued, session.events.depth());
+        queued.weight()
     }
 
     /// Queues a batch of events. Returns false if the session is not open or its queue is full.
@@ -280,17 +302,18 @@ impl Sessions {
         index: Index,
         events: Vec<Vec<u8>>,
         exempt: (u64, u64),
+        tails: &mut Tails,
     ) -> bool {
         let Some(session) = self.open.get_mut(&id).map(Arc::make_mut) else { return false };
         if self.full.contains(&id) {
             return false;
         }
-        let queued = session.events.queued();
-        if !session.events.push(index, events, exempt, session.limits) {
+        let queued = session.events.depth();
+        if !session.events.push(index, events, exempt, session.limits, tails) {
             self.full.insert(id);
             return false;
         }
-        self.depths.change(queued, session.events.queued());
+        self.depths.change(queued, session.events.depth());
         true
     }
 
@@ -320,9 +343,9 @@ impl Sessions {
 
     pub(crate) fn load(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         let count: u64 = from.take()?;
-        let mut open = OrdMap::new();
+        let (mut open, mut tails) = (OrdMap::new(), Tails::default());
         for _ in 0..count {
-            open.insert(from.take()?, Arc::new(Session::load(from)?));
+            open.insert(from.take()?, Arc::new(Session::load(from, &mut tails)?));
         }
         let full: BTreeSet<SessionId> = from.take_all(|id: SessionId| id)?;
         let ended = Ended::load(from)?;
@@ -332,7 +355,9 @@ impl Sessions {
             .map(|(&id, session): (_, &Arc<Session>)| (session.deadline(), id))
             .collect();
         let mut depths = Depths::default();
-        open.values().for_each(|session: &Arc<Session>| depths.change(0, session.events.queued()));
+        for session in open.values() {
+            depths.change(Depth::default(), session.events.depth());
+        }
         Ok(Self { open, by_deadline, full, ended, keys, depths, ..Self::default() })
     }
 

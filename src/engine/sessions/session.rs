@@ -1,6 +1,6 @@
 //! The state of one open session.
 
-use super::events::Events;
+use super::events::{Events, Tails};
 use bincode::{Decode, Encode};
 use copycat_protocol::codec::{DecodeError, Decoder, Encoder};
 use copycat_protocol::entries::{Limits, Register};
@@ -155,13 +155,13 @@ impl Session {
         self.events.save(to);
     }
 
-    pub(super) fn load(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+    pub(super) fn load(from: &mut Decoder<'_>, tails: &mut Tails) -> Result<Self, DecodeError> {
         let name = from.take()?;
         let (timeout_ms, limits, kept_at, kept_by, server, poll) = from.take()?;
         let (sequence, acknowledged) = from.take()?;
         let answers: VecDeque<Arc<Kept>> = from.take_all(Arc::new)?;
         let answer_bytes = answers.iter().map(|kept| kept.answer.outcome.bytes()).sum();
-        let events = Events::load(from)?;
+        let events = Events::load(from, tails)?;
         let (sequence, acknowledged): (u64, u64) = (sequence, acknowledged);
         if sequence.checked_sub(acknowledged) != Some(answers.len() as u64) {
             return Err(DecodeError::new(

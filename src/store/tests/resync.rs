@@ -38,3 +38,21 @@ fn resyncs_pass_the_bound_and_do_not_pile_up() {
         assert_eq!(m.told(s), [(m.0.applied(), all.to_vec())]);
     }
 }
+
+#[test]
+fn upkeep_never_takes_the_last_event_without_sending_another() {
+    let mut m = Machine::new();
+    let s = m.session_with(Limits { events: 9, event_bytes: 1000 });
+    let kept = subscribe(&mut m, s, "a");
+    subscribe(&mut m, s, "b");
+    let watch = m.0.applied();
+    m.put("b", "", Condition::Always);
+    m.apply_of(s, &Command::Unwatch { watch });
+    let mut queued = m.told(s);
+    m.apply(&Command::Resync { sessions: vec![s] });
+    assert_eq!((m.told(s), queued.len()), (queued.clone(), 1));
+    m.put("a", "", Condition::Always);
+    m.apply(&Command::Resync { sessions: vec![s] });
+    queued.push((m.0.applied(), vec![kept]));
+    assert_eq!(m.told(s), queued);
+}

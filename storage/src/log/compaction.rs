@@ -15,8 +15,7 @@ use crate::disk::{Disk, DiskFile, Flush};
 use crate::entry;
 use crate::error::WorkError;
 use crate::log::header::{self, SegmentHeader};
-use crate::log::marks::Marks;
-use crate::log::segment::{Segment, Source};
+use crate::log::segment::{Left, Segment, Source};
 use crate::log::writer::{Contents, Writer};
 use crate::snapshot::SnapshotFile;
 
@@ -108,15 +107,12 @@ pub(crate) struct Scanned<F> {
     looked: Looked,
 }
 
-/// Numbers of entries that the scan of a segment had to leave.
+/// The result of the scan of a segment.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Looked {
     pub(crate) id: u32,
     pub(crate) version: u32,
-    /// Entries that were released, but left.
-    pub(crate) tombstones: u32,
-    /// Entries that the snapshot does not refer to, but that were left.
-    pub(crate) stuck: u32,
+    pub(crate) left: Left,
 }
 
 /// A new version of a segment that is being written.
@@ -128,8 +124,7 @@ pub(crate) struct Writing<F> {
     /// Number of entries written from the first segment of the group.
     at: usize,
     replaces: Vec<(u32, u32)>,
-    tombstones: u32,
-    stuck: u32,
+    left: Left,
 }
 
 /// A new version of a segment that is durable.
@@ -137,8 +132,7 @@ pub(crate) struct Output<F> {
     pub(crate) segment: Segment<F>,
     /// Ids and versions of the segments that it replaces, oldest first.
     pub(crate) replaces: Vec<(u32, u32)>,
-    pub(crate) tombstones: u32,
-    pub(crate) stuck: u32,
+    pub(crate) left: Left,
 }
 
 /// The result of a compaction; pass it to [`Storage::compacted`](crate::Storage::compacted).
@@ -273,12 +267,7 @@ impl<D: Disk> CompactionJob<D> {
             source.last <= self.bounds.through,
             "a segment that ends above what may be dropped"
         );
-        let mut looked = Looked {
-            id: source.header.id,
-            version: source.header.version,
-            tombstones: 0,
-            stuck: 0,
-        };
+        let mut left = Left::default();
         let (mut keep, mut contents, mut dropped) = (Vec::new(), Contents::default(), 0);
         // For each snapshot, the first of its references that is not passed yet.
         let mut next: Vec<_> =
@@ -295,9 +284,13 @@ impl<D: Disk> CompactionJob<D> {
             }
             keep.push(index);
             contents.add(header.length - entry::HEADER);
-            looked.tombstones += u32::from(released);
-            looked.stuck += u32::from(!referred);
+            if released {
+                left.tombstones += 1;
+                left.tombstone_bytes += segment.size_at(position);
+            }
+            left.stuck += u32::from(!referred);
         }
+        let looked = Looked { id: source.header.id, version: source.header.version, left };
         Ok(Scanned { segment, keep, contents, dropped, looked })
     }
 
@@ -368,8 +361,7 @@ impl<D: Disk> CompactionJob<D> {
                 .iter()
                 .map(|s| (s.segment.header.id, s.segment.header.version))
                 .collect(),
-            tombstones: group.iter().map(|s| s.looked.tombstones).sum(),
-            stuck: group.iter().map(|s| s.looked.stuck).sum(),
+            left: group.iter().map(|s| s.looked.left).fold(Left::default(), Left::plus),
             group: group.into(),
             at: 0,
         });
@@ -413,12 +405,7 @@ impl<D: Disk> CompactionJob<D> {
             self.failed.store(true, Ordering::Release);
             return Err(error.into());
         }
-        self.done.push(Output {
-            segment,
-            replaces: writing.replaces,
-            tombstones: writing.tombstones,
-            stuck: writing.stuck,
-        });
+        self.done.push(Output { segment, replaces: writing.replaces, left: writing.left });
         Ok(())
     }
 }
@@ -440,9 +427,9 @@ pub(crate) fn runs_between(runs: &[(u64, u64)], first: u64, last: u64) -> Vec<(u
     part
 }
 
-/// Returns the compact marks of a new version: the current marks of its sources.
-pub(crate) fn carry<F: DiskFile>(sources: &[Segment<F>], new: &Segment<F>) -> Marks {
-    let (mut marks, mut place) = (Marks::default(), 0);
+/// Gives a new version the current compact marks of its sources.
+pub(crate) fn carry<F: DiskFile>(sources: &[Segment<F>], new: &mut Segment<F>) {
+    let mut place = 0;
     for source in sources {
         for position in source.marks.positions() {
             let index = source.index_at(position);
@@ -450,9 +437,8 @@ pub(crate) fn carry<F: DiskFile>(sources: &[Segment<F>], new: &Segment<F>) -> Ma
                 place += 1;
             }
             if place < new.entries() && new.index_at(place) == index {
-                marks.set(place);
+                new.release(place);
             }
         }
     }
-    marks
 }

@@ -71,6 +71,27 @@ impl Places {
     }
 }
 
+/// The entries that the last compaction of a segment had to leave.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Left {
+    /// Number of those that were released.
+    pub(crate) tombstones: u32,
+    /// Their size in bytes.
+    pub(crate) tombstone_bytes: usize,
+    /// Number of those that the snapshot does not refer to.
+    pub(crate) stuck: u32,
+}
+
+impl Left {
+    pub(crate) fn plus(self, other: Self) -> Self {
+        Self {
+            tombstones: self.tombstones + other.tombstones,
+            tombstone_bytes: self.tombstone_bytes + other.tombstone_bytes,
+            stuck: self.stuck + other.stuck,
+        }
+    }
+}
+
 #[derive(Debug)]
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
 pub(crate) struct Segment<F> {
@@ -93,10 +114,9 @@ pub(crate) struct Segment<F> {
     lazy: bool,
     /// Released entries, by position.
     pub(crate) marks: Marks,
-    /// See [`SegmentInfo::tombstones`].
-    pub(crate) tombstones: u32,
-    /// Number of entries that no snapshot refers to and that the last compaction had to leave.
-    pub(crate) stuck: u32,
+    /// The size of the released entries in bytes. A truncation may leave it too high.
+    pub(crate) released_bytes: usize,
+    pub(crate) left: Left,
 }
 
 impl<F: DiskFile> Segment<F> {
@@ -128,8 +148,8 @@ impl<F: DiskFile> Segment<F> {
             dirty: None,
             lazy: false,
             marks: Marks::default(),
-            tombstones: 0,
-            stuck: 0,
+            released_bytes: 0,
+            left: Left::default(),
         }
     }
 
@@ -295,19 +315,36 @@ impl<F: DiskFile> Segment<F> {
         Some(self.file.flusher(u64::from(range.start)..u64::from(range.end)))
     }
 
-    fn offset(&self, index: u64) -> Option<u32> {
-        if index < self.first() || index > self.last {
-            return None;
+    /// Marks the entry at `position` as released. Returns its size in bytes, or 0 if it was
+    /// released before.
+    pub(crate) fn release(&mut self, position: usize) -> usize {
+        if self.marks.get(position) {
+            return 0;
         }
-        let position = narrow64(index - self.first());
+        self.marks.set(position);
+        let bytes = self.size_at(position);
+        self.released_bytes += bytes;
+        bytes
+    }
+
+    /// Returns the size of the entry at `position` in bytes.
+    pub(crate) fn size_at(&self, position: usize) -> usize {
+        let [start, end] =
+            [position, position + 1].map(|at| self.offset_at(at).unwrap_or(self.end));
+        at(end.saturating_sub(start))
+    }
+
+    fn offset(&self, index: u64) -> Option<u32> {
+        self.offset_at(self.position(index)?)
+    }
+
+    fn offset_at(&self, position: usize) -> Option<u32> {
         match &self.places {
             Places::Offsets(offsets) => offsets.get(position).copied(),
             Places::Table(table) => (position < at(table.count))
                 .then(|| table.offset(self.file.bytes(), narrow(position))),
-            Places::Sparse(table) => {
-                let bytes = self.file.bytes();
-                table.position(bytes, index).map(|place| table.offset(bytes, place))
-            }
+            Places::Sparse(table) => (position < at(table.count))
+                .then(|| table.offset(self.file.bytes(), narrow(position))),
         }
     }
 
@@ -370,7 +407,7 @@ impl<F: DiskFile> Segment<F> {
             entries: self.entries() as u64,
             holes: (self.count() - self.entries()) as u64,
             released: self.marks.count() as u64,
-            tombstones: u64::from(self.tombstones),
+            tombstones: u64::from(self.left.tombstones),
             bytes: self.end,
             size: self.header.size,
             sealed: self.header.sealed,

@@ -23,16 +23,19 @@ struct Estimate {
     dead: usize,
     /// Size of the other entries in bytes.
     live: usize,
+    /// Size of all entries in bytes.
+    bytes: usize,
     version: u32,
 }
 
 impl Estimate {
-    /// Returns whether the segment is worth rewriting. At first, half of it must be dead. Once it
-    /// has been rewritten a quarter is enough, since what is left of an old segment is likely to
-    /// stay.
+    /// Returns whether the segment is worth rewriting. At first, half of its entries or bytes must
+    /// be dead. Once it has been rewritten a quarter is enough, since what is left of an old
+    /// segment is likely to stay.
     fn is_worth(&self) -> bool {
         let generation = if self.version > header::VERSION { 4 } else { 2 };
-        self.dead > 0 && self.dead * generation >= self.entries
+        let by_size = (self.bytes - self.live) * generation >= self.bytes;
+        self.dead > 0 && (self.dead * generation >= self.entries || by_size)
     }
 
     /// Returns whether it is better to merge the segment with a neighbour that is rewritten anyway.
@@ -68,13 +71,10 @@ impl<D: Disk> Log<D> {
         self.segments.partition_point(|s| s.first() <= index).checked_sub(1)
     }
 
-    /// Marks the entry at `index` as released, if it exists.
-    pub(crate) fn release(&mut self, index: u64) {
-        if let Some(i) = self.segment_of(index)
-            && let Some(position) = self.segments[i].position(index)
-        {
-            self.segments[i].marks.set(position);
-        }
+    /// Marks the entry at `index` as released, if it exists. Returns the bytes that this frees.
+    pub(crate) fn release(&mut self, index: u64) -> usize {
+        let Some(segment) = self.segment_of(index).map(|i| &mut self.segments[i]) else { return 0 };
+        segment.position(index).map_or(0, |position| segment.release(position))
     }
 
     /// Marks every entry up to the snapshot as released, except those that the snapshot refers to.
@@ -84,7 +84,7 @@ impl<D: Disk> Log<D> {
         for segment in self.segments.iter_mut().take_while(|segment| segment.first() <= through) {
             for position in 0..segment.below(through + 1) {
                 if !snapshot.refers_from(&mut next, segment.index_at(position)) {
-                    segment.marks.set(position);
+                    segment.release(position);
                 }
             }
         }
@@ -105,11 +105,14 @@ impl<D: Disk> Log<D> {
         // one is streamed, but no segment is scanned again and again in vain.
         let below = |index| keep.iter().map(|s| s.references_below(index)).sum::<usize>();
         let referred = below(segment.last + 1) - below(segment.first());
-        let unreferred = entries.saturating_sub(referred + segment.stuck as usize);
-        let released = segment.marks.count().saturating_sub(segment.tombstones as usize);
+        let unreferred = entries.saturating_sub(referred + segment.left.stuck as usize);
+        let released = segment.marks.count().saturating_sub(segment.left.tombstones as usize);
         let dead = unreferred.max(released).min(entries);
-        let live = segment.end as usize * (entries - dead) / entries.max(1);
-        Estimate { entries, dead, live, version: segment.header.version }
+        let bytes = segment.end as usize;
+        let live = bytes * (entries - dead) / entries.max(1);
+        let freed = segment.released_bytes.saturating_sub(segment.left.tombstone_bytes);
+        let live = live.min(bytes.saturating_sub(freed));
+        Estimate { entries, dead, live, bytes, version: segment.header.version }
     }
 
     /// Plans a compaction of the first neighbours that are worth it.
@@ -201,7 +204,7 @@ impl<D: Disk> Log<D> {
             if let Some(segment) = self.segments.get_mut(place)
                 && (segment.header.id, segment.header.version) == (looked.id, looked.version)
             {
-                (segment.tombstones, segment.stuck) = (looked.tombstones, looked.stuck);
+                segment.left = looked.left;
             }
         }
         let changed = !compacted.outputs.is_empty();
@@ -222,8 +225,8 @@ impl<D: Disk> Log<D> {
         let (first, last) = (old[0].first(), old[old.len() - 1].last);
         assert_eq!((new.first(), new.last), (first, last), "compaction moves no index");
         // Entries that were released while the new version was being written count too.
-        new.marks = compaction::carry(&old, &new);
-        (new.tombstones, new.stuck) = (output.tombstones, output.stuck);
+        compaction::carry(&old, &mut new);
+        new.left = output.left;
         self.dead.extend(old.iter().map(Segment::name));
         self.hole = self.hole.max(new.hole().unwrap_or(0));
         self.segments.insert(from, new);

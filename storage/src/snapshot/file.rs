@@ -328,9 +328,12 @@ impl<F: DiskFile> SnapshotFile<F> {
         low
     }
 
-    /// Returns the reference to the entry at `index`, if there is one.
-    pub(crate) fn reference_to(&self, index: u64) -> Option<Reference> {
-        let mut place = self.references_below(index);
+    /// Returns the reference to the entry at `index`, if there is one. The reference with the
+    /// number `hint` is tried first, and `hint` moves on to the next one.
+    pub(crate) fn reference_to(&self, index: u64, hint: &mut usize) -> Option<Reference> {
+        let is_next = *hint < self.references() && self.reference(*hint).index == index;
+        let mut place = if is_next { *hint } else { self.references_below(index) };
+        *hint = place + 1;
         self.refers_from(&mut place, index).then(|| self.reference(place))
     }
 

@@ -1,12 +1,54 @@
 //! Writing a snapshot on another thread.
 
+use std::sync::Arc;
+
+use crate::bytes::at;
 use crate::disk::{Disk, DiskFile, Flush, flush_piece};
-use crate::entry::EntryRef;
+use crate::entry::{self, EntryRef};
 use crate::error::WorkError;
 use crate::log::compaction::remove_leftover;
 use crate::log::{Segment, Source};
 use crate::snapshot::Snapshot;
 use crate::snapshot::file::{BLOCK, HEADER, Head, NAME, Reference, SnapshotFile, WRITING, tables};
+
+/// The approximate number of segments' worth of entries that a snapshot reads although the last one
+/// refers to them. Each snapshot reads others, so damage is found in a large log, too.
+const SCRUBBED: u64 = 2;
+/// The number of successive indexes whose entries are read again together.
+const STRIPE: u64 = 256;
+/// The part of a step's bytes that a reference takes if its entry is not read.
+const COPIED: usize = 16;
+
+/// The last snapshot, whose references spare the next one from reading the same entries again.
+pub(crate) struct Earlier<F> {
+    snapshot: Arc<SnapshotFile<F>>,
+    /// The number of its first reference that is not passed yet.
+    next: usize,
+    /// The number of parts that its entries are divided into, and the part that is read again.
+    parts: u64,
+    scrubbed: u64,
+}
+
+impl<F: DiskFile> Earlier<F> {
+    /// Returns `None` if all its entries are to be read again. `index` is that of the new snapshot.
+    fn new(snapshot: Arc<SnapshotFile<F>>, segment_size: u32, index: u64) -> Option<Self> {
+        let size = |i| entry::footprint(at(snapshot.reference(i).length)) as u64;
+        let bytes: u64 = (0..snapshot.references()).map(size).sum();
+        let parts = bytes / (SCRUBBED * u64::from(segment_size));
+        if parts < 2 || snapshot.check_tables().is_err() {
+            return None;
+        }
+        let scrubbed = u64::from(crc32c::crc32c(&index.to_le_bytes())) % parts;
+        Some(Self { snapshot, next: 0, parts, scrubbed })
+    }
+
+    /// Returns the reference to an entry, unless the entry must be read. Indexes must rise.
+    fn reference(&mut self, index: u64) -> Option<Reference> {
+        let is_known = self.snapshot.refers_from(&mut self.next, index);
+        let is_copied = is_known && index / STRIPE % self.parts != self.scrubbed;
+        is_copied.then(|| self.snapshot.reference(self.next))
+    }
+}
 
 /// Reads entries at rising indexes from a log that another thread appends to.
 pub(crate) struct Reader<D: Disk> {
@@ -38,10 +80,14 @@ pub struct SnapshotJob<D: Disk> {
     pub(crate) disk: D,
     pub(crate) log: Reader<D>,
     pub(crate) snapshot: Snapshot,
+    /// The snapshot before this one, until the job begins.
+    pub(crate) last: Option<Arc<SnapshotFile<D::File>>>,
+    pub(crate) earlier: Option<Earlier<D::File>>,
     pub(crate) term: u64,
     pub(crate) runs: Vec<(u64, u64)>,
     pub(crate) base: (u32, u32),
     pub(crate) epoch: u32,
+    pub(crate) segment_size: u32,
     /// References to the entries looked up so far.
     pub(crate) resolved: Vec<Reference>,
     pub(crate) sorted: bool,
@@ -104,6 +150,8 @@ impl<D: Disk> SnapshotJob<D> {
             self.snapshot.references.dedup();
             self.resolved.reserve_exact(self.snapshot.references.len());
             self.sorted = true;
+            let (size, index) = (self.segment_size, self.snapshot.index);
+            self.earlier = self.last.take().and_then(|last| Earlier::new(last, size, index));
         }
         let mut left = bytes;
         while let Some(index) = self.snapshot.references.get(self.resolved.len()).copied() {
@@ -113,6 +161,11 @@ impl<D: Disk> SnapshotJob<D> {
             if index > self.snapshot.index {
                 return Err(WorkError::Missing(index));
             }
+            if let Some(reference) = self.earlier.as_mut().and_then(|it| it.reference(index)) {
+                self.resolved.push(reference);
+                left = left.saturating_sub(COPIED);
+                continue;
+            }
             let entry = self.log.get(index)?;
             let length = u32::try_from(entry.data.len()).map_err(|_| WorkError::Missing(index))?;
             self.resolved.push(Reference {
@@ -121,8 +174,9 @@ impl<D: Disk> SnapshotJob<D> {
                 length,
                 digest: entry.digest(),
             });
-            left = left.saturating_sub(crate::entry::HEADER + entry.data.len());
+            left = left.saturating_sub(entry::HEADER + entry.data.len());
         }
+        self.earlier = None;
         let (payload, count) = (&self.snapshot.payload, self.resolved.len());
         if self.file.is_none() {
             let mut head = Head::new(

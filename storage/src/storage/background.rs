@@ -42,13 +42,14 @@ impl<D: Disk> Storage<D> {
     }
 
     /// Returns the entry that the snapshot refers to at `index`. Returns `None` if the log has none
-    /// there, or another one: log and snapshot are then not of the same server.
+    /// there, or another one: log and snapshot are then not of the same server. `hint` begins at 0,
+    /// and spares the search while the references are asked for in order.
     ///
     /// # Errors
     /// [`Corrupt`] if its bytes have changed since they were written.
-    pub fn referred(&self, index: u64) -> Result<Option<EntryRef<'_>>, Corrupt> {
+    pub fn referred(&self, index: u64, hint: &mut usize) -> Result<Option<EntryRef<'_>>, Corrupt> {
         let found = self.get(index)?;
-        let known = self.snapshots.current.as_ref().and_then(|file| file.reference_to(index));
+        let known = self.snapshots.current.as_ref().and_then(|file| file.reference_to(index, hint));
         Ok(found.filter(|&entry| known.is_none_or(|known| Incoming::<D>::matches(&known, entry))))
     }
 
@@ -113,6 +114,9 @@ impl<D: Disk> Storage<D> {
             base: self.log.base(),
             epoch: self.log.epoch(),
             snapshot,
+            last: self.snapshots.current.clone(),
+            earlier: None,
+            segment_size: self.log.segment_size(),
             resolved: Vec::new(),
             sorted: false,
             file: None,
@@ -185,9 +189,10 @@ impl<D: Disk> Storage<D> {
     }
 
     /// Marks the entry at `index` as released: the state no longer needs it. The mark is not
-    /// stored. An open considers everything released that its snapshot does not refer to.
-    pub fn release(&mut self, index: u64) {
-        self.log.release(index);
+    /// stored. An open considers everything released that its snapshot does not refer to. Returns
+    /// the space that the entry takes in bytes, or 0 if it was released before or does not exist.
+    pub fn release(&mut self, index: u64) -> u64 {
+        self.log.release(index) as u64
     }
 
     /// Plans a compaction of segments that are worth it: those with many dead entries, merged with

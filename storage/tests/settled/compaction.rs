@@ -1,8 +1,8 @@
 //! Compaction and the holes that it leaves.
 
-use super::common::{Directory, Rng, flush, open, settle};
+use super::common::{Directory, Rng, entry, flush, open, settle};
 use super::helpers::{RELEASE, TOMBSTONE, everything, fill_mode, major, minor, present, snapshot};
-use copycat_storage::{Bounds, Disk, Lookup, MemDisk, Snapshot, WorkError, check};
+use copycat_storage::{Bounds, Disk, Entry, Lookup, MemDisk, Snapshot, WorkError, check};
 use std::collections::BTreeSet;
 
 super::on_both! {
@@ -74,7 +74,7 @@ fn replaced_files_are_deleted_without_a_requested_flush<D: Disk>(disk: &D, _: &D
     fill_mode(&mut storage, &mut log, 200, 1, |_| RELEASE);
     settle(&mut storage);
     snapshot(&mut storage, 170, &[], b"state");
-    (1..=200).for_each(|index| storage.release(index));
+    (1..=200).for_each(|index| _ = storage.release(index));
     let before = disk.list().unwrap();
     assert!(major(&mut storage, everything()) > 0);
     let job = storage.flush_promises().unwrap();
@@ -452,4 +452,27 @@ fn compaction_survives_a_power_cut_at_any_step() {
         }
     }
     assert!(cuts > 300 && compacted > 300, "{cuts} {compacted}");
+}
+
+#[test]
+fn few_large_dead_entries_are_worth_a_compaction() {
+    let (mut storage, mut log) = (open(&MemDisk::new(), 4096), Vec::new());
+    log.push(Entry { mode: RELEASE, ..entry(1, 1, &[1; 2500]) });
+    storage.append(&log[0]).unwrap();
+    fill_mode(&mut storage, &mut log, 60, 1, |_| RELEASE);
+    settle(&mut storage);
+    assert_eq!([1, 1].map(|index| storage.release(index)), [64 + 2504, 0]);
+    snapshot(&mut storage, 60, &(2..=60).collect::<Vec<_>>(), b"");
+    assert_eq!(minor(&mut storage, everything()), 1);
+    assert_eq!(present(&storage, &log), (2..=60).collect());
+}
+
+#[test]
+fn segments_full_of_tombstones_are_scanned_only_once() {
+    let (mut storage, mut log) = (open(&MemDisk::new(), 4096), Vec::new());
+    fill_mode(&mut storage, &mut log, 400, 1, |_| TOMBSTONE);
+    settle(&mut storage);
+    snapshot(&mut storage, 400, &[], b"");
+    (1..=400).for_each(|index| _ = storage.release(index));
+    assert_eq!(minor(&mut storage, everything()), 0);
 }

@@ -1,7 +1,7 @@
 //! Snapshots: when they take effect, and their contents.
 
 use super::common::{Directory, all, fill, flush, open, settle};
-use super::helpers::{RELEASE, everything, fill_mode, major, snapshot};
+use super::helpers::{RELEASE, everything, fill_mode, major, present, snapshot};
 use copycat_storage::{Disk, DiskFile, Flush, MemDisk, Snapshot, WorkError, check};
 
 super::on_both! {
@@ -108,7 +108,7 @@ fn snapshot_of_another_server_finds_no_entries<D: Disk>(disk: &D, other: &D) {
     let mut storage = open(disk, 4096);
     fill(&mut storage, &mut Vec::new(), 20, 1, 100);
     snapshot(&mut storage, 15, &[3, 9], b"state");
-    assert_eq!(storage.referred(3).unwrap().map(|entry| entry.index), Some(3));
+    assert_eq!(storage.referred(3, &mut 0).unwrap().map(|entry| entry.index), Some(3));
     let mut second = open(other, 4096);
     fill(&mut second, &mut Vec::new(), 20, 1, 90);
     settle(&mut second);
@@ -120,9 +120,9 @@ fn snapshot_of_another_server_finds_no_entries<D: Disk>(disk: &D, other: &D) {
     other.sync_dir().unwrap();
     drop(file);
     let second = open(other, 4096);
-    assert_eq!(second.referred(3), Ok(None));
+    assert_eq!(second.referred(3, &mut 0), Ok(None));
     assert!(second.get(3).unwrap().is_some());
-    assert_eq!(second.referred(4).unwrap().map(|entry| entry.index), Some(4));
+    assert_eq!(second.referred(4, &mut 0).unwrap().map(|entry| entry.index), Some(4));
 }
 
 #[test]
@@ -133,4 +133,33 @@ fn truncating_below_the_snapshot_panics() {
     fill(&mut storage, &mut log, 20, 1, 100);
     snapshot(&mut storage, 10, &[], b"");
     let _ = storage.truncate(9);
+}
+
+/// A large snapshot takes most references from the last one, and reads only some of their entries.
+#[test]
+fn damage_of_an_old_entry_is_found_by_one_of_the_next_snapshots() {
+    let disk = MemDisk::new();
+    let (mut storage, mut log) = (open(&disk, 4096), Vec::new());
+    fill(&mut storage, &mut log, 700, 1, 100);
+    settle(&mut storage);
+    let mut held: Vec<u64> = (1..=500).collect();
+    snapshot(&mut storage, 500, &held, b"");
+    held.retain(|index| index % 7 != 3);
+    held.push(501);
+    snapshot(&mut storage, 501, &held, b"");
+    assert!(storage.snapshot_references().map(|it| it.index).eq(held.iter().copied()));
+    present(&storage, &log);
+    // In the first entry, behind the header of its segment.
+    disk.corrupt(&storage.segments()[0].file_name(), 64 + 8, 1).unwrap();
+    let mut spared = 0;
+    for index in 502..=700 {
+        let spec = Snapshot { index, references: held.clone(), ..Snapshot::default() };
+        let result = storage.take_snapshot(spec).unwrap().run();
+        match storage.snapshotted(result) {
+            Ok(_) => spared += 1,
+            Err(error) => assert!(matches!(error, WorkError::Corrupt(_)), "{error}"),
+        }
+        flush(&mut storage);
+    }
+    assert!((150..195).contains(&spared), "{spared} of 199");
 }

@@ -73,7 +73,9 @@ impl World {
     fn new(seed: u64, options: &Options) -> Self {
         // In some runs every command is large, and waits for the one before it.
         let large_command = if seed % 3 == 1 { 0 } else { options.large_command };
-        let options = Options { snapshot_bytes: u64::MAX, large_command, ..options.clone() };
+        let append_pace = std::time::Duration::from_millis(seed % 5);
+        let snapshot_bytes = u64::MAX;
+        let options = Options { snapshot_bytes, large_command, append_pace, ..options.clone() };
         let node = |id| Node {
             segment_size: 1 << 20,
             ..Node::new(id, MemDisk::new(), options.clone(), MachineType::new(Store::default))

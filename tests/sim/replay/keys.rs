@@ -44,9 +44,11 @@ fn number(random: &mut Random) -> i64 {
     i64::try_from(random.below(9)).unwrap() - 4
 }
 
-/// Returns a command that only the third feature level has.
+/// Returns a command that needs the third feature level, or a later one.
 fn second(random: &mut Random, depth: u32) -> Command {
-    match random.below(6) {
+    match random.below(8) {
+        6 => Command::Inline { keys: (0..random.below(4)).map(|_| key(random).into()).collect() },
+        7 => Command::Resync { sessions: (0..8).map(|_| random.below(20)).collect() },
         0 => Command::DeleteRange { range: range(random), limit: random.below(3) },
         1 | 2 => Command::Add {
             key: key(random),

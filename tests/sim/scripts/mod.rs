@@ -37,6 +37,7 @@
 mod damage;
 mod describe;
 mod forged;
+mod pace;
 mod pieces;
 mod rounds;
 

@@ -77,8 +77,8 @@ fn random_faults_break_no_invariant() {
         assert!(faults > 0 || steps() < 15_000, "seed {seed} injected nothing");
     }
     if count >= 500 && steps() >= 4000 && std::env::var_os("COPYCAT_SIM_VOTERS").is_none() {
-        for kind in faults::KINDS {
-            assert!(totals.get(kind).copied().unwrap_or(0) > 0, "no run injected: {kind}");
+        for kind in faults::KINDS.iter().chain(&model::UPKEEP) {
+            assert!(totals.get(kind).copied().unwrap_or(0) > 0, "no run had: {kind}");
         }
     }
 }

@@ -24,6 +24,9 @@ pub(crate) const OWN: &str = "own-";
 /// Prefix of the keys that are deleted with their session.
 pub(crate) const EPHEMERAL: &str = "ephemeral-";
 
+/// The commands that leaders log by themselves, as counted in reports.
+pub(crate) const UPKEEP: [&str; 2] = ["upkeep: inline", "upkeep: resync"];
+
 /// Maximum difference between the speeds of two clocks in percent, from the simulator's drift and
 /// the slewing of log time.
 const DRIFT: u64 = 4;
@@ -92,6 +95,8 @@ pub(crate) struct Model {
     events: Queues,
     pub(crate) ended: u64,
     pub(crate) repeats: u64,
+    /// The number of commands of each kind of [`UPKEEP`].
+    pub(crate) upkeep: BTreeMap<&'static str, u64>,
 }
 
 fn lock_state(executor: &Executor<Store>, name: &str) -> (Option<LockState>, Index) {
@@ -137,7 +142,8 @@ fn written(command: &Command) -> Option<Vec<u8>> {
 fn writes_a_value(command: &Command) -> bool {
     match command {
         Command::Put { value, .. } => !value.is_empty(),
-        Command::Batch(commands) => commands.iter().any(writes_a_value),
+        // The rest of a batch is the same in all.
+        Command::Batch(commands) => commands.first().is_some_and(writes_a_value),
         Command::Transaction { then, .. } => {
             then.iter().any(|o| matches!(o, Operation::Put { .. }))
         }
@@ -363,6 +369,10 @@ impl Model {
         let command: Command =
             decode_operation(&operation).ok_or("MALFORMED: a command of ours")?;
         self.commands.insert(entry.index, (entry.sequence, crc32c::crc32c(&operation)));
+        if let Command::Inline { .. } | Command::Resync { .. } = command {
+            let kind = UPKEEP[usize::from(matches!(command, Command::Resync { .. }))];
+            *self.upkeep.entry(kind).or_default() += 1;
+        }
         let fresh = self.known.insert(operation.clone());
         if !fresh
             && entry.kind == Kind::Command as u8

@@ -1,7 +1,7 @@
 //! Known bugs that are switched on, and must be found. `docs/correctness.md` has a table of them,
 //! with the seed that found each one and the invariant that it breaks. The test replays these
 //! seeds. Any change to the engine or to the simulator may invalidate them. `make seeds` searches
-//! the first 500 seeds for each bug that its seed no longer finds, and rewrites the table.
+//! the first 1,000 seeds for each bug that its seed no longer finds, and rewrites the table.
 
 use crate::seeds::{Report, brief, run_seeds};
 use crate::simulation::world::{Setup, run};
@@ -74,12 +74,18 @@ fn find(bug: Bug) -> Option<(u64, String)> {
 }
 
 /// Number of seeds that are searched.
-const SEARCHED: u64 = 500;
+const SEARCHED: u64 = 1000;
 
 /// Returns the first seed that finds the bug.
+///
+/// # Panics
+///
+/// If that seed fails without the bug, too. It would find any.
 fn search(bug: Bug) -> Option<(u64, String)> {
     let reports = run_seeds(0..SEARCHED, |seed| run_with(bug, seed));
-    reports.into_iter().find_map(|(seed, report)| Some((seed, report.violation?)))
+    let found = reports.into_iter().find_map(|(seed, report)| Some((seed, report.violation?)))?;
+    assert_eq!(run_without(bug, found.0).violation, None, "seed {} without {bug:?}", found.0);
+    Some(found)
 }
 
 #[test]

@@ -68,7 +68,17 @@ impl Write {
             }
             None => Command::Delete { key, condition },
         };
-        if let Form::Batch = self.form { Command::Batch(vec![command]) } else { command }
+        let Form::Batch = self.form else { return command };
+        // This put always fails, so most of the entry is dead.
+        let dead = Command::Put {
+            key: b"never".to_vec(),
+            value: vec![0; DEAD_BYTES],
+            content_type: String::new(),
+            ttl_ms: 0,
+            ephemeral: false,
+            condition: Condition::Exists,
+        };
+        Command::Batch(vec![command, dead])
     }
 
     /// Returns the outcome of the write, whatever its form.
@@ -78,7 +88,7 @@ impl Write {
             Output::Deleted { version } => Written::Deleted { version },
             Output::ConditionFailed { version } => Written::Failed { version },
             Output::Batch(outputs) => {
-                let [one] = <[Output; 1]>::try_from(outputs)
+                let [one, _] = <[Output; 2]>::try_from(outputs)
                     .map_err(|all| format!("MALFORMED output: {all:?}"))?;
                 return self.written(one, index);
             }
@@ -97,6 +107,8 @@ impl Write {
     }
 }
 
+/// The size of the dead value in a batch, in bytes.
+const DEAD_BYTES: usize = 800;
 /// Time that a client waits for a reply, in microseconds.
 pub(crate) const PATIENCE: u64 = 3_000_000;
 /// Prefix of the keys with a TTL.
@@ -242,7 +254,7 @@ impl Workload {
             0..10 => {
                 self.next_value += 1;
                 let mut value = format!("{}-", self.next_value).into_bytes();
-                if rng.chance(1, 10) {
+                if rng.chance(1, 10) || matches!(form, Form::Batch) {
                     value.resize(value.len() + rng.below(600) as usize, b'x');
                 }
                 What::Write(Write { key, value: Some(value), condition, form })
@@ -407,6 +419,7 @@ impl Workload {
         model: &Model,
         counts: &mut BTreeMap<&'static str, u64>,
     ) -> Result<(), String> {
+        counts.extend(model.upkeep.clone());
         counts.insert("lease reads", self.lease_reads);
         counts.insert("sequential reads", self.sequential_reads);
         counts.insert("writes refused", self.refused.len() as u64);

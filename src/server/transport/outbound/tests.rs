@@ -185,13 +185,13 @@ fn request_that_an_older_peer_cannot_read_is_refused_here() {
     let request =
         |change| Frame::Request { id: 9, request: Request::Change(change), timeout_ms: 1000 };
     let mut buffer = Vec::new();
-    link.put(&mut buffer, request(Change::Level(2)), frame::WIRE_VERSION - 2);
+    link.put(&mut buffer, request(Change::Level(2)), 5);
     assert!(buffer.is_empty());
     let refused = Refusal::Configuration(ConfigurationError::LevelTooLow(2));
     assert!(matches!(arriving.take(), Some(Event::ForwardReply { from: 2, id: 9, result })
         if result == Err(refused)));
     let question = Frame::Question { id: 9, question: Question::Report };
-    link.put(&mut buffer, question.clone(), frame::WIRE_VERSION - 1);
+    link.put(&mut buffer, question.clone(), 6);
     assert!(buffer.is_empty());
     let unanswered = Event::Answered { from: 2, id: 9, answer: None };
     assert_eq!(format!("{:?}", arriving.take()), format!("{:?}", Some(unanswered)));

@@ -1,0 +1,36 @@
+//! The input of [`StateMachine::upkeep`].
+
+use super::{Codec, Resolve, Sessions, StateMachine};
+use copycat_protocol::Index;
+
+/// The limits of a leader, and the state that the engine keeps beside the machine.
+#[non_exhaustive]
+pub struct Upkeep<'a> {
+    /// The feature level that commands may have.
+    pub level: u32,
+    /// The maximum size of a command in bytes.
+    pub largest_command: u64,
+    /// The size in bytes up to which dead parts of held entries are not worth a command. There is
+    /// no limit while a disk is full.
+    pub dead_bytes: u64,
+    /// The bound on [`Sessions::queued_weight`], in bytes.
+    pub event_bytes: u64,
+    /// The client sessions.
+    pub sessions: &'a Sessions,
+    pub(crate) resolve: &'a Resolve<'a>,
+}
+
+impl std::fmt::Debug for Upkeep<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Upkeep").field("level", &self.level).finish_non_exhaustive()
+    }
+}
+
+impl Upkeep<'_> {
+    /// Returns the command of a held entry, or `None` if it cannot be read. `M` must be the machine
+    /// that is asked.
+    #[must_use]
+    pub fn command<M: StateMachine>(&self, index: Index) -> Option<M::Command> {
+        M::Codec::decode(&(self.resolve)(index)?)
+    }
+}

@@ -1,0 +1,79 @@
+//! The space that a leader frees by itself: dead parts of batches, and events that pile up.
+
+use crate::compaction::bytes;
+use crate::full::SMALL;
+use crate::harness::{Cluster, Server, get, json, turn, wait_for};
+use crate::insistent::Insistent;
+use serde_json::{Value, json};
+use std::net::SocketAddr;
+
+const SEGMENT: u64 = 2 << 20;
+
+fn value(batch: u64) -> String {
+    format!("{batch:03000}")
+}
+
+/// Writes batches of 150 kB, and deletes all keys except the first of each.
+pub(crate) fn thin_out(servers: &[SocketAddr], batches: u64) {
+    let mut c = Insistent::new(servers, 0);
+    for batch in 0..batches {
+        let put = |n| {
+            let key = if n == 0 { format!("kept/{batch}") } else { format!("gone/{batch}/{n}") };
+            json!({"command": {"put": {"key": key, "value": value(batch)}}})
+        };
+        c.ok("POST /v1/commands", &(0..50).map(put).collect::<Value>().to_string());
+    }
+    while c.ok("DELETE /v1/kv?prefix=gone/", "")["more"] == true {}
+}
+
+#[test]
+fn disk_follows_deletes_out_of_batches() {
+    let _turn = turn();
+    let mut cluster = Cluster::start_with(&SMALL, |_, _, _| {});
+    let servers = cluster.addresses();
+    thin_out(&servers, 200);
+    let meta = |at| json(&get(at, "/v1/kv/kept/7?meta"));
+    let before = meta(servers[0]);
+    for server in &cluster.servers {
+        // There were 15 segments. The active one stays, and the next one.
+        let is_small = || bytes(&server.data).0 <= 4 * SEGMENT;
+        wait_for("the log to shrink", || is_small().then_some(()));
+    }
+    cluster.servers.iter_mut().for_each(Server::kill);
+    cluster.servers.iter_mut().for_each(Server::start);
+    cluster.wait_until_ready();
+    for (batch, &at) in (0..200).zip(servers.iter().cycle()) {
+        let path = format!("/v1/kv/kept/{batch}?consistency=sequential");
+        assert_eq!(get(at, &path).text(), value(batch));
+    }
+    assert_eq!(meta(servers[0]), before);
+}
+
+#[test]
+fn events_of_all_sessions_are_shared_and_bounded() {
+    let _turn = turn();
+    let cluster = Cluster::start_some(1, &[], |_, _, _| {});
+    let mut c = Insistent::new(&cluster.addresses(), 0).levelled();
+    let sessions: Vec<u64> = (0..100).map(|_| c.session()).collect();
+    for session in &sessions {
+        c.ok(&format!("POST /v1/sessions/{session}/watches"), r#"{"key":"k","values":true}"#);
+    }
+    let mut put = |times| (0..times).for_each(|_| drop(c.ok("PUT /v1/kv/k", &"x".repeat(100_000))));
+    let condensed = || -> Vec<u64> {
+        let listed = json(&get(cluster.servers[0].http, "/v1/sessions"))["sessions"].take();
+        let queues =
+            listed.as_array().unwrap().iter().map(|it| it["queue_depth"].as_u64().unwrap());
+        sessions.iter().zip(queues).filter(|(_, queued)| *queued < 25).map(|(&id, _)| id).collect()
+    };
+    let memory = || cluster.servers[0].process().usage().1;
+    let before = memory();
+    // These are 250 MB of events, and no queue is full.
+    put(25);
+    assert_eq!(condensed(), Vec::<u64>::new());
+    assert!(memory() < before + 100_000_000, "{} after {before}", memory());
+    put(3);
+    let some: Vec<u64> = wait_for("resyncs", || Some(condensed()).filter(|it| !it.is_empty()));
+    assert!(some.len() <= 40, "{some:?}");
+    let events = c.ok(&format!("GET /v1/sessions/{}/events", some[0]), "");
+    assert_eq!(events["batches"][0]["events"][0]["type"], "resync", "{events}");
+}

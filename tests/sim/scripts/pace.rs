@@ -1,0 +1,70 @@
+//! The pace of appends: the members that get an entry at once, and when the others do.
+
+use super::Lab;
+use super::rounds::settle;
+use copycat_engine::Options;
+use std::time::Duration;
+
+/// Starts a cluster whose leader, server 3, has just sent an entry to all.
+fn busy(voters: &str, mut options: Options) -> Lab {
+    options.append_pace = Duration::from_millis(4);
+    let mut lab = Lab { options, ..Lab::default() };
+    lab.order(&format!("cluster {voters} leader=3"));
+    for order in ["wait 100ms", "wait 10ms", "put 3 a 1"] {
+        lab.order(order);
+        settle(&mut lab);
+    }
+    assert_eq!(state(&mut lab), (lab.ids(), true), "after a pause, nothing is held back");
+    lab
+}
+
+/// Returns the servers that have the leader's last entry, and whether it is committed.
+fn state(lab: &mut Lab) -> (Vec<u64>, bool) {
+    let leader = lab.running(3).status();
+    let mut ids = lab.ids();
+    ids.retain(|&id| lab.running(id).status().last_index == leader.last_index);
+    (ids, leader.commit == leader.last_index)
+}
+
+fn after(lab: &mut Lab, orders: &[&str]) -> (Vec<u64>, bool) {
+    orders.iter().for_each(|order| lab.order(order));
+    settle(lab);
+    state(lab)
+}
+
+#[test]
+fn majority_gets_an_entry_at_once_and_the_others_after_the_pace() {
+    for (voters, majority) in [("1 2 3", vec![1, 3]), ("1 2 3 4 5", vec![1, 2, 3])] {
+        let lab = &mut busy(voters, Options::default());
+        assert_eq!(after(lab, &["put 3 b 2"]), (majority.clone(), true));
+        let due = lab.now().monotonic + Duration::from_millis(4);
+        assert_eq!(lab.running(3).deadline(), due);
+        assert_eq!(after(lab, &["wait 3ms", "put 3 c 3"]), (majority, true));
+        assert_eq!(after(lab, &["wait 1ms"]), (lab.ids(), true));
+    }
+}
+
+#[test]
+fn member_that_stalls_loses_its_place_in_the_majority() {
+    let lab = &mut busy("1 2 3", Options::default());
+    assert_eq!(after(lab, &["put 3 b 2", "drop 3 1"]), (vec![3], false));
+    assert_eq!(after(lab, &["wait 4ms"]), (vec![2, 3], true));
+    assert_eq!(after(lab, &["put 3 c 3", "drop 3 1"]), (vec![2, 3], true));
+}
+
+#[test]
+fn entries_are_not_held_back_from_a_member_whose_reader_waits() {
+    let lab = &mut busy("1 2 3", Options::default());
+    assert_eq!(after(lab, &["put 3 b 2"]), (vec![1, 3], true));
+    let read = format!("get 2 b sequential {}", lab.running(3).status().commit);
+    assert_eq!(after(lab, &[&read]), (vec![1, 2, 3], true));
+    assert!(lab.trace.contains(": 2 (Sequential)"), "{}", lab.trace);
+}
+
+#[cfg(feature = "planted-bugs")]
+#[test]
+fn planted_bug_holds_up_a_commit() {
+    let bug = Some(copycat_engine::Bug::MajorityPaced);
+    let lab = &mut busy("1 2 3", Options { bug, ..Options::default() });
+    assert_eq!(after(lab, &["put 3 b 2"]), (vec![3], false));
+}
