@@ -2,7 +2,7 @@
 //! once more than half of an entry is dead, the leader moves its other values into the snapshots,
 //! by [`Command::Inline`].
 
-use super::{Command, Context, Event, Operation, Output, Record, Store, snapshot};
+use super::{Command, Context, Event, Operation, Output, Record, Store, puts};
 use copycat_engine::machine::Upkeep;
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use copycat_engine::planted_here;
@@ -66,7 +66,7 @@ fn put_bytes(command: &Command) -> u64 {
 impl Batches {
     /// Begins the command of an entry. It counts as live until [`end`](Self::end).
     pub(super) fn begin(&mut self, index: u64, command: &Command) {
-        if snapshot::puts(command) > 1 {
+        if puts::puts(command) > 1 {
             let all = put_bytes(command);
             self.fills.insert(index, Fill { all, live: all });
         }
@@ -117,7 +117,7 @@ impl Store {
             let Some(command) = upkeep.command::<Self>(index) else { continue };
             read += self.batches.fills[&index].all;
             let mut puts = Vec::new();
-            snapshot::values(command, index, &mut puts);
+            puts::values(command, index, &mut puts);
             let holds = |record: &Record, place| {
                 record.held.is_some() && (record.version, record.place) == (index, place)
             };

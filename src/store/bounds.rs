@@ -4,7 +4,7 @@
 //! They are checked before a command is logged, and never when it is applied: an entry in the log
 //! keeps its effect. The HTTP API has bounds of its own, which are tighter.
 
-use super::{Command, LockValue, Operation, Permits, Target, snapshot};
+use super::{Command, LockValue, Operation, Permits, Target, puts};
 use copycat_protocol::locks::{LOCK_PERMITS, LOCK_VALUE_BYTES};
 
 /// Maximum size of a key in bytes.
@@ -38,7 +38,7 @@ struct Sums {
 
 /// Returns whether a key that is created below this prefix is not too long.
 fn is_prefix_short(prefix: &[u8]) -> bool {
-    snapshot::created(prefix, u64::MAX, 1).len() <= KEY
+    puts::created(prefix, u64::MAX, 1).len() <= KEY
 }
 
 fn is_put_small(key: &[u8], content_type: &str) -> bool {

@@ -4,7 +4,7 @@ use crate::locks::{Lock, Wish};
 use crate::updates::{self, is_between, number};
 use crate::{
     Command, Condition, Context, Event, KeyRange, Life, Operation, OperationOutput, Output,
-    Predicate, SessionId, Store, Value, list, snapshot,
+    Predicate, SessionId, Store, Value, list, puts,
 };
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use copycat_engine::planted_here;
@@ -118,7 +118,7 @@ impl Store {
         context: &mut Context<Event>,
     ) -> Output {
         let own = *place;
-        *place += snapshot::puts(&command);
+        *place += puts::puts(&command);
         if let Command::Put { key, condition, .. }
         | Command::Delete { key, condition }
         | Command::Add { key, condition, .. }
@@ -150,7 +150,7 @@ impl Store {
             }
             Command::Transaction { condition, then, otherwise, max_bytes } => {
                 let succeeded = self.holds(&condition);
-                let mut place = if succeeded { own } else { own + snapshot::puts_of(&then) };
+                let mut place = if succeeded { own } else { own + puts::puts_of(&then) };
                 let operations = if succeeded { then } else { otherwise };
                 if let Err(output) = self.rehearse(&operations, session, max_bytes, context) {
                     return output;

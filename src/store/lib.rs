@@ -16,6 +16,7 @@ mod commands;
 mod keys;
 mod list;
 mod locks;
+mod puts;
 mod record;
 mod rehearsal;
 mod removed;

@@ -1,6 +1,6 @@
 //! Commands that change a key by what it has, or create a key of its own.
 
-use super::{Context, Event, Keys, Life, Output, Store, Value, expiry, snapshot};
+use super::{Context, Event, Keys, Life, Output, Store, Value, expiry, puts};
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use copycat_engine::planted_here;
 
@@ -99,7 +99,7 @@ impl Store {
     ) -> Output {
         let by_time = planted_here!(context, CreatesByTime);
         let number = if by_time { context.time() } else { context.index() };
-        let key = snapshot::created(prefix, number, value.place);
+        let key = puts::created(prefix, number, value.place);
         // Only a put that guessed the index can have set it.
         if let Some(version) = self.version(&key) {
             return Output::ConditionFailed { version: Some(version) };

@@ -26,9 +26,9 @@ const FILES: usize = 16;
 /// The pause before each file, and after each step.
 const REST: Duration = Duration::from_millis(10);
 /// The number of bytes that are freed in one step.
-const STEP: u64 = 1 << 20;
+pub(crate) const STEP: u64 = 1 << 20;
 /// Size in bytes from which closing a file takes long.
-const LARGE: u64 = 4 << 20;
+pub(crate) const LARGE: u64 = 4 << 20;
 /// The free space, as a multiple of a file's size, below which its blocks are needed at once.
 const AMPLE: u64 = 32;
 
@@ -86,7 +86,7 @@ pub(crate) fn close(file: Arc<File>, mapping: Mapping) {
 /// Frees the blocks of a file that nobody can read any more, for as long as `rest` returns true.
 ///
 /// It punches holes. Shortening the file would crash a program that has mapped it without a lock.
-fn free(file: Arc<File>, mut rest: impl FnMut() -> bool) -> io::Result<()> {
+pub(crate) fn free(file: Arc<File>, mut rest: impl FnMut() -> bool) -> io::Result<()> {
     let Some(file) = Arc::into_inner(file) else { return Ok(()) };
     let metadata = file.metadata()?;
     if metadata.nlink() > 0 || file.try_lock().is_err() {
@@ -105,69 +105,4 @@ fn free(file: Arc<File>, mut rest: impl FnMut() -> bool) -> io::Result<()> {
         }
     }
     Ok(())
-}
-
-#[cfg(all(test, target_os = "linux"))]
-mod tests {
-    use super::*;
-    use crate::{Disk, DiskFile, FileDisk};
-    use std::fs;
-    use std::path::PathBuf;
-
-    /// Returns a directory with a large file, `old`, and a handle to that for [`free`].
-    fn directory(name: &str) -> (PathBuf, FileDisk, Arc<File>) {
-        let path = std::env::temp_dir().join(format!("copycat-{name}-{}", std::process::id()));
-        let disk = FileDisk::open(&path).expect("a directory");
-        disk.create("old", LARGE).expect("a file").write(0, b"precious");
-        let file = File::options().write(true).open(path.join("old")).expect("the file");
-        (path, disk, Arc::new(file))
-    }
-
-    fn steps(file: Arc<File>) -> u64 {
-        let mut steps = 0;
-        let rest = || {
-            steps += 1;
-            true
-        };
-        free(file, rest).expect("holes");
-        steps
-    }
-
-    #[test]
-    fn deleted_file_is_freed_in_steps_and_cannot_be_kept_any_more() {
-        let (path, _disk, file) = directory("freed");
-        let late = File::open(path.join("old")).expect("the file");
-        fs::remove_dir_all(path).expect("it is ours");
-        assert_eq!(steps(file), LARGE / STEP);
-        assert!(late.metadata().expect("its size").blocks() * 512 < STEP);
-        assert_eq!(keep(&late).map_err(|error| error.kind()), Err(io::ErrorKind::NotFound));
-    }
-
-    #[test]
-    fn file_that_somebody_can_read_keeps_its_contents() {
-        for reader in ["open", "open_cached", "read", "create", "handle", "link"] {
-            let (path, disk, mut file) = directory(reader);
-            let mapped = match reader {
-                "open" => Some(disk.open("old")),
-                "open_cached" => Some(disk.open_cached("old")),
-                "read" => Some(disk.read("old")),
-                "create" => {
-                    let created = disk.create("new", LARGE);
-                    fs::rename(path.join("new"), path.join("old")).expect("a rename");
-                    let again = File::options().write(true).open(path.join("old"));
-                    file = Arc::new(again.expect("the file"));
-                    Some(created)
-                }
-                _ => None,
-            };
-            let _mapped = mapped.transpose().expect("the file");
-            let _handle = (reader == "handle").then(|| file.clone());
-            if reader == "link" {
-                fs::hard_link(path.join("old"), path.join("copy")).expect("a link");
-            }
-            fs::remove_file(path.join("old")).expect("it is ours");
-            assert_eq!(steps(file), 0, "{reader}");
-            fs::remove_dir_all(path).expect("it is ours");
-        }
-    }
 }

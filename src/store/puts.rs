@@ -1,0 +1,61 @@
+//! The puts of a command. They are numbered from 0 in the order in which they stand in it, whether
+//! they are executed or not.
+
+use super::{Command, Operation};
+
+/// Returns the number of puts among these operations.
+pub(super) fn puts_of(operations: &[Operation]) -> u32 {
+    let is_put = |operation: &&Operation| {
+        matches!(operation, Operation::Put { .. } | Operation::PutEphemeral { .. })
+    };
+    operations.iter().filter(is_put).map(|_| 1).sum()
+}
+
+/// Returns the key that a command creates below a prefix: with the index of its entry in 20 digits
+/// and, if other puts come before it in that entry, its number among them. So the keys are in the
+/// order of their creation. (6 digits are enough for all parts that a command may have.)
+pub(super) fn created(prefix: &[u8], index: u64, place: u32) -> Vec<u8> {
+    let number = match place {
+        0 => format!("{index:020}"),
+        place => format!("{index:020}-{place:06}"),
+    };
+    [prefix, number.as_bytes()].concat()
+}
+
+/// Returns the number of puts in a command.
+pub(super) fn puts(command: &Command) -> u32 {
+    match command {
+        Command::Put { .. } | Command::Create { .. } => 1,
+        Command::Transaction { then, otherwise, .. } => puts_of(then) + puts_of(otherwise),
+        Command::Batch(commands) => commands.iter().map(puts).sum(),
+        Command::Guarded { command, .. } | Command::Returning { command, .. } => puts(command),
+        _ => 0,
+    }
+}
+
+/// Collects the key and value of each put of the command at an index, in the order of their
+/// numbers.
+pub(super) fn values(command: Command, index: u64, to: &mut Vec<(Vec<u8>, Vec<u8>)>) {
+    match command {
+        Command::Put { key, value, .. } => to.push((key, value)),
+        Command::Create { prefix, value, .. } => {
+            let place = u32::try_from(to.len()).unwrap_or(u32::MAX);
+            to.push((created(&prefix, index, place), value));
+        }
+        Command::Transaction { then, otherwise, .. } => {
+            to.extend(then.into_iter().chain(otherwise).filter_map(|operation| match operation {
+                Operation::Put { key, value, .. } | Operation::PutEphemeral { key, value, .. } => {
+                    Some((key, value))
+                }
+                _ => None,
+            }));
+        }
+        Command::Batch(commands) => {
+            commands.into_iter().for_each(|command| values(command, index, to));
+        }
+        Command::Guarded { command, .. } | Command::Returning { command, .. } => {
+            values(*command, index, to);
+        }
+        _ => {}
+    }
+}
