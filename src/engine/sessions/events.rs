@@ -55,7 +55,8 @@ impl Queued {
 /// without those that the state machine has withdrawn.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Events {
-    queue: VecDeque<Queued>,
+    /// Pointers, because the queues of all watchers of a key double at the same entry.
+    queue: VecDeque<Arc<Queued>>,
     last: Index,
     acknowledged: Index,
     bytes: u64,
@@ -135,7 +136,7 @@ impl Events {
             let ((own, tail), mut head) = (event.split_at(head_bytes.into()), [0; HEAD]);
             head[..own.len()].copy_from_slice(own);
             let (index, previous, tail) = (batch.index, batch.previous, tails.share(tail));
-            self.queue.push_back(Queued { index, previous, head, head_bytes, tail });
+            self.queue.push_back(Arc::new(Queued { index, previous, head, head_bytes, tail }));
         }
         self.bytes += batch.bytes();
     }
@@ -150,9 +151,9 @@ impl Events {
             if event.index != index {
                 (previous, index) = (index, event.index);
             }
-            event.previous = previous;
+            Arc::make_mut(event).previous = previous;
         }
-        (self.bytes, self.withdrawn) = (self.queue.iter().map(Queued::len).sum(), at);
+        (self.bytes, self.withdrawn) = (self.queue.iter().map(|event| event.len()).sum(), at);
     }
 
     /// Drops all batches up to this index. Events that do not exist yet cannot be acknowledged.
@@ -192,7 +193,7 @@ impl Events {
     #[cfg(feature = "planted-bugs")]
     pub(super) fn break_pointer(&mut self) {
         for event in self.queue.iter_mut().filter(|e| e.index == self.last && e.previous != 0) {
-            event.previous = event.index - 1;
+            Arc::make_mut(event).previous = event.index - 1;
         }
     }
 
@@ -200,14 +201,14 @@ impl Events {
     pub(super) fn behind(&self, after: Index, bytes: usize) -> Vec<Batch> {
         let mut first = self.queue.partition_point(|event| event.index <= after);
         let (mut left, mut found) = (bytes as u64, Vec::new());
-        while let Some(&Queued { index, previous, .. }) = self.queue.get(first) {
+        while let Some(&Queued { index, previous, .. }) = self.queue.get(first).map(Arc::as_ref) {
             let events = self.queue.range(first..).take_while(|event| event.index == index);
-            let size: u64 = events.clone().map(Queued::len).sum();
+            let size: u64 = events.clone().map(|event| event.len()).sum();
             if !found.is_empty() && size > left {
                 break;
             }
             left = left.saturating_sub(size);
-            let events: Vec<_> = events.map(Queued::to_vec).collect();
+            let events: Vec<_> = events.map(|event| event.to_vec()).collect();
             first += events.len();
             found.push(Batch { index, previous, events });
         }
