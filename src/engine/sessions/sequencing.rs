@@ -6,6 +6,8 @@
 //! - `logged` and `keys` contain only entries above the applied index, all of this leader's term. A
 //!   leader accepts no sequence number and no key before it has applied the entries of earlier
 //!   leaders.
+//! - `counts` has the number of each session's commands in `logged`, and no 0. Their sequence
+//!   numbers may have gaps: a command that was refused when it was applied can be logged again.
 //! - A held command is not in the log, and its sequence number is above the expected one.
 
 use copycat_protocol::Submit;
@@ -50,6 +52,7 @@ enum LoggedName {
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
 pub(crate) struct Sequencing {
     logged: BTreeMap<(SessionId, u64), Logged>,
+    counts: BTreeMap<SessionId, usize>,
     keys: BTreeMap<String, Logged>,
     by_index: BTreeMap<Index, LoggedName>,
     held: BTreeMap<(SessionId, u64), Held>,
@@ -60,7 +63,9 @@ pub(crate) struct Sequencing {
 impl Sequencing {
     /// Records that a numbered command was logged.
     pub(crate) fn log_number(&mut self, session: SessionId, sequence: u64, logged: Logged) {
-        self.logged.insert((session, sequence), logged);
+        if self.logged.insert((session, sequence), logged).is_none() {
+            *self.counts.entry(session).or_default() += 1;
+        }
         self.by_index.insert(logged.index, LoggedName::Number(session, sequence));
     }
 
@@ -84,6 +89,10 @@ impl Sequencing {
                         .is_some_and(|logged| logged.index == at)
                     {
                         self.logged.remove(&(session, sequence));
+                        match self.counts.get_mut(&session) {
+                            Some(count @ 2..) => *count -= 1,
+                            _ => drop(self.counts.remove(&session)),
+                        }
                     }
                 }
                 LoggedName::Key(key) => {
@@ -106,9 +115,8 @@ impl Sequencing {
     /// Returns a session's highest sequence number that is logged but not applied, and the number
     /// of such commands.
     pub(crate) fn last_number(&self, session: SessionId) -> Option<(u64, usize)> {
-        let mut numbers = self.logged.range((session, 0)..=(session, u64::MAX));
-        let (&(_, last), _) = numbers.next_back()?;
-        Some((last, numbers.count() + 1))
+        let (&(_, last), _) = self.logged.range((session, 0)..=(session, u64::MAX)).next_back()?;
+        Some((last, self.counts[&session]))
     }
 
     /// Returns the number of idempotency keys that are logged but not applied.
@@ -225,5 +233,18 @@ mod tests {
         assert_eq!(sequencing.next_end(), Some(ms(300)));
         assert_eq!(sequencing.overdue(ms(300)), [(8, 2)]);
         assert_eq!(sequencing.overdue(ms(5000)), [(7, 1)]);
+    }
+
+    #[test]
+    fn logged_numbers_are_counted_across_gaps() {
+        let mut sequencing = Sequencing::default();
+        for (index, (session, sequence)) in (1..).zip([(7, 9), (8, 1), (7, 5)]) {
+            sequencing.log_number(session, sequence, Logged { index, hash: 0, end: u64::MAX });
+        }
+        for (applied, expected) in [(0, Some((9, 2))), (2, Some((5, 1))), (3, None)] {
+            sequencing.applied(applied);
+            assert_eq!(sequencing.last_number(7), expected);
+        }
+        assert!(sequencing.counts.is_empty());
     }
 }
