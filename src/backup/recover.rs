@@ -71,7 +71,7 @@ impl Survivor {
         let from = snapshot.map_or(0, |snapshot| snapshot.index);
         // The configuration's own file may be missing or damaged. A snapshot begins with one, too.
         let payload = archive.snapshot_payload().map_err(|e| at(path, e))?;
-        let covered = parts(&payload).and_then(|(configuration, _)| decode(configuration).ok());
+        let covered = parts(payload).and_then(|(configuration, _)| decode(configuration).ok());
         let stored = [covered, decode(archive.configuration()).ok()].into_iter().flatten();
         let stored: (Index, Configuration) =
             stored.max_by_key(|&(index, _)| index).unwrap_or_default();
@@ -177,7 +177,7 @@ impl Survivor {
         if storage.snapshot().is_some() {
             let payload = storage.snapshot_payload().map_err(|e| failed(&e))?;
             let (_, state) =
-                parts(&payload).ok_or_else(|| failed(&"its snapshot is none of this version's"))?;
+                parts(payload).ok_or_else(|| failed(&"its snapshot is none of this version's"))?;
             let resolve =
                 |index| storage.get(index).ok().flatten().and_then(|entry| operation(&entry));
             executor.install(state, &resolve).map_err(|e| failed(&e))?;

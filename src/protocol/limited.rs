@@ -13,8 +13,8 @@
 use crate::codec::DecodeError;
 use serde::de::value::U32Deserializer;
 use serde::de::{
-    self, DeserializeOwned, DeserializeSeed, EnumAccess, IntoDeserializer, MapAccess, SeqAccess,
-    VariantAccess, Visitor,
+    self, Deserialize, DeserializeOwned, DeserializeSeed, EnumAccess, IntoDeserializer, MapAccess,
+    SeqAccess, VariantAccess, Visitor,
 };
 use std::fmt::Display;
 
@@ -32,7 +32,7 @@ impl de::Error for DecodeError {
 }
 
 /// Decodes a value from the front of `bytes` and returns it with the remaining bytes.
-pub fn take<T: DeserializeOwned>(bytes: &[u8]) -> Result<(T, &[u8]), DecodeError> {
+pub fn take<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<(T, &'a [u8]), DecodeError> {
     let mut reader = Reader { rest: bytes, depth: 0 };
     let value = T::deserialize(&mut reader)?;
     Ok((value, reader.rest))
@@ -144,11 +144,7 @@ impl<'a> Reader<'a> {
         read
     }
 
-    fn items<'de, V: Visitor<'de>>(
-        &mut self,
-        left: usize,
-        visitor: V,
-    ) -> Result<V::Value, DecodeError> {
+    fn items<V: Visitor<'a>>(&mut self, left: usize, visitor: V) -> Result<V::Value, DecodeError> {
         self.within(|reader| visitor.visit_seq(Items { reader, left }))
     }
 
@@ -176,7 +172,7 @@ impl Items<'_, '_> {
     }
 }
 
-impl<'de> SeqAccess<'de> for Items<'_, '_> {
+impl<'de> SeqAccess<'de> for Items<'_, 'de> {
     type Error = DecodeError;
 
     fn next_element_seed<T: DeserializeSeed<'de>>(
@@ -193,7 +189,7 @@ impl<'de> SeqAccess<'de> for Items<'_, '_> {
     }
 }
 
-impl<'de> MapAccess<'de> for Items<'_, '_> {
+impl<'de> MapAccess<'de> for Items<'_, 'de> {
     type Error = DecodeError;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(
@@ -215,7 +211,7 @@ impl<'de> MapAccess<'de> for Items<'_, '_> {
     }
 }
 
-impl<'de> EnumAccess<'de> for &mut Reader<'_> {
+impl<'de> EnumAccess<'de> for &mut Reader<'de> {
     type Error = DecodeError;
     type Variant = Self;
 
@@ -229,7 +225,7 @@ impl<'de> EnumAccess<'de> for &mut Reader<'_> {
     }
 }
 
-impl<'de> VariantAccess<'de> for &mut Reader<'_> {
+impl<'de> VariantAccess<'de> for &mut Reader<'de> {
     type Error = DecodeError;
 
     fn unit_variant(self) -> Result<(), DecodeError> {
@@ -269,7 +265,7 @@ macro_rules! numbers {
     };
 }
 
-impl<'de> de::Deserializer<'de> for &mut Reader<'_> {
+impl<'de> de::Deserializer<'de> for &mut Reader<'de> {
     type Error = DecodeError;
 
     numbers! {
@@ -283,8 +279,8 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'_> {
         deserialize_u64 visit_u64 unsigned,
         deserialize_u128 visit_u128 unsigned,
         deserialize_char visit_char character,
-        deserialize_str visit_str text,
-        deserialize_bytes visit_bytes long,
+        deserialize_str visit_borrowed_str text,
+        deserialize_bytes visit_borrowed_bytes long,
     }
 
     fn deserialize_bool<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, DecodeError> {

@@ -12,6 +12,8 @@ const COMMON: [&str; 4] =
     ["", "application/octet-stream", "application/json", "text/plain; charset=utf-8"];
 /// Size in bytes from which a value keeps its own allocation, so that it is not copied.
 const LARGE: usize = 4096;
+/// Size in bytes up to which a record is put together on the stack.
+const SHORT: usize = 512;
 
 /// A running TTL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,17 +90,26 @@ impl Record {
         let (key_end, type_end) = (end(key.len()), end(key.len() + own.len()));
         let rare = Rare { expiry, session, large }.boxed();
         let head = Head { source, rare, key_end, type_end, common };
-        Self(ThinArc::from_header_and_slice(head, &[key, own.as_bytes(), &small].concat()))
+        Self::joined(head, [key, own.as_bytes(), &small])
+    }
+
+    /// Joins the parts on the stack if they are short. Free memory of a record's size lies between
+    /// old records, so each allocation of it misses the cache.
+    fn joined(head: Head, parts: [&[u8]; 3]) -> Self {
+        let (mut bytes, mut end) = ([0; SHORT], 0);
+        for part in parts {
+            let Some(room) = bytes.get_mut(end..end + part.len()) else {
+                return Self(ThinArc::from_header_and_slice(head, &parts.concat()));
+            };
+            room.copy_from_slice(part);
+            end += part.len();
+        }
+        Self(ThinArc::from_header_and_slice(head, &bytes[..end]))
     }
 
     /// Creates a record with a value and nothing else.
     pub(super) fn bare(key: &[u8], value: &[u8]) -> Self {
         Self::new(key, value.to_vec(), "", Source::default(), None, 0)
-    }
-
-    pub(super) fn with_value(&self, value: Vec<u8>) -> Self {
-        let source = self.head().source.clone();
-        Self::new(self.key(), value, self.content_type(), source, self.expiry(), self.session())
     }
 
     pub(super) fn with_expiry(&self, expiry: Option<Expiry>) -> Self {
@@ -172,7 +183,9 @@ mod tests {
     fn record_returns_what_it_was_given() {
         let expiry = Some(Expiry { ttl_ms: 5, timer: 6 });
         for kind in COMMON.into_iter().chain(["text/é"]) {
-            for (length, session) in [(0, 0), (LARGE - 1, 9), (LARGE, 0)] {
+            for (length, session) in
+                [(0, 0), (SHORT - 1, 0), (SHORT, 0), (LARGE - 1, 9), (LARGE, 0)]
+            {
                 let value = vec![7; length];
                 let plain =
                     Record::new(b"k", value.clone(), kind, Source::default(), None, session);
@@ -181,7 +194,6 @@ mod tests {
                 assert_eq!((ending.content_type(), ending.session()), (kind, session));
                 assert_eq!((plain.expiry(), ending.expiry()), (None, expiry));
                 assert_eq!(ending.with_expiry(None), plain);
-                assert_eq!(ending.with_value(vec![1]).with_value(value), ending);
             }
         }
     }

@@ -18,7 +18,7 @@ use super::removed::{FrozenRemoved, Local, Removed};
 use super::{Expiry, Keys, Part, Record, Source, Store};
 use copycat_engine::SessionId;
 use copycat_engine::machine::{
-    Frozen, Held, SnapshotError, SnapshotReader, SnapshotWriter, TimerId,
+    Frozen, Held, SnapshotError, SnapshotPosition, SnapshotReader, SnapshotWriter, TimerId,
 };
 use imbl::OrdMap;
 use serde_bytes::{ByteBuf, Bytes};
@@ -83,7 +83,6 @@ impl FrozenStore {
 
 /// A record without its value.
 type Head<'a> = (&'a str, u64, u64, SessionId, Option<(u64, TimerId)>, bool);
-type OwnedHead = (String, u64, u64, SessionId, Option<(u64, TimerId)>, bool);
 
 impl Frozen for FrozenStore {
     fn write(&self, writer: &mut SnapshotWriter) {
@@ -146,41 +145,84 @@ pub fn keys(bytes: &[u8]) -> Option<u64> {
     (1..=VERSION).contains(&version).then_some(keys)
 }
 
-/// A value that is in the log, and the record that it belongs to.
-struct Wanted {
-    held: Held,
-    place: u32,
-    at: usize,
+/// A record as it stands in a snapshot. Its value is empty if that is in the log.
+struct Stored<'a> {
+    key: &'a [u8],
+    content_type: &'a str,
+    value: &'a [u8],
+    author: Option<&'a str>,
+    source: Source,
+    expiry: Option<Expiry>,
+    session: SessionId,
 }
 
-/// Fetches the values that are in the log, in log order, and reads each entry once.
-fn fetch(
-    mut wanted: Vec<Wanted>,
-    records: &mut [Record],
-    batches: &mut Batches,
-    reader: &SnapshotReader<'_>,
-) -> Result<(), SnapshotError> {
-    wanted.sort_unstable_by_key(|wanted| wanted.held.index());
-    for same in wanted.chunk_by(|a, b| a.held == b.held) {
-        let (held, mut carried) = (&same[0].held, Vec::new());
-        let command = reader.resolve::<Store>(held)?;
-        batches.begin(held.index(), &command);
-        values(command, held.index(), &mut carried);
-        for Wanted { held, place, at } in same {
-            let record = &mut records[*at];
-            let put = carried.get_mut(*place as usize).filter(|(of, _)| of == record.key());
-            let Some((_, value)) = put else {
-                return Err(SnapshotError::Malformed(format!(
-                    "entry {} holds no such put",
-                    held.index()
-                )));
-            };
-            *record = record.with_value(std::mem::take(value));
-            batches.add(record);
-        }
-        batches.end(held.index());
+/// The names of the authors, each of which is in memory once.
+type Authors<'a> = BTreeMap<&'a str, Arc<String>>;
+
+impl<'a> Stored<'a> {
+    fn read(reader: &mut SnapshotReader<'a>, has_authors: bool) -> Result<Self, SnapshotError> {
+        let (key, head): (&[u8], Head<'_>) = reader.read()?;
+        let (content_type, version, created_index, session, expiry, in_log) = head;
+        let author = if has_authors { reader.read()? } else { None };
+        let held = if in_log { Some(reader.read_reference()?) } else { None };
+        let value: &[u8] = if in_log { &[] } else { reader.read()? };
+        let source = Source { version, created_index, held, place: reader.read()?, author: None };
+        let expiry = expiry.map(|(ttl_ms, timer)| Expiry { ttl_ms, timer });
+        Ok(Self { key, content_type, value, author, source, expiry, session })
     }
-    Ok(())
+
+    fn into_record(self, value: Vec<u8>, authors: &mut Authors<'a>) -> Record {
+        let shared = |name| authors.entry(name).or_insert_with(|| Arc::new(name.into())).clone();
+        let source = Source { author: self.author.map(shared), ..self.source };
+        Record::new(self.key, value, self.content_type, source, self.expiry, self.session)
+    }
+}
+
+/// Reads the records. Those whose values are in the log are read again afterwards, in log order, so
+/// that each entry is read once and each record is allocated once.
+fn read_records<'a>(
+    reader: &mut SnapshotReader<'a>,
+    count: u64,
+    has_authors: bool,
+    batches: &mut Batches,
+) -> Result<Vec<Record>, SnapshotError> {
+    let (mut records, mut authors, mut last) = (Vec::new(), Authors::new(), None);
+    // The entry of each value in the log, and the places of its record.
+    let mut wanted: Vec<(Held, usize, SnapshotPosition<'a>)> = Vec::new();
+    for _ in 0..count {
+        let position = reader.position();
+        let stored = Stored::read(reader, has_authors)?;
+        if last.replace(stored.key).is_some_and(|last| last >= stored.key) {
+            return Err(SnapshotError::Malformed("keys out of order".into()));
+        }
+        if let Some(held) = stored.source.held {
+            wanted.push((held, records.len(), position));
+            records.push(None);
+        } else {
+            let value = stored.value.to_vec();
+            records.push(Some(stored.into_record(value, &mut authors)));
+        }
+    }
+    wanted.sort_unstable_by_key(|(held, ..)| held.index());
+    let mut carried = Vec::new();
+    for same in wanted.chunk_by(|a, b| a.0 == b.0) {
+        let (command, index) = (reader.resolve::<Store>(&same[0].0)?, same[0].0.index());
+        batches.begin(index, &command);
+        carried.clear();
+        values(command, index, &mut carried);
+        for &(_, at, position) in same {
+            let stored = Stored::read(&mut reader.again(position), has_authors)?;
+            let put = carried.get_mut(stored.source.place as usize);
+            let Some((_, value)) = put.filter(|(key, _)| key == stored.key) else {
+                return Err(SnapshotError::Malformed(format!("entry {index} holds no such put")));
+            };
+            let record = stored.into_record(std::mem::take(value), &mut authors);
+            batches.add(&record);
+            records[at] = Some(record);
+        }
+        batches.end(index);
+    }
+    Ok(records.into_iter().map(|record| record.expect("each value was fetched")).collect())
 }
 
 /// Decodes a store.
@@ -189,28 +231,8 @@ pub(super) fn read(reader: &mut SnapshotReader<'_>) -> Result<Store, SnapshotErr
     if !(1..=VERSION).contains(&version) {
         return Err(SnapshotError::Version(version));
     }
-    let (mut records, mut wanted) = (Vec::new(), Vec::new());
-    let (has_authors, mut authors) = (version >= 4, BTreeMap::new());
-    for _ in 0..count {
-        let (key, head): (ByteBuf, OwnedHead) = reader.read()?;
-        let (content_type, version, created_index, session, expiry, in_log) = head;
-        let author: Option<String> = if has_authors { reader.read()? } else { None };
-        let author = author.map(|name| {
-            Arc::clone(authors.entry(name).or_insert_with_key(|name| Arc::new(name.clone())))
-        });
-        let held = if in_log { Some(reader.read_reference()?) } else { None };
-        let value = if in_log { Vec::new() } else { reader.read::<ByteBuf>()?.into_vec() };
-        let place = reader.read()?;
-        wanted.extend(held.clone().map(|held| Wanted { held, place, at: records.len() }));
-        let expiry = expiry.map(|(ttl_ms, timer)| Expiry { ttl_ms, timer });
-        if records.last().is_some_and(|last: &Record| last.key() >= &key[..]) {
-            return Err(SnapshotError::Malformed("keys out of order".into()));
-        }
-        let source = Source { version, created_index, held, place, author };
-        records.push(Record::new(&key, value, &content_type, source, expiry, session));
-    }
     let mut store = Store { last_token, last_watch, ..Store::default() };
-    fetch(wanted, &mut records, &mut store.batches, reader)?;
+    let records = read_records(reader, count, version >= 4, &mut store.batches)?;
     for record in &records {
         if record.session() != 0 {
             store.part(record.session()).keys.insert(record.key().into());

@@ -52,8 +52,8 @@ impl<D: Disk> Archive<D> {
     ///
     /// # Errors
     /// [`Corrupt`] if its bytes have changed since they were written.
-    pub fn snapshot_payload(&self) -> Result<Vec<u8>, Corrupt> {
-        self.found.snapshot.as_ref().map_or_else(|| Ok(Vec::new()), SnapshotFile::payload)
+    pub fn snapshot_payload(&self) -> Result<&[u8], Corrupt> {
+        self.found.snapshot.as_ref().map_or(Ok(&[]), SnapshotFile::payload)
     }
 
     /// Returns the last index of the log, or 0 if it is empty.

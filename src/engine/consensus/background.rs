@@ -278,7 +278,7 @@ impl<D: Disk> Engine<D> {
         let malformed = || {
             Fatal::Snapshot(info.index, "its format is not one that this version can read".into())
         };
-        let (entry, configuration, state) = parts(&payload).ok_or_else(malformed)?;
+        let (entry, configuration, state) = parts(payload).ok_or_else(malformed)?;
         let damage: RefCell<Option<Corrupt>> = RefCell::new(None);
         let executor =
             self.executor_slot.resident_mut().expect("a state is replaced when it is here");

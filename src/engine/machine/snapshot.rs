@@ -8,7 +8,7 @@ use copycat_protocol::codec::config;
 use copycat_protocol::limited;
 use copycat_protocol::{DecodeError, Kind};
 use copycat_storage::EntryRef;
-use serde::{Serialize, de::DeserializeOwned};
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 /// A frozen copy of a state machine. It is written on another thread than the one that applies
@@ -130,6 +130,16 @@ pub struct SnapshotReader<'a> {
     index: Index,
 }
 
+/// A position of a [`SnapshotReader`].
+#[derive(Clone, Copy)]
+pub struct SnapshotPosition<'a>(&'a [u8]);
+
+impl std::fmt::Debug for SnapshotPosition<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("SnapshotPosition").field("left", &self.0.len()).finish()
+    }
+}
+
 impl std::fmt::Debug for SnapshotReader<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("SnapshotReader").field("left", &self.bytes.len()).finish_non_exhaustive()
@@ -155,14 +165,27 @@ impl<'a> SnapshotReader<'a> {
         self.index
     }
 
-    /// Reads the next value.
+    /// Reads the next value, which may borrow its strings and byte strings.
     ///
     /// # Errors
     /// If the bytes do not encode a `T`.
-    pub fn read<T: DeserializeOwned>(&mut self) -> Result<T, SnapshotError> {
+    pub fn read<T: Deserialize<'a>>(&mut self) -> Result<T, SnapshotError> {
         let (value, rest) = limited::take(self.bytes)?;
         self.bytes = rest;
         Ok(value)
+    }
+
+    /// Returns the current position. A machine can read a part again later, instead of keeping it
+    /// in memory.
+    #[must_use]
+    pub fn position(&self) -> SnapshotPosition<'a> {
+        SnapshotPosition(self.bytes)
+    }
+
+    /// Returns another reader, which begins at a position of this one.
+    #[must_use]
+    pub fn again(&self, position: SnapshotPosition<'a>) -> Self {
+        Self { bytes: position.0, ..*self }
     }
 
     /// Reads the next reference and returns the handle to its entry. [`resolve`](Self::resolve)

@@ -364,12 +364,9 @@ impl<F: DiskFile> SnapshotFile<F> {
     }
 
     /// Returns the whole payload after checking it.
-    pub(crate) fn payload(&self) -> Result<Vec<u8>, Corrupt> {
-        let mut out = Vec::with_capacity(size(self.head.info.payload));
-        for i in 0..self.head.blocks() {
-            out.extend_from_slice(self.block(i)?);
-        }
-        Ok(out)
+    pub(crate) fn payload(&self) -> Result<&[u8], Corrupt> {
+        (0..self.head.blocks()).try_for_each(|i| self.block(i).map(drop))?;
+        Ok(&self.file.bytes()[self.head.front()..][..size(self.head.info.payload)])
     }
 
     /// Returns at most `most` raw bytes of the file from `offset` on. Checks those of the payload.

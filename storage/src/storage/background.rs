@@ -28,11 +28,8 @@ impl<D: Disk> Storage<D> {
     ///
     /// # Errors
     /// [`Corrupt`] if its bytes have changed since they were written.
-    pub fn snapshot_payload(&self) -> Result<Vec<u8>, Corrupt> {
-        self.snapshots
-            .current
-            .as_ref()
-            .map_or_else(|| Ok(Vec::new()), |snapshot| snapshot.payload())
+    pub fn snapshot_payload(&self) -> Result<&[u8], Corrupt> {
+        self.snapshots.current.as_ref().map_or(Ok(&[]), |snapshot| snapshot.payload())
     }
 
     /// Returns the log entries that the snapshot refers to, in order of index.
