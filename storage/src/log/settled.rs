@@ -14,6 +14,8 @@ use crate::snapshot::SnapshotFile;
 
 /// Number of small neighbours that a minor compaction merges even if they have nothing to drop.
 const MANY_SMALL: usize = 8;
+/// Size in bytes from which the entries of a segment are not copied while they are being released.
+const COSTLY: u64 = 4 << 20;
 
 /// An estimate of a segment's contents, for planning a compaction.
 struct Estimate {
@@ -115,15 +117,32 @@ impl<D: Disk> Log<D> {
         Estimate { entries, dead, live, bytes, version: segment.header.version }
     }
 
-    /// Plans a compaction of the first neighbours that are worth it.
+    /// Returns whether a compaction would copy much of a segment that is still being overwritten.
+    /// After the next snapshot, it will probably have to copy less.
+    fn is_dying(&self, i: usize, snapshot: &SnapshotFile<D::File>) -> bool {
+        let segment = &self.segments[i];
+        let [from, to] =
+            [segment.first(), segment.last + 1].map(|at| snapshot.references_below(at));
+        let mut copied = 0;
+        segment.marks.count() + (to - from) > segment.entries()
+            && (from..to).any(|at| {
+                copied += u64::from(snapshot.reference(at).length);
+                copied >= COSTLY
+            })
+    }
+
+    /// Plans a compaction of the first neighbours that are worth it. Only the youngest segment may
+    /// be left for later, so that this costs the space of one segment at most.
     pub(crate) fn plan_minor(
         &self,
         bounds: Bounds,
         keep: Vec<Arc<SnapshotFile<D::File>>>,
     ) -> Option<CompactionJob<D>> {
         let size = self.make.size as usize;
+        let youngest = self.eligible(bounds.through).checked_sub(1)?;
+        let waits = keep.first().is_some_and(|snapshot| self.is_dying(youngest, snapshot));
         let estimates: Vec<Estimate> =
-            (0..self.eligible(bounds.through)).map(|i| self.estimate(i, &keep)).collect();
+            (0..youngest + usize::from(!waits)).map(|i| self.estimate(i, &keep)).collect();
         let range = match estimates.iter().position(Estimate::is_worth) {
             Some(place) => {
                 let (mut from, mut to, mut live) = (place, place + 1, estimates[place].live);

@@ -2,7 +2,7 @@
 
 use super::common::{Directory, Rng, entry, flush, open, settle};
 use super::helpers::{RELEASE, TOMBSTONE, everything, fill_mode, major, minor, present, snapshot};
-use copycat_storage::{Bounds, Disk, Entry, Lookup, MemDisk, Snapshot, WorkError, check};
+use copycat_storage::{Bounds, Disk, Entry, Lookup, MemDisk, Snapshot, Storage, WorkError, check};
 use std::collections::BTreeSet;
 
 super::on_both! {
@@ -475,4 +475,26 @@ fn segments_full_of_tombstones_are_scanned_only_once() {
     snapshot(&mut storage, 400, &[], b"");
     (1..=400).for_each(|index| _ = storage.release(index));
     assert_eq!(minor(&mut storage, everything()), 0);
+}
+
+#[test]
+fn only_the_youngest_segment_waits_while_its_large_entries_are_released() {
+    // Each segment has 15 entries, and the snapshot refers to the last few of the first two.
+    for (referred, released, rewritten) in [(5, 1, 1), (5, 0, 2), (3, 1, 2)] {
+        let mut storage = open(&MemDisk::new(), 16 << 20);
+        for index in 1..=31 {
+            let large = entry(index, 1, &vec![7; 1 << 20]);
+            storage.append(&Entry { mode: RELEASE, ..large }).unwrap();
+        }
+        settle(&mut storage);
+        let held: Vec<u64> = (1..=30).filter(|index| (index - 1) % 15 >= 15 - referred).collect();
+        snapshot(&mut storage, 31, &held, b"");
+        let dead = (1..=30).filter(|index| (index - 1) % 15 < 15 - referred + released);
+        dead.for_each(|index| _ = storage.release(index));
+        minor(&mut storage, everything());
+        let holes = |storage: &Storage<_>| storage.segments().iter().map(|s| s.holes).sum::<u64>();
+        assert_eq!(holes(&storage), rewritten * (15 - referred), "{referred}, {released}");
+        major(&mut storage, everything());
+        assert_eq!(holes(&storage), 2 * (15 - referred));
+    }
 }
