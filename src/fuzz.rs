@@ -258,7 +258,7 @@ fn messages() -> Vec<Message> {
         sequence: 0,
         kind: 3,
         mode: 0,
-        data: encode_operation(&put("k")),
+        data: encode_operation(&put("k")).into(),
     };
     let mut configuration =
         Configuration::bootstrap([(1, "a:1".into()), (2, "b:1".into()), (3, "c:1".into())]);
@@ -305,7 +305,7 @@ fn submits() -> Vec<Submit> {
     let operation = encode_operation(&put("k"));
     vec![
         Submit::Command {
-            operation,
+            operation: operation.into(),
             mode: 3,
             session: 1,
             sequence: 300,

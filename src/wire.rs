@@ -198,24 +198,39 @@ pub(crate) async fn read_bytes(
     limit: u32,
     share: &mut Share,
 ) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    read_into(stream, limit, share, &mut bytes).await?;
+    Ok(bytes)
+}
+
+/// Works like [`read_bytes`], in a buffer that may have served for earlier frames. It grows to the
+/// length of this frame, and never shrinks.
+pub(crate) async fn read_into<'a>(
+    stream: &mut (impl io::Read + Unpin),
+    limit: u32,
+    share: &mut Share,
+    buffer: &'a mut Vec<u8>,
+) -> io::Result<&'a [u8]> {
     let mut length = [0; LENGTH];
     stream.read_exact(&mut length).await?;
     let length = u32::from_le_bytes(length);
     if length > limit {
         return Err(invalid(format!("a frame of {length} bytes")));
     }
-    let (length, mut bytes) = (length as usize, Vec::new());
-    while bytes.len() < length {
-        let arrived = bytes.len();
+    let (length, mut arrived) = (length as usize, 0);
+    while arrived < length {
         let next = (arrived * 2).max(FIRST).min(length);
         if next > FIRST {
             share.grow(next).await?;
         }
-        bytes.reserve_exact(next - arrived);
-        bytes.resize(next, 0);
-        stream.read_exact(&mut bytes[arrived..]).await?;
+        if next > buffer.len() {
+            buffer.reserve_exact(next - buffer.len());
+            buffer.resize(next, 0);
+        }
+        stream.read_exact(&mut buffer[arrived..next]).await?;
+        arrived = next;
     }
-    Ok(bytes)
+    Ok(&buffer[..length])
 }
 
 /// Returns the bytes of the frame at the start of a buffer, if all of them are there. The memory

@@ -33,8 +33,8 @@ pub use consensus::{
 };
 pub use copycat_protocol::{
     Change, ConfigurationError, Consistency, DecodeError, HIGHEST_PRIORITY, Identity, Index, Kind,
-    LARGEST_ENTRY, LEVEL, MEMBERS, MemberStatus, MemberType, NamedSettings, Now, Refusal, Reply,
-    RequestId, Role, ServerId, SessionId, Setting, Settings, Term, decode, encode,
+    LARGEST_ENTRY, LEVEL, MEMBERS, MemberStatus, MemberType, NamedSettings, Now, Payload, Refusal,
+    Reply, RequestId, Role, ServerId, SessionId, Setting, Settings, Term, decode, encode,
 };
 pub use message::{AppendOutcome, Message, SnapshotId, Want, WireEntry};
 #[cfg(feature = "planted-bugs")]

@@ -6,7 +6,8 @@
 
 use super::consensus::configuration::Configuration;
 use bincode::{Decode, Encode};
-use copycat_protocol::{Index, Term};
+use copycat_protocol::{Index, Payload, Term};
+use copycat_storage::{Entry, EntryRef};
 
 /// A message between two members.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
@@ -254,7 +255,7 @@ impl Message {
     }
 }
 
-/// A log entry on the wire.
+/// A log entry on the wire. Clones share its data.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub struct WireEntry {
     /// The entry's index in the log.
@@ -272,19 +273,28 @@ pub struct WireEntry {
     /// The entry's compaction mode.
     pub mode: u8,
     /// The operation.
-    pub data: Vec<u8>,
+    pub data: Payload,
 }
 
-impl From<copycat_storage::Entry> for WireEntry {
-    fn from(e: copycat_storage::Entry) -> Self {
-        let copycat_storage::Entry { index, term, time, session, sequence, kind, mode, data } = e;
-        Self { index, term, time, session, sequence, kind, mode, data }
+impl WireEntry {
+    /// Returns the same entry with borrowed data.
+    #[must_use]
+    pub fn borrow(&self) -> EntryRef<'_> {
+        let Self { index, term, time, session, sequence, kind, mode, ref data } = *self;
+        EntryRef { index, term, time, session, sequence, kind, mode, data }
     }
 }
 
-impl From<WireEntry> for copycat_storage::Entry {
-    fn from(e: WireEntry) -> Self {
-        let WireEntry { index, term, time, session, sequence, kind, mode, data } = e;
-        Self { index, term, time, session, sequence, kind, mode, data }
+impl From<Entry> for WireEntry {
+    fn from(entry: Entry) -> Self {
+        let Entry { index, term, time, session, sequence, kind, mode, data } = entry;
+        Self { index, term, time, session, sequence, kind, mode, data: data.into() }
+    }
+}
+
+impl From<WireEntry> for Entry {
+    fn from(entry: WireEntry) -> Self {
+        let WireEntry { index, term, time, session, sequence, kind, mode, data } = entry;
+        Self { index, term, time, session, sequence, kind, mode, data: data.into() }
     }
 }

@@ -347,6 +347,8 @@ pub enum Bug {
     ResyncDropsLocks,
     /// A leader paces the members whose copies a commit needs, too.
     MajorityPaced,
+    /// Entries that were truncated stay among those that are sent and applied from memory.
+    RecentOutliveCut,
     /// A value whose entry is released is not written into snapshots.
     InlineKeepsReference,
     /// The bound on the events of all sessions drops events without a resync.
@@ -465,6 +467,7 @@ impl Bug {
         Self::PromisesForgotten,
         Self::LossAcceptedLate,
         Self::LateLossAccepted,
+        Self::RecentOutliveCut,
         Self::FullFollowersIgnored,
         Self::DeletesNeedRoom,
         Self::MoveIgnored,

@@ -358,7 +358,7 @@ fn requests() -> Vec<Request> {
         ([(Setting::ElectionTimeout, 300)].into_iter().collect::<NamedSettings>(), "p".to_string());
     vec![
         submit(Submit::Command {
-            operation: operation.clone(),
+            operation: operation.clone().into(),
             mode: 3,
             session: 4,
             sequence: 5,

@@ -17,6 +17,7 @@ pub mod keys;
 pub mod limited;
 pub mod locks;
 pub mod members;
+pub mod payload;
 pub mod ranges;
 pub mod refusal;
 pub mod request;
@@ -31,6 +32,7 @@ pub use members::{
     Change, ConfigurationError, DEFAULT_PRIORITY, HIGHEST_PRIORITY, LEVEL, LOCK_DELAYS, MEMBERS,
     MemberStatus, MemberType, PRIORITIES, UPKEEP,
 };
+pub use payload::Payload;
 pub use refusal::{CommandOutcome, Refusal};
 pub use request::{Ask, Caller, Poll, Read, Reply, Request, Submit};
 pub use sessions::Outcome;

@@ -4,6 +4,7 @@ use crate::access::{self, ANONYMOUS, AccessChange, TokenId};
 use crate::entries::{CompactionMode, KeepAlive};
 use crate::ids::{Consistency, Index, ServerId, SessionId, Term};
 use crate::members::{Change, LOCK_DELAYS};
+use crate::payload::Payload;
 use crate::sessions::Outcome;
 use bincode::de::{BorrowDecoder, Decoder, read::Reader};
 use bincode::enc::Encoder;
@@ -98,7 +99,7 @@ pub enum Submit {
     /// An operation of the state machine.
     Command {
         /// The encoded operation.
-        operation: Vec<u8>,
+        operation: Payload,
         /// The compaction mode of its entry.
         mode: u8,
         /// The session of the command; 0 for none.
@@ -190,7 +191,13 @@ impl Submit {
     /// Creates a command without a session. Its repeats are not recognised.
     #[must_use]
     pub fn command(operation: Vec<u8>, mode: CompactionMode) -> Self {
-        Self::Command { operation, mode: mode as u8, session: 0, sequence: 0, key: None }
+        Self::Command {
+            operation: operation.into(),
+            mode: mode as u8,
+            session: 0,
+            sequence: 0,
+            key: None,
+        }
     }
 
     /// Returns whether the request needs a session but names none (id 0).
@@ -392,7 +399,7 @@ mod tests {
     #[test]
     fn only_recognisable_requests_are_repeatable() {
         let command = |sequence, key: Option<&str>| Submit::Command {
-            operation: Vec::new(),
+            operation: Vec::new().into(),
             mode: 0,
             session: 7,
             sequence,

@@ -171,7 +171,13 @@ mod tests {
                 condition,
             };
             let operation = encode_operation(&put);
-            let submit = Submit::Command { operation, mode: 0, session: 0, sequence: 0, key: None };
+            let submit = Submit::Command {
+                operation: operation.into(),
+                mode: 0,
+                session: 0,
+                sequence: 0,
+                key: None,
+            };
             engine.step(NOW, Input::Submit { id, submit }).expect("it goes on");
         }
         settle(engine);

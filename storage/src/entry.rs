@@ -83,6 +83,12 @@ impl Entry {
     }
 }
 
+impl<'a> From<&'a Entry> for EntryRef<'a> {
+    fn from(entry: &'a Entry) -> Self {
+        entry.borrow()
+    }
+}
+
 impl EntryRef<'_> {
     /// Returns the CRC32C of the whole entry, which does not depend on its position. Snapshots
     /// record it for each entry that they refer to.
@@ -177,9 +183,12 @@ pub(crate) fn encode(entry: EntryRef<'_>, mark: u64, salt: u32, offset: u32) -> 
 }
 
 fn header_crc(header: &[u8], salt: u32, offset: u32) -> u32 {
-    let mut crc = crc32c::crc32c_append(salt, &offset.to_le_bytes());
-    crc = crc32c::crc32c_append(crc, &header[..4]);
-    crc32c::crc32c_append(crc, &header[8..HEADER])
+    // A call costs more than these few bytes do.
+    let mut covered = [0; HEADER];
+    put(&mut covered, 0, &offset.to_le_bytes());
+    put(&mut covered, 4, &header[..4]);
+    put(&mut covered, 8, &header[8..HEADER]);
+    crc32c::crc32c_append(salt, &covered)
 }
 
 /// Reads and checks the header at `offset` of a segment's `bytes`, but not the data.

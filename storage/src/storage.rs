@@ -298,8 +298,8 @@ impl<D: Disk> Storage<D> {
     /// # Panics
     /// Panics if the entry's index is not the last one plus 1, or if its term is below the last
     /// one. Such an entry would break the log.
-    pub fn append(&mut self, entry: &Entry) -> Result<(), AppendError> {
-        self.log.append(entry)?;
+    pub fn append<'a>(&mut self, entry: impl Into<EntryRef<'a>>) -> Result<(), AppendError> {
+        self.log.append(entry.into())?;
         self.sequence += 1;
         Ok(())
     }

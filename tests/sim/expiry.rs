@@ -180,7 +180,13 @@ fn query_of_a_session_returns_its_last_event_index() {
     let watch = Command::Watch { target: Target::Key(b"a".to_vec()), values: true, limit: 1 };
     for (sequence, command) in (1..).zip([watch, put]) {
         let (operation, mode) = (encode_operation(&command), Store::mode(&command) as u8);
-        server.submit(Submit::Command { operation, mode, session, sequence, key: None });
+        server.submit(Submit::Command {
+            operation: operation.into(),
+            mode,
+            session,
+            sequence,
+            key: None,
+        });
         assert!(matches!(server.turn(true).as_slice(), [Ok(_)]));
     }
     let operation = encode_operation(&StoreQuery::Get { key: b"a".to_vec() });
@@ -214,7 +220,13 @@ fn idle_leader_drops_many_idempotency_keys_as_they_expire() {
         let delete = Command::Delete { key: b"a".to_vec(), condition: Condition::Always };
         for n in 1..=keys {
             let (operation, key) = (encode_operation(&delete), Some(n.to_string()));
-            server.submit(Submit::Command { operation, mode: 0, session: 0, sequence: 0, key });
+            server.submit(Submit::Command {
+                operation: operation.into(),
+                mode: 0,
+                session: 0,
+                sequence: 0,
+                key,
+            });
             if n % (keys / 4) == 0 {
                 assert!(server.wait(1000, true).iter().all(Result::is_ok));
             }

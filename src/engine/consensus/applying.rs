@@ -26,7 +26,10 @@ impl<D: Disk> Engine<D> {
             && left > 0
         {
             let index = executor.applied() + 1;
-            let entry = self.storage.get(index)?.ok_or(Fatal::Missing(index))?;
+            let entry = match self.recent.get(index) {
+                Some(entry) => entry.borrow(),
+                None => self.storage.get(index)?.ok_or(Fatal::Missing(index))?,
+            };
             let bytes = weight(entry.data.len());
             let applied = executor.apply(entry)?;
             left = left.saturating_sub(bytes + applied.work);

@@ -8,10 +8,11 @@
 
 use super::{Applied, Engine, Fatal, Refusal, RoleState};
 use crate::machine::{ApplyError, Executor, Live, Replica, StateMachine, changed_access};
+use crate::message::WireEntry;
 use crate::sessions::{Sessions, Submit};
 use copycat_protocol::access::Access;
 use copycat_protocol::{Index, Now, RequestId};
-use copycat_storage::{Disk, Entry};
+use copycat_storage::Disk;
 use std::sync::Arc;
 
 /// The part of the state that is also known while the executor is out.
@@ -64,7 +65,7 @@ impl ExecutorSlot {
 /// Committed entries to apply, in order, on another thread.
 pub struct ApplyJob {
     executor: Box<dyn Replica>,
-    entries: Vec<Entry>,
+    entries: Vec<WireEntry>,
 }
 
 /// An [`ApplyJob`] that has run.
@@ -224,7 +225,10 @@ impl<D: Disk> Engine<D> {
         }
         let mut entries = Vec::new();
         for index in next..=until {
-            entries.push(self.storage.get(index)?.ok_or(Fatal::Missing(index))?.to_owned());
+            entries.push(match self.recent.get(index) {
+                Some(entry) => entry.clone(),
+                None => self.storage.get(index)?.ok_or(Fatal::Missing(index))?.to_owned().into(),
+            });
         }
         let out = ExecutorSlot::Out(self.seen(), self.state().held().clone());
         let ExecutorSlot::Resident(executor) = std::mem::replace(&mut self.executor_slot, out)

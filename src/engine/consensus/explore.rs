@@ -32,6 +32,7 @@ where
             options: self.options.clone(),
             random: self.random,
             storage: self.storage.clone(),
+            recent: self.recent.clone(),
             executor_slot: match &self.executor_slot {
                 ExecutorSlot::Resident(_) => {
                     ExecutorSlot::Resident(Box::new(self.executor::<M>().expect("here").clone()))

@@ -42,6 +42,11 @@ pub(super) struct Feeding {
 }
 
 impl Feeding {
+    /// Returns the next index to send to each member that is fed from here.
+    pub(super) fn next_indexes(&self) -> impl Iterator<Item = Index> {
+        self.fed.values().map(|fed| fed.progress.next)
+    }
+
     /// Returns the highest index whose commit a fed member waits for; 0 if there is none.
     pub(super) fn wants(&self) -> Index {
         self.fed.values().map(|fed| fed.progress.wants).max().unwrap_or(0)
@@ -162,9 +167,8 @@ impl<D: Disk> Engine<D> {
 
     fn send_feed(&mut self, to: ServerId, with_entries: bool) -> Result<(), Fatal> {
         let commit = self.commit;
-        let Some(fed) = self.feeding.fed.get_mut(&to) else { return Ok(()) };
-        let p = &mut fed.progress;
-        let previous_index = (p.next - 1).min(commit);
+        let Some(fed) = self.feeding.fed.get(&to) else { return Ok(()) };
+        let previous_index = (fed.progress.next - 1).min(commit);
         let previous_term =
             self.storage.term(previous_index).ok_or(Fatal::Missing(previous_index))?;
         let mut entries: Vec<WireEntry> = Vec::new();
@@ -172,12 +176,10 @@ impl<D: Disk> Engine<D> {
             let room = usize::try_from(commit - previous_index)
                 .unwrap_or(usize::MAX)
                 .min(self.options.append_entries);
-            let found =
-                self.storage.entries(previous_index + 1, room, self.options.append_bytes)?;
-            entries = found.into_iter().map(Into::into).collect();
+            entries = self.entries_from(previous_index + 1, room)?;
         }
-        if let Some(last) = entries.last() {
-            p.sent_entries(last.index);
+        if let (Some(last), Some(fed)) = (entries.last(), self.feeding.fed.get_mut(&to)) {
+            fed.progress.sent_entries(last.index);
         }
         self.send(to, Message::Feed { previous_index, previous_term, entries, commit });
         Ok(())

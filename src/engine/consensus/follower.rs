@@ -6,7 +6,7 @@ use super::planted;
 use super::{Engine, Event, Fatal, Kind, MemberType, Output, RoleState, decode};
 use crate::message::{AppendOutcome, Message, WireEntry};
 use copycat_protocol::{Index, Now, ServerId, Term};
-use copycat_storage::{AppendError, Disk, Entry, Meta};
+use copycat_storage::{AppendError, Disk, Meta};
 use std::time::Duration;
 
 /// Divisor of T: early candidates are spread over this fraction of it.
@@ -207,7 +207,6 @@ impl<D: Disk> Engine<D> {
                 } else {
                     None
                 };
-                let (time, entry) = (entry.time, Entry::from(entry));
                 let appended = match self.append_entry(&entry) {
                     Err(AppendError::Full(_)) if self.is_needed(now, index, commit) => {
                         self.append_anyway(&entry)
@@ -232,7 +231,7 @@ impl<D: Disk> Engine<D> {
                     }
                     Err(e) => return Err(e.into()),
                 }
-                self.clock.note(time, now);
+                self.clock.note(entry.time, now);
                 if let Some(configuration) = configuration {
                     self.configurations.push(index, configuration);
                 }
@@ -270,9 +269,7 @@ impl<D: Disk> Engine<D> {
     /// As [`check_committed`](Self::check_committed).
     fn compare_committed(&self, entry: &WireEntry) -> Result<(), Fatal> {
         match self.storage.get(entry.index)? {
-            Some(own) if own.to_owned() != Entry::from(entry.clone()) => {
-                Err(Fatal::Forgotten(entry.index))
-            }
+            Some(own) if own != entry.borrow() => Err(Fatal::Forgotten(entry.index)),
             _ => Ok(()),
         }
     }
@@ -285,6 +282,9 @@ impl<D: Disk> Engine<D> {
             Ok(()) => {}
             Err(AppendError::Full(_)) => return Ok(false),
             Err(e) => return Err(e.into()),
+        }
+        if !planted!(self.options, RecentOutliveCut) {
+            self.recent.clear();
         }
         if !planted!(self.options, ConfigurationNotRolledBack) {
             self.configurations.roll_back(last);

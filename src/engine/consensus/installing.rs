@@ -439,6 +439,7 @@ impl<D: Disk> Engine<D> {
             }
             return Ok(());
         }
+        self.recent.clear();
         // The whole log is gone, and with it its uncommitted configurations, even those below the
         // snapshot.
         self.configurations.roll_back(0);

@@ -363,6 +363,7 @@ impl<D: Disk> Engine<D> {
             }
             Err(e) => return Err(e.into()),
         }
+        self.recent.clear();
         self.configurations.roll_back(0);
         for id in self.reads.abandon() {
             self.decline(id, Unserved::NotLeader { leader: self.leader });

@@ -38,6 +38,7 @@ mod progress;
 mod promises;
 mod quorum;
 mod reads;
+mod recent;
 mod replication;
 mod room;
 mod status;
@@ -56,7 +57,7 @@ pub use status::{MemberProgress, Status};
 pub use work::{Work, Worked};
 
 use super::machine::{Applied, CompactionMode, MachineType, Replica, Topic};
-use super::message::Message;
+use super::message::{Message, WireEntry};
 use super::options::Options;
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use super::options::planted;
@@ -67,7 +68,7 @@ use configuration::Configurations;
 use copycat_protocol::{
     Index, Kind, Now, Outcome, Refusal, Reply, RequestId, Role, ServerId, Term, decode, encode,
 };
-use copycat_storage::{AppendError, Disk, Entry, FlushJob, Persisted, Storage};
+use copycat_storage::{AppendError, Disk, FlushJob, Persisted, Storage};
 use dispatch::Met;
 use election::Candidate;
 use executor_slot::ExecutorSlot;
@@ -78,6 +79,7 @@ use judging::Voters;
 use leader::Leader;
 use promises::Promises;
 use reads::Reads;
+use recent::Recent;
 use room::Room;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -105,6 +107,7 @@ pub struct Engine<D: Disk> {
     options: Options,
     random: u64,
     storage: Storage<D>,
+    recent: Recent,
     /// The state machine and the state kept beside it; see `executor_slot.rs`.
     executor_slot: ExecutorSlot,
     /// Client submissions that cannot be judged yet; see
@@ -232,6 +235,7 @@ impl<D: Disk> Engine<D> {
             discard: false,
             background: Background::default(),
             room: Room::default(),
+            recent: Recent::default(),
             installing: Installing::default(),
             global: 0,
             feeding: Feeding::default(),
@@ -354,6 +358,7 @@ impl<D: Disk> Engine<D> {
         self.retire(now);
         self.look_for_feeder(now);
         self.feed(now)?;
+        self.trim_recent();
         self.compare_digest()?;
         self.tick_timers(now);
         self.learn_readiness();
@@ -649,7 +654,7 @@ impl<D: Disk> Engine<D> {
     ) -> Result<Index, AppendError> {
         let index = self.storage.last_index() + 1;
         let time = self.leader_time(now);
-        let entry = Entry {
+        let entry = WireEntry {
             index,
             term: self.term(),
             time,
@@ -657,7 +662,7 @@ impl<D: Disk> Engine<D> {
             sequence: 0,
             kind: kind as u8,
             mode: mode as u8,
-            data,
+            data: data.into(),
         };
         self.append_entry(&entry)?;
         self.clock.note_own(time);

@@ -108,25 +108,26 @@ impl<D: Disk> Engine<D> {
     /// Sends an append. Returns whether it tells the commit index.
     fn send_append(&mut self, now: Now, to: ServerId, with_entries: bool) -> Result<bool, Fatal> {
         let (term, commit, digest, global) = (self.term(), self.commit, self.agreed, self.global);
-        let (count, bytes) = (self.options.append_entries, self.options.append_bytes);
         let votes = self.configuration().is_voter(to);
         let needs_full = with_entries && self.needs_full(now, to);
-        let RoleState::Leader(leader) = &mut self.role else { return Ok(false) };
-        let Some(p) = leader.progress.get_mut(&to) else { return Ok(false) };
+        let RoleState::Leader(leader) = &self.role else { return Ok(false) };
+        let Some(next) = leader.progress.get(&to).map(|p| p.next) else { return Ok(false) };
         // Nonvoting members are fed by other servers. For them, this is a heartbeat that matches
         // any log.
-        let previous_index = if votes { p.next - 1 } else { 0 };
+        let previous_index = if votes { next - 1 } else { 0 };
         let previous_term =
             self.storage.term(previous_index).ok_or(Fatal::Missing(previous_index))?;
+        let count = self.options.append_entries;
         #[allow(unused_mut)] // only a planted bug changes it
-        let mut entries =
-            if with_entries { self.storage.entries(p.next, count, bytes)? } else { Vec::new() };
+        let mut entries = if with_entries { self.entries_from(next, count)? } else { Vec::new() };
         #[cfg(feature = "planted-bugs")]
         if planted!(self.options, ReleasedSkippedInAppends) {
             let applied = self.executor_slot.resident().map_or(0, Replica::applied);
             let live = |index| self.executor_slot.resident().is_some_and(|e| e.held().has(index));
             entries.retain(|e| e.index > applied || live(e.index) || e.kind != Kind::Command as u8);
         }
+        let RoleState::Leader(leader) = &mut self.role else { return Ok(false) };
+        let Some(p) = leader.progress.get_mut(&to) else { return Ok(false) };
         if let Some(last) = entries.last() {
             p.sent_entries(last.index);
             p.pace(self.storage.last_index(), now.monotonic + self.options.append_pace);
@@ -141,7 +142,7 @@ impl<D: Disk> Engine<D> {
             term,
             previous_index,
             previous_term,
-            entries: entries.into_iter().map(Into::into).collect(),
+            entries,
             commit: if hides { 0 } else { commit },
             round: leader.round,
             recover_to: p.lost_until,

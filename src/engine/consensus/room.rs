@@ -11,9 +11,10 @@
 use super::planted;
 use super::progress::Progress;
 use super::{AppendError, CompactionMode, Engine, Event, Kind, Output, RoleState};
+use crate::message::WireEntry;
 use crate::sessions::Submit;
 use copycat_protocol::{Index, Now, ServerId};
-use copycat_storage::{Disk, Entry, Keep};
+use copycat_storage::{Disk, Keep};
 use std::io;
 use std::time::Duration;
 
@@ -169,7 +170,7 @@ impl<D: Disk> Engine<D> {
 
     /// Checks that an entry leaves enough room for a snapshot and a compaction. Only a leader's
     /// first entry is exempt, because without a leader no room can be made.
-    pub(super) fn keeps_work(&self, entry: &Entry) -> Result<(), AppendError> {
+    pub(super) fn keeps_work(&self, entry: &WireEntry) -> Result<(), AppendError> {
         if entry.kind == Kind::Initialize as u8 || self.storage.fits(entry.data.len(), Keep::Work) {
             return Ok(());
         }

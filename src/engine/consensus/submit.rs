@@ -18,14 +18,15 @@ use super::planted;
 use super::reads::Task;
 use super::{AppendError, Engine, Fatal, Kind, Refusal, Reply, RoleState, Unserved, encode};
 use crate::machine::CompactionMode;
+use crate::message::WireEntry;
 use crate::sessions::sequencing::Logged;
 use crate::sessions::{
     Admission, Answer, KeepAlive, Keyed, Outcome, Register, Session, SessionError, Submit, hash,
     hash_of,
 };
 use copycat_protocol::access::{self, TokenId};
-use copycat_protocol::{Index, LOCK_DELAYS, Now, RequestId, SessionId, Setting, Settings};
-use copycat_storage::{Disk, Entry};
+use copycat_protocol::{Index, LOCK_DELAYS, Now, Payload, RequestId, SessionId, Setting, Settings};
+use copycat_storage::Disk;
 
 /// Maximum number of keep-alives in one entry.
 const KEEP_ALIVES: usize = 1024;
@@ -40,7 +41,7 @@ pub(super) struct Draft {
     pub(super) mode: u8,
     pub(super) session: SessionId,
     pub(super) sequence: u64,
-    pub(super) data: Vec<u8>,
+    pub(super) data: Payload,
 }
 
 impl<D: Disk> Engine<D> {
@@ -177,8 +178,8 @@ impl<D: Disk> Engine<D> {
             }
             Submit::Command { operation, session, sequence: 0, key: Some(key), .. } => {
                 let hash = hash(session, &operation);
-                let data =
-                    Keyed { key: key.clone(), operation, window_ms: self.window_ms() }.encode();
+                let (operation, window_ms) = (operation.into(), self.window_ms());
+                let data = Keyed { key: key.clone(), operation, window_ms }.encode().into();
                 self.keyed(
                     now,
                     id,
@@ -195,7 +196,7 @@ impl<D: Disk> Engine<D> {
                     mode,
                     session: 0,
                     sequence: token,
-                    data: encode(&change),
+                    data: encode(&change).into(),
                 };
                 self.append_for(now, &[id], draft).map(drop)
             }
@@ -215,7 +216,8 @@ impl<D: Disk> Engine<D> {
             Submit::Unregister { session } => {
                 use crate::sessions::{EndReason, Unregister};
                 let data =
-                    encode(&vec![Unregister { session, reason: EndReason::Closed, judged_by: 0 }]);
+                    encode(&vec![Unregister { session, reason: EndReason::Closed, judged_by: 0 }])
+                        .into();
                 let draft =
                     Draft { kind: Kind::Unregister, mode: MODE, session, sequence: 0, data };
                 self.append_for(now, &[id], draft).map(drop)
@@ -240,7 +242,7 @@ impl<D: Disk> Engine<D> {
             window_ms: self.window_ms(),
             lock_delay_ms,
         };
-        let (hash, data) = (hash_of(&register), register.encode());
+        let (hash, data) = (hash_of(&register), register.encode().into());
         let draft = Draft { kind: Kind::Register, mode: MODE, session: 0, sequence: token, data };
         match key {
             Some(key) => self.keyed(now, id, (key, hash), draft),
@@ -301,7 +303,8 @@ impl<D: Disk> Engine<D> {
         let time = self.leader_time(now);
         let (bytes, most) =
             (data.len(), usize::try_from(self.largest_entry()).unwrap_or(usize::MAX));
-        let entry = Entry { index, term, time, session, sequence, kind: kind as u8, mode, data };
+        let entry =
+            WireEntry { index, term, time, session, sequence, kind: kind as u8, mode, data };
         let appended = if bytes > most {
             Err(AppendError::TooLarge { bytes, most })
         } else {

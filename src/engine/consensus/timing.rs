@@ -38,8 +38,9 @@
 use super::planted;
 use super::progress::Progress;
 use super::{Configuration, Engine};
+use crate::message::WireEntry;
 use copycat_protocol::{LARGEST_ENTRY, Settings};
-use copycat_storage::{AppendError, Disk, Entry};
+use copycat_storage::{AppendError, Disk};
 use std::time::Duration;
 
 /// Number of heartbeats per election timeout.
@@ -114,23 +115,25 @@ impl<D: Disk> Engine<D> {
     /// Appends an entry to the log. An entry that is larger than the segments makes them larger:
     /// its size was already checked against the settings. Keeps the room free that a snapshot and a
     /// compaction need.
-    pub(super) fn append_entry(&mut self, entry: &Entry) -> Result<(), AppendError> {
+    pub(super) fn append_entry(&mut self, entry: &WireEntry) -> Result<(), AppendError> {
         self.keeps_work(entry)?;
         self.append_anyway(entry)
     }
 
     /// Appends an entry like `append_entry`, as long as there is any room at all.
-    pub(super) fn append_anyway(&mut self, entry: &Entry) -> Result<(), AppendError> {
-        match self.storage.append(entry) {
+    pub(super) fn append_anyway(&mut self, entry: &WireEntry) -> Result<(), AppendError> {
+        match self.storage.append(entry.borrow()) {
             Err(AppendError::TooLarge { bytes, .. })
                 if bytes as u64 <= LARGEST_ENTRY
                     && !planted!(self.options, SegmentsNeverGrow)
                     && self.storage.fit(bytes) =>
             {
-                self.storage.append(entry)
+                self.storage.append(entry.borrow())?;
             }
-            result => result,
+            result => result?,
         }
+        self.recent.push(entry.clone());
+        Ok(())
     }
 
     /// Makes new segments large enough for the largest entry that the settings allow.

@@ -45,7 +45,13 @@ impl<D: Disk> Engine<D> {
         });
         let sequence = if self.state().access().is_enabled() { MEMBER } else { ANONYMOUS };
         for (data, mode, level) in commands {
-            let draft = Draft { kind: Kind::Command, mode: mode as u8, session: 0, sequence, data };
+            let draft = Draft {
+                kind: Kind::Command,
+                mode: mode as u8,
+                session: 0,
+                sequence,
+                data: data.into(),
+            };
             if self.lacks_level(level).is_some() || !self.append_for(now, &[], draft)? {
                 break;
             }

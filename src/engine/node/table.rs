@@ -309,8 +309,13 @@ mod tests {
     #[test]
     fn refused_repeat_is_not_reported_as_not_applied() {
         let mut table = Table::new(0);
-        let known =
-            Submit::Command { operation: Vec::new(), mode: 0, session: 7, sequence: 1, key: None };
+        let known = Submit::Command {
+            operation: Vec::new().into(),
+            mode: 0,
+            session: 7,
+            sequence: 1,
+            key: None,
+        };
         let command = admit(&mut table, Request::Submit(known), 0, 1);
         let read = admit(&mut table, query(), 0, 1);
         let gap = Refusal::Session(SessionError::SequenceGap { expected: 1 });

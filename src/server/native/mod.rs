@@ -236,7 +236,13 @@ pub(crate) fn understood(server: ServerId, request: wire::Request) -> Result<Req
             if operation.len() > wire::OPERATION_LIMIT {
                 return Err(Refusal::TooLarge);
             }
-            Request::Submit(Submit::Command { operation, mode, session, sequence, key: None })
+            Request::Submit(Submit::Command {
+                operation: operation.into(),
+                mode,
+                session,
+                sequence,
+                key: None,
+            })
         }
         R::Query { session, consistency, index, operation } => {
             Request::Query { consistency, index, ask: Ask::OfSession { session, operation } }

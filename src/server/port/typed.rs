@@ -49,7 +49,7 @@ impl<M: StateMachine> Typed<M> {
 
     /// Returns the submission of a command by this caller.
     fn submission(command: &M::Command, caller: Caller) -> Submit {
-        let (operation, mode) = (M::Codec::encode(command), M::mode(command) as u8);
+        let (operation, mode) = (M::Codec::encode(command).into(), M::mode(command) as u8);
         let Caller { session, sequence, idempotency_key: key } = caller;
         let (session, sequence) = (session.unwrap_or(0), sequence.unwrap_or(0));
         Submit::Command { operation, mode, session, sequence, key }

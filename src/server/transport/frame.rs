@@ -42,7 +42,7 @@ pub(crate) fn speaks(version: u16, level: u32) -> bool {
 
 const MAGIC: u32 = u32::from_le_bytes(*b"CCAT");
 /// The maximum length of a frame in bytes, well above one append of the largest entries.
-const FRAME_LIMIT: u32 = 32 * 1024 * 1024;
+pub(super) const FRAME_LIMIT: u32 = 32 * 1024 * 1024;
 /// The maximum lengths of a greeting, and of the reply to one, which may carry a configuration.
 const GREETING_LIMIT: u32 = 4096;
 const WELCOME_LIMIT: u32 = 256 * 1024;
@@ -360,12 +360,13 @@ pub(crate) async fn greet(
     }
 }
 
-/// Reads the next frame. Its memory comes from the share.
+/// Reads the next frame by way of a buffer. Its memory comes from the share.
 pub(crate) async fn read(
     stream: &mut (impl io::Read + Unpin),
     share: &mut Share,
+    buffer: &mut Vec<u8>,
 ) -> io::Result<Frame> {
-    wire::parse(&wire::read_bytes(stream, FRAME_LIMIT, share).await?)
+    wire::parse(wire::read_into(stream, FRAME_LIMIT, share, buffer).await?)
 }
 
 /// The first frame on a connection.
@@ -468,10 +469,11 @@ mod tests {
         }
         async_std::task::block_on(async {
             let (mut stream, mut share) = (bytes.as_slice(), Budget::new(0).share());
+            let buffer = &mut Vec::new();
             for frame in &frames {
-                assert_eq!(&read(&mut stream, &mut share).await.expect("a frame"), frame);
+                assert_eq!(&read(&mut stream, &mut share, buffer).await.expect("a frame"), frame);
             }
-            let end = read(&mut stream, &mut share).await.expect_err("the end");
+            let end = read(&mut stream, &mut share, buffer).await.expect_err("the end");
             assert_eq!(end.kind(), io::ErrorKind::UnexpectedEof);
         });
     }
@@ -480,7 +482,7 @@ mod tests {
     fn oversized_request_is_dropped_and_oversized_reply_becomes_error() {
         let (mut bytes, long) = (Vec::new(), vec![0; FRAME_LIMIT as usize]);
         let submit = Submit::Command {
-            operation: long.clone(),
+            operation: long.clone().into(),
             mode: 0,
             session: 0,
             sequence: 0,
@@ -497,8 +499,7 @@ mod tests {
             let response =
                 Reply { index: 1, term: 1, event_index: None, output, consistency, served_by: 0 };
             assert!(put(&mut bytes, Frame::Reply { id: 7, result: Ok(response) }));
-            let sent =
-                async_std::task::block_on(read(&mut bytes.as_slice(), &mut Budget::new(0).share()));
+            let sent = wire::parse::<Frame>(&bytes[wire::LENGTH..]);
             assert_eq!(sent.expect("a frame"), Frame::Reply { id: 7, result: Err(refusal) });
             bytes.clear();
         }
@@ -507,15 +508,15 @@ mod tests {
     #[test]
     fn wrong_frame_length_is_refused_without_allocation() {
         async_std::task::block_on(async {
-            let mut share = Budget::new(0).share();
+            let (mut share, buffer) = (Budget::new(0).share(), &mut Vec::new());
             let mut stream: &[u8] = b"\xff\xff\xff\xff rest";
             assert_eq!(
-                read(&mut stream, &mut share).await.expect_err("too long").kind(),
+                read(&mut stream, &mut share, buffer).await.expect_err("too long").kind(),
                 io::ErrorKind::InvalidData
             );
             let mut stream: &[u8] = b"\0\0\0\x01 and four thousand bytes less than it says";
             assert_eq!(
-                read(&mut stream, &mut share).await.expect_err("cut").kind(),
+                read(&mut stream, &mut share, buffer).await.expect_err("cut").kind(),
                 io::ErrorKind::UnexpectedEof
             );
             let mut stream: &[u8] = b"GET / HTTP/1.1\r\n\r\n";

@@ -13,6 +13,7 @@ mod inbound;
 mod join;
 mod links;
 mod outbound;
+mod outgoing;
 mod places;
 mod proving;
 mod queue;

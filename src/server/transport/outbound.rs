@@ -1,7 +1,8 @@
 //! The connection to one peer, which is dialed, greeted, written to, watched, and dialed again.
 
 use super::Door;
-use super::frame::{self, Frame, Purpose, Refused, Rejection, Welcome, greet, level_of};
+use super::frame::{Frame, Purpose, Refused, Rejection, Welcome, greet, level_of};
+use super::outgoing::Outgoing;
 use super::proving::{ALL_READ, OUTDATED};
 use super::queue::{Leaving, Waiting, queue};
 use crate::clock;
@@ -384,7 +385,7 @@ impl Link {
         write.or(watch).await
     }
 
-    fn put(&self, buffer: &mut Vec<u8>, frame: Frame, version: u16) {
+    fn put(&self, buffer: &mut Outgoing, frame: Frame, version: u16) {
         if let Frame::Request { id, request, .. } = &frame
             && request.level() > level_of(version)
         {
@@ -400,7 +401,7 @@ impl Link {
             }
             return;
         }
-        if !frame::put(buffer, frame) {
+        if !buffer.put(frame) {
             error!(
                 "server {}: a frame to server {} is too long, and is not sent",
                 self.door.me.id, self.id
@@ -415,7 +416,7 @@ impl Link {
         address: &str,
         mut peer: Judged,
     ) -> io::Result<()> {
-        let mut buffer = Vec::with_capacity(WRITE_BYTES);
+        let mut buffer = Outgoing::default();
         let mut check_at = clock::monotonic() + self.silence;
         loop {
             let time = check_at.saturating_sub(clock::monotonic());
@@ -455,7 +456,7 @@ impl Link {
             if is_last {
                 self.put(&mut buffer, Frame::Last, peer.version);
             }
-            for piece in buffer.chunks(PIECE) {
+            for piece in buffer.pieces().flat_map(|piece| piece.chunks(PIECE)) {
                 runtime::io_timeout(self.silence * 2, stream.write_all(piece)).await?;
             }
             buffer.clear();

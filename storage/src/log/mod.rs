@@ -35,7 +35,7 @@ pub(crate) use verify::{entry_at, inspect_alone, verify};
 pub(crate) use writer::{Contents, Writer};
 
 use crate::disk::{Disk, DiskFile};
-use crate::entry::{self, Entry, EntryRef};
+use crate::entry::{self, EntryRef};
 use crate::error::{AppendError, Corrupt};
 use segment::write_new_header;
 
@@ -219,7 +219,7 @@ impl<D: Disk> Log<D> {
         })
     }
 
-    pub(crate) fn append(&mut self, entry: &Entry) -> Result<(), AppendError> {
+    pub(crate) fn append(&mut self, entry: EntryRef<'_>) -> Result<(), AppendError> {
         assert_eq!(
             entry.index,
             self.last_index() + 1,

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use crate::bytes::{at, narrow, put};
 use crate::disk::{Disk, DiskFile};
-use crate::entry::{self, Bad, Entry, EntryRef};
+use crate::entry::{self, Bad, EntryRef};
 use crate::error::Corrupt;
 use crate::log::header::{self, SegmentHeader};
 use crate::log::marks::Marks;
@@ -227,10 +227,10 @@ impl<F: DiskFile> Segment<F> {
     }
 
     /// Writes an entry for which [`Segment::fits`] returned true.
-    pub(crate) fn append(&mut self, entry: &Entry, mark: u64, new_term: bool) {
+    pub(crate) fn append(&mut self, entry: EntryRef<'_>, mark: u64, new_term: bool) {
         let offset = self.end;
-        let head = entry::encode(entry.borrow(), mark, self.header.salt, offset);
-        self.file.append(u64::from(offset), &head, &entry.data);
+        let head = entry::encode(entry, mark, self.header.salt, offset);
+        self.file.append(u64::from(offset), &head, entry.data);
         self.mark_dirty(offset, head.len() + entry.data.len());
         if let Places::Offsets(offsets) = &mut self.places {
             offsets.push(offset);

@@ -104,8 +104,14 @@ impl Clients {
                 let (operation, mode) = (encode_operation(&put), Store::mode(&put) as u8);
                 let key = (kind == Kind::Keyed).then(|| format!("i{number}"));
                 Request::Submit(
-                    Submit::Command { operation, mode, session: 0, sequence: 0, key }
-                        .by(self.token),
+                    Submit::Command {
+                        operation: operation.into(),
+                        mode,
+                        session: 0,
+                        sequence: 0,
+                        key,
+                    }
+                    .by(self.token),
                 )
             }
             Kind::Read(consistency) => {

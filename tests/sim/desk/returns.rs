@@ -36,7 +36,13 @@ fn sized_put(key: Option<&str>, bytes: usize) -> Request {
     };
     let (operation, mode, key) =
         (encode_operation(&put), Store::mode(&put) as u8, key.map(str::to_string));
-    Request::Submit(Submit::Command { operation, mode, session: 0, sequence: 0, key })
+    Request::Submit(Submit::Command {
+        operation: operation.into(),
+        mode,
+        session: 0,
+        sequence: 0,
+        key,
+    })
 }
 
 /// A leader that is its own majority.

@@ -40,7 +40,8 @@ pub(crate) fn requests(known: &Access, rng: &mut Rng) -> [Request; 2] {
     let add =
         Command::Add { key: name.clone().into(), by: 1, ttl_ms: 0, condition: Condition::Always };
     let (operation, key) = (encode_operation(&add), rng.chance(1, 2).then_some(name));
-    let write = Submit::Command { operation, mode: 0, session: 0, sequence: 0, key };
+    let write =
+        Submit::Command { operation: operation.into(), mode: 0, session: 0, sequence: 0, key };
     [Submit::Access(Box::new(change)).by(MEMBER), write.by(token)].map(Request::Submit)
 }
 

@@ -14,7 +14,7 @@ const LAST: u64 = 4;
 
 fn entry(index: u64, term: u64) -> WireEntry {
     let (kind, mode, data) = (Kind::Command as u8, 1, command("forged", "x").0);
-    WireEntry { index, term, time: 1, session: 0, sequence: 0, kind, mode, data }
+    WireEntry { index, term, time: 1, session: 0, sequence: 0, kind, mode, data: data.into() }
 }
 
 fn append(term: u64, previous: (u64, u64), entries: Vec<WireEntry>, commit: u64) -> Message {
@@ -215,7 +215,8 @@ fn excessively_high_terms_are_not_adopted() {
 fn impossible_entries_are_not_stored() {
     let mut lab = Lab::serving();
     let next = LAST + 1;
-    let of_kind = |kind, data: &[u8]| WireEntry { kind, data: data.to_vec(), ..entry(next, 1) };
+    let of_kind =
+        |kind, data: &[u8]| WireEntry { kind, data: data.to_vec().into(), ..entry(next, 1) };
     let nobody = copycat_engine::encode(&Configuration::default());
     let runs = [
         ((LAST, 1), vec![entry(next, 1), entry(next + 2, 1)]),

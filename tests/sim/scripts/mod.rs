@@ -245,7 +245,13 @@ impl Lab {
                 let mode = u8::try_from(number(4)).expect("a byte");
                 self.submit(
                     number(1),
-                    Submit::Command { operation, mode, session, sequence, key: None },
+                    Submit::Command {
+                        operation: operation.into(),
+                        mode,
+                        session,
+                        sequence,
+                        key: None,
+                    },
                 );
             }
             "question" => self.ask(number(1), Ask::Machine(bytes_of(words[2]))),
@@ -274,8 +280,13 @@ impl Lab {
                 let target = copycat_store::Target::Prefix(words[3].into());
                 let command = Command::Watch { target, values: false, limit: 10 };
                 let (operation, mode) = (encode_operation(&command), Store::mode(&command) as u8);
-                let submit =
-                    Submit::Command { operation, mode, session: number(2), sequence: 0, key: None };
+                let submit = Submit::Command {
+                    operation: operation.into(),
+                    mode,
+                    session: number(2),
+                    sequence: 0,
+                    key: None,
+                };
                 self.submit(number(1), submit);
             }
             "alive" => {
@@ -487,7 +498,10 @@ impl Lab {
         key: Option<String>,
     ) {
         let (operation, mode) = (encode_operation(command), Store::mode(command) as u8);
-        self.submit(id, Submit::Command { operation, mode, session, sequence, key });
+        self.submit(
+            id,
+            Submit::Command { operation: operation.into(), mode, session, sequence, key },
+        );
     }
 
     fn submit(&mut self, id: u64, submit: Submit) {

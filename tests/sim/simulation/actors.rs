@@ -354,7 +354,7 @@ impl Actors {
                 Submit::RegisterWithLockDelay { timeout_ms, name, key, lock_delay_ms }
             }
             What::Command { sequence, key, command } => Submit::Command {
-                operation: encode_operation(command),
+                operation: encode_operation(command).into(),
                 mode: Store::mode(command) as u8,
                 session,
                 sequence: *sequence,

@@ -1,7 +1,7 @@
 use super::*;
 use crate::engine::{Change, Configuration, Message};
 use crate::server::inbox::Arriving;
-use crate::server::transport::frame::{Greeting, Me, Question};
+use crate::server::transport::frame::{self, Greeting, Me, Question};
 use crate::transport::LocalNetwork;
 use copycat_protocol::{Refusal, Request, Submit};
 use std::pin::Pin;
@@ -135,7 +135,13 @@ fn link_full_of_appends_carries_replies() {
 fn long_frame_takes_the_time_that_a_slow_link_needs() {
     let (waiting, link, ..) = link(&LocalNetwork::new(), Duration::from_secs(1));
     let operation = vec![0; 4 << 20];
-    let submit = Submit::Command { operation, mode: 0, session: 0, sequence: 0, key: None };
+    let submit = Submit::Command {
+        operation: operation.into(),
+        mode: 0,
+        session: 0,
+        sequence: 0,
+        key: None,
+    };
     let request = Request::Submit(submit);
     waiting.push(Frame::Request { id: 1, request, timeout_ms: 1 });
     drop(waiting);
@@ -184,20 +190,20 @@ fn request_that_an_older_peer_cannot_read_is_refused_here() {
     let (_waiting, link, _inbox, arriving) = link(&LocalNetwork::new(), Duration::from_secs(60));
     let request =
         |change| Frame::Request { id: 9, request: Request::Change(change), timeout_ms: 1000 };
-    let mut buffer = Vec::new();
+    let mut buffer = Outgoing::default();
     link.put(&mut buffer, request(Change::Level(2)), 5);
-    assert!(buffer.is_empty());
+    assert_eq!(buffer.len(), 0);
     let refused = Refusal::Configuration(ConfigurationError::LevelTooLow(2));
     assert!(matches!(arriving.take(), Some(Event::ForwardReply { from: 2, id: 9, result })
         if result == Err(refused)));
     let question = Frame::Question { id: 9, question: Question::Report };
     link.put(&mut buffer, question.clone(), 6);
-    assert!(buffer.is_empty());
+    assert_eq!(buffer.len(), 0);
     let unanswered = Event::Answered { from: 2, id: 9, answer: None };
     assert_eq!(format!("{:?}", arriving.take()), format!("{:?}", Some(unanswered)));
     link.put(&mut buffer, question, frame::WIRE_VERSION);
-    assert!(!std::mem::take(&mut buffer).is_empty());
+    assert_ne!(std::mem::take(&mut buffer).len(), 0);
     let known = Change::Remove { id: 3, configuration: 7, force: false };
     link.put(&mut buffer, request(known), frame::WIRE_VERSION - 1);
-    assert!(!buffer.is_empty() && arriving.take().is_none());
+    assert!(buffer.len() > 0 && arriving.take().is_none());
 }
