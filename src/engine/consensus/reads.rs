@@ -10,6 +10,7 @@
 use super::planted;
 use super::{Engine, Fatal, Output, Query, Refusal, Reply, RoleState, Unserved};
 use crate::machine::{Ask, Outcome};
+use crate::machine::{Replica, StateMachine};
 use crate::sessions::Submit;
 use copycat_protocol::{Consistency, Index, Now, RequestId};
 use copycat_storage::Disk;
@@ -178,16 +179,30 @@ impl<D: Disk> Engine<D> {
     /// have to wait. Changes nothing, so it may be called between any two steps.
     #[must_use]
     pub fn query_now(&self, index: Index, ask: &Ask) -> Option<Reply> {
-        let applied = self.applied();
-        if self.is_behind() || applied < index.max(self.reads.learned()?) {
-            return None;
-        }
-        let state = self.executor_slot.resident()?;
+        let (state, applied) = (self.state_from(index)?, self.applied());
         let output = state
             .ask(ask)
             .filter(|output| !matches!(output, Outcome::Refused(_) | Outcome::Denied(_)))?;
         let (consistency, event_index) = (Some(Consistency::Sequential), state.event_index(ask));
         Some(Reply { event_index, consistency, ..self.answer_of(applied, output) })
+    }
+
+    /// Works like [`query_now`](Self::query_now) for an encoded query of the machine, but returns
+    /// the answer itself, beside a reply with an empty output. Returns `None` while tokens are on.
+    pub fn answer_now<M: StateMachine>(
+        &self,
+        index: Index,
+        query: &[u8],
+    ) -> Option<(Reply, M::Answer)> {
+        let state = self.state_from(index)?.of::<M>().filter(|it| !it.access().is_enabled())?;
+        let reply = self.answer_of(self.applied(), Outcome::Output(Vec::new()));
+        Some((Reply { consistency: Some(Consistency::Sequential), ..reply }, state.typed(query)?))
+    }
+
+    /// Returns the state if it may answer a sequential query for this index.
+    fn state_from(&self, index: Index) -> Option<&dyn Replica> {
+        let is_ready = !self.is_behind() && self.applied() >= index.max(self.reads.learned()?);
+        self.executor_slot.resident().filter(|_| is_ready)
     }
 
     fn sequential(&mut self, index: Index, waiting: Waiting) {

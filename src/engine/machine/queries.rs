@@ -105,7 +105,11 @@ impl<M: StateMachine> Executor<M> {
     /// Answers a query of the state machine with all rights. Returns `None` if the bytes do not
     /// encode one.
     pub fn query(&self, operation: &[u8]) -> Option<Vec<u8>> {
-        let query = M::Codec::decode(operation)?;
-        Some(M::Codec::encode(&self.machine.query_with(query, &self.context.sessions)))
+        self.typed(operation).map(|answer| M::Codec::encode(&answer))
+    }
+
+    /// Works like [`query`](Self::query), but does not encode the answer.
+    pub(crate) fn typed(&self, operation: &[u8]) -> Option<M::Answer> {
+        Some(self.machine.query_with(M::Codec::decode(operation)?, &self.context.sessions))
     }
 }

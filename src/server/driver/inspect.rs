@@ -2,7 +2,7 @@
 
 use super::Driver;
 use crate::engine::ServerId;
-use crate::engine::machine::Ask;
+use crate::engine::machine::{Ask, StateMachine};
 use crate::server::inbox::Segment;
 use crate::server::requests::Reply;
 use copycat_storage::Entry;
@@ -12,6 +12,15 @@ impl Driver {
     /// [`Engine::query_now`](crate::engine::Engine::query_now).
     pub(crate) fn query_now(&self, index: u64, ask: &Ask) -> Option<Reply> {
         self.engine.query_now(index, ask)
+    }
+
+    /// See [`Engine::answer_now`](crate::engine::Engine::answer_now).
+    pub(crate) fn answer_now<M: StateMachine>(
+        &self,
+        index: u64,
+        query: &[u8],
+    ) -> Option<(Reply, M::Answer)> {
+        self.engine.answer_now::<M>(index, query)
     }
 
     /// Logs that the disk of a member is full, or that it has room again.

@@ -7,6 +7,8 @@ use crate::engine::machine::{
 };
 use crate::engine::sessions::Submit;
 use crate::server::requests::{Refusal, Reply, ReplyTo, Request};
+use copycat_protocol::Consistency;
+use copycat_protocol::access::ANONYMOUS;
 use copycat_runtime::queue::{self, Receiver};
 use std::marker::PhantomData;
 use std::ops::Deref;
@@ -99,14 +101,25 @@ impl<M: StateMachine> Typed<M> {
         Ok((reply, output))
     }
 
-    /// Runs a query on the state machine, and decodes its answer.
+    /// Runs a query on the state machine, and returns its answer. The reply's output may be empty.
     pub(crate) async fn look(
         &self,
         query: &M::Query,
         read: Read,
     ) -> Result<(Reply, M::Answer), Refusal> {
-        let reply = self.query(Ask::Machine(M::Codec::encode(query)), read).await?;
-        Self::answer(reply)
+        let query = M::Codec::encode(query);
+        if let Some(answered) = self.look_at_once(&query, read) {
+            return Ok(answered);
+        }
+        Self::answer(self.query(Ask::Machine(query), read).await?)
+    }
+
+    /// Works like [`Port::query_at_once`], and spares the answer two copies.
+    fn look_at_once(&self, query: &[u8], read: Read) -> Option<(Reply, M::Answer)> {
+        if read.consistency != Consistency::Sequential || self.token != ANONYMOUS {
+            return None;
+        }
+        self.driver.try_lock().ok()?.as_ref()?.answer_now::<M>(read.index, query)
     }
 
     /// Decodes the answer to a query.

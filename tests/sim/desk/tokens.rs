@@ -73,6 +73,10 @@ pub(crate) fn check(engine: &Engine<MemDisk>) -> Result<[u64; 2], String> {
         let first: &mut Option<u64> = expected.entry(key).or_default();
         *first = first.or(allowed.then_some(index));
     }
+    let query = encode_operation(&Query::Get { key: b"t".to_vec() });
+    if is_on && engine.answer_now::<Store>(0, &query).is_some() {
+        return Err("RIGHTS: a query without a token was answered".into());
+    }
     let store = engine.executor::<Store>().ok_or("no state")?.machine();
     for (key, allowed) in expected {
         let Answer::Value { item, .. } = store.query(Query::Get { key: key.clone().into() }) else {

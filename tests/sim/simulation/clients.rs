@@ -5,7 +5,9 @@ use crate::simulation::actors::Next;
 use crate::simulation::nodes::{SLACK, at_once};
 use crate::simulation::workload::PATIENCE;
 use crate::simulation::world::{Event, World};
+use copycat_engine::machine::{Ask, Outcome, encode_operation};
 use copycat_engine::{Refusal, Reply, RequestId};
+use copycat_store::Store;
 
 /// Names in reports of the requests that a leader refused for lack of room, and of the deletes
 /// among them that were sent after the faults had healed.
@@ -107,6 +109,14 @@ impl World {
         if let Some((index, ask)) = at_once(&asked)
             && let Some(response) = self.servers[at].engine().query_now(index, ask)
         {
+            if let Ask::Machine(query) = ask {
+                let typed = self.servers[at].engine().answer_now::<Store>(index, query);
+                let encoded = typed.map(|(reply, answer)| Reply {
+                    output: Outcome::Output(encode_operation(&answer)),
+                    ..reply
+                });
+                assert_eq!(encoded.as_ref(), Some(&response), "the typed answer differs");
+            }
             self.count("queries answered at once");
             let (delay, result) = (50 + self.rng.below(1000), Ok(response));
             self.schedule(delay, Event::Answer { client, request, result });
