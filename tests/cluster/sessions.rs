@@ -476,7 +476,11 @@ fn contended_locks_never_overlap() {
                 })
             })
             .collect();
-        let faults = disturb(&mut cluster, time, 11);
+        // Each election renews the session of a dead holder, so a round may pass with few grants.
+        let mut faults = vec![disturb(&mut cluster, time, 11)];
+        while grants.load(Ordering::SeqCst) <= 20 && faults.len() < 6 {
+            faults.push(disturb(&mut cluster, time, 11 + faults.len() as u64));
+        }
         drop(stopped);
         workers.into_iter().for_each(|w| w.join().unwrap());
         drop(ended);
