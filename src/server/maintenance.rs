@@ -130,6 +130,7 @@ mod tests {
     use crate::engine::sessions::Submit;
     use crate::engine::{Configuration, Input, Now, Options, Work};
     use crate::store::{Command, Condition, Store};
+    use copycat_protocol::CompactionMode;
     use copycat_storage::{MemDisk, Seed, Storage};
     use std::time::Duration;
 
@@ -170,14 +171,7 @@ mod tests {
                 ephemeral: false,
                 condition,
             };
-            let operation = encode_operation(&put);
-            let submit = Submit::Command {
-                operation: operation.into(),
-                mode: 0,
-                session: 0,
-                sequence: 0,
-                key: None,
-            };
+            let submit = Submit::command(encode_operation(&put), CompactionMode::Default);
             engine.step(NOW, Input::Submit { id, submit }).expect("it goes on");
         }
         settle(engine);

@@ -9,8 +9,7 @@
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use super::planted;
 use super::{Engine, Fatal, Output, Query, Refusal, Reply, RoleState, Unserved};
-use crate::machine::{Ask, Outcome};
-use crate::machine::{Replica, StateMachine};
+use crate::machine::{Ask, Outcome, Replica, StateMachine};
 use crate::sessions::Submit;
 use copycat_protocol::{Consistency, Index, Now, RequestId};
 use copycat_storage::Disk;

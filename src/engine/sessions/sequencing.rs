@@ -200,16 +200,15 @@ impl Sequencing {
 mod tests {
     use super::*;
 
+    fn early() -> Submit {
+        let operation = Vec::new().into();
+        Submit::Command { operation, mode: 0, session: 7, sequence: 3, key: None }
+    }
+
     #[test]
     fn a_held_command_whose_time_is_over_is_refused_and_never_carried_out() {
         let mut sequencing = Sequencing::default();
-        let submit = Submit::Command {
-            operation: Vec::new().into(),
-            mode: 0,
-            session: 7,
-            sequence: 3,
-            key: None,
-        };
+        let submit = early();
         let until = Duration::from_millis(100);
         assert_eq!(sequencing.hold((7, 3), 1, 5, submit.clone(), until), None);
         assert_eq!(sequencing.hold((7, 3), 2, 5, submit.clone(), until), None, "a repeat joins it");
@@ -226,13 +225,7 @@ mod tests {
     #[test]
     fn held_commands_expire_by_deadline_not_arrival() {
         let mut sequencing = Sequencing::default();
-        let submit = Submit::Command {
-            operation: Vec::new().into(),
-            mode: 0,
-            session: 7,
-            sequence: 3,
-            key: None,
-        };
+        let submit = early();
         let ms = Duration::from_millis;
         assert_eq!(sequencing.hold((7, 3), 1, 5, submit.clone(), ms(5000)), None);
         assert_eq!(

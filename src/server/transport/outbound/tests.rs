@@ -3,6 +3,7 @@ use crate::engine::{Change, Configuration, Message};
 use crate::server::inbox::Arriving;
 use crate::server::transport::frame::{self, Greeting, Me, Question};
 use crate::transport::LocalNetwork;
+use copycat_protocol::CompactionMode;
 use copycat_protocol::{Refusal, Request, Submit};
 use std::pin::Pin;
 use std::sync::atomic::AtomicUsize;
@@ -134,14 +135,7 @@ fn link_full_of_appends_carries_replies() {
 #[test]
 fn long_frame_takes_the_time_that_a_slow_link_needs() {
     let (waiting, link, ..) = link(&LocalNetwork::new(), Duration::from_secs(1));
-    let operation = vec![0; 4 << 20];
-    let submit = Submit::Command {
-        operation: operation.into(),
-        mode: 0,
-        session: 0,
-        sequence: 0,
-        key: None,
-    };
+    let submit = Submit::command(vec![0; 4 << 20], CompactionMode::Default);
     let request = Request::Submit(submit);
     waiting.push(Frame::Request { id: 1, request, timeout_ms: 1 });
     drop(waiting);
