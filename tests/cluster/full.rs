@@ -217,19 +217,21 @@ fn deletes_free_space_in_a_full_cluster() {
     );
     let http = cluster.servers[cluster.leader()].http;
     // `/readyz`, `cluster status` and the log report the full disks.
-    let id = json(&get(http, "/v1/server"))["id"].as_u64().unwrap();
-    wait_for("the leader to know that a majority is full", || {
-        (full(http).len() >= 2).then_some(())
+    // The leader need not be among them: it leads on if it is the last one with room.
+    let majority = wait_for("the leader to know that a majority is full", || {
+        Some(full(http)).filter(|ids| ids.len() >= 2)
     });
     let ready = get(http, "/readyz?verbose");
     assert!(ready.status == 200 && ready.text().contains("is full: make room"), "{}", ready.text());
     let status = copycat(&["cluster", "status", "--endpoint", &format!("http://{http}")]);
     assert!(status.out.contains("the disks of servers"), "{}", status.out);
     assert!(status.out.contains("writes are refused"), "{}", status.out);
-    let said = cluster.servers[usize::try_from(id).unwrap() - 1].process().output();
-    let times = |text| said.matches(text).count();
-    let occasions = times("its disk has room again") + 1;
-    assert!((1..=occasions).contains(&times("its disk is full")), "{said}");
+    for server in cluster.servers.iter().filter(|server| majority.contains(&server.id)) {
+        let said = server.process().output();
+        let times = |text| said.matches(text).count();
+        let occasions = times("its disk has room again") + 1;
+        assert!((1..=occasions).contains(&times("its disk is full")), "{said}");
+    }
     // Commands that free space or end ownership still work; all others are refused.
     assert_eq!(ask(http, "POST", "/v1/sessions", &[], b"").status, 507);
     assert_eq!(
