@@ -1,6 +1,6 @@
 //! Backups of a running cluster, and new clusters restored from them.
 
-use crate::harness::{Cluster, Directory, Server, ask, beside, copycat, get, json};
+use crate::harness::{Cluster, Directory, Server, ask, beside, copycat, get, json, wait_for};
 use serde_json::{Value, json as value};
 use std::fs;
 use std::net::SocketAddr;
@@ -129,8 +129,10 @@ fn restored_cluster_continues_above_the_backup() {
     for &server in &servers {
         assert_eq!(keys(server), before);
     }
-    let cluster = json(&get(servers[0], "/v1/cluster"))["cluster_id"].clone();
-    assert!(cluster.is_string() && cluster != old_cluster, "{cluster}");
+    let cluster = wait_for("the new cluster's id", || {
+        json(&get(servers[0], "/v1/cluster"))["cluster_id"].as_str().map(String::from)
+    });
+    assert_ne!(old_cluster, cluster);
     let held = json(&get(servers[1], "/v1/locks/job"));
     assert_eq!(
         (&held["holders"][0]["session"], &held["holders"][0]["token"]),

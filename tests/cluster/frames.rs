@@ -2,8 +2,8 @@
 //! serve all data, even after a restart of all. `COPYCAT_FRAMES=x4-places` runs a single kind.
 
 use crate::handmade::{
-    Client, HUGE, Peer, command_request, connect, frame, number, numbers, query_request, receive,
-    text,
+    Client, HUGE, Peer, cluster_at, command_request, connect, frame, number, numbers,
+    query_request, receive, text,
 };
 use crate::harness::{Cluster, PATIENCE, Server, ask, copycat, get, json, turn, wait_for};
 use copycat_storage::{Entry, FileDisk, Meta, Options, Seed, Storage};
@@ -25,7 +25,7 @@ fn ports(cluster: &Cluster) -> Vec<SocketAddr> {
 }
 
 fn cluster_id(cluster: &Cluster) -> u128 {
-    Client::new(port(&cluster.servers[0])).cluster
+    cluster_at(port(&cluster.servers[0]))
 }
 
 /// The number of keys that must exist after every case. Each put adds one.

@@ -4,7 +4,7 @@
 
 use crate::frames::{append, port};
 use crate::handmade::{
-    Client, Peer, client_hello, command_request, frame, number, numbers, query_request,
+    Peer, client_hello, cluster_at, command_request, frame, number, numbers, query_request,
     register_request, text,
 };
 use crate::harness::{Cluster, alone, ask, get, long, turn};
@@ -100,7 +100,7 @@ fn fuzz(greetings: impl FnOnce(u128) -> Vec<(Vec<u8>, Vec<Vec<u8>>)>) {
     let mut cluster = Cluster::start();
     let at = cluster.addresses();
     assert_eq!(ask(at[0], "PUT", "/v1/kv/kept", &[], b"kept").status, 201);
-    let greetings = greetings(Client::new(port(&cluster.servers[0])).cluster);
+    let greetings = greetings(cluster_at(port(&cluster.servers[0])));
     let idle = memory(&cluster);
     let time = Duration::from_secs(if long() { LONG } else { 10 });
     let (thrown, most) = thread::scope(|scope| {

@@ -1,7 +1,7 @@
 //! Frames of both protocols, made by hand. The product's own encoder would refuse to make most of
 //! them.
 
-use crate::harness::PATIENCE;
+use crate::harness::{PATIENCE, wait_for};
 use copycat::engine::{NamedSettings, Settings, encode};
 use copycat_testkit::tls::{Stream, Tls};
 use std::io::{self, Read, Write};
@@ -65,7 +65,7 @@ pub fn receive(stream: &mut impl Read) -> io::Result<Vec<u8>> {
 pub struct Client {
     pub stream: Stream,
     /// The cluster's id, which every client is told.
-    pub cluster: u128,
+    cluster: u128,
 }
 
 pub fn client_hello() -> Vec<u8> {
@@ -84,6 +84,12 @@ pub fn command_request(session: u128, sequence: u128, mode: u8, operation: &[u8]
 /// Encodes a query. `consistency` is 0 for linearizable, 1 for lease and 2 for sequential.
 pub fn query_request(session: u128, consistency: u128, operation: &[u8]) -> Vec<u8> {
     [numbers(&[0, 2, 4, session, consistency, 0]), text(operation)].concat()
+}
+
+/// Returns the id of a server's cluster. A new cluster is ready before it has one, and a follower
+/// may pass on the answer to a write before it has learned it.
+pub fn cluster_at(server: SocketAddr) -> u128 {
+    wait_for("the cluster's id", || Some(Client::new(server).cluster).filter(|&id| id != 0))
 }
 
 impl Client {

@@ -1,6 +1,6 @@
 //! The permissions of a server's files, and the file descriptors that are reserved for its log.
 
-use crate::handmade::Client as Native;
+use crate::handmade::cluster_at;
 use crate::harness::{
     Directory, Process, ask, beside, copycat, free_ports, get, is_ready, local, server_arguments,
     wait_for,
@@ -119,7 +119,7 @@ fn connections_leave_descriptors_for_the_log() {
         );
         answer.is_ok_and(|answer| answer.status == 200).then_some(())
     });
-    assert_ne!(Native::new(alone.peer).cluster, 0);
+    cluster_at(alone.peer);
     let said = process.output();
     assert!(said.matches("cannot accept").count() <= 4, "{said}");
 }

@@ -5,7 +5,7 @@ use super::{insist, rest};
 use crate::certs::Certs;
 use crate::frames::{self, append, entry, office, port};
 use crate::handmade::{
-    Client, Peer, client_hello, frame, number, numbers, read_numbers, receive, text,
+    Peer, client_hello, cluster_at, frame, number, numbers, read_numbers, receive, text,
 };
 use crate::harness::{Cluster, PATIENCE, ask, get, json, long, turn, wait_for};
 use async_std::io::ReadExt;
@@ -69,7 +69,7 @@ impl Attacker {
 fn secrets(cluster: &Cluster, certs: &Certs) -> (u128, u128) {
     let at = port(&cluster.servers[1]);
     let _expected = certs.showing("server.crt").expect_at(at);
-    let id = Client::new(at).cluster;
+    let id = cluster_at(at);
     let [accepted, _, identity] = read_numbers(&receive(&mut Peer::to(2).greet(at, id)).unwrap());
     assert_eq!(accepted, 0);
     (id, identity)

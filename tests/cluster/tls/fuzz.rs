@@ -6,7 +6,7 @@ use super::insist;
 use crate::certs::Certs;
 use crate::frames::port;
 use crate::fuzz::{client_frames, peer_frames};
-use crate::handmade::{Client, Peer, client_hello, frame};
+use crate::handmade::{Peer, client_hello, cluster_at, frame};
 use crate::harness::{BINARY, Cluster, PATIENCE, long, turn};
 use copycat_testkit::Mutator;
 use copycat_testkit::tls::{Stream, Tls};
@@ -41,7 +41,7 @@ fn ports_with_and_without_tls_survive_changed_bytes() {
         let cluster = Cluster::start_for(tls, BINARY, 1, &more[..flags], |_, _, _| {});
         let server = &cluster.servers[0];
         insist(server.http, "PUT", "/v1/kv/kept", b"kept");
-        let (id, idle) = (Client::new(port(server)).cluster, server.process().usage().1);
+        let (id, idle) = (cluster_at(port(server)), server.process().usage().1);
         (cluster, tls, id, idle)
     });
     let seed = std::env::var("COPYCAT_FUZZ_SEED").map_or(1, |seed| seed.parse().unwrap());
