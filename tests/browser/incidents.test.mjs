@@ -237,12 +237,14 @@ describe("the dashboard in trouble", { timeout: 1_200_000 }, () => {
           () =>
             new Promise((done) => {
               const start = performance.now();
+              // The page parses the answers to its polls between keystrokes.
+              window.made = 0;
               document.execCommand("insertText", false, "y");
               // Drawn anew is what has changed in a microtask; the look at what was written comes
               // later, when its writer rests.
               queueMicrotask(() =>
                 queueMicrotask(() => {
-                  window.drawn ??= window.made;
+                  window.drawn = Math.max(window.drawn ?? 0, window.made);
                 }),
               );
               requestAnimationFrame(() => setTimeout(() => done(performance.now() - start)));
