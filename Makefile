@@ -32,11 +32,16 @@ test: build ## everything: verify, unit tests, simulator, real processes, a brow
 	@mkdir -p target
 	nice -n 19 $(MAKE) --no-print-directory -j 2 --output-sync verify simulate >target/beside.log 2>&1 &
 	status=0
-	$(MAKE) --no-print-directory cluster || status=$$?
+	$(MAKE) --no-print-directory cluster 2>&1 | tee target/cluster.log || status=$$?
 	$(MAKE) --no-print-directory -j 2 --output-sync fuzz unit browser clients || status=$$?
 	wait $$! || status=$$?
 	cat target/beside.log
-	[ $$status = 0 ] || { echo "make test: failed; the part is named above, after 'make[1]: ***'" >&2; exit $$status; }
+	if [ $$status != 0 ]; then
+		# Whoever sees only the end of the output needs the causes there.
+		grep -A 3 "panicked at" target/cluster.log | cut -c -300 || true
+		echo "make test: failed; the part is named above, after 'make[1]: ***'" >&2
+		exit $$status
+	fi
 	echo "make test: all passed"
 
 verify: ## format, lints, docs, dependencies, imports in circles; writes nothing
