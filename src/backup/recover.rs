@@ -147,7 +147,7 @@ impl Survivor {
                 data: encode(&AccessChange::CreateToken(NewToken::admin(hash))),
             };
             storage.append(&entry).map_err(|e| failed(&e))?;
-            flush(&mut storage).map_err(|e| failed(&e))?;
+            storage.flush_now().map_err(|e| failed(&e))?;
         }
         let last = storage.last_index();
         if storage.snapshot().map_or(0, |snapshot| snapshot.index) < last {
@@ -157,7 +157,7 @@ impl Survivor {
                 .ok_or_else(|| failed(&"no snapshot can be taken"))?;
             storage.snapshotted(job.run()).map_err(|e| failed(&e))?;
         }
-        flush(&mut storage).map_err(|e| failed(&e))?;
+        storage.flush_now().map_err(|e| failed(&e))?;
         write_backup(&mut storage, &backup).map_err(|e| at(&backup, e))?;
         drop(storage);
         fs::remove_dir_all(&copy).map_err(|e| failed(&e))?;
@@ -197,13 +197,6 @@ impl Survivor {
         let payload = [&length.to_le_bytes()[..], &configuration, &state].concat();
         Ok(Snapshot { index, time, references, payload })
     }
-}
-
-fn flush(storage: &mut Storage<FileDisk>) -> io::Result<()> {
-    while let Some(job) = storage.flush() {
-        storage.persisted(job.run()?);
-    }
-    Ok(())
 }
 
 fn write_backup(storage: &mut Storage<FileDisk>, to: &Path) -> io::Result<()> {

@@ -119,10 +119,7 @@ impl Restore {
             ..meta
         });
         storage.set_configuration(encode(&(info.index, configuration)));
-        while let Some(job) = storage.flush() {
-            let persisted = job.run().map_err(|e| failed(&e))?;
-            storage.persisted(persisted);
-        }
+        storage.flush_now().map_err(|e| failed(&e))?;
         if let Some(why) = storage.unsaved() {
             return Err(failed(&format!("the configuration cannot be written: {why}")));
         }
@@ -240,10 +237,7 @@ mod tests {
     }
 
     fn flush(storage: &mut Storage<MemDisk>) {
-        while let Some(job) = storage.flush() {
-            let persisted = job.run().expect("a flush");
-            storage.persisted(persisted);
-        }
+        storage.flush_now().expect("a flush");
     }
 
     /// Returns the backup of a log whose snapshot at index 30 refers to every third entry.

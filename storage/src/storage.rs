@@ -409,6 +409,17 @@ impl<D: Disk> Storage<D> {
         self.job(true)
     }
 
+    /// Makes every write so far durable, on this thread. No flush job may be outstanding.
+    ///
+    /// # Errors
+    /// See [`FlushJob::run`].
+    pub fn flush_now(&mut self) -> io::Result<()> {
+        while let Some(job) = self.flush() {
+            self.persisted(job.run()?);
+        }
+        Ok(())
+    }
+
     /// Returns a job like [`Storage::flush`], but entries count as durable while they are only in
     /// memory. This trades safety in a power loss for speed. Meta record and configuration are
     /// flushed all the same, and so is everything if the job deletes files that were replaced. Only
