@@ -22,9 +22,10 @@ use super::view::{View, Views};
 use super::waiters::Waiters;
 use super::worker::Worker;
 use super::{ServerError, ServerErrorKind};
+use crate::engine::consensus::record_join;
 use crate::engine::machine::MachineType;
 use crate::engine::{
-    Configuration, ConfigurationError, Engine, Fatal, Index, LARGEST_ENTRY, LEVEL, decode, encode,
+    Configuration, ConfigurationError, Engine, Fatal, Index, LARGEST_ENTRY, LEVEL, decode,
 };
 use crate::transport::{Listener, secured};
 use async_std::net::TcpListener;
@@ -152,14 +153,15 @@ fn introduce(settings: &Settings, me: &Me, http: Option<SocketAddr>, storage: &S
     disks::look_at_rights(settings, storage);
 }
 
-/// Makes sure that the storage knows the cluster. What it knows takes precedence over the start
-/// parameters. If it knows none, the server joins a cluster, if it is to.
+/// Joins a cluster, if the server is to and its storage knows none. What the storage knows takes
+/// precedence over the start parameters. Returns the configuration that has just admitted the
+/// server, and the index of its entry.
 fn enter(
     settings: &Settings,
     me: &Me,
     listener: &dyn Listener,
-    storage: &mut Storage<AnyDisk>,
-) -> Result<(), ServerError> {
+    storage: &Storage<AnyDisk>,
+) -> Result<Option<(Index, Configuration)>, ServerError> {
     if !storage.configuration().is_empty() {
         let known = decode::<(Index, Configuration)>(storage.configuration());
         let (_, known) = known
@@ -172,18 +174,13 @@ fn enter(
             );
             return Err(ServerError::of_kind(ServerErrorKind::Removed, text));
         }
-        return Ok(());
+        return Ok(None);
     }
     if settings.join.is_empty() || storage.last_index() > 0 {
-        return Ok(());
+        return Ok(None);
     }
     let way = (&*settings.transport, listener, settings.tls.as_ref());
-    let joined = join(me, way, &settings.join, settings.member_type);
-    let (index, configuration) = joined.map_err(ServerError::new)?;
-    let meta = copycat_storage::Meta { cluster: configuration.cluster, ..storage.meta().clone() };
-    storage.set_meta(meta);
-    storage.set_configuration(encode(&(index, configuration)));
-    Ok(())
+    join(me, way, &settings.join, settings.member_type).map(Some).map_err(ServerError::new)
 }
 
 /// Makes the log's files large enough for the largest entry. Its size comes from the cluster
@@ -322,9 +319,14 @@ pub(super) fn start(
     let digest = initial.digest() ^ kept.storage.meta().origin;
     let me = Me { id, identity, digest, http: advertised.clone(), peer: told, given };
     introduce(&settings, &me, http, &kept.storage);
-    enter(&settings, &me, &*doors.peer, &mut kept.storage)?;
+    let joined = enter(&settings, &me, &*doors.peer, &kept.storage)?;
     // From here on, other servers may know this directory.
     traces.stay();
+    if let Some((index, configuration)) = joined {
+        record_join(&mut kept.storage, index, &configuration).map_err(|e| {
+            ServerError::new(format!("{}: cannot store the configuration: {e}", place(&settings)))
+        })?;
+    }
     let (cluster, stamp) = (kept.storage.meta().cluster, kept.stamp.take());
     let (engine, gate) = engine(&settings, &initial, kept, &machine)?;
     let mut door = Door::new(me, cluster, engine.configuration().clone());

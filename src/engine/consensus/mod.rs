@@ -29,6 +29,7 @@ mod feeding;
 mod follower;
 mod installing;
 mod io;
+mod joining;
 mod judging;
 mod leader;
 mod level;
@@ -53,6 +54,7 @@ pub use copycat_protocol::{Change, ConfigurationError, MEMBERS, MemberStatus, Me
 pub use events::{Event, MemberChange};
 pub use executor_slot::{AppliedJob, ApplyJob};
 pub use io::{Fatal, Input, Output, Query, Unserved};
+pub use joining::record_join;
 pub use status::{MemberProgress, Status};
 pub use work::{Work, Worked};
 

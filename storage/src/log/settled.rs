@@ -14,8 +14,8 @@ use crate::snapshot::SnapshotFile;
 
 /// Number of small neighbours that a minor compaction merges even if they have nothing to drop.
 const MANY_SMALL: usize = 8;
-/// Size in bytes from which the entries of a segment are not copied while they are being released.
-const COSTLY: u64 = 4 << 20;
+/// Entries that are being released are not copied if they fill `1 / COSTLY` of a segment.
+const COSTLY: u32 = 8;
 
 /// An estimate of a segment's contents, for planning a compaction.
 struct Estimate {
@@ -127,7 +127,7 @@ impl<D: Disk> Log<D> {
         segment.marks.count() + (to - from) > segment.entries()
             && (from..to).any(|at| {
                 copied += u64::from(snapshot.reference(at).length);
-                copied >= COSTLY
+                copied >= u64::from(self.make.size / COSTLY)
             })
     }
 

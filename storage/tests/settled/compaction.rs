@@ -480,7 +480,7 @@ fn segments_full_of_tombstones_are_scanned_only_once() {
 #[test]
 fn only_the_youngest_segment_waits_while_its_large_entries_are_released() {
     // Each segment has 15 entries, and the snapshot refers to the last few of the first two.
-    for (referred, released, rewritten) in [(5, 1, 1), (5, 0, 2), (3, 1, 2)] {
+    for (referred, released, rewritten) in [(5, 1, 1), (5, 0, 2), (1, 1, 2)] {
         let mut storage = open(&MemDisk::new(), 16 << 20);
         for index in 1..=31 {
             let large = entry(index, 1, &vec![7; 1 << 20]);

@@ -1,12 +1,13 @@
 //! One server, and the steps of its driver.
 
+use copycat_engine::consensus::record_join;
 use copycat_engine::machine::MachineType;
 use copycat_engine::node::{Caller, Desk, Effect, Origin, Request, Return};
 use copycat_engine::{
     Configuration, Engine, Fatal, Identity, Index, Input, Now, Options, Output, Refusal, Reply,
-    RequestId, ServerId, Unserved, Work, encode,
+    RequestId, ServerId, Unserved, Work,
 };
-use copycat_storage::{Disk, FlushJob, MemDisk, Meta, Seed, Storage};
+use copycat_storage::{Disk, FlushJob, MemDisk, Seed, Storage};
 use std::time::Duration;
 
 /// Returns the first configuration of a cluster of these servers.
@@ -113,12 +114,10 @@ impl<D: Disk, C: Caller> Node<D, C> {
     ) -> Result<(), Fatal> {
         let mut initial = initial.clone();
         if let Some((index, known)) = &self.joined {
-            // A server that joins does this before its engine starts, and again if a power cut
-            // undid it.
+            // A server that joins does this before its engine starts.
             initial = Configuration::default();
             if storage.configuration().is_empty() && storage.last_index() == 0 {
-                storage.set_meta(Meta { cluster: known.cluster, ..storage.meta().clone() });
-                storage.set_configuration(encode(&(*index, known.clone())));
+                record_join(&mut storage, *index, known).expect("the disk works at a start");
             }
         }
         self.kill();

@@ -207,10 +207,11 @@ impl Workload {
         client.loyal && client.waiting.as_ref().is_some_and(|w| matches!(w.what, What::Get { .. }))
     }
 
-    /// Returns true if this client waits for a delete.
+    /// Returns true if this client waits for a mere delete. A batch has a put in it.
     pub(crate) fn deletes(&self, client: usize) -> bool {
         let waiting = self.clients[client].waiting.as_ref();
-        waiting.is_some_and(|w| matches!(w.what, What::Write(Write { value: None, .. })))
+        let Some(What::Write(write)) = waiting.map(|w| &w.what) else { return false };
+        write.value.is_none() && !matches!(write.form, Form::Batch)
     }
 
     /// Returns the bytes of a waiting write, if no other write has the same.

@@ -1,0 +1,46 @@
+//! What a server stores when it has joined a cluster, before its engine starts.
+
+use super::{Configuration, encode};
+use copycat_protocol::Index;
+use copycat_storage::{Disk, Meta, Storage};
+use std::io;
+
+/// Stores the committed configuration that admits a new server, and the index of its entry. Blocks
+/// until the cluster's id is durable.
+///
+/// The system may write the log's pages before any other file. A server with entries but without
+/// the id would neither join again nor accept a leader.
+///
+/// # Errors
+/// Returns an error if the flush fails. The storage cannot be used any further then.
+pub fn record_join<D: Disk>(
+    storage: &mut Storage<D>,
+    index: Index,
+    configuration: &Configuration,
+) -> io::Result<()> {
+    storage.set_meta(Meta { cluster: configuration.cluster, ..storage.meta().clone() });
+    storage.set_configuration(encode(&(index, configuration.clone())));
+    storage.flush_now()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use copycat_storage::{MIN_SEGMENT, MemDisk, Options, Seed};
+
+    #[test]
+    fn join_survives_a_power_cut_before_the_first_flush_of_the_engine() {
+        let disk = MemDisk::new();
+        let open = || {
+            let seed = Seed { identity: 1, salt: 1, now_ms: 1 };
+            Storage::open(disk.clone(), Options { segment_size: MIN_SEGMENT }, seed)
+                .expect("a disk")
+        };
+        let known = Configuration { cluster: 7, ..Configuration::bootstrap([(1, "a".into())]) };
+        record_join(&mut open(), 3, &known).expect("no faults");
+        disk.crash(&mut || 0);
+        let storage = open();
+        assert_eq!(storage.meta().cluster, 7);
+        assert_eq!(storage.configuration(), encode(&(3_u64, known)));
+    }
+}
