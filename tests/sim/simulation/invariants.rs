@@ -230,7 +230,7 @@ impl Invariants {
         index: Option<Index>,
         configuration: Index,
     ) {
-        let survivor = server.after_worst_power_cut();
+        let Some(survivor) = server.after_worst_power_cut() else { return };
         let (kept, id) = (survivor.meta().term.max(survivor.last_term()), server.id);
         if kept < term || vote.is_some_and(|vote| survivor.meta().vote != vote) {
             let meta = survivor.meta();

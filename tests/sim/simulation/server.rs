@@ -178,14 +178,16 @@ impl Server {
     }
 
     /// Returns what would remain of this server if the power failed now, with the greatest possible
-    /// loss.
-    pub(crate) fn after_worst_power_cut(&self) -> Storage<MemDisk> {
+    /// loss. Returns `None` if that start would find a flipped byte that the last one did not read.
+    pub(crate) fn after_worst_power_cut(&self) -> Option<Storage<MemDisk>> {
         let disk = self.disk.fork();
         disk.crash(&mut || 0);
         disk.set_capacity(None);
         let options = copycat_storage::Options { segment_size: self.segment_size };
-        Storage::open(disk, options, Seed { identity: 1, salt: 1, now_ms: 0 })
-            .expect("what is left opens")
+        match Storage::open(disk, options, Seed { identity: 1, salt: 1, now_ms: 0 }) {
+            Err(OpenError::Corrupt(_)) if self.flipped => None,
+            opened => Some(opened.expect("what is left opens")),
+        }
     }
 
     /// Limits the free space on its disk to a number of segments, or removes the limit.
