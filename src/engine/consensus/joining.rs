@@ -1,4 +1,4 @@
-//! What a server stores when it has joined a cluster, before its engine starts.
+//! The record of a join, which a new server stores before its engine starts.
 
 use super::{Configuration, encode};
 use copycat_protocol::Index;
