@@ -4,8 +4,9 @@
 //! reports to the leader when it cannot. While a quorum lacks room, the leader logs only entries
 //! that free room or end ownership: deletes, lock releases, and session ends. These use the
 //! reserve. Snapshots and compactions use it, too, so that room becomes available again. A leader
-//! whose own disk is full transfers its leadership to a voter that has room. A follower whose disk
-//! is full gives its reserve to other entries only if nothing can be committed without it.
+//! whose own disk is full transfers its leadership to a voter that has room. A follower cannot
+//! choose its entries, so any of them may take the reserve's segment for the log. It gives up the
+//! rest of the reserve only if nothing can be committed without it.
 
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use super::planted;
@@ -56,9 +57,9 @@ impl<D: Disk> Engine<D> {
         }
         self.room.at = now.monotonic + self.heartbeat_interval();
         // The disk counts as having room again only when one more segment is free. This prevents
-        // constant switching.
-        let more =
-            if self.room.is_full { u64::from(self.storage.options().segment_size) } else { 0 };
+        // constant switching. Work that has only begun has made no room.
+        let margin = u64::from(self.storage.options().segment_size) + self.storage.lent();
+        let more = if self.room.is_full { margin } else { 0 };
         // If the system does not report the free space, appending will show it.
         self.room.free = self.storage.available().ok();
         let is_full = self.room.free.is_some_and(|free| !self.storage.is_enough(free, more));

@@ -24,20 +24,24 @@ impl<D: Disk> Storage<D> {
         self.kept(Keep::Reserve)
     }
 
-    fn kept(&self, keep: Keep) -> u64 {
-        let segment = u64::from(self.log.segment_size());
-        let snapshot =
-            self.snapshots.current.as_ref().map_or(segment, |snapshot| snapshot.info().size);
+    /// Returns the number of bytes by which work in progress lowers [`Storage::reserve`]. The work
+    /// may not have taken them from the disk yet.
+    pub fn lent(&self) -> u64 {
         let work = self.snapshots.work;
         let writing = work == Work::Snapshot || self.snapshots.commit.is_some();
-        [
-            (segment, keep == Keep::Reserve),
-            (segment, work != Work::Compaction),
-            (snapshot, !writing),
-        ]
-        .into_iter()
-        .filter_map(|(bytes, is_kept)| is_kept.then_some(bytes))
-        .sum()
+        let compaction = if work == Work::Compaction { self.log.segment_size() } else { 0 };
+        u64::from(compaction) + if writing { self.snapshot_bytes() } else { 0 }
+    }
+
+    /// Returns the expected size of the next snapshot.
+    fn snapshot_bytes(&self) -> u64 {
+        let segment = u64::from(self.log.segment_size());
+        self.snapshots.current.as_ref().map_or(segment, |snapshot| snapshot.info().size)
+    }
+
+    fn kept(&self, keep: Keep) -> u64 {
+        let segments = if keep == Keep::Reserve { 2 } else { 1 };
+        segments * u64::from(self.log.segment_size()) + self.snapshot_bytes() - self.lent()
     }
 
     /// Returns whether `more` bytes are free in addition to [`Storage::reserve`]. Once the active
