@@ -203,10 +203,10 @@ fn deletes_free_space_in_a_full_cluster() {
         }
         refused = None;
         keys += 1;
-        // Room for one log segment and one compaction. The snapshot is small here. A compaction
-        // that is under way uses some of it until it ends.
-        let is_kept = || mounts.0.iter().all(|at| free(at) >= 2 * 2_097_152);
-        wait_for("the reserve to be free", || is_kept().then_some(()));
+        // A follower may give the reserve's segment for the log to a put that the leader had room
+        // for. A compaction that is under way uses the other one until it ends.
+        let is_kept = || mounts.0.iter().all(|at| free(at) >= 2_097_152);
+        wait_for("room for a compaction", || is_kept().then_some(()));
     }
     let (_, refused) = refused.expect("a refusal");
     assert!(
