@@ -91,10 +91,7 @@ fn open(path: &Path) -> Storage<FileDisk> {
 }
 
 fn flush(storage: &mut Storage<FileDisk>) {
-    while let Some(job) = storage.flush() {
-        let persisted = job.run().unwrap();
-        storage.persisted(persisted);
-    }
+    storage.flush_now().unwrap();
     if let Some(job) = storage.prepare() {
         storage.prepared(job.run());
     }

@@ -396,10 +396,7 @@ fn another_boot(data: &Path) -> Meta {
     let meta = storage.meta().clone();
     assert!(meta.boot != 0, "it ran below always");
     storage.set_meta(Meta { boot: !meta.boot, ..meta.clone() });
-    while let Some(job) = storage.flush() {
-        let persisted = job.run().unwrap();
-        storage.persisted(persisted);
-    }
+    storage.flush_now().unwrap();
     meta
 }
 

@@ -31,13 +31,6 @@ fn open(disk: &MemDisk) -> Storage<MemDisk> {
     Storage::open(disk.clone(), options, Seed { identity: 11, salt: 1, now_ms: 1000 }).unwrap()
 }
 
-fn flush(storage: &mut Storage<MemDisk>) {
-    while let Some(job) = storage.flush() {
-        let persisted = job.run().unwrap();
-        storage.persisted(persisted);
-    }
-}
-
 /// Creates the data of a single server that has led a term and whose cluster has an id. Returns its
 /// configuration.
 fn of_0_1_0(disk: &MemDisk) -> Configuration {
@@ -60,7 +53,7 @@ fn of_0_1_0(disk: &MemDisk) -> Configuration {
     storage.append(&entry(1, Kind::Initialize, Vec::new())).unwrap();
     storage.append(&entry(2, Kind::Configuration, old_form(&configuration))).unwrap();
     storage.set_configuration(with_index(2, &configuration));
-    flush(&mut storage);
+    storage.flush_now().unwrap();
     configuration
 }
 

@@ -28,19 +28,30 @@ mod tests {
     use super::*;
     use copycat_storage::{MIN_SEGMENT, MemDisk, Options, Seed};
 
+    fn open(disk: &MemDisk) -> Storage<MemDisk> {
+        let seed = Seed { identity: 1, salt: 1, now_ms: 1 };
+        Storage::open(disk.clone(), Options { segment_size: MIN_SEGMENT }, seed).expect("a disk")
+    }
+
+    fn known() -> Configuration {
+        Configuration { cluster: 7, ..Configuration::bootstrap([(1, "a".into())]) }
+    }
+
     #[test]
     fn join_survives_a_power_cut_before_the_first_flush_of_the_engine() {
         let disk = MemDisk::new();
-        let open = || {
-            let seed = Seed { identity: 1, salt: 1, now_ms: 1 };
-            Storage::open(disk.clone(), Options { segment_size: MIN_SEGMENT }, seed)
-                .expect("a disk")
-        };
-        let known = Configuration { cluster: 7, ..Configuration::bootstrap([(1, "a".into())]) };
-        record_join(&mut open(), 3, &known).expect("no faults");
+        record_join(&mut open(&disk), 3, &known()).expect("no faults");
         disk.crash(&mut || 0);
-        let storage = open();
+        let storage = open(&disk);
         assert_eq!(storage.meta().cluster, 7);
-        assert_eq!(storage.configuration(), encode(&(3_u64, known)));
+        assert_eq!(storage.configuration(), encode(&(3_u64, known())));
+    }
+
+    #[test]
+    fn join_fails_if_its_flush_fails() {
+        let disk = MemDisk::new();
+        let mut storage = open(&disk);
+        disk.fail_flushes(1);
+        assert!(record_join(&mut storage, 3, &known()).is_err());
     }
 }

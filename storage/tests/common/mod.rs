@@ -58,10 +58,7 @@ pub fn open<D: Disk>(disk: &D, segment_size: u32) -> Storage<D> {
 
 /// Flushes until everything is durable.
 pub fn flush<D: Disk>(storage: &mut Storage<D>) {
-    while let Some(job) = storage.flush() {
-        let persisted = job.run().expect("the flush succeeds");
-        storage.persisted(persisted);
-    }
+    storage.flush_now().expect("the flush succeeds");
     assert_eq!(storage.durable_sequence(), storage.write_sequence());
     assert_eq!(storage.durable_index(), storage.last_index());
 }
