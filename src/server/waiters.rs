@@ -12,8 +12,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// The maximum number of requests that wait on one server. Further ones are refused as overloaded.
 const WAITERS: usize = 16 * 1024;
 
-/// The maximum number of waiters that a driver wakes in one turn.
-const SLICE: usize = 64;
+/// The maximum number of requests that are woken at once. The driver shares their thread, so a
+/// write waits for so many answers in each of its turns.
+pub(super) const SLICE: usize = 16;
 
 type ByTopic = HashMap<Topic, HashMap<u64, Sender<u64>>>;
 

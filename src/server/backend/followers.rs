@@ -11,6 +11,7 @@
 use crate::engine::Index;
 use crate::engine::machine::Topic;
 use crate::server::port::Typed;
+use crate::server::waiters::SLICE;
 use crate::server::waiters::Waiter;
 use crate::store::{ANY_KEY, Answer, Changes, Follow, KeyRange, Query, Store};
 use async_channel::{Receiver, Sender};
@@ -20,9 +21,6 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// Number of requests that are woken at once. The driver shares their thread, and its heartbeats
-/// must not wait for ten thousand responses.
-const SLICE: usize = 256;
 /// The timeout of the task's queries, and the time after which it notices that nobody waits.
 const PATIENCE: Duration = Duration::from_secs(2);
 
