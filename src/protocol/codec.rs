@@ -11,16 +11,19 @@ pub struct DecodeError(String);
 
 impl DecodeError {
     /// Creates an error with this description.
+    #[cold]
     pub fn new(what: impl Into<String>) -> Self {
         Self(what.into())
     }
 
     /// Creates an error from a decoder's error.
+    #[cold]
     pub fn of(error: impl std::fmt::Display) -> Self {
         Self(error.to_string())
     }
 
     /// Creates an error for `bytes` unexpected bytes after the end of a structure.
+    #[cold]
     pub fn behind(bytes: usize) -> Self {
         Self(format!("{bytes} bytes behind the end"))
     }

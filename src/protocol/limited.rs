@@ -71,14 +71,22 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a variable-length integer of a type that has `most` bytes.
+    #[inline]
     fn number(&mut self, most: u8) -> Result<u128, DecodeError> {
-        let (number, size) = match self.byte()? {
-            byte @ 0..=250 => return Ok(byte.into()),
+        match self.byte()? {
+            byte @ 0..=250 => Ok(byte.into()),
+            first => self.wide_number(first, most),
+        }
+    }
+
+    /// Reads the rest of an integer that takes more than its `first` byte.
+    fn wide_number(&mut self, first: u8, most: u8) -> Result<u128, DecodeError> {
+        let (number, size) = match first {
             251 => (u16::from_le_bytes(self.array()?).into(), 2),
             252 => (u32::from_le_bytes(self.array()?).into(), 4),
             253 => (u64::from_le_bytes(self.array()?).into(), 8),
             254 => (u128::from_le_bytes(self.array()?), 16),
-            255 => return Err(DecodeError::new("no number begins so")),
+            _ => return Err(DecodeError::new("no number begins so")),
         };
         if size > most {
             return Err(DecodeError::new("a number of another type"));
@@ -108,6 +116,7 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a length-prefixed string or byte string.
+    #[inline]
     fn long(&mut self) -> Result<&'a [u8], DecodeError> {
         let length = self.length()?;
         self.bytes(length)
