@@ -19,7 +19,7 @@ STEPS ?= 4200
 TEST = $(CARGO) test --profile quick --workspace --features planted-bugs
 PROGRAM = "$${CARGO_TARGET_DIR:-target}/quick/copycat"
 
-.PHONY: help run test verify build unit simulate seeds cluster browser screenshots cost fuzz clients upgrade campaign long-seeds long-explorer long-cluster long-fuzz long-browser stranger proxies idle site compare curve restart coordinate strain bench dist fix tools
+.PHONY: help run test verify build unit simulate seeds cluster browser screenshots cost fuzz clients upgrade campaign long-seeds long-explorer long-cluster long-fuzz long-browser stranger proxies idle site compare curve restart coordinate strain bench tuned dist fix tools
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 15
@@ -182,6 +182,9 @@ strain: ## the tail, large values, many keys, more members, bursts, into docs/ (
 
 bench: ## benchmarks
 	@$(CARGO) bench --workspace
+
+tuned: ## the program, built with profile-guided optimisation, into target/tuned; needs rustup's llvm-tools
+	@.ci/tune target/tuned
 
 dist: ## a tarball and a .deb with man pages, completions and a systemd unit, into target/dist
 	@$(CARGO) build --release --locked
