@@ -11,8 +11,7 @@
 use crate::engine::Index;
 use crate::engine::machine::Topic;
 use crate::server::port::Typed;
-use crate::server::waiters::SLICE;
-use crate::server::waiters::Waiter;
+use crate::server::waiters::{SLICE, Waiter};
 use crate::store::{ANY_KEY, Answer, Changes, Follow, KeyRange, Query, Store};
 use async_channel::{Receiver, Sender};
 use copycat_http::{Consistency, Read, Refusal};
