@@ -106,14 +106,47 @@ impl Reader for Rest<'_> {
 
 /// Encodes a sequence of structures. The whole may be larger than the limit for decoding a single
 /// structure.
-#[derive(Debug, Default)]
-pub struct Encoder(Vec<u8>);
+#[derive(Default)]
+pub struct Encoder {
+    bytes: Vec<u8>,
+    rest: Option<Box<dyn Fn() + Send + Sync>>,
+}
+
+/// Number of bytes between two rests of an encoder. Each few of them cost a cache miss.
+const SLICE: usize = 128 * 1024;
+
+impl std::fmt::Debug for Encoder {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Encoder").field("written", &self.bytes.len()).finish_non_exhaustive()
+    }
+}
 
 impl Encoder {
+    /// Creates an encoder that appends to `bytes`, and calls `rest` now and then.
+    pub fn resting(bytes: Vec<u8>, rest: impl Fn() + Send + Sync + 'static) -> Self {
+        Self { bytes, rest: Some(Box::new(rest)) }
+    }
+
+    /// Rests, if this encoder does. This is for long work that encodes nothing.
+    pub fn rest(&self) {
+        self.rest.iter().for_each(|rest| rest());
+    }
+
+    /// Lets a function append bytes.
+    pub fn put_by(&mut self, append: impl FnOnce(&mut Vec<u8>)) {
+        let before = self.bytes.len();
+        append(&mut self.bytes);
+        if before / SLICE != self.bytes.len() / SLICE {
+            self.rest();
+        }
+    }
+
     /// Appends a structure.
     pub fn put<T: bincode::Encode>(&mut self, value: &T) {
-        bincode::encode_into_std_write(value, &mut self.0, config())
-            .expect("a bounded structure encodes into memory");
+        self.put_by(|bytes| {
+            bincode::encode_into_std_write(value, bytes, config())
+                .expect("a bounded structure encodes into memory");
+        });
     }
 
     /// Appends the number of values, then each value.
@@ -127,19 +160,23 @@ impl Encoder {
     /// Appends a byte string of any length.
     pub fn put_bytes(&mut self, bytes: &[u8]) {
         self.put(&(bytes.len() as u64));
-        self.0.extend_from_slice(bytes);
+        self.put_by(|to| to.extend_from_slice(bytes));
     }
 
-    /// Like [`put_bytes`](Self::put_bytes), but reuses the memory of the byte string.
-    pub fn put_long(&mut self, mut bytes: Vec<u8>) {
-        self.put(&(bytes.len() as u64));
-        bytes.splice(..0, self.0.drain(..));
-        self.0 = bytes;
+    /// Appends the bytes that a function encodes, as [`put_bytes`](Self::put_bytes) would.
+    pub fn put_nested(&mut self, nested: impl FnOnce(Self) -> Self) {
+        // Lengths from 64 KiB to 4 GiB take this much room, so those bytes do not have to move.
+        let start = self.bytes.len();
+        self.put(&u32::MAX);
+        let first = self.bytes.len();
+        *self = nested(std::mem::take(self));
+        let length = encode(&((self.bytes.len() - first) as u64));
+        self.bytes.splice(start..first, length);
     }
 
     /// Returns all encoded bytes.
     pub fn finish(self) -> Vec<u8> {
-        self.0
+        self.bytes
     }
 }
 
@@ -229,6 +266,21 @@ mod tests {
             assert!(
                 Decoder::new(&number(claimed)).take_all::<u64, u64, Vec<u64>>(|one| one).is_err()
             );
+        }
+    }
+
+    #[test]
+    fn nested_bytes_are_encoded_like_a_byte_string() {
+        for length in [0, 250, 251, 65_535, 65_536] {
+            let (mut nested, mut plain) = (Encoder::default(), Encoder::default());
+            nested.put(&1_u8);
+            nested.put_nested(|mut to| {
+                (0..length).for_each(|_| to.put(&7_u8));
+                to
+            });
+            plain.put(&1_u8);
+            plain.put_bytes(&vec![7; length]);
+            assert!(nested.finish() == plain.finish(), "{length}");
         }
     }
 

@@ -2,6 +2,7 @@
 //! they are executed or not.
 
 use super::{Command, Operation};
+use copycat_protocol::limited;
 
 /// Returns the number of puts among these operations.
 pub(super) fn puts_of(operations: &[Operation]) -> u32 {
@@ -33,6 +34,13 @@ pub(super) fn puts(command: &Command) -> u32 {
     }
 }
 
+/// Returns the key and the value in an encoded command, if that is a [`Command::Put`]. Unlike the
+/// decoding of the command, this allocates nothing.
+pub(super) fn single(operation: &[u8]) -> Option<(&[u8], &[u8])> {
+    let [0, fields @ ..] = operation else { return None };
+    limited::take(fields).ok().map(|(put, _)| put)
+}
+
 /// Collects the key and value of each put of the command at an index, in the order of their
 /// numbers.
 pub(super) fn values(command: Command, index: u64, to: &mut Vec<(Vec<u8>, Vec<u8>)>) {
@@ -57,5 +65,22 @@ pub(super) fn values(command: Command, index: u64, to: &mut Vec<(Vec<u8>, Vec<u8
             values(*command, index, to);
         }
         _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Condition, encode_operation};
+
+    #[test]
+    fn only_a_put_is_a_single_put() {
+        let (key, value, condition) = (b"key".to_vec(), vec![7; 300], Condition::Always);
+        let delete = Command::Delete { key: key.clone(), condition: condition.clone() };
+        let content_type = String::new();
+        let put = Command::Put { key, value, content_type, ttl_ms: 1, ephemeral: true, condition };
+        assert_eq!(single(&encode_operation(&put)), Some((&b"key"[..], &[7; 300][..])));
+        assert_eq!(single(&encode_operation(&delete)), None);
+        assert_eq!(single(&encode_operation(&Command::Batch(vec![put]))), None);
     }
 }

@@ -3,6 +3,7 @@
 use super::Item;
 use copycat_engine::SessionId;
 use copycat_engine::machine::{Held, TimerId};
+use std::borrow::Cow;
 use std::ops::Deref;
 use std::sync::Arc;
 use triomphe::ThinArc;
@@ -74,9 +75,9 @@ impl Deref for Record {
 
 impl Record {
     /// Creates a record. `session` is 0 if the key is bound to none.
-    pub(super) fn new(
+    pub(super) fn new<'a>(
         key: &[u8],
-        value: Vec<u8>,
+        value: impl Into<Cow<'a, [u8]>>,
         content_type: &str,
         source: Source,
         expiry: Option<Expiry>,
@@ -84,8 +85,10 @@ impl Record {
     ) -> Self {
         let common = (0..).zip(COMMON).find(|(_, one)| *one == content_type).map(|(at, _)| at);
         let own = if common.is_some() { "" } else { content_type };
-        let (small, large) =
-            if value.len() < LARGE { (value, None) } else { (Vec::new(), Some(Arc::new(value))) };
+        let (small, large) = match value.into() {
+            value if value.len() < LARGE => (value, None),
+            value => (Cow::default(), Some(Arc::new(value.into_owned()))),
+        };
         let end = |bytes| u32::try_from(bytes).expect("the codec reads nothing of 4 GiB");
         let (key_end, type_end) = (end(key.len()), end(key.len() + own.len()));
         let rare = Rare { expiry, session, large }.boxed();
@@ -109,7 +112,7 @@ impl Record {
 
     /// Creates a record with a value and nothing else.
     pub(super) fn bare(key: &[u8], value: &[u8]) -> Self {
-        Self::new(key, value.to_vec(), "", Source::default(), None, 0)
+        Self::new(key, value, "", Source::default(), None, 0)
     }
 
     pub(super) fn with_expiry(&self, expiry: Option<Expiry>) -> Self {

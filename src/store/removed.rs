@@ -20,7 +20,7 @@ pub(super) struct Removed {
 }
 
 /// The part of [`Removed`] that a snapshot keeps: the removals in order, and the floor.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct FrozenRemoved {
     pub(super) order: VecDeque<(u64, Arc<[u8]>)>,
     pub(super) floor: u64,

@@ -11,17 +11,18 @@
 //! newer commands create comes last, and the version says whether there is any.
 
 use super::Target;
-use super::batches::Batches;
 use super::locks::{Lock, More, Wait};
-use super::puts::values;
+use super::puts::{single, values};
 use super::removed::{FrozenRemoved, Local, Removed};
 use super::{Expiry, Keys, Part, Record, Source, Store};
 use copycat_engine::SessionId;
 use copycat_engine::machine::{
     Frozen, Held, SnapshotError, SnapshotPosition, SnapshotReader, SnapshotWriter, TimerId,
+    decode_operation,
 };
 use imbl::OrdMap;
 use serde_bytes::{ByteBuf, Bytes};
+use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -30,6 +31,7 @@ use std::sync::Arc;
 const VERSION: u8 = 4;
 
 /// The store at the time of a snapshot.
+#[derive(Clone)]
 pub(super) struct FrozenStore {
     keys: Keys,
     has_authors: bool,
@@ -52,9 +54,7 @@ impl FrozenStore {
             last_watch: store.last_watch,
         }
     }
-}
 
-impl FrozenStore {
     /// Returns whether there is anything that servers of feature level 2 do not know.
     fn has_more(&self) -> bool {
         self.locks.values().any(Lock::has_more)
@@ -86,10 +86,14 @@ type Head<'a> = (&'a str, u64, u64, SessionId, Option<(u64, TimerId)>, bool);
 
 impl Frozen for FrozenStore {
     fn write(&self, writer: &mut SnapshotWriter) {
+        Box::new(self.clone()).write_and_drop(writer);
+    }
+
+    fn write_and_drop(mut self: Box<Self>, writer: &mut SnapshotWriter) {
         let has_authors = self.has_authors;
         let version = if has_authors { VERSION } else { 2 + u8::from(self.has_more()) };
         writer.write(&(version, self.last_token, self.last_watch, self.keys.len() as u64));
-        for record in self.keys.iter() {
+        std::mem::take(&mut self.keys).consume(|record| {
             let expiry = record.expiry().map(|Expiry { ttl_ms, timer }| (ttl_ms, timer));
             let (content_type, session) = (record.content_type(), record.session());
             let Source { version, created_index, held, .. } = &**record;
@@ -101,12 +105,11 @@ impl Frozen for FrozenStore {
             }
             if let Some(held) = held {
                 writer.write_reference(held);
-                writer.write(&record.place);
             } else {
                 writer.write(&Bytes::new(record.value()));
-                writer.write(&record.place);
             }
-        }
+            writer.write(&record.place);
+        });
         writer.write(&(self.locks.len() as u64));
         for (name, lock) in &self.locks {
             writer.write(&(Bytes::new(name), lock));
@@ -171,10 +174,18 @@ impl<'a> Stored<'a> {
         Ok(Self { key, content_type, value, author, source, expiry, session })
     }
 
-    fn into_record(self, value: Vec<u8>, authors: &mut Authors<'a>) -> Record {
+    /// Creates the record, and accounts for it in a store.
+    fn restore(self, value: Cow<'_, [u8]>, authors: &mut Authors<'a>, store: &mut Store) -> Record {
+        let Self { key, content_type, expiry, session, .. } = self;
         let shared = |name| authors.entry(name).or_insert_with(|| Arc::new(name.into())).clone();
         let source = Source { author: self.author.map(shared), ..self.source };
-        Record::new(self.key, value, self.content_type, source, self.expiry, self.session)
+        let record = Record::new(key, value, content_type, source, expiry, session);
+        if session != 0 {
+            store.part(session).keys.insert(key.into());
+        }
+        store.sizes.add(&record);
+        store.batches.add(&record);
+        record
     }
 }
 
@@ -184,7 +195,7 @@ fn read_records<'a>(
     reader: &mut SnapshotReader<'a>,
     count: u64,
     has_authors: bool,
-    batches: &mut Batches,
+    store: &mut Store,
 ) -> Result<Vec<Record>, SnapshotError> {
     let (mut records, mut authors, mut last) = (Vec::new(), Authors::new(), None);
     // The entry of each value in the log, and the places of its record.
@@ -199,28 +210,33 @@ fn read_records<'a>(
             wanted.push((held, records.len(), position));
             records.push(None);
         } else {
-            let value = stored.value.to_vec();
-            records.push(Some(stored.into_record(value, &mut authors)));
+            let value = stored.value.into();
+            records.push(Some(stored.restore(value, &mut authors, store)));
         }
     }
     wanted.sort_unstable_by_key(|(held, ..)| held.index());
     let mut carried = Vec::new();
     for same in wanted.chunk_by(|a, b| a.0 == b.0) {
-        let (command, index) = (reader.resolve::<Store>(&same[0].0)?, same[0].0.index());
-        batches.begin(index, &command);
+        let (operation, index) = (reader.operation(&same[0].0)?, same[0].0.index());
+        let malformed = || SnapshotError::Malformed(format!("entry {index} holds no such put"));
+        let mut only = single(&operation);
         carried.clear();
-        values(command, index, &mut carried);
+        if only.is_none() {
+            let command = decode_operation(&operation).ok_or_else(malformed)?;
+            store.batches.begin(index, &command);
+            values(command, index, &mut carried);
+        }
         for &(_, at, position) in same {
             let stored = Stored::read(&mut reader.again(position), has_authors)?;
-            let put = carried.get_mut(stored.source.place as usize);
-            let Some((_, value)) = put.filter(|(key, _)| key == stored.key) else {
-                return Err(SnapshotError::Malformed(format!("entry {index} holds no such put")));
+            let place = stored.source.place as usize;
+            let value = match (only.take(), carried.get_mut(place)) {
+                (Some((key, value)), _) if (key, place) == (stored.key, 0) => value.into(),
+                (_, Some((key, value))) if key == stored.key => std::mem::take(value).into(),
+                _ => return Err(malformed()),
             };
-            let record = stored.into_record(std::mem::take(value), &mut authors);
-            batches.add(&record);
-            records[at] = Some(record);
+            records[at] = Some(stored.restore(value, &mut authors, store));
         }
-        batches.end(index);
+        store.batches.end(index);
     }
     Ok(records.into_iter().map(|record| record.expect("each value was fetched")).collect())
 }
@@ -232,14 +248,7 @@ pub(super) fn read(reader: &mut SnapshotReader<'_>) -> Result<Store, SnapshotErr
         return Err(SnapshotError::Version(version));
     }
     let mut store = Store { last_token, last_watch, ..Store::default() };
-    let records = read_records(reader, count, version >= 4, &mut store.batches)?;
-    for record in &records {
-        if record.session() != 0 {
-            store.part(record.session()).keys.insert(record.key().into());
-        }
-        store.sizes.add(record);
-    }
-    store.keys = Keys::of_sorted(records);
+    store.keys = Keys::of_sorted(read_records(reader, count, version >= 4, &mut store)?);
     for _ in 0..reader.read::<u64>()? {
         let (name, mut lock): (ByteBuf, Lock) = reader.read()?;
         lock.restored_at(reader.index());

@@ -1,6 +1,7 @@
 //! Jobs that an engine has run on another thread.
 
-use crate::machine::{FrozenExecutor, SnapshotWriter};
+use crate::machine::FrozenExecutor;
+use copycat_protocol::codec::Encoder;
 use copycat_storage::{
     Compacted, CompactionJob, Disk, InstallError, Snapshot, SnapshotJob, StageJob, Staged,
     WorkError, Written,
@@ -74,11 +75,11 @@ impl<D: Disk> Work<D> {
     ) -> Option<Worked<D>> {
         Some(match self {
             Self::Write { frozen, configuration, time, size } => {
-                let index = frozen.index();
-                let writer = SnapshotWriter::resting(size, move || _ = rest());
-                let (mut payload, references) = frozen.write_with(writer);
+                let (index, mut front) = (frozen.index(), Vec::with_capacity(size));
                 let length = u32::try_from(configuration.len()).unwrap_or(u32::MAX).to_le_bytes();
-                payload.splice(..0, length.into_iter().chain(configuration));
+                front.extend(length.into_iter().chain(configuration));
+                let (payload, references) =
+                    frozen.write_with(Encoder::resting(front, move || _ = rest()));
                 Worked::Written(Snapshot { index, time, references, payload })
             }
             Self::Snapshot(mut job) => loop {

@@ -13,7 +13,7 @@
 use super::commit::{Commit, TimerId, Timers};
 use super::live::{Live, Origin};
 use super::principals::Principals;
-use super::snapshot::{Frozen, Resolve, SnapshotError, SnapshotReader, SnapshotWriter};
+use super::snapshot::{Frozen, INDEXES, Resolve, SnapshotError, SnapshotReader, SnapshotWriter};
 use super::{Codec, Executor, StateMachine};
 use crate::sessions::{FrozenSessions, Sessions};
 use bincode::{Decode, Encode};
@@ -91,12 +91,11 @@ impl FrozenExecutor {
     /// If the machine refers to an entry that it does not hold.
     #[must_use]
     pub fn write(self) -> (Vec<u8>, Vec<Index>) {
-        self.write_with(SnapshotWriter::new())
+        self.write_with(Encoder::default())
     }
 
-    /// Like [`write`](Self::write), with this empty writer for the machine.
-    pub(crate) fn write_with(self, mut writer: SnapshotWriter) -> (Vec<u8>, Vec<Index>) {
-        let mut to = Encoder::default();
+    /// Like [`write`](Self::write), behind the bytes that an encoder has.
+    pub(crate) fn write_with(self, mut to: Encoder) -> (Vec<u8>, Vec<Index>) {
         let had_tokens = self.principals.access.index() > 0;
         to.put(&if had_tokens { VERSION } else { 2 });
         to.put(&self.place);
@@ -109,16 +108,10 @@ impl FrozenExecutor {
             to.put_bytes(data);
         }
         self.sessions.save(&mut to);
-        match &self.machine {
+        match self.machine {
             FrozenMachine::Whole(machine) => {
-                machine.write(&mut writer);
-                let unknown = writer.find_unheld(|index| self.live.has(index));
-                assert!(
-                    unknown.is_none(),
-                    "the machine refers to entry {unknown:?}, which it does not hold"
-                );
                 to.put(&true);
-                to.put_long(writer.finish().0);
+                to.put_nested(|to| SnapshotWriter::write_machine(to, machine, &self.live));
             }
             FrozenMachine::Entries(origins) => {
                 to.put(&false);
@@ -128,7 +121,14 @@ impl FrozenExecutor {
         if had_tokens {
             self.principals.save(&mut to);
         }
-        (to.finish(), self.live.indexes().collect())
+        let mut held = Vec::with_capacity(self.live.len());
+        for index in self.live.indexes() {
+            held.push(index);
+            if held.len().is_multiple_of(INDEXES) {
+                to.rest();
+            }
+        }
+        (to.finish(), held)
     }
 
     #[cfg(feature = "planted-bugs")]

@@ -1,10 +1,11 @@
 //! Reading and writing the state of a state machine in a snapshot.
 
 use super::commit::Held;
+use super::live::Live;
 use super::{Codec, StateMachine};
 use crate::sessions::Keyed;
 use copycat_protocol::Index;
-use copycat_protocol::codec::config;
+use copycat_protocol::codec::{Encoder, config};
 use copycat_protocol::limited;
 use copycat_protocol::{DecodeError, Kind};
 use copycat_storage::EntryRef;
@@ -16,6 +17,13 @@ use thiserror::Error;
 pub trait Frozen: Send {
     /// Writes the state.
     fn write(&self, writer: &mut SnapshotWriter);
+
+    /// Writes the same bytes as [`write`](Self::write), and drops the state. A server calls this
+    /// one. Its writer rests now and then, so a large state can drop each part once it is written,
+    /// instead of keeping a processor busy at the end.
+    fn write_and_drop(self: Box<Self>, writer: &mut SnapshotWriter) {
+        self.write(writer);
+    }
 }
 
 /// The reason why a snapshot could not be read.
@@ -48,17 +56,16 @@ impl From<DecodeError> for SnapshotError {
 /// reference to that entry.
 #[derive(Default)]
 pub struct SnapshotWriter {
-    bytes: Vec<u8>,
+    to: Encoder,
     references: Vec<Index>,
-    rest: Option<Box<dyn Fn() + Send + Sync>>,
 }
 
-/// Number of bytes between two rests of a writer. Each few of them cost a cache miss.
-const SLICE: usize = 128 * 1024;
+/// Number of indexes that are looked at between two rests.
+pub(super) const INDEXES: usize = 16 * 1024;
 
 impl std::fmt::Debug for SnapshotWriter {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("SnapshotWriter").field("written", &self.bytes.len()).finish_non_exhaustive()
+        f.debug_struct("SnapshotWriter").field("to", &self.to).finish_non_exhaustive()
     }
 }
 
@@ -69,9 +76,22 @@ impl SnapshotWriter {
         Self::default()
     }
 
-    /// Creates an empty writer with room for `size` bytes, which calls `rest` now and then.
-    pub(crate) fn resting(size: usize, rest: impl Fn() + Send + Sync + 'static) -> Self {
-        Self { bytes: Vec::with_capacity(size), rest: Some(Box::new(rest)), ..Self::default() }
+    /// Appends a machine to an encoder, and returns that.
+    ///
+    /// # Panics
+    /// If the machine refers to an entry that is not held.
+    pub(super) fn write_machine(to: Encoder, machine: Box<dyn Frozen>, held: &Live) -> Encoder {
+        let mut writer = Self { to, references: Vec::with_capacity(held.len()) };
+        machine.write_and_drop(&mut writer);
+        for some in writer.references.chunks(INDEXES) {
+            let unknown = some.iter().find(|&&index| !held.has(index));
+            assert!(
+                unknown.is_none(),
+                "the machine refers to entry {unknown:?}, which it does not hold"
+            );
+            writer.to.rest();
+        }
+        writer.to
     }
 
     /// Writes a value.
@@ -79,14 +99,10 @@ impl SnapshotWriter {
     /// # Panics
     /// If the value's `Serialize` implementation fails.
     pub fn write<T: Serialize>(&mut self, value: &T) {
-        let before = self.bytes.len();
-        bincode::serde::encode_into_std_write(value, &mut self.bytes, config())
-            .expect("a value below 64 MiB, written into memory");
-        if let Some(rest) = &self.rest
-            && before / SLICE != self.bytes.len() / SLICE
-        {
-            rest();
-        }
+        self.to.put_by(|bytes| {
+            bincode::serde::encode_into_std_write(value, bytes, config())
+                .expect("a value below 64 MiB, written into memory");
+        });
     }
 
     /// Writes a reference to a held entry instead of the data that it carries.
@@ -95,18 +111,10 @@ impl SnapshotWriter {
         self.write(&held.index);
     }
 
-    /// Returns a referenced entry that is not held, if there is one.
-    pub(super) fn find_unheld(&self, is_held: impl Fn(Index) -> bool) -> Option<Index> {
-        self.references.chunks(SLICE / 16).find_map(|some| {
-            self.rest.iter().for_each(|rest| rest());
-            some.iter().copied().find(|&index| !is_held(index))
-        })
-    }
-
     /// Returns the written bytes and the indexes of the referenced entries.
     #[must_use]
     pub fn finish(self) -> (Vec<u8>, Vec<Index>) {
-        (self.bytes, self.references)
+        (self.to.finish(), self.references)
     }
 }
 
@@ -197,12 +205,20 @@ impl<'a> SnapshotReader<'a> {
         Ok(Held { index: self.read()? })
     }
 
+    /// Returns the command of a held entry as the machine's codec has encoded it.
+    ///
+    /// # Errors
+    /// If the entry is not in the log.
+    pub fn operation(&self, held: &Held) -> Result<Vec<u8>, SnapshotError> {
+        (self.resolve)(held.index).ok_or(SnapshotError::Missing(held.index))
+    }
+
     /// Returns the command of a held entry. `M` must be the machine that the snapshot belongs to.
     ///
     /// # Errors
     /// If the entry is not in the log, or its command does not belong to this machine.
     pub fn resolve<M: StateMachine>(&self, held: &Held) -> Result<M::Command, SnapshotError> {
-        let bytes = (self.resolve)(held.index).ok_or(SnapshotError::Missing(held.index))?;
+        let bytes = self.operation(held)?;
         let malformed = || {
             SnapshotError::Malformed(format!("entry {} is no command of this machine", held.index))
         };

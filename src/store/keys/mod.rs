@@ -122,6 +122,16 @@ impl Node {
         }
     }
 
+    /// Visits the records in order, and lets go of each node as early as possible.
+    fn consume(self: Arc<Self>, visit: &mut impl FnMut(&Record)) {
+        let children: Vec<_> = match &*self {
+            Self::Leaf(records) => return records.range(0, records.len()).for_each(visit),
+            Self::Branch(all) => all.range(0, all.len()).map(|one| one.node.clone()).collect(),
+        };
+        drop(self);
+        children.into_iter().for_each(|child| child.consume(visit));
+    }
+
     /// `behind` must not be below `first`.
     fn between(&self, first: Option<&[u8]>, behind: Option<&[u8]>) -> Records<'_> {
         match self {
@@ -209,6 +219,12 @@ impl Keys {
         self.root.between(None, None)
     }
 
+    /// Visits the records in order. Those that no clone has are freed on the way, while they are
+    /// in the processor's cache.
+    pub(super) fn consume(self, mut visit: impl FnMut(&Record)) {
+        self.root.consume(&mut visit);
+    }
+
     /// Returns the records from the key `first` on, and before the key `behind`.
     pub(super) fn between(&self, first: &[u8], behind: Option<&[u8]>) -> Records<'_> {
         self.root.between(Some(first), behind.map(|behind| behind.max(first)))
@@ -218,6 +234,7 @@ impl Keys {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::record::Source;
     use proptest::prelude::*;
     use std::collections::BTreeMap;
 
@@ -226,6 +243,17 @@ mod tests {
         let run = (0u8..3, prop::sample::select(vec![1, 1, 1, 7, 46]));
         prop::collection::vec(run, 0..4)
             .prop_map(|runs| runs.into_iter().flat_map(|(byte, count)| vec![byte; count]).collect())
+    }
+
+    #[test]
+    fn consumed_records_are_let_go_on_the_way() {
+        let author = Some(Arc::new(String::new()));
+        let source = || Source { author: author.clone(), ..Source::default() };
+        let records = (0..200).map(|key| Record::new(&[key], &[][..], "", source(), None, 0));
+        Keys::of_sorted(records.collect()).consume(|record| {
+            let alive = author.as_ref().map_or(0, Arc::strong_count) - 1;
+            assert!(alive < 200 - usize::from(record.key()[0]) + WIDTH, "{alive} at {record:?}");
+        });
     }
 
     proptest! {
@@ -251,6 +279,9 @@ mod tests {
                 prop_assert_eq!(keys.len(), plain.len());
                 prop_assert!(frozen.0.iter().eq(frozen.1.values()));
             }
+            let mut visited = Vec::new();
+            frozen.0.consume(|record| visited.push(record.clone()));
+            prop_assert!(visited.iter().eq(frozen.1.values()));
             for (key, record) in plain {
                 prop_assert_eq!(keys.remove(&key), Some(record));
             }
