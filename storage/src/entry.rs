@@ -218,12 +218,21 @@ pub(crate) fn header(bytes: &[u8], offset: u32, salt: u32) -> Result<Header, Bad
 
 /// Reads and checks the whole entry at `offset` of a segment's `bytes`.
 pub(crate) fn read(bytes: &[u8], offset: u32, salt: u32) -> Result<(Header, EntryRef<'_>), Bad> {
-    let header = header(bytes, offset, salt)?;
-    let raw = &bytes[at(offset)..at(offset) + header.length];
-    let data = &raw[HEADER..];
-    if u32_at(raw, 56) != crc32c::crc32c_append(salt, data) {
+    let (header, entry) = read_unchecked(bytes, offset, salt)?;
+    if u32_at(bytes, at(offset) + 56) != crc32c::crc32c_append(salt, entry.data) {
         return Err(Bad::Data);
     }
+    Ok((header, entry))
+}
+
+/// Reads an entry like [`read`], but leaves the check of its data to the caller.
+pub(crate) fn read_unchecked(
+    bytes: &[u8],
+    offset: u32,
+    salt: u32,
+) -> Result<(Header, EntryRef<'_>), Bad> {
+    let header = header(bytes, offset, salt)?;
+    let raw = &bytes[at(offset)..at(offset) + header.length];
     let entry = EntryRef {
         index: header.index,
         term: header.term,
@@ -232,7 +241,7 @@ pub(crate) fn read(bytes: &[u8], offset: u32, salt: u32) -> Result<(Header, Entr
         sequence: u64_at(raw, 40),
         kind: raw[60],
         mode: raw[61],
-        data,
+        data: &raw[HEADER..],
     };
     Ok((header, entry))
 }

@@ -367,8 +367,11 @@ impl Disk for FileDisk {
         }
         let file = self.open_file(name, true)?;
         file.sync_data()?;
-        read_all(&file)?;
         let mapping = Mapping::new(&file, true)?;
+        // This copies no bytes, but only a read tells the cause of a failure.
+        if !mapping.populate() {
+            read_all(&file)?;
+        }
         Ok(MappedFile::new(Arc::new(file), mapping))
     }
 

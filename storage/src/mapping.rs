@@ -86,6 +86,12 @@ impl Mapping {
         }
     }
 
+    /// Maps all pages, and reads those that the system's cache lacks. Returns false if one cannot
+    /// be read, and on systems before Linux 5.14.
+    pub(crate) fn populate(&self) -> bool {
+        matches!(self, Mapping::Write(map) if map.advise(Advice::PopulateRead).is_ok())
+    }
+
     /// Returns all bytes for writing, or `None` if the mapping is read-only.
     pub(crate) fn bytes_mut(&mut self) -> Option<&mut [u8]> {
         match self {

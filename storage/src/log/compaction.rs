@@ -88,6 +88,8 @@ pub struct CompactionJob<D: Disk> {
     pub(crate) salt: u32,
     pub(crate) epoch: u32,
     pub(crate) failed: Arc<AtomicBool>,
+    /// The first of `sources`, while it is scanned.
+    pub(crate) scanning: Option<Scanned<D::File>>,
     /// Segments that were scanned and are to be rewritten together.
     pub(crate) group: Vec<Scanned<D::File>>,
     pub(crate) writing: Option<Writing<D::File>>,
@@ -105,6 +107,14 @@ pub(crate) struct Scanned<F> {
     contents: Contents,
     dropped: usize,
     looked: Looked,
+}
+
+impl<F> Scanned<F> {
+    fn new(segment: Segment<F>) -> Self {
+        let SegmentHeader { id, version, .. } = segment.header;
+        let looked = Looked { id, version, left: Left::default() };
+        Self { segment, keep: Vec::new(), contents: Contents::default(), dropped: 0, looked }
+    }
 }
 
 /// The result of the scan of a segment.
@@ -210,14 +220,14 @@ impl<D: Disk> CompactionJob<D> {
             self.write(bytes)?;
             return Ok(false);
         }
-        let Some(source) = self.sources.pop_front() else {
+        if self.sources.is_empty() {
             if self.group.is_empty() {
                 return Ok(true);
             }
             self.begin()?;
             return Ok(false);
-        };
-        let scanned = self.scan(&source)?;
+        }
+        let Some(scanned) = self.scan(bytes)? else { return Ok(false) };
         let group: usize = self.group.iter().map(|other| other.contents.bytes).sum();
         let small = scanned.contents.bytes <= self.size / 2;
         let worth = scanned.dropped > 0 || small || self.kind == Kind::Minor;
@@ -260,26 +270,33 @@ impl<D: Disk> CompactionJob<D> {
         compacted
     }
 
-    /// Decides which entries of a segment stay. Reads only the headers of its entries.
-    fn scan(&self, source: &Source) -> Result<Scanned<D::File>, WorkError> {
-        let segment = source.open(&self.disk)?;
+    /// Decides for further entries of the first source whether they stay. Reads only their headers,
+    /// about `bytes` bytes of them. Returns the segment once all are decided.
+    fn scan(&mut self, bytes: usize) -> Result<Option<Scanned<D::File>>, WorkError> {
+        let Some(source) = self.sources.front() else { return Ok(None) };
         assert!(
             source.last <= self.bounds.through,
             "a segment that ends above what may be dropped"
         );
-        let mut left = Left::default();
-        let (mut keep, mut contents, mut dropped) = (Vec::new(), Contents::default(), 0);
+        let mut scanned = match self.scanning.take() {
+            Some(begun) => begun,
+            None => Scanned::new(source.open(&self.disk)?),
+        };
+        let Scanned { segment, keep, contents, dropped, looked: Looked { left, .. } } =
+            &mut scanned;
+        let from = keep.len() + *dropped;
+        let to = segment.entries().min(from + (bytes / entry::HEADER).max(1));
         // For each snapshot, the first of its references that is not passed yet.
-        let mut next: Vec<_> =
-            self.keep.iter().map(|s| s.references_below(segment.first())).collect();
-        for position in 0..segment.entries() {
+        let passed = keep.last().copied().unwrap_or(segment.first());
+        let mut next: Vec<_> = self.keep.iter().map(|s| s.references_below(passed)).collect();
+        for position in from..to {
             let index = segment.index_at(position);
             let header = segment.peek(index)?.ok_or(WorkError::Missing(index))?;
             let released = source.marks.get(position);
             let referred =
                 self.keep.iter().zip(&mut next).any(|(s, next)| s.refers_from(next, index));
             if !referred && self.is_due(index, header.mode, released) {
-                dropped += 1;
+                *dropped += 1;
                 continue;
             }
             keep.push(index);
@@ -290,8 +307,12 @@ impl<D: Disk> CompactionJob<D> {
             }
             left.stuck += u32::from(!referred);
         }
-        let looked = Looked { id: source.header.id, version: source.header.version, left };
-        Ok(Scanned { segment, keep, contents, dropped, looked })
+        if to < segment.entries() {
+            self.scanning = Some(scanned);
+            return Ok(None);
+        }
+        self.sources.pop_front();
+        Ok(Some(scanned))
     }
 
     /// Returns whether an entry that no snapshot refers to may be dropped now.

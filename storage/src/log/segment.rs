@@ -398,6 +398,14 @@ impl<F: DiskFile> Segment<F> {
         Ok(Some(entry))
     }
 
+    /// Returns the entry at `index` if it has this [`EntryRef::digest`]. That covers the data, so
+    /// their own checksum is not computed.
+    pub(crate) fn get_with_digest(&self, index: u64, digest: u32) -> Option<EntryRef<'_>> {
+        let (bytes, offset) = (self.file.bytes(), self.offset(index)?);
+        let (_, entry) = entry::read_unchecked(bytes, offset, self.header.salt).ok()?;
+        (entry.index == index && entry.digest() == digest).then_some(entry)
+    }
+
     pub(crate) fn info(&self) -> SegmentInfo {
         SegmentInfo {
             id: self.header.id,

@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use crate::bytes::narrow;
 use crate::disk::Disk;
+use crate::entry::EntryRef;
 use crate::error::AppendError;
 use crate::log::compaction::{self, Bounds, Compacted, CompactionJob, Kind, MOST_SOURCES, Output};
 use crate::log::segment::{Segment, Source};
 use crate::log::{Anew, Log, SegmentHeader, header};
-use crate::snapshot::SnapshotFile;
+use crate::snapshot::{Reference, SnapshotFile};
 
 /// Number of small neighbours that a minor compaction merges even if they have nothing to drop.
 const MANY_SMALL: usize = 8;
@@ -71,6 +72,13 @@ impl<D: Disk> Log<D> {
 
     fn segment_of(&self, index: u64) -> Option<usize> {
         self.segments.partition_point(|s| s.first() <= index).checked_sub(1)
+    }
+
+    /// Returns the entry that a reference describes, if it is here and not damaged.
+    pub(crate) fn described(&self, reference: &Reference) -> Option<EntryRef<'_>> {
+        let segment = &self.segments[self.segment_of(reference.index)?];
+        let entry = segment.get_with_digest(reference.index, reference.digest)?;
+        (entry.term == reference.term).then_some(entry)
     }
 
     /// Marks the entry at `index` as released, if it exists. Returns the bytes that this frees.
@@ -202,6 +210,7 @@ impl<D: Disk> Log<D> {
             salt: self.make.salt,
             epoch: self.epoch,
             failed: self.failed(),
+            scanning: None,
             group: Vec::new(),
             writing: None,
             done: Vec::new(),

@@ -125,7 +125,13 @@ impl Sparse {
 
     /// Returns the number of entries with an index below this one.
     pub(crate) fn below(&self, bytes: &[u8], index: u64) -> u32 {
-        let (mut low, mut high) = (0, self.count);
+        let Some(last) = self.count.checked_sub(1) else { return 0 };
+        // Indexes differ by at least one, so only as many positions are in doubt as there are
+        // holes. Each one that is looked at may cost a cache miss.
+        let most = |entries| u32::try_from(entries).unwrap_or(u32::MAX).min(self.count);
+        let rest = most(self.index(bytes, last).saturating_add(1).saturating_sub(index));
+        let (mut low, mut high) =
+            (self.count - rest, most(index.saturating_sub(self.index(bytes, 0))));
         while low < high {
             let middle = low + (high - low) / 2;
             if self.index(bytes, middle) < index {
@@ -161,6 +167,20 @@ mod tests {
             let mut bad = bytes.clone();
             bad[bit / 8] ^= 1 << (bit % 8);
             assert!(Sparse::read(&bad, 5, 12, 9).is_err(), "bit {bit}");
+        }
+    }
+
+    #[test]
+    fn entries_below_an_index_are_counted_wherever_the_holes_are() {
+        for present in 0..256 {
+            let indexes = (5..13).filter(|index| present >> (index - 5) & 1 == 1);
+            let entries: Vec<_> = indexes.map(|index| (index, 64)).collect();
+            let table = encode(&entries, &[(5, 1)], 64, 13, 9);
+            let read = Sparse::read(&table, 5, 13, 9).unwrap();
+            for index in (0..16).chain([u64::MAX]) {
+                let below = entries.iter().filter(|entry| entry.0 < index).count();
+                assert_eq!(at(read.below(&table, index)), below, "{index} in {entries:?}");
+            }
         }
     }
 

@@ -46,7 +46,8 @@ const MOST: u64 = 1 << 48;
 const MAGIC: &[u8; 8] = b"CCATSNAP";
 const FORMAT: u16 = 1;
 const RUN: usize = 16;
-const REFERENCE: usize = 24;
+/// Size of a reference in bytes.
+pub(crate) const REFERENCE: usize = 24;
 
 /// Description of a snapshot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -207,31 +208,34 @@ pub(crate) fn corrupt(file: &str, offset: usize, index: u64, reason: &'static st
     Corrupt { file: file.to_owned(), offset: offset as u64, index, reason }
 }
 
-/// Encodes the tables.
-pub(crate) fn tables(
-    runs: &[(u64, u64)],
-    references: &[Reference],
-    blocks: &[u32],
-    payload: usize,
-) -> Vec<u8> {
-    let mut out = vec![0; tables_len(runs.len(), references.len(), payload)];
-    for (i, (first, term)) in runs.iter().enumerate() {
-        put(&mut out, RUN * i, &first.to_le_bytes());
-        put(&mut out, RUN * i + 8, &term.to_le_bytes());
+/// The tables of a snapshot that is being written. They are filled in the order of the file.
+#[derive(Default)]
+pub(crate) struct Tables(Vec<u8>);
+
+impl Tables {
+    /// Begins the tables for so many references and bytes of payload.
+    pub(crate) fn new(runs: &[(u64, u64)], references: usize, payload: usize) -> Tables {
+        let mut bytes = Vec::with_capacity(tables_len(runs.len(), references, payload));
+        bytes.extend(runs.iter().flat_map(|run| [run.0, run.1]).flat_map(u64::to_le_bytes));
+        Tables(bytes)
     }
-    let start = RUN * runs.len();
-    for (i, reference) in references.iter().enumerate() {
-        let place = start + REFERENCE * i;
-        put(&mut out, place, &reference.index.to_le_bytes());
-        put(&mut out, place + 8, &reference.term.to_le_bytes());
-        put(&mut out, place + 16, &reference.length.to_le_bytes());
-        put(&mut out, place + 20, &reference.digest.to_le_bytes());
+
+    pub(crate) fn push_reference(&mut self, reference: &Reference) {
+        self.0.extend(reference.index.to_le_bytes());
+        self.0.extend(reference.term.to_le_bytes());
+        self.0.extend(reference.length.to_le_bytes());
+        self.0.extend(reference.digest.to_le_bytes());
     }
-    let start = start + REFERENCE * references.len();
-    for (i, crc) in blocks.iter().enumerate() {
-        put(&mut out, start + 4 * i, &crc.to_le_bytes());
+
+    pub(crate) fn push_block(&mut self, block: &[u8]) {
+        self.0.extend(crc32c::crc32c(block).to_le_bytes());
     }
-    out
+
+    /// Returns the bytes, once all blocks are there.
+    pub(crate) fn complete(&mut self) -> &[u8] {
+        self.0.resize(align8(self.0.len()), 0);
+        &self.0
+    }
 }
 
 /// A snapshot whose header and tables were checked.

@@ -7,9 +7,11 @@ use crate::disk::{Disk, DiskFile, Flush, flush_piece};
 use crate::entry::{self, EntryRef};
 use crate::error::WorkError;
 use crate::log::compaction::remove_leftover;
-use crate::log::{Segment, Source};
+use crate::log::{Log, Segment, Source};
 use crate::snapshot::Snapshot;
-use crate::snapshot::file::{BLOCK, HEADER, Head, NAME, Reference, SnapshotFile, WRITING, tables};
+use crate::snapshot::file::{
+    BLOCK, HEADER, Head, NAME, REFERENCE, Reference, SnapshotFile, Tables, WRITING,
+};
 
 /// The approximate number of segments' worth of entries that a snapshot reads although the last one
 /// refers to them. Each snapshot reads others, so damage is found in a large log, too.
@@ -19,8 +21,39 @@ const STRIPE: u64 = 256;
 /// The part of a step's bytes that a reference takes if its entry is not read.
 const COPIED: usize = 16;
 
+/// The last snapshot, while its tables are checked. They may have changed since they were written.
+struct Unchecked<F> {
+    snapshot: Arc<SnapshotFile<F>>,
+    /// The number of references that are passed, and the size of their entries in bytes.
+    next: usize,
+    entries: u64,
+    /// The offset up to which the tables are passed, and the checksum so far.
+    offset: usize,
+    checksum: u32,
+}
+
+impl<F: DiskFile> Unchecked<F> {
+    fn new(snapshot: Arc<SnapshotFile<F>>) -> Self {
+        Self { snapshot, next: 0, entries: 0, offset: HEADER, checksum: 0 }
+    }
+
+    /// Reads on, and takes the bytes from `left`. Returns whether all of the tables are passed.
+    fn step(&mut self, left: &mut usize) -> bool {
+        let snapshot = &self.snapshot;
+        let to = snapshot.references().min(self.next + left.div_ceil(REFERENCE));
+        let size = |i| entry::footprint(at(snapshot.reference(i).length)) as u64;
+        self.entries += (self.next..to).map(size).sum::<u64>();
+        let is_last = to == snapshot.references();
+        let end = if is_last { snapshot.head.front() } else { snapshot.reference_at(to) };
+        let bytes = &snapshot.file.bytes()[self.offset..end];
+        self.checksum = crc32c::crc32c_append(self.checksum, bytes);
+        (self.next, self.offset, *left) = (to, end, left.saturating_sub(bytes.len()));
+        is_last
+    }
+}
+
 /// The last snapshot, whose references spare the next one from reading the same entries again.
-pub(crate) struct Earlier<F> {
+struct Earlier<F> {
     snapshot: Arc<SnapshotFile<F>>,
     /// The number of its first reference that is not passed yet.
     next: usize,
@@ -31,11 +64,10 @@ pub(crate) struct Earlier<F> {
 
 impl<F: DiskFile> Earlier<F> {
     /// Returns `None` if all its entries are to be read again. `index` is that of the new snapshot.
-    fn new(snapshot: Arc<SnapshotFile<F>>, segment_size: u32, index: u64) -> Option<Self> {
-        let size = |i| entry::footprint(at(snapshot.reference(i).length)) as u64;
-        let bytes: u64 = (0..snapshot.references()).map(size).sum();
-        let parts = bytes / (SCRUBBED * u64::from(segment_size));
-        if parts < 2 || snapshot.check_tables().is_err() {
+    fn new(passed: Unchecked<F>, segment_size: u32, index: u64) -> Option<Self> {
+        let Unchecked { snapshot, entries, checksum, .. } = passed;
+        let parts = entries / (SCRUBBED * u64::from(segment_size));
+        if parts < 2 || checksum != snapshot.info().checksum {
             return None;
         }
         let scrubbed = u64::from(crc32c::crc32c(&index.to_le_bytes())) % parts;
@@ -51,7 +83,7 @@ impl<F: DiskFile> Earlier<F> {
 }
 
 /// Reads entries at rising indexes from a log that another thread appends to.
-pub(crate) struct Reader<D: Disk> {
+struct Reader<D: Disk> {
     disk: D,
     /// The log's segments, oldest first.
     sources: Vec<Source>,
@@ -59,11 +91,11 @@ pub(crate) struct Reader<D: Disk> {
 }
 
 impl<D: Disk> Reader<D> {
-    pub(crate) fn new(disk: D, sources: Vec<Source>) -> Reader<D> {
+    fn new(disk: D, sources: Vec<Source>) -> Reader<D> {
         Reader { disk, sources, open: None }
     }
 
-    pub(crate) fn get(&mut self, index: u64) -> Result<EntryRef<'_>, WorkError> {
+    fn get(&mut self, index: u64) -> Result<EntryRef<'_>, WorkError> {
         let place = self.sources.partition_point(|source| source.header.first <= index);
         let place = place.checked_sub(1).ok_or(WorkError::Missing(index))?;
         if self.open.as_ref().is_none_or(|(open, _)| *open != place) {
@@ -77,22 +109,24 @@ impl<D: Disk> Reader<D> {
 /// Writes a snapshot to a temporary file. [`Storage::take_snapshot`](crate::Storage::take_snapshot)
 /// creates it. Pass its result to [`Storage::snapshotted`](crate::Storage::snapshotted).
 pub struct SnapshotJob<D: Disk> {
-    pub(crate) disk: D,
-    pub(crate) log: Reader<D>,
-    pub(crate) snapshot: Snapshot,
-    /// The snapshot before this one, until the job begins.
-    pub(crate) last: Option<Arc<SnapshotFile<D::File>>>,
-    pub(crate) earlier: Option<Earlier<D::File>>,
-    pub(crate) term: u64,
-    pub(crate) runs: Vec<(u64, u64)>,
-    pub(crate) base: (u32, u32),
-    pub(crate) epoch: u32,
-    pub(crate) segment_size: u32,
-    /// References to the entries looked up so far.
-    pub(crate) resolved: Vec<Reference>,
-    pub(crate) sorted: bool,
-    pub(crate) file: Option<(D::File, Head)>,
-    pub(crate) blocks: Vec<u32>,
+    disk: D,
+    log: Reader<D>,
+    snapshot: Snapshot,
+    last: Option<Unchecked<D::File>>,
+    earlier: Option<Earlier<D::File>>,
+    term: u64,
+    runs: Vec<(u64, u64)>,
+    base: (u32, u32),
+    epoch: u32,
+    segment_size: u32,
+    is_begun: bool,
+    tables: Tables,
+    file: Option<(D::File, Head)>,
+    /// The number of references that are looked up.
+    resolved: usize,
+    /// The numbers of blocks that are written, of the payload and of the tables.
+    payload_blocks: usize,
+    table_blocks: usize,
 }
 
 /// A complete snapshot that is not in effect yet; pass it to
@@ -116,6 +150,33 @@ impl<D: Disk> std::fmt::Debug for Written<D> {
 }
 
 impl<D: Disk> SnapshotJob<D> {
+    /// Creates a job. `term` is that of the snapshot's index, and `last` the snapshot before it.
+    pub(crate) fn new(
+        disk: D,
+        log: &Log<D>,
+        (snapshot, term): (Snapshot, u64),
+        last: Option<Arc<SnapshotFile<D::File>>>,
+    ) -> Self {
+        Self {
+            log: Reader::new(disk.clone(), log.sources(snapshot.index)),
+            disk,
+            term,
+            runs: log.runs_through(snapshot.index),
+            base: log.base(),
+            epoch: log.epoch(),
+            snapshot,
+            last: last.map(Unchecked::new),
+            earlier: None,
+            segment_size: log.segment_size(),
+            is_begun: false,
+            tables: Tables::default(),
+            file: None,
+            resolved: 0,
+            payload_blocks: 0,
+            table_blocks: 0,
+        }
+    }
+
     /// Writes the whole snapshot. Blocks, and may run on any thread.
     ///
     /// # Errors
@@ -144,76 +205,91 @@ impl<D: Disk> SnapshotJob<D> {
         result
     }
 
-    fn steps(&mut self, bytes: usize) -> Result<Option<Written<D>>, WorkError> {
-        if !self.sorted {
-            self.snapshot.references.sort_unstable();
-            self.snapshot.references.dedup();
-            self.resolved.reserve_exact(self.snapshot.references.len());
-            self.sorted = true;
-            let (size, index) = (self.segment_size, self.snapshot.index);
-            self.earlier = self.last.take().and_then(|last| Earlier::new(last, size, index));
+    fn steps(&mut self, mut left: usize) -> Result<Option<Written<D>>, WorkError> {
+        if !std::mem::replace(&mut self.is_begun, true) {
+            let Snapshot { references, payload, .. } = &mut self.snapshot;
+            references.sort_unstable();
+            references.dedup();
+            self.tables = Tables::new(&self.runs, references.len(), payload.len());
         }
-        let mut left = bytes;
-        while let Some(index) = self.snapshot.references.get(self.resolved.len()).copied() {
-            if left == 0 {
-                return Ok(None);
+        if !self.resolve(&mut left)? || !self.write(left)? {
+            return Ok(None);
+        }
+        let file = self.file.take().map(|(file, head)| SnapshotFile { name: NAME, file, head });
+        Ok(file.map(|file| Written { file, epoch: self.epoch }))
+    }
+
+    /// Looks up references, and takes the bytes from `left`. Returns whether all are there.
+    fn resolve(&mut self, left: &mut usize) -> Result<bool, WorkError> {
+        if self.last.as_mut().is_some_and(|last| !last.step(left)) {
+            return Ok(false);
+        }
+        if let Some(last) = self.last.take() {
+            self.earlier = Earlier::new(last, self.segment_size, self.snapshot.index);
+        }
+        for &index in &self.snapshot.references[self.resolved..] {
+            if *left == 0 {
+                return Ok(false);
             }
             if index > self.snapshot.index {
                 return Err(WorkError::Missing(index));
             }
-            if let Some(reference) = self.earlier.as_mut().and_then(|it| it.reference(index)) {
-                self.resolved.push(reference);
-                left = left.saturating_sub(COPIED);
-                continue;
-            }
-            let entry = self.log.get(index)?;
-            let length = u32::try_from(entry.data.len()).map_err(|_| WorkError::Missing(index))?;
-            self.resolved.push(Reference {
-                index,
-                term: entry.term,
-                length,
-                digest: entry.digest(),
-            });
-            left = left.saturating_sub(entry::HEADER + entry.data.len());
+            let (reference, bytes) = match self.earlier.as_mut().and_then(|it| it.reference(index))
+            {
+                Some(reference) => (reference, COPIED),
+                None => {
+                    let entry = self.log.get(index)?;
+                    let (term, digest, size) = (entry.term, entry.digest(), entry.data.len());
+                    let length = u32::try_from(size).map_err(|_| WorkError::Missing(index))?;
+                    (Reference { index, term, length, digest }, entry::HEADER + size)
+                }
+            };
+            self.tables.push_reference(&reference);
+            self.resolved += 1;
+            *left = left.saturating_sub(bytes);
         }
         self.earlier = None;
-        let (payload, count) = (&self.snapshot.payload, self.resolved.len());
-        if self.file.is_none() {
-            let mut head = Head::new(
-                self.snapshot.index,
-                self.term,
-                self.snapshot.time,
-                payload.len(),
-                count,
-                self.runs.len(),
-            );
-            head.base = self.base;
-            remove_leftover(&self.disk, WRITING)?;
-            self.file = Some((self.disk.create(WRITING, head.info.size)?, head));
-        }
-        let Some((file, head)) = &mut self.file else {
-            return Ok(None);
-        };
-        for block in payload.chunks(BLOCK).skip(self.blocks.len()) {
-            if left == 0 {
-                return Ok(None);
+        Ok(true)
+    }
+
+    /// Writes about `left` bytes of the file. Returns whether it is complete and durable.
+    fn write(&mut self, mut left: usize) -> Result<bool, WorkError> {
+        let Snapshot { index, time, ref payload, .. } = self.snapshot;
+        let (file, head) = match &mut self.file {
+            Some(begun) => begun,
+            none => {
+                let (references, runs) = (self.resolved, self.runs.len());
+                let head = Head::new(index, self.term, time, payload.len(), references, runs);
+                remove_leftover(&self.disk, WRITING)?;
+                let file = self.disk.create(WRITING, head.info.size)?;
+                none.insert((file, Head { base: self.base, ..head }))
             }
-            let at = head.front() + self.blocks.len() * BLOCK;
-            file.append(at as u64, block, &[]);
-            flush_piece(file, at..at + block.len())?;
-            self.blocks.push(crc32c::crc32c(block));
+        };
+        let mut append = |at: usize, block: &[u8]| {
+            if left == 0 {
+                return Ok(false);
+            }
             left = left.saturating_sub(block.len());
-        }
-        let tables = tables(&self.runs, &self.resolved, &self.blocks, payload.len());
-        head.info.checksum = crc32c::crc32c(&tables);
-        for (at, block) in (HEADER..).step_by(BLOCK).zip(tables.chunks(BLOCK)) {
             file.append(at as u64, block, &[]);
-            flush_piece(file, at..at + block.len())?;
+            flush_piece(file, at..at + block.len()).map(|()| true)
+        };
+        for block in payload.chunks(BLOCK).skip(self.payload_blocks) {
+            if !append(head.front() + self.payload_blocks * BLOCK, block)? {
+                return Ok(false);
+            }
+            self.tables.push_block(block);
+            self.payload_blocks += 1;
+        }
+        for block in self.tables.complete().chunks(BLOCK).skip(self.table_blocks) {
+            if !append(HEADER + self.table_blocks * BLOCK, block)? {
+                return Ok(false);
+            }
+            head.info.checksum = crc32c::crc32c_append(head.info.checksum, block);
+            self.table_blocks += 1;
         }
         file.write(0, &head.encode());
         file.end_appends();
         file.flusher(0..file.len()).run()?;
-        let file = self.file.take().map(|(file, head)| SnapshotFile { name: NAME, file, head });
-        Ok(file.map(|file| Written { file, epoch: self.epoch }))
+        Ok(true)
     }
 }

@@ -16,7 +16,6 @@ pub use job::{SnapshotJob, Written};
 
 pub(crate) use file::{NAME, RECEIVING, SnapshotFile, WRITING, corrupt};
 pub(crate) use incoming::Begun;
-pub(crate) use job::Reader;
 
 use crate::disk::DiskFile;
 use crate::error::Corrupt;

@@ -8,7 +8,7 @@ use crate::error::{AppendError, Corrupt, WorkError};
 use crate::log::{Bounds, Compacted, CompactionJob, Lookup};
 use crate::meta::Meta;
 use crate::snapshot::{
-    Begun, Commit, Incoming, InstallError, NAME, RECEIVING, Reader, Reference, Refused, Snapshot,
+    Begun, Commit, Incoming, InstallError, NAME, RECEIVING, Reference, Refused, Snapshot,
     SnapshotInfo, SnapshotJob, SnapshotStream, StageJob, Staged, WRITING, Work, Written,
 };
 use crate::storage::Storage;
@@ -45,9 +45,13 @@ impl<D: Disk> Storage<D> {
     /// # Errors
     /// [`Corrupt`] if its bytes have changed since they were written.
     pub fn referred(&self, index: u64, hint: &mut usize) -> Result<Option<EntryRef<'_>>, Corrupt> {
-        let found = self.get(index)?;
         let known = self.snapshots.current.as_ref().and_then(|file| file.reference_to(index, hint));
-        Ok(found.filter(|&entry| known.is_none_or(|known| Incoming::<D>::matches(&known, entry))))
+        match known.map(|known| self.log.described(&known)) {
+            Some(Some(entry)) => Ok(Some(entry)),
+            // The entry's own checksum tells damage from another entry.
+            Some(None) => self.get(index).map(|_| None),
+            None => self.get(index),
+        }
     }
 
     /// Returns the number of log entries from `first` to `last` that the snapshot refers to.
@@ -103,22 +107,8 @@ impl<D: Disk> Storage<D> {
         let term =
             term.filter(|_| snapshot.index > 0).expect("a snapshot at an index that is in the log");
         self.snapshots.work = Work::Snapshot;
-        Some(SnapshotJob {
-            disk: self.disk.clone(),
-            log: Reader::new(self.disk.clone(), self.log.sources(snapshot.index)),
-            term,
-            runs: self.log.runs_through(snapshot.index),
-            base: self.log.base(),
-            epoch: self.log.epoch(),
-            snapshot,
-            last: self.snapshots.current.clone(),
-            earlier: None,
-            segment_size: self.log.segment_size(),
-            resolved: Vec::new(),
-            sorted: false,
-            file: None,
-            blocks: Vec::new(),
-        })
+        let last = self.snapshots.current.clone();
+        Some(SnapshotJob::new(self.disk.clone(), &self.log, (snapshot, term), last))
     }
 
     /// Takes the result of the outstanding snapshot job. The next flush, which makes the log

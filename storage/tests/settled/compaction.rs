@@ -318,7 +318,7 @@ fn compaction_in_steps_gives_the_same_result<D: Disk>(disk: &D, other: &D) {
             storage.compacted(job.finish()).unwrap();
             flush(&mut storage);
             assert!(bytes > 1 || steps > 30);
-            (present(&storage, &log), disk.list().unwrap())
+            (present(&storage, &log), disk.list().unwrap(), storage.snapshot())
         })
         .collect();
     assert_eq!(images[0], images[1]);

@@ -2,7 +2,7 @@
 
 use super::common::{Directory, all, fill, flush, open, settle};
 use super::helpers::{RELEASE, everything, fill_mode, major, present, snapshot};
-use copycat_storage::{Disk, DiskFile, Flush, MemDisk, Snapshot, WorkError, check};
+use copycat_storage::{Disk, DiskFile, FileDisk, Flush, MemDisk, Snapshot, WorkError, check};
 
 super::on_both! {
     snapshot_takes_effect_after_a_flush
@@ -162,4 +162,46 @@ fn damage_of_an_old_entry_is_found_by_one_of_the_next_snapshots() {
         flush(&mut storage);
     }
     assert!((150..195).contains(&spared), "{spared} of 199");
+}
+
+/// Flips a bit of a file that is in use. A file of a `MemDisk` would not show that.
+fn flip(disk: &FileDisk, name: &str, offset: u64) {
+    let mut file = disk.open(name).unwrap();
+    file.write(offset, &[file.bytes()[offset as usize] ^ 1]);
+}
+
+#[test]
+fn damage_of_a_referred_entry_is_found_and_told_from_another_entry() {
+    // The first entry is behind the header of its segment: its index, then its data.
+    for offset in [64 + 8, 64 + 64] {
+        let directory = Directory::new();
+        let disk = FileDisk::open(&directory.0).unwrap();
+        let mut storage = open(&disk, 4096);
+        fill(&mut storage, &mut Vec::new(), 20, 1, 100);
+        snapshot(&mut storage, 15, &[1], b"");
+        flip(&disk, &storage.segments()[0].file_name(), offset);
+        assert_eq!(storage.referred(1, &mut 0).map_err(|damage| damage.index), Err(1));
+    }
+}
+
+#[test]
+fn damaged_references_are_not_copied_into_the_next_snapshot() {
+    let directory = Directory::new();
+    let disk = FileDisk::open(&directory.0).unwrap();
+    let mut storage = open(&disk, 4096);
+    fill(&mut storage, &mut Vec::new(), 700, 1, 100);
+    settle(&mut storage);
+    let held: Vec<u64> = (1..=500).collect();
+    snapshot(&mut storage, 500, &held, b"");
+    let sound: Vec<_> = storage.snapshot_references().collect();
+    for index in 501..=505 {
+        // The digest of the last reference, behind the header and one run of terms.
+        flip(&disk, "snapshot", 96 + 16 + 499 * 24 + 20);
+        let spec = Snapshot { index, references: held.clone(), ..Snapshot::default() };
+        let mut job = storage.take_snapshot(spec).unwrap();
+        let written = std::iter::repeat_with(|| job.step(1000).unwrap()).flatten().next();
+        assert!(storage.snapshotted(Ok(written.unwrap())).unwrap());
+        flush(&mut storage);
+        assert!(storage.snapshot_references().eq(sound.iter().copied()));
+    }
 }
