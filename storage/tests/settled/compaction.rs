@@ -331,7 +331,9 @@ fn snapshot_and_compaction_exclude_each_other<D: Disk>(disk: &D, _: &D) {
     settle(&mut storage);
     snapshot(&mut storage, 50, &[], b"");
     let later = || Snapshot { index: 60, ..Snapshot::default() };
+    let reserve = storage.reserve();
     let job = storage.plan_major(everything()).unwrap();
+    assert_eq!((storage.lent(), storage.reserve()), (4096, reserve - 4096));
     assert!(
         storage.plan_major(everything()).is_none() && storage.plan_minor(everything()).is_none()
     );
