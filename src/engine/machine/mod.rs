@@ -10,6 +10,7 @@ mod principals;
 mod queries;
 pub mod replay;
 mod replica;
+mod sessions;
 mod snapshot;
 pub mod testing;
 #[cfg(test)]

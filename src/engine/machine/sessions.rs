@@ -1,0 +1,207 @@
+//! Applies the entries of sessions, and the commands whose repeats must have no effect.
+
+use super::{Executor, StateMachine};
+#[allow(unused_imports)] // without planted bugs the macro expands to `false`
+use crate::planted_here;
+use crate::sessions::{
+    Admission, Answer, CommandName, EndReason, KeepAlive, Keyed, Outcome, Register, Session,
+    Unregister, hash, hash_of,
+};
+use copycat_protocol::Settings;
+use copycat_protocol::access::ANONYMOUS;
+use copycat_storage::EntryRef;
+
+impl<M: StateMachine> Executor<M> {
+    /// Returns whether the answers kept for repeats have reached a bound. A leader does not log
+    /// commands then, but it does not know the answers to those that it has logged before. Version
+    /// 0.1.0 did not check this here.
+    fn is_full(&self, kept: u64, most: impl Fn(&Settings) -> u64) -> bool {
+        self.context.settings.is_some_and(|settings| kept >= most(&settings))
+    }
+
+    /// Applies a command that may belong to a session and may have a sequence number there.
+    pub(super) fn numbered(&mut self, entry: &EntryRef<'_>, time: u64) -> Answer {
+        let (session, sequence) = (entry.session, entry.sequence);
+        if session == 0 {
+            let outcome = self.operate(0, time, entry.data);
+            return Self::answer(entry, None, outcome);
+        }
+        let Some(open) = self.context.sessions.get(session) else {
+            let error = self.context.sessions.missing(session, entry.index);
+            return Self::answer(entry, None, Outcome::Refused(error));
+        };
+        let (event_index, (_, kept)) = (Some(open.event_index()), open.kept());
+        if sequence == 0 {
+            let outcome = self.operate(session, time, entry.data);
+            return Self::answer(entry, event_index, outcome);
+        }
+        let hash = if planted_here!(self.context, MismatchAccepted) {
+            0
+        } else {
+            hash(session, entry.data)
+        };
+        match open.admit(sequence, hash) {
+            Admission::Repeat(_) if planted_here!(self.context, ApplyRepeats) => {
+                let outcome = self.operate(session, time, entry.data);
+                Self::answer(entry, event_index, outcome)
+            }
+            Admission::Repeat(answer) => answer,
+            Admission::Refused(error) => Self::answer(entry, event_index, Outcome::Refused(error)),
+            Admission::New if self.is_full(kept, |settings| settings.session_answer_bytes) => {
+                Self::answer(entry, event_index, Outcome::Overloaded)
+            }
+            Admission::New => {
+                let name = CommandName::Number(sequence);
+                self.context.repeatable = self.freezes.then_some((session, name));
+                let outcome = self.operate(session, time, entry.data);
+                self.context.repeatable = None;
+                let answer = Self::answer(entry, event_index, outcome);
+                // Like a refusal before the log, it uses up no number.
+                if let Outcome::Denied(_) = answer.outcome {
+                    return answer;
+                }
+                let evict = planted_here!(self.context, AnswersEvicted);
+                if let Some(session) = self.context.sessions.get_mut(session) {
+                    session.keep(sequence, hash, answer.clone(), evict);
+                }
+                answer
+            }
+        }
+    }
+
+    /// Returns the log time against which idempotency keys are checked. Keys that expired by then
+    /// were dropped before.
+    fn key_time(&self, time: u64) -> u64 {
+        if planted_here!(self.context, KeysEndOnApplyOnly) { 0 } else { time }
+    }
+
+    pub(super) fn keyed(&mut self, entry: &EntryRef<'_>, time: u64, keyed: Keyed) -> Answer {
+        let session = entry.session;
+        let event_index = self.context.sessions.get(session).map(Session::event_index);
+        if session != 0 && event_index.is_none() {
+            let error = self.context.sessions.missing(session, entry.index);
+            return Self::answer(entry, None, Outcome::Refused(error));
+        }
+        let hash = hash(session, &keyed.operation);
+        let kept = self.context.sessions.keys.bytes();
+        match self.context.sessions.keys.admit(&keyed.key, hash, self.key_time(time)) {
+            Admission::Repeat(answer) => answer,
+            Admission::Refused(error) => Self::answer(entry, event_index, Outcome::Refused(error)),
+            Admission::New if self.is_full(kept, |settings| settings.key_bytes) => {
+                Self::answer(entry, event_index, Outcome::Overloaded)
+            }
+            Admission::New => {
+                let name = CommandName::Key(keyed.key.clone());
+                self.context.repeatable = self.freezes.then_some((session, name));
+                let outcome = self.operate(session, time, &keyed.operation);
+                self.context.repeatable = None;
+                let answer = Self::answer(entry, event_index, outcome);
+                if let Outcome::Denied(_) = answer.outcome {
+                    return answer;
+                }
+                self.context.sessions.keys.keep(
+                    keyed.key,
+                    hash,
+                    time.saturating_add(keyed.window_ms),
+                    answer.clone(),
+                );
+                answer
+            }
+        }
+    }
+
+    pub(super) fn register(
+        &mut self,
+        entry: &EntryRef<'_>,
+        time: u64,
+        register: Register,
+    ) -> Answer {
+        let named = register.key.clone().map(|key| (key, hash_of(&register)));
+        if let Some((key, hash)) = &named {
+            match self.context.sessions.keys.admit(key, *hash, self.key_time(time)) {
+                Admission::Repeat(answer) => return answer,
+                Admission::Refused(error) => {
+                    return Self::answer(entry, None, Outcome::Refused(error));
+                }
+                Admission::New => {}
+            }
+        }
+        let token = self.context.token;
+        if let Err(error) = self.context.principal(token, time).and_then(|it| it.check_own(0)) {
+            return Self::answer(entry, None, Outcome::Denied(error));
+        }
+        if token != ANONYMOUS {
+            self.context.principals.owners.insert(entry.index, token);
+        }
+        let end = time.saturating_add(register.window_ms);
+        self.context.lock_delay_ms = register.lock_delay_ms;
+        let outcome = self.context.sessions.register(entry.index, time, register);
+        self.context.touch_session(entry.index);
+        self.machine.register(entry.index, &mut self.context);
+        self.settle();
+        let answer = Self::answer(entry, Some(0), outcome);
+        if let Some((key, hash)) = named {
+            self.context.sessions.keys.keep(key, hash, end, answer.clone());
+        }
+        answer
+    }
+
+    pub(super) fn keep_alive(
+        &mut self,
+        entry: &EntryRef<'_>,
+        time: u64,
+        items: &[KeepAlive],
+    ) -> Vec<Answer> {
+        let one = |item: &KeepAlive| {
+            let outcome = self.context.sessions.keep_alive(entry.index, time, item);
+            if item.poll {
+                self.context.touch_session(item.session);
+            }
+            Self::answer(entry, None, outcome)
+        };
+        items.iter().map(one).collect()
+    }
+
+    /// All sessions end before the machine is notified of the first one. Otherwise a lock released
+    /// by one could go to another that is ending, too.
+    pub(super) fn end(
+        &mut self,
+        entry: &EntryRef<'_>,
+        time: u64,
+        items: &[Unregister],
+    ) -> Vec<Answer> {
+        let is_old = self.context.settings.is_none();
+        let (mut ended, mut answers) = (Vec::new(), Vec::new());
+        for item in items {
+            let outcome = if self.context.sessions.is_open(item.session) {
+                if self.context.sessions.end(
+                    time,
+                    item,
+                    is_old,
+                    planted_here!(self.context, ExpiryIgnoresKeepAlive),
+                ) {
+                    ended.push(*item);
+                }
+                Outcome::Closed
+            } else {
+                Outcome::Refused(self.context.sessions.missing(item.session, entry.index))
+            };
+            answers.push(Self::answer(entry, None, outcome));
+        }
+        for Unregister { session, reason, .. } in ended {
+            self.context.principals.owners.remove(&session);
+            self.context.touch_session(session);
+            if reason == EndReason::QueueFull {
+                self.overflowed.push(session);
+            }
+            if reason == EndReason::Closed {
+                self.machine.unregister(session, &mut self.context);
+            } else {
+                self.machine.expire(session, &mut self.context);
+            }
+            self.machine.close(session, &mut self.context);
+            self.settle();
+        }
+        answers
+    }
+}
