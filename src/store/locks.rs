@@ -22,6 +22,7 @@ mod circles;
 mod delays;
 mod downgrade;
 mod more;
+mod releases;
 mod state;
 
 pub(super) use more::More;
@@ -38,7 +39,6 @@ use copycat_engine::machine::{Context, Later, TimerId, encode_operation};
 use copycat_engine::planted_here;
 use copycat_protocol::access::{Right, Space};
 use delays::Delayed;
-use imbl::OrdSet;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -546,144 +546,5 @@ impl Store {
             part.locks.remove(name);
         }
         self.forget_empty_part(session);
-    }
-
-    /// Returns the output for a command whose token is not the one that its session holds.
-    fn stale(&self, name: &[u8], session: SessionId, token: Option<u64>) -> Option<Output> {
-        let (token, lock) = (token?, self.locks.get(name));
-        let is_own = lock.and_then(|lock| lock.token(session)).is_some_and(|own| own.0 == token);
-        (!is_own).then(|| Output::TokenStale { holders: lock.map_or_else(Vec::new, Lock::holders) })
-    }
-
-    pub(super) fn unlock(
-        &mut self,
-        name: &[u8],
-        session: SessionId,
-        token: Option<u64>,
-        context: &mut Context<Event>,
-    ) -> Output {
-        if let Some(stale) = self.stale(name, session, token) {
-            return stale;
-        }
-        let Some(held) = self.leave(name, session, context) else { return Output::LockNotFound };
-        self.promote(name, context);
-        Output::Unlocked { held }
-    }
-
-    /// Changes the value that a session gives a lock.
-    pub(super) fn set_lock_value(
-        &mut self,
-        name: &[u8],
-        session: SessionId,
-        (token, value): (Option<u64>, LockValue),
-        context: &mut Context<Event>,
-    ) -> Output {
-        let Some(lock) = self.locks.get_mut(name) else {
-            return match token {
-                Some(_) => Output::TokenStale { holders: Vec::new() },
-                None => Output::LockNotFound,
-            };
-        };
-        match (lock.token(session), token) {
-            (Some((own, mode)), token) if token.is_none_or(|token| token == own) => {
-                if lock.set_value(own, value, context.index()) {
-                    Self::touch_lock(name, context);
-                }
-                Output::Granted { token: own, mode }
-            }
-            (_, Some(_)) => Output::TokenStale { holders: lock.holders() },
-            _ => Output::LockNotFound,
-        }
-    }
-
-    /// Takes a lock away from a holder and notifies it. Also ends the delay of a session that has
-    /// expired.
-    pub(super) fn revoke(
-        &mut self,
-        name: &[u8],
-        session: SessionId,
-        context: &mut Context<Event>,
-    ) -> Output {
-        let Some((token, _)) = self.locks.get(name).and_then(|lock| lock.token(session)) else {
-            return self.revoke_delay(name, session, context);
-        };
-        self.leave(name, session, context);
-        self.notify(session, Event::LockLost { lock: name.to_vec(), token }, context);
-        self.promote(name, context);
-        Output::Revoked { token }
-    }
-
-    /// Removes a session from the queue and notifies it. If `wait` is given, it must be the entry
-    /// of the session's latest wait: that wait then ends as if it had timed out, without an event,
-    /// because its caller has gone.
-    pub(super) fn dismiss(
-        &mut self,
-        name: &[u8],
-        session: SessionId,
-        wait: Option<u64>,
-        context: &mut Context<Event>,
-    ) -> Output {
-        let waiter =
-            self.locks.get(name).and_then(|lock| lock.queue.iter().find(|w| w.session == session));
-        if waiter.is_none_or(|w| wait.is_some_and(|wait| w.wait.index != wait || w.stays)) {
-            return Output::LockNotFound;
-        }
-        self.leave_queue(name, session, context);
-        if wait.is_none() {
-            self.notify(session, Event::LockLost { lock: name.to_vec(), token: 0 }, context);
-        }
-        self.promote(name, context);
-        Output::Dismissed
-    }
-
-    /// Ends a wait that has timed out.
-    pub(super) fn give_up(
-        &mut self,
-        name: &[u8],
-        session: SessionId,
-        timer: TimerId,
-        context: &mut Context<Event>,
-    ) {
-        let Some(lock) = self.locks.get_mut(name) else { return };
-        let Some(waiter) =
-            lock.queue.iter_mut().find(|w| w.session == session && w.timer == Some(timer))
-        else {
-            return;
-        };
-        waiter.timer = None;
-        if waiter.stays {
-            let wait = std::mem::take(&mut waiter.wait);
-            if !wait.later.is_empty()
-                && let Some(place) = lock.position(session)
-            {
-                tell(
-                    wait,
-                    &Output::Stays { position: place as u64 + 1, view: lock.brief(name) },
-                    context,
-                );
-            }
-        } else if !planted_here!(context, WaitsForEver) {
-            self.leave_queue(name, session, context);
-            if !planted_here!(context, GiveUpPromotesNobody) {
-                self.promote(name, context);
-            }
-        }
-    }
-
-    /// Releases all locks of a session that has ended, and removes it from all queues.
-    pub(super) fn release_all(
-        &mut self,
-        session: SessionId,
-        names: &OrdSet<Arc<[u8]>>,
-        context: &mut Context<Event>,
-    ) {
-        for name in names {
-            let waits = self.locks.get(&**name).is_some_and(|lock| lock.token(session).is_none());
-            if planted_here!(context, LockToEnded) && waits {
-                continue;
-            }
-            self.leave(name, session, context);
-            self.promote(name, context);
-        }
     }
 }
