@@ -9,6 +9,7 @@ mod advice;
 mod ending;
 mod inspect;
 mod monitoring;
+mod outputs;
 mod requests;
 
 use super::clock;
@@ -23,7 +24,7 @@ use super::maintenance::Maintenance;
 use super::requests::{Reply, ReplyTo};
 use super::settings::Flags;
 use super::stamp::Stamp;
-use super::transport::frame::{Frame, Refused, Rejection};
+use super::transport::frame::{Refused, Rejection};
 use super::transport::{Door, Links};
 use super::view::{View, Views};
 use super::votes::Ballot;
@@ -31,7 +32,7 @@ use super::waiters::{Due, Waiters};
 use super::worker::Worker;
 use crate::engine::node::{Desk, Origin};
 use crate::engine::{
-    Engine, Event as EngineEvent, Fatal, Input, MemberType, Now, Output, RequestId, Role, ServerId,
+    Engine, Event as EngineEvent, Fatal, Input, MemberType, Now, RequestId, ServerId,
 };
 use copycat_runtime as runtime;
 use copycat_storage::AnyDisk;
@@ -39,12 +40,11 @@ use futures_lite::FutureExt;
 use monitoring::Measured;
 use std::collections::BTreeSet;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 use thiserror::Error;
-use tracing::{debug, info, warn};
+use tracing::info;
 
 /// The maximum number of events in a batch.
 const BATCH: usize = 1024;
@@ -531,89 +531,6 @@ impl Driver {
             }
             (_, at) => at,
         };
-    }
-
-    /// Routes the outputs of the engine.
-    fn route(&mut self, now: Now) -> Result<(), Stopped> {
-        for output in self.engine.take_outputs() {
-            match output {
-                Output::Send { to, message } => {
-                    if let Some(ballot) = Ballot::of(&message, self.id, to) {
-                        self.feeds.ballot(ballot);
-                    }
-                    self.record_append(now.monotonic, to, &message);
-                    // A message that cannot be sent is lost. The engine repeats what matters.
-                    self.links.send(to, Frame::Consensus(message));
-                }
-                Output::Reply { id, result, valid_until } => {
-                    self.desk.answered(
-                        &mut self.engine,
-                        now,
-                        clock::monotonic(),
-                        id,
-                        (result, valid_until),
-                    )?;
-                }
-                Output::Refused { peer, identity, .. } => {
-                    warn!(
-                        "server {}: a message of server {peer} is refused: its directory has \
-                         identity {identity:016x}; remove that member, and let it join again",
-                        self.id
-                    );
-                }
-                Output::Event(event) => {
-                    self.note(now, &event);
-                    self.feeds.note(self.id, self.engine.status().term, &event);
-                }
-            }
-        }
-        Ok(())
-    }
-
-    fn note(&mut self, now: Now, event: &EngineEvent) {
-        match event {
-            EngineEvent::Member { member, change, index, reason } => {
-                info!(
-                    "server {}: configuration {index}: server {member} {change} ({reason})",
-                    self.id
-                );
-            }
-            EngineEvent::Settings { index, reason } => {
-                info!("server {}: configuration {index}: {reason}", self.id);
-            }
-            EngineEvent::Snapshot { index } => {
-                debug!("server {}: a snapshot of entry {index} is durable", self.id);
-            }
-            EngineEvent::Compacted => debug!("server {}: a compaction has ended", self.id),
-            EngineEvent::Installed { index } => {
-                info!(
-                    "server {}: its state is that of a peer's snapshot of entry {index}",
-                    self.id
-                );
-                // The snapshot may contain any awaited change.
-                self.waiters.wake_all();
-            }
-            EngineEvent::NotTaken { peer, why } => {
-                advice::warn(self.id, &format!("a message of server {peer} was not taken: {why}"));
-            }
-            EngineEvent::Room { member, is_full } => self.note_room(*member, *is_full),
-            EngineEvent::Trouble { text } => advice::warn(self.id, text),
-            EngineEvent::Removed { index } => {
-                self.leave(now, &format!("by configuration {index}"));
-            }
-            EngineEvent::Role { role, term, reason } => {
-                if *role == Role::Leader {
-                    self.state.heard_leader = true;
-                    self.door.monitor.leader_changes.fetch_add(1, Ordering::Relaxed);
-                }
-                info!("server {}: {role} in term {term}: {reason}", self.id);
-            }
-            EngineEvent::Leader { leader, term } => {
-                self.state.heard_leader = true;
-                self.door.monitor.leader_changes.fetch_add(1, Ordering::Relaxed);
-                info!("server {}: server {leader} leads term {term}", self.id);
-            }
-        }
     }
 
     /// Passes the applied roles and tokens to the gate, before the executor is lent out again.

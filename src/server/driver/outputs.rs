@@ -1,0 +1,94 @@
+//! The outputs of the engine: messages to peers, replies to callers, and events for the log.
+
+use super::{Driver, Stopped, advice};
+use crate::engine::{Event as EngineEvent, Now, Output, Role};
+use crate::server::clock;
+use crate::server::transport::frame::Frame;
+use crate::server::votes::Ballot;
+use std::sync::atomic::Ordering;
+use tracing::{debug, info, warn};
+
+impl Driver {
+    /// Routes the outputs of the engine.
+    pub(super) fn route(&mut self, now: Now) -> Result<(), Stopped> {
+        for output in self.engine.take_outputs() {
+            match output {
+                Output::Send { to, message } => {
+                    if let Some(ballot) = Ballot::of(&message, self.id, to) {
+                        self.feeds.ballot(ballot);
+                    }
+                    self.record_append(now.monotonic, to, &message);
+                    // A message that cannot be sent is lost. The engine repeats what matters.
+                    self.links.send(to, Frame::Consensus(message));
+                }
+                Output::Reply { id, result, valid_until } => {
+                    self.desk.answered(
+                        &mut self.engine,
+                        now,
+                        clock::monotonic(),
+                        id,
+                        (result, valid_until),
+                    )?;
+                }
+                Output::Refused { peer, identity, .. } => {
+                    warn!(
+                        "server {}: a message of server {peer} is refused: its directory has \
+                         identity {identity:016x}; remove that member, and let it join again",
+                        self.id
+                    );
+                }
+                Output::Event(event) => {
+                    self.note(now, &event);
+                    self.feeds.note(self.id, self.engine.status().term, &event);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn note(&mut self, now: Now, event: &EngineEvent) {
+        match event {
+            EngineEvent::Member { member, change, index, reason } => {
+                info!(
+                    "server {}: configuration {index}: server {member} {change} ({reason})",
+                    self.id
+                );
+            }
+            EngineEvent::Settings { index, reason } => {
+                info!("server {}: configuration {index}: {reason}", self.id);
+            }
+            EngineEvent::Snapshot { index } => {
+                debug!("server {}: a snapshot of entry {index} is durable", self.id);
+            }
+            EngineEvent::Compacted => debug!("server {}: a compaction has ended", self.id),
+            EngineEvent::Installed { index } => {
+                info!(
+                    "server {}: its state is that of a peer's snapshot of entry {index}",
+                    self.id
+                );
+                // The snapshot may contain any awaited change.
+                self.waiters.wake_all();
+            }
+            EngineEvent::NotTaken { peer, why } => {
+                advice::warn(self.id, &format!("a message of server {peer} was not taken: {why}"));
+            }
+            EngineEvent::Room { member, is_full } => self.note_room(*member, *is_full),
+            EngineEvent::Trouble { text } => advice::warn(self.id, text),
+            EngineEvent::Removed { index } => {
+                self.leave(now, &format!("by configuration {index}"));
+            }
+            EngineEvent::Role { role, term, reason } => {
+                if *role == Role::Leader {
+                    self.state.heard_leader = true;
+                    self.door.monitor.leader_changes.fetch_add(1, Ordering::Relaxed);
+                }
+                info!("server {}: {role} in term {term}: {reason}", self.id);
+            }
+            EngineEvent::Leader { leader, term } => {
+                self.state.heard_leader = true;
+                self.door.monitor.leader_changes.fetch_add(1, Ordering::Relaxed);
+                info!("server {}: server {leader} leads term {term}", self.id);
+            }
+        }
+    }
+}
