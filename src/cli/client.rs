@@ -1,8 +1,8 @@
 //! HTTP calls to a cluster. If an endpoint cannot be reached, the next one is tried.
 
+use super::answer::{Answer, SERVED_BY, stranger};
 use super::trust::Trust;
 use super::{Endpoints, Failure};
-use serde_json::Value;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use ureq::SendBody;
@@ -18,9 +18,6 @@ const TIMEOUT: Duration = Duration::from_secs(65);
 const SILENCE: Duration = Duration::from_secs(5);
 /// The maximum size of an answer in bytes.
 const ANSWER_LIMIT: u64 = 64 * 1024 * 1024;
-
-/// A header that every answer of a server's API has.
-const SERVED_BY: &str = "copycat-served-by";
 
 /// The first and the longest pause between two attempts at a call.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
@@ -109,101 +106,10 @@ pub(super) struct Call<'a> {
     pub(super) body: Option<Vec<u8>>,
 }
 
-pub(super) struct Answer {
-    pub(super) status: u16,
-    pub(super) headers: ureq::http::HeaderMap,
-    pub(super) body: Vec<u8>,
-}
-
 impl<'a> Call<'a> {
     /// Creates a call without parameters, headers and body.
     pub(super) fn new(method: &'a str, path: &'a str) -> Self {
         Self { method, path, query: Vec::new(), headers: Vec::new(), body: None }
-    }
-}
-
-impl Answer {
-    /// Returns this answer if it comes from a Copycat server and has one of the expected statuses.
-    pub(super) fn expect(self, statuses: &[u16]) -> Result<Self, Failure> {
-        if !statuses.contains(&self.status) {
-            return Err(self.failure());
-        }
-        if self.header(SERVED_BY).is_some() { Ok(self) } else { Err(stranger(self.status)) }
-    }
-
-    pub(super) fn json(&self) -> Result<Value, Failure> {
-        serde_json::from_slice(&self.body)
-            .map_err(|e| Failure::new(format!("the server's answer is no JSON: {e}")))
-    }
-
-    pub(super) fn header(&self, name: &str) -> Option<&str> {
-        self.headers.get(name).and_then(|v| v.to_str().ok())
-    }
-
-    /// Returns the problem in this answer, or null if there is none or it is not JSON.
-    fn problem(&self) -> Value {
-        if self.status < 400 {
-            Value::Null
-        } else {
-            serde_json::from_slice(&self.body).unwrap_or_default()
-        }
-    }
-
-    /// Returns the problem's code, or an empty text if there is none.
-    pub(super) fn code(&self) -> String {
-        self.problem()["code"].as_str().unwrap_or_default().to_string()
-    }
-
-    /// Returns whether this says that the session was closed before.
-    pub(super) fn is_closed_session(&self) -> bool {
-        let problem = self.problem();
-        problem["code"] == "session_expired" && problem["reason"] == "closed"
-    }
-
-    /// Returns whether the same call may succeed later.
-    fn is_passing(&self) -> bool {
-        self.is_of_a_proxy()
-            || (self.status == 429 || self.status >= 500) && self.problem()["retryable"] == true
-    }
-
-    /// Returns whether a proxy could not forward the request or the answer.
-    fn is_of_a_proxy(&self) -> bool {
-        self.status >= 500 && self.problem().get("code").is_none()
-    }
-
-    /// Returns whether this server has done nothing and another one may be able to help.
-    fn is_for_another(&self) -> bool {
-        if self.status != 503 {
-            return false;
-        }
-        let problem = self.problem();
-        problem["retryable"] == true && problem["outcome"] == "not_applied"
-    }
-
-    /// Converts the problem in this answer into a failure, with the exit code that the help
-    /// documents.
-    pub(super) fn failure(&self) -> Failure {
-        let problem = self.problem();
-        if problem.get("code").is_none() {
-            return stranger(self.status);
-        }
-        let text = |field: &str| problem.get(field).and_then(Value::as_str).unwrap_or_default();
-        let code = match (text("code"), text("outcome")) {
-            (
-                "key_not_found" | "session_not_found" | "session_expired" | "member_not_found"
-                | "lock_not_found",
-                _,
-            ) => 3,
-            ("version_mismatch" | "lock_token_stale", _) => 4,
-            (_, "unknown") => 5,
-            _ => 1,
-        };
-        let detail = if text("detail").is_empty() { text("title") } else { text("detail") };
-        let detail = match detail.split_once(": send the header") {
-            Some((why, _)) => &format!("{why}: set COPYCAT_TOKEN, or give --token"),
-            None => detail,
-        };
-        Failure::with_code(format!("{} {}: {detail}", self.status, text("code")), code)
     }
 }
 
@@ -423,18 +329,6 @@ impl Pauses {
         self.next = (pause * 2).min(PAUSES.1);
         pause
     }
-}
-
-/// Returns the failure for an answer that does not come from a Copycat server.
-fn stranger(status: u16) -> Failure {
-    if (502..=504).contains(&status) {
-        return Failure::new(format!(
-            "a proxy answers HTTP {status}: do the servers behind it run?"
-        ));
-    }
-    Failure::new(format!(
-        "the answer (HTTP {status}) does not come from a Copycat server: is --endpoint right?"
-    ))
 }
 
 fn unknown(endpoint: &str, why: &str) -> Failure {

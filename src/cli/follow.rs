@@ -1,7 +1,8 @@
 //! Following the changes of keys over any of the servers.
 
 use super::Failure;
-use super::client::{Answer, Call, Client};
+use super::answer::Answer;
+use super::client::{Call, Client};
 use super::lease::{ATTEMPT, PATIENCE, text};
 use serde_json::Value;
 use std::time::{Duration, Instant};

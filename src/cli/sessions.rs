@@ -1,6 +1,7 @@
 //! `copycat session`
 
-use super::client::{Answer, Call, Client};
+use super::answer::Answer;
+use super::client::{Call, Client};
 use super::cluster::cell;
 use super::keys::shown;
 use super::lease;

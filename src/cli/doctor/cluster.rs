@@ -1,7 +1,8 @@
 //! The cluster: its members, as each of them answers itself.
 
 use super::{Finding, notes};
-use crate::cli::client::{Answer, Call, Client};
+use crate::cli::answer::Answer;
+use crate::cli::client::{Call, Client};
 use crate::cli::{Endpoints, Failure};
 use serde_json::Value;
 use std::collections::BTreeSet;

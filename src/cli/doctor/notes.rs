@@ -1,7 +1,7 @@
 //! The notes of `/readyz?verbose`: copied directories, and members that cannot reach each other.
 
 use super::Finding;
-use crate::cli::client::Answer;
+use crate::cli::answer::Answer;
 
 /// The advice for a directory that is a copy.
 pub(super) const OF_COPY: &str = "nothing, if it was moved while its server was stopped; otherwise \

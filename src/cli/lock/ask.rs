@@ -3,7 +3,8 @@
 use super::timing::Timing;
 use super::{Happening, NOT_OBTAINED, UNAVAILABLE, listen};
 use crate::cli::Failure;
-use crate::cli::client::{Answer, Call, Client, segment};
+use crate::cli::answer::Answer;
+use crate::cli::client::{Call, Client, segment};
 use crate::cli::lease::{self, Lease, PATIENCE};
 use serde_json::Value;
 use std::sync::mpsc::Sender;
