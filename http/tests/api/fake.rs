@@ -6,14 +6,12 @@ use async_std::net::TcpListener;
 use async_std::task::{self, JoinHandle};
 use async_trait::async_trait;
 use copycat_http::{
-    Answer, Backend, Backup, Caller, Change, Checks, ClusterView, Command, Compaction,
-    ConfigurationError, Distribution, EndReason, EntryView, EventPage, Feed, Figures,
-    FollowerStages, HttpConfig, KeptAlive, Keys, LockOutput, LockRequest, LogView, MemberView,
-    NamedSettings, Output, Poll, Process, Query, Read, Refusal, Registered, Reply, Report,
-    SegmentView, ServerView, SessionPage, SessionView, Setting, SettingsView, SnapshotTaken,
-    SnapshotView, Stages, Unanswered, Watched, WatchedLock, serve,
+    Backend, Backup, Caller, Change, Checks, ClusterView, Compaction, ConfigurationError,
+    Distribution, EndReason, EntryView, EventPage, Feed, Figures, FollowerStages, HttpConfig,
+    KeptAlive, Keys, LogView, MemberView, NamedSettings, Poll, Process, Read, Refusal, Registered,
+    Reply, Report, SegmentView, ServerView, SessionPage, SessionView, Setting, SettingsView,
+    SnapshotTaken, SnapshotView, Stages, Unanswered, serve,
 };
-use copycat_http::{Changes, Follow};
 use futures_lite::{StreamExt, stream};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
@@ -22,7 +20,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant, SystemTime};
 
 /// Interval at which waiting requests check the state.
-const STEP: Duration = Duration::from_millis(5);
+pub(crate) const STEP: Duration = Duration::from_millis(5);
 
 #[derive(Default)]
 pub(crate) struct Fake {
@@ -35,10 +33,10 @@ pub(crate) struct Fake {
     pub(crate) dropped: AtomicU64,
 }
 
-struct Waiting<'a>(&'a Fake);
+pub(crate) struct Waiting<'a>(&'a Fake);
 
 impl<'a> Waiting<'a> {
-    fn new(fake: &'a Fake) -> Self {
+    pub(crate) fn new(fake: &'a Fake) -> Self {
         fake.waiting.fetch_add(1, Ordering::SeqCst);
         Self(fake)
     }
@@ -58,145 +56,6 @@ impl Fake {
 
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().expect("nobody panics with it")
-    }
-}
-
-#[async_trait]
-impl Keys for Fake {
-    async fn command(
-        &self,
-        command: Command,
-        caller: Caller,
-        timeout: Duration,
-    ) -> Result<Reply<Output>, Refusal> {
-        if let Command::Put { key, .. } = &command {
-            assert_ne!(key, b"panic", "as asked");
-        }
-        let mut state = self.state();
-        state.timeouts.push(timeout);
-        state.failing().map_or(Ok(()), Err)?;
-        state.command(command, &caller)
-    }
-
-    async fn lock(
-        &self,
-        request: LockRequest,
-        caller: Caller,
-        timeout: Duration,
-    ) -> Result<Reply<LockOutput>, Refusal> {
-        self.state().timeouts.push(timeout);
-        self.state().failing().map_or(Ok(()), Err)?;
-        let begun = self.state().ask_for_lock(&request, &caller)?;
-        let (Some(wait), LockOutput::Queued { .. }) = (request.wait, &begun.output) else {
-            return Ok(begun);
-        };
-        let _waiting = Waiting::new(self);
-        let start = Instant::now();
-        loop {
-            {
-                let mut state = self.state();
-                let over = start.elapsed() >= wait;
-                if let Some(answer) = state.look_for_lock(&request, &caller, over)? {
-                    return Ok(answer);
-                }
-            }
-            task::sleep(STEP).await;
-        }
-    }
-
-    async fn query(&self, query: Query, read: Read) -> Result<Reply<Answer>, Refusal> {
-        if matches!(&query, Query::Get { key } if key == b"hang") {
-            let _waiting = Waiting::new(self);
-            task::sleep(read.timeout).await;
-            return Err(Refusal::Timeout { maybe_applied: false });
-        }
-        if let Query::Get { key } = &query {
-            assert_ne!(key, b"panic", "as asked");
-        }
-        let mut state = self.state();
-        state.reads.push(read);
-        if let Some(failure) = state.failing() {
-            return Err(failure);
-        }
-        let output = state.ask(query);
-        Ok(Reply { consistency: Some(read.consistency), ..state.answer(output) })
-    }
-
-    async fn watch(
-        &self,
-        key: Vec<u8>,
-        after: Option<u64>,
-        wait: Duration,
-        read: Read,
-    ) -> Result<Reply<Watched>, Refusal> {
-        self.state().waits.push((after, wait));
-        self.state().looks.push(read);
-        let _waiting = Waiting::new(self);
-        let start = Instant::now();
-        loop {
-            {
-                let mut state = self.state();
-                if let Some(failure) = state.failing() {
-                    return Err(failure);
-                }
-                let item = state.item(&key);
-                let changed = match after {
-                    Some(after) => state.changed.get(&key).is_some_and(|index| *index > after),
-                    None => item.is_some(),
-                };
-                if changed || start.elapsed() >= wait {
-                    let output = Watched { item, changed };
-                    return Ok(Reply {
-                        consistency: Some(read.consistency),
-                        ..state.answer(output)
-                    });
-                }
-            }
-            task::sleep(STEP).await;
-        }
-    }
-
-    async fn changes(
-        &self,
-        follow: Follow,
-        _: Duration,
-        read: Read,
-    ) -> Result<Reply<Changes>, Refusal> {
-        let mut state = self.state();
-        state.failing().map_or(Ok(()), Err)?;
-        // A window that keeps nothing. Tests with real servers cover the rest.
-        let oldest = state.changed.values().copied().max().unwrap_or(0);
-        let output = match follow.after {
-            Some(after) if after < oldest => Changes::Trimmed { oldest },
-            _ => Changes::Page { changes: Vec::new(), through: None },
-        };
-        Ok(Reply { consistency: Some(read.consistency), ..state.answer(output) })
-    }
-
-    async fn watch_lock(
-        &self,
-        lock: Vec<u8>,
-        after: Option<u64>,
-        wait: Duration,
-        read: Read,
-    ) -> Result<Reply<WatchedLock>, Refusal> {
-        self.state().waits.push((after, wait));
-        let _waiting = Waiting::new(self);
-        let start = Instant::now();
-        loop {
-            {
-                let mut state = self.state();
-                state.failing().map_or(Ok(()), Err)?;
-                let (found, version) = state.lock_state(&lock);
-                let changed = after.map_or(found.is_some(), |after| version > after);
-                if changed || start.elapsed() >= wait {
-                    let output = WatchedLock { lock: found, version, changed };
-                    let consistency = Some(read.consistency);
-                    return Ok(Reply { consistency, ..state.answer(output) });
-                }
-            }
-            task::sleep(STEP).await;
-        }
     }
 }
 

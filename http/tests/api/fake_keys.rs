@@ -1,8 +1,154 @@
-//! Ranges, numbers, generated keys and previous values in the in-memory backend.
+//! The keys of the in-memory backend.
 
+use crate::fake::{Fake, STEP, Waiting};
 use crate::state::State;
-use copycat_http::{Answer, Command, Item, KeyRange, Listed, Operation, OperationOutput};
-use copycat_http::{Output, Predicate, Query, Scan};
+use async_std::task;
+use async_trait::async_trait;
+use copycat_http::{
+    Answer, Caller, Changes, Command, Follow, Item, KeyRange, Keys, Listed, LockOutput,
+    LockRequest, Operation, OperationOutput, Output, Predicate, Query, Read, Refusal, Reply, Scan,
+    Watched, WatchedLock,
+};
+use std::time::{Duration, Instant};
+
+#[async_trait]
+impl Keys for Fake {
+    async fn command(
+        &self,
+        command: Command,
+        caller: Caller,
+        timeout: Duration,
+    ) -> Result<Reply<Output>, Refusal> {
+        if let Command::Put { key, .. } = &command {
+            assert_ne!(key, b"panic", "as asked");
+        }
+        let mut state = self.state();
+        state.timeouts.push(timeout);
+        state.failing().map_or(Ok(()), Err)?;
+        state.command(command, &caller)
+    }
+
+    async fn lock(
+        &self,
+        request: LockRequest,
+        caller: Caller,
+        timeout: Duration,
+    ) -> Result<Reply<LockOutput>, Refusal> {
+        self.state().timeouts.push(timeout);
+        self.state().failing().map_or(Ok(()), Err)?;
+        let begun = self.state().ask_for_lock(&request, &caller)?;
+        let (Some(wait), LockOutput::Queued { .. }) = (request.wait, &begun.output) else {
+            return Ok(begun);
+        };
+        let _waiting = Waiting::new(self);
+        let start = Instant::now();
+        loop {
+            {
+                let mut state = self.state();
+                let over = start.elapsed() >= wait;
+                if let Some(answer) = state.look_for_lock(&request, &caller, over)? {
+                    return Ok(answer);
+                }
+            }
+            task::sleep(STEP).await;
+        }
+    }
+
+    async fn query(&self, query: Query, read: Read) -> Result<Reply<Answer>, Refusal> {
+        if matches!(&query, Query::Get { key } if key == b"hang") {
+            let _waiting = Waiting::new(self);
+            task::sleep(read.timeout).await;
+            return Err(Refusal::Timeout { maybe_applied: false });
+        }
+        if let Query::Get { key } = &query {
+            assert_ne!(key, b"panic", "as asked");
+        }
+        let mut state = self.state();
+        state.reads.push(read);
+        if let Some(failure) = state.failing() {
+            return Err(failure);
+        }
+        let output = state.ask(query);
+        Ok(Reply { consistency: Some(read.consistency), ..state.answer(output) })
+    }
+
+    async fn watch(
+        &self,
+        key: Vec<u8>,
+        after: Option<u64>,
+        wait: Duration,
+        read: Read,
+    ) -> Result<Reply<Watched>, Refusal> {
+        self.state().waits.push((after, wait));
+        self.state().looks.push(read);
+        let _waiting = Waiting::new(self);
+        let start = Instant::now();
+        loop {
+            {
+                let mut state = self.state();
+                if let Some(failure) = state.failing() {
+                    return Err(failure);
+                }
+                let item = state.item(&key);
+                let changed = match after {
+                    Some(after) => state.changed.get(&key).is_some_and(|index| *index > after),
+                    None => item.is_some(),
+                };
+                if changed || start.elapsed() >= wait {
+                    let output = Watched { item, changed };
+                    return Ok(Reply {
+                        consistency: Some(read.consistency),
+                        ..state.answer(output)
+                    });
+                }
+            }
+            task::sleep(STEP).await;
+        }
+    }
+
+    async fn changes(
+        &self,
+        follow: Follow,
+        _: Duration,
+        read: Read,
+    ) -> Result<Reply<Changes>, Refusal> {
+        let mut state = self.state();
+        state.failing().map_or(Ok(()), Err)?;
+        // A window that keeps nothing. Tests with real servers cover the rest.
+        let oldest = state.changed.values().copied().max().unwrap_or(0);
+        let output = match follow.after {
+            Some(after) if after < oldest => Changes::Trimmed { oldest },
+            _ => Changes::Page { changes: Vec::new(), through: None },
+        };
+        Ok(Reply { consistency: Some(read.consistency), ..state.answer(output) })
+    }
+
+    async fn watch_lock(
+        &self,
+        lock: Vec<u8>,
+        after: Option<u64>,
+        wait: Duration,
+        read: Read,
+    ) -> Result<Reply<WatchedLock>, Refusal> {
+        self.state().waits.push((after, wait));
+        let _waiting = Waiting::new(self);
+        let start = Instant::now();
+        loop {
+            {
+                let mut state = self.state();
+                state.failing().map_or(Ok(()), Err)?;
+                let (found, version) = state.lock_state(&lock);
+                let changed = after.map_or(found.is_some(), |after| version > after);
+                if changed || start.elapsed() >= wait {
+                    let output = WatchedLock { lock: found, version, changed };
+                    let consistency = Some(read.consistency);
+                    return Ok(Reply { consistency, ..state.answer(output) });
+                }
+            }
+            task::sleep(STEP).await;
+        }
+    }
+}
 
 fn contains(range: &KeyRange, key: &[u8]) -> bool {
     key.starts_with(&range.prefix)
