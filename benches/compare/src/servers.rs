@@ -350,11 +350,22 @@ pub fn own_cpu() -> u64 {
     cpu_of("/proc/self/stat")
 }
 
-/// Returns the CPU time that all processes of the machine have used, in microseconds.
-pub fn machine_cpu() -> u64 {
+/// Returns the sum of some of the machine's CPU times, in microseconds. They are: user, nice,
+/// system, idle, iowait, irq, softirq, steal.
+fn machine_times(columns: &[usize]) -> u64 {
     let stat = std::fs::read_to_string("/proc/stat").unwrap_or_default();
     let line = stat.lines().next().unwrap_or_default();
     let ticks: Vec<u64> = line.split_whitespace().skip(1).filter_map(|f| f.parse().ok()).collect();
-    // user, nice, system, idle, iowait, irq, softirq
-    [0, 1, 2, 5, 6].iter().filter_map(|&i| ticks.get(i)).sum::<u64>() * 10_000
+    columns.iter().filter_map(|&i| ticks.get(i)).sum::<u64>() * 10_000
+}
+
+/// Returns the CPU time that the host of a virtual machine has withheld, in microseconds.
+pub fn stolen_cpu() -> u64 {
+    machine_times(&[7])
+}
+
+/// Returns the CPU time that all processes of the machine, and its host, have used, in
+/// microseconds.
+pub fn machine_cpu() -> u64 {
+    machine_times(&[0, 1, 2, 5, 6]) + stolen_cpu()
 }

@@ -6,7 +6,7 @@ use crate::client::{Client, Target, key};
 use crate::load::{addresses, draw};
 use crate::overwrite::{Times, times};
 use crate::picture;
-use crate::servers::Cluster;
+use crate::servers::{Cluster, stolen_cpu};
 use std::io;
 use std::time::Duration;
 use tokio::task::JoinSet;
@@ -49,9 +49,10 @@ impl Strain {
         let mut text = format!(
             "{keys} keys. Puts arrive on a schedule for {seconds} s, at half of what 64 clients \
              reach.\nTimes count from when a put was due, and include the tool's timer (1 to 2 \
-             ms). One run each.\nThen a follower is killed and started again.\n\n| system | puts/s \
-             | p50 ms | p99 | p99.9 | longest | MB of a server | restart s |\n|---|{}\n",
-            "---:|".repeat(7)
+             ms). One run each.\nThen a follower is killed and started again. Stolen is the CPU \
+             time that the host withheld.\n\n| system | puts/s | p50 ms | p99 | p99.9 | longest \
+             | stolen ms | MB of a server | restart s |\n|---|{}\n",
+            "---:|".repeat(8)
         );
         let mut curves = Vec::new();
         for target in self.targets() {
@@ -61,11 +62,14 @@ impl Strain {
             }
             let (name, rate) = (target.name(), medians(&peaks)[0] / 2.0);
             eprintln!("{name}: open loop");
+            let before = stolen_cpu();
             let seen = self.open_loop(target, &cluster, rate).await?;
+            let stolen = (stolen_cpu() - before) / 1000;
             let cells = [0.5, 0.99, 0.999, 1.0].map(|q| format!("{:.1}", ms(&seen, q))).join(" | ");
             let memory = cluster.memory()[cluster.leader().await?] / 1_000_000;
             let restart = cluster.restart_follower().await?;
-            text += &format!("| {name} | {rate:.0} | {cells} | {memory} | {restart:.1} |\n");
+            text +=
+                &format!("| {name} | {rate:.0} | {cells} | {stolen} | {memory} | {restart:.1} |\n");
             curves.push((format!("{name}, {rate:.0} puts/s"), seen));
         }
         if let Some(path) = &self.picture {
