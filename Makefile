@@ -127,7 +127,10 @@ long-explorer: ## an hour of the explorer
 
 long-cluster: build ## real processes: more rounds, every damaged directory, and limits of time; needs a quiet machine
 	@.ci/hosts
-	COPYCAT_TEST_LONG=1 $(TEST) --test cluster -- --nocapture --test-threads 16 --include-ignored --skip upgrade:: --skip fuzz::
+	# The limits of time are those of the program that users get.
+	$(CARGO) build --release
+	COPYCAT_TEST_PROGRAM=$$(realpath "$${CARGO_TARGET_DIR:-target}/release/copycat") COPYCAT_TEST_LONG=1 \
+		$(TEST) --test cluster -- --nocapture --test-threads 16 --include-ignored --skip upgrade:: --skip fuzz::
 	# As on a machine with six cores.
 	ASYNC_STD_THREAD_COUNT=3 $(TEST) --test cluster -- --nocapture --test-threads 16
 
@@ -182,6 +185,7 @@ strain: ## the tail, large values, many keys, more members, bursts, into docs/ (
 
 bench: ## benchmarks
 	@$(CARGO) bench --workspace
+	$(SIMULATE) --ignored --test-threads 1 replay::measure
 
 tuned: ## the program, built with profile-guided optimisation, into target/tuned; needs rustup's llvm-tools
 	@.ci/tune target/tuned

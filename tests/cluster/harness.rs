@@ -15,7 +15,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-pub const BINARY: &str = env!("CARGO_BIN_EXE_copycat");
+/// The program under test. `COPYCAT_TEST_PROGRAM` names another one when the tests are compiled.
+pub const BINARY: &str = match option_env!("COPYCAT_TEST_PROGRAM") {
+    Some(program) => program,
+    None => env!("CARGO_BIN_EXE_copycat"),
+};
 /// Time limit for anything that should be immediate, even on a busy machine.
 pub const PATIENCE: Duration = Duration::from_secs(30);
 /// The servers' election timeout, which is the default.
