@@ -35,7 +35,7 @@ pub(super) fn puts(command: &Command) -> u32 {
 }
 
 /// Returns the key and the value in an encoded command, if that is a [`Command::Put`]. Unlike the
-/// decoding of the command, this allocates nothing.
+/// decoding of the command, this allocates nothing, and does not check the other fields.
 pub(super) fn single(operation: &[u8]) -> Option<(&[u8], &[u8])> {
     let [0, fields @ ..] = operation else { return None };
     limited::take(fields).ok().map(|(put, _)| put)

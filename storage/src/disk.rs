@@ -31,7 +31,8 @@ pub trait Disk: Clone + Send + Sync + 'static {
     fn open(&self, name: &str) -> io::Result<Self::File>;
 
     /// Maps an existing file like [`open`](Self::open), but may take its bytes from the system's
-    /// cache. So they are those on the disk only if no flush of them can have failed.
+    /// cache. So they are those on the disk only if no flush of them can have failed. The file is
+    /// not meant for appends: each of their flushes might write far more than they did.
     ///
     /// # Errors
     /// As [`open`](Self::open).
