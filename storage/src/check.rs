@@ -8,7 +8,7 @@ use crate::error::OpenError;
 use crate::log::{self, Part, Plan};
 use crate::meta::{self, Meta, Record};
 use crate::names::{self, is_kept, is_leftover, is_set_aside};
-use crate::snapshot::{Incoming, SnapshotFile, SnapshotInfo, corrupt};
+use crate::snapshot::{SnapshotFile, SnapshotInfo, corrupt};
 use crate::storage::{Found, choose_meta, floor, look, missing_log, read_snapshot};
 
 /// The findings of [`check`].
@@ -287,7 +287,7 @@ fn check_snapshot<D: Disk>(
     for i in 0..snapshot.references() {
         let reference = snapshot.reference(i);
         let found = log::entry_at(parts, reference.index);
-        if !found.is_some_and(|entry| Incoming::<D>::matches(&reference, entry)) {
+        if !found.is_some_and(|entry| reference.describes(entry)) {
             let reason = "the snapshot refers to an entry that is not in the log";
             let problem = corrupt(snapshot.name, snapshot.reference_at(i), reference.index, reason);
             report.problems.push(problem.to_string());

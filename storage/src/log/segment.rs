@@ -10,6 +10,7 @@ use crate::log::header::{self, SegmentHeader};
 use crate::log::marks::Marks;
 use crate::log::sparse::Sparse;
 use crate::log::table::{self, Table};
+use crate::snapshot::Reference;
 
 /// Information about a segment, for metrics and compaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -398,12 +399,12 @@ impl<F: DiskFile> Segment<F> {
         Ok(Some(entry))
     }
 
-    /// Returns the entry at `index` if it has this [`EntryRef::digest`]. That covers the data, so
-    /// their own checksum is not computed.
-    pub(crate) fn get_with_digest(&self, index: u64, digest: u32) -> Option<EntryRef<'_>> {
-        let (bytes, offset) = (self.file.bytes(), self.offset(index)?);
+    /// Returns the entry that a reference describes. The digest covers the data, so their own
+    /// checksum is not computed.
+    pub(crate) fn described(&self, reference: &Reference) -> Option<EntryRef<'_>> {
+        let (bytes, offset) = (self.file.bytes(), self.offset(reference.index)?);
         let (_, entry) = entry::read_unchecked(bytes, offset, self.header.salt).ok()?;
-        (entry.index == index && entry.digest() == digest).then_some(entry)
+        reference.describes(entry).then_some(entry)
     }
 
     pub(crate) fn info(&self) -> SegmentInfo {

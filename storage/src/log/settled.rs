@@ -76,9 +76,7 @@ impl<D: Disk> Log<D> {
 
     /// Returns the entry that a reference describes, if it is here and not damaged.
     pub(crate) fn described(&self, reference: &Reference) -> Option<EntryRef<'_>> {
-        let segment = &self.segments[self.segment_of(reference.index)?];
-        let entry = segment.get_with_digest(reference.index, reference.digest)?;
-        (entry.term == reference.term).then_some(entry)
+        self.segments[self.segment_of(reference.index)?].described(reference)
     }
 
     /// Marks the entry at `index` as released, if it exists. Returns the bytes that this frees.

@@ -26,6 +26,7 @@
 
 use crate::bytes::{align8, put, u16_at, u32_at, u64_at};
 use crate::disk::DiskFile;
+use crate::entry::EntryRef;
 use crate::error::{Corrupt, OpenError};
 
 /// File name of the snapshot in effect.
@@ -80,6 +81,13 @@ pub struct Reference {
     pub length: u32,
     /// The entry's [`EntryRef::digest`](crate::EntryRef::digest).
     pub digest: u32,
+}
+
+impl Reference {
+    /// Returns whether this refers to `entry`.
+    pub(crate) fn describes(&self, entry: EntryRef<'_>) -> bool {
+        (entry.index, entry.term) == (self.index, self.term) && entry.digest() == self.digest
+    }
 }
 
 /// A checked snapshot header.

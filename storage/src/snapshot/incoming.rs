@@ -224,13 +224,6 @@ impl<D: Disk> Incoming<D> {
         self.received == self.snapshot.info().size && self.next == self.snapshot.references()
     }
 
-    /// Returns whether `entry` is the one that `reference` refers to.
-    pub(crate) fn matches(reference: &Reference, entry: EntryRef<'_>) -> bool {
-        entry.index == reference.index
-            && entry.term == reference.term
-            && entry.digest() == reference.digest
-    }
-
     /// Takes the next entry. The segment ids must be set.
     pub(crate) fn push(&mut self, entry: EntryRef<'_>) -> Result<(), InstallError> {
         let Some(reference) = self.next() else {
@@ -239,7 +232,7 @@ impl<D: Disk> Incoming<D> {
         if entry.index != reference.index {
             return Err(InstallError::Order { expected: reference.index });
         }
-        if !Self::matches(&reference, entry) || entry.data.len() != reference.length as usize {
+        if !reference.describes(entry) || entry.data.len() != reference.length as usize {
             return Err(InstallError::Unusable(format!(
                 "entry {} does not match the snapshot's reference",
                 entry.index

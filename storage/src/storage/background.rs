@@ -288,12 +288,7 @@ impl<D: Disk> Storage<D> {
         // Compare the term first, which does not require reading the entry. An entry that is
         // damaged here counts as missing.
         self.log.term(reference.index) == Some(reference.term)
-            && self
-                .log
-                .get(reference.index)
-                .ok()
-                .flatten()
-                .is_some_and(|e| Incoming::<D>::matches(reference, e))
+            && matches!(self.log.get(reference.index), Ok(Some(it)) if reference.describes(it))
     }
 
     /// Takes the next entry that a snapshot being received needs.
