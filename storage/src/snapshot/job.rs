@@ -189,15 +189,15 @@ impl<D: Disk> SnapshotJob<D> {
         }
     }
 
-    /// Runs a part of the job: reads or writes about `bytes` bytes. The caller may wait as long as
-    /// it likes between two steps.
+    /// Runs a part of the job: reads or writes about `bytes` bytes, and at least one. The caller
+    /// may wait as long as it likes between two steps.
     ///
     /// # Errors
     /// [`WorkError::Missing`] if the snapshot refers to an entry that is not in the log, the damage
     /// of such an entry, or any I/O error. The job is then over, but its error must still be passed
     /// to [`Storage::snapshotted`](crate::Storage::snapshotted).
     pub fn step(&mut self, bytes: usize) -> Result<Option<Written<D>>, WorkError> {
-        let result = self.steps(bytes);
+        let result = self.steps(bytes.max(1));
         if result.is_err() && self.file.take().is_some() {
             // Free the space. If this fails, the next open deletes the file.
             let _ = self.disk.remove(WRITING);

@@ -461,6 +461,13 @@ mod tests {
     }
 
     #[test]
+    fn steps_of_no_bytes_finish_a_snapshot() {
+        let snapshot = Snapshot { index: 3, references: vec![1, 2, 3], ..Snapshot::default() };
+        let mut job = storage(3).take_snapshot(snapshot).expect("nothing else is in progress");
+        assert!((0..9).any(|_| job.step(0).expect("room").is_some()));
+    }
+
+    #[test]
     fn damaged_snapshot_takes_no_space() {
         let (mut storage, mut bytes) = (storage(0), snapshot(9));
         // In the tables, behind the header.
@@ -469,6 +476,7 @@ mod tests {
         assert!(matches!(storage.receive(&bytes), Err(InstallError::Unusable(_))));
         assert_eq!(storage.disk().list().expect("no faults"), before);
     }
+
     #[test]
     fn snapshot_that_ends_on_a_full_disk_takes_no_space() {
         let mut storage = storage(0);
