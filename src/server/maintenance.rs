@@ -161,8 +161,12 @@ mod tests {
 
     /// Overwrites a key until the log has several more segments.
     fn fill(engine: &mut Engine<MemDisk>) {
-        for id in 0..40 {
-            let (key, value, condition) = (b"key".to_vec(), vec![7; 300], Condition::Always);
+        put(engine, [0; 40]);
+    }
+
+    fn put(engine: &mut Engine<MemDisk>, keys: impl IntoIterator<Item = u8>) {
+        for (id, key) in (0..).zip(keys) {
+            let (key, value, condition) = (vec![key], vec![7; 300], Condition::Always);
             let put = Command::Put {
                 key,
                 value,
@@ -226,6 +230,32 @@ mod tests {
                 false => assert!(answer.expect("there is room").compacted),
             }
         }
+    }
+
+    #[test]
+    fn major_compaction_waits_until_as_much_was_written_as_the_last_one_copied() {
+        /// Takes some snapshots, each after a put. Returns the number of major compactions.
+        fn majors(engine: &mut Engine<MemDisk>, snapshots: usize) -> usize {
+            let mut count = 0;
+            for _ in 0..snapshots {
+                put(engine, [0]);
+                assert!(engine.request_snapshot());
+                while let Some(work) = engine.work() {
+                    count += usize::from(matches!(&work, Work::Compact(job) if job.is_major()));
+                    finish(engine, work);
+                }
+            }
+            count
+        }
+        let mut engine = with_snapshot(&MemDisk::new());
+        assert_eq!(majors(&mut engine, 16), 2, "they have next to nothing to copy");
+        put(&mut engine, 1..=200);
+        put(&mut engine, (1..=200).step_by(10));
+        assert_eq!(majors(&mut engine, 8), 1, "it copies 180 values to drop 20");
+        put(&mut engine, [0; 120]);
+        assert_eq!(majors(&mut engine, 24), 0);
+        put(&mut engine, [0; 120]);
+        assert_eq!(majors(&mut engine, 1), 1);
     }
 
     #[test]

@@ -12,8 +12,8 @@ use copycat_protocol::{Index, ServerId};
 use copycat_storage::{AppendError, Bounds, Corrupt, Disk, Snapshot, WorkError};
 use std::cell::RefCell;
 
-/// Number of snapshots from one major compaction to the next. A major compaction searches the whole
-/// log for entries that undo earlier ones.
+/// Least number of snapshots from one major compaction to the next. A major compaction searches the
+/// whole log for entries that undo earlier ones.
 const MAJOR_EVERY: u64 = 8;
 
 /// Size in bytes from which a snapshot delays the next one.
@@ -56,8 +56,12 @@ pub(super) struct Background {
     contents: Option<Snapshot>,
     /// Index of the last durable snapshot that was noticed.
     seen: Index,
-    /// Number of snapshots since this server started.
+    /// Number of snapshots since a major compaction was last due, or since this server started.
     snapshots: u64,
+    /// Bytes that must be applied or released before another major compaction is due: as many as
+    /// the earlier ones copied. They rewrite a segment for a single dead entry, so with many live
+    /// values they would otherwise write far more than the clients do.
+    copied: u64,
     /// True if a compaction is wanted; `major` asks for a major one.
     compact: bool,
     pub(super) major: bool,
@@ -154,6 +158,7 @@ impl<D: Disk> Engine<D> {
             encode(&(entry, configuration.clone()))
         };
         (self.background.applied, self.background.released) = (0, 0);
+        self.background.copied = self.background.copied.saturating_sub(grown.max(released));
         self.background.wanted = false;
         let (frozen, time) = (Box::new(self.state().freeze()), self.state().time());
         let size = usize::try_from(last).unwrap_or_default();
@@ -167,7 +172,10 @@ impl<D: Disk> Engine<D> {
             self.outputs.push(super::Output::Event(super::Event::Snapshot { index: durable }));
             self.background.snapshots += 1;
             self.background.compact = true;
-            self.background.major |= self.background.snapshots.is_multiple_of(MAJOR_EVERY);
+            let is_paid = self.background.copied == 0 || self.room.is_full;
+            if self.background.snapshots >= MAJOR_EVERY && is_paid {
+                (self.background.snapshots, self.background.major) = (0, true);
+            }
         }
         // When a stream ends, there is something to drop without a new snapshot.
         let pinned = self.storage.is_pinned();
@@ -213,6 +221,9 @@ impl<D: Disk> Engine<D> {
             }
             Worked::Compacted(compacted) => {
                 let (is_cut, segments) = (compacted.is_cut(), compacted.segments());
+                if compacted.is_major() {
+                    self.background.copied += compacted.bytes();
+                }
                 let ended = self.storage.compacted(compacted);
                 self.background.compact_after = self.storage.write_sequence();
                 match ended {

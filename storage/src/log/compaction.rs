@@ -152,6 +152,7 @@ pub struct Compacted<D: Disk> {
     pub(crate) looked: Vec<Looked>,
     pub(crate) epoch: u32,
     pub(crate) error: Option<WorkError>,
+    kind: Kind,
     pub(crate) is_cut: bool,
 }
 
@@ -171,6 +172,16 @@ impl<D: Disk> Compacted<D> {
     /// Returns the number of new segments.
     pub fn segments(&self) -> usize {
         self.outputs.len()
+    }
+
+    /// Returns the size of the entries in the new segments, in bytes.
+    pub fn bytes(&self) -> u64 {
+        self.outputs.iter().map(|output| u64::from(output.segment.end)).sum()
+    }
+
+    /// Returns whether this was a major compaction.
+    pub fn is_major(&self) -> bool {
+        self.kind == Kind::Major
     }
 }
 
@@ -259,6 +270,7 @@ impl<D: Disk> CompactionJob<D> {
             looked: self.looked,
             epoch: self.epoch,
             error: None,
+            kind: self.kind,
             is_cut: self.is_cut,
         }
     }
