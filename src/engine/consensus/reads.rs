@@ -11,6 +11,7 @@ use super::planted;
 use super::{Engine, Fatal, Output, Query, Refusal, Reply, RoleState, Unserved};
 use crate::machine::{Ask, Outcome, Replica, StateMachine};
 use crate::sessions::Submit;
+use copycat_protocol::access::TokenId;
 use copycat_protocol::{Consistency, Index, Now, RequestId};
 use copycat_storage::Disk;
 use std::collections::{BTreeMap, BTreeSet};
@@ -186,16 +187,17 @@ impl<D: Disk> Engine<D> {
         Some(Reply { event_index, consistency, ..self.answer_of(applied, output) })
     }
 
-    /// Works like [`query_now`](Self::query_now) for an encoded query of the machine, but returns
-    /// the answer itself, beside a reply with an empty output. Returns `None` while tokens are on.
+    /// Works like [`query_now`](Self::query_now) for an encoded query of the machine by the caller
+    /// with this token, but returns the answer itself, beside a reply with an empty output.
     pub fn answer_now<M: StateMachine>(
         &self,
         index: Index,
+        token: TokenId,
         query: &[u8],
     ) -> Option<(Reply, M::Answer)> {
-        let state = self.state_from(index)?.of::<M>().filter(|it| !it.access().is_enabled())?;
+        let answer = self.state_from(index)?.of::<M>()?.typed_as(token, query).ok()??;
         let reply = self.answer_of(self.applied(), Outcome::Output(Vec::new()));
-        Some((Reply { consistency: Some(Consistency::Sequential), ..reply }, state.typed(query)?))
+        Some((Reply { consistency: Some(Consistency::Sequential), ..reply }, answer))
     }
 
     /// Returns the state if it may answer a sequential query for this index.

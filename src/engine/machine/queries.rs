@@ -51,13 +51,10 @@ impl<M: StateMachine> Executor<M> {
         let (sessions, caller) = (self.sessions(), self.context.principal(token, self.time));
         Ok(Some(match ask {
             Ask::Machine(operation) | Ask::OfSession { operation, .. } => {
-                if !self.access().is_enabled() {
-                    return Ok(self.query(operation).map(Outcome::Output));
+                if let Some(session) = ask.session().filter(|_| self.access().is_enabled()) {
+                    caller?.check_own(session)?;
                 }
-                let caller = caller?;
-                ask.session().map_or(Ok(()), |session| caller.check_own(session))?;
-                let Some(query) = M::Codec::decode(operation) else { return Ok(None) };
-                let answer = self.machine.query_as(query, sessions, caller.rights)?;
+                let Some(answer) = self.typed_as(token, operation)? else { return Ok(None) };
                 Outcome::Output(M::Codec::encode(&answer))
             }
             Ask::Session(session) => {
@@ -109,7 +106,21 @@ impl<M: StateMachine> Executor<M> {
     }
 
     /// Works like [`query`](Self::query), but does not encode the answer.
-    pub(crate) fn typed(&self, operation: &[u8]) -> Option<M::Answer> {
+    fn typed(&self, operation: &[u8]) -> Option<M::Answer> {
         Some(self.machine.query_with(M::Codec::decode(operation)?, &self.context.sessions))
+    }
+
+    /// Works like [`typed`](Self::typed), with the rights of a token.
+    pub(crate) fn typed_as(
+        &self,
+        token: TokenId,
+        operation: &[u8],
+    ) -> Result<Option<M::Answer>, AccessError> {
+        if !self.access().is_enabled() {
+            return Ok(self.typed(operation));
+        }
+        let rights = self.context.principal(token, self.time)?.rights;
+        let answer = |query| self.machine.query_as(query, self.sessions(), rights);
+        M::Codec::decode(operation).map(answer).transpose()
     }
 }

@@ -5,6 +5,7 @@ use crate::engine::ServerId;
 use crate::engine::machine::{Ask, StateMachine};
 use crate::server::inbox::Segment;
 use crate::server::requests::Reply;
+use copycat_protocol::access::TokenId;
 use copycat_storage::Entry;
 
 impl Driver {
@@ -18,9 +19,10 @@ impl Driver {
     pub(crate) fn answer_now<M: StateMachine>(
         &self,
         index: u64,
+        token: TokenId,
         query: &[u8],
     ) -> Option<(Reply, M::Answer)> {
-        self.engine.answer_now::<M>(index, query)
+        self.engine.answer_now::<M>(index, token, query)
     }
 
     /// Logs that the disk of a member is full, or that it has room again.

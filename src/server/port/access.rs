@@ -4,7 +4,7 @@ use super::Port;
 use crate::clock;
 use crate::engine::machine::{Ask, Outcome};
 use crate::engine::sessions::Submit;
-use crate::engine::{ConfigurationError, Consistency};
+use crate::engine::{ConfigurationError, Consistency, Index};
 use crate::secret;
 use crate::server::requests::{Refusal, Reply, Request};
 use copycat_protocol::access::{
@@ -47,16 +47,25 @@ impl Port {
         rights.and_then(|rights| rights.check_cluster(need)).map_err(Refusal::Access)
     }
 
+    /// Checks this port's token for a query of a state at or above `index`. Returns the lowest
+    /// index whose state may answer it.
+    pub(super) fn admit_query(&self, index: Index) -> Result<Index, Refusal> {
+        if self.token == ANONYMOUS {
+            return Ok(index);
+        }
+        // The log time of an idle state stands still, so it would not end the token.
+        self.check(ClusterRight::None)?;
+        // An older state may not know the token yet.
+        Ok(index.max(self.gate.confirmed().unwrap_or(0)))
+    }
+
     /// Adds this port's token to a request.
     pub(super) fn sign(&self, request: Request) -> Result<Request, Refusal> {
         Ok(match request {
             _ if self.token == ANONYMOUS => request,
             Request::Submit(submit) => Request::Submit(submit.by(self.token)),
             Request::Query { consistency, index, ask } => {
-                // The log time of an idle state stands still, so it would not end the token.
-                self.check(ClusterRight::None)?;
-                // An older state may not know the token yet.
-                let index = index.max(self.gate.confirmed().unwrap_or(0));
+                let index = self.admit_query(index)?;
                 Request::Query { consistency, index, ask: ask.by(self.token) }
             }
             Request::Change(_) | Request::Transfer(_) => request,

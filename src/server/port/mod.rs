@@ -172,13 +172,9 @@ impl Port {
         if consistency != Consistency::Sequential {
             return None;
         }
-        let answer = |index, ask| self.driver.try_lock().ok()?.as_ref()?.query_now(index, ask);
-        if self.token == ANONYMOUS {
-            return answer(index, ask);
-        }
-        let signed = self.sign(Request::Query { consistency, index, ask: ask.clone() }).ok()?;
-        let Request::Query { index, ask, .. } = &signed else { return None };
-        answer(*index, ask)
+        let index = self.admit_query(index).ok()?;
+        let signed = (self.token != ANONYMOUS).then(|| ask.clone().by(self.token));
+        self.driver.try_lock().ok()?.as_ref()?.query_now(index, signed.as_ref().unwrap_or(ask))
     }
 
     /// Returns a session's events after an index, or after the acknowledged one if it is `None`.

@@ -8,7 +8,6 @@ use crate::engine::machine::{
 use crate::engine::sessions::Submit;
 use crate::server::requests::{Refusal, Reply, ReplyTo, Request};
 use copycat_protocol::Consistency;
-use copycat_protocol::access::ANONYMOUS;
 use copycat_runtime::queue::{self, Receiver};
 use std::marker::PhantomData;
 use std::ops::Deref;
@@ -116,10 +115,11 @@ impl<M: StateMachine> Typed<M> {
 
     /// Works like [`Port::query_at_once`], and spares the answer two copies.
     fn look_at_once(&self, query: &[u8], read: Read) -> Option<(Reply, M::Answer)> {
-        if read.consistency != Consistency::Sequential || self.token != ANONYMOUS {
+        if read.consistency != Consistency::Sequential {
             return None;
         }
-        self.driver.try_lock().ok()?.as_ref()?.answer_now::<M>(read.index, query)
+        let index = self.admit_query(read.index).ok()?;
+        self.driver.try_lock().ok()?.as_ref()?.answer_now::<M>(index, self.token, query)
     }
 
     /// Decodes the answer to a query.

@@ -2,13 +2,14 @@
 //! way.
 //!
 //! Each write sets a key of its own. A model reads the committed log, and the key must exist
-//! exactly if its token was allowed to write at the index of its entry.
+//! exactly if its token was allowed to write at the index of its entry. In the end, exactly the
+//! tokens that may still write can read.
 
 use copycat_engine::machine::{StateMachine, decode_operation, encode_operation, operation};
 use copycat_engine::node::Request;
 use copycat_engine::sessions::Submit;
 use copycat_engine::{Engine, Kind, decode};
-use copycat_protocol::access::{Access, AccessChange, MEMBER, NewToken, Role, TokenId};
+use copycat_protocol::access::{ANONYMOUS, Access, AccessChange, MEMBER, NewToken, Role, TokenId};
 use copycat_storage::MemDisk;
 use copycat_store::{Answer, Command, Condition, Query, Store};
 use copycat_testkit::Rng;
@@ -48,13 +49,14 @@ pub(crate) fn requests(known: &Access, rng: &mut Rng) -> [Request; 2] {
 /// Compares a server's keys with its log. Returns the counts for [`KINDS`].
 pub(crate) fn check(engine: &Engine<MemDisk>) -> Result<[u64; 2], String> {
     let (mut is_on, mut role_writes, mut ends) = (false, None, BTreeMap::new());
-    let (mut expected, mut counts) = (BTreeMap::new(), [0; 2]);
+    let (mut expected, mut counts, mut tenants) = (BTreeMap::new(), [0; 2], vec![ANONYMOUS]);
     for index in 1..=engine.applied() {
         let entry = engine.storage().get(index).map_err(|e| e.to_string())?.ok_or("a hole")?;
         match decode(entry.data).ok().filter(|_| entry.kind == Kind::Access as u8) {
             Some(AccessChange::Enable(_)) => is_on = true,
             Some(AccessChange::PutRole(_, role)) => role_writes = Some(!role.rules.is_empty()),
             Some(AccessChange::CreateToken(new)) if role_writes.is_some() => {
+                tenants.push(index);
                 ends.insert(
                     index,
                     if new.ttl_ms == 0 { u64::MAX } else { entry.time + new.ttl_ms },
@@ -73,11 +75,16 @@ pub(crate) fn check(engine: &Engine<MemDisk>) -> Result<[u64; 2], String> {
         let first: &mut Option<u64> = expected.entry(key).or_default();
         *first = first.or(allowed.then_some(index));
     }
+    let executor = engine.executor::<Store>().ok_or("no state")?;
     let query = encode_operation(&Query::Get { key: b"t".to_vec() });
-    if is_on && engine.answer_now::<Store>(0, &query).is_some() {
-        return Err("RIGHTS: a query without a token was answered".into());
+    let answers = |token| engine.answer_now::<Store>(0, token, &query).is_some();
+    for token in tenants.into_iter().filter(|_| is_on && answers(MEMBER)) {
+        let is_live = ends.get(&token).is_some_and(|&end| executor.time() < end);
+        if answers(token) != (is_live && role_writes == Some(true)) {
+            return Err(format!("RIGHTS: a query of token {token} is judged wrongly"));
+        }
     }
-    let store = engine.executor::<Store>().ok_or("no state")?.machine();
+    let store = executor.machine();
     for (key, allowed) in expected {
         let Answer::Value { item, .. } = store.query(Query::Get { key: key.clone().into() }) else {
             return Err("no value".into());
