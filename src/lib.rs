@@ -75,7 +75,7 @@ pub use copycat_store as store;
 pub use copycat_tls::{Tls, TlsError, TlsFiles};
 pub use engine::machine::{
     Bincode, Codec, Commit, CompactionMode, Context, Frozen, Held, Json, SnapshotError,
-    SnapshotPosition, SnapshotReader, SnapshotWriter, StateMachine, Timer, TimerId, testing,
+    SnapshotReader, SnapshotWriter, StateMachine, Timer, TimerId, testing,
 };
 pub use engine::{
     Consistency, Index, MemberStatus, MemberType, Role, ServerId, SessionId, Status, Term,

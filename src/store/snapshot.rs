@@ -17,8 +17,7 @@ use super::removed::{FrozenRemoved, Local, Removed};
 use super::{Expiry, Keys, Part, Record, Source, Store};
 use copycat_engine::SessionId;
 use copycat_engine::machine::{
-    Frozen, Held, SnapshotError, SnapshotPosition, SnapshotReader, SnapshotWriter, TimerId,
-    decode_operation,
+    Frozen, Held, SnapshotError, SnapshotReader, SnapshotWriter, TimerId, decode_operation,
 };
 use imbl::OrdMap;
 use serde_bytes::{ByteBuf, Bytes};
@@ -148,12 +147,10 @@ pub fn keys(bytes: &[u8]) -> Option<u64> {
     (1..=VERSION).contains(&version).then_some(keys)
 }
 
-/// A record as it stands in a snapshot. Its value is empty if that is in the log.
+/// A record as it stands in a snapshot, without its value.
 struct Stored<'a> {
     key: &'a [u8],
     content_type: &'a str,
-    value: &'a [u8],
-    author: Option<&'a str>,
     source: Source,
     expiry: Option<Expiry>,
     session: SessionId,
@@ -163,23 +160,31 @@ struct Stored<'a> {
 type Authors<'a> = BTreeMap<&'a str, Arc<String>>;
 
 impl<'a> Stored<'a> {
-    fn read(reader: &mut SnapshotReader<'a>, has_authors: bool) -> Result<Self, SnapshotError> {
+    /// Reads a record and its value, which is empty if it is in the log. `authors` is `None` if the
+    /// snapshot has none.
+    fn read(
+        reader: &mut SnapshotReader<'a>,
+        authors: Option<&mut Authors<'a>>,
+    ) -> Result<(Self, &'a [u8]), SnapshotError> {
         let (key, head): (&[u8], Head<'_>) = reader.read()?;
         let (content_type, version, created_index, session, expiry, in_log) = head;
-        let author = if has_authors { reader.read()? } else { None };
+        let author = match authors {
+            Some(authors) => reader
+                .read::<Option<&str>>()?
+                .map(|name| authors.entry(name).or_insert_with(|| Arc::new(name.into())).clone()),
+            None => None,
+        };
         let held = if in_log { Some(reader.read_reference()?) } else { None };
         let value: &[u8] = if in_log { &[] } else { reader.read()? };
-        let source = Source { version, created_index, held, place: reader.read()?, author: None };
+        let source = Source { version, created_index, held, place: reader.read()?, author };
         let expiry = expiry.map(|(ttl_ms, timer)| Expiry { ttl_ms, timer });
-        Ok(Self { key, content_type, value, author, source, expiry, session })
+        Ok((Self { key, content_type, source, expiry, session }, value))
     }
 
     /// Creates the record, and accounts for it in a store.
-    fn restore(self, value: Cow<'_, [u8]>, authors: &mut Authors<'a>, store: &mut Store) -> Record {
-        let Self { key, content_type, expiry, session, .. } = self;
-        let shared = |name| authors.entry(name).or_insert_with(|| Arc::new(name.into())).clone();
-        let source = Source { author: self.author.map(shared), ..self.source };
-        let record = Record::new(key, value, content_type, source, expiry, session);
+    fn restore(&self, value: Cow<'_, [u8]>, store: &mut Store) -> Record {
+        let Self { key, content_type, ref source, expiry, session } = *self;
+        let record = Record::new(key, value, content_type, source.clone(), expiry, session);
         if session != 0 {
             store.part(session).keys.insert(key.into());
         }
@@ -189,54 +194,56 @@ impl<'a> Stored<'a> {
     }
 }
 
-/// Reads the records. Those whose values are in the log are read again afterwards, in log order, so
+/// The number of consecutive entries whose records are created together. They fit into the cache of
+/// a core, and the next records take the memory that they leave. Tests have short logs.
+const PIECE: u64 = if cfg!(any(test, feature = "planted-bugs")) { 4 } else { 4096 };
+
+/// Reads the records. Those whose values are in the log are created afterwards, in log order, so
 /// that each entry is read once and each record is allocated once.
-fn read_records<'a>(
-    reader: &mut SnapshotReader<'a>,
+fn read_records(
+    reader: &mut SnapshotReader<'_>,
     count: u64,
     has_authors: bool,
     store: &mut Store,
 ) -> Result<Vec<Record>, SnapshotError> {
-    let (mut records, mut authors, mut last) = (Vec::new(), Authors::new(), None);
-    // The entry of each value in the log, and the places of its record.
-    let mut wanted: Vec<(Held, usize, SnapshotPosition<'a>)> = Vec::new();
+    let (mut records, mut authors, mut last) = (Vec::new(), has_authors.then(Authors::new), None);
+    let mut pieces: BTreeMap<u64, Vec<(usize, Stored<'_>)>> = BTreeMap::new();
     for _ in 0..count {
-        let position = reader.position();
-        let stored = Stored::read(reader, has_authors)?;
+        let (stored, value) = Stored::read(reader, authors.as_mut())?;
         if last.replace(stored.key).is_some_and(|last| last >= stored.key) {
             return Err(SnapshotError::Malformed("keys out of order".into()));
         }
-        if let Some(held) = stored.source.held {
-            wanted.push((held, records.len(), position));
+        if let Some(held) = &stored.source.held {
+            pieces.entry(held.index() / PIECE).or_default().push((records.len(), stored));
             records.push(None);
         } else {
-            let value = stored.value.into();
-            records.push(Some(stored.restore(value, &mut authors, store)));
+            records.push(Some(stored.restore(value.into(), store)));
         }
     }
-    wanted.sort_unstable_by_key(|(held, ..)| held.index());
-    let mut carried = Vec::new();
-    for same in wanted.chunk_by(|a, b| a.0 == b.0) {
-        let (operation, index) = (reader.operation(&same[0].0)?, same[0].0.index());
-        let malformed = || SnapshotError::Malformed(format!("entry {index} holds no such put"));
-        let mut only = single(&operation);
-        carried.clear();
-        if only.is_none() {
-            let command = decode_operation(&operation).ok_or_else(malformed)?;
-            store.batches.begin(index, &command);
-            values(command, index, &mut carried);
+    for piece in pieces.into_values() {
+        let mut wanted: Vec<(Held, &(usize, Stored<'_>))> =
+            piece.iter().filter_map(|one| Some((one.1.source.held.clone()?, one))).collect();
+        wanted.sort_unstable_by_key(|(held, _)| held.index());
+        for same in wanted.chunk_by(|a, b| a.0 == b.0) {
+            let (operation, index) = (reader.operation(&same[0].0)?, same[0].0.index());
+            let malformed = || SnapshotError::Malformed(format!("entry {index} holds no such put"));
+            let (mut only, mut carried) = (single(&operation), Vec::new());
+            if only.is_none() {
+                let command = decode_operation(&operation).ok_or_else(malformed)?;
+                store.batches.begin(index, &command);
+                values(command, index, &mut carried);
+            }
+            for (_, (at, stored)) in same {
+                let place = stored.source.place as usize;
+                let value = match (only.take(), carried.get_mut(place)) {
+                    (Some((key, value)), _) if (key, place) == (stored.key, 0) => value.into(),
+                    (_, Some((key, value))) if key == stored.key => std::mem::take(value).into(),
+                    _ => return Err(malformed()),
+                };
+                records[*at] = Some(stored.restore(value, store));
+            }
+            store.batches.end(index);
         }
-        for &(_, at, position) in same {
-            let stored = Stored::read(&mut reader.again(position), has_authors)?;
-            let place = stored.source.place as usize;
-            let value = match (only.take(), carried.get_mut(place)) {
-                (Some((key, value)), _) if (key, place) == (stored.key, 0) => value.into(),
-                (_, Some((key, value))) if key == stored.key => std::mem::take(value).into(),
-                _ => return Err(malformed()),
-            };
-            records[at] = Some(stored.restore(value, &mut authors, store));
-        }
-        store.batches.end(index);
     }
     Ok(records.into_iter().map(|record| record.expect("each value was fetched")).collect())
 }

@@ -28,9 +28,7 @@ pub(crate) use live::Live;
 pub(crate) use principals::changed_access;
 pub use replica::MachineType;
 pub(crate) use replica::Replica;
-pub use snapshot::{
-    Frozen, Resolve, SnapshotError, SnapshotPosition, SnapshotReader, SnapshotWriter, operation,
-};
+pub use snapshot::{Frozen, Resolve, SnapshotError, SnapshotReader, SnapshotWriter, operation};
 pub use upkeep::Upkeep;
 
 pub use crate::sessions::Sessions;

@@ -138,16 +138,6 @@ pub struct SnapshotReader<'a> {
     index: Index,
 }
 
-/// A position of a [`SnapshotReader`].
-#[derive(Clone, Copy)]
-pub struct SnapshotPosition<'a>(&'a [u8]);
-
-impl std::fmt::Debug for SnapshotPosition<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("SnapshotPosition").field("left", &self.0.len()).finish()
-    }
-}
-
 impl std::fmt::Debug for SnapshotReader<'_> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("SnapshotReader").field("left", &self.bytes.len()).finish_non_exhaustive()
@@ -181,19 +171,6 @@ impl<'a> SnapshotReader<'a> {
         let (value, rest) = limited::take(self.bytes)?;
         self.bytes = rest;
         Ok(value)
-    }
-
-    /// Returns the current position. A machine can read a part again later, instead of keeping it
-    /// in memory.
-    #[must_use]
-    pub fn position(&self) -> SnapshotPosition<'a> {
-        SnapshotPosition(self.bytes)
-    }
-
-    /// Returns another reader, which begins at a position of this one.
-    #[must_use]
-    pub fn again(&self, position: SnapshotPosition<'a>) -> Self {
-        Self { bytes: position.0, ..*self }
     }
 
     /// Reads the next reference and returns the handle to its entry. [`resolve`](Self::resolve)
