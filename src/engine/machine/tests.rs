@@ -244,3 +244,30 @@ fn repeating_timer_keeps_its_beat_over_snapshots_until_it_is_cancelled() {
     }
     assert_eq!((&executor.machine().0[..], executor.next_due()), (&[50, 150, 550][..], None));
 }
+
+#[test]
+fn snapshot_rests_all_along_and_lets_the_machine_drop_its_parts() {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    /// Writes 4 MiB, and checks that the writer has rested during each of them.
+    struct Large(Arc<AtomicUsize>);
+    impl Frozen for Large {
+        fn write(&self, _: &mut SnapshotWriter) {
+            panic!("the whole state would be dropped at once");
+        }
+
+        fn write_and_drop(self: Box<Self>, writer: &mut SnapshotWriter) {
+            for _ in 0..4 {
+                (0..1024).for_each(|_| writer.write(&"x".repeat(1024)));
+                assert!((4..=16).contains(&self.0.swap(0, Ordering::Relaxed)));
+            }
+        }
+    }
+    let rests = Arc::new(AtomicUsize::new(0));
+    let machine = Box::new(Large(rests.clone()));
+    let to = copycat_protocol::codec::Encoder::resting(Vec::new(), move || {
+        rests.fetch_add(1, Ordering::Relaxed);
+    });
+    assert!(SnapshotWriter::write_machine(to, machine, &Live::default()).finish().len() > 4 << 20);
+}

@@ -127,6 +127,21 @@ fn snapshot_with_missing_or_wrong_entry_is_refused() {
 }
 
 #[test]
+fn reader_resolves_a_reference_to_its_command() {
+    let command = Command::Delete { key: b"k".to_vec(), condition: Condition::Always };
+    let resolve = |index| match index {
+        0 => Some(encode_operation(&command)),
+        1 => Some(vec![250]),
+        _ => None,
+    };
+    let mut reader = SnapshotReader::new(&[0, 1, 2], &resolve);
+    let mut next = || reader.read_reference().and_then(|held| reader.resolve::<Store>(&held));
+    assert_eq!(next(), Ok(command.clone()));
+    assert!(matches!(next(), Err(SnapshotError::Malformed(_))));
+    assert_eq!(next(), Err(SnapshotError::Missing(2)));
+}
+
+#[test]
 fn a_store_of_version_0_1_0_is_read() {
     let (m, log) = furnished();
     let mut writer = SnapshotWriter::new();
