@@ -64,17 +64,18 @@ fn certificates_and_tokens_cost_little() {
             let view = admin.at(cluster.servers[0].http).done("GET /v1/cluster");
             let at = cluster.servers.iter().find(|it| view["leader"] == it.id).unwrap().http;
             let line = format!(
-                "bench --duration 2s --clients 64 --keys 1000 --output json --endpoint {at}"
+                "bench --duration 1s --clients 64 --keys 1000 --output json --endpoint {at}"
             );
             let out = run(&format!("{line} {flags} --operations {operation}"));
             serde_json::from_str::<Value>(&out).unwrap()["rows"][0]["per_second"]
                 .as_f64()
                 .expect(&out)
         };
-        let mut ratios = [(); 5].map(|()| rate(&secured, &flags) / rate(&plain, ""));
+        // Single rounds differ by a third, so the median needs many of them.
+        let mut ratios = [(); 15].map(|()| rate(&secured, &flags) / rate(&plain, ""));
         ratios.sort_by(f64::total_cmp);
         println!("{operation}, with TLS and a token against without: {ratios:.2?}");
-        ratios[2]
+        ratios[ratios.len() / 2]
     });
     assert!(!long() || medians.iter().all(|&ratio| ratio >= 0.8), "{medians:.2?}");
 }
