@@ -1,5 +1,6 @@
 //! Options of a single engine, and the bugs that can be planted in it.
 
+use crate::machine::{ONE_THREAD, Threads};
 use copycat_protocol::{LEVEL, Settings};
 use std::time::Duration;
 
@@ -34,6 +35,8 @@ pub struct Options {
     /// Apply entries outside of the engine. [`Engine::lend`](super::Engine::lend) hands them out
     /// together with the state machine.
     pub machine_thread: bool,
+    /// The threads on which the state machine may read a snapshot: the calling one by default.
+    pub install_threads: Threads,
     /// Maximum number of entries that a member may lack to become a voter. Commits then do not have
     /// to wait for it.
     pub promotion_lag: u64,
@@ -82,6 +85,7 @@ impl Options {
             waiting_queries: 16 * 1024,
             apply_batch: 1024,
             machine_thread: false,
+            install_threads: ONE_THREAD,
             promotion_lag: 128,
             sequential_lag: 16 * 1024,
             snapshot_bytes: u64::from(copycat_storage::DEFAULT_SEGMENT) / 2,

@@ -11,6 +11,7 @@ mod audit;
 mod backend;
 mod builder;
 mod cluster;
+mod cores;
 mod descriptors;
 mod disks;
 mod driver;

@@ -236,6 +236,7 @@ fn engine(
     options.append_pace = APPEND_PACE;
     options.auto_replace = settings.auto_replace;
     options.hold_level = settings.hold_level;
+    options.install_threads = super::cores::on_each;
     options.machine_thread = settings.machine_thread;
     options.snapshot_bytes =
         settings.snapshot_bytes.unwrap_or(u64::from(settings.segment_size) / 2);

@@ -88,6 +88,13 @@ impl Batches {
         }
     }
 
+    /// Adds the batches of other entries.
+    pub(super) fn merge(&mut self, Self { fills, sparse, waste }: Self) {
+        self.fills.extend(fills);
+        self.sparse.extend(sparse);
+        self.waste += waste;
+    }
+
     fn change(&mut self, index: u64, change: impl FnOnce(&mut Fill)) {
         let Some(fill) = self.fills.get_mut(&index) else { return };
         self.waste -= fill.waste().unwrap_or(0);

@@ -146,6 +146,12 @@ impl Sizes {
         self.count(record, |sum, part| *sum -= part);
     }
 
+    fn merge(&mut self, Self { all, held, authored }: Self) {
+        self.all += all;
+        self.held += held;
+        self.authored += authored;
+    }
+
     fn count(&mut self, record: &Record, change: fn(&mut u64, u64)) {
         let bytes = record.value().len() as u64;
         change(&mut self.all, bytes);

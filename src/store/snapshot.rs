@@ -14,7 +14,7 @@ use super::Target;
 use super::locks::{Lock, More, Wait};
 use super::puts::{single, values};
 use super::removed::{FrozenRemoved, Local, Removed};
-use super::{Expiry, Keys, Part, Record, Source, Store};
+use super::{Batches, Expiry, Keys, Part, Record, Sizes, Source, Store};
 use copycat_engine::SessionId;
 use copycat_engine::machine::{
     Frozen, Held, SnapshotError, SnapshotReader, SnapshotWriter, TimerId, decode_operation,
@@ -23,6 +23,7 @@ use imbl::OrdMap;
 use serde_bytes::{ByteBuf, Bytes};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
+use std::mem::take;
 use std::sync::Arc;
 
 /// Version of the encoding, in the first byte. Snapshots of version 0.1.0 have a 1 here and end
@@ -92,7 +93,7 @@ impl Frozen for FrozenStore {
         let has_authors = self.has_authors;
         let version = if has_authors { VERSION } else { 2 + u8::from(self.has_more()) };
         writer.write(&(version, self.last_token, self.last_watch, self.keys.len() as u64));
-        std::mem::take(&mut self.keys).consume(|record| {
+        take(&mut self.keys).consume(|record| {
             let expiry = record.expiry().map(|Expiry { ttl_ms, timer }| (ttl_ms, timer));
             let (content_type, session) = (record.content_type(), record.session());
             let Source { version, created_index, held, .. } = &**record;
@@ -181,16 +182,35 @@ impl<'a> Stored<'a> {
         Ok((Self { key, content_type, source, expiry, session }, value))
     }
 
-    /// Creates the record, and accounts for it in a store.
-    fn restore(&self, value: Cow<'_, [u8]>, store: &mut Store) -> Record {
-        let Self { key, content_type, ref source, expiry, session } = *self;
-        let record = Record::new(key, value, content_type, source.clone(), expiry, session);
+    /// Creates the record, which takes the source with it.
+    fn restore(&mut self, value: Cow<'_, [u8]>, tally: &mut Tally) -> Record {
+        let Self { key, content_type, ref mut source, expiry, session } = *self;
+        let record = Record::new(key, value, content_type, take(source), expiry, session);
         if session != 0 {
-            store.part(session).keys.insert(key.into());
+            tally.bound.push(record.clone());
         }
-        store.sizes.add(&record);
-        store.batches.add(&record);
+        tally.sizes.add(&record);
+        tally.batches.add(&record);
         record
+    }
+}
+
+/// The part of a store that follows from some of its records.
+#[derive(Default)]
+struct Tally {
+    sizes: Sizes,
+    batches: Batches,
+    /// The records that are bound to a session.
+    bound: Vec<Record>,
+}
+
+impl Tally {
+    fn add_to(self, store: &mut Store) {
+        store.sizes.merge(self.sizes);
+        store.batches.merge(self.batches);
+        for record in self.bound {
+            store.part(record.session()).keys.insert(record.key().into());
+        }
     }
 }
 
@@ -198,8 +218,11 @@ impl<'a> Stored<'a> {
 /// a core, and the next records take the memory that they leave. Tests have short logs.
 const PIECE: u64 = if cfg!(any(test, feature = "planted-bugs")) { 4 } else { 4096 };
 
-/// Reads the records. Those whose values are in the log are created afterwards, in log order, so
-/// that each entry is read once and each record is allocated once.
+/// Things with their positions in the order of the keys.
+type Placed<T> = Vec<(usize, T)>;
+
+/// Reads the records. Those whose values are in the log are created afterwards, a piece of the log
+/// at a time, so that each entry is read once and each record is allocated once.
 fn read_records(
     reader: &mut SnapshotReader<'_>,
     count: u64,
@@ -207,9 +230,9 @@ fn read_records(
     store: &mut Store,
 ) -> Result<Vec<Record>, SnapshotError> {
     let (mut records, mut authors, mut last) = (Vec::new(), has_authors.then(Authors::new), None);
-    let mut pieces: BTreeMap<u64, Vec<(usize, Stored<'_>)>> = BTreeMap::new();
+    let (mut pieces, mut tally) = (BTreeMap::<u64, Placed<Stored<'_>>>::new(), Tally::default());
     for _ in 0..count {
-        let (stored, value) = Stored::read(reader, authors.as_mut())?;
+        let (mut stored, value) = Stored::read(reader, authors.as_mut())?;
         if last.replace(stored.key).is_some_and(|last| last >= stored.key) {
             return Err(SnapshotError::Malformed("keys out of order".into()));
         }
@@ -217,35 +240,48 @@ fn read_records(
             pieces.entry(held.index() / PIECE).or_default().push((records.len(), stored));
             records.push(None);
         } else {
-            records.push(Some(stored.restore(value.into(), store)));
+            records.push(Some(stored.restore(value.into(), &mut tally)));
         }
     }
-    for piece in pieces.into_values() {
-        let mut wanted: Vec<(Held, &(usize, Stored<'_>))> =
-            piece.iter().filter_map(|one| Some((one.1.source.held.clone()?, one))).collect();
-        wanted.sort_unstable_by_key(|(held, _)| held.index());
-        for same in wanted.chunk_by(|a, b| a.0 == b.0) {
-            let (operation, index) = (reader.operation(&same[0].0)?, same[0].0.index());
-            let malformed = || SnapshotError::Malformed(format!("entry {index} holds no such put"));
-            let (mut only, mut carried) = (single(&operation), Vec::new());
-            if only.is_none() {
-                let command = decode_operation(&operation).ok_or_else(malformed)?;
-                store.batches.begin(index, &command);
-                values(command, index, &mut carried);
-            }
-            for (_, (at, stored)) in same {
-                let place = stored.source.place as usize;
-                let value = match (only.take(), carried.get_mut(place)) {
-                    (Some((key, value)), _) if (key, place) == (stored.key, 0) => value.into(),
-                    (_, Some((key, value))) if key == stored.key => std::mem::take(value).into(),
-                    _ => return Err(malformed()),
-                };
-                records[*at] = Some(stored.restore(value, store));
-            }
-            store.batches.end(index);
-        }
+    tally.add_to(store);
+    for fetched in reader.in_parallel(pieces.into_values(), |piece| fetch(reader, piece)) {
+        let (placed, tally) = fetched?;
+        placed.into_iter().for_each(|(at, record)| records[at] = Some(record));
+        tally.add_to(store);
     }
     Ok(records.into_iter().map(|record| record.expect("each value was fetched")).collect())
+}
+
+/// Creates the records of a piece, with the values from the log.
+fn fetch(
+    reader: &SnapshotReader<'_>,
+    mut piece: Placed<Stored<'_>>,
+) -> Result<(Placed<Record>, Tally), SnapshotError> {
+    let (mut records, mut tally) = (Vec::with_capacity(piece.len()), Tally::default());
+    let mut wanted: Vec<(Held, &mut (usize, Stored<'_>))> =
+        piece.iter_mut().filter_map(|one| Some((one.1.source.held.clone()?, one))).collect();
+    wanted.sort_unstable_by_key(|(held, _)| held.index());
+    for same in wanted.chunk_by_mut(|a, b| a.0 == b.0) {
+        let (operation, index) = (reader.operation(&same[0].0)?, same[0].0.index());
+        let malformed = || SnapshotError::Malformed(format!("entry {index} holds no such put"));
+        let (mut only, mut carried) = (single(&operation), Vec::new());
+        if only.is_none() {
+            let command = decode_operation(&operation).ok_or_else(malformed)?;
+            tally.batches.begin(index, &command);
+            values(command, index, &mut carried);
+        }
+        for (_, (at, stored)) in same {
+            let place = stored.source.place as usize;
+            let value = match (only.take(), carried.get_mut(place)) {
+                (Some((key, value)), _) if (key, place) == (stored.key, 0) => value.into(),
+                (_, Some((key, value))) if key == stored.key => take(value).into(),
+                _ => return Err(malformed()),
+            };
+            records.push((*at, stored.restore(value, &mut tally)));
+        }
+        tally.batches.end(index);
+    }
+    Ok((records, tally))
 }
 
 /// Decodes a store.
@@ -255,7 +291,8 @@ pub(super) fn read(reader: &mut SnapshotReader<'_>) -> Result<Store, SnapshotErr
         return Err(SnapshotError::Version(version));
     }
     let mut store = Store { last_token, last_watch, ..Store::default() };
-    store.keys = Keys::of_sorted(read_records(reader, count, version >= 4, &mut store)?);
+    let records = read_records(reader, count, version >= 4, &mut store)?;
+    store.keys = Keys::of_sorted(records, reader);
     for _ in 0..reader.read::<u64>()? {
         let (name, mut lock): (ByteBuf, Lock) = reader.read()?;
         lock.restored_at(reader.index());

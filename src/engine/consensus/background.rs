@@ -10,7 +10,8 @@ use super::{Engine, Fatal, RoleState, Work, Worked, decode, encode};
 use crate::machine::operation;
 use copycat_protocol::{Index, ServerId};
 use copycat_storage::{AppendError, Bounds, Corrupt, Disk, Snapshot, WorkError};
-use std::cell::RefCell;
+use std::cell::Cell;
+use std::sync::OnceLock;
 
 /// Least number of snapshots from one major compaction to the next. A major compaction searches the
 /// whole log for entries that undo earlier ones.
@@ -18,6 +19,12 @@ const MAJOR_EVERY: u64 = 8;
 
 /// Size in bytes from which a snapshot delays the next one.
 const LARGE: u64 = 16 << 20;
+
+thread_local! {
+    /// The place among a snapshot's references at which this thread's next entry probably is. It
+    /// saves a search, and has no other effect.
+    static HINT: Cell<usize> = const { Cell::new(0) };
+}
 
 /// Returns the number of bytes by which the log must grow before the next snapshot, given the
 /// configured number and the size of the last snapshot. Large snapshots thus write no more than the
@@ -290,18 +297,16 @@ impl<D: Disk> Engine<D> {
             Fatal::Snapshot(info.index, "its format is not one that this version can read".into())
         };
         let (entry, configuration, state) = parts(payload).ok_or_else(malformed)?;
-        let damage: RefCell<Option<Corrupt>> = RefCell::new(None);
         let executor =
             self.executor_slot.resident_mut().expect("a state is replaced when it is here");
-        let hint = RefCell::new(0);
-        let resolve = |index| match self.storage.referred(index, &mut hint.borrow_mut()) {
-            Ok(found) => found.and_then(|entry| operation(&entry)),
-            Err(corrupt) => {
-                damage.borrow_mut().get_or_insert(corrupt);
-                None
-            }
+        let (storage, damage) = (&self.storage, OnceLock::<Corrupt>::new());
+        let resolve = |index| {
+            let mut hint = HINT.get();
+            let found = storage.referred(index, &mut hint);
+            HINT.set(hint);
+            operation(&found.map_err(|corrupt| damage.set(corrupt)).ok()??)
         };
-        let installed = executor.install(state, &resolve);
+        let installed = executor.install_on(self.options.install_threads, state, &resolve);
         if let Some(corrupt) = damage.into_inner() {
             return Err(corrupt.into());
         }

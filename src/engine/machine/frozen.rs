@@ -14,7 +14,7 @@ use super::commit::{Commit, TimerId, Timers};
 use super::live::{Live, Origin};
 use super::principals::Principals;
 use super::snapshot::{Frozen, INDEXES, Resolve, SnapshotError, SnapshotReader, SnapshotWriter};
-use super::{Codec, Executor, StateMachine};
+use super::{Codec, Executor, ONE_THREAD, StateMachine, Threads};
 use crate::sessions::{FrozenSessions, Sessions};
 use bincode::{Decode, Encode};
 use copycat_protocol::codec::{Decoder, Encoder};
@@ -214,6 +214,19 @@ impl<M: StateMachine> Executor<M> {
     /// # Panics
     /// If the snapshot is older than the applied state, since the state never goes back.
     pub fn install(&mut self, bytes: &[u8], resolve: &Resolve<'_>) -> Result<(), SnapshotError> {
+        self.install_on(ONE_THREAD, bytes, resolve)
+    }
+
+    /// Like [`install`](Self::install), with threads for [`SnapshotReader::in_parallel`].
+    ///
+    /// # Errors
+    /// As `install`, whose panics it has, too.
+    pub fn install_on(
+        &mut self,
+        threads: Threads,
+        bytes: &[u8],
+        resolve: &Resolve<'_>,
+    ) -> Result<(), SnapshotError> {
         let mut from = Decoder::of_snapshot(bytes);
         let (place, settings) = begin(&mut from)?;
         assert!(
@@ -233,7 +246,8 @@ impl<M: StateMachine> Executor<M> {
         let sessions = Sessions::load(&mut from)?;
         self.context.sessions = sessions;
         if from.take()? {
-            let mut reader = SnapshotReader::new(from.take_bytes()?, resolve).at(place.applied);
+            let reader = SnapshotReader::new(from.take_bytes()?, resolve);
+            let mut reader = reader.at(place.applied).on(threads);
             self.machine.install(&mut reader)?;
             reader.end()?;
         } else {

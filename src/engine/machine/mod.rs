@@ -28,7 +28,10 @@ pub(crate) use live::Live;
 pub(crate) use principals::changed_access;
 pub use replica::MachineType;
 pub(crate) use replica::Replica;
-pub use snapshot::{Frozen, Resolve, SnapshotError, SnapshotReader, SnapshotWriter, operation};
+pub(crate) use snapshot::ONE_THREAD;
+pub use snapshot::{
+    Frozen, Resolve, SnapshotError, SnapshotReader, SnapshotWriter, Threads, operation,
+};
 pub use upkeep::Upkeep;
 
 pub use crate::sessions::Sessions;

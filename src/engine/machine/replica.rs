@@ -3,7 +3,7 @@
 
 use super::{
     Applied, ApplyError, Codec, CompactionMode, Executor, FrozenExecutor, Live, Resolve,
-    SnapshotError, StateMachine, Topic, Upkeep, is_command, is_query,
+    SnapshotError, StateMachine, Threads, Topic, Upkeep, is_command, is_query,
 };
 use crate::sessions::Sessions;
 use copycat_protocol::access::{Access, AccessError};
@@ -28,7 +28,12 @@ pub(crate) trait Replica: Any + Send {
     fn freeze(&self) -> FrozenExecutor;
     fn freezes(&self) -> bool;
     fn held(&self) -> &Live;
-    fn install(&mut self, bytes: &[u8], resolve: &Resolve<'_>) -> Result<(), SnapshotError>;
+    fn install_on(
+        &mut self,
+        threads: Threads,
+        bytes: &[u8],
+        resolve: &Resolve<'_>,
+    ) -> Result<(), SnapshotError>;
     fn is_due(&self, after: u64, through: u64) -> bool;
     fn last_digest(&self) -> (Index, u32);
     fn listen(&mut self, listening: bool);
@@ -81,8 +86,13 @@ impl<M: StateMachine> Replica for Executor<M> {
     fn held(&self) -> &Live {
         Self::held(self)
     }
-    fn install(&mut self, bytes: &[u8], resolve: &Resolve<'_>) -> Result<(), SnapshotError> {
-        Self::install(self, bytes, resolve)
+    fn install_on(
+        &mut self,
+        threads: Threads,
+        bytes: &[u8],
+        resolve: &Resolve<'_>,
+    ) -> Result<(), SnapshotError> {
+        Self::install_on(self, threads, bytes, resolve)
     }
     fn is_due(&self, after: u64, through: u64) -> bool {
         Self::is_due(self, after, through)

@@ -10,6 +10,7 @@ use copycat_protocol::limited;
 use copycat_protocol::{DecodeError, Kind};
 use copycat_storage::EntryRef;
 use serde::{Deserialize, Serialize};
+use std::sync::{Mutex, PoisonError};
 use thiserror::Error;
 
 /// A frozen copy of a state machine. It is written on another thread than the one that applies
@@ -119,7 +120,14 @@ impl SnapshotWriter {
 }
 
 /// A function that returns the operation of the entry at an index.
-pub type Resolve<'a> = dyn Fn(Index) -> Option<Vec<u8>> + 'a;
+pub type Resolve<'a> = dyn Fn(Index) -> Option<Vec<u8>> + Sync + 'a;
+
+/// A function that calls its argument once on each of one or more threads, and returns when all
+/// these calls have. It passes a panic on. The engine has no threads, so its driver lends them.
+pub type Threads = fn(&(dyn Fn() + Sync));
+
+/// The calling thread alone.
+pub(crate) const ONE_THREAD: Threads = |work| work();
 
 /// Returns the state machine's operation in an entry, or `None` if the entry has none.
 #[must_use]
@@ -136,6 +144,7 @@ pub struct SnapshotReader<'a> {
     bytes: &'a [u8],
     resolve: &'a Resolve<'a>,
     index: Index,
+    threads: Threads,
 }
 
 impl std::fmt::Debug for SnapshotReader<'_> {
@@ -148,13 +157,19 @@ impl<'a> SnapshotReader<'a> {
     /// Creates a reader that finds referenced entries with `resolve`.
     #[must_use]
     pub fn new(bytes: &'a [u8], resolve: &'a Resolve<'a>) -> Self {
-        Self { bytes, resolve, index: 0 }
+        Self { bytes, resolve, index: 0, threads: ONE_THREAD }
     }
 
     /// Sets the index at which the state was frozen: 0 by default.
     #[must_use]
     pub fn at(self, index: Index) -> Self {
         Self { index, ..self }
+    }
+
+    /// Sets the threads of [`in_parallel`](Self::in_parallel): the calling one by default.
+    #[must_use]
+    pub fn on(self, threads: Threads) -> Self {
+        Self { threads, ..self }
     }
 
     /// Returns the index at which the state was frozen.
@@ -200,6 +215,32 @@ impl<'a> SnapshotReader<'a> {
             SnapshotError::Malformed(format!("entry {} is no command of this machine", held.index))
         };
         M::Codec::decode(&bytes).ok_or_else(malformed)
+    }
+
+    /// Calls `work` for each job, on as many threads as the server has for that, and returns the
+    /// results in the order of the jobs. A result must depend only on its job, because the calls
+    /// have no order.
+    ///
+    /// # Panics
+    /// If `work` panics.
+    pub fn in_parallel<J: Send, R: Send>(
+        &self,
+        jobs: impl IntoIterator<Item = J, IntoIter: ExactSizeIterator + Send>,
+        work: impl Fn(J) -> R + Sync,
+    ) -> Vec<R> {
+        let jobs = jobs.into_iter();
+        let threads = if jobs.len() > 1 { self.threads } else { ONE_THREAD };
+        let mut results: Vec<Option<R>> = (0..jobs.len()).map(|_| None).collect();
+        {
+            let open = Mutex::new(jobs.zip(&mut results));
+            let next = || open.lock().unwrap_or_else(PoisonError::into_inner).next();
+            threads(&|| {
+                while let Some((job, result)) = next() {
+                    *result = Some(work(job));
+                }
+            });
+        }
+        results.into_iter().map(|result| result.expect("a thread has done all jobs")).collect()
     }
 
     /// Checks that all bytes were read.

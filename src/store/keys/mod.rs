@@ -7,11 +7,14 @@
 mod sorted;
 
 use super::record::Record;
+use copycat_engine::machine::SnapshotReader;
 use sorted::{Keyed, Sorted};
 use std::sync::Arc;
 
 /// Maximum number of items in a node. Tests have few keys, and must fill nodes, too.
 const WIDTH: usize = if cfg!(any(test, feature = "planted-bugs")) { 4 } else { 32 };
+/// The number of records that one thread puts into leaves at a time.
+const RUN: usize = WIDTH * WIDTH * 4;
 
 /// A node with a bound: its keys are not below it, and those of the nodes before it are. The bound
 /// of a first child is never compared.
@@ -171,9 +174,13 @@ impl PartialEq for Keys {
 impl Eq for Keys {}
 
 impl Keys {
-    /// Creates a tree of records whose keys rise.
-    pub(super) fn of_sorted(records: Vec<Record>) -> Self {
-        let (len, mut level) = (records.len(), packed(records, Node::Leaf));
+    /// Creates a tree of records whose keys rise, on the threads of a reader. Each key costs a
+    /// cache miss.
+    pub(super) fn of_sorted(records: Vec<Record>, reader: &SnapshotReader<'_>) -> Self {
+        let (len, mut rest) = (records.len(), records.into_iter());
+        let runs = (0..len.div_ceil(RUN)).map(|_| rest.by_ref().take(RUN).collect());
+        let leaves = reader.in_parallel(runs, |run| packed(run, Node::Leaf));
+        let mut level: Vec<Child> = leaves.into_iter().flatten().collect();
         while level.len() > 1 {
             level = packed(level, Node::Branch);
         }
@@ -238,6 +245,10 @@ mod tests {
     use proptest::prelude::*;
     use std::collections::BTreeMap;
 
+    fn of_sorted(records: impl Iterator<Item = Record>) -> Keys {
+        Keys::of_sorted(records.collect(), &SnapshotReader::new(&[], &|_| None))
+    }
+
     /// Returns keys that differ before, within and behind the bytes that a node keeps of them.
     fn key() -> impl Strategy<Value = Vec<u8>> {
         let run = (0u8..3, prop::sample::select(vec![1, 1, 1, 7, 46]));
@@ -250,7 +261,7 @@ mod tests {
         let author = Some(Arc::new(String::new()));
         let source = || Source { author: author.clone(), ..Source::default() };
         let records = (0..200).map(|key| Record::new(&[key], &[][..], "", source(), None, 0));
-        Keys::of_sorted(records.collect()).consume(|record| {
+        of_sorted(records).consume(|record| {
             let alive = author.as_ref().map_or(0, Arc::strong_count) - 1;
             assert!(alive < 200 - usize::from(record.key()[0]) + WIDTH, "{alive} at {record:?}");
         });
@@ -271,7 +282,7 @@ mod tests {
                 prop_assert!(keys.between(&key, behind.as_deref()).rev().eq(within.rev()));
                 let record = Record::bare(&key, &[step]);
                 match step {
-                    0 => keys = Keys::of_sorted(plain.values().cloned().collect()),
+                    0 => keys = of_sorted(plain.values().cloned()),
                     1..8 => frozen = (keys.clone(), plain.clone()),
                     8..90 => prop_assert_eq!(keys.remove(&key), plain.remove(&key)),
                     _ => prop_assert_eq!(keys.insert(record.clone()), plain.insert(key, record)),

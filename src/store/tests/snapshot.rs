@@ -1,10 +1,11 @@
 //! The store in snapshots. `tests/sim/replay` shows that a store is restored completely.
 
 use super::*;
-use copycat_engine::machine::{SnapshotError, SnapshotReader, SnapshotWriter, operation};
+use copycat_engine::machine::{SnapshotError, SnapshotReader, SnapshotWriter, Threads, operation};
 use copycat_engine::sessions::{Keyed, Limits};
 use copycat_storage::Entry;
 use proptest::prelude::*;
+use std::collections::BTreeMap;
 
 /// Returns a store that contains something of every kind, and its log.
 fn furnished() -> (Machine, Vec<Entry>) {
@@ -90,6 +91,36 @@ fn large_values_are_restored_from_their_log_entries() {
         Some(LARGE[1].into()),
         "its last put in that entry"
     );
+}
+
+#[test]
+fn pieces_of_the_log_are_restored_on_several_threads() {
+    let mut m = Machine::new();
+    let (session, mut log) = (m.session(), BTreeMap::new());
+    // Later puts leave some of these batches mostly dead. A third of the keys are ephemeral.
+    for n in 0..200_usize {
+        let one = |key: usize| Command::Put {
+            key: (key % 150).to_string().into(),
+            value: if key.is_multiple_of(7) { "small" } else { LARGE[key % 3] }.into(),
+            content_type: String::new(),
+            ttl_ms: 0,
+            ephemeral: key.is_multiple_of(3),
+            condition: Condition::Always,
+        };
+        let command = Command::Batch([n, n * 11 + 1, n * n].map(one).into());
+        m.apply_of(session, &command);
+        log.insert(m.0.applied(), encode_operation(&command));
+    }
+    let three: Threads =
+        |work| std::thread::scope(|all| (0..3).for_each(|_| drop(all.spawn(work))));
+    let (bytes, references) = m.0.freeze().write();
+    let mut again = Executor::new(Store::default());
+    again.install_on(three, &bytes, &|index| log.get(&index).cloned()).expect("all is there");
+    assert!(again.machine() == m.0.machine());
+
+    log.retain(|index, _| *index < references[10]);
+    let failed = again.install_on(three, &bytes, &|index| log.get(&index).cloned());
+    assert_eq!(failed, Err(SnapshotError::Missing(references[10])), "the first that is missing");
 }
 
 /// A session with a large queue can get more events from one entry than one message may have.

@@ -262,7 +262,8 @@ impl<'a, S: Subject> Run<'a, S> {
     }
 
     fn install(&self, executor: &mut Executor<S::Machine>, snapshot: &Snapshot) -> Found {
-        let resolve = |index| self.disk.log.get(&index).and_then(|entry| operation(&borrow(entry)));
+        let log = &self.disk.log;
+        let resolve = |index| log.get(&index).and_then(|entry| operation(&borrow(entry)));
         let installed =
             executor.install(&snapshot.bytes, &resolve).map_err(|error| error.to_string());
         self.differ(snapshot.index, "install", &Ok(()), &installed)?;
