@@ -109,7 +109,8 @@ pub(super) struct Tuning {
     #[command(flatten)]
     requests: limits::Requests,
     /// Bytes of log entries after which a snapshot is taken and the log that it covers is compacted
-    /// [default: half a segment]; after a snapshot of 16 MiB or more, at least its size
+    /// [default: half a segment]; after a snapshot of 16 MiB or more, at least its size, or an
+    /// eighth of that while the server is quiet
     #[arg(long, env = "COPYCAT_SNAPSHOT_BYTES",
         value_parser = clap::value_parser!(u64).range(64 * 1024..))]
     snapshot_bytes: Option<u64>,

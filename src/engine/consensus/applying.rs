@@ -86,7 +86,7 @@ impl<D: Disk> Engine<D> {
     /// Records an applied entry: counts it towards the next snapshot, and releases the log entries
     /// that are no longer needed.
     pub(super) fn note_applied(&mut self, bytes: u64, applied: &Applied) {
-        self.background.applied += bytes;
+        self.background.note_applied(bytes);
         self.room.frees |= applied.frees;
         if !applied.held {
             self.storage.release(applied.index);

@@ -12,6 +12,7 @@ use copycat_protocol::{Index, ServerId};
 use copycat_storage::{AppendError, Bounds, Corrupt, Disk, Snapshot, WorkError};
 use std::cell::Cell;
 use std::sync::OnceLock;
+use std::time::Duration;
 
 /// Least number of snapshots from one major compaction to the next. A major compaction searches the
 /// whole log for entries that undo earlier ones.
@@ -26,11 +27,45 @@ thread_local! {
     static HINT: Cell<usize> = const { Cell::new(0) };
 }
 
+/// The number of applied bytes below which a second is quiet.
+const QUIET_BYTES: u64 = 256 << 10;
+/// The least number of quiet seconds after which a server is quiet. An election takes fewer.
+const QUIET_SECONDS: u64 = 3;
+
 /// Returns the number of bytes by which the log must grow before the next snapshot, given the
 /// configured number and the size of the last snapshot. Large snapshots thus write no more than the
-/// log does (Ongaro's dissertation, 5.1.2), and members drift apart in when they take them.
-fn growth(least: u64, last: u64, server: ServerId) -> u64 {
-    if last < LARGE { least } else { least.max(last + last / 16 * (server % 8)) }
+/// log does (Ongaro's dissertation, 5.1.2), and members drift apart in when they take them. A quiet
+/// server can afford eight times as many, which spare its next start most of the entries.
+fn growth(least: u64, last: u64, server: ServerId, quiet_seconds: u64) -> u64 {
+    let is_quiet = quiet_seconds >= QUIET_SECONDS + server % 4;
+    let bytes = (last + last / 16 * (server % 8)) / if is_quiet { 8 } else { 1 };
+    if last < LARGE { least } else { least.max(bytes) }
+}
+
+/// The rate at which entries are applied.
+#[derive(Clone, Copy, Debug, Default)]
+struct Load {
+    /// The start of the current second, and the bytes applied since then.
+    since: Duration,
+    bytes: u64,
+    /// The number of quiet seconds just before it. A time in which the server did not run is one.
+    quiet_seconds: u64,
+}
+
+impl Load {
+    fn add(&mut self, bytes: u64) {
+        self.bytes += bytes;
+        if self.bytes >= QUIET_BYTES {
+            self.quiet_seconds = 0;
+        }
+    }
+
+    fn pass_time(&mut self, now: Duration) {
+        if now >= self.since + Duration::from_secs(1) {
+            self.quiet_seconds += u64::from(self.bytes < QUIET_BYTES);
+            (self.since, self.bytes) = (now, 0);
+        }
+    }
 }
 
 /// Splits a snapshot's payload into the index of the configuration's entry, the configuration, and
@@ -56,7 +91,8 @@ pub(super) struct Background {
     /// True while a job is running.
     busy: bool,
     /// Bytes of entries applied since the state was last frozen.
-    pub(super) applied: u64,
+    applied: u64,
+    load: Load,
     /// Bytes of held entries released since then. A few small deletes may free much of the log.
     pub(super) released: u64,
     /// Snapshot contents that wait to be written.
@@ -86,6 +122,15 @@ pub(super) struct Background {
 }
 
 impl Background {
+    pub(super) fn note_applied(&mut self, bytes: u64) {
+        self.applied += bytes;
+        self.load.add(bytes);
+    }
+
+    pub(super) fn pass_time(&mut self, now: Duration) {
+        self.load.pass_time(now);
+    }
+
     /// Resets everything after the state was discarded. A running job ends by itself.
     pub(super) fn forget(&mut self) {
         *self = Self { busy: self.busy, void: self.busy, ..Self::default() };
@@ -146,8 +191,8 @@ impl<D: Disk> Engine<D> {
             return self.storage.take_snapshot(contents).map(Work::Snapshot);
         }
         let last = self.storage.snapshot().map_or(0, |s| s.size);
-        let Background { applied: grown, released, wanted, .. } = self.background;
-        let enough = growth(self.options.snapshot_bytes, last, self.id);
+        let Background { applied: grown, released, wanted, load, .. } = self.background;
+        let enough = growth(self.options.snapshot_bytes, last, self.id, load.quiet_seconds);
         let due = wanted || grown.max(released) >= enough;
         let (entry, configuration) = self.configurations.committed();
         let applied = self.applied();
@@ -351,12 +396,34 @@ impl<D: Disk> Engine<D> {
 
 #[cfg(test)]
 mod tests {
-    use super::{LARGE, growth};
+    use super::*;
 
     #[test]
     fn large_snapshots_are_rare_and_differ_between_members() {
-        assert_eq!(growth(4096, LARGE - 1, 1), 4096);
-        assert_eq!([1, 2, 8].map(|id| growth(LARGE, 16 * LARGE, id) / LARGE), [17, 18, 16]);
-        assert_eq!(growth(u64::MAX, LARGE, 1), u64::MAX);
+        let busy = |least, last, id| growth(least, last, id, 0);
+        assert_eq!(busy(4096, LARGE - 1, 1), 4096);
+        assert_eq!([1, 2, 8].map(|id| busy(LARGE, 16 * LARGE, id) / LARGE), [17, 18, 16]);
+        assert_eq!(busy(u64::MAX, LARGE, 1), u64::MAX);
+    }
+
+    #[test]
+    fn quiet_members_take_large_snapshots_sooner_and_at_different_times() {
+        let after = |seconds| [1, 2, 8].map(|id| growth(LARGE, 128 * LARGE, id, seconds) / LARGE);
+        let sizes = [[136, 144, 128], [136, 144, 16], [17, 144, 16], [17, 18, 16]];
+        assert_eq!([2, 3, 4, 5].map(after), sizes);
+        assert_eq!((growth(LARGE, LARGE, 1, 9), growth(4096, LARGE - 1, 1, 9)), (LARGE, 4096));
+    }
+
+    #[test]
+    fn busy_second_ends_the_quiet_at_once() {
+        let mut load = Load::default();
+        let steps =
+            [(0, 999), (QUIET_BYTES - 1, 1000), (1, 9000), (QUIET_BYTES, 9001), (0, 10_000)];
+        let seen = steps.map(|(bytes, ms)| {
+            load.add(bytes);
+            load.pass_time(Duration::from_millis(ms));
+            load.quiet_seconds
+        });
+        assert_eq!(seen, [0, 1, 2, 0, 0]);
     }
 }

@@ -340,6 +340,7 @@ impl<D: Disk> Engine<D> {
         self.reads.remove_cancelled();
         self.discard_state()?;
         self.look_for_room(now);
+        self.background.pass_time(now.monotonic);
         self.pass_time(now);
         if matches!(self.role, RoleState::Leader(_)) {
             self.advance_commit();

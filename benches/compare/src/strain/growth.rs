@@ -8,14 +8,13 @@ use std::io;
 use std::time::{Duration, Instant};
 
 /// Waits until snapshots and compactions have ended, which would slow down the other cluster.
+/// A server may begin a snapshot when it has been quiet for up to seven seconds.
 async fn rest(cluster: &Cluster) {
-    let begin = Instant::now();
-    while begin.elapsed() < Duration::from_secs(180) {
+    let (begin, mut idle_seconds) = (Instant::now(), 0);
+    while idle_seconds < 8 && begin.elapsed() < Duration::from_secs(180) {
         let before = cluster.cpu();
         tokio::time::sleep(Duration::from_secs(1)).await;
-        if cluster.cpu() - before < 60_000 {
-            return;
-        }
+        idle_seconds = if cluster.cpu() - before < 60_000 { idle_seconds + 1 } else { 0 };
     }
 }
 
