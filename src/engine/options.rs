@@ -19,9 +19,11 @@ pub struct Options {
     /// Maximum number of append messages with entries in flight to one member. At the limit, the
     /// leader waits for replies.
     pub append_inflight: usize,
-    /// The minimum interval between two messages with entries to a member that no commit and no
-    /// request waits for. Such a member then flushes less often. With zero, entries leave at once.
+    /// The minimum interval between two messages with entries to a voter that no commit and no
+    /// request waits for. Such a voter then flushes less often. With zero, entries leave at once.
     pub append_pace: Duration,
+    /// The same for a passive member. No commit ever waits for one, so this may be longer.
+    pub feed_pace: Duration,
     /// Size in bytes from which a command may wait at a leader while smaller ones overtake it.
     pub large_command: usize,
     /// Maximum number of entries above the commit index. Further commands are refused as
@@ -80,6 +82,7 @@ impl Options {
             append_bytes: 256 * 1024,
             append_inflight: 32,
             append_pace: Duration::ZERO,
+            feed_pace: Duration::ZERO,
             large_command: 64 * 1024,
             uncommitted_entries: 16 * 1024,
             waiting_queries: 16 * 1024,

@@ -220,9 +220,12 @@ fn lose_unflushed(settings: &Settings, engine: &mut Engine<AnyDisk>) {
     tracing::warn!("server {}: {}: {said}", settings.id, place(settings));
 }
 
-/// The interval at which members get entries that no commit waits for. A stall of another member's
+/// The interval at which voters get entries that no commit waits for. A stall of another member's
 /// disk delays writes by up to this time.
 const APPEND_PACE: Duration = Duration::from_millis(4);
+/// The interval at which passive members get entries that no request waits for. Sequential reads
+/// there may be that much older.
+const FEED_PACE: Duration = Duration::from_millis(20);
 
 /// Creates the engine on this storage, and the gate for the tokens in it.
 fn engine(
@@ -233,7 +236,7 @@ fn engine(
 ) -> Result<(Engine<AnyDisk>, Gate), ServerError> {
     let own = crate::engine::Settings::default().with(&settings.given);
     let mut options = crate::engine::Options::with_settings(own);
-    options.append_pace = APPEND_PACE;
+    (options.append_pace, options.feed_pace) = (APPEND_PACE, FEED_PACE);
     options.auto_replace = settings.auto_replace;
     options.hold_level = settings.hold_level;
     options.install_threads = super::cores::on_each;

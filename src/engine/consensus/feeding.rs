@@ -106,7 +106,7 @@ impl<D: Disk> Engine<D> {
                 sent = true;
             }
             if sent && let Some(fed) = self.feeding.fed.get_mut(&id) {
-                fed.progress.pace(self.commit, now.monotonic + self.options.append_pace);
+                fed.progress.pace(self.commit, now.monotonic + self.options.feed_pace);
             }
             if again
                 && let Some(fed) = self.feeding.fed.get(&id)
@@ -130,9 +130,11 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Returns whether a member's entries wait for further ones. A member that is to become a voter
-    /// must not lag.
+    /// must not lag, and any of them may have to replace a voter that is unavailable.
     fn holds_feed(&mut self, now: Now, id: ServerId) -> bool {
-        let stays = self.configuration().members.get(&id).is_some_and(|m| m.becoming.is_none());
+        let current = self.configuration();
+        let stays = current.members.get(&id).is_some_and(|m| m.becoming.is_none())
+            && current.voters().all(|voter| current.is_available(voter));
         let behind = self.feeding.fed.get(&id).filter(|fed| fed.progress.next <= self.commit);
         let until = behind.filter(|_| stays).and_then(|fed| fed.progress.held_until(now.monotonic));
         self.feeding.held_until = self.feeding.held_until.into_iter().chain(until).min();

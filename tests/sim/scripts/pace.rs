@@ -61,6 +61,51 @@ fn entries_are_not_held_back_from_a_member_whose_reader_waits() {
     assert!(lab.trace.contains(": 2 (Sequential)"), "{}", lab.trace);
 }
 
+/// Starts a cluster whose passive member, server 4, has just been fed.
+fn feeding() -> Lab {
+    let feed_pace = Duration::from_millis(20);
+    let mut lab = busy("1 2 3", Options { feed_pace, ..Options::default() });
+    for order in ["join 3 4 passive", "enter 4 3", "wait 100ms", "wait 100ms", "wait 30ms"] {
+        after(&mut lab, &[order]);
+    }
+    assert!(is_fed(&mut lab, &[1, 2]), "after a pause");
+    lab
+}
+
+/// Puts a key, and reads it at some members, which thus learn of the commit. Returns whether server
+/// 4 has the entry.
+fn is_fed(lab: &mut Lab, readers: &[u64]) -> bool {
+    lab.order("put 3 b 2");
+    settle(lab);
+    let commit = lab.running(3).status().commit;
+    for id in readers {
+        lab.order(&format!("get {id} b sequential {commit}"));
+        settle(lab);
+    }
+    lab.running(4).status().last_index == commit
+}
+
+#[test]
+fn passive_member_has_a_pace_of_its_own_unless_its_reader_waits() {
+    let lab = &mut feeding();
+    assert!(!is_fed(lab, &[1, 2]));
+    assert_eq!(after(lab, &["wait 19ms"]).0, [1, 2, 3]);
+    assert_eq!(after(lab, &["wait 1ms"]).0, [1, 2, 3, 4]);
+    assert!(is_fed(lab, &[1, 2, 4]));
+}
+
+#[test]
+fn passive_member_is_fed_at_once_while_it_may_have_to_replace_a_voter() {
+    let lab = &mut feeding();
+    lab.order("crash 2");
+    for _ in 0..40 {
+        lab.order("wait 100ms");
+        settle(lab);
+    }
+    assert!(!lab.running(1).configuration().is_available(2));
+    assert!((0..3).all(|_| is_fed(lab, &[1])));
+}
+
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn planted_bug_holds_up_a_commit() {

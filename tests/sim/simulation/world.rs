@@ -288,6 +288,7 @@ impl World {
             // Not drawn, so that the other draws stay as they are.
             machine_thread: setup.seed % 4 == 3,
             append_pace: Duration::from_millis([0, 4, 20][setup.seed as usize % 3]),
+            feed_pace: Duration::from_millis([0, 20, 20][setup.seed as usize % 3]),
             // Less than a small queue holds.
             event_bytes: if profile.limited && setup.seed % 2 == 1 { 1500 } else { u64::MAX },
             snapshot_bytes: profile.snapshot_bytes,
