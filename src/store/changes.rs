@@ -116,6 +116,11 @@ impl Window {
         }
     }
 
+    /// Reads the records that this number of changes will push out of a full window.
+    pub(super) fn prefetch(&self, changes: usize) {
+        Record::prefetch(self.kept.iter().take(changes).map(|kept| &kept.record));
+    }
+
     /// Answers a query.
     pub(super) fn page(&self, follow: &Follow, visible: &Visible) -> Changes {
         let after = follow.after.unwrap_or(u64::MAX);

@@ -425,6 +425,11 @@ impl StateMachine for Store {
         output
     }
 
+    fn prefetch(&self, commands: &[&[u8]]) {
+        self.keys.prefetch(commands.iter().filter_map(|command| Some(puts::single(command)?.0)));
+        self.changes.0.prefetch(commands.len());
+    }
+
     fn upkeep(&self, upkeep: &Upkeep<'_>) -> Vec<Command> {
         if upkeep.level < copycat_protocol::UPKEEP {
             return Vec::new();

@@ -133,6 +133,12 @@ impl Record {
         (self.key().len() + self.value().len()) as u64
     }
 
+    /// Brings the heads and the keys of records into the processor's cache, all at once.
+    pub(super) fn prefetch<'a>(records: impl Iterator<Item = &'a Self>) {
+        let touch = |it: &Self| it.version ^ u64::from(it.key().last().copied().unwrap_or(0));
+        std::hint::black_box(records.fold(0, |all, record| all ^ touch(record)));
+    }
+
     fn head(&self) -> &Head {
         &self.0.header.header
     }

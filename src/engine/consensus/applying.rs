@@ -1,8 +1,8 @@
 //! Applying committed entries, and replying to the requests that wait for them.
 
 use super::executor_slot::weight;
-use super::{Applied, Engine, Event, Fatal, Output, RoleState, Unserved};
-use copycat_protocol::{RequestId, Term};
+use super::{Applied, Engine, Event, Fatal, Kind, Output, RoleState, Unserved};
+use copycat_protocol::{Index, RequestId, Term};
 use copycat_storage::Disk;
 
 /// Maximum age of a reported event, in milliseconds of log time. Older events are not reported
@@ -12,6 +12,11 @@ const TOLD_AGAIN: u64 = 60_000;
 /// Number of bytes after which no further entry is applied in the same `poll`. Events count, too.
 const BYTES: u64 = 2 << 20;
 
+/// The maximum number of entries whose memory is prefetched together.
+const GROUP: u64 = 32;
+/// The size in bytes of an entry that ends a group. It would push the others out of the cache.
+const LARGE: usize = 4096;
+
 impl<D: Disk> Engine<D> {
     /// Applies a bounded number of committed entries. Returns whether there are more.
     pub(super) fn apply(&mut self) -> Result<bool, Fatal> {
@@ -20,12 +25,14 @@ impl<D: Disk> Engine<D> {
             return Ok(false);
         }
         let until = self.commit.min(self.applied() + self.options.apply_batch);
-        let mut left = BYTES;
-        while let Some(executor) = self.executor_slot.resident_mut()
-            && executor.applied() < until
-            && left > 0
-        {
-            let index = executor.applied() + 1;
+        let (mut left, mut prefetched) = (BYTES, 0);
+        while self.is_resident() && self.applied() < until && left > 0 {
+            let index = self.applied() + 1;
+            if index > prefetched {
+                prefetched = until.min(index + GROUP - 1);
+                self.prefetch(index, prefetched);
+            }
+            let Some(executor) = self.executor_slot.resident_mut() else { break };
             let entry = match self.recent.get(index) {
                 Some(entry) => entry.borrow(),
                 None => self.storage.get(index)?.ok_or(Fatal::Missing(index))?,
@@ -37,6 +44,18 @@ impl<D: Disk> Engine<D> {
             self.answer_commands(applied);
         }
         Ok(self.applied() < self.commit)
+    }
+
+    /// Shows the state machine the commands in some entries, if these are recent. Older ones would
+    /// have to be read and checked twice.
+    fn prefetch(&self, first: Index, last: Index) {
+        if first == last {
+            return;
+        }
+        let entries = (first..=last).map_while(|index| self.recent.get(index));
+        let small = entries.take_while(|entry| entry.data.len() < LARGE);
+        let commands = small.filter(|entry| entry.kind == Kind::Command as u8);
+        self.state().prefetch(&commands.map(|entry| &entry.data[..]).collect::<Vec<_>>());
     }
 
     /// Replies to the requests that wait for this index. A request whose own entry was replaced had

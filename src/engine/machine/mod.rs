@@ -159,6 +159,12 @@ pub trait StateMachine: Send + 'static {
         context: &mut Context<Self::Event>,
     ) -> Self::Output;
 
+    /// Called with some encoded commands that may be applied next. A machine with a large state can
+    /// read the memory that they will need, so that their cache misses overlap. This must have no
+    /// other effect: servers call it at different times or not at all, and the bytes may be
+    /// malformed.
+    fn prefetch(&self, _commands: &[&[u8]]) {}
+
     /// Answers a query from the current state.
     fn query(&self, query: Self::Query) -> Self::Answer;
 

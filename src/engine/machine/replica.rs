@@ -38,6 +38,8 @@ pub(crate) trait Replica: Any + Send {
     fn last_digest(&self) -> (Index, u32);
     fn listen(&mut self, listening: bool);
     fn next_due(&self) -> Option<u64>;
+    /// See [`StateMachine::prefetch`].
+    fn prefetch(&self, commands: &[&[u8]]);
     fn sessions(&self) -> &Sessions;
     fn take_touched(&mut self) -> Vec<Topic>;
     fn time(&self) -> u64;
@@ -105,6 +107,9 @@ impl<M: StateMachine> Replica for Executor<M> {
     }
     fn next_due(&self) -> Option<u64> {
         Self::next_due(self)
+    }
+    fn prefetch(&self, commands: &[&[u8]]) {
+        self.machine().prefetch(commands);
     }
     fn sessions(&self) -> &Sessions {
         Self::sessions(self)

@@ -9,7 +9,9 @@ mod sorted;
 use super::record::Record;
 use copycat_engine::machine::SnapshotReader;
 use sorted::{Keyed, Sorted};
-use std::sync::Arc;
+use std::hint::black_box;
+// Unlike that of the standard library, its `make_mut` needs no atomic write.
+use triomphe::Arc;
 
 /// Maximum number of items in a node. Tests have few keys, and must fill nodes, too.
 const WIDTH: usize = if cfg!(any(test, feature = "planted-bugs")) { 4 } else { 32 };
@@ -76,10 +78,17 @@ impl Node {
         Child { bound, node: Arc::new(self) }
     }
 
-    fn is_empty(&self) -> bool {
+    fn len(&self) -> usize {
         match self {
-            Self::Leaf(records) => records.len() == 0,
-            Self::Branch(children) => children.len() == 0,
+            Self::Leaf(records) => records.len(),
+            Self::Branch(children) => children.len(),
+        }
+    }
+
+    fn touch(&self) -> u64 {
+        match self {
+            Self::Leaf(records) => records.touch(),
+            Self::Branch(children) => children.touch(),
         }
     }
 
@@ -117,7 +126,7 @@ impl Node {
             Self::Branch(children) => {
                 let at = child_for(children, key);
                 let removed = Arc::make_mut(&mut children.at_mut(at).node).remove(key);
-                if children.at(at).node.is_empty() {
+                if children.at(at).node.len() == 0 {
                     children.remove(at);
                 }
                 removed
@@ -126,13 +135,13 @@ impl Node {
     }
 
     /// Visits the records in order, and lets go of each node as early as possible.
-    fn consume(self: Arc<Self>, visit: &mut impl FnMut(&Record)) {
-        let children: Vec<_> = match &*self {
+    fn consume(node: Arc<Self>, visit: &mut impl FnMut(&Record)) {
+        let children: Vec<_> = match &*node {
             Self::Leaf(records) => return records.range(0, records.len()).for_each(visit),
             Self::Branch(all) => all.range(0, all.len()).map(|one| one.node.clone()).collect(),
         };
-        drop(self);
-        children.into_iter().for_each(|child| child.consume(visit));
+        drop(node);
+        children.into_iter().for_each(|child| Self::consume(child, visit));
     }
 
     /// `behind` must not be below `first`.
@@ -195,6 +204,26 @@ impl Keys {
         self.root.get(key)
     }
 
+    /// Reads the memory that searches for these keys will need. Each step of a search waits for a
+    /// cache miss. Here all searches take a step together, so that their misses overlap (Chen et
+    /// al., "Improving Hash Join Performance through Prefetching", 4: group prefetching).
+    pub(super) fn prefetch<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) {
+        let mut searches: Vec<(&[u8], &Node)> = keys.map(|key| (key, &*self.root)).collect();
+        let mut found = Vec::with_capacity(searches.len());
+        while !searches.is_empty() {
+            black_box(searches.iter().fold(0, |all, (_, node)| all ^ node.len()));
+            black_box(searches.iter().fold(0, |all, (_, node)| all ^ node.touch()));
+            searches.retain_mut(|(key, node)| match node {
+                Node::Branch(children) => children.guess(key).map(|it| *node = &it.node).is_some(),
+                Node::Leaf(records) => {
+                    found.extend(records.guess(key));
+                    false
+                }
+            });
+        }
+        Record::prefetch(found.into_iter());
+    }
+
     pub(super) fn contains_key(&self, key: &[u8]) -> bool {
         self.get(key).is_some()
     }
@@ -203,7 +232,7 @@ impl Keys {
     pub(super) fn insert(&mut self, record: Record) -> Option<Record> {
         let (before, next) = Arc::make_mut(&mut self.root).insert(record);
         if let Some(next) = next {
-            let first = Child { bound: Arc::default(), node: self.root.clone() };
+            let first = Child { bound: [].as_slice().into(), node: self.root.clone() };
             self.root = Arc::new(Node::Branch(Sorted::new([first, next.into_child()])));
         }
         self.len += usize::from(before.is_none());
@@ -229,7 +258,7 @@ impl Keys {
     /// Visits the records in order. Those that no clone has are freed on the way, while they are
     /// in the processor's cache.
     pub(super) fn consume(self, mut visit: impl FnMut(&Record)) {
-        self.root.consume(&mut visit);
+        Node::consume(self.root, &mut visit);
     }
 
     /// Returns the records from the key `first` on, and before the key `behind`.
@@ -244,6 +273,7 @@ mod tests {
     use crate::record::Source;
     use proptest::prelude::*;
     use std::collections::BTreeMap;
+    use std::sync::Arc;
 
     fn of_sorted(records: impl Iterator<Item = Record>) -> Keys {
         Keys::of_sorted(records.collect(), &SnapshotReader::new(&[], &|_| None))
@@ -275,6 +305,7 @@ mod tests {
             let (mut keys, mut plain) = (Keys::default(), BTreeMap::<_, Record>::new());
             let mut frozen = (keys.clone(), plain.clone());
             for (step, key, behind) in steps {
+                keys.prefetch([&key].into_iter().chain(&behind).map(Vec::as_slice));
                 prop_assert_eq!(keys.get(&key), plain.get(&key));
                 let within = plain.range(key.clone()..).map(|(_, record)| record);
                 let within = within.filter(|r| behind.as_deref().is_none_or(|end| r.key() < end));
@@ -296,7 +327,7 @@ mod tests {
             for (key, record) in plain {
                 prop_assert_eq!(keys.remove(&key), Some(record));
             }
-            prop_assert!(keys.root.is_empty() && keys.get(b"").is_none());
+            prop_assert!(keys.root.len() == 0 && keys.get(b"").is_none());
         }
     }
 }
