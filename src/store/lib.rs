@@ -167,6 +167,8 @@ pub struct Store {
     batches: Batches,
     removed: Removed,
     changes: Local<changes::Window>,
+    /// The record that the last put has replaced. The next one may take its memory.
+    replaced: Local<Option<Record>>,
     locks: OrdMap<Vec<u8>, Lock>,
     /// The locks that nobody has any more.
     freed: Local<Removed>,
@@ -230,13 +232,17 @@ impl Store {
         let created_index = there.map_or(version, |there| there.created_index);
         let (created, author) = (there.is_none(), context.author().cloned());
         let source = Source { version, created_index, held, place, author };
-        let record = Record::new(key, value, &content_type, source, expiry, session);
+        let old = self.replaced.0.take();
+        let record = Record::recycling(old, key, value, &content_type, source, expiry, session);
         self.watches.tell(key, &Change::Put { record: &record, created }, &self.parts, context);
         self.changes.0.note(key, &Change::Put { record: &record, created }, context);
         self.sizes.add(&record);
         self.batches.add(&record);
         match self.keys.insert(record) {
-            Some(before) => self.forget(key, &before, session, context),
+            Some(before) => {
+                self.forget(key, &before, session, context);
+                self.replaced.0 = Some(before);
+            }
             None => self.removed.forget(key),
         }
         created

@@ -60,8 +60,9 @@ struct Head {
     common: Option<u8>,
 }
 
-/// A key's record. It never changes, so the map of keys, snapshots and the window of changes share
-/// it. Its bytes are the key, the media type unless it is common, and the value unless it is large.
+/// A key's record. The map of keys, snapshots and the window of changes share it, and it never
+/// changes while any of them has it. Its bytes are the key, the media type unless it is common, and
+/// the value unless it is large.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Record(ThinArc<Head, u8>);
 
@@ -83,6 +84,20 @@ impl Record {
         expiry: Option<Expiry>,
         session: SessionId,
     ) -> Self {
+        Self::recycling(None, key, value, content_type, source, expiry, session)
+    }
+
+    /// Like [`new`](Self::new), in the memory of an old record if that has the right size and is
+    /// not shared. Among many keys, freeing and allocating take a fifth of the time of a put.
+    pub(super) fn recycling<'a>(
+        old: Option<Self>,
+        key: &[u8],
+        value: impl Into<Cow<'a, [u8]>>,
+        content_type: &str,
+        source: Source,
+        expiry: Option<Expiry>,
+        session: SessionId,
+    ) -> Self {
         let common = (0..).zip(COMMON).find(|(_, one)| *one == content_type).map(|(at, _)| at);
         let own = if common.is_some() { "" } else { content_type };
         let (small, large) = match value.into() {
@@ -93,7 +108,27 @@ impl Record {
         let (key_end, type_end) = (end(key.len()), end(key.len() + own.len()));
         let rare = Rare { expiry, session, large }.boxed();
         let head = Head { source, rare, key_end, type_end, common };
-        Self::joined(head, [key, own.as_bytes(), &small])
+        let parts = [key, own.as_bytes(), &small];
+        let fits = |old: &Self| old.0.slice.len() == type_end as usize + small.len();
+        match old {
+            Some(old) if fits(&old) => old.overwritten(head, parts),
+            _ => Self::joined(head, parts),
+        }
+    }
+
+    /// The parts must have as many bytes as this record.
+    fn overwritten(mut self, head: Head, parts: [&[u8]; 3]) -> Self {
+        let unused = self.0.with_arc_mut(|shared| {
+            let Some(own) = triomphe::Arc::get_mut(shared) else { return Some(head) };
+            *own.header_mut() = head;
+            parts.into_iter().fold(own.slice_mut(), |rest, part| {
+                let (room, rest) = rest.split_at_mut(part.len());
+                room.copy_from_slice(part);
+                rest
+            });
+            None
+        });
+        unused.map_or(self, |head| Self::joined(head, parts))
     }
 
     /// Joins the parts on the stack if they are short. Free memory of a record's size lies between
@@ -204,6 +239,23 @@ mod tests {
                 assert_eq!((plain.expiry(), ending.expiry()), (None, expiry));
                 assert_eq!(ending.with_expiry(None), plain);
             }
+        }
+    }
+
+    #[test]
+    fn only_a_record_of_the_same_size_that_is_not_shared_is_recycled() {
+        let source = Source { version: 5, ..Source::default() };
+        let new = |old| Record::recycling(old, b"k", &b"new"[..], "a/b", source.clone(), None, 9);
+        let is_recycled = |old: Record| {
+            let (address, made) = (old.key().as_ptr(), new(Some(old)));
+            assert_eq!(made, new(None));
+            made.key().as_ptr() == address
+        };
+        let shared = Record::bare(b"key", b"1234");
+        assert!(!is_recycled(shared.clone()) && shared == Record::bare(b"key", b"1234"));
+        assert!(is_recycled(shared));
+        for other in [&b"123"[..], b"12345"] {
+            assert_eq!(new(Some(Record::bare(b"key", other))), new(None));
         }
     }
 }
