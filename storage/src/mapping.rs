@@ -1,4 +1,4 @@
-//! Memory-mapped files. This is the only file with `unsafe` code.
+//! Memory-mapped files, and the release of memory. This is the only file with `unsafe` code.
 #![allow(unsafe_code)]
 
 use std::fs::File;
@@ -6,6 +6,22 @@ use std::io;
 use std::ops::Range;
 
 use memmap2::{Advice, Mmap, MmapMut, UncheckedAdvice};
+use rustix::mm::{Advice::LinuxDontNeed, madvise};
+
+/// The size of a huge page in bytes, which is a multiple of that of all other pages.
+const HUGE: usize = 2 << 20;
+
+/// Returns the memory of a large buffer to the system, and loses its contents. An allocator may
+/// keep freed memory until it has other work, which on an idle server is never.
+pub(crate) fn discard(bytes: &mut [u8]) {
+    let Some(aligned) = bytes.get_mut(bytes.as_ptr().align_offset(HUGE)..) else { return };
+    let length = aligned.len() / HUGE * HUGE;
+    if length > 0 {
+        // SAFETY: these are whole pages within a slice that nobody else can access. They stay
+        // mapped, and any contents are valid bytes. An error leaves them as they are.
+        let _ = unsafe { madvise(aligned.as_mut_ptr().cast(), length, LinuxDontNeed) };
+    }
+}
 
 /// A file's bytes in memory.
 #[derive(Debug)]
@@ -99,5 +115,22 @@ impl Mapping {
             Mapping::Read(_) => None,
             Mapping::Empty => Some(&mut []),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_whole_huge_pages_within_a_slice_are_discarded() {
+        let mut bytes = vec![7_u8; 5 * HUGE];
+        let page = bytes.as_ptr().align_offset(HUGE);
+        discard(&mut []);
+        discard(&mut bytes[page + 1..page + 2 * HUGE - 1]);
+        assert!(!bytes.contains(&0));
+        discard(&mut bytes[page + 1..page + 4 * HUGE - 1]);
+        let discarded = page + HUGE..page + 3 * HUGE;
+        assert!(bytes.iter().enumerate().all(|(at, &byte)| (byte == 0) == discarded.contains(&at)));
     }
 }

@@ -244,6 +244,10 @@ impl Tables {
         self.0.resize(align8(self.0.len()), 0);
         &self.0
     }
+
+    pub(crate) fn into_bytes(self) -> Vec<u8> {
+        self.0
+    }
 }
 
 /// A snapshot whose header and tables were checked.

@@ -1,5 +1,6 @@
 //! Writing a snapshot on another thread.
 
+use std::mem::take;
 use std::sync::Arc;
 
 use crate::bytes::at;
@@ -8,6 +9,7 @@ use crate::entry::{self, EntryRef};
 use crate::error::WorkError;
 use crate::log::compaction::remove_leftover;
 use crate::log::{Log, Segment, Source};
+use crate::mapping::discard;
 use crate::snapshot::Snapshot;
 use crate::snapshot::file::{
     BLOCK, HEADER, Head, NAME, REFERENCE, Reference, SnapshotFile, Tables, WRITING,
@@ -215,6 +217,8 @@ impl<D: Disk> SnapshotJob<D> {
         if !self.resolve(&mut left)? || !self.write(left)? {
             return Ok(None);
         }
+        discard(&mut take(&mut self.snapshot.payload));
+        discard(&mut take(&mut self.tables).into_bytes());
         let file = self.file.take().map(|(file, head)| SnapshotFile { name: NAME, file, head });
         Ok(file.map(|file| Written { file, epoch: self.epoch }))
     }
