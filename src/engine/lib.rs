@@ -26,6 +26,7 @@ mod message;
 pub mod node;
 mod options;
 pub mod sessions;
+mod threads;
 
 pub use consensus::{
     AppliedJob, ApplyJob, Configuration, Engine, Event, Failed, Fatal, FeatureLevel, Input, Member,

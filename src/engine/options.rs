@@ -1,6 +1,6 @@
 //! Options of a single engine, and the bugs that can be planted in it.
 
-use crate::machine::{ONE_THREAD, Threads};
+use crate::threads::{ONE_THREAD, Threads};
 use copycat_protocol::{LEVEL, Settings};
 use std::time::Duration;
 

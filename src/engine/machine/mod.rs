@@ -17,6 +17,7 @@ pub mod testing;
 mod tests;
 mod upkeep;
 
+pub use crate::threads::Threads;
 pub use codec::{
     Bincode, Codec, Json, decode_operation, decode_output, decode_query_output, encode_operation,
     is_command, is_query, unreadable,
@@ -28,10 +29,7 @@ pub(crate) use live::Live;
 pub(crate) use principals::changed_access;
 pub use replica::MachineType;
 pub(crate) use replica::Replica;
-pub(crate) use snapshot::ONE_THREAD;
-pub use snapshot::{
-    Frozen, Resolve, SnapshotError, SnapshotReader, SnapshotWriter, Threads, operation,
-};
+pub use snapshot::{Frozen, Resolve, SnapshotError, SnapshotReader, SnapshotWriter, operation};
 pub use upkeep::Upkeep;
 
 pub use crate::sessions::Sessions;

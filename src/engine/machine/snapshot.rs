@@ -4,6 +4,7 @@ use super::commit::Held;
 use super::live::Live;
 use super::{Codec, StateMachine};
 use crate::sessions::Keyed;
+use crate::threads::{ONE_THREAD, Threads};
 use copycat_protocol::Index;
 use copycat_protocol::codec::{Encoder, config};
 use copycat_protocol::limited;
@@ -121,13 +122,6 @@ impl SnapshotWriter {
 
 /// A function that returns the operation of the entry at an index.
 pub type Resolve<'a> = dyn Fn(Index) -> Option<Vec<u8>> + Sync + 'a;
-
-/// A function that calls its argument once on each of one or more threads, and returns when all
-/// these calls have. It passes a panic on. The engine has no threads, so its driver lends them.
-pub type Threads = fn(&(dyn Fn() + Sync));
-
-/// The calling thread alone.
-pub(crate) const ONE_THREAD: Threads = |work| work();
 
 /// Returns the state machine's operation in an entry, or `None` if the entry has none.
 #[must_use]
