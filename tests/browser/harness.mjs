@@ -249,7 +249,7 @@ export function dashboard(cluster, chrome, open) {
   const live = (page) => page.locator(".pill .badge.ok", { hasText: "live" }).waitFor();
   return {
     live,
-    /** A page at a server, live. */
+    /** A page at a server, live. It may leave that only if `others` are all the other members. */
     async look(id, hash = "", options = {}, others = []) {
       const context = await chrome.newContext({
         viewport: { width: 1440, height: 900 },
@@ -257,8 +257,9 @@ export function dashboard(cluster, chrome, open) {
       });
       open.push(context);
       await fromDisk(context);
-      if (others.length === 0) await stay(context);
-      const { page, faults } = await watched(context, [cluster.url(id), ...others]);
+      const allowed = [cluster.url(id), ...others];
+      if (!cluster.ids.every((one) => allowed.includes(cluster.url(one)))) await stay(context);
+      const { page, faults } = await watched(context, allowed);
       await page.goto(`${cluster.url(id)}/${hash}`);
       await live(page);
       return { page, faults, context };

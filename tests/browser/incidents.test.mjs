@@ -79,7 +79,9 @@ describe("the dashboard in trouble", { timeout: 1_200_000 }, () => {
       await tab.getByRole("heading", { level: 1 }).waitFor();
     }
     const having = () => [...streams.values()].filter((tab) => !tab.isClosed());
-    await until("one stream for all", () => having().length === 1);
+    // A page that doubts its server opens a new stream, so at times there is none.
+    const leading = () => until("one stream for all", () => having().length === 1 && having()[0]);
+    await leading();
     // All of them hear what happens.
     const follow = async () => {
       const { index } = await cluster.put("tabs/told", "x");
@@ -98,14 +100,14 @@ describe("the dashboard in trouble", { timeout: 1_200_000 }, () => {
     };
     let frozen;
     await follow();
-    await having()[0].close();
-    await until("another tab to take over", () => having().length === 1);
+    await (await leading()).close();
+    await leading();
     await follow();
-    [frozen] = having();
+    frozen = await leading();
     // A question that nobody answers holds all that a tab does.
     frozen.once("dialog", () => {});
     await frozen.evaluate(() => void setTimeout(() => alert("held")));
-    await until("another to take over from the one that is frozen", () => having().length === 2);
+    await until("another tab to take over", () => having().some((tab) => tab !== frozen));
     await follow();
     assert.deepEqual(faults, []);
   });
