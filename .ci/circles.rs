@@ -32,7 +32,7 @@ struct Module {
     paths: Vec<Name>,
 }
 
-/// Splits source text into words and punctuation. Drops comments and code that no server runs.
+/// Splits source text into words and punctuation. Drops comments and tests.
 fn tokens(text: &str) -> Vec<String> {
     let chars: Vec<char> = text.chars().collect();
     let (mut found, mut at) = (Vec::new(), 0);
@@ -74,16 +74,15 @@ fn tokens(text: &str) -> Vec<String> {
             }
         }
     }
-    served(&found)
+    without_tests(&found)
 }
 
-/// Removes items behind `#[cfg(test)]` or `#[cfg(feature = "planted-bugs")]`.
-fn served(tokens: &[String]) -> Vec<String> {
+/// Removes items behind `#[cfg(test)]`.
+fn without_tests(tokens: &[String]) -> Vec<String> {
     let (mut kept, mut at) = (Vec::new(), 0);
     while at < tokens.len() {
-        let start = tokens[at..tokens.len().min(at + 9)].join("");
-        if !start.starts_with("#[cfg(test)]") && !start.starts_with("#[cfg(feature=planted-bugs)]")
-        {
+        let start = tokens[at..tokens.len().min(at + 7)].join("");
+        if !start.starts_with("#[cfg(test)]") {
             kept.push(tokens[at].clone());
             at += 1;
             continue;
