@@ -2,7 +2,7 @@
 
 use crate::harness::{alone, ask, copycat, get, json, long, peek, turn, wait_for};
 use crate::load::Load;
-use crate::members::{Shape, put};
+use crate::shape::{Shape, put};
 use copycat_testkit::http::Client;
 use std::fs;
 use std::net::SocketAddr;

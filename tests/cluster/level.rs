@@ -1,7 +1,7 @@
 //! The feature level, and the priorities of members, which need a level of their own.
 
 use crate::harness::{ask, get, json, turn, wait_for};
-use crate::members::Shape;
+use crate::shape::Shape;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 

@@ -54,6 +54,7 @@ mod recover;
 mod service;
 mod sessions;
 mod settings;
+mod shape;
 mod status;
 mod tls;
 mod tour;

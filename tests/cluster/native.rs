@@ -2,7 +2,7 @@
 //! `src/scenarios` covers them all, at every consistency and storage level, on a simulated clock.
 
 use crate::harness::{ask, turn};
-use crate::members::Shape;
+use crate::shape::Shape;
 use async_std::future::timeout;
 use async_std::task::{self, JoinHandle, block_on};
 use copycat::client::{Change, Client, Consistency, Error, Keys, ServerSelection, State, Watch};

@@ -3,7 +3,7 @@
 
 use crate::chaos::fault;
 use crate::harness::{Cluster, PATIENCE, ask, get, json, long, turn, wait_for};
-use crate::members::Shape;
+use crate::shape::Shape;
 use copycat_testkit::Rng;
 use copycat_testkit::http::{Answer, Client};
 use serde_json::{Value, json as value};

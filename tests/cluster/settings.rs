@@ -3,7 +3,7 @@
 
 use crate::harness::{ask, copycat, get, json, peek, turn, wait_for};
 use crate::load::{Load, assert_kept};
-use crate::members::{Shape, put};
+use crate::shape::{Shape, put};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::net::SocketAddr;
