@@ -44,6 +44,7 @@ mod replication;
 mod room;
 mod status;
 mod submit;
+mod terms;
 mod timing;
 mod upkeep;
 mod work;
@@ -70,7 +71,7 @@ use configuration::Configurations;
 use copycat_protocol::{
     Index, Kind, Now, Outcome, Refusal, Reply, RequestId, Role, ServerId, Term, decode, encode,
 };
-use copycat_storage::{AppendError, Disk, FlushJob, Persisted, Storage};
+use copycat_storage::{AppendError, Disk, FlushJob, Storage};
 use dispatch::Met;
 use election::Candidate;
 use executor_slot::ExecutorSlot;
@@ -515,77 +516,6 @@ impl<D: Disk> Engine<D> {
         Reply { index, term, event_index: None, output, consistency: None, served_by }
     }
 
-    /// Adopts a higher term that was seen, as a follower that has not voted in it.
-    fn adopt_term(&mut self, now: Now, term: Term) {
-        assert!(term > self.term(), "term {} -> {term}", self.term());
-        self.set_vote(term, 0);
-        self.become_follower(now, "a higher term was seen");
-    }
-
-    /// Adopts the term of incoming entries if it is higher than the current one; see
-    /// [`adopt_term`](Self::adopt_term).
-    fn raise_term(&mut self, now: Now, term: Term) {
-        if term > self.term() && !planted!(self.options, TermBehindLog) {
-            self.adopt_term(now, term);
-        }
-    }
-
-    fn set_vote(&mut self, term: Term, vote: ServerId) {
-        let mut meta = self.storage.meta().clone();
-        assert!(term >= meta.term, "term regression {} -> {term}", meta.term);
-        assert!(
-            term > meta.term
-                || meta.vote == 0
-                || meta.vote == vote
-                || self.is_planted_vote_change(),
-            "second vote in term {term}: {} and {vote}",
-            meta.vote
-        );
-        (meta.term, meta.vote) = (term, vote);
-        self.storage.set_meta(meta);
-        self.term_sequence = self.storage.write_sequence();
-    }
-
-    fn is_planted_vote_change(&self) -> bool {
-        planted!(self.options, StepDownClearsVote)
-    }
-
-    /// Becomes a follower. This is the only place where a server does so.
-    fn become_follower(&mut self, now: Now, reason: &'static str) {
-        let was = self.role();
-        let deadline = now.monotonic + self.standing_delay(now);
-        let office =
-            std::mem::replace(&mut self.role, RoleState::Follower(Follower::new(deadline)));
-        self.leader = None;
-        let mut waiting = self.reads.leave_office();
-        if planted!(self.options, ReadsForgotten) {
-            waiting.clear();
-        }
-        if let RoleState::Leader(mut leader) = office {
-            let early = leader.sequencing.leave_office();
-            if !planted!(self.options, ForgetsWaiting) {
-                waiting.extend(early);
-            }
-            waiting.extend(leader.keep_alives.iter().map(|&(id, _)| id));
-            waiting.extend(leader.changes.iter().map(|&(id, _)| id));
-            waiting.extend(std::mem::take(&mut self.deferred).into_iter().map(|(id, _)| id));
-        }
-        for id in waiting {
-            self.decline(id, Unserved::NotLeader { leader: None });
-        }
-        if planted!(self.options, StepDownClearsVote) && was != Role::Follower {
-            self.set_vote(self.term(), 0);
-        }
-        if was != Role::Follower {
-            self.tell_role(reason);
-        }
-    }
-
-    fn tell_role(&mut self, reason: &'static str) {
-        let event = Event::Role { role: self.role(), term: self.term(), reason };
-        self.outputs.push(Output::Event(event));
-    }
-
     fn pass_time(&mut self, now: Now) {
         match &self.role {
             RoleState::Follower(f) if now.monotonic >= f.deadline => self.stand(now),
@@ -595,56 +525,6 @@ impl<D: Disk> Engine<D> {
             RoleState::Leader(_) => self.pass_time_leading(now),
             _ => {}
         }
-    }
-
-    fn persisted(&mut self, now: Now, persisted: Persisted<D>) -> Result<(), Fatal> {
-        self.storage.persisted(persisted);
-        self.flush_since = None;
-        if let Some((sequence, index)) = self.configuration_written
-            && sequence <= self.storage.durable_sequence()
-            && self.storage.is_configuration_durable()
-        {
-            (self.configuration_durable, self.configuration_written) = (index, None);
-        }
-        #[cfg(feature = "planted-bugs")]
-        {
-            self.planted_durable.1 = self.planted_durable.0;
-        }
-        for message in self.promises.due(self.storage.durable_sequence(), self.term()) {
-            match message {
-                promises::Promise::Send { to, message } => self.send(to, message),
-                promises::Promise::OwnVote => self.on_vote_granted(now, self.id),
-            }
-        }
-        self.recover_lost_log();
-        Ok(())
-    }
-
-    /// Sends a message once the last change of term or vote is durable.
-    fn promise(&mut self, to: ServerId, message: Message) {
-        if self.storage.durable_sequence() >= self.term_sequence
-            || planted!(self.options, VoteBeforeDurable)
-        {
-            self.send(to, message);
-        } else {
-            self.promises.add(
-                self.term_sequence,
-                self.term(),
-                promises::Promise::Send { to, message },
-            );
-        }
-    }
-
-    /// Returns the index through which the log is durable here.
-    fn durable_index(&self) -> Index {
-        #[cfg(feature = "planted-bugs")]
-        if planted!(self.options, PersistedByIndex) {
-            return self
-                .storage
-                .durable_index()
-                .max(self.planted_durable.1.min(self.storage.last_index()));
-        }
-        self.storage.durable_index()
     }
 
     /// Appends an entry of this leader's own term.

@@ -1,7 +1,11 @@
 //! Messages that may leave only once a write is durable, attached to the flush that makes it so.
 
+#[allow(unused_imports)] // without planted bugs the macro expands to `false`
+use super::planted;
+use super::{Engine, Fatal};
 use crate::message::Message;
-use copycat_protocol::{ServerId, Term};
+use copycat_protocol::{Index, Now, ServerId, Term};
+use copycat_storage::{Disk, Persisted};
 use std::collections::VecDeque;
 
 #[derive(Debug)]
@@ -45,5 +49,53 @@ impl Promises {
             }
         }
         due
+    }
+}
+
+impl<D: Disk> Engine<D> {
+    pub(super) fn persisted(&mut self, now: Now, persisted: Persisted<D>) -> Result<(), Fatal> {
+        self.storage.persisted(persisted);
+        self.flush_since = None;
+        if let Some((sequence, index)) = self.configuration_written
+            && sequence <= self.storage.durable_sequence()
+            && self.storage.is_configuration_durable()
+        {
+            (self.configuration_durable, self.configuration_written) = (index, None);
+        }
+        #[cfg(feature = "planted-bugs")]
+        {
+            self.planted_durable.1 = self.planted_durable.0;
+        }
+        for message in self.promises.due(self.storage.durable_sequence(), self.term()) {
+            match message {
+                Promise::Send { to, message } => self.send(to, message),
+                Promise::OwnVote => self.on_vote_granted(now, self.id),
+            }
+        }
+        self.recover_lost_log();
+        Ok(())
+    }
+
+    /// Sends a message once the last change of term or vote is durable.
+    pub(super) fn promise(&mut self, to: ServerId, message: Message) {
+        if self.storage.durable_sequence() >= self.term_sequence
+            || planted!(self.options, VoteBeforeDurable)
+        {
+            self.send(to, message);
+        } else {
+            self.promises.add(self.term_sequence, self.term(), Promise::Send { to, message });
+        }
+    }
+
+    /// Returns the index through which the log is durable here.
+    pub(super) fn durable_index(&self) -> Index {
+        #[cfg(feature = "planted-bugs")]
+        if planted!(self.options, PersistedByIndex) {
+            return self
+                .storage
+                .durable_index()
+                .max(self.planted_durable.1.min(self.storage.last_index()));
+        }
+        self.storage.durable_index()
     }
 }
