@@ -128,3 +128,74 @@ impl<D: Disk> Engine<D> {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::machine::{Bincode, Commit, Context, MachineType, StateMachine, encode_operation};
+    use crate::sessions::Submit;
+    use crate::{Configuration, Input, Now, Options};
+    use copycat_protocol::CompactionMode;
+    use copycat_storage::{MemDisk, Seed, Storage};
+    use std::sync::mpsc::{Sender, channel};
+    use std::time::Duration;
+
+    /// Reports the commands that it is shown ahead, and how many it has applied by then.
+    struct Shown {
+        applied: usize,
+        to: Sender<(usize, Vec<Vec<u8>>)>,
+    }
+
+    impl StateMachine for Shown {
+        type Codec = Bincode;
+        type Command = Vec<u8>;
+        type Query = ();
+        type Output = ();
+        type Answer = ();
+        type Event = ();
+
+        fn apply(&mut self, _: Commit<Vec<u8>>, _: &mut Context<()>) {
+            self.applied += 1;
+        }
+
+        fn prefetch(&self, commands: &[&[u8]]) {
+            let commands = commands.iter().map(|command| command.to_vec()).collect();
+            self.to.send((self.applied, commands)).expect("the test listens");
+        }
+
+        fn query(&self, (): ()) {}
+    }
+
+    #[test]
+    fn machine_is_shown_groups_of_small_commands_before_it_applies_them() {
+        let (to, shown) = channel();
+        let machine = MachineType::new(move || Shown { applied: 0, to: to.clone() });
+        let (sizes, seed) = (Default::default(), Seed { identity: 1, salt: 1, now_ms: 1 });
+        let storage = Storage::open(MemDisk::new(), sizes, seed).expect("it opens");
+        let members = Configuration::bootstrap([(1, "s1:1".into())]);
+        let mut now = Now { monotonic: Duration::ZERO, wall: 1000 };
+        let engine = Engine::new(1, Options::default(), 1, now, storage, machine, members);
+        let mut engine = engine.expect("it starts");
+        now.monotonic += Duration::from_secs(10);
+        let mut commit = |commands: &[Vec<u8>]| {
+            for (id, command) in (0..).zip(commands) {
+                let submit = Submit::command(command.clone(), CompactionMode::Default);
+                engine.step(now, Input::Submit { id, submit }).expect("it goes on");
+            }
+            for _ in 0..5 {
+                engine.poll(now).expect("it goes on");
+                while let Some(job) = engine.flush(now) {
+                    let persisted = job.run().expect("a flush");
+                    engine.step(now, Input::Persisted(persisted)).expect("it goes on");
+                }
+            }
+            shown.try_iter().collect::<Vec<_>>()
+        };
+        // The election.
+        commit(&[]);
+        let mut commands: Vec<_> = (0..40_u8).map(|n| encode_operation(&vec![n])).collect();
+        commands[36] = encode_operation(&vec![7_u8; LARGE]);
+        let groups = [(0, commands[..32].to_vec()), (32, commands[32..36].to_vec())];
+        assert_eq!(commit(&commands), groups);
+    }
+}
