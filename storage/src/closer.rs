@@ -22,8 +22,8 @@ use rustix::fs::{FallocateFlags, fallocate, fstatvfs};
 use crate::mapping::Mapping;
 
 /// Maximum number of files that wait. Further ones are closed by their owners.
-const FILES: usize = 16;
-/// The pause before each file, and after each step.
+const FILES: usize = 32;
+/// The pause before each file, and the longest one after a step.
 const REST: Duration = Duration::from_millis(10);
 /// The number of bytes that are freed in one step.
 pub(crate) const STEP: u64 = 1 << 20;
@@ -56,6 +56,13 @@ pub(crate) fn may_wait(file: &File) -> bool {
         .is_ok_and(|it| it.nlink() == 0 && it.len() >= LARGE && free() / AMPLE >= it.len())
 }
 
+/// Returns the pause after a step while some files wait, or `None` if the file must be freed at
+/// once. The pauses shrink, so that the steps keep up with writers of large values.
+pub(crate) fn pause(waiting: usize) -> Option<Duration> {
+    let hurry = u32::try_from(1 + waiting / 4).ok()?;
+    (waiting <= FILES * 3 / 4).then(|| REST / hurry)
+}
+
 /// Closes a deleted file on another thread, if that has room for it.
 pub(crate) fn close(file: Arc<File>, mapping: Mapping) {
     static QUEUE: LazyLock<SyncSender<(Arc<File>, Mapping)>> = LazyLock::new(|| {
@@ -68,10 +75,8 @@ pub(crate) fn close(file: Arc<File>, mapping: Mapping) {
                 thread::sleep(REST);
                 drop(mapping);
                 // After an error, the close frees the rest.
-                let _ = free(file, || {
-                    thread::sleep(REST);
-                    WAITING.load(Ordering::Relaxed) <= FILES / 2
-                });
+                let rest = || pause(WAITING.load(Ordering::Relaxed)).map(thread::sleep).is_some();
+                let _ = free(file, rest);
                 WAITING.fetch_sub(1, Ordering::Relaxed);
             }
         });

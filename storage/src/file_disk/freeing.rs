@@ -1,8 +1,9 @@
 //! Tests of how the deleted files of a disk are freed.
 
 use super::*;
-use crate::closer::{LARGE, STEP, free, keep};
+use crate::closer::{LARGE, STEP, free, keep, pause};
 use std::os::unix::fs::MetadataExt;
+use std::time::Duration;
 
 /// Returns a directory with a large file, `old`, and a handle to that for [`free`].
 fn directory(name: &str) -> (PathBuf, FileDisk, Arc<File>) {
@@ -59,4 +60,19 @@ fn file_that_somebody_can_read_keeps_its_contents() {
         assert_eq!(steps(file), 0, "{reader}");
         fs::remove_dir_all(path).expect("it is ours");
     }
+}
+
+#[test]
+fn steps_keep_up_with_200_mebibytes_a_second() {
+    // A compaction deletes six segments each second. A step takes a millisecond.
+    let (mut now, mut steps) = (Duration::ZERO, 0);
+    while now < Duration::from_secs(60) {
+        let deleted = 6 * (now.as_secs() + 1);
+        let waiting = deleted.saturating_sub(steps / 32);
+        let pause = pause(usize::try_from(waiting).expect("a few"));
+        now += Duration::from_millis(1) + pause.expect("no file is freed at once");
+        steps += u64::from(waiting > 0);
+    }
+    assert_eq!(pause(1), Some(Duration::from_millis(10)), "a single file has time");
+    assert_eq!(pause(32), None, "the owners of further files would have to close them");
 }
