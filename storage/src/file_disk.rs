@@ -424,7 +424,7 @@ impl Disk for FileDisk {
 pub struct MappedFile {
     file: Arc<File>,
     mapping: Mapping,
-    /// The offset up to which pages were touched for appends.
+    /// The offset up to which appends touch no pages ahead.
     touched: usize,
 }
 
@@ -474,6 +474,8 @@ impl DiskFile for MappedFile {
         if end - start >= LARGE
             && parts.iter().all(|(at, bytes)| self.file.write_all_at(bytes, *at).is_ok())
         {
+            // Pages that a small append touched now would mostly be written again by a large one.
+            self.touched = self.touched.max(end + AHEAD);
             return;
         }
         if end > self.touched {
@@ -542,6 +544,22 @@ mod tests {
         fs::remove_dir_all(path).expect("it is ours");
         assert!(found.bytes().starts_with(&all) && file.bytes() == found.bytes());
         assert!(each <= 80 << 10, "{each} bytes for each flush");
+    }
+
+    #[test]
+    fn small_append_between_large_ones_writes_nothing_ahead() {
+        let path = std::env::temp_dir().join(format!("copycat-between-{}", std::process::id()));
+        let disk = FileDisk::open(&path).expect("a directory");
+        let (mut file, mut end) = (disk.create("log", 8 << 20).expect("a file"), 0);
+        let before = dirtied();
+        for bytes in [LARGE, 100].repeat(50) {
+            file.append(end, &[], &vec![7; bytes]);
+            file.flusher(0..0).run().expect("a flush");
+            end += bytes as u64;
+        }
+        let written = dirtied().zip(before).map_or(0, |(after, before)| after - before);
+        fs::remove_dir_all(path).expect("it is ours");
+        assert!(written <= 2 * end, "{written} bytes for {end}");
     }
 
     #[test]
