@@ -110,7 +110,7 @@ pub(super) struct Tuning {
     requests: limits::Requests,
     /// Bytes of log entries after which a snapshot is taken and the log that it covers is compacted
     /// [default: half a segment]; after a snapshot of 16 MiB or more, at least its size, or an
-    /// eighth of that while the server is quiet
+    /// eighth of that while the server is quiet. Above 16 MiB a second, it may be a second late
     #[arg(long, env = "COPYCAT_SNAPSHOT_BYTES",
         value_parser = clap::value_parser!(u64).range(64 * 1024..))]
     snapshot_bytes: Option<u64>,

@@ -46,7 +46,7 @@ pub struct Options {
     /// answer sequential queries.
     pub sequential_lag: u64,
     /// Take a snapshot once this many bytes of entries were applied, or released, since the last
-    /// one.
+    /// one. Large snapshots wait for more, and those of a log that grows fast for up to a second.
     pub snapshot_bytes: u64,
     /// The size in bytes of the unacknowledged events of all sessions above which this leader asks
     /// its state machine to make room ([`Upkeep`](crate::machine::Upkeep)).

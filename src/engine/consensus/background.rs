@@ -42,6 +42,19 @@ fn growth(least: u64, last: u64, server: ServerId, quiet_seconds: u64) -> u64 {
     if last < LARGE { least } else { least.max(bytes) }
 }
 
+/// The least time between two snapshots of a log that grows fast.
+const PAUSE: Duration = Duration::from_secs(1);
+/// The number of segments by which the log may grow in that time.
+const PAUSE_SEGMENTS: u64 = 8;
+
+/// Returns whether a snapshot that is due is put off. `grown` bytes were applied or released in the
+/// `age` of the last one, and the disk has `free` bytes. Writers of large values would otherwise
+/// cause a snapshot every few values, each of which goes through all keys and reads those values.
+fn is_put_off(grown: u64, age: Duration, segment_size: u32, free: u64) -> bool {
+    let most = (PAUSE_SEGMENTS * u64::from(segment_size)).min(free / 8);
+    age < PAUSE && (LARGE..most).contains(&grown)
+}
+
 /// The rate at which entries are applied.
 #[derive(Clone, Copy, Debug, Default)]
 struct Load {
@@ -93,6 +106,9 @@ pub(super) struct Background {
     /// Bytes of entries applied since the state was last frozen.
     applied: u64,
     load: Load,
+    /// The time of the last poll, and that at which the state was last frozen.
+    now: Duration,
+    frozen_at: Duration,
     /// Bytes of held entries released since then. A few small deletes may free much of the log.
     pub(super) released: u64,
     /// Snapshot contents that wait to be written.
@@ -100,6 +116,7 @@ pub(super) struct Background {
     /// Index of the last durable snapshot that was noticed.
     seen: Index,
     /// Number of snapshots since a major compaction was last due, or since this server started.
+    /// It includes those that a late one has taken the place of.
     snapshots: u64,
     /// Bytes that must be applied or released before another major compaction is due: as many as
     /// the earlier ones copied. They rewrite a segment for a single dead entry, so with many live
@@ -128,6 +145,7 @@ impl Background {
     }
 
     pub(super) fn pass_time(&mut self, now: Duration) {
+        self.now = now;
         self.load.pass_time(now);
     }
 
@@ -191,9 +209,11 @@ impl<D: Disk> Engine<D> {
             return self.storage.take_snapshot(contents).map(Work::Snapshot);
         }
         let last = self.storage.snapshot().map_or(0, |s| s.size);
-        let Background { applied: grown, released, wanted, load, .. } = self.background;
+        let Background { applied, released, wanted, load, now, frozen_at, .. } = self.background;
+        let (grown, age) = (applied.max(released), now.saturating_sub(frozen_at));
         let enough = growth(self.options.snapshot_bytes, last, self.id, load.quiet_seconds);
-        let due = wanted || grown.max(released) >= enough;
+        let (segment, free) = (self.storage.options().segment_size, self.free_space().unwrap_or(0));
+        let due = wanted || grown >= enough && !is_put_off(grown, age, segment, free);
         let (entry, configuration) = self.configurations.committed();
         let applied = self.applied();
         let news = applied > self.storage.snapshot().map_or(0, |s| s.index) && entry <= applied;
@@ -210,8 +230,10 @@ impl<D: Disk> Engine<D> {
             encode(&(entry, configuration.clone()))
         };
         (self.background.applied, self.background.released) = (0, 0);
-        self.background.copied = self.background.copied.saturating_sub(grown.max(released));
-        self.background.wanted = false;
+        self.background.copied = self.background.copied.saturating_sub(grown);
+        // Values with a TTL go only with a major compaction, which must not be put off, too.
+        self.background.snapshots += (grown / enough.max(LARGE)).saturating_sub(1);
+        (self.background.wanted, self.background.frozen_at) = (false, now);
         let (frozen, time) = (Box::new(self.state().freeze()), self.state().time());
         let size = usize::try_from(last).unwrap_or_default();
         Some(Work::Write { frozen, configuration, time, size })
@@ -412,6 +434,16 @@ mod tests {
         let sizes = [[136, 144, 128], [136, 144, 16], [17, 144, 16], [17, 18, 16]];
         assert_eq!([2, 3, 4, 5].map(after), sizes);
         assert_eq!((growth(LARGE, LARGE, 1, 9), growth(4096, LARGE - 1, 1, 9)), (LARGE, 4096));
+    }
+
+    #[test]
+    fn snapshot_is_put_off_only_briefly_and_only_with_room() {
+        let (soon, plenty) = (PAUSE - Duration::from_millis(1), u64::MAX);
+        let waits = |grown, age, free| is_put_off(grown, age, 4 << 20, free);
+        let sizes = [LARGE - 1, LARGE, (32 << 20) - 1, 32 << 20];
+        assert_eq!(sizes.map(|grown| waits(grown, soon, plenty)), [false, true, true, false]);
+        assert!(!waits(LARGE, PAUSE, plenty));
+        assert!(waits(LARGE, soon, 8 * LARGE + 8) && !waits(LARGE, soon, 8 * LARGE));
     }
 
     #[test]

@@ -127,7 +127,7 @@ impl<M: StateMachine> Builder<M> {
     }
 
     /// Sets the number of bytes of log entries after which a snapshot is taken. The default is half
-    /// a segment.
+    /// a segment. Large snapshots wait for more, and those of a log that grows fast for a second.
     pub fn snapshot_bytes(self, bytes: u64) -> Self {
         self.with(|s| s.snapshot_bytes = Some(bytes))
     }

@@ -94,6 +94,12 @@ impl Alone {
         panic!("it never has enough");
     }
 
+    /// Does all work that is due. Returns whether a snapshot then covers all entries.
+    fn is_snapshotted(&mut self) -> bool {
+        self.work_all();
+        self.engine.storage().snapshot().is_some_and(|it| it.index == self.engine.applied())
+    }
+
     fn submit(&mut self, commands: impl IntoIterator<Item = Command>) {
         for (id, command) in (0..).zip(commands) {
             let submit = Submit::command(encode_operation(&command), CompactionMode::Default);
@@ -186,13 +192,42 @@ fn large_snapshot_is_due_sooner_once_the_server_is_quiet() {
     let mut snapshot_after = |count, seconds| {
         alone.submit(keys(count));
         (0..seconds).for_each(|_| alone.wait(1));
-        alone.work_all();
-        alone.engine.storage().snapshot().is_some_and(|it| it.index == alone.engine.applied())
+        alone.is_snapshotted()
     };
     assert!(snapshot_after(4400, 0), "the first one");
     assert!(!snapshot_after(400, 9), "less than an eighth of it");
     assert!(!snapshot_after(400, 0) && !snapshot_after(0, 4), "the load has only just ended");
     assert!(snapshot_after(0, 1));
+}
+
+#[test]
+fn snapshots_of_a_fast_log_are_a_second_apart_unless_requested_or_room_is_short() {
+    let disk = MemDisk::new();
+    let mut alone = Alone::start(&disk, 4 << 20, Options::default());
+    let flood = |alone: &mut Alone| {
+        (0..17).for_each(|_| alone.submit([put(vec![0], vec![7; 1_000_000])]));
+        alone.is_snapshotted()
+    };
+    assert!(flood(&mut alone) && !flood(&mut alone));
+    alone.wait(1);
+    assert!(alone.is_snapshotted() && !flood(&mut alone));
+    assert!(alone.engine.request_snapshot() && alone.is_snapshotted());
+    disk.set_capacity(Some(100 << 20));
+    alone.wait(1);
+    assert!(flood(&mut alone) && flood(&mut alone));
+}
+
+#[test]
+fn major_compactions_are_not_put_off_with_the_snapshots() {
+    let mut alone = Alone::start(&MemDisk::new(), 8 << 20, Options::default());
+    alone.put([0]);
+    assert_eq!(alone.majors(1), 0);
+    let majors = [(); 4].map(|()| {
+        (0..34).for_each(|_| alone.submit([put(vec![0], vec![7; 1_000_000])]));
+        alone.wait(1);
+        alone.work_all()
+    });
+    assert_eq!(majors, [0, 0, 0, 1], "each snapshot takes the place of two");
 }
 
 #[test]
