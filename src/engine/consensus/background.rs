@@ -209,8 +209,8 @@ impl<D: Disk> Engine<D> {
             return self.storage.take_snapshot(contents).map(Work::Snapshot);
         }
         let last = self.storage.snapshot().map_or(0, |s| s.size);
-        let Background { applied, released, wanted, load, now, frozen_at, .. } = self.background;
-        let (grown, age) = (applied.max(released), now.saturating_sub(frozen_at));
+        let Background { released, wanted, load, now, frozen_at, .. } = self.background;
+        let (grown, age) = (self.background.applied.max(released), now.saturating_sub(frozen_at));
         let enough = growth(self.options.snapshot_bytes, last, self.id, load.quiet_seconds);
         let (segment, free) = (self.storage.options().segment_size, self.free_space().unwrap_or(0));
         let due = wanted || grown >= enough && !is_put_off(grown, age, segment, free);
