@@ -2,9 +2,10 @@
 //! network.
 
 use crate::simulation::actors::Next;
+use crate::simulation::events::Event;
 use crate::simulation::nodes::{SLACK, at_once};
 use crate::simulation::workload::PATIENCE;
-use crate::simulation::world::{Event, World};
+use crate::simulation::world::World;
 use copycat_engine::machine::{Ask, Outcome, encode_operation};
 use copycat_engine::{Refusal, Reply, RequestId};
 use copycat_store::Store;

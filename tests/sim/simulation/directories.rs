@@ -5,8 +5,9 @@
 //! it elect a leader, nobody knows better. So a copy takes a directory's place only while all other
 //! voters have everything that this member promised. The leader must still notice it.
 
+use crate::simulation::events::Event;
 use crate::simulation::server::{Place, SimEngine};
-use crate::simulation::world::{Event, World};
+use crate::simulation::world::World;
 use copycat_engine::{Change, Identity, Index, Message, ServerId, Term};
 use copycat_storage::MemDisk;
 

@@ -2,10 +2,11 @@
 //! messages.
 
 use crate::simulation::actors::FIRST;
+use crate::simulation::events::Event;
 use crate::simulation::members::OPERATOR;
 use crate::simulation::oracles::Cue;
 use crate::simulation::server::{Place, Server, SimEngine, SimInput};
-use crate::simulation::world::{ELECTION_TIMEOUT, Event, LONGEST_HANG, World};
+use crate::simulation::world::{ELECTION_TIMEOUT, LONGEST_HANG, World};
 use copycat_engine::{Fatal, Input, Output, Role, Work};
 
 /// Age of an unfinished flush, in microseconds, above which its server must not be elected: four

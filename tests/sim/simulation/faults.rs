@@ -1,7 +1,8 @@
 //! The faults of a run and their frequency, and the network, processes and disks that they hit.
 
+use crate::simulation::events::Event;
 use crate::simulation::server::Place;
-use crate::simulation::world::{Event, World};
+use crate::simulation::world::World;
 use copycat_engine::{Message, ServerId};
 use copycat_storage::Disk;
 use copycat_testkit::Rng;

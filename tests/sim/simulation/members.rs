@@ -1,7 +1,8 @@
 //! The operator: servers join, are promoted, demoted and removed, and disks are wiped.
 
+use crate::simulation::events::Event;
 use crate::simulation::server::{Place, Server, SimEngine};
-use crate::simulation::world::{Event, World};
+use crate::simulation::world::World;
 use copycat_engine::machine::Outcome;
 use copycat_engine::{
     Change, Configuration, ConfigurationError, Input, MemberType, Refusal, Reply, RequestId, Role,

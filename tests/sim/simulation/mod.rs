@@ -21,6 +21,7 @@ mod clients;
 mod directories;
 mod driver;
 mod episodes;
+mod events;
 mod faults;
 mod invariants;
 mod links;
@@ -47,7 +48,7 @@ fn steps() -> u64 {
 /// Returns the number of all events, and the number of wakes among them.
 fn spent(totals: &BTreeMap<&'static str, u64>) -> (u64, u64) {
     let all = totals.iter().filter(|(what, _)| what.starts_with("event: ")).map(|(_, n)| n).sum();
-    (all, totals.get(world::WAKE).copied().unwrap_or(0))
+    (all, totals.get(events::WAKE).copied().unwrap_or(0))
 }
 
 #[test]

@@ -1,8 +1,9 @@
 //! The servers' request desks, which take the requests of clients and forward them to each other.
 
+use crate::simulation::events::Event;
 use crate::simulation::server::{Place, SimInput};
 use crate::simulation::workload::PATIENCE;
-use crate::simulation::world::{Event, World};
+use crate::simulation::world::World;
 use copycat_engine::machine::Ask;
 use copycat_engine::node::{Caller, Request};
 use copycat_engine::{Consistency, Index, Refusal, Reply, RequestId, ServerId};
