@@ -233,14 +233,19 @@ pub(crate) async fn read_into<'a>(
     Ok(&buffer[..length])
 }
 
-/// Returns the bytes of the frame at the start of a buffer, if all of them are there. The memory
-/// for its structure is taken from the share. The size of the buffer is the only limit.
+/// Returns the bytes of the frame at the start of a buffer, if all of them are there. The size of
+/// the buffer is the only limit.
+pub(crate) fn first_frame(buffer: &[u8]) -> Option<&[u8]> {
+    let (length, rest) = buffer.split_first_chunk::<LENGTH>()?;
+    rest.get(..u32::from_le_bytes(*length) as usize)
+}
+
+/// Works like [`first_frame`], and takes the memory for the frame's structure from the share.
 pub(crate) async fn arrived<'a>(
     buffer: &'a [u8],
     share: &mut Share,
 ) -> io::Result<Option<&'a [u8]>> {
-    let frame = buffer.split_first_chunk::<LENGTH>();
-    let bytes = frame.and_then(|(length, rest)| rest.get(..u32::from_le_bytes(*length) as usize));
+    let bytes = first_frame(buffer);
     if let Some(bytes) = bytes.filter(|bytes| bytes.len() > FIRST) {
         share.grow(bytes.len()).await?;
     }

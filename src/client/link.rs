@@ -9,9 +9,10 @@ use crate::secret::Secret;
 use crate::transport::{Connection, Transport, secured};
 use crate::wire::{self, Cluster, Hello, ToClient, ToServer, Welcome};
 use async_channel::{Receiver, Sender};
-use async_std::io::{self, BufReader, timeout};
+use async_std::io::{self, BufReader};
+use async_std::net;
 use async_std::task::{self, JoinHandle};
-use async_std::{future, net};
+use copycat_runtime::{io_timeout, timeout};
 use futures_lite::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -27,8 +28,9 @@ const SILENCE: Duration = Duration::from_secs(4);
 const FRAME_TIMEOUT: Duration = Duration::from_secs(30);
 /// The size of such a piece in bytes.
 const PIECE: usize = 256 * 1024;
-/// The number of frames that may be read ahead. Beyond that, reading pauses.
-const INCOMING: usize = 64;
+/// The number of long frames, or buffers of short ones, that may be read ahead. Beyond that,
+/// reading pauses.
+const INCOMING: usize = 16;
 const READ_BUFFER: usize = 64 * 1024;
 /// The most redirections in a row that a client follows.
 const REDIRECTIONS: usize = 3;
@@ -37,8 +39,10 @@ const REDIRECTIONS: usize = 3;
 #[derive(Debug)]
 pub(super) struct Link {
     pub(super) server: ServerId,
-    /// Frames from the server. Closed when the connection has ended.
-    pub(super) incoming: Receiver<ToClient>,
+    /// Frames from the server, as they arrived together. Closed when the connection has ended.
+    incoming: Receiver<Vec<ToClient>>,
+    /// The frames that have left `incoming`, and were not asked for yet.
+    arrived: std::vec::IntoIter<ToClient>,
     /// Complete frames. The channel needs no bound of its own, because the operations that may be
     /// outstanding are bounded.
     outgoing: Sender<Vec<u8>>,
@@ -150,7 +154,7 @@ impl Search {
     async fn reach(&self, address: &str) -> io::Result<(Link, Cluster)> {
         let mut address = address.to_string();
         for _ in 0..=REDIRECTIONS {
-            match timeout(DIAL_TIMEOUT, self.greet(&address)).await? {
+            match io_timeout(DIAL_TIMEOUT, self.greet(&address)).await? {
                 (Welcome::Accepted { server, cluster }, reader, writer) => {
                     return Ok((Link::start(server, reader, writer), cluster));
                 }
@@ -216,7 +220,23 @@ impl Link {
                 ended.close();
             }),
         ];
-        Self { server, incoming, outgoing, tasks }
+        Self { server, incoming, arrived: Default::default(), outgoing, tasks }
+    }
+
+    /// Waits for the next frame. Returns `None` once the connection has ended.
+    pub(super) async fn receive(&mut self) -> Option<ToClient> {
+        while self.arrived.len() == 0 {
+            self.arrived = self.incoming.recv().await.ok()?.into_iter();
+        }
+        self.arrived.next()
+    }
+
+    /// Returns the next frame, if there is one already.
+    pub(super) fn try_receive(&mut self) -> Option<ToClient> {
+        while self.arrived.len() == 0 {
+            self.arrived = self.incoming.try_recv().ok()?.into_iter();
+        }
+        self.arrived.next()
     }
 
     /// Sends these frames, in order.
@@ -238,22 +258,31 @@ impl Link {
 /// the server gets the ping behind that frame late, and is given more time.
 async fn read(
     mut reader: Reader,
-    to: &Sender<ToClient>,
+    to: &Sender<Vec<ToClient>>,
     uploading: &AtomicBool,
     silence: Duration,
 ) -> io::Result<()> {
     loop {
-        let ended = match timeout(silence, reader.fill_buf()).await {
+        let buffer = match io_timeout(silence, reader.fill_buf()).await {
             Err(e) if e.kind() == io::ErrorKind::TimedOut && uploading.swap(false, Relaxed) => {
                 continue;
             }
-            bytes => bytes?.is_empty(),
+            buffer => buffer?,
         };
-        if ended {
+        if buffer.is_empty() {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        let frame = timeout(FRAME_TIMEOUT, wire::read(&mut reader, wire::ANSWER_LIMIT)).await?;
-        if to.send(frame).await.is_err() {
+        let (mut frames, mut used) = (Vec::new(), 0);
+        while let Some(bytes) = wire::first_frame(&buffer[used..]) {
+            frames.push(wire::parse(bytes)?);
+            used += wire::LENGTH + bytes.len();
+        }
+        reader.consume(used);
+        if frames.is_empty() {
+            let frame = wire::read(&mut reader, wire::ANSWER_LIMIT);
+            frames.push(io_timeout(FRAME_TIMEOUT, frame).await?);
+        }
+        if to.send(frames).await.is_err() {
             return Ok(());
         }
     }
@@ -270,12 +299,12 @@ async fn write(
     loop {
         if pinged.elapsed() >= PING {
             pinged = Instant::now();
-            timeout(FRAME_TIMEOUT, writer.write_all(&ping)).await?;
+            io_timeout(FRAME_TIMEOUT, writer.write_all(&ping)).await?;
         }
-        match future::timeout(PING.saturating_sub(pinged.elapsed()), frames.recv()).await {
+        match timeout(PING.saturating_sub(pinged.elapsed()), frames.recv()).await {
             Ok(Ok(bytes)) => {
                 for piece in bytes.chunks(PIECE) {
-                    timeout(FRAME_TIMEOUT, writer.write_all(piece)).await?;
+                    io_timeout(FRAME_TIMEOUT, writer.write_all(piece)).await?;
                     uploading.fetch_or(bytes.len() > PIECE, Relaxed);
                 }
             }
@@ -296,6 +325,23 @@ mod tests {
         assert_eq!(elsewhere("[::1]:9700", "[::]:9800"), "[::1]:9800");
         assert_eq!(elsewhere("db1:9700", "10.0.0.1:9800"), "10.0.0.1:9800");
         assert_eq!(elsewhere("db1:9700", "db2:9800"), "db2:9800");
+    }
+
+    #[test]
+    fn frames_arrive_in_order_wherever_a_read_ends() {
+        let frame = |length: usize| {
+            let members = vec![(1, "a".repeat(length))];
+            ToClient::Cluster(Cluster { id: 1, leader: None, members })
+        };
+        let (frames, mut bytes) = ([0, 1, 50, 2, 3, 300, 4].map(frame), Vec::new());
+        frames.iter().for_each(|frame| put(&mut bytes, frame, wire::ANSWER_LIMIT));
+        for capacity in (1..80).chain([READ_BUFFER]) {
+            let source = Box::new(io::Cursor::new(bytes.clone())) as _;
+            let reader = BufReader::with_capacity(capacity, source);
+            let mut link = Link::start(1, reader, Box::new(io::sink()));
+            let mut next = || link.try_receive().or_else(|| task::block_on(link.receive()));
+            assert_eq!(std::iter::from_fn(&mut next).collect::<Vec<_>>(), frames, "{capacity}");
+        }
     }
 
     #[test]

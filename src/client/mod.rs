@@ -65,7 +65,8 @@ use crate::secret::Secret;
 use crate::transport::{Tcp, Transport, secured};
 use crate::wire;
 use async_channel::Sender;
-use async_std::{future, task};
+use async_std::task;
+use copycat_runtime::{queue, timeout};
 use copycat_tls::Tls;
 use link::Search;
 use run::{Task, Wish};
@@ -245,7 +246,7 @@ impl<M: StateMachine> Builder<M> {
             }
             false
         };
-        match future::timeout(self.timeout, connected).await {
+        match timeout(self.timeout, connected).await {
             Ok(true) => Ok(client),
             Ok(false) => Err(running.await),
             // The task ends with its last handle.
@@ -360,7 +361,7 @@ impl<M: StateMachine> Client<M> {
             return Err(Error::TooLarge);
         }
         let changes = matches!(operation, Operation::Command { .. });
-        let (reply, answer) = async_channel::bounded(1);
+        let (reply, answer) = queue::bounded(1);
         let mut outcome = Outcome::NotApplied;
         let call = async {
             self.inner
@@ -373,7 +374,7 @@ impl<M: StateMachine> Client<M> {
             }
             answer.recv().await.unwrap_or(Err(Error::Closed))
         };
-        future::timeout(self.timeout, call).await.unwrap_or(Err(Error::Timeout(outcome)))
+        timeout(self.timeout, call).await.unwrap_or(Err(Error::Timeout(outcome)))
     }
 
     /// Returns the current state.

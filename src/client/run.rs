@@ -7,9 +7,10 @@ use super::strategy::ServerSelection;
 use super::{Error, State};
 use crate::clock;
 use crate::wire::{Cluster, ToClient};
-use async_channel::{Receiver, Sender};
-use async_std::future;
+use async_channel::Receiver;
 use async_std::task::{self, JoinHandle};
+use copycat_runtime::queue::Sender;
+use copycat_runtime::timeout;
 use futures_lite::future::{or, race};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -135,24 +136,20 @@ impl Task {
         };
         let network = async {
             match (link, searching) {
-                (Some(link), _) => {
-                    link.incoming.recv().await.map_or(Happened::Ended, Happened::Told)
-                }
+                (Some(link), _) => link.receive().await.map_or(Happened::Ended, Happened::Told),
                 (None, Some(searching)) => Happened::Found(searching.await),
                 (None, None) => std::future::pending().await,
             }
         };
         let any = race(network, or(nudged, wished));
         match deadline {
-            Some(at) => {
-                future::timeout(at.saturating_sub(now), any).await.unwrap_or(Happened::Nudged)
-            }
+            Some(at) => timeout(at.saturating_sub(now), any).await.unwrap_or(Happened::Nudged),
             None => any.await,
         }
     }
 
     fn happened_already(&mut self) -> Option<Happened> {
-        if let Some(told) = self.link.as_ref().and_then(|link| link.incoming.try_recv().ok()) {
+        if let Some(told) = self.link.as_mut().and_then(Link::try_receive) {
             return Some(Happened::Told(told));
         }
         if !self.has_room() {

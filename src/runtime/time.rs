@@ -2,12 +2,18 @@
 //! timeout fires even while a slow state machine holds up the loop.
 
 use crate::event_loop::{CURRENT, Loop, lock};
-use futures_lite::future;
+use futures_lite::future::Boxed;
+use futures_util::future::{FutureExt, Shared};
+use std::future::poll_fn;
 use std::pin::Pin;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 use std::{error, fmt, io};
+
+/// The duration of the timer that longer sleeps outside of a loop share at first.
+pub(crate) const TICK: Duration = Duration::from_millis(100);
 
 /// The error of a future that took too long.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,10 +40,36 @@ impl Drop for Timer {
     }
 }
 
+/// Waits for a timer that fires within a [`TICK`].
+async fn tick() {
+    static LAST: Mutex<Option<Shared<Boxed<()>>>> = Mutex::new(None);
+    let mut tick = {
+        let mut last = lock(&LAST);
+        last.take_if(|tick| tick.peek().is_some());
+        last.get_or_insert_with(|| async_std::task::sleep(TICK).boxed().shared()).clone()
+    };
+    // A `Shared` that another thread is polling relies on that one to poll it again. But a timeout
+    // is dropped once its future is ready, and the others would not be woken.
+    poll_fn(|cx| {
+        let _alone = lock(&LAST);
+        tick.poll_unpin(cx)
+    })
+    .await;
+}
+
+/// Each new timer of async-std wakes its reactor. Most timeouts end within a tick, and need none.
+async fn sleep_elsewhere(time: Duration) {
+    let begun = Instant::now();
+    if time > 2 * TICK {
+        tick().await;
+    }
+    async_std::task::sleep(time.saturating_sub(begun.elapsed())).await;
+}
+
 enum Sleep {
     New(Duration),
     Here(Timer),
-    Elsewhere(future::Boxed<()>),
+    Elsewhere(Boxed<()>),
 }
 
 impl Future for Sleep {
@@ -49,7 +81,7 @@ impl Future for Sleep {
             Self::New(Duration::ZERO) => return Poll::Ready(()),
             Self::New(time) => {
                 let Some((on, at)) = CURRENT.get().zip(Instant::now().checked_add(*time)) else {
-                    *self = Self::Elsewhere(Box::pin(async_std::task::sleep(*time)));
+                    *self = Self::Elsewhere(Box::pin(sleep_elsewhere(*time)));
                     return self.poll(cx);
                 };
                 let key = (at, NEXT.fetch_add(1, Ordering::Relaxed));
