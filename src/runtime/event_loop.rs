@@ -1,5 +1,6 @@
 //! A thread with its own tasks, timers and sockets.
 
+use crate::line::Line;
 use async_task::Runnable;
 use atomic_waker::AtomicWaker;
 use mio::{Events, Poll, Registry, Token};
@@ -26,6 +27,8 @@ thread_local! {
     pub(crate) static CURRENT: Cell<Option<&'static Loop>> = const { Cell::new(None) };
     /// The bytes that the running task has left of its [`SHARE`].
     pub(crate) static SHARE_LEFT: Cell<usize> = const { Cell::new(SHARE) };
+    /// True while the running task waits in the [`Line`], which wakes it for its turn.
+    pub(crate) static IS_HELD: Cell<bool> = const { Cell::new(false) };
 }
 
 pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -98,6 +101,8 @@ struct Queue {
 #[derive(Debug)]
 pub(crate) struct Loop {
     queue: Mutex<Queue>,
+    /// Only the loop's own thread enters it, so nobody does while it sleeps.
+    pub(crate) line: Mutex<Line>,
     waker: mio::Waker,
     pub(crate) registry: Registry,
     pub(crate) sockets: Mutex<Slab<Arc<Readiness>>>,
@@ -110,6 +115,7 @@ impl Loop {
         let poll = Poll::new()?;
         let this: &Self = Box::leak(Box::new(Self {
             queue: Mutex::default(),
+            line: Mutex::default(),
             waker: mio::Waker::new(poll.registry(), WAKE)?,
             registry: poll.registry().try_clone()?,
             sockets: Mutex::default(),
@@ -136,7 +142,7 @@ impl Loop {
     fn run(&'static self, mut poll: Poll) {
         CURRENT.set(Some(self));
         let mut events = Events::with_capacity(EVENTS);
-        let (mut woken, mut tasks) = (Vec::new(), VecDeque::new());
+        let (mut woken, mut tasks, mut ran) = (Vec::new(), VecDeque::new(), 0);
         loop {
             let polled = poll.poll(&mut events, self.time_to_sleep());
             lock(&self.queue).is_asleep = false;
@@ -147,12 +153,16 @@ impl Loop {
             polled.expect("the descriptors of a loop are never closed");
             let now = Instant::now();
             self.collect(&events, now, &mut woken);
+            woken.extend(lock(&self.line).call(mem::take(&mut ran)));
             woken.drain(..).for_each(Waker::wake);
             loop {
                 mem::swap(&mut tasks, &mut lock(&self.queue).tasks);
                 let is_idle = tasks.is_empty();
+                ran += tasks.len();
                 for task in tasks.drain(..) {
                     SHARE_LEFT.set(SHARE);
+                    // The last task may have panicked.
+                    IS_HELD.set(false);
                     task.run();
                 }
                 if is_idle || now.elapsed() >= BUSY {
@@ -164,7 +174,7 @@ impl Loop {
 
     fn time_to_sleep(&self) -> Option<Duration> {
         let mut queue = lock(&self.queue);
-        if !queue.tasks.is_empty() {
+        if !queue.tasks.is_empty() || !lock(&self.line).is_empty() {
             return Some(Duration::ZERO);
         }
         queue.is_asleep = true;

@@ -8,6 +8,7 @@
 //! All futures of this crate work on any executor, and those of async-std work on a loop.
 
 mod event_loop;
+mod line;
 pub mod queue;
 mod socket;
 mod task;
@@ -18,6 +19,7 @@ mod time;
 pub use async_std::task::{block_on, spawn_blocking};
 pub use event_loop::{is_on_loop, start};
 pub use futures_lite::future::yield_now;
+pub use line::in_line;
 pub use socket::{Listener, Socket};
 pub use task::{JoinHandle, spawn, spread};
 pub use time::{TimedOut, io_timeout, sleep, timeout};

@@ -1,6 +1,6 @@
 //! TCP sockets that are registered once, edge-triggered.
 
-use crate::event_loop::{Direction, Loop, Readiness, SHARE_LEFT, is_on_loop, lock};
+use crate::event_loop::{Direction, IS_HELD, Loop, Readiness, SHARE_LEFT, is_on_loop, lock};
 use futures_lite::{AsyncRead, AsyncWrite};
 use mio::unix::SourceFd;
 use mio::{Interest, Token};
@@ -66,6 +66,9 @@ impl Direction {
                     return Poll::Pending;
                 }
                 continue;
+            }
+            if IS_HELD.get() {
+                return Poll::Pending;
             }
             if SHARE_LEFT.get() == 0 && is_on_loop() {
                 cx.waker().wake_by_ref();

@@ -1,6 +1,7 @@
 //! Tasks on the event loops. A task stays on the loop on which it was spawned.
 
 use crate::event_loop::{Loop, loops};
+use crate::line::in_line;
 use async_task::{Builder, Task};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -60,8 +61,8 @@ pub fn spawn<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static
     spawn_on(Loop::nearest().expect("an event loop"), future)
 }
 
-/// Runs the task of a client's connection on one loop after the other. The first loop has the
-/// drivers, and is left to them if there are two others.
+/// Runs the task of a client's connection [`in_line`], on one loop after the other. The first loop
+/// has the drivers, and is left to them if there are two others.
 ///
 /// # Panics
 /// Panics if [`start`](crate::start) fails.
@@ -69,5 +70,5 @@ pub fn spread(future: impl Future<Output = ()> + Send + 'static) {
     static NEXT: AtomicUsize = AtomicUsize::new(0);
     let all = loops().expect("an event loop");
     let others = &all[usize::from(all.len() > 2)..];
-    spawn_on(others[NEXT.fetch_add(1, Ordering::Relaxed) % others.len()], future);
+    spawn_on(others[NEXT.fetch_add(1, Ordering::Relaxed) % others.len()], in_line(future));
 }

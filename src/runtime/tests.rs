@@ -1,12 +1,14 @@
-use crate::event_loop::{Loop, lock};
+use crate::event_loop::{Loop, SHARE_LEFT, lock};
 use crate::task::spawn_on;
+use crate::time::TICK;
 use crate::*;
-use futures_lite::future::{pending, poll_once, zip};
+use futures_lite::future::{pending, poll_fn, poll_once, zip};
 use futures_lite::{AsyncReadExt, AsyncWriteExt, FutureExt};
 use std::io::Write;
 use std::net::{TcpListener, TcpStream};
 use std::panic::AssertUnwindSafe;
 use std::sync::mpsc;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 const MOMENT: Duration = Duration::from_millis(5);
@@ -41,6 +43,24 @@ fn timer_is_never_early_and_loses_to_a_ready_future() {
     };
     run(check());
     wait(check());
+}
+
+#[test]
+fn long_timers_outside_of_a_loop_outlive_the_one_that_began_their_tick() {
+    for _ in 0..2 {
+        let (mut first, mut second) = (Box::pin(sleep(TICK * 3)), Box::pin(sleep(TICK * 3)));
+        assert!(block_on(poll_once(&mut first)).is_none());
+        let begun = Instant::now();
+        assert!(block_on(poll_once(&mut second)).is_none());
+        drop(first);
+        // Polled first, because `second` is ready by then, even if it was never woken.
+        let guard = async {
+            async_std::task::sleep(TICK * 600).await;
+            panic!("no wake-up");
+        };
+        block_on(guard.or(second));
+        assert!(begun.elapsed() >= TICK * 3);
+    }
 }
 
 #[test]
@@ -100,6 +120,75 @@ fn connection_that_is_always_ready_lets_other_tasks_run() {
             server.read_exact(&mut [0]).await.unwrap();
         }
         assert!(poll_once(other).await.is_some());
+    });
+}
+
+/// Writes a byte that takes all of the task's share.
+async fn write_much(socket: &mut Socket) {
+    socket.write_all(&[0]).await.unwrap();
+    SHARE_LEFT.set(0);
+}
+
+/// Returns the runs of connections that move many bytes in each of five, and of a small task that
+/// waits for the next round of the loop between its runs. These are `None`.
+fn turns(connections: usize) -> Vec<Option<usize>> {
+    let (to, runs) = mpsc::channel();
+    run(async move {
+        let (_client, server) = pair().await;
+        let server = Socket::new(server).unwrap();
+        write_much(&mut server.clone()).await;
+        let large = async |number, mut socket, to: mpsc::Sender<_>| {
+            for _ in 0..5 {
+                write_much(&mut socket).await;
+                to.send(Some(number)).unwrap();
+            }
+        };
+        let start = |n| spawn(in_line(large(n, server.clone(), to.clone())));
+        let all: Vec<_> = (0..connections).map(start).collect();
+        let small = spawn(in_line(async move {
+            loop {
+                sleep(Duration::from_nanos(1)).await;
+                to.send(None).unwrap();
+            }
+        }));
+        for one in all {
+            one.await;
+        }
+        small.cancel().await;
+    });
+    runs.try_iter().collect()
+}
+
+#[test]
+fn connections_that_move_many_bytes_take_turns_between_the_others() {
+    for (connections, together) in [(8, 1..=1), (200, 7..=20)] {
+        let runs = turns(connections);
+        assert!(runs.iter().flatten().copied().eq((0..connections).cycle().take(5 * connections)));
+        // Nobody knows of a first run that it will be long.
+        let most = runs.split(Option::is_none).skip(1).map(<[_]>::len).max().unwrap();
+        assert!(together.contains(&most), "{most} of {connections}");
+    }
+}
+
+#[test]
+fn task_runs_while_its_socket_waits_and_line_moves_past_one_that_has_left() {
+    run(async {
+        let (_client, server) = pair().await;
+        let (mut socket, (to, runs)) = (Socket::new(server).unwrap(), mpsc::channel());
+        socket.write_all(&[0]).await.unwrap();
+        let twice = async |mut socket| {
+            write_much(&mut socket).await;
+            write_much(&mut socket).await;
+        };
+        let count = poll_fn(move |_| to.send(()).map_or(Poll::Ready(()), |()| Poll::Pending));
+        let mut left = Box::pin(in_line(twice(socket.clone()).or(count)));
+        for _ in 0..3 {
+            assert!(poll_once(&mut left).await.is_none(), "no turn is given within a run");
+            SHARE_LEFT.set(1 << 20);
+        }
+        assert_eq!(runs.try_iter().count(), 3);
+        drop(left);
+        spawn(in_line(twice(socket))).await;
     });
 }
 

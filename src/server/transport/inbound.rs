@@ -167,7 +167,8 @@ impl Hall {
                 drop(place);
                 let _open = Open::count(&self.door.monitor.clients);
                 let budget = &self.door.monitor.budgets.requests;
-                self.clients.serve(reader, writer, (&hello, &remote), budget).await
+                runtime::in_line(self.clients.serve(reader, writer, (&hello, &remote), budget))
+                    .await
             }
             Greeting::Peer(_) if !self.peers => {
                 Err(io::Error::other("a server at the address of the clients"))
