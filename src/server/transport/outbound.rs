@@ -4,7 +4,7 @@ use super::Door;
 use super::frame::{Frame, Purpose, Refused, Rejection, Welcome, greet, level_of};
 use super::outgoing::Outgoing;
 use super::proving::{ALL_READ, OUTDATED};
-use super::queue::{Leaving, Waiting, queue};
+use super::queue::{Leaving, WRITE_BYTES, Waiting, queue};
 use crate::clock;
 use crate::engine::{ConfigurationError, Identity, Refusal, ServerId};
 use crate::server::inbox::{Event, Inbox};
@@ -18,8 +18,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tracing::{error, info, warn};
 
-/// The maximum number of bytes in one write, give or take a frame.
-const WRITE_BYTES: usize = 256 * 1024;
 /// The maximum number of bytes that share a time limit. A frame may be much longer, and takes as
 /// long as the link needs for it.
 const PIECE: usize = 2 * WRITE_BYTES;
@@ -420,23 +418,14 @@ impl Link {
         let mut check_at = clock::monotonic() + self.silence;
         loop {
             let time = check_at.saturating_sub(clock::monotonic());
-            match runtime::timeout(time, self.frames.next()).await {
-                Ok(Some(frame)) => self.put(&mut buffer, frame, peer.version),
+            let next = match runtime::timeout(time, self.frames.next()).await {
                 Ok(None) => return Ok(()),
-                Err(_) => {}
-            }
-            while buffer.len() < WRITE_BYTES
-                && let Some(frame) = self.frames.take_urgent()
-            {
+                next => next.ok().flatten(),
+            };
+            self.frames.fill(next, |frame| {
                 self.put(&mut buffer, frame, peer.version);
-            }
-            // At least one of the others, so that a link which is full of appends carries replies.
-            while let Some(frame) = self.frames.take() {
-                self.put(&mut buffer, frame, peer.version);
-                if buffer.len() >= WRITE_BYTES {
-                    break;
-                }
-            }
+                buffer.len()
+            });
             if !self.still_knows(&mut peer) {
                 return Err(io::Error::other("it belongs to another cluster, or is too old"));
             }
