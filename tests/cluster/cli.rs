@@ -125,6 +125,10 @@ fn bench_reports_rates_and_deletes_its_keys() {
         assert!(row["requests"].as_u64().unwrap() > 0 && row["errors"] == 0, "{row}");
         assert!(row["p50_ms"].as_f64().unwrap() <= row["p99_ms"].as_f64().unwrap(), "{row}");
     }
+    // Followers may not have applied the last keys when the writes are answered.
+    let at_once = ["bench", "--operations", "sequential", "--clients", "6", "--keys", "8"];
+    let said = copycat(&[at_once.as_slice(), &["--duration", "200ms"], &rest].concat());
+    assert!(said.status.success(), "{}{}", said.out, said.err);
     let left = get(cluster.servers[0].http, "/v1/kv?prefix=copycat-bench/");
     assert_eq!(json(&left)["items"], serde_json::json!([]));
     let nobody = copycat(&["bench", "--duration", "200ms", "--endpoint", "http://127.0.0.1:1"]);

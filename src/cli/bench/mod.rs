@@ -178,7 +178,7 @@ impl Bench {
         write: bool,
         n: u64,
     ) -> Result<(), Failure> {
-        let path = format!("/v1/kv?key={}{n:08}", encode(self.prefix.as_bytes()));
+        let path = self.path(n);
         let consistency = match operation {
             Operation::Mixed if write => return client.call("PUT", &path, self.value()).await,
             Operation::Put => return client.call("PUT", &path, self.value()).await,
@@ -187,6 +187,10 @@ impl Bench {
             Operation::Sequential => "sequential",
         };
         client.call("GET", &format!("{path}&consistency={consistency}"), Bytes::new()).await
+    }
+
+    fn path(&self, n: u64) -> String {
+        format!("/v1/kv?key={}{n:08}", encode(self.prefix.as_bytes()))
     }
 
     fn value(&self) -> Bytes {
@@ -207,7 +211,20 @@ impl Bench {
                 bar.inc(1);
             }
         };
-        task::block_on(try_join_all((0..16).map(write))).map(|_| ())
+        task::block_on(try_join_all((0..16).map(write)))?;
+        self.wait_for_keys()
+    }
+
+    /// Waits until each endpoint has applied all keys. A sequential read could miss one otherwise.
+    fn wait_for_keys(&self) -> Result<(), Failure> {
+        let query = vec![("key", format!("{}{:08}", self.prefix, 0).into_bytes())];
+        let call = Call { query, ..Call::new("GET", "/v1/kv") };
+        let answer = self.target.client().call(&call)?.expect(&[200])?;
+        let index = answer.header("copycat-index").unwrap_or("0");
+        let path = format!("{}&consistency=sequential&index={index}", self.path(0));
+        let read = async |number| self.connection(number).call("GET", &path, Bytes::new()).await;
+        let endpoints = 0..self.target.cluster.urls().len();
+        task::block_on(try_join_all(endpoints.map(read))).map(|_| ())
     }
 
     /// Runs one client until the measurement is over.
