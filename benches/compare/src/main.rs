@@ -141,6 +141,8 @@ async fn start(
             let cluster = Cluster::start(kind, program, &arguments.common.data, &[]).await?;
             if kind != Kind::Bare {
                 load::fill(target, &cluster).await?;
+                // A follower learns of the last commit with a heartbeat, and gets must find keys.
+                tokio::time::sleep(Duration::from_secs(1)).await;
             }
             free.insert(cluster);
         }

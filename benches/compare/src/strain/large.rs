@@ -1,7 +1,7 @@
-//! One client's small puts, alone and beside writers of large values.
+//! One client's small puts, alone and beside writers and readers of large values.
 
 use super::{Strain, medians};
-use crate::client::{Client, KEYS, Target, key};
+use crate::client::{Client, KEYS, Operation, Target, key};
 use crate::load::addresses;
 use crate::servers::Cluster;
 use std::fs::File;
@@ -11,19 +11,27 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 use tokio::task::{JoinSet, LocalSet, spawn_blocking};
 
-const WRITERS: usize = 16;
+const CLIENTS: usize = 16;
 /// ZooKeeper takes no request of a whole mebibyte.
 const BYTES: usize = 1023 * 1024;
 
-/// Writes large values until `over` is set, and returns their number.
-async fn write(target: Target, addresses: Vec<String>, over: Arc<AtomicBool>) -> io::Result<u64> {
+/// Writes or reads large values until `over` is set, and returns their number.
+async fn repeat(
+    target: Target,
+    operation: Operation,
+    addresses: Vec<String>,
+    over: Arc<AtomicBool>,
+) -> io::Result<u64> {
     let mut all = JoinSet::new();
-    for (n, address) in (0..).zip(addresses) {
+    for (n, address) in (KEYS..).zip(addresses) {
         let (mut client, over) = (Client::connect(target, &address).await?, over.clone());
         all.spawn_local(async move {
             let (value, mut count) = (vec![b'x'; BYTES], 0);
             while !over.load(Ordering::Relaxed) {
-                client.put_value(&key(n), &value).await?;
+                match operation {
+                    Operation::Put => client.put_value(&key(n), &value).await?,
+                    _ => client.get(&key(n), operation).await?,
+                }
                 count += 1;
             }
             Ok(count)
@@ -41,43 +49,57 @@ impl Strain {
         Ok(500.0 * BYTES as f64 / 1e6 / begin.elapsed().as_secs_f64())
     }
 
-    async fn beside(&self, target: Target, cluster: &Cluster) -> io::Result<[f64; 5]> {
+    async fn beside(
+        &self,
+        target: Target,
+        operation: Operation,
+        cluster: &Cluster,
+    ) -> io::Result<[f64; 5]> {
         let alone = self.puts(target, cluster, 1).await?;
         let over = Arc::new(AtomicBool::new(false));
-        let (addresses, flag) = (addresses(target, cluster, WRITERS).await?, over.clone());
+        let (addresses, flag) = (addresses(target, cluster, CLIENTS).await?, over.clone());
         let (cpu, begin) = (cluster.cpu(), Instant::now());
         // On a thread of their own, so that only the servers delay the small puts.
-        let writers = spawn_blocking(move || {
+        let others = spawn_blocking(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            LocalSet::new().block_on(&runtime, write(target, addresses, flag))
+            LocalSet::new().block_on(&runtime, repeat(target, operation, addresses, flag))
         });
         let beside = self.puts(target, cluster, 1).await;
         over.store(true, Ordering::Relaxed);
-        let (values, beside) = (writers.await?? as f64, beside?);
+        let (values, beside) = (others.await?? as f64, beside?);
         let rate = values * BYTES as f64 / 1e6 / begin.elapsed().as_secs_f64();
         Ok([alone.p99, beside.p50, beside.p99, rate, (cluster.cpu() - cpu) as f64 / 1e3 / values])
     }
 
     pub(super) async fn large(&self) -> io::Result<String> {
         let mut text = format!(
-            "One client puts 256 B while {WRITERS} others put 1023 KiB. Medians of {} rounds.\nThe \
-             disk takes {:.0} MB/s, and three servers share it.\n\n| system | alone: p99 ms | \
-             beside: p50 | p99 | MB/s of values | CPU ms a value |\n|---|{}\n",
+            "One client puts 256 B while {CLIENTS} others put or get 1023 KiB. Medians of {} \
+             rounds.\nThe disk takes {:.0} MB/s, and three servers share it.\n\n| system | the \
+             others | alone: p99 ms | beside: p50 | p99 | MB/s of values | CPU ms a value \
+             |\n|---|---|{}\n",
             self.rounds,
             self.disk()?,
             "---:|".repeat(5)
         );
         for target in self.targets() {
-            let (cluster, mut rounds) = (self.filled(target, KEYS).await?, Vec::new());
-            let mut failure = None;
-            while rounds.len() < self.rounds && failure.is_none() {
-                failure = self.beside(target, &cluster).await.map(|round| rounds.push(round)).err();
+            let cluster = self.filled(target, KEYS).await?;
+            let mut client =
+                Client::connect(target, &addresses(target, &cluster, 1).await?[0]).await?;
+            for n in (KEYS..).take(CLIENTS) {
+                client.create(&key(n)).await?;
             }
-            let cells = match failure {
-                Some(e) => format!("failed in round {}: {e} | | | |", rounds.len() + 1),
-                None => medians(&rounds).map(|cell| format!("{cell:.1}")).join(" | "),
-            };
-            text += &format!("| {} | {cells} |\n", target.name());
+            for operation in [Operation::Put, Operation::Linearizable] {
+                let (mut rounds, mut failure) = (Vec::new(), None);
+                while rounds.len() < self.rounds && failure.is_none() {
+                    let round = self.beside(target, operation, &cluster).await;
+                    failure = round.map(|round| rounds.push(round)).err();
+                }
+                let cells = match failure {
+                    Some(e) => format!("failed in round {}: {e} | | | |", rounds.len() + 1),
+                    None => medians(&rounds).map(|cell| format!("{cell:.1}")).join(" | "),
+                };
+                text += &format!("| {} | {} | {cells} |\n", target.name(), operation.name());
+            }
         }
         Ok(text)
     }
