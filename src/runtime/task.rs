@@ -1,11 +1,14 @@
 //! Tasks on the event loops. A task stays on the loop on which it was spawned.
 
-use crate::event_loop::{Loop, loops};
-use crate::line::in_line;
+use crate::event_loop::{CURRENT, IS_HELD, Loop, SHARE_LEFT, lock, loops};
 use async_task::{Builder, Task};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
+
+/// The part of a task's share after which its next run has to wait for a turn: bytes, or sixteen
+/// system calls.
+const MANY: usize = 64 * 1024;
 
 /// The output of a task, or its panic. Dropping this lets the task run on.
 #[derive(Debug)]
@@ -71,4 +74,54 @@ pub fn spread(future: impl Future<Output = ()> + Send + 'static) {
     let all = loops().expect("an event loop");
     let others = &all[usize::from(all.len() > 2)..];
     spawn_on(others[NEXT.fetch_add(1, Ordering::Relaxed) % others.len()], in_line(future));
+}
+
+#[derive(Clone, Copy)]
+enum Standing {
+    Free,
+    /// The last run has moved many bytes.
+    Owing,
+    Waiting {
+        ticket: u64,
+    },
+}
+
+pin_project_lite::pin_project! {
+    struct InLine<F> {
+        #[pin]
+        future: F,
+        standing: Standing,
+    }
+}
+
+/// Runs the future of a client's connection. After a run in which it has moved many bytes, its
+/// sockets wait in line with others that have. It must stay in the task that polled it first, and
+/// poll its sockets with that task's waker.
+pub fn in_line<F: Future>(future: F) -> impl Future<Output = F::Output> {
+    InLine { future, standing: Standing::Free }
+}
+
+impl<F: Future> Future for InLine<F> {
+    type Output = F::Output;
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
+        let this = self.project();
+        let Some(on) = CURRENT.get() else { return this.future.poll(cx) };
+        if let Standing::Owing = this.standing {
+            *this.standing = Standing::Waiting { ticket: lock(&on.line).enter(cx.waker().clone()) };
+        }
+        let is_held = match *this.standing {
+            Standing::Waiting { ticket } => lock(&on.line).is_waiting(ticket),
+            _ => false,
+        };
+        let before = SHARE_LEFT.get();
+        IS_HELD.set(is_held);
+        let polled = this.future.poll(cx);
+        IS_HELD.set(false);
+        if !is_held {
+            let is_owing = before - SHARE_LEFT.get() >= MANY;
+            *this.standing = if is_owing { Standing::Owing } else { Standing::Free };
+        }
+        polled
+    }
 }
