@@ -113,7 +113,16 @@ pub trait DiskFile: Send + Sync + 'static {
         }
     }
 
-    /// Tells the system that nothing is appended any more.
+    /// Returns the number of bytes of small records that are best appended at once.
+    fn buffer_size(&self) -> usize {
+        0
+    }
+
+    /// Announces an append to `range` that is flushed soon, and that more will follow. Any bytes
+    /// from the start of the range to the end of the file may be set to zero.
+    fn zero_ahead(&mut self, _range: Range<u64>) {}
+
+    /// Tells the system that the appends which [`zero_ahead`](Self::zero_ahead) announced are over.
     fn end_appends(&self) {}
 
     /// Tells the system that this process does not need to keep the file's pages in memory. Changes

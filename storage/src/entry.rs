@@ -193,10 +193,16 @@ fn header_crc(header: &[u8], salt: u32, offset: u32) -> u32 {
 
 /// Reads and checks the header at `offset` of a segment's `bytes`, but not the data.
 pub(crate) fn header(bytes: &[u8], offset: u32, salt: u32) -> Result<Header, Bad> {
-    let start = at(offset);
-    let Some(rest) = bytes.get(start..) else {
-        return Err(Bad::Nothing);
-    };
+    header_in(from(bytes, offset), offset, salt)
+}
+
+/// Returns the bytes from `offset` on; none if that is beyond their end.
+pub(crate) fn from(bytes: &[u8], offset: u32) -> &[u8] {
+    bytes.get(at(offset)..).unwrap_or_default()
+}
+
+/// Works like [`header`], on the bytes from `offset` on.
+pub(crate) fn header_in(rest: &[u8], offset: u32, salt: u32) -> Result<Header, Bad> {
     if rest.len() < HEADER || u32_at(rest, 0) == 0 {
         return Err(Bad::Nothing);
     }
@@ -218,21 +224,26 @@ pub(crate) fn header(bytes: &[u8], offset: u32, salt: u32) -> Result<Header, Bad
 
 /// Reads and checks the whole entry at `offset` of a segment's `bytes`.
 pub(crate) fn read(bytes: &[u8], offset: u32, salt: u32) -> Result<(Header, EntryRef<'_>), Bad> {
-    let (header, entry) = read_unchecked(bytes, offset, salt)?;
-    if u32_at(bytes, at(offset) + 56) != crc32c::crc32c_append(salt, entry.data) {
+    read_in(from(bytes, offset), offset, salt)
+}
+
+/// Works like [`read`], on the bytes from `offset` on.
+pub(crate) fn read_in(rest: &[u8], offset: u32, salt: u32) -> Result<(Header, EntryRef<'_>), Bad> {
+    let (header, entry) = read_unchecked(rest, offset, salt)?;
+    if u32_at(rest, 56) != crc32c::crc32c_append(salt, entry.data) {
         return Err(Bad::Data);
     }
     Ok((header, entry))
 }
 
-/// Reads an entry like [`read`], but leaves the check of its data to the caller.
+/// Reads an entry like [`read_in`], but leaves the check of its data to the caller.
 pub(crate) fn read_unchecked(
-    bytes: &[u8],
+    rest: &[u8],
     offset: u32,
     salt: u32,
 ) -> Result<(Header, EntryRef<'_>), Bad> {
-    let header = header(bytes, offset, salt)?;
-    let raw = &bytes[at(offset)..at(offset) + header.length];
+    let header = header_in(rest, offset, salt)?;
+    let raw = &rest[..header.length];
     let entry = EntryRef {
         index: header.index,
         term: header.term,

@@ -34,8 +34,10 @@ const PIECE: usize = 1 << 20;
 /// an allocated block changes the file's metadata, which doubles the time of a flush. This way, few
 /// flushes pay for that.
 const AHEAD: usize = 128 << 10;
-/// Size in bytes from which an append is a system call, which costs a fifth of its page faults.
-const LARGE: usize = 16 << 10;
+/// The zeros of one write ahead. It makes a folio of that size, which some systems flush whole.
+static ZEROS: [u8; 16 << 10] = [0; _];
+/// Size in bytes of the write buffer of a segment.
+const BUFFER: usize = 64 << 10;
 /// Marker of an incomplete restore. While it exists, nothing in the directory is valid.
 const RESTORING: &str = "restore.part";
 
@@ -424,13 +426,13 @@ impl Disk for FileDisk {
 pub struct MappedFile {
     file: Arc<File>,
     mapping: Mapping,
-    /// The offset up to which appends touch no pages ahead.
-    touched: usize,
+    /// The offset up to which appends need no zeros ahead; 0 before the first one.
+    ahead: usize,
 }
 
 impl MappedFile {
     pub(crate) fn new(file: Arc<File>, mapping: Mapping) -> MappedFile {
-        MappedFile { file, mapping, touched: 0 }
+        MappedFile { file, mapping, ahead: 0 }
     }
 }
 
@@ -440,6 +442,10 @@ impl Drop for MappedFile {
             closer::close(self.file.clone(), std::mem::replace(&mut self.mapping, Mapping::Empty));
         }
     }
+}
+
+fn position(offset: u64) -> usize {
+    usize::try_from(offset).expect("an offset inside a mapping fits memory")
 }
 
 impl DiskFile for MappedFile {
@@ -456,33 +462,44 @@ impl DiskFile for MappedFile {
     fn write(&mut self, offset: u64, data: &[u8]) {
         let bytes =
             self.mapping.bytes_mut().expect("a file opened for reading only is not written");
-        let start = usize::try_from(offset).expect("an offset inside a mapping fits memory");
-        bytes[start..start + data.len()].copy_from_slice(data);
+        bytes[position(offset)..][..data.len()].copy_from_slice(data);
     }
 
     fn append(&mut self, offset: u64, head: &[u8], data: &[u8]) {
-        let start = usize::try_from(offset).expect("an offset inside a mapping fits memory");
-        let (end, len) = (start + head.len() + data.len(), self.bytes().len());
-        assert!(end <= len, "an append stays inside the file");
-        let parts = [(offset, head), (offset + head.len() as u64, data)];
-        if self.touched == 0 {
-            // Read-ahead makes large folios, and a write to the mapping dirties a whole folio. Each
-            // flush would then write up to two mebibytes.
-            self.mapping.read_ahead(false);
+        let middle = offset + head.len() as u64;
+        assert!(middle + data.len() as u64 <= self.len(), "an append stays inside the file");
+        for (at, bytes) in [(offset, head), (middle, data)] {
+            // After an error the mapping is tried. If the disk has failed, the flush reports that.
+            if self.file.write_all_at(bytes, at).is_err() {
+                self.write(at, bytes);
+            }
         }
-        // After an error the mapping is tried. If the disk has failed, the flush reports that.
-        if end - start >= LARGE
-            && parts.iter().all(|(at, bytes)| self.file.write_all_at(bytes, *at).is_ok())
-        {
-            // Pages that a small append touched now would mostly be written again by a large one.
-            self.touched = self.touched.max(end + AHEAD);
+    }
+
+    fn buffer_size(&self) -> usize {
+        BUFFER
+    }
+
+    fn zero_ahead(&mut self, range: Range<u64>) {
+        let (start, end) = (position(range.start), position(range.end));
+        if self.ahead == 0 {
+            // Read-ahead makes folios of up to two mebibytes.
+            self.mapping.read_ahead(false);
+            self.ahead = start;
+        } else if start > self.ahead {
+            // Other appends have passed the zeros, and would mostly overwrite further ones.
+            self.ahead = start + AHEAD;
+        }
+        if end <= self.ahead {
             return;
         }
-        if end > self.touched {
-            self.touched = len.min(end.next_multiple_of(AHEAD));
-            self.mapping.touch(start..self.touched);
+        let last = self.bytes().len().min(end.next_multiple_of(AHEAD));
+        while self.ahead < last {
+            let length = (ZEROS.len() - self.ahead % ZEROS.len()).min(last - self.ahead);
+            // Without them, flushes only take longer.
+            let _ = self.file.write_all_at(&ZEROS[..length], self.ahead as u64);
+            self.ahead += length;
         }
-        parts.iter().for_each(|(at, bytes)| self.write(*at, bytes));
     }
 
     fn end_appends(&self) {
@@ -528,10 +545,13 @@ mod tests {
         let disk = FileDisk::open(&path).expect("a directory");
         let (mut file, mut all) = (disk.create("log", 8 << 20).expect("a file"), Vec::new());
         let mut append = |file: &mut MappedFile, bytes| {
+            if bytes < BUFFER {
+                file.zero_ahead(all.len() as u64..(all.len() + 4 + bytes) as u64);
+            }
             file.append(all.len() as u64, b"head", &vec![7; bytes]);
             all.extend([b"head".to_vec(), vec![7; bytes]].concat());
         };
-        append(&mut file, LARGE);
+        append(&mut file, BUFFER);
         // Read-ahead takes a while to reach its full size.
         (0..1500).for_each(|_| append(&mut file, 4000));
         let before = dirtied();
@@ -552,7 +572,10 @@ mod tests {
         let disk = FileDisk::open(&path).expect("a directory");
         let (mut file, mut end) = (disk.create("log", 8 << 20).expect("a file"), 0);
         let before = dirtied();
-        for bytes in [LARGE, 100].repeat(50) {
+        for bytes in [BUFFER, 100].repeat(50) {
+            if bytes == 100 {
+                file.zero_ahead(end..end + 100);
+            }
             file.append(end, &[], &vec![7; bytes]);
             file.flusher(0..0).run().expect("a flush");
             end += bytes as u64;

@@ -3,7 +3,6 @@
 
 use std::fs::File;
 use std::io;
-use std::ops::Range;
 
 use memmap2::{Advice, Mmap, MmapMut, UncheckedAdvice};
 use rustix::mm::{Advice::LinuxDontNeed, madvise};
@@ -91,14 +90,6 @@ impl Mapping {
     pub(crate) fn read_ahead(&self, on: bool) {
         if let Mapping::Write(map) = self {
             drop(map.advise(if on { Advice::Normal } else { Advice::Random }));
-        }
-    }
-
-    /// Marks pages as written, without changing their bytes. This is only a hint, which systems
-    /// before Linux 5.14 do not know.
-    pub(crate) fn touch(&self, range: Range<usize>) {
-        if let Mapping::Write(map) = self {
-            drop(map.advise_range(Advice::PopulateWrite, range.start, range.len()));
         }
     }
 

@@ -121,6 +121,7 @@ pub struct Opened {
 /// Every write goes to memory at once. [`Storage::flush`] returns a job that makes all pending
 /// writes durable and runs on any thread; [`Storage::persisted`] takes its result. Nothing here
 /// blocks on the disk except [`Storage::open`] and the creation of a segment that was not prepared.
+/// Writes to the system's cache happen on the caller's thread.
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
 pub struct Storage<D: Disk> {
     disk: D,
@@ -288,7 +289,7 @@ impl<D: Disk> Storage<D> {
         self.log.term_start(index).unwrap_or(0)
     }
 
-    /// Appends an entry, in memory.
+    /// Appends an entry, in memory. A killed process may lose it until a flush job is handed out.
     ///
     /// # Errors
     /// [`AppendError::TooLarge`]; [`AppendError::Full`] or [`AppendError::Disk`] if the next
@@ -421,9 +422,9 @@ impl<D: Disk> Storage<D> {
     }
 
     /// Returns a job like [`Storage::flush`], but entries count as durable while they are only in
-    /// memory. This trades safety in a power loss for speed. Meta record and configuration are
-    /// flushed all the same, and so is everything if the job deletes files that were replaced. Only
-    /// real flushes change what the log itself records about its durability.
+    /// the system's cache. This trades safety in a power loss for speed. Meta record and
+    /// configuration are flushed all the same, and so is everything if the job deletes files that
+    /// were replaced. Only real flushes change what the log itself records about its durability.
     pub fn flush_promises(&mut self) -> Option<FlushJob<D>> {
         if self.durable == self.sequence {
             return None;

@@ -12,7 +12,7 @@ mod common;
 use common::{
     Directory, Rng, all, assert_log, entry, fill, flush, open, options, settle, try_open,
 };
-use copycat_storage::{AppendError, Disk, Entry, Meta, OpenError, Options, check};
+use copycat_storage::{AppendError, Disk, DiskFile, Entry, Meta, OpenError, Options, check};
 
 /// Runs each test on every kind of disk.
 macro_rules! on_each {
@@ -49,6 +49,7 @@ on_each! {
     reads_within_bounds
     refuses_what_is_too_large
     keeps_empty_values
+    promised_entries_of_any_size_are_in_the_file
     prepares_ahead
     a_late_prepared_segment_is_not_used
     a_segment_size_may_change
@@ -59,6 +60,31 @@ on_each! {
     matches_a_plain_list_under_random_operations
     a_clean_directory_passes_the_check
     foreign_files_are_refused
+}
+
+/// A second mapping sees what a killed process would leave. The sizes pass those of the write
+/// buffer and of the zeros ahead.
+fn promised_entries_of_any_size_are_in_the_file<D: Disk>(disk: &D) {
+    let (mut rng, mut log) = (Rng(1), Vec::new());
+    for _ in 0..4 {
+        let mut storage = open(disk, 1 << 20);
+        for _ in 0..40 {
+            let most = [100, 3000, 3000, 20_000, 60_000][rng.below(5) as usize];
+            for _ in 0..=rng.below(12) {
+                let index = log.len() as u64 + 1;
+                let data = index.to_le_bytes().repeat(2 + rng.below(most / 8) as usize);
+                log.push(entry(index, 1, &data));
+                storage.append(log.last().unwrap()).unwrap();
+            }
+            assert!(all(&storage) == log);
+            let job = if rng.one_in(3) { storage.flush_promises() } else { storage.flush() };
+            storage.persisted(job.unwrap().run().unwrap());
+            let active = storage.segments().pop().unwrap();
+            let file = disk.read(&active.file_name()).unwrap();
+            assert!(file.bytes()[..active.bytes as usize].ends_with(&log.last().unwrap().data));
+        }
+    }
+    assert!(all(&open(disk, 1 << 20)) == log);
 }
 
 fn a_new_directory_is_empty<D: Disk>(disk: &D) {

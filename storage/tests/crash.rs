@@ -16,7 +16,7 @@ use common::{Rng, all, assert_log, entry, try_open};
 use copycat_storage::{
     Disk, Entry, FlushJob, MemDisk, Meta, OpenError, PrepareJob, Storage, check,
 };
-use lives::{live, power_cut, raise_floors, stats};
+use lives::{buffer_size, live, power_cut, raise_floors, stats};
 
 /// A state that the log grew to, up to a truncation or the present.
 #[derive(Clone, Debug)]
@@ -159,6 +159,7 @@ struct Life {
     preparing: Option<PrepareJob<MemDisk>>,
     /// Set if nothing was lost but the process. The next open must then find everything.
     killed_whole: bool,
+    is_buffered: bool,
 }
 
 impl Life {
@@ -174,7 +175,8 @@ impl Life {
         };
         Life {
             rng,
-            disk: MemDisk::new(),
+            disk: MemDisk::buffered(buffer_size(seed)),
+            is_buffered: buffer_size(seed) > 0,
             habits,
             model: Model::nothing(),
             stats: Stats::default(),
@@ -363,7 +365,9 @@ impl Life {
         let goes_on = (0..steps).all(|_| self.step(&mut storage));
         self.stats.sealed += storage.segments().iter().filter(|s| s.sealed).count() as u64;
         if self.rng.one_in(6) {
-            self.killed_whole = goes_on;
+            // A buffered entry outlives the process from when it could be acknowledged.
+            let is_written = goes_on && (!self.is_buffered || storage.flush_promises().is_some());
+            self.killed_whole = is_written && !self.disk.is_cut();
             self.disk.restart();
             self.stats.kills += 1;
         } else {

@@ -406,6 +406,19 @@ fn is_clean(data: &Path) -> bool {
 }
 
 #[test]
+fn killed_server_with_weak_durability_loses_nothing() {
+    let _turn = turn();
+    for level in ["never", "interval=10s"] {
+        let one = One::new(&["--durability", level]);
+        let process = one.start();
+        put_many(one.http, 0..20);
+        process.kill();
+        let _process = one.start();
+        assert_many(one.http, 0..20);
+    }
+}
+
+#[test]
 fn lone_server_with_weak_durability_restarts_after_power_failure() {
     let _turn = turn();
     for level in ["never", "interval=10s"] {

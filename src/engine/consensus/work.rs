@@ -9,6 +9,7 @@ use copycat_storage::{
 
 /// A job for another thread. Only one runs at a time, and its result is returned as
 /// [`Input::Worked`](super::Input::Worked).
+#[allow(clippy::large_enum_variant)] // there is only one at a time
 pub enum Work<D: Disk> {
     /// Encode the frozen state, after the encoded configuration.
     Write {

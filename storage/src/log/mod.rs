@@ -7,6 +7,7 @@
 //! in the directory. This is why a truncation only has to roll to a new segment, without a flush,
 //! and replaced entries still never come back (see `scan`).
 
+mod buffer;
 pub(crate) mod compaction;
 mod header;
 mod marks;
@@ -375,8 +376,9 @@ impl<D: Disk> Log<D> {
         !self.dead.is_empty()
     }
 
-    /// Returns an empty capture. Everything written stays to be captured.
+    /// Returns an empty capture. Everything written outlives the process, and stays to be captured.
     pub(crate) fn promise(&mut self) -> Capture<D> {
+        self.active_mut().write_buffer();
         self.in_flight = Some(self.last_index());
         Capture { flushers: Vec::new(), rename: None, sync_dir: false, remove: Vec::new() }
     }
@@ -476,6 +478,14 @@ impl<D: Disk> Log<D> {
         self.make.size = size;
         if let Some((_, spare)) = self.spare.take() {
             self.dead.push(header::name(spare.id, spare.version));
+        }
+    }
+}
+
+impl<D: Disk> Drop for Log<D> {
+    fn drop(&mut self) {
+        if let Some(active) = self.segments.last_mut() {
+            active.write_buffer();
         }
     }
 }

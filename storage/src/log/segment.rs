@@ -6,6 +6,7 @@ use crate::bytes::{at, narrow, put};
 use crate::disk::{Disk, DiskFile};
 use crate::entry::{self, Bad, EntryRef};
 use crate::error::Corrupt;
+use crate::log::buffer::Buffer;
 use crate::log::header::{self, SegmentHeader};
 use crate::log::marks::Marks;
 use crate::log::sparse::Sparse;
@@ -97,6 +98,8 @@ impl Left {
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
 pub(crate) struct Segment<F> {
     pub(crate) file: F,
+    /// Empty unless this is the active segment, or was opened from a [`Source`] of that.
+    buffer: Buffer,
     /// Header as last written to the file.
     pub(crate) header: SegmentHeader,
     /// Last index that is in the log, or `first - 1` if there is none.
@@ -140,6 +143,7 @@ impl<F: DiskFile> Segment<F> {
     ) -> Segment<F> {
         Segment {
             file,
+            buffer: Buffer::default(),
             header,
             last,
             end,
@@ -231,7 +235,7 @@ impl<F: DiskFile> Segment<F> {
     pub(crate) fn append(&mut self, entry: EntryRef<'_>, mark: u64, new_term: bool) {
         let offset = self.end;
         let head = entry::encode(entry, mark, self.header.salt, offset);
-        self.file.append(u64::from(offset), &head, entry.data);
+        self.buffer.append(&mut self.file, offset, &head, entry.data);
         self.mark_dirty(offset, head.len() + entry.data.len());
         if let Places::Offsets(offsets) = &mut self.places {
             offsets.push(offset);
@@ -243,9 +247,15 @@ impl<F: DiskFile> Segment<F> {
         }
     }
 
-    /// Removes the entries above `last`, which is at least the first index. Their bytes stay: on
-    /// the disk, the header of the next segment marks the end of this one.
+    /// Passes all entries to the system, so that they outlive the process.
+    pub(crate) fn write_buffer(&mut self) {
+        self.buffer.write_to(&mut self.file);
+    }
+
+    /// Ends the appends, and removes the entries above `last`, which is at least the first index.
+    /// Their bytes stay: on the disk, the header of the next segment marks the end of this one.
     pub(crate) fn cut(&mut self, last: u64) {
+        std::mem::take(&mut self.buffer).write_to(&mut self.file);
         self.last = last;
         let count = self.count();
         if let Places::Offsets(offsets) = &mut self.places {
@@ -306,6 +316,11 @@ impl<F: DiskFile> Segment<F> {
     /// Returns a job that makes everything written since the last capture durable, if there is
     /// anything.
     pub(crate) fn capture(&mut self) -> Option<F::Flush> {
+        if let Some(start) = self.buffer.start() {
+            assert!(self.tabled.is_none(), "nothing is behind the entries");
+            self.file.zero_ahead(u64::from(start)..u64::from(self.end));
+            self.write_buffer();
+        }
         let head = 0..narrow(header::HEADER);
         let lazy = std::mem::take(&mut self.lazy).then_some(head);
         let range = match (self.dirty.take(), lazy) {
@@ -349,12 +364,17 @@ impl<F: DiskFile> Segment<F> {
         }
     }
 
+    /// Returns the bytes from the entry at `offset` on.
+    fn bytes_from(&self, offset: u32) -> &[u8] {
+        self.buffer.get(offset).unwrap_or_else(|| entry::from(self.file.bytes(), offset))
+    }
+
     /// Returns the checked header of the entry at `index`, without looking at the entry's data.
     pub(crate) fn peek(&self, index: u64) -> Result<Option<entry::Header>, Corrupt> {
         let Some(offset) = self.offset(index) else {
             return Ok(None);
         };
-        let header = entry::header(self.file.bytes(), offset, self.header.salt);
+        let header = entry::header_in(self.bytes_from(offset), offset, self.header.salt);
         match header {
             Ok(header) if header.index == index => Ok(Some(header)),
             Ok(_) => Err(self.corrupt(offset, index, Bad::Order)),
@@ -381,6 +401,7 @@ impl<F: DiskFile> Segment<F> {
             last: last.min(self.last),
             end: self.end,
             places,
+            buffer: self.buffer.clone(),
             marks: self.marks.clone(),
         }
     }
@@ -392,7 +413,7 @@ impl<F: DiskFile> Segment<F> {
         };
         let corrupt = |bad: Bad| self.corrupt(offset, index, bad);
         let (_, entry) =
-            entry::read(self.file.bytes(), offset, self.header.salt).map_err(corrupt)?;
+            entry::read_in(self.bytes_from(offset), offset, self.header.salt).map_err(corrupt)?;
         if entry.index != index {
             return Err(corrupt(Bad::Order));
         }
@@ -402,7 +423,8 @@ impl<F: DiskFile> Segment<F> {
     /// Returns the entry that a reference describes. The digest covers the data, so their own
     /// checksum is not computed.
     pub(crate) fn described(&self, reference: &Reference) -> Option<EntryRef<'_>> {
-        let (bytes, offset) = (self.file.bytes(), self.offset(reference.index)?);
+        let offset = self.offset(reference.index)?;
+        let bytes = self.bytes_from(offset);
         let (_, entry) = entry::read_unchecked(bytes, offset, self.header.salt).ok()?;
         reference.describes(entry).then_some(entry)
     }
@@ -432,6 +454,7 @@ pub(crate) struct Source {
     pub(crate) last: u64,
     end: u32,
     places: Places,
+    buffer: Buffer,
     /// Compact marks at the time when this was created.
     pub(crate) marks: Marks,
 }
@@ -446,7 +469,8 @@ impl Source {
             Places::Sparse(table) => Places::Sparse(table.clone()),
         };
         let runs = self.places.runs().len();
-        Ok(Segment::found(file, self.header.clone(), self.last, self.end, places, runs))
+        let found = Segment::found(file, self.header.clone(), self.last, self.end, places, runs);
+        Ok(Segment { buffer: self.buffer.clone(), ..found })
     }
 }
 

@@ -5,6 +5,7 @@ use std::io;
 use crate::bytes::{at, narrow};
 use crate::disk::{Disk, DiskFile, flush_piece};
 use crate::entry::{self, EntryRef};
+use crate::log::buffer::Buffer;
 use crate::log::header::{self, SegmentHeader};
 use crate::log::segment::{Places, Segment};
 use crate::log::sparse::{self, Sparse};
@@ -40,6 +41,7 @@ impl Contents {
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
 pub(crate) struct Writer<F> {
     file: F,
+    buffer: Buffer,
     header: SegmentHeader,
     runs: Vec<(u64, u64)>,
     taken: Vec<(u64, u32)>,
@@ -64,6 +66,7 @@ impl<F: DiskFile> Writer<F> {
         let file = disk.create(name, u64::from(header.size))?;
         Ok(Writer {
             file,
+            buffer: Buffer::default(),
             header,
             runs,
             taken: Vec::with_capacity(contents.entries),
@@ -80,7 +83,7 @@ impl<F: DiskFile> Writer<F> {
         let offset = self.end;
         // Everything that a settled segment covers was durable before the segment was started.
         let head = entry::encode(entry, self.header.mark, self.header.salt, offset);
-        self.file.append(u64::from(offset), &head, entry.data);
+        self.buffer.append(&mut self.file, offset, &head, entry.data);
         self.taken.push((entry.index, offset));
         self.end = offset + narrow(entry::footprint(entry.data.len()));
     }
@@ -94,6 +97,7 @@ impl<F: DiskFile> Writer<F> {
 
     /// Writes the table and the header, without a flush.
     pub(crate) fn finish(mut self) -> Segment<F> {
+        self.buffer.write_to(&mut self.file);
         let (header, runs) = (self.header, self.runs);
         if header.sparse {
             let hole = highest_hole(&self.taken, header.first, header.mark);
@@ -127,7 +131,6 @@ impl<F: DiskFile> Writer<F> {
         runs: usize,
     ) -> Segment<F> {
         file.write(0, &header.encode());
-        file.end_appends();
         let last = header.mark;
         Segment::found(file, header, last, end, places, runs)
     }

@@ -49,6 +49,7 @@ struct Inner {
     /// Incremented by every crash and restart. Handles of an earlier life do nothing.
     life: u64,
     capacity: Option<u64>,
+    buffer_size: usize,
     /// Number of upcoming flushes that fail; `u64::MAX` = all.
     failing: u64,
     /// Number of upcoming creations of small files that fail (`u64::MAX` = all), and the size from
@@ -122,6 +123,11 @@ impl MemDisk {
     /// Creates an empty disk without limits or faults.
     pub fn new() -> MemDisk {
         MemDisk::default()
+    }
+
+    /// Creates an empty disk whose files have this [`DiskFile::buffer_size`], instead of 0.
+    pub fn buffered(buffer_size: usize) -> MemDisk {
+        MemDisk { inner: Arc::new(Mutex::new(Inner { buffer_size, ..Inner::default() })) }
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -425,6 +431,16 @@ impl DiskFile for MemFile {
         if let Some(node) = inner.nodes.get_mut(&self.id) {
             node.write(number, start, data);
         }
+    }
+
+    fn buffer_size(&self) -> usize {
+        self.disk.lock().buffer_size
+    }
+
+    fn zero_ahead(&mut self, range: Range<u64>) {
+        let start = usize::try_from(range.start).expect("an offset inside a file in memory");
+        let lost = crate::bytes::not_zero(&self.bytes[start..]);
+        assert!(lost.is_empty(), "a real disk might lose bytes behind offset {start}");
     }
 
     fn flusher(&self, range: Range<u64>) -> MemFlush {

@@ -292,7 +292,6 @@ impl<D: Disk> SnapshotJob<D> {
             self.table_blocks += 1;
         }
         file.write(0, &head.encode());
-        file.end_appends();
         file.flusher(0..file.len()).run()?;
         Ok(true)
     }

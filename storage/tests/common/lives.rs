@@ -80,3 +80,8 @@ pub fn live<S: Count>(images: u64, life: impl Fn(u64) -> S + Sync + std::panic::
         assert!(count >= 100, "{name}: only {count}");
     }
 }
+
+/// Returns the size of the write buffer in the life with this seed.
+pub(crate) fn buffer_size(seed: u64) -> usize {
+    [0, 1024, 65_536][(seed % 3) as usize]
+}

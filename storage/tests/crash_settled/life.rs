@@ -7,7 +7,7 @@ use copycat_storage::{
 };
 
 use super::common::Rng;
-use super::lives::{power_cut, stats};
+use super::lives::{buffer_size, power_cut, stats};
 
 /// A log as it was until a truncation, an install, or the present.
 #[derive(Clone, Debug)]
@@ -94,6 +94,7 @@ pub(crate) struct Life {
     pub(crate) receiving: Receiving,
     pub(crate) stats: Stats,
     pub(crate) killed_whole: bool,
+    pub(crate) is_buffered: bool,
 }
 
 impl Life {
@@ -102,7 +103,8 @@ impl Life {
         Life {
             segment: [4096, 4096, 8192, 16_384][rng.below(4) as usize],
             rng,
-            disk: MemDisk::new(),
+            disk: MemDisk::buffered(buffer_size(seed)),
+            is_buffered: buffer_size(seed) > 0,
             branches: vec![Branch { log: Vec::new(), cut: 0, floor: 0, epoch: 0, lost: false }],
             records: vec![Record {
                 index: 0,

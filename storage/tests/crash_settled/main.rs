@@ -148,7 +148,7 @@ impl Life {
         self.stats.compaction_in_progress += u64::from(self.compaction.is_some());
         self.stats.install_in_progress += u64::from(!matches!(self.receiving, Receiving::No));
         if self.rng.one_in(6) {
-            self.killed_whole = goes_on;
+            self.killed_whole = goes_on && !self.is_buffered;
             self.disk.restart();
             self.stats.kills += 1;
         } else {

@@ -193,13 +193,15 @@ impl World {
             .filter_map(|index| Some((index, storage.term(index)?)))
             .collect();
         server.lost_when_down = engine.status().lost_log;
+        // A dropped log writes its buffer, and a killed one does not.
+        if !power {
+            server.disk.restart();
+        }
         drop(engine);
         (server.flush, server.work, server.applying) = (None, None, None);
         if power {
             let mut rng = self.rng.fork();
             self.servers[at].disk.crash(&mut || rng.next_u64());
-        } else {
-            self.servers[at].disk.restart();
         }
         self.servers[at].paused_until = self.time;
         self.unschedule_wake(at);

@@ -83,12 +83,17 @@ impl DerefMut for Server {
 }
 
 impl Server {
-    pub(crate) fn new(id: u64, rng: &mut Rng, segment_size: u32, options: Options) -> Self {
+    pub(crate) fn new(
+        id: u64,
+        rng: &mut Rng,
+        (segment_size, buffer_size): (u32, usize),
+        options: Options,
+    ) -> Self {
         // Two clocks differ by at most 4 %, well within the engine's bound of 10 %.
         let drift = rng.range(0, 40_000) as i64 - 20_000;
         let (wall_offset, seed) = (rng.range(0, 2_000) as i64 - 1_000, rng.next_u64());
         let machine = MachineType::new(|| Store::with_changes(crate::simulation::changes::WINDOW));
-        let node = Node::new(id, MemDisk::new(), options, machine);
+        let node = Node::new(id, MemDisk::buffered(buffer_size), options, machine);
         Self {
             node: Node { identity: seed | 1, segment_size, ..node },
             place: Place::Member,

@@ -141,8 +141,10 @@ impl World {
                 ..Settings::default()
             })
         };
+        // Without a write buffer, a power cut finds more to tear. With one, a kill loses entries.
+        let sizes = (profile.segment, if setup.seed.is_multiple_of(2) { 0 } else { 2048 });
         let mut servers: Vec<Server> = (1..=profile.servers + profile.spares)
-            .map(|id| Server::new(id, &mut rng.fork(), profile.segment, options.clone()))
+            .map(|id| Server::new(id, &mut rng.fork(), sizes, options.clone()))
             .collect();
         for spare in &mut servers[profile.servers as usize..] {
             spare.place = Place::Outside;
