@@ -137,7 +137,10 @@ impl Node {
     /// Visits the records in order, and lets go of each node as early as possible.
     fn consume(node: Arc<Self>, visit: &mut impl FnMut(&Record)) {
         let children: Vec<_> = match &*node {
-            Self::Leaf(records) => return records.range(0, records.len()).for_each(visit),
+            Self::Leaf(records) => {
+                Record::prefetch(records.range(0, records.len()));
+                return records.range(0, records.len()).for_each(visit);
+            }
             Self::Branch(all) => all.range(0, all.len()).map(|one| one.node.clone()).collect(),
         };
         drop(node);
