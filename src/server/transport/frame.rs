@@ -277,7 +277,7 @@ pub(crate) enum Frame {
     Question { id: RequestId, question: Question },
     /// The answer to a question: text or an encoded value, or nothing if there is no answer.
     Answer { id: RequestId, answer: Vec<u8> },
-    /// The stages of a command, after the reply to it.
+    /// The stages of a command, after the reply to it, unless that is long.
     Stages { index: Index, stages: Stages },
     /// The last frame of a connection that is renewed with other certificates.
     Last,

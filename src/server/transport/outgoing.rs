@@ -7,7 +7,7 @@ use crate::wire::LENGTH;
 use bincode::enc::write::Writer;
 use bincode::error::EncodeError;
 use copycat_protocol::codec::config;
-use copycat_protocol::{Payload, Request, Submit};
+use copycat_protocol::{Outcome, Reply};
 
 /// The size in bytes from which a payload is not copied. It then costs two more system calls.
 const LARGE: usize = 64 * 1024;
@@ -17,38 +17,43 @@ const LARGE: usize = 64 * 1024;
 pub(super) struct Outgoing {
     /// Everything but the large payloads.
     bytes: Vec<u8>,
-    /// The large payloads, in order, each with its place in `bytes`.
-    shared: Vec<(usize, Payload)>,
+    /// The frames with large payloads, in order, each with the places of those in `bytes`.
+    shared: Vec<(Frame, Vec<usize>)>,
+    /// The size of those payloads.
+    shared_bytes: usize,
 }
 
-/// Returns the large payloads of a frame.
-fn large_payloads(frame: &Frame) -> Vec<&Payload> {
-    let is_large = |payload: &&Payload| payload.len() >= LARGE;
-    match frame {
+/// Returns the payloads of a frame that are [`LARGE`].
+fn large_payloads(frame: &Frame) -> Vec<&[u8]> {
+    let is_large = |payload: &&[u8]| payload.len() >= LARGE;
+    let single = match frame {
         Frame::Consensus(
             Message::Append { entries, .. }
             | Message::Feed { entries, .. }
             | Message::Pieces { entries, .. },
-        ) => entries.iter().map(|entry| &entry.data).filter(is_large).collect(),
-        Frame::Request { request: Request::Submit(submit), .. } => match submit.inner() {
-            Submit::Command { operation, .. } if is_large(&operation) => vec![operation],
-            _ => Vec::new(),
-        },
-        _ => Vec::new(),
-    }
+        ) => return entries.iter().map(|entry| &*entry.data).filter(is_large).collect(),
+        Frame::Request { request, .. } => request.command(),
+        Frame::Reply { result: Ok(Reply { output: Outcome::Output(bytes), .. }), .. } => {
+            Some(&bytes[..])
+        }
+        _ => None,
+    };
+    single.into_iter().filter(is_large).collect()
 }
 
-/// A writer that recognises payloads by their addresses, and keeps them instead of their bytes.
+/// A writer that recognises payloads by their addresses, and notes their places instead of copying
+/// them. They must come in their order.
 struct Sharing<'a> {
-    to: &'a mut Outgoing,
-    payloads: &'a [&'a Payload],
+    bytes: &'a mut Vec<u8>,
+    places: &'a mut Vec<usize>,
+    payloads: &'a [&'a [u8]],
 }
 
 impl Writer for Sharing<'_> {
     fn write(&mut self, bytes: &[u8]) -> Result<(), EncodeError> {
-        match self.payloads.iter().find(|payload| std::ptr::eq(&payload[..], bytes)) {
-            Some(&payload) => self.to.shared.push((self.to.bytes.len(), payload.clone())),
-            None => self.to.bytes.extend_from_slice(bytes),
+        match self.payloads.get(self.places.len()) {
+            Some(&payload) if std::ptr::eq(payload, bytes) => self.places.push(self.bytes.len()),
+            _ => self.bytes.extend_from_slice(bytes),
         }
         Ok(())
     }
@@ -57,7 +62,7 @@ impl Writer for Sharing<'_> {
 impl Outgoing {
     /// Returns the number of bytes to write.
     pub(super) fn len(&self) -> usize {
-        self.bytes.len() + self.shared.iter().map(|(_, payload)| payload.len()).sum::<usize>()
+        self.bytes.len() + self.shared_bytes
     }
 
     /// Appends a frame, like [`frame::put`].
@@ -66,39 +71,54 @@ impl Outgoing {
         if payloads.is_empty() {
             return frame::put(&mut self.bytes, frame);
         }
-        let (start, shared, before) = (self.bytes.len(), self.shared.len(), self.len());
+        let (start, mut places) = (self.bytes.len(), Vec::new());
         self.bytes.extend_from_slice(&[0; LENGTH]);
-        let writer = Sharing { to: self, payloads: &payloads };
+        let writer = Sharing { bytes: &mut self.bytes, places: &mut places, payloads: &payloads };
         let is_encoded = bincode::encode_into_writer(&frame, writer, config()).is_ok();
-        let length = u32::try_from(self.len() - before - LENGTH).ok();
+        let shared: usize = payloads[..places.len()].iter().map(|payload| payload.len()).sum();
+        let length = u32::try_from(self.bytes.len() - start - LENGTH + shared).ok();
         let Some(length) = length.filter(|&length| is_encoded && length <= FRAME_LIMIT) else {
             self.bytes.truncate(start);
-            self.shared.truncate(shared);
-            return false;
+            // That turns a reply into a refusal.
+            return frame::put(&mut self.bytes, frame);
         };
         self.bytes[start..start + LENGTH].copy_from_slice(&length.to_le_bytes());
+        self.shared_bytes += shared;
+        self.shared.push((frame, places));
         true
     }
 
     /// Returns the bytes to write, in order.
     pub(super) fn pieces(&self) -> impl Iterator<Item = &[u8]> {
-        let (mut from, last) = (0, self.shared.last().map_or(0, |(at, _)| *at));
-        let pieces = self.shared.iter().flat_map(move |(at, payload)| {
-            [&self.bytes[std::mem::replace(&mut from, *at)..*at], &payload[..]]
-        });
-        pieces.chain([&self.bytes[last..]])
+        let (mut pieces, mut from) = (Vec::new(), 0);
+        for (frame, places) in &self.shared {
+            for (&at, payload) in places.iter().zip(large_payloads(frame)) {
+                pieces.extend([&self.bytes[from..at], payload]);
+                from = at;
+            }
+        }
+        pieces.into_iter().chain([&self.bytes[from..]])
     }
 
     pub(super) fn clear(&mut self) {
         self.bytes.clear();
         self.shared.clear();
+        self.shared_bytes = 0;
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use copycat_protocol::{Request, Submit};
     use copycat_storage::Entry;
+
+    fn reply(size: usize) -> Frame {
+        let output = Outcome::Output(vec![3; size]);
+        let reply =
+            Reply { index: 1, term: 2, served_by: 3, event_index: None, consistency: None, output };
+        Frame::Reply { id: 4, result: Ok(reply) }
+    }
 
     fn feed(sizes: &[usize]) -> Frame {
         let entry = |(byte, &size)| Entry { data: vec![byte; size], ..Entry::default() }.into();
@@ -115,6 +135,8 @@ mod tests {
             Frame::Ping,
             feed(&[LARGE, FRAME_LIMIT as usize]),
             Frame::Request { id: 6, request: Request::Submit(submit), timeout_ms: 7 },
+            reply(LARGE),
+            reply(FRAME_LIMIT as usize),
             feed(&[8]),
         ];
         let (mut outgoing, mut copied) = (Outgoing::default(), Vec::new());
@@ -122,7 +144,7 @@ mod tests {
             assert_eq!(outgoing.put(frame.clone()), frame::put(&mut copied, frame));
         }
         assert!(outgoing.pieces().flatten().eq(&copied));
-        assert_eq!((outgoing.len(), outgoing.shared.len()), (copied.len(), 4));
+        assert_eq!((outgoing.len(), outgoing.shared_bytes), (copied.len(), 5 * LARGE + 1));
         outgoing.clear();
         assert_eq!(outgoing.len(), 0);
     }
