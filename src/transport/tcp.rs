@@ -8,6 +8,10 @@ use futures_lite::{AsyncRead, AsyncWrite};
 use std::io;
 use std::net::SocketAddr;
 
+/// The number of unsent bytes that the kernel takes for a peer. It would take megabytes, and no
+/// urgent frame could overtake those. Bytes in flight do not count, so long links stay full.
+const UNSENT: u32 = 128 * 1024;
+
 /// The TCP transport. Addresses have the form `HOST:PORT`. To listen, port 0 selects any free port.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tcp;
@@ -38,7 +42,10 @@ impl Transport for Tcp {
         let remote = stream.peer_addr()?;
         // The thread that uses a socket waits for it: a server's loop, or async-std's for a client.
         if runtime::is_on_loop() {
-            return Ok(connection(Socket::new(stream.try_into()?)?, remote));
+            let stream = stream.try_into()?;
+            // A sandbox may lack this option. The connection is only slower then.
+            let _ = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT);
+            return Ok(connection(Socket::new(stream)?, remote));
         }
         stream.set_nodelay(true)?;
         Ok(connection(stream, remote))
