@@ -530,69 +530,7 @@ impl Flush for FileFlush {
 }
 
 #[cfg(all(test, target_os = "linux"))]
-mod tests {
-    use super::*;
-
-    /// Returns the number of bytes that this thread has made the disk write, if the system counts.
-    fn dirtied() -> Option<u64> {
-        let counts = fs::read_to_string("/proc/thread-self/io").ok()?;
-        counts.lines().find_map(|line| line.strip_prefix("write_bytes: ")?.parse().ok())
-    }
-
-    #[test]
-    fn flush_of_a_small_append_writes_few_pages() {
-        let path = std::env::temp_dir().join(format!("copycat-appends-{}", std::process::id()));
-        let disk = FileDisk::open(&path).expect("a directory");
-        let (mut file, mut all) = (disk.create("log", 8 << 20).expect("a file"), Vec::new());
-        let mut append = |file: &mut MappedFile, bytes| {
-            if bytes < BUFFER {
-                file.zero_ahead(all.len() as u64..(all.len() + 4 + bytes) as u64);
-            }
-            file.append(all.len() as u64, b"head", &vec![7; bytes]);
-            all.extend([b"head".to_vec(), vec![7; bytes]].concat());
-        };
-        append(&mut file, BUFFER);
-        // Read-ahead takes a while to reach its full size.
-        (0..1500).for_each(|_| append(&mut file, 4000));
-        let before = dirtied();
-        for _ in 0..20 {
-            file.flusher(0..0).run().expect("a flush");
-            append(&mut file, 100);
-        }
-        let each = dirtied().zip(before).map_or(0, |(after, before)| (after - before) / 20);
-        let found = disk.open("log").expect("the file");
-        fs::remove_dir_all(path).expect("it is ours");
-        assert!(found.bytes().starts_with(&all) && file.bytes() == found.bytes());
-        assert!(each <= 80 << 10, "{each} bytes for each flush");
-    }
-
-    #[test]
-    fn small_append_between_large_ones_writes_nothing_ahead() {
-        let path = std::env::temp_dir().join(format!("copycat-between-{}", std::process::id()));
-        let disk = FileDisk::open(&path).expect("a directory");
-        let (mut file, mut end) = (disk.create("log", 8 << 20).expect("a file"), 0);
-        let before = dirtied();
-        for bytes in [BUFFER, 100].repeat(50) {
-            if bytes == 100 {
-                file.zero_ahead(end..end + 100);
-            }
-            file.append(end, &[], &vec![7; bytes]);
-            file.flusher(0..0).run().expect("a flush");
-            end += bytes as u64;
-        }
-        let written = dirtied().zip(before).map_or(0, |(after, before)| after - before);
-        fs::remove_dir_all(path).expect("it is ours");
-        assert!(written <= 2 * end, "{written} bytes for {end}");
-    }
-
-    #[test]
-    fn unreadable_bytes_are_an_error_of_their_own() {
-        // Nothing is mapped at address 0, so the system answers a read there like a bad sector.
-        let file = File::open("/proc/self/mem").expect("the memory of this process");
-        let error = read_all(&file).expect_err("nothing is there");
-        assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{error}");
-    }
-}
+mod tests;
 
 #[cfg(all(test, target_os = "linux"))]
 mod freeing;
