@@ -1,4 +1,4 @@
-//! What can happen in the simulated world.
+//! The events of the simulated world.
 
 use crate::simulation::directories::Image;
 use copycat_engine::{Identity, Message, Refusal, Reply, RequestId, ServerId, Unserved};

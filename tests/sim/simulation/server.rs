@@ -40,6 +40,8 @@ pub(crate) struct Server {
     pub wake: Option<Ticket>,
     /// Deviation of the monotonic clock's speed, in millionths.
     drift: i64,
+    /// The size of the write buffer of its disks, in bytes.
+    buffer_size: usize,
     /// Sum of the jumps of the monotonic clock, in microseconds.
     pub jumped: i64,
     /// Deviation of the wall clock in milliseconds.
@@ -102,6 +104,7 @@ impl Server {
             paused_until: 0,
             wake: None,
             drift,
+            buffer_size,
             jumped: 0,
             wall_offset,
             seed,
@@ -256,7 +259,7 @@ impl Server {
     /// Replaces the disk with an empty one, which has another identity.
     pub(crate) fn wipe(&mut self, rng: &mut Rng) {
         assert!(self.engine.is_none(), "it is down");
-        self.disk = MemDisk::new();
+        self.disk = MemDisk::buffered(self.buffer_size);
         self.lost_disks.insert(self.identity, std::mem::take(&mut self.durable_when_down));
         (self.log_gone, self.lost_when_down, self.flipped, self.damage) =
             (false, false, false, None);
