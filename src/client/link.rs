@@ -274,7 +274,12 @@ async fn read(
         }
         let (mut frames, mut used) = (Vec::new(), 0);
         while let Some(bytes) = wire::first_frame(&buffer[used..]) {
-            frames.push(wire::parse(bytes)?);
+            match wire::parse(bytes) {
+                Ok(frame) => frames.push(frame),
+                Err(e) if frames.is_empty() => return Err(e),
+                // The frames before it are delivered first.
+                Err(_) => break,
+            }
             used += wire::LENGTH + bytes.len();
         }
         reader.consume(used);
@@ -335,6 +340,9 @@ mod tests {
         };
         let (frames, mut bytes) = ([0, 1, 50, 2, 3, 300, 4].map(frame), Vec::new());
         frames.iter().for_each(|frame| put(&mut bytes, frame, wire::ANSWER_LIMIT));
+        // A malformed frame ends the connection.
+        bytes.extend([1, 0, 0, 0, 200]);
+        put(&mut bytes, &frame(5), wire::ANSWER_LIMIT);
         for capacity in (1..80).chain([READ_BUFFER]) {
             let source = Box::new(io::Cursor::new(bytes.clone())) as _;
             let reader = BufReader::with_capacity(capacity, source);
