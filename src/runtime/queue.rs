@@ -22,9 +22,46 @@ pub enum Unsent {
     Closed,
 }
 
+/// The items of a queue. Most queues carry a single reply, which thus needs no allocation.
+///
+/// Invariant: `first` is older than all of `rest`.
+#[derive(Debug)]
+struct Items<T> {
+    first: Option<T>,
+    rest: VecDeque<T>,
+}
+
+impl<T> Items<T> {
+    fn new() -> Self {
+        Self { first: None, rest: VecDeque::new() }
+    }
+
+    fn len(&self) -> usize {
+        usize::from(self.first.is_some()) + self.rest.len()
+    }
+
+    fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    fn push(&mut self, item: T) {
+        if self.is_empty() { self.first = Some(item) } else { self.rest.push_back(item) }
+    }
+
+    fn pop(&mut self) -> Option<T> {
+        let item = self.first.take().or_else(|| self.rest.pop_front())?;
+        if self.rest.is_empty() {
+            // The next items then start at the front of the buffer, which is in the cache.
+            self.rest.clear();
+            self.rest.shrink_to(SPARE);
+        }
+        Some(item)
+    }
+}
+
 #[derive(Debug)]
 struct State<T> {
-    items: VecDeque<T>,
+    items: Items<T>,
     bound: usize,
     senders: usize,
     is_closed: bool,
@@ -44,7 +81,7 @@ pub struct Receiver<T>(Arc<Mutex<State<T>>>);
 /// Creates a queue for up to `bound` items. It takes memory only for those that it has.
 #[must_use]
 pub fn bounded<T>(bound: usize) -> (Sender<T>, Receiver<T>) {
-    let (items, waiting) = (VecDeque::new(), Vec::new());
+    let (items, waiting) = (Items::new(), Vec::new());
     let state = State { items, bound, senders: 1, is_closed: false, receiver: None, waiting };
     let shared = Arc::new(Mutex::new(state));
     (Sender(shared.clone()), Receiver(shared))
@@ -57,7 +94,7 @@ fn push<T>(mut state: MutexGuard<'_, State<T>>, item: T) -> Result<(), Unsent> {
         drop(state);
         return Err(Unsent::Closed);
     }
-    state.items.push_back(item);
+    state.items.push(item);
     let receiver = state.receiver.take();
     drop(state);
     receiver.into_iter().for_each(Waker::wake);
@@ -66,10 +103,7 @@ fn push<T>(mut state: MutexGuard<'_, State<T>>, item: T) -> Result<(), Unsent> {
 
 /// Takes the first item, and wakes the senders that wait for room.
 fn pop<T>(mut state: MutexGuard<'_, State<T>>) -> Option<T> {
-    let item = state.items.pop_front()?;
-    if state.items.is_empty() {
-        state.items.shrink_to(SPARE);
-    }
+    let item = state.items.pop()?;
     let waiting = std::mem::take(&mut state.waiting);
     drop(state);
     waiting.into_iter().for_each(Waker::wake);
@@ -192,12 +226,14 @@ impl<T> Receiver<T> {
     pub fn close(&self) -> VecDeque<T> {
         let mut state = lock(&self.0);
         state.is_closed = true;
-        let (items, waiting) = (std::mem::take(&mut state.items), state.waiting.split_off(0));
+        let Items { first, mut rest } = std::mem::replace(&mut state.items, Items::new());
+        let waiting = state.waiting.split_off(0);
         // A task that is dropped must not be kept by its own waker.
         let _receiver = state.receiver.take();
         drop(state);
         waiting.into_iter().for_each(Waker::wake);
-        items
+        first.into_iter().for_each(|first| rest.push_front(first));
+        rest
     }
 }
 

@@ -188,7 +188,10 @@ impl AsyncWrite for Socket {
         if let [head, body] = pieces
             && head.len() + body.len() <= SHORT
         {
-            return self.poll_write(cx, &[&**head, &**body].concat());
+            let joined = &mut [0; SHORT][..head.len() + body.len()];
+            joined[..head.len()].copy_from_slice(head);
+            joined[head.len()..].copy_from_slice(body);
+            return self.poll_write(cx, joined);
         }
         let write = || (&self.0.io).write_vectored(pieces);
         self.0.readiness.write.poll(cx, write).map_ok(|(n, _)| spend(n))
