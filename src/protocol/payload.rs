@@ -10,19 +10,35 @@ use std::sync::Arc;
 
 /// The bytes of a command or of an entry. Clones share them, so that the request, the entry and the
 /// messages to all followers have one buffer. It is encoded like a `Vec<u8>`.
-#[derive(Clone, Default, PartialEq, Eq)]
-pub struct Payload(Arc<Vec<u8>>);
+#[derive(Clone)]
+pub struct Payload(Buffer);
 
-impl From<Vec<u8>> for Payload {
-    fn from(bytes: Vec<u8>) -> Self {
-        Self(Arc::new(bytes))
+#[derive(Clone)]
+enum Buffer {
+    /// A vector that was taken over.
+    Moved(Arc<Vec<u8>>),
+    /// Bytes that had to be copied anyway. They take one allocation instead of two.
+    Copied(Arc<[u8]>),
+}
+
+impl Default for Payload {
+    fn default() -> Self {
+        Self(Buffer::Copied(Arc::default()))
     }
 }
 
-/// Copies the bytes if there are other clones.
+impl From<Vec<u8>> for Payload {
+    fn from(bytes: Vec<u8>) -> Self {
+        Self(Buffer::Moved(Arc::new(bytes)))
+    }
+}
+
 impl From<Payload> for Vec<u8> {
     fn from(payload: Payload) -> Self {
-        Arc::unwrap_or_clone(payload.0)
+        match payload.0 {
+            Buffer::Moved(bytes) => Arc::unwrap_or_clone(bytes),
+            Buffer::Copied(bytes) => bytes.to_vec(),
+        }
     }
 }
 
@@ -30,19 +46,30 @@ impl Deref for Payload {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
-        &self.0
+        match &self.0 {
+            Buffer::Moved(bytes) => bytes,
+            Buffer::Copied(bytes) => bytes,
+        }
     }
 }
 
+impl PartialEq for Payload {
+    fn eq(&self, other: &Self) -> bool {
+        self[..] == other[..]
+    }
+}
+
+impl Eq for Payload {}
+
 impl fmt::Debug for Payload {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
+        self[..].fmt(f)
     }
 }
 
 impl Encode for Payload {
     fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
-        self.0.encode(encoder)
+        self[..].encode(encoder)
     }
 }
 
@@ -54,9 +81,9 @@ impl<C> Decode<C> for Payload {
         let length = usize::try_from(length).map_err(|_| DecodeError::OutsideUsizeRange(length))?;
         decoder.claim_container_read::<u8>(length)?;
         let reader = decoder.reader();
-        let bytes = reader.peek_read(length).ok_or(DecodeError::Other("cut short"))?.to_vec();
+        let bytes = reader.peek_read(length).ok_or(DecodeError::Other("cut short"))?.into();
         reader.consume(length);
-        Ok(bytes.into())
+        Ok(Self(Buffer::Copied(bytes)))
     }
 }
 
