@@ -1,7 +1,28 @@
-//! Numbers in headers. Every response has several, so this does without `format!`, and allocates
-//! at most once.
+//! Numbers in headers. Every response has several, so this does without `format!`, and seldom
+//! allocates.
 
 use axum::http::HeaderValue;
+use bytes::BytesMut;
+use std::cell::RefCell;
+
+/// Size in bytes of a buffer that header values share. A request that waits keeps that of its id.
+const SHARED: usize = 512;
+
+/// Returns a header value with this text, which must be visible ASCII.
+pub(crate) fn header(text: &[u8]) -> HeaderValue {
+    thread_local!(static ROOM: RefCell<BytesMut> = RefCell::default());
+    let bytes = ROOM.with_borrow_mut(|room| {
+        if !room.try_reclaim(text.len()) {
+            *room = BytesMut::with_capacity(SHARED);
+        }
+        room.extend_from_slice(text);
+        room.split().freeze()
+    });
+    HeaderValue::from_maybe_shared(bytes).expect("it is ASCII")
+}
+
+/// The text of a header value while it is written.
+pub(crate) type Text = smallvec::SmallVec<[u8; 128]>;
 
 /// The end of a short text, which is written from right to left.
 struct Backwards {
@@ -30,7 +51,7 @@ impl Backwards {
     }
 
     fn value(&self) -> HeaderValue {
-        HeaderValue::from_bytes(&self.bytes[self.start..]).expect("it is ASCII")
+        header(&self.bytes[self.start..])
     }
 }
 
@@ -51,7 +72,7 @@ pub(crate) fn request_id(life: u64, number: u64) -> HeaderValue {
 }
 
 /// Appends a number with at least this many digits.
-pub(crate) fn append(text: &mut Vec<u8>, number: u64, least: usize) {
+pub(crate) fn append(text: &mut Text, number: u64, least: usize) {
     let mut digits = Backwards::new();
     digits.digits::<10>(number, least);
     text.extend_from_slice(&digits.bytes[digits.start..]);
@@ -60,6 +81,13 @@ pub(crate) fn append(text: &mut Vec<u8>, number: u64, least: usize) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn values_that_share_a_buffer_keep_their_text() {
+        let texts: Vec<String> = (0..SHARED).map(|n| n.to_string().repeat(n)).collect();
+        let values: Vec<_> = texts.iter().map(|text| header(text.as_bytes())).collect();
+        assert_eq!(values, texts);
+    }
 
     #[test]
     fn numbers_are_written_as_format_writes_them() {

@@ -6,6 +6,7 @@ use crate::key;
 use crate::problem::Problem;
 use axum::http::HeaderMap;
 use copycat_protocol::Code;
+use smallvec::SmallVec;
 use std::time::Duration;
 
 /// Default timeout of a request.
@@ -14,23 +15,28 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 const LONGEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Longest time that a caller may ask to wait for a change.
 pub(crate) const LONGEST_WAIT: Duration = Duration::from_secs(300);
+
+/// A decoded value. Most are short, and then need no allocation.
+type Value = SmallVec<[u8; 40]>;
+
 /// The query parameters of a request.
 #[derive(Debug)]
-pub(crate) struct Params(Vec<(&'static str, Vec<u8>)>);
+pub(crate) struct Params(SmallVec<[(&'static str, Value); 2]>);
 
 impl Params {
     /// Parses a query string in which only these names are allowed.
     pub(crate) fn parse(query: Option<&str>, allowed: &[&'static str]) -> Result<Self, Problem> {
-        let mut found: Vec<(&'static str, Vec<u8>)> = Vec::new();
+        let mut found = SmallVec::new();
         for pair in query.unwrap_or("").split('&').filter(|p| !p.is_empty()) {
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let find = |name: &str| allowed.iter().copied().find(|known| *known == name);
             let known = match find(name) {
                 Some(known) => known,
                 None => {
-                    let name = String::from_utf8(decode("query", name)?).map_err(|_| {
-                        Problem::bad_request("query", "a parameter's name is not UTF-8")
-                    })?;
+                    let name =
+                        String::from_utf8(decode("query", name)?.into_vec()).map_err(|_| {
+                            Problem::bad_request("query", "a parameter's name is not UTF-8")
+                        })?;
                     find(&name).ok_or_else(|| unknown(&name, allowed))?
                 }
             };
@@ -175,12 +181,12 @@ pub(crate) fn bad_duration(field: &str, detail: &str) -> Problem {
 }
 
 /// Percent-decodes text. A plus sign is a space, as in forms.
-fn decode(field: &str, text: &str) -> Result<Vec<u8>, Problem> {
+fn decode(field: &str, text: &str) -> Result<Value, Problem> {
     if !text.bytes().any(|b| matches!(b, b'%' | b'+')) {
-        return Ok(text.into());
+        return Ok(Value::from_slice(text.as_bytes()));
     }
     let spaced: Vec<u8> = text.bytes().map(|b| if b == b'+' { b' ' } else { b }).collect();
-    key::decoded(field, &spaced)
+    key::decoded(field, &spaced).map(Value::from_vec)
 }
 
 #[cfg(test)]

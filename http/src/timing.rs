@@ -1,9 +1,8 @@
 //! The times of a request's stages, as the header `Server-Timing` has them.
 
 use crate::backend::{FollowerStages, Stages};
-use crate::digits;
+use crate::digits::{self, Text};
 use axum::http::HeaderValue;
-use bytes::Bytes;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -56,7 +55,7 @@ impl Timing {
 
     /// Returns the value of the header `Server-Timing`, in milliseconds.
     pub(crate) fn header(&self) -> HeaderValue {
-        let mut text = Vec::with_capacity(112);
+        let mut text = Text::new();
         let stages = [
             ("recv", Some(self.recv)),
             ("forward", self.forward),
@@ -72,14 +71,13 @@ impl Timing {
             put(&mut text, "append", Some(one.member), one.append);
             put(&mut text, "flush", Some(one.member), one.flush);
         }
-        HeaderValue::from_maybe_shared(Bytes::from(text))
-            .unwrap_or_else(|_| HeaderValue::from_static("recv"))
+        digits::header(&text)
     }
 }
 
 /// Appends a metric such as `flush-2;dur=0.301`. Every response has some, so this does without the
 /// machinery of `write!`.
-fn put(text: &mut Vec<u8>, name: &str, member: Option<u64>, time: Option<Duration>) {
+fn put(text: &mut Text, name: &str, member: Option<u64>, time: Option<Duration>) {
     let Some(time) = time else { return };
     if !text.is_empty() {
         text.extend_from_slice(b", ");

@@ -41,7 +41,7 @@ fn is_prefix_short(prefix: &[u8]) -> bool {
     puts::created(prefix, u64::MAX, 1).len() <= KEY
 }
 
-fn is_put_small(key: &[u8], content_type: &str) -> bool {
+pub(super) fn is_put_small(key: &[u8], content_type: &str) -> bool {
     key.len() <= KEY && content_type.len() <= CONTENT_TYPE
 }
 

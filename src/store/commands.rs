@@ -76,13 +76,25 @@ impl Store {
         match operation {
             Operation::Put { key, value, content_type, ttl_ms } => {
                 let (life, place) = (Life::New(ttl_ms), take(place));
-                let value = Value { value, content_type, life, session: 0, place };
+                let value = Value {
+                    value: value.into(),
+                    content_type: &content_type,
+                    life,
+                    session: 0,
+                    place,
+                };
                 OperationOutput::Put { created: self.put(&key, value, context) }
             }
             Operation::PutEphemeral { key, value, content_type, ttl_ms, session } => {
                 let session = if session == 0 { own } else { session };
                 let (life, place) = (Life::New(ttl_ms), take(place));
-                let value = Value { value, content_type, life, session, place };
+                let value = Value {
+                    value: value.into(),
+                    content_type: &content_type,
+                    life,
+                    session,
+                    place,
+                };
                 OperationOutput::Put { created: self.put(&key, value, context) }
             }
             Operation::Delete { key } => {
@@ -139,7 +151,13 @@ impl Store {
             Command::Put { key, value, content_type, ttl_ms, ephemeral, .. } => {
                 let session = if ephemeral { session } else { 0 };
                 let life = Life::New(ttl_ms);
-                let value = Value { value, content_type, life, session, place: own };
+                let value = Value {
+                    value: value.into(),
+                    content_type: &content_type,
+                    life,
+                    session,
+                    place: own,
+                };
                 Output::Put { created: self.put(&key, value, context) }
             }
             Command::Delete { key, .. } => Output::Deleted { version: self.remove(&key, context) },
@@ -223,7 +241,13 @@ impl Store {
             Command::Add { key, by, ttl_ms, .. } => self.add(&key, by, ttl_ms, context),
             Command::Create { prefix, value, content_type, ttl_ms, ephemeral } => {
                 let (life, session) = (Life::New(ttl_ms), if ephemeral { session } else { 0 });
-                let value = Value { value, content_type, life, session, place: own };
+                let value = Value {
+                    value: value.into(),
+                    content_type: &content_type,
+                    life,
+                    session,
+                    place: own,
+                };
                 self.create(&prefix, value, context)
             }
             Command::Touch { key, ttl_ms, .. } => self.touch(&key, ttl_ms, context),

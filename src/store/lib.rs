@@ -22,6 +22,7 @@ mod rehearsal;
 mod removed;
 mod resync;
 mod returning;
+mod sizes;
 mod snapshot;
 mod updates;
 mod watches;
@@ -53,7 +54,9 @@ use locks::Lock;
 use record::{Expiry, Record, Source};
 use removed::{Local, Removed};
 use serde::{Deserialize, Serialize};
+use sizes::Sizes;
 use snapshot::FrozenStore;
+use std::borrow::Cow;
 use std::ops::Bound;
 use std::sync::Arc;
 use watches::{Change, Watches};
@@ -76,9 +79,9 @@ enum Life {
 }
 
 /// The arguments of a put.
-struct Value {
-    value: Vec<u8>,
-    content_type: String,
+struct Value<'a> {
+    value: Cow<'a, [u8]>,
+    content_type: &'a str,
     life: Life,
     /// 0 if there is none.
     session: SessionId,
@@ -127,39 +130,6 @@ fn expiry(key: &[u8], ttl_ms: u64, context: &mut Context<Event>) -> Option<Expir
     })
 }
 
-/// The total size in bytes of the values.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Sizes {
-    all: u64,
-    /// Only the values whose log entries are held.
-    held: u64,
-    /// The number of values that have an author.
-    authored: u64,
-}
-
-impl Sizes {
-    fn add(&mut self, record: &Record) {
-        self.count(record, |sum, part| *sum += part);
-    }
-
-    fn remove(&mut self, record: &Record) {
-        self.count(record, |sum, part| *sum -= part);
-    }
-
-    fn merge(&mut self, Self { all, held, authored }: Self) {
-        self.all += all;
-        self.held += held;
-        self.authored += authored;
-    }
-
-    fn count(&mut self, record: &Record, change: fn(&mut u64, u64)) {
-        let bytes = record.value().len() as u64;
-        change(&mut self.all, bytes);
-        change(&mut self.held, if record.held.is_some() { bytes } else { 0 });
-        change(&mut self.authored, record.author.is_some().into());
-    }
-}
-
 /// All keys, watches and locks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Store {
@@ -167,8 +137,9 @@ pub struct Store {
     batches: Batches,
     removed: Removed,
     changes: Local<changes::Window>,
-    /// The record that the last put has replaced. The next one may take its memory.
-    replaced: Local<Option<Record>>,
+    /// A record that the last put has replaced, or pushed out of the window of changes. The next
+    /// one may take its memory.
+    spare: Local<Option<Record>>,
     locks: OrdMap<Vec<u8>, Lock>,
     /// The locks that nobody has any more.
     freed: Local<Removed>,
@@ -187,6 +158,18 @@ impl Store {
     #[must_use]
     pub fn timer_of(&self, key: &[u8], version: u64) -> Option<TimerId> {
         Some(self.keys.get(key).filter(|record| record.version == version)?.expiry()?.timer)
+    }
+
+    /// Returns a copy of a key's value, if the key has this version.
+    #[must_use]
+    pub fn value_of(&self, key: &[u8], version: u64) -> Option<Vec<u8>> {
+        Some(self.keys.get(key).filter(|record| record.version == version)?.value().to_vec())
+    }
+
+    /// Returns whether a key has a value of 32 KiB or more. If no key has one, this costs nothing.
+    #[must_use]
+    pub fn has_large_value(&self, key: &[u8]) -> bool {
+        self.sizes.large > 0 && self.keys.get(key).is_some_and(sizes::is_large)
     }
 
     /// Returns the number of keys.
@@ -216,7 +199,7 @@ impl Store {
     }
 
     /// Stores a value. Returns whether the key is new.
-    fn put(&mut self, key: &[u8], value: Value, context: &mut Context<Event>) -> bool {
+    fn put(&mut self, key: &[u8], value: Value<'_>, context: &mut Context<Event>) -> bool {
         context.touch(&[b"k", key]);
         let version = context.index();
         let Value { value, content_type, life, session, place } = value;
@@ -232,16 +215,18 @@ impl Store {
         let created_index = there.map_or(version, |there| there.created_index);
         let (created, author) = (there.is_none(), context.author().cloned());
         let source = Source { version, created_index, held, place, author };
-        let old = self.replaced.0.take();
-        let record = Record::recycling(old, key, value, &content_type, source, expiry, session);
+        let old = self.spare.0.take();
+        let record = Record::recycling(old, key, value, content_type, source, expiry, session);
         self.watches.tell(key, &Change::Put { record: &record, created }, &self.parts, context);
-        self.changes.0.note(key, &Change::Put { record: &record, created }, context);
+        self.spare.0 = self.changes.0.note(key, &Change::Put { record: &record, created }, context);
         self.sizes.add(&record);
         self.batches.add(&record);
         match self.keys.insert(record) {
             Some(before) => {
                 self.forget(key, &before, session, context);
-                self.replaced.0 = Some(before);
+                if before.is_unshared() {
+                    self.spare.0 = Some(before);
+                }
             }
             None => self.removed.forget(key),
         }
@@ -429,6 +414,22 @@ impl StateMachine for Store {
         let output = self.command(commit.operation, commit.session, &mut 0, context);
         self.batches.end(commit.index);
         output
+    }
+
+    fn apply_encoded(
+        &mut self,
+        commit: Commit<&[u8]>,
+        context: &mut Context<Event>,
+    ) -> Option<Output> {
+        let (key, value, content_type) = puts::plain(commit.operation)?;
+        let (value, life) = (value.into(), Life::New(0));
+        let value = Value { value, content_type, life, session: 0, place: 0 };
+        Some(Output::Put { created: self.put(key, value, context) })
+    }
+
+    fn accept_encoded(command: &[u8]) -> Option<(CompactionMode, u32)> {
+        let (key, _, content_type) = puts::plain(command)?;
+        bounds::is_put_small(key, content_type).then_some((CompactionMode::Release, 1))
     }
 
     fn prefetch(&self, commands: &[&[u8]]) {

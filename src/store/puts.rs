@@ -41,6 +41,14 @@ pub(super) fn single(operation: &[u8]) -> Option<(&[u8], &[u8])> {
     limited::take(fields).ok().map(|(put, _)| put)
 }
 
+/// Returns the key, the value and the media type in an encoded command, if that is a well-formed
+/// [`Command::Put`] without a TTL, a session and a condition.
+pub(super) fn plain(operation: &[u8]) -> Option<(&[u8], &[u8], &str)> {
+    let [0, fields @ ..] = operation else { return None };
+    let (put, rest) = limited::take(fields).ok()?;
+    (rest == [0; 3]).then_some(put)
+}
+
 /// Collects the key and value of each put of the command at an index, in the order of their
 /// numbers.
 pub(super) fn values(command: Command, index: u64, to: &mut Vec<(Vec<u8>, Vec<u8>)>) {

@@ -145,6 +145,11 @@ impl Record {
         Self(ThinArc::from_header_and_slice(head, &bytes[..end]))
     }
 
+    /// Returns whether nobody else has this record.
+    pub(super) fn is_unshared(&self) -> bool {
+        self.0.with_arc(triomphe::Arc::is_unique)
+    }
+
     /// Creates a record with a value and nothing else.
     pub(super) fn bare(key: &[u8], value: &[u8]) -> Self {
         Self::new(key, value, "", Source::default(), None, 0)

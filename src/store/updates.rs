@@ -51,7 +51,11 @@ impl Store {
         };
         // The value is small, so a snapshot never looks for it in the log.
         let (value, place) = (number.to_string().into_bytes(), 0);
-        self.put(key, Value { value, content_type, life, session, place }, context);
+        self.put(
+            key,
+            Value { value: value.into(), content_type: &content_type, life, session, place },
+            context,
+        );
     }
 
     /// Adds to a number.
@@ -94,7 +98,7 @@ impl Store {
     pub(super) fn create(
         &mut self,
         prefix: &[u8],
-        value: Value,
+        value: Value<'_>,
         context: &mut Context<Event>,
     ) -> Output {
         let by_time = planted_here!(context, CreatesByTime);

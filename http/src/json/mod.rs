@@ -60,16 +60,26 @@ use serde::Serialize;
 
 /// Creates a JSON response. It ends with a newline, for readers in a terminal.
 pub(crate) fn response(status: StatusCode, body: &impl Serialize) -> Response {
-    typed(status, HeaderValue::from_static("application/json"), line(body))
+    typed(status, MEDIA_TYPE, line(body), HeaderMap::new())
 }
 
-/// Creates a response with a body of any media type.
-pub(crate) fn typed(status: StatusCode, kind: HeaderValue, body: Vec<u8>) -> Response {
-    let mut response = Response::new(Body::from(body));
-    *response.status_mut() = status;
+/// The media type of JSON.
+pub(crate) const MEDIA_TYPE: HeaderValue = HeaderValue::from_static("application/json");
+
+/// Creates a response with a body of any media type. Its headers take the memory of `spare`, which
+/// may be those of the request.
+pub(crate) fn typed(
+    status: StatusCode,
+    kind: HeaderValue,
+    body: Vec<u8>,
+    mut spare: HeaderMap,
+) -> Response {
+    spare.clear();
     // Room for the headers that follow, and those that hyper adds.
-    *response.headers_mut() = HeaderMap::with_capacity(16);
-    response.headers_mut().insert(header::CONTENT_TYPE, kind);
+    spare.reserve(16);
+    spare.insert(header::CONTENT_TYPE, kind);
+    let mut response = Response::new(Body::from(body));
+    (*response.status_mut(), *response.headers_mut()) = (status, spare);
     response
 }
 

@@ -15,6 +15,7 @@ use crate::value::{content_type, read_value};
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use std::mem::take;
 
 /// The parameters of `/v1/kv/{key}`.
 pub(crate) const PUT: &[&str] =
@@ -70,21 +71,21 @@ const OF_MANY: &[&str] = &[
 /// read are boxed, because a read would have to move their state around.
 pub(super) async fn handle(
     app: &Shared,
-    request: Request,
+    request: &mut Request,
     place: Option<&InFlight>,
 ) -> Result<Response, Problem> {
-    let (key, params) = parse(&request)?;
+    let (key, params) = parse(request)?;
     let (params, headers) = (&params, request.headers());
     match (request.method(), key) {
         (&Method::PUT, Some(key)) => Box::pin(put(app, key, params, request)).await,
         (&Method::DELETE, Some(key)) => Box::pin(delete(app, key, params, headers)).await,
-        (&Method::POST, Some(key)) => Box::pin(post::change(app, key, params, request)).await,
-        (_, Some(key)) => get(app, key, params, headers).await,
+        (&Method::POST, Some(key)) => Box::pin(post::change(app, key, params, take(request))).await,
+        (_, Some(key)) => get(app, key, params, request.headers_mut()).await,
         (&Method::PUT, None) => {
             Err(Problem::bad_request("key", "missing: write /v1/kv/{key} or /v1/kv?key=…"))
         }
         (&Method::DELETE, None) => Box::pin(remove::remove(app, params, headers)).await,
-        (&Method::POST, None) => Box::pin(post::create(app, params, request)).await,
+        (&Method::POST, None) => Box::pin(post::create(app, params, take(request))).await,
         (_, None) => {
             Box::pin(list::list(app, params, &list::Asked { headers, place: place.cloned() })).await
         }
@@ -130,7 +131,7 @@ async fn put(
     app: &App,
     key: Vec<u8>,
     params: &Params,
-    request: Request,
+    request: &mut Request,
 ) -> Result<Response, Problem> {
     let (timeout, ttl_ms, ephemeral) =
         (params.timeout()?, params.ttl()?, params.flag("ephemeral")?);
@@ -140,19 +141,19 @@ async fn put(
         return Err(Problem::bad_request("ephemeral", "needs a session that the key belongs to"));
     }
     let condition = conditions::of_write(request.headers())?;
-    let (parts, body) = request.into_parts();
-    let value = read_value(&app.config, &parts.headers, body).await?;
-    let content_type = content_type(&parts.headers, &value)?;
+    let (body, headers) = (take(request.body_mut()), request.headers_mut());
+    let value = read_value(&app.config, headers, body).await?;
+    let content_type = content_type(headers, &value)?;
     let command =
         Command::Put { key: key.clone(), value, content_type, ttl_ms, ephemeral, condition };
     let command = returning(command, params.flag("return")?, read_bytes(&caller));
     let answer = submit(app, Fence::around(fence, command)?, caller, timeout).await;
-    let answer = answer.map_err(|problem| conditions::explained(problem, &parts.headers))?;
+    let answer = answer.map_err(|problem| conditions::explained(problem, headers))?;
     let (output, before) = returned(&answer.output);
     let Output::Put { created } = *output else { return Err(internal()) };
     let status = if created { StatusCode::CREATED } else { StatusCode::OK };
     let body = json::Written::new(&key, created, before, answer.index);
-    let mut response = json::response(status, &body);
+    let mut response = json::typed(status, json::MEDIA_TYPE, json::line(&body), take(headers));
     response.headers_mut().insert(header::ETAG, etag(answer.index));
     if created {
         locate(&mut response, &key::location(&key));
@@ -183,7 +184,7 @@ async fn get(
     app: &App,
     key: Vec<u8>,
     params: &Params,
-    headers: &HeaderMap,
+    headers: &mut HeaderMap,
 ) -> Result<Response, Problem> {
     let read = params.read(headers)?;
     let preview = params.flag("preview")?;
@@ -213,6 +214,6 @@ async fn get(
         }
         Found::NotModified => item::not_modified(Some(item.version), &from),
         Found::Send if preview => Box::pin(item::preview(app, item, changed_by, &from)).await,
-        Found::Send => item::found(item, meta, changed_by, &from),
+        Found::Send => item::found(item, meta, changed_by, &from, take(headers)),
     })
 }

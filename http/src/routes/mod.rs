@@ -70,7 +70,7 @@ use std::convert::Infallible;
 use std::hash::BuildHasher;
 use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
-use std::pin::Pin;
+use std::pin::pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use tower::Service;
@@ -242,29 +242,33 @@ impl Api {
     /// Handles a request. A panic in a handler fails that request, not the server.
     pub(crate) async fn handle(
         &self,
-        mut request: Request,
+        request: &mut Request,
         share: &Share,
         arrival: &Arrival,
         visitor: &Visitor,
     ) -> Response {
         let id = self.ids.id(request.headers());
-        let mut observed = Observed::new(&request);
+        let mut observed = Observed::new(request);
         let command = !request.method().is_safe() && request.uri().path() != queries::PATH;
         let is_api = is_api(request.uri().path());
-        let mut visit = Visit::new((&self.anonymous, visitor), &request, &id, || observed.key());
-        let mut checked = self
-            .admit(&request)
-            .and_then(|place| observed.take_trace(&mut request).map(|()| place));
+        let mut visit = Visit::new((&self.anonymous, visitor), request, &id, || observed.key());
+        let mut checked =
+            self.admit(request).and_then(|place| observed.take_trace(request).map(|()| place));
         if is_api && checked.is_ok() {
-            checked = visit.admit(&mut request).await.and(checked);
+            checked = visit.admit(request).await.and(checked);
         }
         let mut response = match checked {
             Ok(place) => {
-                let routed = AssertUnwindSafe(self.route(request, place.as_ref())).catch_unwind();
-                routed.await.unwrap_or_else(|_| panicked(command, &id))
+                let routed = pin!(self.route(request, place.as_ref()));
+                AssertUnwindSafe(routed)
+                    .catch_unwind()
+                    .await
+                    .unwrap_or_else(|_| panicked(command, &id))
             }
             Err(problem) => problem.into_response(),
         };
+        // A body that was not read notes that when it is dropped.
+        *request.body_mut() = Body::empty();
         if is_api {
             response = within(share, response, command);
             // A browser then gives the response to no page of another site, not even as an image.
@@ -281,24 +285,18 @@ impl Api {
 
     /// Calls the handler of a request. Keys do not go through the router, which would decode and
     /// match their paths in its own way, and costs a tenth of a read.
-    fn route<'a>(
-        &'a self,
-        mut request: Request,
-        place: Option<&'a InFlight>,
-    ) -> Pin<Box<dyn Future<Output = Response> + Send + 'a>> {
+    async fn route(&self, request: &mut Request, place: Option<&InFlight>) -> Response {
         let path = request.uri().path();
         if (path == key::ALL || path.starts_with(key::PATH)) && self.backend.keys().is_some() {
             let acting = request.extensions_mut().remove::<Acting>();
-            return Box::pin(async move {
-                let app = acting.as_ref().map_or(&self.anonymous, |acting| &acting.0);
-                kv::handle(app, request, place).await.into_response()
-            });
+            let app = acting.as_ref().map_or(&self.anonymous, |acting| &acting.0);
+            return kv::handle(app, request, place).await.into_response();
         }
         // A clone for responses that continue after the handler has returned.
         if let Some(place) = place {
             request.extensions_mut().insert(place.clone());
         }
-        Box::pin(async { self.router.clone().call(request).await.into_response() })
+        self.router.clone().call(std::mem::take(request)).await.into_response()
     }
 
     /// Adds the headers that every response has.

@@ -99,7 +99,9 @@ impl Connection<'_> {
                 drop(request);
                 response
             }
-            None => self.api.handle(request, &watched.share, &watched.arrival, &self.visitor).await,
+            None => {
+                self.api.handle(&mut request, &watched.share, &watched.arrival, &self.visitor).await
+            }
         };
         if let Some(url) = public {
             url.prefix(response.headers_mut());

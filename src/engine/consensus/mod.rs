@@ -375,7 +375,8 @@ impl<D: Disk> Engine<D> {
 
     /// Takes the pending outputs, in the order in which they must be executed.
     pub fn take_outputs(&mut self) -> Vec<Output> {
-        std::mem::take(&mut self.outputs)
+        // The list keeps its memory, and need not grow step by step again.
+        self.outputs.drain(..).collect()
     }
 
     /// Returns a job that makes all pending writes durable, or `None` if there are none or an

@@ -200,6 +200,11 @@ impl<D: Disk> Engine<D> {
         Some((Reply { consistency: Some(Consistency::Sequential), ..reply }, answer))
     }
 
+    /// Returns the state machine, if it is of this type and may answer a sequential query now.
+    pub fn machine_now<M: StateMachine>(&self) -> Option<&M> {
+        Some(self.state_from(0)?.of::<M>()?.machine())
+    }
+
     /// Returns the state if it may answer a sequential query for this index.
     fn state_from(&self, index: Index) -> Option<&dyn Replica> {
         let is_ready = !self.is_behind() && self.applied() >= index.max(self.reads.learned()?);

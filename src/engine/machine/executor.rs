@@ -22,6 +22,7 @@ use copycat_protocol::{DecodeError, Kind, decode, encode};
 use copycat_protocol::{Index, SessionId, Term};
 use copycat_storage::EntryRef;
 use imbl::OrdMap;
+use smallvec::{SmallVec, smallvec};
 use std::collections::{BTreeMap, VecDeque};
 use thiserror::Error;
 
@@ -48,14 +49,14 @@ pub struct Applied {
     /// The entry's term.
     pub term: Term,
     /// One answer per item of the entry. A repeat gets the original answer and its original index.
-    pub answers: Vec<Answer>,
+    pub answers: SmallVec<[Answer; 1]>,
     /// True if the machine holds this entry, so that it stays in the log. An entry that is not held
     /// is released at once.
     pub held: bool,
     /// Sessions that this entry ended because they had too many unacknowledged events.
     pub overflowed: Vec<SessionId>,
     /// Earlier entries that are no longer held: once each, in the order of their release.
-    pub released: Vec<Index>,
+    pub released: SmallVec<[Index; 2]>,
     /// True if the entry makes the state, or the held part of the log, smaller.
     pub frees: bool,
     /// Entries that the machine released without holding them, which has no effect. It has released
@@ -84,7 +85,7 @@ pub struct Executor<M: StateMachine> {
     /// Sessions ended for too many unacknowledged events by the current entry.
     pub(super) overflowed: Vec<SessionId>,
     /// Entries that are no longer held due to the current entry.
-    released: Vec<Index>,
+    released: SmallVec<[Index; 2]>,
     /// Entries that the current entry released without their being held.
     unheld: Vec<Index>,
     /// The circumstances in which the held entries were applied, if the machine is rebuilt from
@@ -120,7 +121,7 @@ impl<M: StateMachine> Executor<M> {
             time: 0,
             live: Live::default(),
             overflowed: Vec::new(),
-            released: Vec::new(),
+            released: SmallVec::new(),
             unheld: Vec::new(),
             origins: OrdMap::new(),
             timers: Timers::new(),
@@ -259,36 +260,37 @@ impl<M: StateMachine> Executor<M> {
         self.term = entry.term;
         // An unreadable entry changes nothing on any server, except that log time advances. If it
         // were an error, the server would fail at every start, and so would all others.
-        let malformed = |_: DecodeError| vec![Self::answer(&entry, None, Outcome::Malformed)];
+        let malformed = |_: DecodeError| smallvec![Self::answer(&entry, None, Outcome::Malformed)];
         let late = planted_here!(self.context, KeysEndOnApplyOnly);
         if !late {
             self.context.sessions.keys.expire(time);
         }
         let answers = match kind {
-            Kind::Command => vec![self.numbered(&entry, time)],
+            Kind::Command => smallvec![self.numbered(&entry, time)],
             Kind::KeyedCommand => Keyed::decode(entry.data)
-                .map_or_else(malformed, |keyed| vec![self.keyed(&entry, time, keyed)]),
-            Kind::Register => Register::decode(entry.data)
-                .map_or_else(malformed, |register| vec![self.register(&entry, time, register)]),
+                .map_or_else(malformed, |keyed| smallvec![self.keyed(&entry, time, keyed)]),
+            Kind::Register => Register::decode(entry.data).map_or_else(malformed, |register| {
+                smallvec![self.register(&entry, time, register)]
+            }),
             Kind::KeepAlive => decode::<Vec<_>>(entry.data)
-                .map_or_else(malformed, |items| self.keep_alive(&entry, time, &items)),
+                .map_or_else(malformed, |items| self.keep_alive(&entry, time, &items).into()),
             Kind::Unregister => decode::<Vec<_>>(entry.data)
-                .map_or_else(malformed, |items| self.end(&entry, time, &items)),
+                .map_or_else(malformed, |items| self.end(&entry, time, &items).into()),
             Kind::Initialize => {
                 if !planted_here!(self.context, ElectionExpires) {
                     self.context.sessions.reset(entry.index, time);
                 }
-                Vec::new()
+                SmallVec::new()
             }
             // The server that requested the configuration gets it as the answer.
             Kind::Configuration => {
                 if let Ok(configuration) = decode::<Configuration>(entry.data) {
                     self.context.settings = configuration.settings;
                 }
-                vec![Self::answer(&entry, None, Outcome::Output(entry.data.to_vec()))]
+                smallvec![Self::answer(&entry, None, Outcome::Output(entry.data.to_vec()))]
             }
-            Kind::Access => vec![Self::answer(&entry, None, self.change_access(&entry, time))],
-            Kind::Tick => Vec::new(),
+            Kind::Access => smallvec![Self::answer(&entry, None, self.change_access(&entry, time))],
+            Kind::Tick => SmallVec::new(),
         };
         self.applied = entry.index;
         self.time = time;
@@ -299,7 +301,7 @@ impl<M: StateMachine> Executor<M> {
         self.publish(entry.index);
         self.extend_digest(&answers);
         let mut released = std::mem::take(&mut self.released);
-        released.retain(|&index| index != entry.index);
+        released.retain(|index| *index != entry.index);
         let held = self.live.has(entry.index);
         let overflowed = std::mem::take(&mut self.overflowed);
         let unheld = std::mem::take(&mut self.unheld);
@@ -345,17 +347,24 @@ impl<M: StateMachine> Executor<M> {
 
     /// Applies an operation of the state machine.
     pub(super) fn operate(&mut self, session: SessionId, time: u64, operation: &[u8]) -> Outcome {
-        let Some(operation) = M::Codec::decode::<M::Command>(operation) else {
-            return Outcome::Malformed;
+        let (index, next_timer) = (self.context.index(), self.context.next_timer);
+        let commit = Commit { index, time, session, operation };
+        // Rights are checked on the decoded command.
+        let output = if !self.context.principals.access.is_enabled()
+            && let Some(output) = self.machine.apply_encoded(commit, &mut self.context)
+        {
+            output
+        } else {
+            let Some(operation) = M::Codec::decode::<M::Command>(operation) else {
+                return Outcome::Malformed;
+            };
+            if let Err(error) = self.judge(session, &operation) {
+                return Outcome::Denied(error);
+            }
+            self.machine.apply(Commit { index, time, session, operation }, &mut self.context)
         };
-        if let Err(error) = self.judge(session, &operation) {
-            return Outcome::Denied(error);
-        }
-        let commit = Commit { index: self.context.index(), time, session, operation };
-        let next_timer = self.context.next_timer;
-        let output = self.machine.apply(commit, &mut self.context);
         if !self.freezes && !self.context.held.is_empty() {
-            self.origins.insert(self.context.index(), Origin { time, session, next_timer });
+            self.origins.insert(index, Origin { time, session, next_timer });
         }
         self.settle();
         Outcome::Output(M::Codec::encode(&output))

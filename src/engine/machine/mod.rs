@@ -157,6 +157,23 @@ pub trait StateMachine: Send + 'static {
         context: &mut Context<Self::Event>,
     ) -> Self::Output;
 
+    /// Applies a command from its bytes, which spares it the copies of decoding. Returns `None`
+    /// without any effect to leave the command to [`apply`](Self::apply). The bytes may be
+    /// malformed. A server may call either method, so both must do exactly the same.
+    fn apply_encoded(
+        &mut self,
+        _commit: Commit<&[u8]>,
+        _context: &mut Context<Self::Event>,
+    ) -> Option<Self::Output> {
+        None
+    }
+
+    /// Returns the [`mode`](Self::mode) and the [`level`](Self::level) of a command from its bytes,
+    /// if the machine [`accepts`](Self::accepts) it. Returns `None` to have the command decoded.
+    fn accept_encoded(_command: &[u8]) -> Option<(CompactionMode, u32)> {
+        None
+    }
+
     /// Called with some encoded commands that may be applied next. A machine with a large state can
     /// read the memory that they will need, so that their cache misses overlap. This must have no
     /// other effect: servers call it at different times or not at all, and the bytes may be

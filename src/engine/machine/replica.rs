@@ -161,8 +161,10 @@ impl MachineType {
         Self {
             create: Arc::new(move || Box::new(Executor::new(make()))),
             mode: |operation| {
-                let command = M::Codec::decode(operation)?;
-                M::accepts(&command).then(|| (M::mode(&command), M::level(&command)))
+                M::accept_encoded(operation).or_else(|| {
+                    let command = M::Codec::decode(operation)?;
+                    M::accepts(&command).then(|| (M::mode(&command), M::level(&command)))
+                })
             },
             frees: |operation| {
                 M::Codec::decode(operation).is_some_and(|command| M::frees(&command))

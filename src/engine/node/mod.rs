@@ -515,7 +515,8 @@ impl<C: Caller> Desk<C> {
 
     /// Takes the pending effects, in order.
     pub fn take_effects(&mut self) -> Vec<Effect<C>> {
-        std::mem::take(&mut self.effects)
+        // The list keeps its memory, and need not grow step by step again.
+        self.effects.drain(..).collect()
     }
 
     /// Switches on a bug that `tests/sim/desk` must find.

@@ -275,7 +275,7 @@ fn each_applied_entry_reports_held_and_released_entries() {
             data: &data,
         };
         let applied = m.0.apply(entry).expect("a known kind");
-        (applied.held, applied.released)
+        (applied.held, applied.released.into_vec())
     };
     let always = || Predicate::All(vec![]);
     let transaction = |then| Command::Transaction {

@@ -33,3 +33,16 @@ fn figures_follow_keys_values_and_queues() {
     machine.delete("b", Condition::Always);
     assert_eq!(figures(&machine), [1, 5, 0, 0, 0]);
 }
+
+#[test]
+fn large_values_are_known_while_they_exist() {
+    let mut machine = Machine::new();
+    machine.put("a", &"x".repeat(32 * 1024), Condition::Always);
+    machine.put("b", &"x".repeat(32 * 1024 - 1), Condition::Always);
+    let are_large = [b"a", b"b", b"c"].map(|key| machine.0.machine().has_large_value(key));
+    assert_eq!(are_large, [true, false, false]);
+    machine.put("a", "small", Condition::Always);
+    assert_eq!(machine.0.machine().sizes.large, 0);
+    let by_version = [2, 3, 4].map(|version| machine.0.machine().value_of(b"a", version));
+    assert_eq!(by_version, [None, Some(b"small".to_vec()), None]);
+}

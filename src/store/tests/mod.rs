@@ -2,6 +2,7 @@ mod bounds;
 mod changes;
 mod claims;
 mod commands;
+mod encoded;
 mod figures;
 mod locks;
 mod ranges;

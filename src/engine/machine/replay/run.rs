@@ -87,7 +87,7 @@ impl<'a, S: Subject> Run<'a, S> {
         }
     }
 
-    fn differ<T: PartialEq + Debug>(
+    fn differ<T: PartialEq + Debug + ?Sized>(
         &self,
         index: Index,
         what: &'static str,
@@ -108,7 +108,7 @@ impl<'a, S: Subject> Run<'a, S> {
         }))
     }
 
-    fn compare(&self, executor: &Executor<S::Machine>, answers: Option<&Vec<Answer>>) -> Found {
+    fn compare(&self, executor: &Executor<S::Machine>, answers: Option<&[Answer]>) -> Found {
         let index = executor.applied();
         let Some((whole_answers, whole)) =
             usize::try_from(index).ok().and_then(|i| self.whole.get(i.checked_sub(1)?))
@@ -116,7 +116,7 @@ impl<'a, S: Subject> Run<'a, S> {
             return Ok(());
         };
         if let Some(answers) = answers {
-            self.differ(index, "answers", whole_answers, answers)?;
+            self.differ(index, "answers", &whole_answers[..], answers)?;
         }
         let look = self.look(executor);
         self.differ(index, "state", &whole.state, &look.state)?;
@@ -145,7 +145,7 @@ impl<'a, S: Subject> Run<'a, S> {
                 answers.iter().filter(|answer| answer.index < entry.index).count() as u64;
             self.coverage.fired += u64::from(due.is_some_and(|due| due <= executor.time()));
             let look = self.look(&executor);
-            self.whole.push((answers, look));
+            self.whole.push((answers.into_vec(), look));
         }
         self.executor = self.fresh();
         for entry in self.entries {

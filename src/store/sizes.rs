@@ -1,0 +1,47 @@
+//! Sums over all values, which are kept up to date with each change.
+
+use super::Record;
+
+/// Size in bytes from which a value costs more to pass between servers than to look up twice.
+const LARGE: usize = 32 * 1024;
+
+pub(super) fn is_large(record: &Record) -> bool {
+    record.value().len() >= LARGE
+}
+
+/// The total size in bytes of the values.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Sizes {
+    pub(super) all: u64,
+    /// Only the values whose log entries are held.
+    pub(super) held: u64,
+    /// The number of values that have an author.
+    pub(super) authored: u64,
+    /// The number of values that are [`LARGE`].
+    pub(super) large: u64,
+}
+
+impl Sizes {
+    pub(super) fn add(&mut self, record: &Record) {
+        self.count(record, |sum, part| *sum += part);
+    }
+
+    pub(super) fn remove(&mut self, record: &Record) {
+        self.count(record, |sum, part| *sum -= part);
+    }
+
+    pub(super) fn merge(&mut self, Self { all, held, authored, large }: Self) {
+        self.all += all;
+        self.held += held;
+        self.authored += authored;
+        self.large += large;
+    }
+
+    fn count(&mut self, record: &Record, change: fn(&mut u64, u64)) {
+        let bytes = record.value().len() as u64;
+        change(&mut self.all, bytes);
+        change(&mut self.held, if record.held.is_some() { bytes } else { 0 });
+        change(&mut self.authored, record.author.is_some().into());
+        change(&mut self.large, is_large(record).into());
+    }
+}
