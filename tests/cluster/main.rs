@@ -36,6 +36,7 @@ mod harness;
 mod hostile;
 mod hosts;
 mod insistent;
+mod large;
 mod level;
 mod load;
 mod lock_jobs;

@@ -92,8 +92,15 @@ impl Keys for StoreKeys {
 
     async fn query(&self, query: Query, read: Read) -> Result<Reply<Answer>, Refusal> {
         if let Query::LockState { .. } | Query::LockStates { .. } = &query {
-            let (reply, found) = self.look_anywhere(&query, read).await?;
+            let (reply, found) = Box::pin(self.look_anywhere(&query, read)).await?;
             return Ok(reply.with(found));
+        }
+        if let Query::Get { key } = &query
+            && read.consistency != Consistency::Sequential
+            && self.is_large_here(key)
+        {
+            let own = |version| self.port.peek(|store| store.value_of(key, version))?;
+            return Box::pin(self.get_large(key, read, own)).await;
         }
         // The leader may be of the previous release, which could only call it malformed.
         if query.level() > 1 {

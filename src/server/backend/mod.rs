@@ -7,6 +7,7 @@ mod feed;
 mod followers;
 mod inspect;
 mod keys;
+mod large;
 mod locks;
 mod machine;
 mod members;

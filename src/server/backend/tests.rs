@@ -1,4 +1,4 @@
-//! Waits for keys and locks. The tests stand in for the driver, and answer its requests.
+//! Waits and large reads. The tests stand in for the driver, and answer its requests.
 
 use super::keys::StoreKeys;
 use crate::engine::machine::{
@@ -14,7 +14,9 @@ use crate::server::requests::{ReplyTo, Request};
 use crate::server::transport::Unreached;
 use crate::server::view::{View, Views};
 use crate::server::waiters::Waiters;
-use crate::store::{Answer, Command, Item, LockMode, LockPlace, LockView, Output, Query, Store};
+use crate::store::{
+    Answer, Command, Item, Listed, LockMode, LockPlace, LockView, Output, Query, Store,
+};
 use async_std::future::timeout;
 use async_std::task::block_on;
 use copycat_http::{Caller, Consistency, Keys, LockOutput, LockRequest, Read, Reply};
@@ -224,4 +226,37 @@ fn wait_with_a_key_ends_long_before_its_window() {
     let ms = |time: Duration| u64::try_from(time.as_millis()).expect("it is short");
     assert_eq!(logged(Caller { sequence: Some(1), ..of(1) }), ms(window));
     assert_eq!(logged(Caller { idempotency_key: Some("k".into()), ..of(1) }), ms(window / 2));
+}
+
+#[test]
+fn large_value_comes_from_here_only_at_the_version_of_the_leader() {
+    let driver = Arc::<Shared>::default();
+    let _busy = driver.lock().expect("nobody has it");
+    let (stage, get) = (Stage::new(&driver), Query::Get { key: b"k".to_vec() });
+    let read = Read { consistency: Consistency::Linearizable, index: 3, timeout: LONG };
+    let item = |key: &str, value: &str, version, ttl_ms| {
+        let (key, value, content_type) = (key.into(), value.into(), String::new());
+        Item { key, value, content_type, version, created_index: 1, ttl_ms, session: 0 }
+    };
+    let found =
+        |value, ttl_ms| Answer::Value { item: Some(item("k", value, 5, ttl_ms)), changed: 5 };
+    for listed in [Some(("k", 5)), Some(("k", 4)), Some(("k", 6)), Some(("k2", 5)), None] {
+        let is_same = listed == Some(("k", 5));
+        let servers = async {
+            let (consistency, index, reply) = stage.query(&super::large::without_value(b"k")).await;
+            assert_eq!((consistency, index), (read.consistency, 3));
+            // A touch changes the TTL, and not the version.
+            let items = listed.iter().map(|it| Listed::Key(item(it.0, "", it.1, 99))).collect();
+            answer(reply, 8, said(&Answer::Page { items, next: None }));
+            let (consistency, index, reply) = stage.query(&get).await;
+            assert_eq!((consistency, index), (read.consistency, 3));
+            answer(reply, 9, said(&found("sent", 0)));
+            std::future::pending().await
+        };
+        let own = |version| (version == 5).then(|| b"own".to_vec());
+        let reply = block_on(timeout(LONG, or(stage.keys.get_large(b"k", read, own), servers)));
+        let reply = reply.expect("it ends").expect("an answer");
+        let expected = if is_same { (8, found("own", 99)) } else { (9, found("sent", 0)) };
+        assert_eq!((reply.index, reply.output), expected, "{listed:?}");
+    }
 }

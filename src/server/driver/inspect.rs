@@ -25,6 +25,11 @@ impl Driver {
         self.engine.answer_now::<M>(index, token, query)
     }
 
+    /// Returns the state machine, if it may answer a sequential query now.
+    pub(crate) fn machine_now<M: StateMachine>(&self) -> Option<&M> {
+        self.engine.machine_now()
+    }
+
     /// Logs that the disk of a member is full, or that it has room again.
     pub(super) fn note_room(&self, member: ServerId, is_full: bool) {
         let (id, storage) = (self.id, self.engine.storage());

@@ -8,7 +8,8 @@ use crate::engine::{ConfigurationError, Consistency, Index};
 use crate::secret;
 use crate::server::requests::{Refusal, Reply, Request};
 use copycat_protocol::access::{
-    ANONYMOUS, Access, AccessChange, AccessError, ClusterRight, MEMBER, Token, TokenId,
+    ANONYMOUS, Access, AccessChange, AccessError, ClusterRight, MEMBER, Right, Space, Token,
+    TokenId,
 };
 use copycat_protocol::codec::Decoder;
 use copycat_runtime as runtime;
@@ -45,6 +46,12 @@ impl Port {
         let (access, time) = self.gate.table();
         let rights = access.rights(self.token, time);
         rights.and_then(|rights| rights.check_cluster(need)).map_err(Refusal::Access)
+    }
+
+    /// Returns whether this port's token has a right to a name, by this server's table.
+    pub(crate) fn allows(&self, space: Space, name: &[u8], right: Right) -> bool {
+        let (access, time) = self.gate.table();
+        access.rights(self.token, time).and_then(|rights| rights.check(space, name, right)).is_ok()
     }
 
     /// Checks this port's token for a query of a state at or above `index`. Returns the lowest

@@ -122,6 +122,11 @@ impl<M: StateMachine> Typed<M> {
         self.driver.try_lock().ok()?.as_ref()?.answer_now::<M>(index, self.token, query)
     }
 
+    /// Reads this server's state machine, unless that would have to wait. No rights are checked.
+    pub(crate) fn peek<T>(&self, read: impl FnOnce(&M) -> T) -> Option<T> {
+        self.driver.try_lock().ok()?.as_ref()?.machine_now().map(read)
+    }
+
     /// Decodes the answer to a query.
     pub(crate) fn answer(reply: Reply) -> Result<(Reply, M::Answer), Refusal> {
         let Outcome::Output(bytes) = &reply.output else { return Err(Refusal::Internal) };
