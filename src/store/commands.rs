@@ -17,6 +17,18 @@ fn take(place: &mut u32) -> u32 {
     *place - 1
 }
 
+impl<'a> Value<'a> {
+    fn new(
+        value: Vec<u8>,
+        content_type: &'a str,
+        life: Life,
+        session: SessionId,
+        place: u32,
+    ) -> Self {
+        Self { value: value.into(), content_type, life, session, place }
+    }
+}
+
 impl Store {
     fn holds(&self, predicate: &Predicate) -> bool {
         match predicate {
@@ -76,25 +88,13 @@ impl Store {
         match operation {
             Operation::Put { key, value, content_type, ttl_ms } => {
                 let (life, place) = (Life::New(ttl_ms), take(place));
-                let value = Value {
-                    value: value.into(),
-                    content_type: &content_type,
-                    life,
-                    session: 0,
-                    place,
-                };
+                let value = Value::new(value, &content_type, life, 0, place);
                 OperationOutput::Put { created: self.put(&key, value, context) }
             }
             Operation::PutEphemeral { key, value, content_type, ttl_ms, session } => {
                 let session = if session == 0 { own } else { session };
                 let (life, place) = (Life::New(ttl_ms), take(place));
-                let value = Value {
-                    value: value.into(),
-                    content_type: &content_type,
-                    life,
-                    session,
-                    place,
-                };
+                let value = Value::new(value, &content_type, life, session, place);
                 OperationOutput::Put { created: self.put(&key, value, context) }
             }
             Operation::Delete { key } => {
@@ -151,13 +151,7 @@ impl Store {
             Command::Put { key, value, content_type, ttl_ms, ephemeral, .. } => {
                 let session = if ephemeral { session } else { 0 };
                 let life = Life::New(ttl_ms);
-                let value = Value {
-                    value: value.into(),
-                    content_type: &content_type,
-                    life,
-                    session,
-                    place: own,
-                };
+                let value = Value::new(value, &content_type, life, session, own);
                 Output::Put { created: self.put(&key, value, context) }
             }
             Command::Delete { key, .. } => Output::Deleted { version: self.remove(&key, context) },
@@ -241,13 +235,7 @@ impl Store {
             Command::Add { key, by, ttl_ms, .. } => self.add(&key, by, ttl_ms, context),
             Command::Create { prefix, value, content_type, ttl_ms, ephemeral } => {
                 let (life, session) = (Life::New(ttl_ms), if ephemeral { session } else { 0 });
-                let value = Value {
-                    value: value.into(),
-                    content_type: &content_type,
-                    life,
-                    session,
-                    place: own,
-                };
+                let value = Value::new(value, &content_type, life, session, own);
                 self.create(&prefix, value, context)
             }
             Command::Touch { key, ttl_ms, .. } => self.touch(&key, ttl_ms, context),
