@@ -283,7 +283,7 @@ impl<D: Disk> Engine<D> {
             // The next entries may be in the own log.
             result = self.storage.stage_own(incoming, ENTRIES).map(drop);
             if result.is_ok() && incoming.next().is_some_and(|next| next.index == entry.index) {
-                result = self.storage.stage(incoming, &entry.into());
+                result = self.storage.stage(incoming, entry.borrow());
                 staged |= result.is_ok();
             }
             if result.is_err() {

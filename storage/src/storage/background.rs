@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::disk::Disk;
-use crate::entry::{Entry, EntryRef};
+use crate::entry::EntryRef;
 use crate::error::{AppendError, Corrupt, WorkError};
 use crate::log::{Bounds, Compacted, CompactionJob, Lookup};
 use crate::meta::Meta;
@@ -296,9 +296,13 @@ impl<D: Disk> Storage<D> {
     /// # Errors
     /// [`InstallError::Order`] if it is not the next one, [`InstallError::Unusable`] if it is not
     /// the one referred to, or any I/O error if a file had to be created.
-    pub fn stage(&mut self, incoming: &mut Incoming<D>, entry: &Entry) -> Result<(), InstallError> {
+    pub fn stage<'a>(
+        &mut self,
+        incoming: &mut Incoming<D>,
+        entry: impl Into<EntryRef<'a>>,
+    ) -> Result<(), InstallError> {
         self.give_ids(incoming);
-        incoming.push(entry.borrow())
+        incoming.push(entry.into())
     }
 
     /// Copies up to `most` entries from the log here, as long as it contains the next one needed.
@@ -421,7 +425,7 @@ impl<D: Disk> Storage<D> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{MemDisk, Options, Seed};
+    use crate::{Entry, MemDisk, Options, Seed};
 
     /// Creates a storage with this number of entries.
     fn storage(entries: u64) -> Storage<MemDisk> {
