@@ -125,9 +125,9 @@ pub trait DiskFile: Send + Sync + 'static {
     /// Tells the system that the appends which [`zero_ahead`](Self::zero_ahead) announced are over.
     fn end_appends(&self) {}
 
-    /// Tells the system that this process does not need to keep the file's pages in memory. Changes
-    /// neither the bytes nor their durability.
-    fn release(&self) {}
+    /// Tells the system that this process does not need to keep the pages within a range in memory.
+    /// Changes neither the bytes nor their durability.
+    fn release(&self, _range: Range<u64>) {}
 
     /// Returns a job that makes everything written in `range` *before this call* durable.
     fn flusher(&self, range: Range<u64>) -> Self::Flush;
@@ -148,7 +148,7 @@ pub trait Flush: Send + 'static {
 pub(crate) fn flush_piece(file: &impl DiskFile, written: Range<usize>) -> io::Result<()> {
     const PIECE: usize = 2 << 20;
     if written.start / PIECE != written.end / PIECE {
-        file.release();
+        file.release(0..file.len());
         file.flusher(0..file.len()).run()?;
     }
     Ok(())

@@ -506,8 +506,8 @@ impl DiskFile for MappedFile {
         self.mapping.read_ahead(true);
     }
 
-    fn release(&self) {
-        self.mapping.release();
+    fn release(&self, range: Range<u64>) {
+        self.mapping.release(position(range.start)..position(range.end));
     }
 
     fn flusher(&self, _range: Range<u64>) -> FileFlush {

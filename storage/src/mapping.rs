@@ -3,12 +3,15 @@
 
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 
 use memmap2::{Advice, Mmap, MmapMut, UncheckedAdvice};
 use rustix::mm::{Advice::LinuxDontNeed, madvise};
 
 /// The size of a huge page in bytes, which is a multiple of that of all other pages.
 const HUGE: usize = 2 << 20;
+/// The size of the largest ordinary page in bytes. Linux also maps as much around a page fault.
+const PAGE: usize = 64 << 10;
 
 /// Returns the memory of a large buffer to the system, and loses its contents. An allocator may
 /// keep freed memory until it has other work, which on an idle server is never.
@@ -70,15 +73,21 @@ impl Mapping {
         }
     }
 
-    /// Lets the system reclaim the memory. The bytes come back from its cache or from the file on
-    /// the next access.
-    pub(crate) fn release(&self) {
-        // SAFETY: for a shared mapping of a file this discards no data: dirty pages stay in the
-        // system's cache, which every later access and every flush sees.
+    /// Lets the system reclaim the memory of the whole pages within a range. The bytes come back
+    /// from its cache or from the file on the next access.
+    pub(crate) fn release(&self, range: Range<usize>) {
+        let start = range.start.next_multiple_of(PAGE);
+        let end = range.end.min(self.bytes().len()) / PAGE * PAGE;
+        if start >= end {
+            return;
+        }
+        let (advice, length) = (UncheckedAdvice::DontNeed, end - start);
+        // SAFETY: the pages are within a shared mapping of a file, so this discards no data: dirty
+        // pages stay in the system's cache, which every later access and every flush sees.
         let advised = unsafe {
             match self {
-                Mapping::Write(map) => map.unchecked_advise(UncheckedAdvice::DontNeed),
-                Mapping::Read(map) => map.unchecked_advise(UncheckedAdvice::DontNeed),
+                Mapping::Write(map) => map.unchecked_advise_range(advice, start, length),
+                Mapping::Read(map) => map.unchecked_advise_range(advice, start, length),
                 Mapping::Empty => Ok(()),
             }
         };

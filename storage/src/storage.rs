@@ -395,10 +395,13 @@ impl<D: Disk> Storage<D> {
     }
 
     /// Returns the memory of the log's pages to the system, which may keep them cached. Otherwise a
-    /// log that was read from end to end would count as this process's memory.
+    /// log that was read from end to end would count as this process's memory. The index tables
+    /// stay, with up to 12 bytes for each entry.
     pub fn release_memory(&self) {
         self.log.release_memory();
-        self.snapshots.current.iter().for_each(|snapshot| snapshot.file.release());
+        if let Some(snapshot) = &self.snapshots.current {
+            snapshot.file.release(0..snapshot.file.len());
+        }
     }
 
     /// Returns a job that makes every write so far durable. Returns `None` if all are durable,

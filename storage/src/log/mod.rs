@@ -404,9 +404,7 @@ impl<D: Disk> Log<D> {
     }
 
     pub(crate) fn release_memory(&self) {
-        for segment in &self.segments {
-            segment.file.release();
-        }
+        self.segments.iter().for_each(Segment::release_memory);
     }
 
     /// Returns whether an entry with `bytes` bytes of data needs a segment that does not exist yet.

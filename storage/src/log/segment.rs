@@ -266,7 +266,8 @@ impl<F: DiskFile> Segment<F> {
 
     pub(crate) fn write_header(&mut self) {
         let bytes = self.header.encode();
-        self.write(0, &bytes);
+        self.file.write(0, &bytes);
+        self.mark_dirty(0, bytes.len());
     }
 
     /// Writes the index table, but only once. The segment is not appended to any more.
@@ -282,7 +283,9 @@ impl<F: DiskFile> Segment<F> {
         debug_assert!(start >= self.end, "room for the table was kept");
         self.tabled =
             Some(Table { start, count: narrow(offsets.len()), end: self.end, runs: runs.to_vec() });
-        self.write(start, &bytes);
+        // Through the mapping, each page would cost a fault.
+        self.file.append(u64::from(start), &bytes, &[]);
+        self.mark_dirty(start, bytes.len());
     }
 
     /// Marks the segment as sealed in its header, now that the table is durable. The header may
@@ -298,11 +301,6 @@ impl<F: DiskFile> Segment<F> {
         self.file.write(0, &bytes);
         self.file.end_appends();
         self.lazy = true;
-    }
-
-    fn write(&mut self, offset: u32, data: &[u8]) {
-        self.file.write(u64::from(offset), data);
-        self.mark_dirty(offset, data.len());
     }
 
     fn mark_dirty(&mut self, offset: u32, bytes: usize) {
@@ -341,6 +339,17 @@ impl<F: DiskFile> Segment<F> {
         let bytes = self.size_at(position);
         self.released_bytes += bytes;
         bytes
+    }
+
+    /// Returns the memory of the entries to the system. The header and the table stay: sealing and
+    /// each [`release`](Self::release) need them, and must not wait for a page fault or the disk.
+    pub(crate) fn release_memory(&self) {
+        let table = match &self.places {
+            Places::Offsets(_) => self.header.size,
+            Places::Table(table) => table.start,
+            Places::Sparse(table) => table.start,
+        };
+        self.file.release(header::HEADER as u64..u64::from(table));
     }
 
     /// Returns the size of the entry at `position` in bytes.

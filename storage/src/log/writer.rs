@@ -103,7 +103,7 @@ impl<F: DiskFile> Writer<F> {
             let hole = highest_hole(&self.taken, header.first, header.mark);
             let table = sparse::encode(&self.taken, &runs, self.end, hole, header.salt);
             let start = header.size - narrow(table.len());
-            self.file.write(u64::from(start), &table);
+            self.file.append(u64::from(start), &table, &[]);
             let (count, end, len) = (narrow(self.taken.len()), self.end, runs.len());
             let places = Places::Sparse(Sparse { start, count, end, runs, hole });
             return Self::done(self.file, header, end, places, len);
@@ -116,7 +116,7 @@ impl<F: DiskFile> Writer<F> {
         let offsets: Vec<u32> = self.taken.iter().map(|taken| taken.1).collect();
         let table = table::encode(&offsets, &runs, self.end, header.salt);
         let start = header.size - narrow(table.len());
-        self.file.write(u64::from(start), &table);
+        self.file.append(u64::from(start), &table, &[]);
         let count = runs.len();
         let places =
             Places::Table(Table { start, count: narrow(offsets.len()), end: self.end, runs });

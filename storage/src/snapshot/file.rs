@@ -24,6 +24,8 @@
 //! `(index u64, term u64, bytes of data u32, digest u32)` for each entry referred to, in order of
 //! index; CRC32C u32 of each block; zeros to a multiple of 8. The rest of the file is the payload.
 
+use std::collections::BTreeMap;
+
 use crate::bytes::{align8, put, u16_at, u32_at, u64_at};
 use crate::disk::DiskFile;
 use crate::entry::EntryRef;
@@ -257,13 +259,20 @@ pub(crate) struct SnapshotFile<F> {
     pub(crate) name: &'static str,
     pub(crate) file: F,
     pub(crate) head: Head,
+    /// The number of references below some indexes; see [`count_below`](Self::count_below).
+    below: BTreeMap<u64, usize>,
 }
 
 impl<F: DiskFile> SnapshotFile<F> {
+    /// Wraps a file that the caller has written, or checks later.
+    pub(crate) fn unchecked(name: &'static str, file: F, head: Head) -> SnapshotFile<F> {
+        SnapshotFile { name, file, head, below: BTreeMap::new() }
+    }
+
     /// Checks the header and the tables. The payload is checked when it is read.
     pub(crate) fn new(name: &'static str, file: F) -> Result<SnapshotFile<F>, OpenError> {
         let head = Head::decode(name, file.bytes(), file.len())?;
-        let found = SnapshotFile { name, file, head };
+        let found = SnapshotFile::unchecked(name, file, head);
         found.check_tables()?;
         Ok(found)
     }
@@ -330,8 +339,21 @@ impl<F: DiskFile> SnapshotFile<F> {
         }
     }
 
+    /// Counts the references below the first index of each segment in advance. Monitoring and the
+    /// planning of compactions ask for them often, and a search costs a dozen page faults.
+    /// Compaction only merges segments, so it adds no such index.
+    pub(crate) fn count_below(&mut self, firsts: impl Iterator<Item = u64>) {
+        self.below = firsts.map(|first| (first, self.references_below(first))).collect();
+    }
+
     /// Returns the number of references with an index below this one.
     pub(crate) fn references_below(&self, index: u64) -> usize {
+        if index > self.head.info.index {
+            return self.references();
+        }
+        if let Some(&count) = self.below.get(&index) {
+            return count;
+        }
         let (mut low, mut high) = (0, self.references());
         while low < high {
             let middle = low + (high - low) / 2;

@@ -114,7 +114,7 @@ impl<D: Disk> Incoming<D> {
         let file = disk.create(RECEIVING, head.info.size)?;
         Ok(Incoming {
             disk,
-            snapshot: SnapshotFile { name: RECEIVING, file, head },
+            snapshot: SnapshotFile::unchecked(RECEIVING, file, head),
             received: 0,
             begun,
             groups: Vec::new(),
@@ -400,6 +400,7 @@ impl<D: Disk> StageJob<D> {
         snapshot.file.flusher(0..snapshot.file.len()).run()?;
         disk.sync_dir()?;
         snapshot.name = NAME;
+        snapshot.count_below(segments.iter().map(Segment::first));
         Ok(Staged { snapshot, segments, made, epoch: begun.epoch })
     }
 }

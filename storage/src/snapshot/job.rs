@@ -219,8 +219,11 @@ impl<D: Disk> SnapshotJob<D> {
         }
         discard(&mut take(&mut self.snapshot.payload));
         discard(&mut take(&mut self.tables).into_bytes());
-        let file = self.file.take().map(|(file, head)| SnapshotFile { name: NAME, file, head });
-        Ok(file.map(|file| Written { file, epoch: self.epoch }))
+        Ok(self.file.take().map(|(file, head)| {
+            let mut file = SnapshotFile::unchecked(NAME, file, head);
+            file.count_below(self.log.sources.iter().map(|source| source.header.first));
+            Written { file, epoch: self.epoch }
+        }))
     }
 
     /// Looks up references, and takes the bytes from `left`. Returns whether all are there.

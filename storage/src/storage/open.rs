@@ -102,8 +102,9 @@ impl<D: Disk> Storage<D> {
         } else {
             log::found(&disk, make, plan)?
         };
-        if let Some(snapshot) = &snapshot {
+        if let Some(snapshot) = &mut snapshot {
             log.release_unreferred(snapshot);
+            snapshot.count_below(log.segments().iter().map(|segment| segment.first));
         }
         if !record.born {
             record.counter += 1;

@@ -35,7 +35,10 @@ fn leader<D: Disk>(disk: &D) -> (Storage<D>, Vec<Entry>, Vec<u64>) {
 
 /// Streams the leader's snapshot until it is complete. Returns it, and the indexes of the entries
 /// that were requested.
-fn receive<D: Disk>(from: &mut Storage<D>, to: &mut Storage<D>) -> (Incoming<D>, Vec<u64>) {
+pub(crate) fn receive<D: Disk>(
+    from: &mut Storage<D>,
+    to: &mut Storage<D>,
+) -> (Incoming<D>, Vec<u64>) {
     let stream = from.stream().unwrap();
     let mut incoming = to.receive(stream.chunk(0, 1_000).unwrap()).unwrap();
     let mut asked = Vec::new();

@@ -14,6 +14,7 @@ mod common;
 mod compaction;
 mod helpers;
 mod installs;
+mod memory;
 mod snapshots;
 
 /// Runs each test on both kinds of disk.
