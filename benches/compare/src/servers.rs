@@ -350,6 +350,11 @@ pub fn own_cpu() -> u64 {
     cpu_of("/proc/self/stat")
 }
 
+/// Returns the CPU time that this thread has used, in microseconds.
+pub fn thread_cpu() -> u64 {
+    cpu_of("/proc/thread-self/stat")
+}
+
 /// Returns the sum of some of the machine's CPU times, in microseconds. They are: user, nice,
 /// system, idle, iowait, irq, softirq, steal.
 fn machine_times(columns: &[usize]) -> u64 {

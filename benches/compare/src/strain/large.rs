@@ -1,6 +1,6 @@
 //! One client's small puts, alone and beside writers and readers of large values.
 
-use super::{Strain, medians};
+use super::{Strain, medians, relay};
 use crate::client::{Client, KEYS, Operation, Target, key};
 use crate::load::addresses;
 use crate::servers::Cluster;
@@ -8,7 +8,7 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tokio::task::{JoinSet, LocalSet, spawn_blocking};
 
 const CLIENTS: usize = 16;
@@ -38,6 +38,10 @@ async fn repeat(
         });
     }
     all.join_all().await.into_iter().sum()
+}
+
+fn cells(rounds: &[[f64; 5]]) -> String {
+    medians(rounds).map(|cell| format!("{cell:.1}")).join(" | ")
 }
 
 impl Strain {
@@ -96,9 +100,17 @@ impl Strain {
                 }
                 let cells = match failure {
                     Some(e) => format!("failed in round {}: {e} | | | |", rounds.len() + 1),
-                    None => medians(&rounds).map(|cell| format!("{cell:.1}")).join(" | "),
+                    None => cells(&rounds),
                 };
                 text += &format!("| {} | {} | {cells} |\n", target.name(), operation.name());
+            }
+        }
+        if self.systems.iter().any(|name| name == "relay") {
+            let duration = Duration::from_secs(self.seconds);
+            for (files, overwrites) in [("growing", false), ("overwritten", true)] {
+                let round = |_| relay::round(&self.common.data, BYTES, overwrites, duration);
+                let rounds = (0..self.rounds).map(round).collect::<io::Result<Vec<_>>>()?;
+                text += &format!("| bare relay, {files} files | put | {} |\n", cells(&rounds));
             }
         }
         Ok(text)

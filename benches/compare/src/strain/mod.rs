@@ -4,6 +4,7 @@ mod bursts;
 mod growth;
 mod large;
 mod members;
+mod relay;
 mod tail;
 
 use crate::Common;
@@ -36,7 +37,7 @@ pub struct Strain {
     #[arg(long, value_delimiter = ',', default_value = "tail,large,growth,members,bursts")]
     only: Vec<Part>,
     /// Only systems whose name ends with one of these
-    #[arg(long, value_delimiter = ',', default_value = "copycat,gRPC,ZooKeeper")]
+    #[arg(long, value_delimiter = ',', default_value = "copycat,gRPC,ZooKeeper,relay")]
     systems: Vec<String>,
     /// Numbers of keys for `growth`; `tail` has the first. Ten million need 16 GB of memory
     #[arg(long, value_delimiter = ',', default_value = "1000000")]
