@@ -8,7 +8,7 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use tokio::task::{JoinSet, LocalSet, spawn_blocking};
 
 const CLIENTS: usize = 16;
@@ -40,7 +40,7 @@ async fn repeat(
     all.join_all().await.into_iter().sum()
 }
 
-fn cells(rounds: &[[f64; 5]]) -> String {
+fn cells<const N: usize>(rounds: &[[f64; N]]) -> String {
     medians(rounds).map(|cell| format!("{cell:.1}")).join(" | ")
 }
 
@@ -106,11 +106,11 @@ impl Strain {
             }
         }
         if self.systems.iter().any(|name| name == "relay") {
-            let duration = Duration::from_secs(self.seconds);
-            for (files, overwrites) in [("growing", false), ("overwritten", true)] {
-                let round = |_| relay::round(&self.common.data, BYTES, overwrites, duration);
+            for (files, room) in relay::FILES {
+                let round = |_| relay::round(&self.common.data, room);
                 let rounds = (0..self.rounds).map(round).collect::<io::Result<Vec<_>>>()?;
-                text += &format!("| bare relay, {files} files | put | {} |\n", cells(&rounds));
+                text +=
+                    &format!("| bare relay, {files} files | put | | | | {} |\n", cells(&rounds));
             }
         }
         Ok(text)
