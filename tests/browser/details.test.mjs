@@ -1,0 +1,221 @@
+// Menus, dialogs, lists, search and charts, with odd names and more keys than fit a page.
+
+import assert from "node:assert/strict";
+import { after, afterEach, before, describe, test } from "node:test";
+import { Cluster, browser, dashboard, until, visit } from "./harness.mjs";
+
+describe("details of the pages", { timeout: 600_000 }, () => {
+  let cluster, chrome, look, row;
+  const open = [];
+
+  before(async () => {
+    cluster = await Cluster.start(["--election-timeout", "2s"]);
+    chrome = await browser();
+    ({ look, row } = dashboard(cluster, chrome, open));
+  });
+  afterEach(() => Promise.all(open.splice(0).map((context) => context.close())));
+  after(async () => {
+    await chrome?.close();
+    await cluster?.stop();
+  });
+
+  test("an arrow key on what is closed does nothing, and opens nothing that is done", async () => {
+    const { page, faults } = await look(
+      1,
+      "#/members",
+      {},
+      cluster.ids.map((id) => cluster.url(id)),
+    );
+    const url = page.url();
+    const held = page.getByLabel("Change server 2").and(page.locator("button, select"));
+    for (const control of [
+      page.getByLabel("The server that you look through").and(page.locator("button, select")),
+      held,
+    ]) {
+      await control.focus();
+      await page.keyboard.press("ArrowDown");
+      await page.evaluate(() => new Promise((done) => setTimeout(done, 300)));
+      assert.equal(page.url(), url);
+      assert.equal(await page.getByRole("dialog").count(), 0);
+    }
+    // It is used by keyboard, and Escape gives the focus back.
+    await page.keyboard.press("Enter");
+    await page.getByRole("menuitem", { name: "Demote to passive" }).waitFor();
+    await page.keyboard.press("ArrowDown");
+    assert.equal(
+      await page.evaluate(() => document.activeElement?.textContent),
+      "Demote to reserve",
+    );
+    await page.keyboard.press("Escape");
+    assert.match(await page.evaluate(() => document.activeElement?.textContent), /Change/);
+    await page.keyboard.press("Enter");
+    await page.keyboard.press("Enter");
+    await page.getByRole("dialog", { name: "Make server 2 passive" }).waitFor();
+    assert.deepEqual(faults, []);
+  });
+
+  test("dialogs stand in the middle", async () => {
+    await cluster.put("middle/key", "x");
+    const { page } = await look(1, "#/log");
+    const middle = async () => {
+      const box = await page.getByRole("dialog").boundingBox();
+      assert.ok(Math.abs(box.x + box.width / 2 - 720) < 2, `it begins at ${box.x}`);
+      await page.keyboard.press("Escape");
+    };
+    await page.getByRole("button", { name: "Snapshot" }).click();
+    await middle();
+    await visit(page, "keys?key=middle%252Fkey");
+    await page.locator(".detail").getByRole("button", { name: "Delete" }).click();
+    await middle();
+  });
+
+  test("the log's entries stand there once", async () => {
+    for (let i = 0; i < 5; i += 1) await cluster.put("log/some", "x");
+    const { page, faults } = await look(1);
+    let asked = 0;
+    page.on("request", (request) => {
+      asked += Number(/log\/entries\?from=1&/.test(request.url()));
+    });
+    await visit(page, "log?from=1");
+    const index = page.getByRole("grid", { name: "Entries" }).locator(".table-row > :first-child");
+    await index.nth(3).waitFor();
+    const shown = await index.allInnerTexts();
+    assert.deepEqual(shown, [...new Set(shown)]);
+    assert.equal(asked, 1);
+    // What comes later is offered.
+    const { index: last } = await cluster.put("log/more", "x");
+    const atEnd = () =>
+      page.getByRole("grid", { name: "Entries" }).evaluate((g) => {
+        g.scrollTop = g.scrollHeight;
+      });
+    await until("the end of what was read", async () => {
+      await atEnd();
+      await cluster.put("log/more", "x");
+      return page.getByRole("button", { name: "Read on" }).count();
+    });
+    await page.getByRole("button", { name: "Read on" }).click();
+    await until("the newest entry", async () => {
+      await atEnd();
+      return (await index.allInnerTexts()).includes(new Intl.NumberFormat("en").format(last));
+    });
+    assert.deepEqual(faults, []);
+  });
+
+  test("a prefix that is no text is found again, and tailed", async () => {
+    const put = (value) => cluster.call(1, "PUT", "/v1/kv?key=%FF%2F%01", value);
+    await put("x");
+    const { page, faults } = await look(1, "#/keys");
+    await row(page, "Keys", "b64").first().click();
+    const grid = page.getByRole("grid", { name: "Keys" });
+    const one = async () =>
+      until(
+        "the key below it",
+        async () =>
+          (await grid.getAttribute("aria-rowcount")) === "2" &&
+          !(await grid.innerText()).includes("folder"),
+      );
+    await one();
+    assert.equal(await page.getByPlaceholder("prefix: app/config/").inputValue(), "%FF%2F");
+    await page.getByRole("button", { name: "Find" }).click();
+    await one();
+    await page.locator(".crumbs").getByRole("button", { name: "%FF" }).click();
+    await one();
+    await visit(page, "tail?source=keys&prefix=%25FF");
+    await until("its change", async () => {
+      await put(String(Math.random()));
+      return row(page, "Events", "put").count();
+    });
+    assert.deepEqual(faults, []);
+  });
+
+  test("a list of more than a page says when it is old", async () => {
+    const commands = [...Array(700).keys()].map((i) => ({
+      command: { put: { key: `long/${String(i).padStart(4, "0")}`, value: "v" } },
+    }));
+    await cluster.call(1, "POST", "/v1/commands", JSON.stringify(commands));
+    const { page, faults } = await look(1, "#/keys?prefix=long%252F");
+    const grid = page.getByRole("grid", { name: "Keys" });
+    await page.getByText("500 names, more below").waitFor();
+    await until("the second page", async () => {
+      await grid.evaluate((g) => {
+        g.scrollTop = g.scrollHeight;
+      });
+      return (await grid.getAttribute("aria-rowcount")) === "701";
+    });
+    await cluster.put("long/!first", "x");
+    await page.getByText("something was written since").waitFor();
+    await page.getByRole("button", { name: "Read it again" }).click();
+    await grid.evaluate((g) => {
+      g.scrollTop = 0;
+    });
+    await row(page, "Keys", "!first").waitFor();
+    assert.deepEqual(faults, []);
+  });
+
+  test("a name of 4 KiB pushes nothing away", async () => {
+    const name = "n".repeat(4096);
+    await cluster.put(name, "x");
+    for (const viewport of [
+      { width: 1440, height: 900 },
+      { width: 360, height: 740 },
+    ]) {
+      const { page } = await look(1, `#/keys?key=${name}`, { viewport });
+      const seen = async (locator) => {
+        const box = await locator.boundingBox();
+        assert.ok(
+          box.y + box.height < viewport.height && box.x + box.width <= viewport.width,
+          `${await locator.innerText()} at ${box.x}, ${box.y}`,
+        );
+      };
+      const detail = page.locator(".detail");
+      await seen(detail.getByRole("button", { name: "Edit" }));
+      await seen(detail.locator("pre"));
+      await detail.getByRole("button", { name: "Delete" }).click();
+      await seen(page.getByRole("dialog").getByRole("button", { name: "Delete" }));
+      await page.keyboard.press("Escape");
+      await page.keyboard.press("/");
+      await page.getByRole("combobox").fill("nnn");
+      await seen(page.getByRole("option", { name: /Key n/ }).first());
+      assert.equal(
+        await page.evaluate(
+          () => document.documentElement.scrollWidth - document.documentElement.clientWidth,
+        ),
+        0,
+      );
+    }
+  });
+
+  test("search offers what there is", async () => {
+    await cluster.put("sought/key", "x");
+    const session = await cluster.session("sought session");
+    await cluster.lock("sought lock", session);
+    const { page, faults } = await look(1);
+    await page.keyboard.press("/");
+    const input = page.getByRole("combobox");
+    await input.fill("sought");
+    for (const text of ["Key sought/key", `Session ${session}, sought session`, "Lock sought lock"])
+      await page.getByRole("option", { name: text }).waitFor();
+    for (const text of ["no such thing", "999999999"]) {
+      await input.fill(text);
+      await page.getByText("Nothing of that name.").waitFor();
+      assert.equal(await page.getByRole("option").count(), 0);
+    }
+    await input.fill("sought/k");
+    await page.keyboard.press("Enter");
+    await page.locator(".detail pre", { hasText: "x" }).waitFor();
+    await cluster.call(1, "DELETE", `/v1/sessions/${session}`);
+    assert.deepEqual(faults, []);
+  });
+
+  test("marks of charts differ, and their legends tell of now", async () => {
+    const leader = await cluster.leader();
+    const { page } = await look(leader);
+    await cluster.call(leader, "GET", "/v1/kv?key=any");
+    const chart = page.locator(".chart", { hasText: "Latency" });
+    await chart.locator(".key", { hasText: "read, linearizable –" }).waitFor();
+    for (const plot of await page.locator(".plot").all()) {
+      const marks = await plot.locator("span").allInnerTexts();
+      assert.ok(marks.length > 2 && new Set(marks).size === marks.length, marks.join());
+    }
+  });
+});
