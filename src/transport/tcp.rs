@@ -29,6 +29,12 @@ fn connection(
     Connection { reader, writer, remote: Some(remote.ip()) }
 }
 
+fn to_peer(stream: std::net::TcpStream) -> io::Result<Socket> {
+    // A sandbox may lack this option. The connection is only slower then.
+    let _ = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT);
+    Socket::new(stream)
+}
+
 #[async_trait]
 impl Transport for Tcp {
     async fn listen(&self, address: &str) -> io::Result<Box<dyn Listener>> {
@@ -42,10 +48,7 @@ impl Transport for Tcp {
         let remote = stream.peer_addr()?;
         // The thread that uses a socket waits for it: a server's loop, or async-std's for a client.
         if runtime::is_on_loop() {
-            let stream = stream.try_into()?;
-            // A sandbox may lack this option. The connection is only slower then.
-            let _ = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT);
-            return Ok(connection(Socket::new(stream)?, remote));
+            return Ok(connection(to_peer(stream.try_into()?)?, remote));
         }
         stream.set_nodelay(true)?;
         Ok(connection(stream, remote))
@@ -61,5 +64,22 @@ impl Listener for Bound {
 
     fn address(&self) -> &str {
         &self.address
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kernel_takes_few_unsent_bytes_for_a_peer() -> io::Result<()> {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
+        let stream = std::net::TcpStream::connect(listener.local_addr()?)?;
+        let _socket = to_peer(stream.try_clone()?)?;
+        // Without the option, there is nothing to check.
+        if let Ok(unsent) = socket2::SockRef::from(&stream).tcp_notsent_lowat() {
+            assert_eq!(unsent, UNSENT);
+        }
+        Ok(())
     }
 }

@@ -15,9 +15,16 @@ use std::time::{Duration, Instant};
 
 const CLIENTS: u64 = 8;
 const KEYS: u64 = 5;
+/// The size in bytes of a value that is read from the state of the server that is called.
+pub const LARGE: usize = 32 << 10;
 
 fn etag(answer: &Answer) -> Option<u64> {
     answer.header("etag")?.trim_matches('"').parse().ok()
+}
+
+/// Removes a whole padding. With a part of one, the value is none that was ever written.
+fn unpadded(value: &[u8]) -> Vec<u8> {
+    value.strip_suffix(&[b' '; LARGE]).unwrap_or(value).to_vec()
 }
 
 /// Returns the outcome that a reply reports, or `None` if the operation may have had an effect.
@@ -32,15 +39,15 @@ fn outcome(op: &Op, answer: &Answer) -> Option<Outcome> {
             Written::Deleted { version }
         }
         (Op::Put { .. } | Op::Delete { .. }, 412) => Written::Failed { version: etag(answer) },
-        (Op::Get, 200) => Written::Got { item: Some((etag(answer)?, answer.body.clone())) },
+        (Op::Get, 200) => Written::Got { item: Some((etag(answer)?, unpadded(&answer.body))) },
         (Op::Get, 404) if code == "key_not_found" => Written::Got { item: None },
         _ if body["outcome"] == "not_applied" => return Some(Outcome::NotApplied),
         _ => return None,
     }))
 }
 
-/// Sends one operation, without retries.
-fn send(client: &mut Client, key: &str, op: &Op) -> (Outcome, bool) {
+/// Sends one operation, without retries. A value is followed by so many spaces.
+fn send(client: &mut Client, key: &str, op: &Op, padding: usize) -> (Outcome, bool) {
     let require = match op {
         Op::Put { require, .. } | Op::Delete { require } => *require,
         Op::Get => Require::Nothing,
@@ -56,7 +63,7 @@ fn send(client: &mut Client, key: &str, op: &Op) -> (Outcome, bool) {
         }
     };
     let (method, body): (&str, &[u8]) = match op {
-        Op::Put { value, .. } => ("PUT", value),
+        Op::Put { value, .. } => ("PUT", &[value.clone(), vec![b' '; padding]].concat()),
         Op::Delete { .. } => ("DELETE", b""),
         Op::Get => ("GET", b""),
     };
@@ -110,7 +117,7 @@ fn one_client(number: u64, servers: &[SocketAddr], start: Instant, stop: &Atomic
             _ => Op::Get,
         };
         let id = history.invoke(number, now(), key.as_bytes(), op.clone());
-        let (outcome, fine) = send(&mut client, &key, &op);
+        let (outcome, fine) = send(&mut client, &key, &op, if number == 0 { LARGE } else { 0 });
         match &outcome {
             Outcome::Ok(
                 Written::Put { version }
@@ -216,7 +223,7 @@ pub fn watched(addresses: &[SocketAddr], left: &[SocketAddr], during: impl FnOnc
         for key in (0..KEYS).map(|k| format!("chaos-{k}")) {
             let now = || u64::try_from(start.elapsed().as_nanos()).expect("a short run");
             let id = history.invoke(reader, now(), key.as_bytes(), Op::Get);
-            let (outcome, fine) = send(&mut client, &key, &Op::Get);
+            let (outcome, fine) = send(&mut client, &key, &Op::Get, 0);
             assert!(fine, "server {server} does not serve {key} after all is done: {outcome:?}");
             history.complete(id, now(), outcome);
         }

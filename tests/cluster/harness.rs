@@ -241,7 +241,7 @@ pub struct Server {
     /// The program of its next start.
     pub program: String,
     /// A proxy in front of the peer port. Cutting it stops the messages to this server.
-    proxy: Proxy,
+    pub proxy: Proxy,
     arguments: Vec<String>,
     log: PathBuf,
     process: Option<Process>,

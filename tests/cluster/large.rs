@@ -1,5 +1,6 @@
 //! Reads of large values, which a follower takes from its own state if that is current.
 
+use crate::chaos::LARGE;
 use crate::harness::{Cluster, get, turn};
 use crate::insistent::Insistent;
 
@@ -23,4 +24,23 @@ fn large_value_is_current_at_every_member() {
     for at in cluster.addresses() {
         assert_eq!(get(at, "/v1/kv/k").status, 404);
     }
+}
+
+#[test]
+fn large_value_does_not_travel_to_a_follower_that_has_it() {
+    const READS: usize = 200;
+    let _turn = turn();
+    let cluster = Cluster::start();
+    let values = ["x".repeat(LARGE - 1), "x".repeat(LARGE)];
+    let copies = values.map(|value| {
+        Insistent::new(&cluster.addresses(), 0).ok("PUT /v1/kv/k", &value);
+        cluster.wait_until_caught_up();
+        let between = || cluster.servers.iter().map(|it| it.proxy.bytes()).sum::<u64>();
+        let before = between();
+        for at in cluster.addresses().into_iter().cycle().take(READS) {
+            assert!(get(at, "/v1/kv/k").text() == value, "at {at}");
+        }
+        (between() - before) / LARGE as u64
+    });
+    assert!(copies[1] < copies[0] / 2, "{copies:?}");
 }

@@ -1,6 +1,7 @@
 //! Every operation of the API by every kind of caller, and what callers see of each other.
 
 use super::{Caller, below, closed};
+use crate::chaos::LARGE;
 use crate::harness::{beside, get, json, wait_for};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -145,4 +146,18 @@ fn repeats_belong_to_their_token_and_refusals_use_no_number() {
     let answer = first("app/k");
     admin.done(r#"PUT /v1/auth/roles/user {"sessions":true}"#);
     assert_eq!((201, first("app/k").body), (answer.status, answer.body));
+}
+
+#[test]
+fn large_value_is_read_only_with_the_right_to_it() {
+    let _turn = beside();
+    let (cluster, admin) = closed(3, &CALM);
+    admin.done(&format!("PUT /v1/kv/app/k {}", "x".repeat(LARGE)));
+    let callers = [("reader", "app/"), ("other", "web/"), ("revoked", "app/")]
+        .map(|(name, prefix)| admin.grant(name, &below(prefix, "read")));
+    admin.revoke(&callers[2]);
+    for at in cluster.addresses() {
+        let statuses = callers.each_ref().map(|it| it.at(at).send("GET /v1/kv/app/k").status);
+        assert_eq!(statuses, [200, 403, 401], "at {at}");
+    }
 }

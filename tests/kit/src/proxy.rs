@@ -39,6 +39,8 @@ struct Shared {
     delay: AtomicU64,
     /// Number of cuts. Connections from before the last one end.
     cuts: AtomicU64,
+    /// Number of bytes that were read, in both directions.
+    bytes: AtomicU64,
     over: AtomicBool,
 }
 
@@ -88,6 +90,12 @@ impl Proxy {
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// Returns the number of bytes that the proxy has received, in both directions.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.shared.bytes.load(Ordering::SeqCst)
     }
 
     /// Changes the behaviour of the proxy.
@@ -193,7 +201,8 @@ fn pump(from: &TcpStream, to: &TcpStream, shared: &Shared, cuts: u64, slowed: bo
             thread::sleep(TICK);
             continue;
         }
-        match from_half.read(&mut buffer) {
+        let count = |&n: &usize| _ = shared.bytes.fetch_add(n as u64, Ordering::SeqCst);
+        match from_half.read(&mut buffer).inspect(count) {
             Ok(0) => pipe.ended = true,
             Ok(n) => match shared.link() {
                 Link::Slow(_) if !slowed => pipe.take(&buffer[..n], Link::Open),
