@@ -128,6 +128,8 @@ pub enum Bug {
     ReadBeforeApplied,
     /// A single voter acknowledges entries that are only in memory.
     AloneWithoutFlush,
+    /// A flush leaves out the entries in the log's write buffer.
+    FlushWithoutBuffer,
     /// A quorum is computed only from members that have replied so far.
     QuorumOfTheHeard,
     /// A lease starts when the reply arrives, and followers vote although they hear from a leader.
@@ -393,6 +395,7 @@ impl Bug {
         Self::ReadBeforeInitialize,
         Self::ReadBeforeApplied,
         Self::AloneWithoutFlush,
+        Self::FlushWithoutBuffer,
         Self::QuorumOfTheHeard,
         Self::LeaseFromReceipt,
         Self::PersistedByIndex,

@@ -394,9 +394,15 @@ impl<D: Disk> Storage<D> {
         self.flushed == self.sequence
     }
 
+    /// Makes flushes leave the entries in the write buffer.
+    #[cfg(feature = "planted-bugs")]
+    pub fn plant_flush_without_buffer(&mut self) {
+        self.log.skips_buffer = true;
+    }
+
     /// Returns the memory of the log's pages to the system, which may keep them cached. Otherwise a
     /// log that was read from end to end would count as this process's memory. The index tables
-    /// stay, with up to 12 bytes for each entry.
+    /// stay, with up to 12 bytes for each entry, and so do up to 128 KiB of each file.
     pub fn release_memory(&self) {
         self.log.release_memory();
         if let Some(snapshot) = &self.snapshots.current {

@@ -272,6 +272,9 @@ impl<D: Disk> Engine<D> {
             if bug == Some(super::Bug::ReleasedDroppedAtOnce) {
                 engine.storage.plant_compaction_above_the_snapshot();
             }
+            if bug == Some(super::Bug::FlushWithoutBuffer) {
+                engine.storage.plant_flush_without_buffer();
+            }
             engine.state_mut().plant(bug);
         }
         engine.become_snapshot()?;

@@ -133,6 +133,9 @@ pub(crate) struct Log<D: Disk> {
     /// earlier epoch concerns another log.
     epoch: u32,
     anew: Anew,
+    /// Planted bug: a flush leaves out the write buffer.
+    #[cfg(feature = "planted-bugs")]
+    pub(crate) skips_buffer: bool,
 }
 
 /// The contents of the log at an index.
@@ -359,8 +362,14 @@ impl<D: Disk> Log<D> {
             let runs = compaction::runs_between(&self.runs, segment.first(), segment.last);
             self.segments[i].write_table(&runs);
         }
+        #[cfg(feature = "planted-bugs")]
+        let skipped = self.skips_buffer.then(|| std::mem::take(&mut self.active_mut().buffer));
         let flushers = self.segments.iter_mut().filter_map(Segment::capture);
         let flushers = flushers.collect();
+        #[cfg(feature = "planted-bugs")]
+        if let Some(buffer) = skipped {
+            self.active_mut().buffer = buffer;
+        }
         self.in_flight = Some(self.last_index());
         let rename = self.name_anew();
         Capture {

@@ -133,5 +133,7 @@ fn log<D: Disk>(
         hole,
         epoch: 0,
         anew: Anew::No,
+        #[cfg(feature = "planted-bugs")]
+        skips_buffer: false,
     }
 }

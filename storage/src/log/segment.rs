@@ -99,7 +99,7 @@ impl Left {
 pub(crate) struct Segment<F> {
     pub(crate) file: F,
     /// Empty unless this is the active segment, or was opened from a [`Source`] of that.
-    buffer: Buffer,
+    pub(super) buffer: Buffer,
     /// Header as last written to the file.
     pub(crate) header: SegmentHeader,
     /// Last index that is in the log, or `first - 1` if there is none.
@@ -342,7 +342,7 @@ impl<F: DiskFile> Segment<F> {
     }
 
     /// Returns the memory of the entries to the system. The header and the table stay: sealing and
-    /// each [`release`](Self::release) need them, and must not wait for a page fault or the disk.
+    /// each [`release`](Self::release) need them, and would fault them in again and again.
     pub(crate) fn release_memory(&self) {
         let table = match &self.places {
             Places::Offsets(_) => self.header.size,

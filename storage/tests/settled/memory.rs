@@ -68,6 +68,9 @@ fn references_of_a_segment_are_counted_without_reading_the_snapshot() {
     let mut written = half_compacted(&directory);
     assert_eq!(written.references_between(ENTRIES, ENTRIES), 1);
     assert_eq!(faults_of(&mut written, count), 0, "written");
+    let search =
+        |storage: &mut Storage<FileDisk>, _| _ = black_box(storage.references_between(7, 9));
+    assert!(faults_of(&mut written, search) > 0, "other indexes are searched in the file");
     drop(written);
     let mut opened = open(&FileDisk::open(&directory.0).unwrap(), SEGMENT);
     assert_eq!(faults_of(&mut opened, count), 0, "opened");
