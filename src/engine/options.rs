@@ -26,7 +26,7 @@ pub struct Options {
     pub feed_pace: Duration,
     /// Size in bytes from which a command may wait at a leader while smaller ones overtake it.
     pub large_command: usize,
-    /// Maximum number of entries above the commit index. Further commands are refused as
+    /// Maximum number of uncommitted entries of the leader's term. Further commands are refused as
     /// [`Overloaded`](super::Refusal::Overloaded).
     pub uncommitted_entries: u64,
     /// Maximum number of queries that wait for a round of heartbeats or for an index. Further

@@ -79,6 +79,9 @@ impl<D: Disk> Engine<D> {
         if lacks_room {
             return Some(Refusal::StorageFull.into());
         }
+        // After a restart, all entries above the snapshot look uncommitted until one of this term
+        // is committed. They are no load.
+        let uncommitted = self.storage.last_index() - self.commit.max(office.initialize - 1);
         // Many keep-alives share one entry, so the limit for other entries does not apply: load
         // must not end sessions.
         let full = match submit {
@@ -89,7 +92,7 @@ impl<D: Disk> Engine<D> {
             {
                 true
             }
-            _ => self.storage.last_index() - self.commit >= self.options.uncommitted_entries,
+            _ => uncommitted >= self.options.uncommitted_entries,
         };
         full.then_some(Refusal::Overloaded.into())
     }
@@ -565,3 +568,6 @@ impl<D: Disk> Engine<D> {
 /// Compaction mode of entries about sessions. Once they are applied, they contain nothing that the
 /// session table does not.
 const MODE: u8 = CompactionMode::Release as u8;
+
+#[cfg(test)]
+mod tests;
