@@ -1,6 +1,7 @@
 //! ETags and conditional requests (RFC 9110, sections 8.8.3 and 13.1) over the versions of keys.
 
 use crate::backend::Condition;
+use crate::head;
 use crate::problem::Problem;
 use axum::http::{HeaderMap, HeaderValue, header};
 use copycat_protocol::Code;
@@ -26,10 +27,9 @@ fn tags(
     name: &header::HeaderName,
     field: &str,
 ) -> Result<Option<Tags>, Problem> {
-    let mut values = headers.get_all(name).iter();
-    let Some(first) = values.next() else { return Ok(None) };
+    let Some(first) = head::first(headers, name) else { return Ok(None) };
     let mut list = first.as_bytes().to_vec();
-    for value in values {
+    for value in headers.get_all(name).iter().skip(1) {
         list.push(b',');
         list.extend_from_slice(value.as_bytes());
     }
@@ -105,7 +105,7 @@ pub(crate) fn of_write(headers: &HeaderMap) -> Result<Condition, Problem> {
 pub(crate) fn refuse(headers: &HeaderMap, detail: &str) -> Result<(), Problem> {
     for (name, field) in [(header::IF_MATCH, "If-Match"), (header::IF_NONE_MATCH, "If-None-Match")]
     {
-        if headers.contains_key(&name) {
+        if head::first(headers, &name).is_some() {
             return Err(Problem::bad_request(field, detail));
         }
     }

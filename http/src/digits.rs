@@ -21,27 +21,31 @@ pub(crate) fn header(text: &[u8]) -> HeaderValue {
     HeaderValue::from_maybe_shared(bytes).expect("it is ASCII")
 }
 
-/// The text of a header value while it is written.
-pub(crate) type Text = smallvec::SmallVec<[u8; 128]>;
+/// The maximum size of a short text in bytes.
+const LONGEST: usize = 64;
 
 /// The end of a short text, which is written from right to left.
-struct Backwards {
-    bytes: [u8; 32],
+pub(crate) struct Backwards {
+    bytes: [u8; LONGEST],
     start: usize,
 }
 
 impl Backwards {
-    fn new() -> Self {
-        Self { bytes: [0; 32], start: 32 }
+    pub(crate) fn new() -> Self {
+        Self { bytes: [0; LONGEST], start: LONGEST }
     }
 
-    fn byte(&mut self, byte: u8) -> &mut Self {
-        self.start -= 1;
-        self.bytes[self.start] = byte;
+    pub(crate) fn byte(&mut self, byte: u8) -> &mut Self {
+        self.text(&[byte])
+    }
+
+    pub(crate) fn text(&mut self, text: &[u8]) -> &mut Self {
+        self.start -= text.len();
+        self.bytes[self.start..][..text.len()].copy_from_slice(text);
         self
     }
 
-    fn digits<const BASE: u64>(&mut self, mut number: u64, least: usize) -> &mut Self {
+    pub(crate) fn digits<const BASE: u64>(&mut self, mut number: u64, least: usize) -> &mut Self {
         let end = self.start;
         while number > 0 || end - self.start < least {
             self.byte(b"0123456789abcdef"[usize::try_from(number % BASE).unwrap_or_default()]);
@@ -50,8 +54,12 @@ impl Backwards {
         self
     }
 
+    pub(crate) fn written(&self) -> &[u8] {
+        &self.bytes[self.start..]
+    }
+
     fn value(&self) -> HeaderValue {
-        header(&self.bytes[self.start..])
+        header(self.written())
     }
 }
 
@@ -69,13 +77,6 @@ pub(crate) fn quoted(number: u64) -> HeaderValue {
 /// Returns the id of a request: the upper half of the server's random number, and its own number.
 pub(crate) fn request_id(life: u64, number: u64) -> HeaderValue {
     Backwards::new().digits::<16>(number, 1).byte(b'-').digits::<16>(life >> 32, 8).value()
-}
-
-/// Appends a number with at least this many digits.
-pub(crate) fn append(text: &mut Text, number: u64, least: usize) {
-    let mut digits = Backwards::new();
-    digits.digits::<10>(number, least);
-    text.extend_from_slice(&digits.bytes[digits.start..]);
 }
 
 #[cfg(test)]

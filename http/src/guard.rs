@@ -10,6 +10,7 @@
 
 use crate::config::HttpConfig;
 use crate::cors;
+use crate::head;
 use crate::problem::Problem;
 use axum::http::{HeaderMap, HeaderName, Method, Uri, Version, header};
 use copycat_protocol::Code;
@@ -38,6 +39,8 @@ static SINGLE: [(HeaderName, &str); 4] = [
 pub(crate) struct Guard {
     /// The address that the server listens on.
     local: SocketAddr,
+    /// The same as text. Many requests name it, and need not be parsed.
+    address: String,
     /// Additional names, allowed at any port.
     allowed: Vec<String>,
     /// The server's own names, each allowed at its own port and at the port that the server listens
@@ -61,7 +64,14 @@ impl Guard {
             // A proxy may replace `Host`, which then differs from the origin of the dashboard.
             origins.push(url.origin.clone());
         }
-        Self { local, allowed, names, origins, header_bytes: config.header_bytes }
+        Self {
+            local,
+            address: local.to_string(),
+            allowed,
+            names,
+            origins,
+            header_bytes: config.header_bytes,
+        }
     }
 
     /// Checks a request. `members` returns the HTTP addresses that the cluster's members advertise;
@@ -116,6 +126,9 @@ impl Guard {
     }
 
     fn is_ours(&self, host: &str) -> bool {
+        if host == self.address {
+            return true;
+        }
         let name = bare(host);
         let port = host[name.len()..].strip_prefix(':');
         if port.is_some_and(|port| port.parse::<u16>().is_err()) {
@@ -204,7 +217,7 @@ fn bare(host: &str) -> &str {
 
 fn is_foreign(host: &str, headers: &HeaderMap) -> bool {
     // `same-site` means another port or subdomain, which is foreign. `none` means the address bar.
-    let site = headers.get(FETCH_SITE).map(|v| v.to_str().unwrap_or("?"));
+    let site = head::first(headers, &FETCH_SITE).map(|v| v.to_str().unwrap_or("?"));
     if site.is_some_and(|site| !matches!(site, "same-origin" | "none")) {
         return true;
     }

@@ -3,6 +3,7 @@
 //! A request costs one histogram update. The figures of a second are computed once, at its end.
 
 use crate::backend::{Consistency, Distribution};
+use crate::head;
 use crate::json::OperationRate;
 use crate::problem::Failure;
 use axum::http::{Method, StatusCode, Uri};
@@ -49,15 +50,13 @@ impl Kind {
     /// Returns the kind of a request, from its method and URL. `None` if it is not counted.
     pub(crate) fn of(method: &Method, uri: &Uri) -> Option<Self> {
         let path = uri.path().strip_prefix("/v1/")?;
-        let (first, rest) = path.split_once('/').unwrap_or((path, ""));
+        let (first, rest) = head::split(path, b'/');
         let read = method.is_safe();
-        let query = uri.query().unwrap_or("");
-        let waits = || query.split('&').any(|pair| pair.starts_with("wait="));
         Some(match first {
-            "kv" | "locks" if waits() => Self::Wait,
+            "kv" | "locks" if head::waits(uri) => Self::Wait,
             "changes" => Self::Wait,
             "sessions" if rest.ends_with("/events") => Self::Wait,
-            "kv" | "locks" | "sessions" if read => Self::Read(asked(query)),
+            "kv" | "locks" | "sessions" if read => Self::Read(asked(uri)),
             "queries" => Self::Read(Consistency::Linearizable),
             "kv" => Self::Write,
             "transactions" => Self::Transaction,
@@ -108,8 +107,8 @@ const CONSISTENCIES: [Consistency; 3] =
 
 /// Returns the requested consistency. It is used for reads that fail: their responses do not name
 /// one.
-fn asked(query: &str) -> Consistency {
-    let given = query.split('&').find_map(|pair| pair.strip_prefix("consistency="));
+fn asked(uri: &Uri) -> Consistency {
+    let given = head::pairs(uri.query()).find_map(|pair| pair.strip_prefix("consistency="));
     CONSISTENCIES.into_iter().find(|c| given == Some(c.name())).unwrap_or(Consistency::Linearizable)
 }
 

@@ -2,7 +2,6 @@
 
 use crate::problem::Problem;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, percent_encode};
-use std::borrow::Cow;
 
 /// Maximum length of a key in bytes.
 pub(crate) const KEY_BYTES: usize = 4096;
@@ -38,7 +37,7 @@ pub(crate) fn checked(key: Vec<u8>) -> Result<Vec<u8>, Problem> {
 /// which means that the caller forgot to encode.
 pub(crate) fn decoded(field: &str, text: &[u8]) -> Result<Vec<u8>, Problem> {
     let mut rest = text;
-    while let Some(at) = rest.iter().position(|&b| b == b'%') {
+    while let Some(at) = memchr::memchr(b'%', rest) {
         match rest[at + 1..] {
             [a, b, ..] if a.is_ascii_hexdigit() && b.is_ascii_hexdigit() => rest = &rest[at + 3..],
             _ => {
@@ -47,7 +46,8 @@ pub(crate) fn decoded(field: &str, text: &[u8]) -> Result<Vec<u8>, Problem> {
             }
         }
     }
-    Ok(Cow::from(percent_decode(text)).into_owned())
+    let is_plain = rest.len() == text.len();
+    Ok(if is_plain { text.to_vec() } else { percent_decode(text).collect() })
 }
 
 /// Returns the key in a request's path, which must be as it came over the wire.

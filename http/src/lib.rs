@@ -59,6 +59,7 @@ mod digits;
 mod duration;
 mod fence;
 mod guard;
+mod head;
 mod history;
 mod json;
 mod key;

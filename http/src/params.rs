@@ -2,6 +2,7 @@
 
 use crate::backend::{Consistency, Read};
 use crate::duration::{parse_duration, parse_ttl};
+use crate::head;
 use crate::key;
 use crate::problem::Problem;
 use axum::http::HeaderMap;
@@ -27,8 +28,8 @@ impl Params {
     /// Parses a query string in which only these names are allowed.
     pub(crate) fn parse(query: Option<&str>, allowed: &[&'static str]) -> Result<Self, Problem> {
         let mut found = SmallVec::new();
-        for pair in query.unwrap_or("").split('&').filter(|p| !p.is_empty()) {
-            let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+        for pair in head::pairs(query) {
+            let (name, value) = head::split(pair, b'=');
             let find = |name: &str| allowed.iter().copied().find(|known| *known == name);
             let known = match find(name) {
                 Some(known) => known,
@@ -182,7 +183,7 @@ pub(crate) fn bad_duration(field: &str, detail: &str) -> Problem {
 
 /// Percent-decodes text. A plus sign is a space, as in forms.
 fn decode(field: &str, text: &str) -> Result<Value, Problem> {
-    if !text.bytes().any(|b| matches!(b, b'%' | b'+')) {
+    if memchr::memchr2(b'%', b'+', text.as_bytes()).is_none() {
         return Ok(Value::from_slice(text.as_bytes()));
     }
     let spaced: Vec<u8> = text.bytes().map(|b| if b == b'+' { b' ' } else { b }).collect();

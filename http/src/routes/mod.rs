@@ -42,6 +42,7 @@ use crate::budget::{Budget, NoRoom, Share};
 use crate::config::HttpConfig;
 use crate::digits::{decimal, request_id};
 use crate::guard::{Guard, METRICS, is_api};
+use crate::head;
 use crate::history::History;
 use crate::key;
 use crate::name;
@@ -208,7 +209,7 @@ impl Api {
     /// page cannot take its token to another address, so it calls this server when its own is gone.
     /// It gains nothing without a token.
     pub(crate) fn sibling(&self, headers: &HeaderMap) -> Option<HeaderValue> {
-        let origin = headers.get(header::ORIGIN)?;
+        let origin = head::first(headers, &header::ORIGIN)?;
         let (scheme, host) = origin.to_str().ok()?.split_once("://")?;
         let is_sibling = scheme == self.anonymous.config.scheme()
             && self.backend.auth().table().0.is_enabled()
@@ -259,7 +260,7 @@ impl Api {
         }
         let mut response = match checked {
             Ok(place) => {
-                let routed = pin!(self.route(request, place.as_ref()));
+                let routed = pin!(self.route(request, visit.acting.as_ref(), place.as_ref()));
                 AssertUnwindSafe(routed)
                     .catch_unwind()
                     .await
@@ -285,12 +286,19 @@ impl Api {
 
     /// Calls the handler of a request. Keys do not go through the router, which would decode and
     /// match their paths in its own way, and costs a tenth of a read.
-    async fn route(&self, request: &mut Request, place: Option<&InFlight>) -> Response {
+    async fn route(
+        &self,
+        request: &mut Request,
+        acting: Option<&Shared>,
+        place: Option<&InFlight>,
+    ) -> Response {
         let path = request.uri().path();
         if (path == key::ALL || path.starts_with(key::PATH)) && self.backend.keys().is_some() {
-            let acting = request.extensions_mut().remove::<Acting>();
-            let app = acting.as_ref().map_or(&self.anonymous, |acting| &acting.0);
+            let app = acting.unwrap_or(&self.anonymous);
             return kv::handle(app, request, place).await.into_response();
+        }
+        if let Some(app) = acting {
+            request.extensions_mut().insert(Acting(app.clone()));
         }
         // A clone for responses that continue after the handler has returned.
         if let Some(place) = place {
@@ -489,7 +497,8 @@ impl Numbers {
     /// Returns the id of a request: its own, that of the trace that it belongs to, or a generated
     /// one.
     fn id(&self, headers: &HeaderMap) -> HeaderValue {
-        match (headers.get(REQUEST_ID), headers.get(TRACE_PARENT).and_then(trace_id)) {
+        let trace = head::first(headers, &TRACE_PARENT).and_then(trace_id);
+        match (head::first(headers, &REQUEST_ID), trace) {
             (Some(given), _) if is_sane(given.as_bytes()) => given.clone(),
             (_, Some(id)) => id,
             _ => request_id(self.life, self.next.fetch_add(1, Ordering::Relaxed)),

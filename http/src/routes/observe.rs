@@ -3,6 +3,7 @@
 
 use super::{Api, CONSISTENCY, INDEX, SERVED_BY, TRACE_PARENT, queries, trace_id};
 use crate::backend::Consistency;
+use crate::head;
 use crate::history::{Kind, is_failure};
 use crate::json::{SlowRequest, StageTimes};
 use crate::key::{self, decoded};
@@ -51,7 +52,7 @@ impl Observed {
         // These clones share the bytes.
         let (method, uri) = (request.method().clone(), request.uri().clone());
         let kind = Kind::of(&method, &uri);
-        let parent = request.headers().get(TRACE_PARENT).cloned();
+        let parent = head::first(request.headers(), &TRACE_PARENT).cloned();
         Self { method, uri, kind, start: Instant::now(), is_traced: false, parent, token: None }
     }
 
@@ -60,7 +61,8 @@ impl Observed {
         let query = self.uri.query().unwrap_or_default();
         let is_trace = |pair: &&str| pair.split('=').next() == Some(TRACE);
         // Most requests end here.
-        if !query.contains(TRACE) || !takes_trace(&self.method, &self.uri) {
+        if self.method.is_safe() || !query.contains(TRACE) || !takes_trace(&self.method, &self.uri)
+        {
             return Ok(());
         }
         let (found, others): (Vec<&str>, Vec<&str>) = query.split('&').partition(is_trace);

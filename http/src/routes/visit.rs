@@ -3,8 +3,9 @@
 //! Only rights to the cluster are checked here. Rights to keys, locks and sessions are checked by
 //! the backend, for which each connection has a handle that acts with its token.
 
-use super::{Acting, App, INDEX, Shared, queries};
+use super::{App, INDEX, Shared, queries};
 use crate::backend::{Auth, Command, Refusal};
+use crate::head;
 use crate::problem::{Failure, Problem};
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, Method, header};
@@ -52,7 +53,7 @@ impl App {
 /// is for administrators.
 fn need(method: &Method, path: &str) -> ClusterRight {
     let path = path.strip_prefix("/v1/").unwrap_or(path);
-    match (path.split('/').next().unwrap_or_default(), path) {
+    match (head::split(path, b'/').0, path) {
         ("kv" | "changes" | "transactions" | "commands" | "queries" | "sessions" | "locks", _)
         | (_, "auth/self") => ClusterRight::None,
         ("cluster", _) | (_, "server" | "server/history" | "dashboard" | "/metrics")
@@ -66,7 +67,8 @@ fn need(method: &Method, path: &str) -> ClusterRight {
 
 /// Returns the secret of a request. Other schemes than `Bearer` are meant for a proxy.
 fn secret(headers: &HeaderMap) -> Option<&str> {
-    let (scheme, secret) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    let given = head::first(headers, &header::AUTHORIZATION)?;
+    let (scheme, secret) = given.to_str().ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| secret.trim())
 }
 
@@ -79,6 +81,8 @@ pub(super) struct Visit<'a> {
     is_recorded: bool,
     /// The caller's token, once it is known.
     pub(super) token: Option<Arc<Token>>,
+    /// The state for that token, once the caller is let in. `None` if nobody needs a token.
+    pub(super) acting: Option<Shared>,
 }
 
 impl<'a> Visit<'a> {
@@ -89,7 +93,14 @@ impl<'a> Visit<'a> {
         id: &HeaderValue,
         name: impl FnOnce() -> Option<Vec<u8>>,
     ) -> Self {
-        let mut visit = Self { anonymous, visitor, record: None, is_recorded: false, token: None };
+        let mut visit = Self {
+            anonymous,
+            visitor,
+            record: None,
+            is_recorded: false,
+            token: None,
+            acting: None,
+        };
         if !anonymous.backend.auth().is_audited() {
             return visit;
         }
@@ -115,7 +126,7 @@ impl<'a> Visit<'a> {
         visit
     }
 
-    /// Checks the caller of a request to the API, and gives the request the state for its token.
+    /// Checks the caller of a request to the API, and finds the state for its token.
     pub(super) async fn admit(&mut self, request: &mut Request) -> Result<(), Problem> {
         let auth = self.anonymous.backend.auth();
         let secret = secret(request.headers());
@@ -129,7 +140,7 @@ impl<'a> Visit<'a> {
             record.token.clone_from(&token);
         }
         let app = verdict.and_then(|()| self.app(auth, token)).map_err(Problem::of_query)?;
-        request.extensions_mut().insert(Acting(app));
+        self.acting = Some(app);
         Ok(())
     }
 

@@ -10,6 +10,7 @@ use super::unread;
 use super::watch::{Order, Place, Watched};
 use crate::config::HttpConfig;
 use crate::cors;
+use crate::head;
 use crate::problem::Problem;
 use crate::routes::Api;
 use crate::routes::visit::Visitor;
@@ -38,8 +39,8 @@ use tracing::debug;
 /// Returns true if it matters that the client is still there before a request is carried out: the
 /// request may change something, or wait.
 fn matters(request: &Request<Incoming>) -> bool {
-    let (path, query) = (request.uri().path(), request.uri().query().unwrap_or_default());
-    !request.method().is_safe() || path.ends_with("/events") || query.contains("wait=")
+    let uri = request.uri();
+    !request.method().is_safe() || uri.path().ends_with("/events") || head::waits(uri)
 }
 
 /// Makes the handshake, if the server uses TLS. It has as much time as a header block.

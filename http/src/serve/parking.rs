@@ -3,6 +3,7 @@
 //! hyper reads the request and is taken apart. When the response is there, a new one reads a
 //! placeholder and sends the response as the answer to that.
 
+use crate::head;
 use axum::http::{Method, Version, header};
 use axum::response::Response;
 use http_body::Body;
@@ -15,11 +16,11 @@ pub(super) const PLACEHOLDER: &[u8] = b"GET / HTTP/1.1\r\n\r\n";
 
 /// Returns whether a request may wait, and has nothing that hyper must remember for its response.
 pub(super) fn may_park(request: &Request<Incoming>) -> bool {
-    let mut options = request.headers().get_all(header::CONNECTION).iter();
-    request.uri().query().is_some_and(|query| query.contains("wait="))
+    let options = || request.headers().get_all(header::CONNECTION).iter();
+    head::waits(request.uri())
         && (request.method(), request.version()) == (&Method::GET, Version::HTTP_11)
         && request.body().is_end_stream()
-        && options.all(|option| option.as_bytes().eq_ignore_ascii_case(b"keep-alive"))
+        && options().all(|option| option.as_bytes().eq_ignore_ascii_case(b"keep-alive"))
 }
 
 /// The request that leaves hyper, or the response that returns to it.
