@@ -348,6 +348,8 @@ pub enum Bug {
     ChangesOverSnapshot,
     /// A page of changes ends within an index.
     PageSplitsIndex,
+    /// A read takes its server's value, although the leader has another version.
+    ValueOfAnyVersion,
     /// The writes of others end a session that has subscribed.
     FullQueueEnds,
     /// Events of a watch are dropped from a full queue without a resync.
@@ -464,6 +466,7 @@ impl Bug {
         Self::TrimmedSilently,
         Self::ChangesOverSnapshot,
         Self::PageSplitsIndex,
+        Self::ValueOfAnyVersion,
         Self::FullQueueEnds,
         Self::ResyncForgotten,
         Self::ResyncDropsLocks,

@@ -14,6 +14,7 @@ mod bounds;
 mod changes;
 mod commands;
 mod keys;
+pub mod large;
 mod list;
 mod locks;
 mod puts;
@@ -158,18 +159,6 @@ impl Store {
     #[must_use]
     pub fn timer_of(&self, key: &[u8], version: u64) -> Option<TimerId> {
         Some(self.keys.get(key).filter(|record| record.version == version)?.expiry()?.timer)
-    }
-
-    /// Returns a copy of a key's value, if the key has this version.
-    #[must_use]
-    pub fn value_of(&self, key: &[u8], version: u64) -> Option<Vec<u8>> {
-        Some(self.keys.get(key).filter(|record| record.version == version)?.value().to_vec())
-    }
-
-    /// Returns whether a key has a value of 32 KiB or more. If no key has one, this costs nothing.
-    #[must_use]
-    pub fn has_large_value(&self, key: &[u8]) -> bool {
-        self.sizes.large > 0 && self.keys.get(key).is_some_and(sizes::is_large)
     }
 
     /// Returns the number of keys.

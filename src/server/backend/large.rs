@@ -1,35 +1,12 @@
 //! Reads of large values. The leader is asked for everything about the key but its value, and that
 //! comes from this server's own state. It would otherwise cross the connection that carries the
 //! log, and delay all writes. At the leader itself, this spares the value two copies.
-//!
-//! The answer is the leader's, with the leader's consistency: a key has the same value on all
-//! servers that have it at the same version.
 
 use super::keys::StoreKeys;
 use crate::server::clock;
-use crate::store::{Item, Listed, Listing};
+use crate::store::large::{joined, without_value};
 use copycat_http::{Answer, Query, Read, Refusal, Reply};
 use copycat_protocol::access::{Right, Space};
-
-/// Returns a query whose page has the key without its value, if it exists. Leaders of all releases
-/// know it.
-pub(super) fn without_value(key: &[u8]) -> Query {
-    let (prefix, start, separator) = (key.to_vec(), None, None);
-    Query::List(Listing { prefix, start, limit: 1, max_bytes: 0, separator, values: false })
-}
-
-/// Completes the leader's page with this server's value, if both are of the same put.
-fn joined(key: &[u8], page: Answer, own: impl FnOnce(u64) -> Option<Vec<u8>>) -> Option<Answer> {
-    let Answer::Page { mut items, .. } = page else { return None };
-    match items.pop()? {
-        // If the key is gone, the page may have a longer one that was put in the same entry.
-        Listed::Key(item) if item.key == key => {
-            let (value, changed) = (own(item.version)?, item.version);
-            Some(Answer::Value { item: Some(Item { value, ..item }), changed })
-        }
-        _ => None,
-    }
-}
 
 impl StoreKeys {
     /// Returns whether this server has a large value of the key at hand. Callers who may not read

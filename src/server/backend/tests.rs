@@ -14,6 +14,7 @@ use crate::server::requests::{ReplyTo, Request};
 use crate::server::transport::Unreached;
 use crate::server::view::{View, Views};
 use crate::server::waiters::Waiters;
+use crate::store::large::without_value;
 use crate::store::{
     Answer, Command, Item, Listed, LockMode, LockPlace, LockView, Output, Query, Store,
 };
@@ -243,7 +244,7 @@ fn large_value_comes_from_here_only_at_the_version_of_the_leader() {
     for listed in [Some(("k", 5)), Some(("k", 4)), Some(("k", 6)), Some(("k2", 5)), None] {
         let is_same = listed == Some(("k", 5));
         let servers = async {
-            let (consistency, index, reply) = stage.query(&super::large::without_value(b"k")).await;
+            let (consistency, index, reply) = stage.query(&without_value(b"k")).await;
             assert_eq!((consistency, index), (read.consistency, 3));
             // A touch changes the TTL, and not the version.
             let items = listed.iter().map(|it| Listed::Key(item(it.0, "", it.1, 99))).collect();

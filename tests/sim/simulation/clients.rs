@@ -139,6 +139,7 @@ impl World {
         let time = self.time;
         match result {
             Ok(reply) => {
+                let Some(reply) = self.completed(client, request, reply) else { return Ok(()) };
                 self.workload.clients[client].server = Some(reply.served_by);
                 self.workload.answered(client, time, &reply, &self.invariants)?;
                 self.count("requests answered");

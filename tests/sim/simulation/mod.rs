@@ -24,6 +24,7 @@ mod episodes;
 mod events;
 mod faults;
 mod invariants;
+mod large;
 mod links;
 mod members;
 mod model;
@@ -78,7 +79,7 @@ fn random_faults_break_no_invariant() {
         assert!(faults > 0 || steps() < 15_000, "seed {seed} injected nothing");
     }
     if count >= 500 && steps() >= 4000 && std::env::var_os("COPYCAT_SIM_VOTERS").is_none() {
-        for kind in faults::KINDS.iter().chain(&model::UPKEEP) {
+        for kind in faults::KINDS.iter().chain(&model::UPKEEP).chain(&large::ENDS) {
             assert!(totals.get(kind).copied().unwrap_or(0) > 0, "no run had: {kind}");
         }
     }

@@ -31,6 +31,8 @@ pub(crate) struct Cue {
     voters: Vec<ServerId>,
     /// The index through which the leader says that this server must get its log back.
     recover_to: Option<Index>,
+    /// True if it has that log already, and votes.
+    is_recovered: bool,
 }
 
 impl Cue {
@@ -41,11 +43,17 @@ impl Cue {
             reply: None,
             voters: Vec::new(),
             recover_to: None,
+            is_recovered: false,
         };
         let Some(Input::Message { from, message, .. }) = input else { return cue };
         let own = server.engine.as_ref().map_or(0, |e| e.storage().meta().term);
-        if let Message::Append { recover_to, .. } = *message {
+        if let Message::Append { term, recover_to, .. } = *message {
             cue.recover_to = recover_to;
+            cue.is_recovered =
+                server.engine.as_ref().zip(recover_to).is_some_and(|(engine, to)| {
+                    let log = engine.storage();
+                    !log.meta().lost && log.durable_index() >= to && log.term(to) == Some(term)
+                });
         }
         match *message {
             Message::Append { term, .. } | Message::Configure { term, .. } if term >= own => {
@@ -234,11 +242,14 @@ impl Oracles {
     }
 
     /// Checks that a server which lacks entries that it acknowledged knows so once its leader has
-    /// said it, and that it does not vote meanwhile.
+    /// said it, and that it does not vote meanwhile. One that has them back keeps its vote.
     fn abstains(&self, at: usize, cue: &Cue, status: &Status) -> Result<(), String> {
         let (w, id) = (&self.watched[at], status.id);
         if status.lost_log && status.vote != 0 && (status.term, status.vote) != (w.term, w.vote) {
             return Err(format!("VOTED WITHOUT ITS LOG: server {id} in term {}", status.term));
+        }
+        if cue.is_recovered && status.lost_log {
+            return Err(format!("LOSS WITHOUT CAUSE: server {id} has {:?}", cue.recover_to));
         }
         let follows = cue.leads == status.leader.map(|leader| (leader, status.term));
         let owed = cue.recover_to.filter(|_| follows && cue.leads.is_some());

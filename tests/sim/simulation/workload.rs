@@ -11,7 +11,10 @@ use copycat_engine::machine::{
 use copycat_engine::node::Request;
 use copycat_engine::sessions::Submit;
 use copycat_engine::{Consistency, Reply, RequestId};
-use copycat_store::{Command, Condition, Operation, OperationOutput, Output, Predicate, Store};
+use copycat_store::large::without_value;
+use copycat_store::{
+    Command, Condition, Operation, OperationOutput, Output, Predicate, Query, Store,
+};
 use copycat_testkit::Rng;
 use copycat_testkit::linearizability::{History, Op, OpId, Outcome as Answer, Require, Written};
 use std::cell::Cell;
@@ -143,6 +146,8 @@ struct Waiting {
     handed: Option<(usize, u64)>,
     /// Set when the client hangs up.
     left: Rc<Cell<bool>>,
+    /// True while a read asks only for the version, as that of a large value does.
+    is_large: bool,
 }
 
 #[derive(Debug, Default)]
@@ -226,6 +231,15 @@ impl Workload {
         self.clients[client].waiting.as_ref().filter(|w| w.request == request)?.handed
     }
 
+    /// Takes a large read back from its server, and returns that server and the key. If it is
+    /// handed over again, it asks for the value too.
+    pub(crate) fn take_large(&mut self, client: usize) -> Option<(usize, Vec<u8>)> {
+        let waiting = self.clients[client].waiting.as_mut().filter(|w| w.is_large)?;
+        let What::Get { key, .. } = waiting.what else { return None };
+        waiting.is_large = false;
+        Some((waiting.handed.take()?.0, self.keys[key].clone()))
+    }
+
     /// Returns the requests that this server has.
     pub(crate) fn waiting_at(&self, at: usize) -> Vec<(usize, RequestId)> {
         let waiting = self.clients.iter().enumerate();
@@ -274,7 +288,9 @@ impl Workload {
             .map(|(key, op)| self.history.invoke(client as u64, time, &key, op));
         self.next_request += 1;
         let (request, left) = (self.next_request, Rc::default());
-        self.clients[client].waiting = Some(Waiting { request, what, op, handed: None, left });
+        let is_large = matches!(what, What::Get { .. }) && op.is_some() && request % 2 == 1;
+        self.clients[client].waiting =
+            Some(Waiting { request, what, op, handed: None, left, is_large });
         request
     }
 
@@ -304,7 +320,7 @@ impl Workload {
         let seen = self.clients[client].seen;
         let waiting = self.clients[client].waiting.as_mut().expect("it waits");
         waiting.handed = Some((at, time));
-        let Waiting { request, what, left, .. } = waiting.clone();
+        let Waiting { request, what, left, is_large, .. } = waiting.clone();
         let asked = match &what {
             What::Write(write) => {
                 let command = write.command(&self.keys[write.key]);
@@ -322,8 +338,9 @@ impl Workload {
                 Request::Submit(Submit::command(encode_operation(&command), Store::mode(&command)))
             }
             What::Get { key, consistency } => {
-                let operation =
-                    encode_operation(&copycat_store::Query::Get { key: self.keys[*key].clone() });
+                let key = self.keys[*key].clone();
+                let query = if is_large { without_value(&key) } else { Query::Get { key } };
+                let operation = encode_operation(&query);
                 // A loyal client need not name the index that it has seen, because its server does
                 // not go back.
                 let named = *consistency == Consistency::Sequential && !self.clients[client].loyal;

@@ -360,8 +360,12 @@ impl Actors {
             What::Close => Submit::Unregister { session },
             What::Poll { after } => {
                 let ask = Ask::Events { session, after: Some(*after), bytes: 200 };
-                let query =
-                    Query { consistency: Consistency::Sequential, index: session.max(*after), ask };
+                // These reads bypass the desk, whose timeouts would hide one that a leader forgets.
+                let consistency = match request % 4 {
+                    0 => Consistency::Linearizable,
+                    _ => Consistency::Sequential,
+                };
+                let query = Query { consistency, index: session.max(*after), ask };
                 return Some(Input::Query { id: request, query });
             }
         };
