@@ -15,7 +15,7 @@ use crate::problem::Problem;
 use crate::routes::Api;
 use crate::routes::visit::Visitor;
 use axum::body::Body;
-use axum::http::{HeaderValue, header};
+use axum::http::{HeaderValue, Version, header};
 use axum::response::Response;
 use copycat_protocol::Code;
 use copycat_runtime as runtime;
@@ -86,6 +86,7 @@ impl Connection<'_> {
         let (watched, origins) = (self.watched, &self.config.allow_origins);
         watched.unread.store(false, Ordering::Relaxed);
         watched.owed.begin();
+        let version = request.version();
         let mut request = request.map(|inner| match inner.is_end_stream() {
             true => Body::empty(),
             false => Body::new(TimedBody { inner, watched: watched.clone(), ended: false }),
@@ -113,6 +114,10 @@ impl Connection<'_> {
         // The client may still be sending the body, so the next request cannot be found.
         if watched.unread.load(Ordering::Relaxed) {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
+        // Otherwise hyper adds `keep-alive` to `close`, if such a client has asked for it.
+        if version == Version::HTTP_10 && response.headers().contains_key(header::CONNECTION) {
+            *response.version_mut() = version;
         }
         response
     }

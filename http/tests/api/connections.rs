@@ -37,6 +37,18 @@ fn requests_follow_each_other_on_one_connection() {
 }
 
 #[test]
+fn client_of_http_1_0_is_told_whether_its_connection_stays() {
+    let server = server();
+    let mut client = Client::connect(&server);
+    for (length, told) in [(0, "keep-alive"), (1 << 30, "close")] {
+        let head = "PUT /v1/kv/a HTTP/1.0\r\nConnection: keep-alive";
+        client.send(format!("{head}\r\nContent-Length: {length}\r\n\r\n").as_bytes());
+        assert_eq!(client.answer("PUT").header("connection"), Some(told));
+    }
+    assert!(client.closed());
+}
+
+#[test]
 fn errors_leave_the_connection_usable() {
     let server = server();
     let mut client = Client::connect(&server);
