@@ -2,6 +2,7 @@
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Uri};
 use memchr::memchr;
+use percent_encoding::percent_decode_str;
 
 /// Returns the first value of a header. A request has few, so comparing their names costs less than
 /// the hash that [`HeaderMap::get`] computes.
@@ -30,7 +31,8 @@ pub(crate) fn pairs(query: Option<&str>) -> impl Iterator<Item = &str> {
 
 /// Returns whether a request asks to wait.
 pub(crate) fn waits(uri: &Uri) -> bool {
-    pairs(uri.query()).any(|pair| pair.starts_with("wait="))
+    let is_wait = |pair| percent_decode_str(split(pair, b'=').0).eq(*b"wait");
+    pairs(uri.query()).any(|pair| pair.starts_with(['w', '%']) && is_wait(pair))
 }
 
 #[cfg(test)]
@@ -48,7 +50,11 @@ mod tests {
 
     #[test]
     fn only_the_parameter_itself_asks_to_wait() {
-        let uris = ["/?wait=1s", "/?a&&wait=1s", "/?key=wait=1s", "/wait=1s"];
-        assert_eq!(uris.map(|uri| waits(&Uri::from_static(uri))), [true, true, false, false]);
+        for uri in ["/?wait=1s", "/?a&&wait=1s", "/?w%61it=1s", "/?%77ait=1s"] {
+            assert!(waits(&Uri::from_static(uri)), "{uri}");
+        }
+        for uri in ["/?key=wait=1s", "/wait=1s", "/?waits=1s", "/?wait%3D1s"] {
+            assert!(!waits(&Uri::from_static(uri)), "{uri}");
+        }
     }
 }
