@@ -1,6 +1,6 @@
 //! The protocol between native clients and servers, and the framing of all connections: a length
 //! (u32, little-endian), followed by that many bytes of one bincode 2 structure. Readers allocate
-//! memory as bytes arrive, not by the announced length.
+//! memory as bytes arrive. They trust only members with the announced length.
 //!
 //! The client sends a greeting and the server replies once, with a [`Welcome`]. Then both send
 //! frames at any time. The client numbers its requests, uniquely on its connection. The replies
@@ -198,39 +198,36 @@ pub(crate) async fn read_bytes(
     limit: u32,
     share: &mut Share,
 ) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    read_into(stream, limit, share, &mut bytes).await?;
-    Ok(bytes)
+    read_trusting(stream, limit, share, FIRST).await
 }
 
-/// Works like [`read_bytes`], in a buffer that may have served for earlier frames. It grows to the
-/// length of this frame, and never shrinks.
-pub(crate) async fn read_into<'a>(
+/// Works like [`read_bytes`], but allocates up to `trusted` bytes by the announced length. A buffer
+/// that grows is copied each time.
+pub(crate) async fn read_trusting(
     stream: &mut (impl io::Read + Unpin),
     limit: u32,
     share: &mut Share,
-    buffer: &'a mut Vec<u8>,
-) -> io::Result<&'a [u8]> {
+    trusted: usize,
+) -> io::Result<Vec<u8>> {
     let mut length = [0; LENGTH];
     stream.read_exact(&mut length).await?;
     let length = u32::from_le_bytes(length);
     if length > limit {
         return Err(invalid(format!("a frame of {length} bytes")));
     }
-    let (length, mut arrived) = (length as usize, 0);
-    while arrived < length {
+    let length = length as usize;
+    let mut bytes = Vec::with_capacity(length.min(trusted));
+    while bytes.len() < length {
+        let arrived = bytes.len();
         let next = (arrived * 2).max(FIRST).min(length);
         if next > FIRST {
             share.grow(next).await?;
         }
-        if next > buffer.len() {
-            buffer.reserve_exact(next - buffer.len());
-            buffer.resize(next, 0);
-        }
-        stream.read_exact(&mut buffer[arrived..next]).await?;
-        arrived = next;
+        bytes.reserve_exact(next - arrived);
+        bytes.resize(next, 0);
+        stream.read_exact(&mut bytes[arrived..]).await?;
     }
-    Ok(&buffer[..length])
+    Ok(bytes)
 }
 
 /// Returns the bytes of the frame at the start of a buffer, if all of them are there. The size of

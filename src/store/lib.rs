@@ -52,7 +52,7 @@ use copycat_protocol::access::{AccessError, Need, Rights, Visible};
 use imbl::{OrdMap, OrdSet};
 use keys::Keys;
 use locks::Lock;
-use record::{Expiry, Record, Source};
+use record::{Contents, Expiry, Record, Source};
 use removed::{Local, Removed};
 use serde::{Deserialize, Serialize};
 use sizes::Sizes;
@@ -204,6 +204,7 @@ impl Store {
         let created_index = there.map_or(version, |there| there.created_index);
         let (created, author) = (there.is_none(), context.author().cloned());
         let source = Source { version, created_index, held, place, author };
+        let value = Contents::new(value, |bytes| context.share(bytes));
         let old = self.spare.0.take();
         let record = Record::recycling(old, key, value, content_type, source, expiry, session);
         self.watches.tell(key, &Change::Put { record: &record, created }, &self.parts, context);

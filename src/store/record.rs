@@ -1,8 +1,8 @@
 //! A key with its value and all that is known of it, in one allocation.
 
 use super::Item;
-use copycat_engine::SessionId;
 use copycat_engine::machine::{Held, TimerId};
+use copycat_engine::{Payload, SessionId};
 use std::borrow::Cow;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -15,6 +15,23 @@ const COMMON: [&str; 4] =
 const LARGE: usize = 4096;
 /// Size in bytes up to which a record is put together on the stack.
 const SHORT: usize = 512;
+
+/// The value for a new record.
+pub(super) enum Contents<'a> {
+    Small(Cow<'a, [u8]>),
+    Large(Payload),
+}
+
+impl<'a> Contents<'a> {
+    /// Takes a value. `keep` is called for a large one that is borrowed.
+    pub(super) fn new(value: Cow<'a, [u8]>, keep: impl FnOnce(&[u8]) -> Payload) -> Self {
+        match value {
+            value if value.len() < LARGE => Self::Small(value),
+            Cow::Borrowed(value) => Self::Large(keep(value)),
+            Cow::Owned(value) => Self::Large(value.into()),
+        }
+    }
+}
 
 /// A running TTL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +58,8 @@ pub(super) struct Source {
 struct Rare {
     expiry: Option<Expiry>,
     session: SessionId,
-    large: Option<Arc<Vec<u8>>>,
+    /// Boxed, so that keys with only a TTL or a session do not pay for its size.
+    large: Option<Box<Payload>>,
 }
 
 impl Rare {
@@ -84,15 +102,16 @@ impl Record {
         expiry: Option<Expiry>,
         session: SessionId,
     ) -> Self {
+        let value = Contents::new(value.into(), Payload::copied);
         Self::recycling(None, key, value, content_type, source, expiry, session)
     }
 
     /// Like [`new`](Self::new), in the memory of an old record if that has the right size and is
     /// not shared. Among many keys, freeing and allocating take a fifth of the time of a put.
-    pub(super) fn recycling<'a>(
+    pub(super) fn recycling(
         old: Option<Self>,
         key: &[u8],
-        value: impl Into<Cow<'a, [u8]>>,
+        value: Contents<'_>,
         content_type: &str,
         source: Source,
         expiry: Option<Expiry>,
@@ -100,9 +119,9 @@ impl Record {
     ) -> Self {
         let common = (0..).zip(COMMON).find(|(_, one)| *one == content_type).map(|(at, _)| at);
         let own = if common.is_some() { "" } else { content_type };
-        let (small, large) = match value.into() {
-            value if value.len() < LARGE => (value, None),
-            value => (Cow::default(), Some(Arc::new(value.into_owned()))),
+        let (small, large) = match value {
+            Contents::Small(value) => (value, None),
+            Contents::Large(value) => (Cow::default(), Some(Box::new(value))),
         };
         let end = |bytes| u32::try_from(bytes).expect("the codec reads nothing of 4 GiB");
         let (key_end, type_end) = (end(key.len()), end(key.len() + own.len()));
@@ -198,7 +217,7 @@ impl Record {
 
     pub(super) fn value(&self) -> &[u8] {
         let large = self.head().rare.as_ref().and_then(|rare| rare.large.as_deref());
-        large.map_or(&self.0.slice[self.head().type_end as usize..], Vec::as_slice)
+        large.map_or(&self.0.slice[self.head().type_end as usize..], Deref::deref)
     }
 
     pub(super) fn expiry(&self) -> Option<Expiry> {
@@ -250,7 +269,8 @@ mod tests {
     #[test]
     fn only_a_record_of_the_same_size_that_is_not_shared_is_recycled() {
         let source = Source { version: 5, ..Source::default() };
-        let new = |old| Record::recycling(old, b"k", &b"new"[..], "a/b", source.clone(), None, 9);
+        let value = || Contents::Small(b"new".into());
+        let new = |old| Record::recycling(old, b"k", value(), "a/b", source.clone(), None, 9);
         let is_recycled = |old: Record| {
             let (address, made) = (old.key().as_ptr(), new(Some(old)));
             assert_eq!(made, new(None));

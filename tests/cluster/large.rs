@@ -1,4 +1,5 @@
-//! Reads of large values, which a follower takes from its own state if that is current.
+//! Large values. They stay in the buffers in which they arrive, and a follower reads them from its
+//! own state if that is current.
 
 use crate::chaos::LARGE;
 use crate::harness::{Cluster, get, turn};
@@ -43,4 +44,26 @@ fn large_value_does_not_travel_to_a_follower_that_has_it() {
         (between() - before) / LARGE as u64
     });
     assert!(copies[1] < copies[0] / 2, "{copies:?}");
+}
+
+#[test]
+fn large_values_keep_their_bytes_on_every_way_to_a_member() {
+    let _turn = turn();
+    let cluster = Cluster::start();
+    let mut written = Vec::new();
+    for at in cluster.addresses() {
+        for size in [4 << 10, 64 << 10, 767 << 10, 768 << 10, 1 << 20] {
+            let path = format!("/v1/kv/{}", written.len());
+            let mut value: String = (0..size / 8).map(|n| format!("{path}-{n}")).collect();
+            value.truncate(size);
+            Insistent::new(&[at], 0).ok(&format!("PUT {path}"), &value);
+            written.push((path + "?consistency=sequential", value));
+        }
+    }
+    cluster.wait_until_caught_up();
+    for at in cluster.addresses() {
+        for (path, value) in &written {
+            assert!(get(at, path).text() == *value, "{path} at {at}");
+        }
+    }
 }

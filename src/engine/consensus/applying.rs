@@ -16,6 +16,9 @@ const BYTES: u64 = 2 << 20;
 const GROUP: u64 = 32;
 /// The size in bytes of an entry that ends a group. It would push the others out of the cache.
 const LARGE: usize = 4096;
+/// The size in bytes from which the machine may share an entry's buffer. An entry is a bit longer
+/// than its value, for which the allocator takes a fifth more at each power of two up to 512 KiB.
+const SHARED: usize = 768 * 1024;
 
 impl<D: Disk> Engine<D> {
     /// Applies a bounded number of committed entries. Returns whether there are more.
@@ -33,12 +36,16 @@ impl<D: Disk> Engine<D> {
                 self.prefetch(index, prefetched);
             }
             let Some(executor) = self.executor_slot.resident_mut() else { break };
-            let entry = match self.recent.get(index) {
+            let recent = self.recent.get(index);
+            let entry = match recent {
                 Some(entry) => entry.borrow(),
                 None => self.storage.get(index)?.ok_or(Fatal::Missing(index))?,
             };
             let bytes = weight(entry.data.len());
-            let applied = executor.apply(entry)?;
+            let applied = match recent.filter(|recent| recent.data.len() >= SHARED) {
+                Some(recent) => executor.apply_sharing(entry, &recent.data)?,
+                None => executor.apply(entry)?,
+            };
             left = left.saturating_sub(bytes + applied.work);
             self.note_applied(bytes, &applied);
             self.answer_commands(applied);
@@ -158,6 +165,16 @@ mod tests {
             self.applied += 1;
         }
 
+        fn apply_encoded(
+            &mut self,
+            commit: Commit<&[u8]>,
+            context: &mut Context<()>,
+        ) -> Option<()> {
+            let is_shared = context.share(commit.operation).as_ptr() == commit.operation.as_ptr();
+            assert_eq!(is_shared, commit.operation.len() >= SHARED);
+            None
+        }
+
         fn prefetch(&self, commands: &[&[u8]]) {
             let commands = commands.iter().map(|command| command.to_vec()).collect();
             self.to.send((self.applied, commands)).expect("the test listens");
@@ -167,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn machine_is_shown_groups_of_small_commands_before_it_applies_them() {
+    fn machine_is_shown_small_commands_ahead_and_may_share_large_ones() {
         let (to, shown) = channel();
         let machine = MachineType::new(move || Shown { applied: 0, to: to.clone() });
         let (sizes, seed) = (Default::default(), Seed { identity: 1, salt: 1, now_ms: 1 });
@@ -195,6 +212,7 @@ mod tests {
         commit(&[]);
         let mut commands: Vec<_> = (0..40_u8).map(|n| encode_operation(&vec![n])).collect();
         commands[36] = encode_operation(&vec![7_u8; LARGE]);
+        commands[38] = encode_operation(&vec![7_u8; SHARED]);
         let groups = [(0, commands[..32].to_vec()), (32, commands[32..36].to_vec())];
         assert_eq!(commit(&commands), groups);
     }

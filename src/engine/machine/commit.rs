@@ -3,7 +3,7 @@
 use super::principals::{Principal, Principals};
 use crate::sessions::{CommandName, Sessions};
 use copycat_protocol::access::{ANONYMOUS, AccessError, Right, Space, TokenId};
-use copycat_protocol::{Index, SessionId, Settings};
+use copycat_protocol::{Index, Payload, SessionId, Settings};
 use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -141,6 +141,8 @@ pub struct Context<E> {
     pub(super) answers: Vec<(Later, Vec<u8>)>,
     /// See [`lock_delay_ms`](Self::lock_delay_ms).
     pub(super) lock_delay_ms: u64,
+    /// The buffer of the entry being applied, if it has one of its own.
+    pub(super) payload: Option<Payload>,
     listening: bool,
     touched: Vec<Topic>,
     #[cfg(feature = "planted-bugs")]
@@ -169,6 +171,7 @@ impl<E> Context<E> {
             repeatable: None,
             answers: Vec::new(),
             lock_delay_ms: 0,
+            payload: None,
             listening: false,
             touched: Vec::new(),
             #[cfg(feature = "planted-bugs")]
@@ -180,6 +183,14 @@ impl<E> Context<E> {
     /// for each of them.
     pub(super) fn turn_to(&mut self, index: Index, time: u64) {
         (self.index, self.time, self.work) = (index, time, 0);
+    }
+
+    /// Returns bytes for the machine to keep. If they are nearly all of a large command that
+    /// [`apply_encoded`](super::StateMachine::apply_encoded) was given, they may stay in the buffer
+    /// in which that arrived. Otherwise they are copied.
+    #[must_use]
+    pub fn share(&self, bytes: &[u8]) -> Payload {
+        self.payload.as_ref().map_or_else(|| Payload::copied(bytes), |whole| whole.part(bytes))
     }
 
     /// Discards everything that the machine did through this context.

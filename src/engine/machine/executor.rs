@@ -19,7 +19,7 @@ use crate::planted_here;
 use crate::sessions::{Answer, Keyed, Outcome, Register, Session, Sessions, Tails};
 use copycat_protocol::access::AccessError;
 use copycat_protocol::{DecodeError, Kind, decode, encode};
-use copycat_protocol::{Index, SessionId, Term};
+use copycat_protocol::{Index, Payload, SessionId, Term};
 use copycat_storage::EntryRef;
 use imbl::OrdMap;
 use smallvec::{SmallVec, smallvec};
@@ -311,6 +311,22 @@ impl<M: StateMachine> Executor<M> {
             || mode == CompactionMode::Tombstone as u8;
         let work = self.context.work;
         Ok(Applied { index, term, answers, held, overflowed, released, frees, unheld, work })
+    }
+
+    /// Works like [`apply`](Self::apply) for an entry whose data is in `payload`, which the machine
+    /// may [share](Context::share).
+    ///
+    /// # Errors
+    /// If this version does not know the entry's kind.
+    pub fn apply_sharing(
+        &mut self,
+        entry: EntryRef<'_>,
+        payload: &Payload,
+    ) -> Result<Applied, ApplyError> {
+        self.context.payload = Some(payload.clone());
+        let applied = self.apply(entry);
+        self.context.payload = None;
+        applied
     }
 
     pub(super) fn answer(

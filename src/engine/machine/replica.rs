@@ -8,7 +8,7 @@ use super::{
 use crate::sessions::Sessions;
 use copycat_protocol::access::{Access, AccessError};
 use copycat_protocol::audit::Subjects;
-use copycat_protocol::{Ask, Index, Outcome, Submit};
+use copycat_protocol::{Ask, Index, Outcome, Payload, Submit};
 use copycat_storage::EntryRef;
 use std::any::Any;
 use std::sync::Arc;
@@ -17,6 +17,11 @@ use std::sync::Arc;
 pub(crate) trait Replica: Any + Send {
     fn access(&self) -> &Arc<Access>;
     fn apply(&mut self, entry: EntryRef<'_>) -> Result<Applied, ApplyError>;
+    fn apply_sharing(
+        &mut self,
+        entry: EntryRef<'_>,
+        payload: &Payload,
+    ) -> Result<Applied, ApplyError>;
     fn applied(&self) -> Index;
     fn ask(&self, ask: &Ask) -> Option<Outcome>;
     fn authorize(&self, submit: &Submit, is_repeat: bool, time: u64) -> Result<(), AccessError>;
@@ -56,6 +61,13 @@ impl<M: StateMachine> Replica for Executor<M> {
 
     fn apply(&mut self, entry: EntryRef<'_>) -> Result<Applied, ApplyError> {
         Self::apply(self, entry)
+    }
+    fn apply_sharing(
+        &mut self,
+        entry: EntryRef<'_>,
+        payload: &Payload,
+    ) -> Result<Applied, ApplyError> {
+        Self::apply_sharing(self, entry, payload)
     }
     fn applied(&self) -> Index {
         Self::applied(self)

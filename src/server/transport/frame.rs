@@ -15,7 +15,7 @@ use crate::transport::{Connection, Transport, secured};
 use crate::wire;
 use async_std::io::{self, WriteExt};
 use bincode::{Decode, Encode};
-use copycat_protocol::Request;
+use copycat_protocol::{Payload, Request};
 
 /// The version of this protocol. It rises with [`LEVEL`], and shows which features a server
 /// supports.
@@ -360,13 +360,14 @@ pub(crate) async fn greet(
     }
 }
 
-/// Reads the next frame by way of a buffer. Its memory comes from the share.
+/// Reads the next frame, as [`wire::read_trusting`] does. A large payload stays where it arrived.
 pub(crate) async fn read(
     stream: &mut (impl io::Read + Unpin),
     share: &mut Share,
-    buffer: &mut Vec<u8>,
+    trusted: usize,
 ) -> io::Result<Frame> {
-    wire::parse(wire::read_into(stream, FRAME_LIMIT, share, buffer).await?)
+    let bytes = wire::read_trusting(stream, FRAME_LIMIT, share, trusted).await?;
+    Payload::from(bytes).decoded().map_err(wire::invalid)
 }
 
 /// The first frame on a connection.
@@ -469,11 +470,10 @@ mod tests {
         }
         async_std::task::block_on(async {
             let (mut stream, mut share) = (bytes.as_slice(), Budget::new(0).share());
-            let buffer = &mut Vec::new();
             for frame in &frames {
-                assert_eq!(&read(&mut stream, &mut share, buffer).await.expect("a frame"), frame);
+                assert_eq!(&read(&mut stream, &mut share, 0).await.expect("a frame"), frame);
             }
-            let end = read(&mut stream, &mut share, buffer).await.expect_err("the end");
+            let end = read(&mut stream, &mut share, 0).await.expect_err("the end");
             assert_eq!(end.kind(), io::ErrorKind::UnexpectedEof);
         });
     }
@@ -508,15 +508,15 @@ mod tests {
     #[test]
     fn wrong_frame_length_is_refused_without_allocation() {
         async_std::task::block_on(async {
-            let (mut share, buffer) = (Budget::new(0).share(), &mut Vec::new());
+            let mut share = Budget::new(0).share();
             let mut stream: &[u8] = b"\xff\xff\xff\xff rest";
             assert_eq!(
-                read(&mut stream, &mut share, buffer).await.expect_err("too long").kind(),
+                read(&mut stream, &mut share, 0).await.expect_err("too long").kind(),
                 io::ErrorKind::InvalidData
             );
             let mut stream: &[u8] = b"\0\0\0\x01 and four thousand bytes less than it says";
             assert_eq!(
-                read(&mut stream, &mut share, buffer).await.expect_err("cut").kind(),
+                read(&mut stream, &mut share, 0).await.expect_err("cut").kind(),
                 io::ErrorKind::UnexpectedEof
             );
             let mut stream: &[u8] = b"GET / HTTP/1.1\r\n\r\n";

@@ -38,9 +38,8 @@ const SILENCES: u32 = 5;
 const FRAME_TIMEOUT: Duration = Duration::from_secs(300);
 /// The maximum number of bytes that are read from a socket at once.
 const READ_BUFFER: usize = 64 * 1024;
-/// The maximum size in bytes of the buffer that a member's long frames share until its next ping.
-/// A new one for each would have to be filled with zeros, and copied as it grows.
-const KEPT_BUFFER: usize = 2 * 1024 * 1024;
+/// The number of bytes that are allocated for a member's frame before they arrive.
+const TRUSTED: usize = 2 * 1024 * 1024;
 /// The pause after a failure to accept a connection.
 const RETRY: Duration = Duration::from_millis(100);
 
@@ -103,7 +102,7 @@ async fn next_frame(
     reader: &mut Reader,
     silence: Duration,
     share: &mut Share,
-    buffer: &mut Vec<u8>,
+    trusted: usize,
 ) -> io::Result<Frame> {
     let silent = |_| io::Error::new(io::ErrorKind::TimedOut, "the peer is silent");
     let arrived =
@@ -114,7 +113,7 @@ async fn next_frame(
         reader.consume(wire::LENGTH + length);
         return frame;
     }
-    runtime::timeout(FRAME_TIMEOUT, frame::read(reader, share, buffer)).await.map_err(silent)?
+    runtime::timeout(FRAME_TIMEOUT, frame::read(reader, share, trusted)).await.map_err(silent)?
 }
 
 /// Sends the reply to a greeting.
@@ -292,13 +291,10 @@ impl Hall {
         }
         let budgets = &door.monitor.budgets;
         let budget = if guest.member { &budgets.members } else { &budgets.strangers };
-        let mut buffer = Vec::new();
+        let trusted = if guest.member { TRUSTED } else { 0 };
         loop {
             let mut share = budget.share();
-            let frame = next_frame(&mut reader, self.silence, &mut share, &mut buffer).await?;
-            if !guest.member || buffer.len() > KEPT_BUFFER || frame == Frame::Ping {
-                buffer = Vec::new();
-            }
+            let frame = next_frame(&mut reader, self.silence, &mut share, trusted).await?;
             let generation = door.generation();
             if generation != judged {
                 if hello.cluster == 0 {
@@ -423,10 +419,10 @@ mod tests {
                 sender
             });
             let mut share = Budget::new(1 << 20).share();
-            let frame = next_frame(&mut reader, silence, &mut share, &mut Vec::new()).await;
+            let frame = next_frame(&mut reader, silence, &mut share, TRUSTED).await;
             assert_eq!(frame.expect("a frame"), long);
             let _sender = rest.await;
-            let frame = next_frame(&mut reader, silence, &mut share, &mut Vec::new()).await;
+            let frame = next_frame(&mut reader, silence, &mut share, TRUSTED).await;
             assert_eq!(frame.expect_err("nothing is sent").kind(), io::ErrorKind::TimedOut);
         });
     }

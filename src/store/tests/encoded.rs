@@ -71,3 +71,18 @@ fn put_takes_the_memory_of_a_record_that_has_left_the_window() {
     machine.put("k", "new", Condition::Always);
     assert_eq!(machine.0.machine().keys.get(b"k").map(address), spare);
 }
+
+#[test]
+fn large_value_stays_in_the_buffer_of_its_entry() {
+    let [mut sharing, mut copying] = [(); 2].map(|()| Executor::new(Store::default()));
+    for (index, key, is_shared) in [(1, 2, true), (2, 4096, false)] {
+        let data = &copycat_engine::Payload::from(put(key, 40_000, 9));
+        let (kind, mode, session, sequence) = (Kind::Command as u8, 0, 0, 0);
+        let entry = EntryRef { index, term: 1, time: 1, session, sequence, kind, mode, data };
+        sharing.apply_sharing(entry, data).expect("a known kind");
+        copying.apply(entry).expect("a known kind");
+        assert!(sharing.digest() == copying.digest() && sharing.machine() == copying.machine());
+        let value = sharing.machine().keys.get(&vec![1; key]).expect("it was put").value();
+        assert_eq!(data.as_ptr_range().contains(&value.as_ptr()), is_shared);
+    }
+}
