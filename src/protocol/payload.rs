@@ -14,6 +14,9 @@ use std::sync::Arc;
 /// A part shares its payload's buffer if it is this many times as long as the rest, which it then
 /// keeps in memory.
 const MOST: usize = 16;
+/// The size in bytes from which a copy is a vector. The counts of an `Arc` before it would move
+/// each power of two into the allocator's next size, which is a quarter larger.
+const LONG: usize = 4096;
 
 thread_local! {
     /// The payload that [`Payload::decoded`] reads. A derived `Decode` cannot pass it down without
@@ -31,7 +34,7 @@ pub struct Payload(Buffer);
 enum Buffer {
     /// A vector that was taken over, or most of one.
     Moved(Bytes),
-    /// Bytes that had to be copied anyway. They take one allocation instead of two.
+    /// A few bytes that had to be copied anyway. They take one allocation instead of two.
     Copied(Arc<[u8]>),
 }
 
@@ -56,7 +59,7 @@ impl Payload {
     /// Returns a payload with a copy of these bytes.
     #[must_use]
     pub fn copied(bytes: &[u8]) -> Self {
-        Self(Buffer::Copied(bytes.into()))
+        if bytes.len() >= LONG { bytes.to_vec().into() } else { Self(Buffer::Copied(bytes.into())) }
     }
 
     /// Decodes a structure, whose payloads are [parts](Self::part) of this one.
@@ -164,6 +167,13 @@ mod tests {
         for outside in [&whole[..168], &whole[2..], &[7; 168]] {
             assert_eq!(&inner.part(outside)[..], outside);
         }
+    }
+
+    #[test]
+    fn long_copy_is_an_allocation_of_exactly_its_size() {
+        let copy = Payload::copied(&[7; 4096]);
+        let (address, vector) = (copy.as_ptr(), Vec::from(copy));
+        assert_eq!((vector.as_ptr(), vector.capacity()), (address, 4096));
     }
 
     #[test]
