@@ -1,6 +1,6 @@
 //! Applying committed entries, and replying to the requests that wait for them.
 
-use super::executor_slot::weight;
+use super::executor_slot::{shared, weight};
 use super::{Applied, Engine, Event, Fatal, Kind, Output, RoleState, Unserved};
 use copycat_protocol::{Index, RequestId, Term};
 use copycat_storage::Disk;
@@ -16,9 +16,6 @@ const BYTES: u64 = 2 << 20;
 const GROUP: u64 = 32;
 /// The size in bytes of an entry that ends a group. It would push the others out of the cache.
 const LARGE: usize = 4096;
-/// The size in bytes from which the machine may share an entry's buffer. An entry is a bit longer
-/// than its value, for which the allocator takes a fifth more at each power of two up to 512 KiB.
-const SHARED: usize = 768 * 1024;
 
 impl<D: Disk> Engine<D> {
     /// Applies a bounded number of committed entries. Returns whether there are more.
@@ -42,10 +39,7 @@ impl<D: Disk> Engine<D> {
                 None => self.storage.get(index)?.ok_or(Fatal::Missing(index))?,
             };
             let bytes = weight(entry.data.len());
-            let applied = match recent.filter(|recent| recent.data.len() >= SHARED) {
-                Some(recent) => executor.apply_sharing(entry, &recent.data)?,
-                None => executor.apply(entry)?,
-            };
+            let applied = executor.apply(entry, recent.and_then(shared))?;
             left = left.saturating_sub(bytes + applied.work);
             self.note_applied(bytes, &applied);
             self.answer_commands(applied);
@@ -138,6 +132,7 @@ impl<D: Disk> Engine<D> {
 
 #[cfg(test)]
 mod tests {
+    use super::super::executor_slot::SHARED;
     use super::*;
     use crate::machine::{Bincode, Commit, Context, MachineType, StateMachine, encode_operation};
     use crate::sessions::Submit;
@@ -183,15 +178,15 @@ mod tests {
         fn query(&self, (): ()) {}
     }
 
-    #[test]
-    fn machine_is_shown_small_commands_ahead_and_may_share_large_ones() {
+    /// Applies commands, and returns those that the machine was shown ahead.
+    fn shown(options: Options, commands: &[Vec<u8>]) -> Vec<(usize, Vec<Vec<u8>>)> {
         let (to, shown) = channel();
         let machine = MachineType::new(move || Shown { applied: 0, to: to.clone() });
         let (sizes, seed) = (Default::default(), Seed { identity: 1, salt: 1, now_ms: 1 });
         let storage = Storage::open(MemDisk::new(), sizes, seed).expect("it opens");
         let members = Configuration::bootstrap([(1, "s1:1".into())]);
         let mut now = Now { monotonic: Duration::ZERO, wall: 1000 };
-        let engine = Engine::new(1, Options::default(), 1, now, storage, machine, members);
+        let engine = Engine::new(1, options, 1, now, storage, machine, members);
         let mut engine = engine.expect("it starts");
         now.monotonic += Duration::from_secs(10);
         let mut commit = |commands: &[Vec<u8>]| {
@@ -201,6 +196,9 @@ mod tests {
             }
             for _ in 0..5 {
                 engine.poll(now).expect("it goes on");
+                if let Some(job) = engine.lend().expect("it goes on") {
+                    engine.take_back(job.run()).expect("it goes on");
+                }
                 while let Some(job) = engine.flush(now) {
                     let persisted = job.run().expect("a flush");
                     engine.step(now, Input::Persisted(persisted)).expect("it goes on");
@@ -210,10 +208,23 @@ mod tests {
         };
         // The election.
         commit(&[]);
+        let shown = commit(commands);
+        assert_eq!(engine.executor::<Shown>().map(|it| it.machine().applied), Some(commands.len()));
+        shown
+    }
+
+    #[test]
+    fn machine_on_its_own_thread_may_share_large_commands() {
+        let commands = [LARGE, SHARED].map(|bytes| encode_operation(&vec![7_u8; bytes]));
+        shown(Options { machine_thread: true, ..Options::default() }, &commands);
+    }
+
+    #[test]
+    fn machine_is_shown_small_commands_ahead_and_may_share_large_ones() {
         let mut commands: Vec<_> = (0..40_u8).map(|n| encode_operation(&vec![n])).collect();
         commands[36] = encode_operation(&vec![7_u8; LARGE]);
         commands[38] = encode_operation(&vec![7_u8; SHARED]);
         let groups = [(0, commands[..32].to_vec()), (32, commands[32..36].to_vec())];
-        assert_eq!(commit(&commands), groups);
+        assert_eq!(shown(Options::default(), &commands), groups);
     }
 }

@@ -11,9 +11,18 @@ use crate::machine::{ApplyError, Executor, Live, Replica, StateMachine, changed_
 use crate::message::WireEntry;
 use crate::sessions::{Sessions, Submit};
 use copycat_protocol::access::Access;
-use copycat_protocol::{Index, Now, RequestId};
+use copycat_protocol::{Index, Now, Payload, RequestId};
 use copycat_storage::Disk;
 use std::sync::Arc;
+
+/// The size in bytes from which the machine may share an entry's buffer. An entry is a bit longer
+/// than its value, for which the allocator takes a fifth more at each power of two up to 512 KiB.
+pub(super) const SHARED: usize = 768 * 1024;
+
+/// Returns the buffer of an entry, if the machine may share it.
+pub(super) fn shared(entry: &WireEntry) -> Option<&Payload> {
+    (entry.data.len() >= SHARED).then_some(&entry.data)
+}
 
 /// The part of the state that is also known while the executor is out.
 #[derive(Clone, Copy, Debug, Default)]
@@ -96,7 +105,7 @@ impl ApplyJob {
     pub fn run(mut self) -> AppliedJob {
         let (mut applied, mut error) = (Vec::with_capacity(self.entries.len()), None);
         for entry in &self.entries {
-            match self.executor.apply(entry.borrow()) {
+            match self.executor.apply(entry.borrow(), shared(entry)) {
                 Ok(one) => applied.push((weight(entry.data.len()), one)),
                 Err(e) => {
                     error = Some(e);

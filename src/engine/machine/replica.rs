@@ -16,11 +16,10 @@ use std::sync::Arc;
 /// The interface of an [`Executor`] that the engine uses. Its methods are those of the executor.
 pub(crate) trait Replica: Any + Send {
     fn access(&self) -> &Arc<Access>;
-    fn apply(&mut self, entry: EntryRef<'_>) -> Result<Applied, ApplyError>;
-    fn apply_sharing(
+    fn apply(
         &mut self,
         entry: EntryRef<'_>,
-        payload: &Payload,
+        shared: Option<&Payload>,
     ) -> Result<Applied, ApplyError>;
     fn applied(&self) -> Index;
     fn ask(&self, ask: &Ask) -> Option<Outcome>;
@@ -59,15 +58,15 @@ impl<M: StateMachine> Replica for Executor<M> {
         Self::access(self)
     }
 
-    fn apply(&mut self, entry: EntryRef<'_>) -> Result<Applied, ApplyError> {
-        Self::apply(self, entry)
-    }
-    fn apply_sharing(
+    fn apply(
         &mut self,
         entry: EntryRef<'_>,
-        payload: &Payload,
+        shared: Option<&Payload>,
     ) -> Result<Applied, ApplyError> {
-        Self::apply_sharing(self, entry, payload)
+        match shared {
+            Some(payload) => self.apply_sharing(entry, payload),
+            None => Self::apply(self, entry),
+        }
     }
     fn applied(&self) -> Index {
         Self::applied(self)
