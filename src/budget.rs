@@ -16,10 +16,13 @@ pub(crate) const LOOK: Duration = Duration::from_millis(20);
 
 /// The default size of each budget of a server in bytes.
 pub(crate) const BYTES: usize = 64 * 1024 * 1024;
+/// The number of bytes that are allocated for a member's frame before they arrive. A buffer that
+/// grows is copied each time.
+const TRUSTED: usize = 2 * 1024 * 1024;
 
 /// The budgets of the ports for peers and native clients. They are separate, so that neither
 /// clients nor strangers can hold up the members.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Budgets {
     /// The frames of members that are arriving or wait for the driver.
     pub(crate) members: Budget,
@@ -31,6 +34,14 @@ pub(crate) struct Budgets {
     pub(crate) replies: Budget,
     /// The estimated sizes of the replies to queries in progress. Many can arrive at once.
     pub(crate) expected: Budget,
+}
+
+impl Default for Budgets {
+    fn default() -> Self {
+        let [members, strangers, requests, replies, expected]: [Budget; _] = Default::default();
+        members.lock().trusted = TRUSTED;
+        Self { members, strangers, requests, replies, expected }
+    }
 }
 
 impl Budgets {
@@ -50,6 +61,8 @@ pub(crate) struct Budget(Arc<Mutex<State>>);
 struct State {
     limit: usize,
     held: usize,
+    /// See [`Share::trusted`].
+    trusted: usize,
     /// The number of frames that found no room.
     full: u64,
     closed_at: Option<Instant>,
@@ -63,7 +76,8 @@ impl Default for Budget {
 
 impl Budget {
     pub(crate) fn new(bytes: usize) -> Self {
-        Self(Arc::new(Mutex::new(State { limit: bytes, held: 0, full: 0, closed_at: None })))
+        let state = State { limit: bytes, held: 0, trusted: 0, full: 0, closed_at: None };
+        Self(Arc::new(Mutex::new(state)))
     }
 
     /// Returns an empty share.
@@ -108,6 +122,11 @@ pub(crate) struct Share {
 }
 
 impl Share {
+    /// Returns the number of bytes that may be allocated by the announced length of a frame.
+    pub(crate) fn trusted(&self) -> usize {
+        self.budget.lock().trusted
+    }
+
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -180,6 +199,12 @@ impl Drop for Share {
 mod tests {
     use super::*;
     use async_std::future::timeout;
+
+    #[test]
+    fn only_members_are_trusted_with_a_length() {
+        let Budgets { members, strangers, requests, .. } = Budgets::default();
+        assert_eq!([members, strangers, requests].map(|it| it.share().trusted()), [2 << 20, 0, 0]);
+    }
 
     #[test]
     fn budget_is_limited_until_shares_are_dropped() {

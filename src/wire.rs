@@ -198,17 +198,6 @@ pub(crate) async fn read_bytes(
     limit: u32,
     share: &mut Share,
 ) -> io::Result<Vec<u8>> {
-    read_trusting(stream, limit, share, FIRST).await
-}
-
-/// Works like [`read_bytes`], but allocates up to `trusted` bytes by the announced length. A buffer
-/// that grows is copied each time.
-pub(crate) async fn read_trusting(
-    stream: &mut (impl io::Read + Unpin),
-    limit: u32,
-    share: &mut Share,
-    trusted: usize,
-) -> io::Result<Vec<u8>> {
     let mut length = [0; LENGTH];
     stream.read_exact(&mut length).await?;
     let length = u32::from_le_bytes(length);
@@ -216,7 +205,7 @@ pub(crate) async fn read_trusting(
         return Err(invalid(format!("a frame of {length} bytes")));
     }
     let length = length as usize;
-    let mut bytes = Vec::with_capacity(length.min(trusted));
+    let mut bytes = Vec::with_capacity(length.min(share.trusted().max(FIRST)));
     while bytes.len() < length {
         let arrived = bytes.len();
         let next = (arrived * 2).max(FIRST).min(length);

@@ -360,13 +360,12 @@ pub(crate) async fn greet(
     }
 }
 
-/// Reads the next frame, as [`wire::read_trusting`] does. A large payload stays where it arrived.
+/// Reads the next frame, as [`wire::read_bytes`] does. A large payload stays where it arrived.
 pub(crate) async fn read(
     stream: &mut (impl io::Read + Unpin),
     share: &mut Share,
-    trusted: usize,
 ) -> io::Result<Frame> {
-    let bytes = wire::read_trusting(stream, FRAME_LIMIT, share, trusted).await?;
+    let bytes = wire::read_bytes(stream, FRAME_LIMIT, share).await?;
     Payload::from(bytes).decoded().map_err(wire::invalid)
 }
 
@@ -404,6 +403,8 @@ mod tests {
     use super::*;
     use crate::transport::LocalNetwork;
     use copycat_protocol::{Consistency, Outcome, Refusal, Reply, Submit};
+    use std::pin::Pin;
+    use std::task::{Context, Poll};
 
     /// Greets a server of the release before, while this feature level is in force. Returns the
     /// reply, the version settled on, and the versions of all greetings.
@@ -471,11 +472,39 @@ mod tests {
         async_std::task::block_on(async {
             let (mut stream, mut share) = (bytes.as_slice(), Budget::new(0).share());
             for frame in &frames {
-                assert_eq!(&read(&mut stream, &mut share, 0).await.expect("a frame"), frame);
+                assert_eq!(&read(&mut stream, &mut share).await.expect("a frame"), frame);
             }
-            let end = read(&mut stream, &mut share, 0).await.expect_err("the end");
+            let end = read(&mut stream, &mut share).await.expect_err("the end");
             assert_eq!(end.kind(), io::ErrorKind::UnexpectedEof);
         });
+    }
+
+    /// Notes the address that it was last read to.
+    struct Noting<'a>(&'a [u8], usize);
+
+    impl io::Read for Noting<'_> {
+        fn poll_read(
+            mut self: Pin<&mut Self>,
+            cx: &mut Context<'_>,
+            to: &mut [u8],
+        ) -> Poll<io::Result<usize>> {
+            self.1 = to.as_ptr().addr();
+            Pin::new(&mut self.0).poll_read(cx, to)
+        }
+    }
+
+    #[test]
+    fn large_payload_stays_where_it_arrived() {
+        let request = Request::Submit(Submit::command(vec![7; 100_000], Default::default()));
+        let mut bytes = Vec::new();
+        assert!(put(&mut bytes, Frame::Request { id: 1, request, timeout_ms: 1 }));
+        let (mut stream, mut share) = (Noting(&bytes, 0), Budget::default().share());
+        let frame = async_std::task::block_on(read(&mut stream, &mut share));
+        let Ok(Frame::Request { request: Request::Submit(submit), .. }) = frame else {
+            panic!("another frame")
+        };
+        let Submit::Command { operation, .. } = submit else { panic!("no command") };
+        assert!(stream.1.wrapping_sub(operation.as_ptr().addr()) < operation.len());
     }
 
     #[test]
@@ -511,12 +540,12 @@ mod tests {
             let mut share = Budget::new(0).share();
             let mut stream: &[u8] = b"\xff\xff\xff\xff rest";
             assert_eq!(
-                read(&mut stream, &mut share, 0).await.expect_err("too long").kind(),
+                read(&mut stream, &mut share).await.expect_err("too long").kind(),
                 io::ErrorKind::InvalidData
             );
             let mut stream: &[u8] = b"\0\0\0\x01 and four thousand bytes less than it says";
             assert_eq!(
-                read(&mut stream, &mut share, 0).await.expect_err("cut").kind(),
+                read(&mut stream, &mut share).await.expect_err("cut").kind(),
                 io::ErrorKind::UnexpectedEof
             );
             let mut stream: &[u8] = b"GET / HTTP/1.1\r\n\r\n";

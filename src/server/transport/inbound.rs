@@ -38,8 +38,6 @@ const SILENCES: u32 = 5;
 const FRAME_TIMEOUT: Duration = Duration::from_secs(300);
 /// The maximum number of bytes that are read from a socket at once.
 const READ_BUFFER: usize = 64 * 1024;
-/// The number of bytes that are allocated for a member's frame before they arrive.
-const TRUSTED: usize = 2 * 1024 * 1024;
 /// The pause after a failure to accept a connection.
 const RETRY: Duration = Duration::from_millis(100);
 
@@ -102,7 +100,6 @@ async fn next_frame(
     reader: &mut Reader,
     silence: Duration,
     share: &mut Share,
-    trusted: usize,
 ) -> io::Result<Frame> {
     let silent = |_| io::Error::new(io::ErrorKind::TimedOut, "the peer is silent");
     let arrived =
@@ -113,7 +110,7 @@ async fn next_frame(
         reader.consume(wire::LENGTH + length);
         return frame;
     }
-    runtime::timeout(FRAME_TIMEOUT, frame::read(reader, share, trusted)).await.map_err(silent)?
+    runtime::timeout(FRAME_TIMEOUT, frame::read(reader, share)).await.map_err(silent)?
 }
 
 /// Sends the reply to a greeting.
@@ -291,10 +288,9 @@ impl Hall {
         }
         let budgets = &door.monitor.budgets;
         let budget = if guest.member { &budgets.members } else { &budgets.strangers };
-        let trusted = if guest.member { TRUSTED } else { 0 };
         loop {
             let mut share = budget.share();
-            let frame = next_frame(&mut reader, self.silence, &mut share, trusted).await?;
+            let frame = next_frame(&mut reader, self.silence, &mut share).await?;
             let generation = door.generation();
             if generation != judged {
                 if hello.cluster == 0 {
@@ -419,10 +415,10 @@ mod tests {
                 sender
             });
             let mut share = Budget::new(1 << 20).share();
-            let frame = next_frame(&mut reader, silence, &mut share, TRUSTED).await;
+            let frame = next_frame(&mut reader, silence, &mut share).await;
             assert_eq!(frame.expect("a frame"), long);
             let _sender = rest.await;
-            let frame = next_frame(&mut reader, silence, &mut share, TRUSTED).await;
+            let frame = next_frame(&mut reader, silence, &mut share).await;
             assert_eq!(frame.expect_err("nothing is sent").kind(), io::ErrorKind::TimedOut);
         });
     }
