@@ -11,6 +11,7 @@ mod level;
 mod replay;
 mod scripts;
 mod seeds;
+mod sharing;
 mod simulation;
 mod upgrade;
 

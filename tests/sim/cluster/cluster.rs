@@ -5,7 +5,8 @@ use crate::node::{Frame, Node, Outgoing, bootstrap};
 use crate::queue::{Queue, Ticket};
 use copycat_engine::node::{Caller, Request};
 use copycat_engine::{
-    Configuration, Engine, Fatal, Input, LEVEL, Now, Output, Refusal, Reply, Role, ServerId,
+    Configuration, Engine, Fatal, Input, LEVEL, Now, Output, Payload, Refusal, Reply, Role,
+    ServerId, encode,
 };
 use copycat_storage::Disk;
 use copycat_testkit::Rng;
@@ -387,6 +388,7 @@ impl<D: Disk, C: Caller, X> Cluster<D, C, X> {
         match output {
             Output::Send { to, message } => {
                 let (identity, cluster) = (node.identity, node.cluster());
+                let message = Payload::from(encode(&message)).decoded().expect("a whole frame");
                 let input = Input::Message { from, identity, cluster, message };
                 self.send(from, to, Packet::Message(input));
             }
