@@ -2,10 +2,11 @@
 
 use super::{Strain, medians, relay};
 use crate::client::{Client, KEYS, Operation, Target, key};
-use crate::load::addresses;
-use crate::servers::Cluster;
+use crate::load::{addresses, fill};
+use crate::servers::{Cluster, Kind};
 use std::fs::File;
 use std::io::{self, Write};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
@@ -75,6 +76,23 @@ impl Strain {
         Ok([alone.p99, beside.p50, beside.p99, rate, (cluster.cpu() - cpu) as f64 / 1e3 / values])
     }
 
+    /// Returns a row with the ratios of this build to an earlier one. Both run all the time and
+    /// take turns, because the host changes more between two runs than builds differ.
+    async fn against(&self, before: &Path) -> io::Result<String> {
+        let new = self.filled(Target::Copycat, KEYS).await?;
+        let old = Cluster::start(Kind::Yardstick, before, &self.common.data, &[]).await?;
+        fill(Target::CopycatNative, &old).await?;
+        let mut ratios: Vec<[f64; 5]> = Vec::new();
+        for _ in 0..self.rounds {
+            let new = self.beside(Target::Copycat, Operation::Put, &new).await?;
+            let old = self.beside(Target::Before, Operation::Put, &old).await?;
+            eprintln!("this build {new:.1?}, the one before {old:.1?}");
+            ratios.push(std::array::from_fn(|column| new[column] / old[column]));
+        }
+        let cells = medians(&ratios).map(|ratio| format!("{ratio:.2}×")).join(" | ");
+        Ok(format!("| copycat against the build before | put | {cells} |\n"))
+    }
+
     pub(super) async fn large(&self) -> io::Result<String> {
         let mut text = format!(
             "One client puts 256 B while {CLIENTS} others put or get 1023 KiB. Medians of {} \
@@ -104,6 +122,9 @@ impl Strain {
                 };
                 text += &format!("| {} | {} | {cells} |\n", target.name(), operation.name());
             }
+        }
+        if let Some(before) = &self.before {
+            text += &self.against(before).await?;
         }
         if self.systems.iter().any(|name| name == "relay") {
             for (files, room) in relay::FILES {

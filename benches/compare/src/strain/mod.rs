@@ -39,6 +39,9 @@ pub struct Strain {
     /// Only systems whose name ends with one of these
     #[arg(long, value_delimiter = ',', default_value = "copycat,gRPC,ZooKeeper,relay")]
     systems: Vec<String>,
+    /// An earlier copycat binary, which takes turns with this one in `large`
+    #[arg(long)]
+    before: Option<PathBuf>,
     /// Numbers of keys for `growth`; `tail` has the first. Ten million need 16 GB of memory
     #[arg(long, value_delimiter = ',', default_value = "1000000")]
     keys: Vec<u64>,
