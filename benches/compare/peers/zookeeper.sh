@@ -12,5 +12,6 @@ echo "$((number + 1))" >"$directory/myid"
 		printf 'server.%s=127.0.0.1:%s:%s\n' "$i" "$((base + 1000 + i))" "$((base + 2000 + i))"
 	done
 } >"$directory/zoo.cfg"
-exec java -Xmx1000m -cp "/usr/share/java/zookeeper.jar:/usr/share/java/*" \
+# It keeps its last 500 requests, and fails with 1 GB once those are of 1 MiB.
+exec java -Xmx3g -cp "/usr/share/java/zookeeper.jar:/usr/share/java/*" \
 	org.apache.zookeeper.server.quorum.QuorumPeerMain "$directory/zoo.cfg"
