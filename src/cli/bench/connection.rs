@@ -4,7 +4,7 @@
 use crate::cli::trust::Trust;
 use crate::cli::{Endpoints, Failure};
 use async_std::net::TcpStream;
-use async_std::task;
+use copycat_runtime::{self as runtime, Socket};
 use futures_lite::{AsyncRead, AsyncWrite};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Bytes;
@@ -30,7 +30,7 @@ async fn begin(
     stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
 ) -> hyper::Result<SendRequest<Full<Bytes>>> {
     let (sender, connection) = handshake(FuturesIo::new(stream)).await?;
-    task::spawn(connection);
+    runtime::spawn(connection);
     Ok(sender)
 }
 
@@ -58,7 +58,7 @@ impl Connection {
     async fn sender(&mut self) -> Result<&mut SendRequest<Full<Bytes>>, Failure> {
         if self.sender.as_ref().is_none_or(SendRequest::is_closed) {
             let stream = TcpStream::connect(&self.address).await.map_err(|e| self.failure(e))?;
-            stream.set_nodelay(true).map_err(|e| self.failure(e))?;
+            let stream = stream.try_into().and_then(Socket::new).map_err(|e| self.failure(e))?;
             let sender = match &self.trust {
                 Some(trust) => {
                     let tls = trust.tls().map_err(Failure::new)?;

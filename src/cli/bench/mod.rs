@@ -4,15 +4,16 @@ mod connection;
 
 use super::client::{Call, encode};
 use super::{Failure, Format, Target, duration, out};
-use async_std::task;
 use clap::{Args, ValueEnum};
 use connection::Connection;
+use copycat_runtime as runtime;
 use futures_util::future::{try_join, try_join_all};
 use hdrhistogram::Histogram;
 use hyper::body::Bytes;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::{Value, json};
 use std::fmt::Write;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -211,7 +212,7 @@ impl Bench {
                 bar.inc(1);
             }
         };
-        task::block_on(try_join_all((0..16).map(write)))?;
+        runtime::block_on(try_join_all((0..16).map(write)))?;
         self.wait_for_keys()
     }
 
@@ -224,7 +225,7 @@ impl Bench {
         let path = format!("{}&consistency=sequential&index={index}", self.path(0));
         let read = async |number| self.connection(number).call("GET", &path, Bytes::new()).await;
         let endpoints = 0..self.target.cluster.urls().len();
-        task::block_on(try_join_all(endpoints.map(read))).map(|_| ())
+        runtime::block_on(try_join_all(endpoints.map(read))).map(|_| ())
     }
 
     /// Runs one client until the measurement is over.
@@ -249,26 +250,35 @@ impl Bench {
                     times.errors += 1;
                     times.error.get_or_insert(e.text);
                     // Do not flood a cluster that refuses requests.
-                    task::sleep(Duration::from_millis(10)).await;
+                    runtime::sleep(Duration::from_millis(10)).await;
                 }
             }
         }
         Ok(times)
     }
 
-    fn run_row(&self, operation: Operation, clients: u16) -> Result<Row, Failure> {
-        let phase = Phase::default();
+    fn run_row(self: &Arc<Self>, operation: Operation, clients: u16) -> Result<Row, Failure> {
+        let phase = Arc::new(Phase::default());
         let clock = async {
-            task::sleep(WARM_UP).await;
+            runtime::sleep(WARM_UP).await;
             phase.counting.store(true, Ordering::Relaxed);
             let begin = Instant::now();
-            task::sleep(self.duration).await;
+            runtime::sleep(self.duration).await;
             phase.over.store(true, Ordering::Relaxed);
             Ok(begin.elapsed())
         };
-        let all =
-            try_join_all((0..usize::from(clients)).map(|n| self.client(n, operation, &phase)));
-        let (took, all) = task::block_on(try_join(clock, all))?;
+        // Each client runs on the thread that waits for its socket. A request that changes threads
+        // costs this program more than it costs a server.
+        let all = try_join_all((0..usize::from(clients)).map(async |number| {
+            let (this, phase) = (self.clone(), phase.clone());
+            let (sender, times) = async_channel::bounded(1);
+            runtime::spread(async move {
+                // Nobody waits any more if another client has failed.
+                let _ = sender.try_send(this.client(number, operation, &phase).await);
+            });
+            times.recv().await.map_err(|_| Failure::new("a client panicked; please report it"))?
+        }));
+        let (took, all) = runtime::block_on(try_join(clock, all))?;
         let mut row = Row { operation, clients, took, times: histogram()?, errors: 0, error: None };
         for one in all {
             row.times.add(one.all).map_err(Failure::new)?;
@@ -290,6 +300,11 @@ impl Bench {
     }
 
     pub(super) fn run(self) -> Result<(), Failure> {
+        runtime::start().map_err(|e| Failure::new(format!("cannot start the clients: {e}")))?;
+        Arc::new(self).measure()
+    }
+
+    fn measure(self: &Arc<Self>) -> Result<(), Failure> {
         if self.prefix.is_empty() {
             return Err(Failure::with_code(
                 "--prefix is empty, and its keys are deleted at the end: name one",
