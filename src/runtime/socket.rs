@@ -185,6 +185,9 @@ impl AsyncWrite for Socket {
         pieces: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         // `send` skips the file layer of the kernel, which `writev` goes through.
+        if let [only] = pieces {
+            return self.poll_write(cx, only);
+        }
         if let [head, body] = pieces
             && head.len() + body.len() <= SHORT
         {
