@@ -38,8 +38,8 @@ pub(crate) struct Budgets {
 
 impl Default for Budgets {
     fn default() -> Self {
-        let [members, strangers, requests, replies, expected]: [Budget; _] = Default::default();
-        members.lock().trusted = TRUSTED;
+        let [mut members, strangers, requests, replies, expected]: [Budget; _] = Default::default();
+        members.trusted = TRUSTED;
         Self { members, strangers, requests, replies, expected }
     }
 }
@@ -55,14 +55,16 @@ impl Budgets {
 
 /// A number of bytes shared by all connections. A clone refers to the same budget.
 #[derive(Clone, Debug)]
-pub(crate) struct Budget(Arc<Mutex<State>>);
+pub(crate) struct Budget {
+    state: Arc<Mutex<State>>,
+    /// See [`Share::trusted`].
+    trusted: usize,
+}
 
 #[derive(Debug)]
 struct State {
     limit: usize,
     held: usize,
-    /// See [`Share::trusted`].
-    trusted: usize,
     /// The number of frames that found no room.
     full: u64,
     closed_at: Option<Instant>,
@@ -76,8 +78,8 @@ impl Default for Budget {
 
 impl Budget {
     pub(crate) fn new(bytes: usize) -> Self {
-        let state = State { limit: bytes, held: 0, trusted: 0, full: 0, closed_at: None };
-        Self(Arc::new(Mutex::new(state)))
+        let state = State { limit: bytes, held: 0, full: 0, closed_at: None };
+        Self { state: Arc::new(Mutex::new(state)), trusted: 0 }
     }
 
     /// Returns an empty share.
@@ -110,7 +112,7 @@ impl Budget {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -124,7 +126,7 @@ pub(crate) struct Share {
 impl Share {
     /// Returns the number of bytes that may be allocated by the announced length of a frame.
     pub(crate) fn trusted(&self) -> usize {
-        self.budget.lock().trusted
+        self.budget.trusted
     }
 
     pub(crate) fn bytes(&self) -> usize {
