@@ -1,6 +1,7 @@
 //! The execution of commands, and of the operations of transactions.
 
 use crate::locks::{Lock, Wish};
+use crate::puts::Put;
 use crate::updates::{self, is_between, number};
 use crate::{
     Command, Condition, Context, Event, KeyRange, Life, Operation, OperationOutput, Output,
@@ -120,6 +121,45 @@ impl Store {
         }
     }
 
+    /// Returns the output of a command whose condition does not hold.
+    fn unmet(&self, key: &[u8], condition: &Condition) -> Option<Output> {
+        let version = (*condition != Condition::Always).then(|| self.version(key))?;
+        (!condition.holds(version)).then_some(Output::ConditionFailed { version })
+    }
+
+    /// Returns the output of a guarded command whose token is stale.
+    #[allow(unused_variables)] // only a planted bug needs the context
+    pub(crate) fn fenced(
+        &self,
+        lock: &[u8],
+        token: u64,
+        context: &Context<Event>,
+    ) -> Option<Output> {
+        let planted = planted_here!(context, GuardWithoutToken) && self.locks.contains_key(lock);
+        (!planted && !self.token_holds(lock, token)).then(|| Output::TokenStale {
+            holders: self.locks.get(lock).map_or_else(Vec::new, Lock::holders),
+        })
+    }
+
+    /// Applies a put of a session. `place` is its number among the puts of its entry.
+    pub(crate) fn apply_put(
+        &mut self,
+        put: Put<'_>,
+        (session, place): (SessionId, u32),
+        context: &mut Context<Event>,
+    ) -> Output {
+        let Put { key, value, content_type, ttl_ms, ephemeral, condition } = put;
+        if let Some(output) = self.unmet(key, &condition) {
+            return output;
+        }
+        if ephemeral && session == 0 {
+            return Output::NoSession;
+        }
+        let (life, session) = (Life::New(ttl_ms), if ephemeral { session } else { 0 });
+        let value = Value { value, content_type, life, session, place };
+        Output::Put { created: self.put(key, value, context) }
+    }
+
     /// Applies a command. `place` counts the puts of the entry, including those that are not
     /// executed: see [`snapshot`].
     pub(crate) fn command(
@@ -131,28 +171,19 @@ impl Store {
     ) -> Output {
         let own = *place;
         *place += puts::puts(&command);
-        if let Command::Put { key, condition, .. }
-        | Command::Delete { key, condition }
+        if let Command::Delete { key, condition }
         | Command::Add { key, condition, .. }
         | Command::Touch { key, condition, .. } = &command
-            && *condition != Condition::Always
+            && let Some(output) = self.unmet(key, condition)
         {
-            let version = self.version(key);
-            if !condition.holds(version) {
-                return Output::ConditionFailed { version };
-            }
+            return output;
         }
         match command {
-            Command::Put { ephemeral: true, .. } | Command::Create { ephemeral: true, .. }
-                if session == 0 =>
-            {
-                Output::NoSession
-            }
-            Command::Put { key, value, content_type, ttl_ms, ephemeral, .. } => {
-                let session = if ephemeral { session } else { 0 };
-                let life = Life::New(ttl_ms);
-                let value = Value::new(value, &content_type, life, session, own);
-                Output::Put { created: self.put(&key, value, context) }
+            Command::Create { ephemeral: true, .. } if session == 0 => Output::NoSession,
+            Command::Put { ref key, value, ref content_type, ttl_ms, ephemeral, condition } => {
+                let value = value.into();
+                let put = Put { key, value, content_type, ttl_ms, ephemeral, condition };
+                self.apply_put(put, (session, own), context)
             }
             Command::Delete { key, .. } => Output::Deleted { version: self.remove(&key, context) },
             Command::DeletePrefix { prefix, limit } => {
@@ -181,14 +212,8 @@ impl Store {
                 }))
             }
             Command::Guarded { lock, token, command } => {
-                let planted =
-                    planted_here!(context, GuardWithoutToken) && self.locks.contains_key(&lock);
-                if !planted && !self.token_holds(&lock, token) {
-                    return Output::TokenStale {
-                        holders: self.locks.get(&lock).map_or_else(Vec::new, Lock::holders),
-                    };
-                }
-                self.command(*command, session, &mut { own }, context)
+                let stale = self.fenced(&lock, token, context);
+                stale.unwrap_or_else(|| self.command(*command, session, &mut { own }, context))
             }
             Command::Watch { target, values, limit } => {
                 self.watch(session, target, values, limit, context.index())

@@ -48,7 +48,7 @@ use copycat_engine::machine::{
     Bincode, Commit, CompactionMode, Context, Frozen, HELD_BYTES, Sessions, SnapshotError,
     SnapshotReader, StateMachine, Timer, TimerId, Upkeep, decode_operation, encode_operation,
 };
-use copycat_protocol::access::{AccessError, Need, Rights, Visible};
+use copycat_protocol::access::{AccessError, Need, Right, Rights, Visible};
 use imbl::{OrdMap, OrdSet};
 use keys::Keys;
 use locks::Lock;
@@ -303,25 +303,20 @@ impl StateMachine for Store {
     /// one that is dropped last: the modes that the store uses rise in that order.
     fn mode(command: &Command) -> CompactionMode {
         let one = |operation: &Operation| match operation {
-            Operation::Put { ttl_ms: 1.., .. } | Operation::PutEphemeral { ttl_ms: 1.., .. } => {
-                CompactionMode::Expiring
+            Operation::Put { ttl_ms, .. } | Operation::PutEphemeral { ttl_ms, .. } => {
+                puts::mode(*ttl_ms)
             }
-            Operation::Put { .. }
-            | Operation::PutEphemeral { .. }
-            | Operation::Add { .. }
-            | Operation::Get { .. }
-            | Operation::List(_) => CompactionMode::Release,
+            Operation::Add { .. } | Operation::Get { .. } | Operation::List(_) => {
+                CompactionMode::Release
+            }
             Operation::Delete { .. } | Operation::DeleteRange { .. } => CompactionMode::Tombstone,
         };
         let last =
             |modes: &mut dyn Iterator<Item = CompactionMode>| modes.max_by_key(|&mode| mode as u8);
         match command {
-            Command::Put { ttl_ms: 1.., .. }
-            | Command::Add { ttl_ms: 1.., .. }
-            | Command::Create { ttl_ms: 1.., .. } => CompactionMode::Expiring,
-            Command::Put { .. } | Command::Add { .. } | Command::Create { .. } => {
-                CompactionMode::Release
-            }
+            Command::Put { ttl_ms, .. }
+            | Command::Add { ttl_ms, .. }
+            | Command::Create { ttl_ms, .. } => puts::mode(*ttl_ms),
             // All servers must have a removal before it is dropped.
             Command::Delete { .. } | Command::DeletePrefix { .. } | Command::DeleteRange { .. } => {
                 CompactionMode::Tombstone
@@ -411,15 +406,23 @@ impl StateMachine for Store {
         commit: Commit<&[u8]>,
         context: &mut Context<Event>,
     ) -> Option<Output> {
-        let (key, value, content_type) = puts::plain(commit.operation)?;
-        let (value, life) = (value.into(), Life::New(0));
-        let value = Value { value, content_type, life, session: 0, place: 0 };
-        Some(Output::Put { created: self.put(key, value, context) })
+        let (guard, put) = puts::borrowed(commit.operation)?;
+        let stale = guard.and_then(|(lock, token)| self.fenced(lock, token, context));
+        Some(stale.unwrap_or_else(|| self.apply_put(put, (commit.session, 0), context)))
     }
 
     fn accept_encoded(command: &[u8]) -> Option<(CompactionMode, u32)> {
-        let (key, _, content_type) = puts::plain(command)?;
-        bounds::is_put_small(key, content_type).then_some((CompactionMode::Release, 1))
+        let (_, put) = puts::borrowed(command)?;
+        bounds::is_put_small(put.key, put.content_type).then_some((puts::mode(put.ttl_ms), 1))
+    }
+
+    fn needs_encoded(command: &[u8], need: &mut dyn FnMut(Need<'_>)) -> bool {
+        let Some((guard, put)) = puts::borrowed(command) else { return false };
+        if let Some((lock, _)) = guard {
+            need(Need::Lock(lock, Right::Read));
+        }
+        need(Need::Key(put.key, Right::Write));
+        true
     }
 
     fn prefetch(&self, commands: &[&[u8]]) {

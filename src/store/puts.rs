@@ -1,8 +1,32 @@
 //! The puts of a command. They are numbered from 0 in the order in which they stand in it, whether
 //! they are executed or not.
 
-use super::{Command, Operation};
+use super::{Command, Condition, Operation};
+use copycat_engine::machine::CompactionMode;
 use copycat_protocol::limited;
+use std::borrow::Cow;
+
+/// The first bytes of an encoded [`Command::Put`] and of a [`Command::Guarded`].
+const PUT: u8 = 0;
+const GUARDED: u8 = 5;
+
+/// The fields of a [`Command::Put`], which may stay in the bytes of its entry.
+pub(super) struct Put<'a> {
+    pub(super) key: &'a [u8],
+    pub(super) value: Cow<'a, [u8]>,
+    pub(super) content_type: &'a str,
+    pub(super) ttl_ms: u64,
+    pub(super) ephemeral: bool,
+    pub(super) condition: Condition,
+}
+
+/// The lock and the token of a [`Command::Guarded`].
+type Guard<'a> = (&'a [u8], u64);
+
+/// Returns the compaction mode of a put with this TTL.
+pub(super) fn mode(ttl_ms: u64) -> CompactionMode {
+    if ttl_ms > 0 { CompactionMode::Expiring } else { CompactionMode::Release }
+}
 
 /// Returns the number of puts among these operations.
 pub(super) fn puts_of(operations: &[Operation]) -> u32 {
@@ -37,16 +61,26 @@ pub(super) fn puts(command: &Command) -> u32 {
 /// Returns the key and the value in an encoded command, if that is a [`Command::Put`]. Unlike the
 /// decoding of the command, this allocates nothing, and does not check the other fields.
 pub(super) fn single(operation: &[u8]) -> Option<(&[u8], &[u8])> {
-    let [0, fields @ ..] = operation else { return None };
+    let [PUT, fields @ ..] = operation else { return None };
     limited::take(fields).ok().map(|(put, _)| put)
 }
 
-/// Returns the key, the value and the media type in an encoded command, if that is a well-formed
-/// [`Command::Put`] without a TTL, a session and a condition.
-pub(super) fn plain(operation: &[u8]) -> Option<(&[u8], &[u8], &str)> {
-    let [0, fields @ ..] = operation else { return None };
-    let (put, rest) = limited::take(fields).ok()?;
-    (rest == [0; 3]).then_some(put)
+/// Reads an encoded command without copying it, if that is a well-formed [`Command::Put`] with at
+/// most one guard.
+#[inline]
+pub(super) fn borrowed(operation: &[u8]) -> Option<(Option<Guard<'_>>, Put<'_>)> {
+    let (guard, operation) = match operation {
+        [GUARDED, rest @ ..] => limited::take(rest).ok().map(|(it, rest)| (Some(it), rest))?,
+        _ => (None, operation),
+    };
+    let [PUT, fields @ ..] = operation else { return None };
+    let ((key, value, content_type), options) = limited::take(fields).ok()?;
+    let (ttl_ms, ephemeral, condition) = match options {
+        [0, 0, 0] => (0, false, Condition::Always),
+        _ => limited::whole(options).ok()?,
+    };
+    let value = Cow::Borrowed(value);
+    Some((guard, Put { key, value, content_type, ttl_ms, ephemeral, condition }))
 }
 
 /// Collects the key and value of each put of the command at an index, in the order of their
@@ -79,7 +113,7 @@ pub(super) fn values(command: Command, index: u64, to: &mut Vec<(Vec<u8>, Vec<u8
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Condition, encode_operation};
+    use crate::encode_operation;
 
     #[test]
     fn only_a_put_is_a_single_put() {

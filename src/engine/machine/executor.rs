@@ -11,7 +11,7 @@
 
 use super::commit::{Commit, Context, Later, Published, Timer, TimerId, Timers, Topic};
 use super::live::{Live, Origin};
-use super::principals::changed_access;
+use super::principals::{Principal, changed_access};
 use super::{Codec, CompactionMode, StateMachine};
 use crate::consensus::configuration::Configuration;
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
@@ -347,26 +347,30 @@ impl<M: StateMachine> Executor<M> {
         Outcome::Output(Vec::new())
     }
 
-    /// Checks the rights of the entry being applied. The leader has checked them too, but without
-    /// the entries that it had not applied yet.
-    fn judge(&self, session: SessionId, command: &M::Command) -> Result<(), AccessError> {
+    /// Returns the caller of the entry being applied, unless it needs no rights. The leader has
+    /// checked them too, but without the entries that it had not applied yet.
+    fn caller(&self, session: SessionId) -> Result<Option<Principal<'_>>, AccessError> {
         let context = &self.context;
         if !context.principals.access.is_enabled() || planted_here!(context, JudgedByLeaderOnly) {
-            return Ok(());
+            return Ok(None);
         }
         let caller = context.principal(context.token, context.time())?;
         if session != 0 {
             caller.check_own(session)?;
         }
-        caller.check::<M>(command)
+        Ok(Some(caller))
+    }
+
+    fn judge(&self, session: SessionId, command: &M::Command) -> Result<(), AccessError> {
+        self.caller(session)?.map_or(Ok(()), |caller| caller.check::<M>(command))
     }
 
     /// Applies an operation of the state machine.
     pub(super) fn operate(&mut self, session: SessionId, time: u64, operation: &[u8]) -> Outcome {
         let (index, next_timer) = (self.context.index(), self.context.next_timer);
         let commit = Commit { index, time, session, operation };
-        // Rights are checked on the decoded command.
-        let output = if !self.context.principals.access.is_enabled()
+        let output = if let Ok(caller) = self.caller(session)
+            && caller.is_none_or(|caller| caller.allows::<M>(operation))
             && let Some(output) = self.machine.apply_encoded(commit, &mut self.context)
         {
             output

@@ -174,6 +174,13 @@ pub trait StateMachine: Send + 'static {
         None
     }
 
+    /// Works like [`needs`](Self::needs) on the bytes of a command, and returns true. Returns false
+    /// without a call of `need` to have the command decoded. While tokens are on, such a command
+    /// does not reach [`apply_encoded`](Self::apply_encoded).
+    fn needs_encoded(_command: &[u8], _need: &mut dyn FnMut(Need<'_>)) -> bool {
+        false
+    }
+
     /// Called with some encoded commands that may be applied next. A machine with a large state can
     /// read the memory that they will need, so that their cache misses overlap. This must have no
     /// other effect: servers call it at different times or not at all, and the bytes may be

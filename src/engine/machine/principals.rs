@@ -115,15 +115,24 @@ impl Principal<'_> {
     /// Checks all rights that a command needs.
     pub(super) fn check<M: StateMachine>(&self, command: &M::Command) -> Result<(), AccessError> {
         let mut verdict = Ok(());
-        M::needs(command, &mut |need| {
-            verdict = verdict.and_then(|()| match need {
-                Need::Key(key, right) => self.rights.check(Space::Keys, key, right),
-                Need::Lock(lock, right) => self.rights.check(Space::Locks, lock, right),
-                Need::Range(range, right) => self.rights.check_range(range, right),
-                Need::Part(range) => self.rights.visible(Space::Keys, range).map(drop),
-                Need::Session(session) => self.check_own_or(session, ClusterRight::Admin),
-            });
-        });
+        M::needs(command, &mut |need| verdict = verdict.and_then(|()| self.check_need(need)));
         verdict
+    }
+
+    /// Returns true if the bytes of a command show that the caller has all rights for it. Only the
+    /// decoded command is ever refused.
+    pub(super) fn allows<M: StateMachine>(&self, command: &[u8]) -> bool {
+        let mut has_all = true;
+        M::needs_encoded(command, &mut |need| has_all &= self.check_need(need).is_ok()) && has_all
+    }
+
+    fn check_need(&self, need: Need<'_>) -> Result<(), AccessError> {
+        match need {
+            Need::Key(key, right) => self.rights.check(Space::Keys, key, right),
+            Need::Lock(lock, right) => self.rights.check(Space::Locks, lock, right),
+            Need::Range(range, right) => self.rights.check_range(range, right),
+            Need::Part(range) => self.rights.visible(Space::Keys, range).map(drop),
+            Need::Session(session) => self.check_own_or(session, ClusterRight::Admin),
+        }
     }
 }

@@ -32,8 +32,11 @@ impl<M: StateMachine> Executor<M> {
                 if *session != 0 {
                     caller.check_own(*session)?;
                 }
-                let command = M::Codec::decode(operation).filter(|_| !is_repeat);
-                command.filter(M::accepts).map_or(Ok(()), |command| caller.check::<M>(&command))
+                if is_repeat || caller.allows::<M>(operation) {
+                    return Ok(());
+                }
+                let command = M::Codec::decode(operation).filter(M::accepts);
+                command.map_or(Ok(()), |command| caller.check::<M>(&command))
             }
             Submit::Register { .. } | Submit::RegisterWithLockDelay { .. } => caller.check_own(0),
             Submit::KeepAlive(item) => caller.check_own(item.session),

@@ -1,9 +1,10 @@
 //! An executor without its machine's type. The engine and the server work on bytes, so they are
 //! compiled once, and not again for each state machine.
 
+use super::codec::mode_of;
 use super::{
     Applied, ApplyError, Codec, CompactionMode, Executor, FrozenExecutor, Live, Resolve,
-    SnapshotError, StateMachine, Threads, Topic, Upkeep, is_command, is_query,
+    SnapshotError, StateMachine, Threads, Topic, Upkeep, is_query,
 };
 use crate::sessions::Sessions;
 use copycat_protocol::access::{Access, AccessError};
@@ -155,7 +156,6 @@ pub struct MachineType {
     mode: fn(&[u8]) -> Option<(CompactionMode, u32)>,
     frees: fn(&[u8]) -> bool,
     subjects: fn(&[u8], &mut Subjects),
-    is_command: fn(&[u8]) -> bool,
     is_query: fn(&[u8]) -> bool,
 }
 
@@ -171,21 +171,17 @@ impl MachineType {
     pub fn new<M: StateMachine>(make: impl Fn() -> M + Send + Sync + 'static) -> Self {
         Self {
             create: Arc::new(move || Box::new(Executor::new(make()))),
-            mode: |operation| {
-                M::accept_encoded(operation).or_else(|| {
-                    let command = M::Codec::decode(operation)?;
-                    M::accepts(&command).then(|| (M::mode(&command), M::level(&command)))
-                })
-            },
+            mode: mode_of::<M>,
             frees: |operation| {
                 M::Codec::decode(operation).is_some_and(|command| M::frees(&command))
             },
             subjects: |operation, subjects| {
-                if let Some(command) = M::Codec::decode(operation) {
+                if !M::needs_encoded(operation, &mut |need| subjects.add_need(need))
+                    && let Some(command) = M::Codec::decode(operation)
+                {
                     M::needs(&command, &mut |need| subjects.add_need(need));
                 }
             },
-            is_command: is_command::<M>,
             is_query: is_query::<M>,
         }
     }
@@ -216,7 +212,7 @@ impl MachineType {
     /// Returns whether the bytes encode a command that the machine accepts.
     #[must_use]
     pub fn is_command(&self, operation: &[u8]) -> bool {
-        (self.is_command)(operation)
+        self.mode(operation).is_some()
     }
 
     /// Returns whether the bytes encode a query of the machine.

@@ -7,6 +7,12 @@ use copycat_engine::sessions::{
 };
 use copycat_engine::{Configuration, encode};
 
+/// Returns the data of an entry that opens a session.
+pub(super) fn registration(limits: Limits, lock_delay_ms: u64) -> Vec<u8> {
+    let (name, key) = (String::new(), None);
+    Register { timeout_ms: 1_000_000, name, key, limits, window_ms: 1, lock_delay_ms }.encode()
+}
+
 impl Machine {
     pub(super) fn session(&mut self) -> SessionId {
         self.session_with(Limits { events: 1000, event_bytes: 1 << 20 })
@@ -22,15 +28,7 @@ impl Machine {
     }
 
     fn register(&mut self, limits: Limits, lock_delay_ms: u64) -> SessionId {
-        let register = Register {
-            timeout_ms: 1_000_000,
-            name: String::new(),
-            key: None,
-            limits,
-            window_ms: 1,
-            lock_delay_ms,
-        };
-        match self.entry(Kind::Register, 0, &register.encode()) {
+        match self.entry(Kind::Register, 0, &registration(limits, lock_delay_ms)) {
             Some(Outcome::Registered { session, .. }) => session,
             other => panic!("{other:?}"),
         }
