@@ -20,5 +20,5 @@ pub use async_std::task::{block_on, spawn_blocking};
 pub use event_loop::{is_on_loop, start};
 pub use futures_lite::future::yield_now;
 pub use socket::{Listener, Socket};
-pub use task::{JoinHandle, in_line, spawn, spread};
+pub use task::{JoinHandle, compute, in_line, spawn, spread};
 pub use time::{TimedOut, io_timeout, sleep, timeout};

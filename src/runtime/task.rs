@@ -1,7 +1,10 @@
 //! Tasks on the event loops. A task stays on the loop on which it was spawned.
 
 use crate::event_loop::{CURRENT, IS_HELD, Loop, SHARE_LEFT, lock, loops};
+use async_std::sync::Mutex;
+use async_std::task::spawn_blocking;
 use async_task::{Builder, Task};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
@@ -74,6 +77,21 @@ pub fn spread(future: impl Future<Output = ()> + Send + 'static) {
     let all = loops().expect("an event loop");
     let others = &all[usize::from(all.len() > 2)..];
     spawn_on(others[NEXT.fetch_add(1, Ordering::Relaxed) % others.len()], in_line(future));
+}
+
+/// Runs a computation that would hold up a loop on another thread. Only one runs at a time, so they
+/// take one processor. One that still waits for its turn is dropped with this future.
+///
+/// # Panics
+/// Panics if the computation does.
+pub async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    static TURN: Mutex<()> = Mutex::new(());
+    let turn = TURN.lock().await;
+    let done = spawn_blocking(move || {
+        let _turn = turn;
+        catch_unwind(AssertUnwindSafe(work))
+    });
+    done.await.unwrap_or_else(|panic| resume_unwind(panic))
 }
 
 #[derive(Clone, Copy)]

@@ -209,3 +209,15 @@ fn no_edge_is_lost_between_threads() {
         echo.await.unwrap();
     });
 }
+
+#[test]
+fn computations_take_turns_even_if_they_are_abandoned_or_panic() {
+    run(async {
+        let (release, released) = mpsc::channel::<()>();
+        assert!(poll_once(compute(move || released.recv())).await.is_none());
+        assert!(timeout(MOMENT * 20, compute(|| ())).await.is_err(), "the first one still runs");
+        drop(release);
+        assert!(AssertUnwindSafe(compute(|| panic!("on purpose"))).catch_unwind().await.is_err());
+        assert!(!compute(is_on_loop).await);
+    });
+}

@@ -2,7 +2,7 @@
 
 use super::holders::{named, stale};
 use super::submit::{at, internal, submit};
-use super::{Acting, App, locks, machine, stamped};
+use super::{Acting, App, Shared, locks, machine, stamped};
 use crate::backend::{Caller, Command, LockRequest, Output, Reply};
 use crate::caller::{Claims, is_known};
 use crate::fence::Fence;
@@ -15,9 +15,27 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
 use copycat_protocol::Code;
+use serde::de::DeserializeOwned;
 use std::time::Duration;
 
 pub(crate) const PARAMS: &[&str] = &["session", "lock", "token", "timeout"];
+
+/// The size in bytes from which the JSON of a request takes milliseconds.
+const LONG: usize = 128 * 1024;
+
+/// Does the work for a request of this many bytes. That for a long one would hold up the driver,
+/// which may share this thread.
+async fn work<T: Send + 'static>(bytes: usize, work: impl FnOnce() -> T + Send + 'static) -> T {
+    if bytes < LONG { work() } else { copycat_runtime::compute(work).await }
+}
+
+async fn parse<T: DeserializeOwned + Send + 'static>(
+    app: &App,
+    body: Vec<u8>,
+) -> Result<T, Problem> {
+    let depth = app.config.json_depth;
+    work(body.len(), move || json::parse(&body, depth)).await
+}
 
 /// The parts of a request other than its JSON.
 struct Asked {
@@ -49,7 +67,7 @@ pub(super) async fn transactions(
 ) -> Result<Response, Problem> {
     let (Asked { timeout, claims, fence }, body) = read(&app, request).await?;
     let caller = claims.caller()?;
-    let Object(shape) = json::parse(&body, app.config.json_depth)?;
+    let Object(shape) = parse(&app, body).await?;
     let bounds = bounds(&app, &caller);
     let command = decode::transaction(shape, bounds, bounds.read_bytes)?;
     let names = Names::of(&command);
@@ -66,12 +84,10 @@ pub(super) async fn commands(Acting(app): Acting, request: Request) -> Result<Re
         return machine::command(&app, request).await;
     }
     let (asked, body) = read(&app, request).await?;
-    let depth = app.config.json_depth;
     if json::is_array(&body) {
-        return several(&app, json::parse(&body, depth)?, asked).await;
+        return several(&app, body, asked).await;
     }
-    let Object(CommandRequest { command, session, sequence }) = json::parse(&body, depth)?;
-    drop(body);
+    let Object(CommandRequest { command, session, sequence }) = parse(&app, body).await?;
     let caller = asked.claims.in_body(("session", session), ("sequence", sequence))?.caller()?;
     let command = match decode::alone(command, bounds(&app, &caller), asked.fence.is_some())? {
         Alone::Lock(request) => return lock(&app, request, caller, asked.timeout).await,
@@ -109,24 +125,27 @@ fn bounds<'a>(app: &'a App, caller: &Caller) -> Bounds<'a> {
     Bounds { config: &app.config, session, read_bytes }
 }
 
-async fn several(
-    app: &App,
-    requests: Vec<Object<CommandRequest>>,
-    asked: Asked,
-) -> Result<Response, Problem> {
+async fn several(app: &Shared, body: Vec<u8>, asked: Asked) -> Result<Response, Problem> {
     let Asked { timeout, claims, fence } = asked;
-    let [session, sequence] = decode::claims(&requests)?;
-    let caller = claims.in_body((&session.0, session.1), (&sequence.0, sequence.1))?.caller()?;
-    let command = decode::batch(requests, bounds(app, &caller))?;
-    let names: Vec<_> = match &command {
-        Command::Batch(commands) => commands.iter().map(Names::of).collect(),
-        _ => Vec::new(),
+    let (bytes, shared) = (body.len(), app.clone());
+    let decode = move || {
+        let requests: Vec<_> = json::parse(&body, shared.config.json_depth)?;
+        let [session, sequence] = decode::claims(&requests)?;
+        let caller =
+            claims.in_body((&session.0, session.1), (&sequence.0, sequence.1))?.caller()?;
+        let command = decode::batch(requests, bounds(&shared, &caller))?;
+        let names: Vec<_> = match &command {
+            Command::Batch(commands) => commands.iter().map(Names::of).collect(),
+            _ => Vec::new(),
+        };
+        Ok::<_, Problem>((caller, command, names))
     };
+    let (caller, command, names) = work(bytes, decode).await?;
     let (known, fenced) = (is_known(&caller), fence.is_some());
     let guard = fence.as_ref().filter(|_| !known).map(|fence| fence.lock().to_vec());
     let answer: Reply<Output> =
         submit(app, Fence::around(fence, command)?, caller, timeout).await.map_err(large)?;
-    let Output::Batch(outputs) = &answer.output else { return Err(internal()) };
+    let (Output::Batch(outputs), answer) = answer.split() else { return Err(internal()) };
     if outputs.len() != names.len() {
         return Err(internal());
     }
@@ -138,12 +157,28 @@ async fn several(
         let holders = named(app, guard.as_deref(), holders, answer.index).await;
         return Err(at(stale(&holders), &answer));
     }
-    let told = names.iter().zip(outputs).map(|(names, output)| told(output, names, answer.index));
-    let body = told.collect::<Result<Vec<_>, _>>()?;
-    Ok(stamped(json::response(StatusCode::OK, &body), &answer))
+    let render = move || {
+        let told =
+            names.iter().zip(&outputs).map(|(names, output)| told(output, names, answer.index));
+        let body = told.collect::<Result<Vec<_>, _>>()?;
+        Ok(stamped(json::response(StatusCode::OK, &body), &answer))
+    };
+    work(bytes, render).await
 }
 
 fn told<'a>(output: &'a Output, names: &Names, index: u64) -> Result<CommandAnswer<'a>, Problem> {
     let output = json::CommandOutput::new(output, names, index).ok_or_else(internal)?;
     Ok(CommandAnswer { index, output })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use copycat_runtime::{block_on, is_on_loop, spawn};
+
+    #[test]
+    fn only_work_for_long_requests_leaves_the_loop() {
+        let stays = |bytes| block_on(spawn(work(bytes, is_on_loop)));
+        assert_eq!([LONG - 1, LONG].map(stays), [true, false]);
+    }
 }
