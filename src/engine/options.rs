@@ -37,6 +37,9 @@ pub struct Options {
     /// Apply entries outside of the engine. [`Engine::lend`](super::Engine::lend) hands them out
     /// together with the state machine.
     pub machine_thread: bool,
+    /// The [effort](crate::machine::StateMachine::effort) from which an entry is lent even without
+    /// `machine_thread`. By default, none is.
+    pub lent_effort: u64,
     /// The threads on which the state machine may read a snapshot: the calling one by default.
     pub install_threads: Threads,
     /// Maximum number of entries that a member may lack to become a voter. Commits then do not have
@@ -88,6 +91,7 @@ impl Options {
             waiting_queries: 16 * 1024,
             apply_batch: 1024,
             machine_thread: false,
+            lent_effort: u64::MAX,
             install_threads: ONE_THREAD,
             promotion_lag: 128,
             sequential_lag: 16 * 1024,

@@ -259,8 +259,18 @@ impl Keyed {
     /// # Errors
     /// If the bytes are malformed.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let ((key, operation), window_ms) = fields_and_window(bytes)?;
-        Ok(Self { key, operation, window_ms })
+        let (key, operation, window_ms) = Self::fields(bytes)?;
+        Ok(Self { key: key.into(), operation: operation.into(), window_ms })
+    }
+
+    /// Returns the key, the operation and the window of an entry without copying them.
+    ///
+    /// # Errors
+    /// If the bytes are malformed.
+    pub fn fields(bytes: &[u8]) -> Result<(&str, &[u8], u64), DecodeError> {
+        let ((key, operation), rest) = crate::limited::take(bytes)?;
+        let ((), window_ms) = fields_and_window(rest)?;
+        Ok((key, operation, window_ms))
     }
 }
 

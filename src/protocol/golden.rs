@@ -139,6 +139,7 @@ fn commands() -> Vec<Command> {
         Command::Downgrade { lock: text("l"), token: Some(9) },
         Command::Inline { keys: vec![text("k").into()] },
         Command::Resync { sessions: vec![7] },
+        Command::BoundEvents { bytes: 300 },
     ]
 }
 

@@ -286,6 +286,12 @@ pub enum Command {
         /// The sessions. Those that have not subscribed keep their events.
         sessions: Vec<SessionId>,
     },
+    /// Bounds the events of each later entry. Beyond the bound, the watches of sessions that have
+    /// subscribed get [`Event::Resync`], as if their queues were full. Only a leader logs this.
+    BoundEvents {
+        /// The bound in bytes, with 64 more for each event.
+        bytes: u64,
+    },
 }
 
 impl Command {
@@ -314,7 +320,7 @@ impl Command {
             }
             Self::Claim { .. } | Self::SetLockValue { .. } => 3,
             Self::Subscribe { .. } | Self::Downgrade { .. } => 3,
-            Self::Inline { .. } | Self::Resync { .. } => crate::UPKEEP,
+            Self::Inline { .. } | Self::Resync { .. } | Self::BoundEvents { .. } => crate::UPKEEP,
             Self::Batch(commands) => commands.iter().map(Self::level).max().unwrap_or(1),
             Self::Guarded { command, .. } => command.level(),
         }

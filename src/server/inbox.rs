@@ -155,6 +155,8 @@ pub(crate) enum Event {
     },
     /// Reads the engine for monitoring.
     Inspect(Inspector),
+    /// The same, once the state machine is not lent.
+    InspectState(Inspector),
     /// Lists the segments of this server's log.
     Segments {
         reply: Sender<Vec<Segment>>,

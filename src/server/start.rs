@@ -240,6 +240,7 @@ fn engine(
     options.auto_replace = settings.auto_replace;
     options.hold_level = settings.hold_level;
     options.install_threads = super::cores::on_each;
+    options.lent_effort = crate::engine::machine::GREAT_EFFORT;
     options.machine_thread = settings.machine_thread;
     options.snapshot_bytes =
         settings.snapshot_bytes.unwrap_or(u64::from(settings.segment_size) / 2);
@@ -351,11 +352,7 @@ pub(super) fn start(
         flusher: Flusher::start(&name, inbox.clone(), door.monitor.clone())
             .map_err(|e| no_thread(&e))?,
         worker: Worker::start_thread(&name, inbox.clone()).map_err(|e| no_thread(&e))?,
-        machine: settings
-            .machine_thread
-            .then(|| MachineThread::start(&name, inbox.clone()))
-            .transpose()
-            .map_err(|e| no_thread(&e))?,
+        machine: MachineThread::start(&name, inbox.clone()).map_err(|e| no_thread(&e))?,
         links: Links::new(door.clone(), inbox.clone(), settings.transport.clone(), silence),
         door: door.clone(),
         views: views.clone(),

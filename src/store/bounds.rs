@@ -118,7 +118,7 @@ impl Sums {
             | Command::Revoke { .. }
             | Command::Dismiss { .. }
             | Command::Touch { .. } => true,
-            Command::Inline { .. } | Command::Resync { .. } => false,
+            Command::Inline { .. } | Command::Resync { .. } | Command::BoundEvents { .. } => false,
         }
     }
 

@@ -266,6 +266,10 @@ impl Store {
             Command::Touch { key, ttl_ms, .. } => self.touch(&key, ttl_ms, context),
             Command::Inline { keys } => self.inline(&keys, context),
             Command::Resync { sessions } => self.resync(&sessions, context),
+            Command::BoundEvents { bytes } => {
+                self.watches.resyncs.bound = Some(bytes);
+                Output::Done
+            }
         }
     }
 }

@@ -13,6 +13,7 @@ mod batches;
 mod bounds;
 mod changes;
 mod commands;
+mod effort;
 mod keys;
 pub mod large;
 mod list;
@@ -46,7 +47,7 @@ use batches::Batches;
 use copycat_engine::SessionId;
 use copycat_engine::machine::{
     Bincode, Commit, CompactionMode, Context, Frozen, HELD_BYTES, Sessions, SnapshotError,
-    SnapshotReader, StateMachine, Timer, TimerId, Upkeep, decode_operation, encode_operation,
+    SnapshotReader, StateMachine, Task, Timer, TimerId, Upkeep, decode_operation, encode_operation,
 };
 use copycat_protocol::access::{AccessError, Need, Right, Rights, Visible};
 use imbl::{OrdMap, OrdSet};
@@ -344,7 +345,8 @@ impl StateMachine for Store {
             | Command::Claim { .. }
             | Command::SetLockValue { .. }
             | Command::Inline { .. }
-            | Command::Resync { .. } => CompactionMode::Snapshot,
+            | Command::Resync { .. }
+            | Command::BoundEvents { .. } => CompactionMode::Snapshot,
         }
     }
 
@@ -366,7 +368,8 @@ impl StateMachine for Store {
             | Command::Revoke { .. }
             | Command::Dismiss { .. }
             | Command::Inline { .. }
-            | Command::Resync { .. } => true,
+            | Command::Resync { .. }
+            | Command::BoundEvents { .. } => true,
             Command::Transaction { then, otherwise, .. } => {
                 let deletes = |one: &Operation| {
                     matches!(one, Operation::Delete { .. } | Operation::DeleteRange { .. })
@@ -430,11 +433,16 @@ impl StateMachine for Store {
         self.changes.0.prefetch(commands.len());
     }
 
+    fn effort(&self, task: Task<'_>) -> u64 {
+        self.estimate(task)
+    }
+
     fn upkeep(&self, upkeep: &Upkeep<'_>) -> Vec<Command> {
         if upkeep.level < copycat_protocol::UPKEEP {
             return Vec::new();
         }
-        [self.wanted_resyncs(upkeep), self.wanted_inlines(upkeep)].concat()
+        let freeing = [self.wanted_resyncs(upkeep), self.wanted_inlines(upkeep)].concat();
+        self.wanted_bound(upkeep).into_iter().chain(freeing).collect()
     }
 
     fn register(&mut self, session: SessionId, context: &mut Context<Event>) {
@@ -487,6 +495,10 @@ impl StateMachine for Store {
             ("locks", self.locks.len() as u64),
             ("lock_waiters", self.lock_waiters),
         ]
+    }
+
+    fn snapshot_size(&self) -> u64 {
+        self.sizes.in_snapshot()
     }
 
     fn freeze(&self) -> Option<Box<dyn Frozen>> {

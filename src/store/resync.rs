@@ -3,7 +3,8 @@
 //! request of the session itself, so only they can still fill the queue.
 //!
 //! The queues of all sessions together have a bound, too. The leader keeps it by
-//! [`Command::Resync`].
+//! [`Command::Resync`]. That comes too late for one entry that changes many keys of many watchers.
+//! So the leader logs [`Command::BoundEvents`] as soon as there are many watches.
 
 use super::removed::Local;
 use super::{Command, Context, Event, Output, Part, SessionId, Store};
@@ -20,6 +21,10 @@ use std::collections::BTreeSet;
 const COMMAND_WEIGHT: u64 = 2 << 20;
 /// The maximum size of a session's id in a command, in bytes.
 const ID_BYTES: u64 = 16;
+/// The bytes that an event counts beside its own. Part of the replicated state.
+const EVENT_BYTES: u64 = 64;
+/// The weight in bytes of a queue that is full of short events, with the default settings.
+const FULL_QUEUE: u64 = 1 << 20;
 
 pub(super) type Parts = OrdMap<SessionId, Part>;
 
@@ -31,11 +36,43 @@ fn watch_of(event: &[u8]) -> Option<u64> {
     }
 }
 
-/// An index, and the watches that get a resync at it. That covers their later events of the index.
+/// The events of one entry for sessions that have subscribed.
+#[derive(Clone, Debug, Default)]
+struct Sent {
+    index: u64,
+    events: u64,
+    /// The watches that get a resync, which covers their later events of this entry.
+    covered: BTreeSet<u64>,
+    /// The first watch of each key or prefix whose watches are all covered.
+    finished: BTreeSet<u64>,
+}
+
+/// The state that decides between an event and a resync.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Resyncs(Local<(u64, BTreeSet<u64>)>);
+pub(super) struct Resyncs {
+    /// See [`Command::BoundEvents`].
+    pub(super) bound: Option<u64>,
+    sent: Local<Sent>,
+}
 
 impl Resyncs {
+    /// Returns whether all watches of a key or prefix get a resync at this index. A yes is
+    /// remembered, so that further keys cost nothing for each watch.
+    pub(super) fn cover(&mut self, mut watches: impl Iterator<Item = u64>, at: u64) -> bool {
+        let Sent { index, covered, finished, .. } = &mut self.sent.0;
+        watches.next().filter(|first| *index == at && covered.contains(first)).is_some_and(
+            |first| {
+                finished.contains(&first)
+                    || watches.all(|it| covered.contains(&it)) && finished.insert(first)
+            },
+        )
+    }
+
+    /// Must be called when a watch is added.
+    pub(super) fn note_watch(&mut self) {
+        self.sent.0.finished.clear();
+    }
+
     /// Sends an event of a watch, or of a lock if `watch` is `None`.
     pub(super) fn send(
         &mut self,
@@ -47,16 +84,17 @@ impl Resyncs {
         let Some(part) = parts.get(&session).filter(|part| part.resyncs) else {
             return context.publish_with(session, event);
         };
-        let Local((index, covered)) = &mut self.0;
-        if *index != context.index() {
-            *index = context.index();
-            covered.clear();
+        if self.sent.0.index != context.index() {
+            self.sent.0 = Sent { index: context.index(), ..Sent::default() };
         }
-        if !context.is_open(session) || watch.is_some_and(|watch| covered.contains(&watch)) {
+        let Sent { events, covered, .. } = &mut self.sent.0;
+        if watch.is_some_and(|watch| covered.contains(&watch)) || !context.is_open(session) {
             return;
         }
-        let event = event();
-        if context.try_publish(session, &event) {
+        let (event, weight) = (event(), context.event_bytes() + *events * EVENT_BYTES);
+        let has_room = watch.is_none() || self.bound.is_none_or(|bound| weight < bound);
+        if has_room && context.try_publish(session, &event) {
+            *events += 1;
             return;
         }
         if planted_here!(context, FullQueueEnds) {
@@ -78,6 +116,13 @@ impl Resyncs {
 }
 
 impl Store {
+    /// Returns the command that bounds the events of an entry, once the watches could pass that.
+    pub(super) fn wanted_bound(&self, upkeep: &Upkeep<'_>) -> Option<Command> {
+        let (bytes, watches) = (upkeep.event_bytes, &self.watches);
+        let is_wanted = watches.resyncs.bound != Some(bytes) && watches.exceed(bytes / FULL_QUEUE);
+        is_wanted.then_some(Command::BoundEvents { bytes })
+    }
+
     /// Returns the commands that condense the largest queues, if all queues together are above
     /// their bound. They free a quarter of it, so that they are not needed again at once.
     pub(super) fn wanted_resyncs(&self, upkeep: &Upkeep<'_>) -> Vec<Command> {

@@ -4,6 +4,8 @@ use super::Record;
 
 /// Size in bytes from which a value costs more to pass between servers than to look up twice.
 const LARGE: usize = 32 * 1024;
+/// The approximate size in bytes of a record in a snapshot, beside its key and value.
+const FRAMING: usize = 16;
 
 pub(super) fn is_large(record: &Record) -> bool {
     record.value().len() >= LARGE
@@ -19,6 +21,8 @@ pub(super) struct Sizes {
     pub(super) authored: u64,
     /// The number of values that are [`LARGE`].
     pub(super) large: u64,
+    /// The approximate bytes that the records take in a snapshot, beside their values.
+    heads: u64,
 }
 
 impl Sizes {
@@ -30,11 +34,17 @@ impl Sizes {
         self.count(record, |sum, part| *sum -= part);
     }
 
-    pub(super) fn merge(&mut self, Self { all, held, authored, large }: Self) {
+    pub(super) fn merge(&mut self, Self { all, held, authored, large, heads }: Self) {
         self.all += all;
         self.held += held;
         self.authored += authored;
         self.large += large;
+        self.heads += heads;
+    }
+
+    /// Returns the approximate size of the records in a snapshot, in bytes.
+    pub(super) fn in_snapshot(&self) -> u64 {
+        self.heads + self.all - self.held
     }
 
     fn count(&mut self, record: &Record, change: fn(&mut u64, u64)) {
@@ -43,5 +53,9 @@ impl Sizes {
         change(&mut self.held, if record.held.is_some() { bytes } else { 0 });
         change(&mut self.authored, record.author.is_some().into());
         change(&mut self.large, is_large(record).into());
+        change(
+            &mut self.heads,
+            (FRAMING + record.key().len() + record.content_type().len()) as u64,
+        );
     }
 }

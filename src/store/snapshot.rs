@@ -27,14 +27,16 @@ use std::mem::take;
 use std::sync::Arc;
 
 /// Version of the encoding, in the first byte. Snapshots of version 0.1.0 have a 1 here and end
-/// before the waits for locks. Those with a 2 end after them. Only with a 4, keys have authors.
-const VERSION: u8 = 4;
+/// before the waits for locks. Those with a 2 end after them. From 4 on, keys have authors.
+/// Those with a 5 end with the bound on the events of an entry.
+const VERSION: u8 = 5;
 
 /// The store at the time of a snapshot.
 #[derive(Clone)]
 pub(super) struct FrozenStore {
     keys: Keys,
     has_authors: bool,
+    event_bound: Option<u64>,
     locks: OrdMap<Vec<u8>, Lock>,
     parts: OrdMap<SessionId, Part>,
     removed: FrozenRemoved,
@@ -47,6 +49,7 @@ impl FrozenStore {
         Self {
             keys: store.keys.clone(),
             has_authors: store.sizes.authored > 0,
+            event_bound: store.watches.resyncs.bound,
             locks: store.locks.clone(),
             parts: store.parts.clone(),
             removed: store.removed.freeze(),
@@ -90,8 +93,12 @@ impl Frozen for FrozenStore {
     }
 
     fn write_and_drop(mut self: Box<Self>, writer: &mut SnapshotWriter) {
-        let has_authors = self.has_authors;
-        let version = if has_authors { VERSION } else { 2 + u8::from(self.has_more()) };
+        let version = match self.event_bound {
+            Some(_) => VERSION,
+            None if self.has_authors => 4,
+            None => 2 + u8::from(self.has_more()),
+        };
+        let has_authors = version >= 4;
         writer.write(&(version, self.last_token, self.last_watch, self.keys.len() as u64));
         take(&mut self.keys).consume(|record| {
             let expiry = record.expiry().map(|Expiry { ttl_ms, timer }| (ttl_ms, timer));
@@ -136,6 +143,9 @@ impl Frozen for FrozenStore {
         }
         if version >= 3 {
             self.write_more(writer);
+        }
+        if let Some(bound) = self.event_bound {
+            writer.write(&bound);
         }
     }
 }
@@ -336,6 +346,9 @@ pub(super) fn read(reader: &mut SnapshotReader<'_>) -> Result<Store, SnapshotErr
         for _ in 0..reader.read::<u64>()? {
             store.part(reader.read()?).resyncs = true;
         }
+    }
+    if version >= 5 {
+        store.watches.resyncs.bound = Some(reader.read()?);
     }
     store.freed = Local(Removed::after(reader.index()));
     Ok(store)

@@ -29,7 +29,7 @@ pub(super) struct Watches {
     by_key: BTreeMap<Vec<u8>, Watchers>,
     by_prefix: BTreeMap<Vec<u8>, Watchers>,
     lengths: BTreeMap<usize, usize>,
-    resyncs: Resyncs,
+    pub(super) resyncs: Resyncs,
 }
 
 /// A change of a key.
@@ -64,6 +64,19 @@ impl Change<'_> {
 }
 
 impl Watches {
+    /// Returns the number of watches that a change of this key is told to.
+    pub(super) fn count(&self, key: &[u8]) -> u64 {
+        let prefixes = self.lengths.keys().map_while(|&length| key.get(..length));
+        let watchers = prefixes.filter_map(|prefix| self.by_prefix.get(prefix));
+        watchers.chain(self.by_key.get(key)).map(|watchers| watchers.len() as u64).sum()
+    }
+
+    /// Returns whether there are more watches than this.
+    pub(super) fn exceed(&self, count: u64) -> bool {
+        let mut all = self.by_prefix.values().chain(self.by_key.values());
+        all.try_fold(count, |left, watchers| left.checked_sub(watchers.len() as u64)).is_none()
+    }
+
     /// Sends an event to each session that watches this key.
     pub(super) fn tell(
         &mut self,
@@ -74,6 +87,9 @@ impl Watches {
     ) {
         let is_old = context.settings().is_none();
         let mut tell = |watchers: &Watchers| {
+            if self.resyncs.cover(watchers.values().map(|it| it.watch), context.index()) {
+                return;
+            }
             for (&session, &watcher) in watchers {
                 if !context.may(session, Right::Read, Space::Keys, key) {
                     continue;
@@ -175,6 +191,7 @@ impl Store {
             self.last_watch = watcher.watch;
         }
         let watch = watcher.watch;
+        self.watches.resyncs.note_watch();
         self.part(session).watches.insert(watch, (target, values));
         Output::Watching { watch, created }
     }

@@ -77,3 +77,54 @@ fn events_of_all_sessions_are_shared_and_bounded() {
     let events = c.ok(&format!("GET /v1/sessions/{}/events", some[0]), "");
     assert_eq!(events["batches"][0]["events"][0]["type"], "resync", "{events}");
 }
+
+/// Writes keys of a kilobyte with empty values.
+fn put_long_keys(c: &mut Insistent, hundreds: u64) {
+    for batch in 0..hundreds {
+        let put =
+            |n| json!({"command": {"put": {"key": format!("k{batch}/{n:01000}"), "value": ""}}});
+        c.ok("POST /v1/commands", &(0..100).map(put).collect::<Value>().to_string());
+    }
+}
+
+#[test]
+fn snapshot_follows_deletes_also_after_a_restart() {
+    let _turn = turn();
+    for restarts in [false, true] {
+        let mut cluster = Cluster::start_some(1, &SMALL, |_, _, _| {});
+        let mut c = Insistent::new(&cluster.addresses(), 0);
+        put_long_keys(&mut c, 10);
+        c.ok("POST /v1/snapshots", "");
+        if restarts {
+            cluster.servers[0].kill();
+            cluster.servers[0].start();
+        }
+        let deleted = c.ok("DELETE /v1/kv?prefix=k", "")["index"].as_u64().unwrap();
+        wait_for("a snapshot", || {
+            c.ok("GET /v1/server", "")["snapshot"]["index"].as_u64().filter(|&at| at >= deleted)
+        });
+    }
+}
+
+#[test]
+fn events_of_one_entry_are_bounded() {
+    let _turn = turn();
+    let cluster = Cluster::start_some(1, &[], |_, _, _| {});
+    let mut c = Insistent::new(&cluster.addresses(), 0).levelled();
+    put_long_keys(&mut c, 10);
+    let sessions: Vec<u64> = (0..300).map(|_| c.session()).collect();
+    for session in &sessions {
+        c.ok(&format!("POST /v1/sessions/{session}/watches"), r#"{"prefix":"k"}"#);
+    }
+    // No client's command looks like this.
+    let is_upkeep = |it: &Value| it["kind"] == "command" && it["command"].is_null();
+    wait_for("the bound", || {
+        let request = format!("GET /v1/log/entries?from={}&limit=100", sessions[299] + 250);
+        let entries = c.ok(&request, "")["entries"].take();
+        entries.as_array()?.iter().any(is_upkeep).then_some(())
+    });
+    // These would be 300 MB of events, and no queue would be full.
+    let index = c.ok("DELETE /v1/kv?prefix=k", "")["index"].take();
+    let batch = c.ok(&format!("GET /v1/sessions/{}/events", sessions[0]), "")["batches"][0].take();
+    assert_eq!((&batch["index"], &batch["events"][0]["type"]), (&index, &json!("resync")));
+}

@@ -3,7 +3,9 @@
 
 use copycat_engine::machine::{Ask, MachineType, Outcome, StateMachine, encode_operation};
 use copycat_engine::sessions::{EndReason, KeepAlive, SessionError, Submit};
-use copycat_engine::{Consistency, Input, Now, Options, Output, Query, Refusal, Reply, Unserved};
+use copycat_engine::{
+    Change, Consistency, Input, Now, Options, Output, Query, Refusal, Reply, Unserved,
+};
 use copycat_sim::{Node, bootstrap};
 use copycat_storage::MemDisk;
 use copycat_store::{Command, Condition, Query as StoreQuery, Store, Target};
@@ -20,8 +22,11 @@ type Answer = Result<Reply, Unserved>;
 
 impl Server {
     fn start() -> Self {
-        let node =
-            Node::new(1, MemDisk::new(), Options::default(), MachineType::new(Store::default));
+        Self::with(Options::default())
+    }
+
+    fn with(options: Options) -> Self {
+        let node = Node::new(1, MemDisk::new(), options, MachineType::new(Store::default));
         let mut server = Self { node, now: Duration::ZERO, requests: 0 };
         server.node.start(server.at(), 1, &bootstrap([1]));
         server.turn(true);
@@ -235,4 +240,72 @@ fn idle_leader_drops_many_idempotency_keys_as_they_expire() {
         server.wait(610_000, true);
         assert_eq!(server.node.engine().storage().last_index() - last, ticks);
     }
+}
+
+#[test]
+fn key_ends_in_time_while_an_entry_of_great_effort_is_lent() {
+    let mut server = Server::with(Options { lent_effort: 3, ..Options::default() });
+    let submit = |it: Command| Submit::command(encode_operation(&it), Store::mode(&it));
+    let delete = |key, condition| Command::Delete { key: vec![key], condition };
+    server.submit(submit(Command::Add {
+        key: vec![1],
+        by: 1,
+        ttl_ms: 5,
+        condition: Condition::Always,
+    }));
+    server.submit(submit(Command::Batch(vec![delete(2, Condition::Always); 3])));
+    server.submit(submit(Command::Batch(vec![delete(2, Condition::Always); 2])));
+    assert_eq!(server.turn(true).len(), 1);
+    let job = server.node.engine_mut().lend().expect("it goes on").expect("the first batch");
+    server.now += Duration::from_millis(5);
+    server.submit(submit(delete(1, Condition::Exists)));
+    assert_eq!(server.turn(true), []);
+    let engine = server.node.engine_mut();
+    let before = engine.applied();
+    engine.take_back(job.run()).expect("it goes on");
+    assert!(engine.applied() == before + 1 && engine.lend().expect("it goes on").is_none());
+    let last = server.turn(true).remove(2).expect("it is applied").output;
+    let gone = copycat_store::Output::ConditionFailed { version: None };
+    assert_eq!(last, Outcome::Output(encode_operation(&gone)));
+}
+
+#[test]
+fn session_whose_keep_alive_was_answered_late_is_spared_for_a_while() {
+    for (delay, spared) in [(800, 800), (3000, 1000)] {
+        let mut server = Server::with(Options { lent_effort: 1, ..Options::default() });
+        let (session, dead) = (server.session(), server.session());
+        let delete = Command::Delete { key: vec![1], condition: Condition::Always };
+        server.submit(Submit::command(encode_operation(&delete), Store::mode(&delete)));
+        server.submit(Submit::KeepAlive(KeepAlive {
+            session,
+            alive: true,
+            ..KeepAlive::default()
+        }));
+        server.turn(true);
+        let job = server.node.engine_mut().lend().expect("it goes on").expect("the delete");
+        assert_eq!(server.wait(delay, true), []);
+        server.node.engine_mut().take_back(job.run()).expect("it goes on");
+        assert_eq!(server.turn(true).len(), 2);
+        server.wait(spared - 100, true);
+        assert!(server.is_open(session) && !server.is_open(dead), "{delay}");
+        server.wait(300, true);
+        assert!(!server.is_open(session), "{delay}");
+    }
+}
+
+#[test]
+fn requested_snapshot_waits_until_a_committed_configuration_is_applied() {
+    let mut server = Server::with(Options { lent_effort: 1, ..Options::default() });
+    let delete = Command::Delete { key: vec![1], condition: Condition::Always };
+    server.submit(Submit::command(encode_operation(&delete), Store::mode(&delete)));
+    let configuration = server.node.engine().configuration().index;
+    let change = Change::Priority { id: 1, priority: 9, configuration };
+    server.node.step(server.at(), Input::Change { id: 99, change }).expect("it goes on");
+    server.turn(true);
+    let engine = server.node.engine_mut();
+    assert!(engine.request_snapshot() && engine.work().is_none());
+    let job = engine.lend().expect("it goes on").expect("the delete");
+    engine.take_back(job.run()).expect("it goes on");
+    server.turn(true);
+    assert!(server.node.engine_mut().work().is_some());
 }

@@ -152,7 +152,9 @@ fn one(command: &backend::Command) -> Option<Command> {
             Some(Command::Downgrade(Unlock { lock, lock_encoding, token: *token }))
         }
         // No client can send these.
-        backend::Command::Inline { .. } | backend::Command::Resync { .. } => None,
+        backend::Command::Inline { .. }
+        | backend::Command::Resync { .. }
+        | backend::Command::BoundEvents { .. } => None,
         backend::Command::Batch(_) => None,
     }
 }

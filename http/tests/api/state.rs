@@ -234,7 +234,9 @@ impl State {
             }
             // Tests with real servers cover it.
             Command::Downgrade { .. } => Output::LockNotFound,
-            Command::Inline { .. } | Command::Resync { .. } => Output::Done,
+            Command::Inline { .. } | Command::Resync { .. } | Command::BoundEvents { .. } => {
+                Output::Done
+            }
             Command::Lock { .. } => unreachable!("of version 0.1.0"),
             other => self.special(other, session),
         }

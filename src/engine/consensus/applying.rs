@@ -2,6 +2,7 @@
 
 use super::executor_slot::{shared, weight};
 use super::{Applied, Engine, Event, Fatal, Kind, Output, RoleState, Unserved};
+use crate::machine::GREAT_EFFORT;
 use copycat_protocol::{Index, RequestId, Term};
 use copycat_storage::Disk;
 
@@ -9,7 +10,8 @@ use copycat_storage::Disk;
 /// again.
 const TOLD_AGAIN: u64 = 60_000;
 
-/// Number of bytes after which no further entry is applied in the same `poll`. Events count, too.
+/// Number of bytes after which no further entry is applied in the same `poll`. Events and the
+/// effort of the state machine count, too.
 const BYTES: u64 = 2 << 20;
 
 /// The maximum number of entries whose memory is prefetched together.
@@ -20,13 +22,13 @@ const LARGE: usize = 4096;
 impl<D: Disk> Engine<D> {
     /// Applies a bounded number of committed entries. Returns whether there are more.
     pub(super) fn apply(&mut self) -> Result<bool, Fatal> {
-        if self.options.machine_thread {
+        if self.options.machine_thread || !self.is_resident() {
             // Entries are applied on another thread; see `lend`.
             return Ok(false);
         }
         let until = self.commit.min(self.applied() + self.options.apply_batch);
         let (mut left, mut prefetched) = (BYTES, 0);
-        while self.is_resident() && self.applied() < until && left > 0 {
+        while self.applied() < until && left > 0 {
             let index = self.applied() + 1;
             if index > prefetched {
                 prefetched = until.min(index + GROUP - 1);
@@ -38,9 +40,12 @@ impl<D: Disk> Engine<D> {
                 Some(entry) => entry.borrow(),
                 None => self.storage.get(index)?.ok_or(Fatal::Missing(index))?,
             };
-            let bytes = weight(entry.data.len());
+            let (bytes, effort) = (weight(entry.data.len()), executor.effort(&entry));
+            if effort >= self.options.lent_effort {
+                return Ok(false);
+            }
             let applied = executor.apply(entry, recent.and_then(shared))?;
-            left = left.saturating_sub(bytes + applied.work);
+            left = left.saturating_sub(bytes + applied.work.max(effort * (BYTES / GREAT_EFFORT)));
             self.note_applied(bytes, &applied);
             self.answer_commands(applied);
         }
@@ -115,8 +120,9 @@ impl<D: Disk> Engine<D> {
             self.background.released += self.storage.release(index);
         }
         // A starting server applies old entries again. Their events are not reported a second time.
-        let is_new = self.seen().time + TOLD_AGAIN >= self.clock.last().0;
-        if let ([session, others @ ..], true) = (applied.overflowed.as_slice(), is_new) {
+        if let [session, others @ ..] = applied.overflowed.as_slice()
+            && self.seen().time + TOLD_AGAIN >= self.clock.last().0
+        {
             let others = if others.is_empty() {
                 String::new()
             } else {

@@ -111,6 +111,8 @@ pub(super) struct Background {
     frozen_at: Duration,
     /// Bytes of held entries released since then. A few small deletes may free much of the log.
     pub(super) released: u64,
+    /// The machine's estimate of its snapshot's size at that time, in bytes.
+    frozen_size: u64,
     /// Snapshot contents that wait to be written.
     contents: Option<Snapshot>,
     /// Index of the last durable snapshot that was noticed.
@@ -210,17 +212,18 @@ impl<D: Disk> Engine<D> {
         }
         let last = self.storage.snapshot().map_or(0, |s| s.size);
         let Background { released, wanted, load, now, frozen_at, .. } = self.background;
-        let (grown, age) = (self.background.applied.max(released), now.saturating_sub(frozen_at));
+        let estimate = self.executor_slot.resident()?.snapshot_size();
+        // Twice, because the next snapshot frees these bytes, and need not write them.
+        let shrunk = self.background.frozen_size.saturating_sub(estimate).min(last) * 2;
+        let (grown, age) =
+            (self.background.applied.max(released + shrunk), now.saturating_sub(frozen_at));
         let enough = growth(self.options.snapshot_bytes, last, self.id, load.quiet_seconds);
         let (segment, free) = (self.storage.options().segment_size, self.free_space().unwrap_or(0));
         let due = wanted || grown >= enough && !is_put_off(grown, age, segment, free);
         let (entry, configuration) = self.configurations.committed();
         let applied = self.applied();
-        let news = applied > self.storage.snapshot().map_or(0, |s| s.index) && entry <= applied;
-        if !self.is_resident() {
-            return None;
-        }
-        if !due || !news || !self.is_stateful() || self.is_receiving() {
+        let news = applied > self.storage.snapshot().map_or(0, |s| s.index);
+        if !due || !news || entry > applied || !self.is_stateful() || self.is_receiving() {
             self.background.wanted &= news;
             return None;
         }
@@ -230,6 +233,7 @@ impl<D: Disk> Engine<D> {
             encode(&(entry, configuration.clone()))
         };
         (self.background.applied, self.background.released) = (0, 0);
+        self.background.frozen_size = estimate;
         self.background.copied = self.background.copied.saturating_sub(grown);
         // Values with a TTL go only with a major compaction, which must not be put off, too.
         self.background.snapshots += (grown / enough.max(LARGE)).saturating_sub(1);
@@ -383,6 +387,7 @@ impl<D: Disk> Engine<D> {
             self.configurations_committed(&[(0, before)]);
         }
         (self.background.applied, self.background.released) = (0, 0);
+        self.background.frozen_size = self.state().snapshot_size();
         Ok(())
     }
 

@@ -1,6 +1,7 @@
 //! The executor, and how it is lent out. With
 //! [`Options::machine_thread`](crate::Options::machine_thread), entries are applied on another
 //! thread, so that a slow state machine delays neither heartbeats nor votes (Copycat's guide, 4).
+//! Without it, only the entries are lent that the machine expects to take long.
 //!
 //! The executor leaves with the entries to apply, and returns with their results. Invariant: while
 //! it is out, nothing is applied, queried, frozen, replaced or discarded here. Work that needs the
@@ -31,6 +32,7 @@ pub(super) struct Seen {
     pub(super) digest: u32,
     pub(super) last_digest: (Index, u32),
     pub(super) time: u64,
+    pub(super) next_due: Option<u64>,
     pub(super) sessions: usize,
     pub(super) freezes: bool,
 }
@@ -42,6 +44,7 @@ impl Seen {
             digest: executor.digest(),
             last_digest: executor.last_digest(),
             time: executor.time(),
+            next_due: executor.next_due(),
             sessions: executor.sessions().len(),
             freezes: executor.freezes(),
         }
@@ -82,6 +85,8 @@ pub struct AppliedJob {
     executor: Box<dyn Replica>,
     applied: Vec<(u64, Applied)>,
     error: Option<ApplyError>,
+    /// The index and the log time of the first entry.
+    first: Option<(Index, u64)>,
 }
 
 impl std::fmt::Debug for ApplyJob {
@@ -113,7 +118,8 @@ impl ApplyJob {
                 }
             }
         }
-        AppliedJob { executor: self.executor, applied, error }
+        let first = self.entries.first().map(|entry| (entry.index, entry.time));
+        AppliedJob { executor: self.executor, applied, error, first }
     }
 }
 
@@ -216,20 +222,23 @@ impl<D: Disk> Engine<D> {
 
     /// Lends out the state machine, with committed entries to apply on another thread. After the
     /// job has run, it must be returned through [`take_back`](Self::take_back). Returns `None` if
-    /// there is nothing to apply or the state machine is already out, and always without
-    /// [`Options::machine_thread`](crate::Options::machine_thread).
+    /// there is nothing to apply or the state machine is already out. Without
+    /// [`Options::machine_thread`](crate::Options::machine_thread), only a single entry of
+    /// [`lent_effort`](crate::Options::lent_effort) is lent.
     ///
     /// # Errors
     /// Returns an error if the log cannot be read.
     pub fn lend(&mut self) -> Result<Option<ApplyJob>, Fatal> {
         let next = self.applied() + 1;
-        let until = self.commit.min(self.applied() + self.options.apply_batch);
+        let lends_all = self.options.machine_thread;
+        let most = if lends_all { self.options.apply_batch } else { 1 };
+        let until = self.commit.min(self.applied() + most);
         // A state that is about to be discarded or replaced is not lent out. A leader discards
         // nothing before it has transferred its leadership, and must go on applying entries until
         // then.
         let going =
             self.discard && matches!(self.role, RoleState::Follower(_)) || self.is_installing();
-        if !self.options.machine_thread || !self.is_resident() || next > until || going {
+        if !self.is_resident() || next > until || going {
             return Ok(None);
         }
         let mut entries = Vec::new();
@@ -238,6 +247,9 @@ impl<D: Disk> Engine<D> {
                 Some(entry) => entry.clone(),
                 None => self.storage.get(index)?.ok_or(Fatal::Missing(index))?.to_owned().into(),
             });
+        }
+        if !lends_all && self.state().effort(&entries[0].borrow()) < self.options.lent_effort {
+            return Ok(None);
         }
         let out = ExecutorSlot::Out(self.seen(), self.state().held().clone());
         let ExecutorSlot::Resident(executor) = std::mem::replace(&mut self.executor_slot, out)
@@ -257,7 +269,10 @@ impl<D: Disk> Engine<D> {
     /// Panics if the executor was not lent out.
     pub fn take_back(&mut self, job: AppliedJob) -> Result<(), Fatal> {
         assert!(!self.is_resident(), "an executor came back that was not out");
-        let AppliedJob { executor, applied, error } = job;
+        let AppliedJob { executor, applied, error, first } = job;
+        if let Some(leader) = self.leading() {
+            leader.expiry.returned = leader.expiry.returned.or(first);
+        }
         self.executor_slot = ExecutorSlot::Resident(executor);
         let listening = self.listening;
         self.state_mut().listen(listening);

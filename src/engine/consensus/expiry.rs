@@ -5,12 +5,18 @@
 //! session was already overdue, and after all input that had arrived by then was processed: a
 //! keep-alive that was on its way counts. The entry names the keep-alive that the decision was
 //! based on, and has no effect if a later one is applied before it.
+//!
+//! A keep-alive that waits behind a lent entry is answered late, and its client sends the next one
+//! only then. So its session is spared for as long again, up to its timeout. That leaves the client
+//! at least half of the timeout after the answer.
 
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use super::planted;
-use super::{CompactionMode, Engine, Kind, encode};
+use super::{CompactionMode, Engine, Kind, RoleState, encode};
+use crate::sessions::{Sessions, Unregister};
 use copycat_protocol::{Index, Now};
 use copycat_storage::Disk;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 /// Maximum number of sessions ended by one entry.
@@ -27,6 +33,43 @@ pub(super) struct Expiry {
     logged: Index,
     /// Time of the next check.
     pub(super) at: Option<Duration>,
+    /// The time before which no round begins, because the last one found only spared sessions.
+    rest: Duration,
+    /// The index and the log time of the first lent entry that has returned since the last check.
+    pub(super) returned: Option<(Index, u64)>,
+    /// Each is kept for its `length`.
+    delays: Vec<Delay>,
+}
+
+/// Entries that were applied late. Times are log times in milliseconds.
+#[derive(Clone, Debug)]
+struct Delay {
+    entries: RangeInclusive<Index>,
+    end: u64,
+    length: u64,
+}
+
+impl Delay {
+    fn spares(&self, item: &Unregister, sessions: &Sessions, time: u64) -> bool {
+        let is_within = |timeout: u64| time < self.end + self.length.min(timeout);
+        self.entries.contains(&item.judged_by)
+            && sessions.info(item.session).is_some_and(|info| is_within(info.timeout_ms))
+    }
+}
+
+impl Expiry {
+    /// Records that the entries through `last` have waited for a lent one until this log time. No
+    /// client of this leader has waited for longer than it has `led`.
+    fn note_delays(&mut self, time: u64, last: Index, led: Duration) {
+        if let Some((first, logged)) = self.returned.take() {
+            let led = u64::try_from(led.as_millis()).unwrap_or(u64::MAX);
+            let length = time.saturating_sub(logged).min(led);
+            self.delays.push(Delay { entries: first..=last, end: time, length });
+        }
+        // A round judges by the time at which it began.
+        let oldest = self.round.map_or(time, |(_, judged_at, ..)| judged_at);
+        self.delays.retain(|delay| oldest < delay.end + delay.length);
+    }
 }
 
 impl<D: Disk> Engine<D> {
@@ -40,14 +83,15 @@ impl<D: Disk> Engine<D> {
         let (deadline, full) =
             (self.state().sessions().next_deadline(), self.state().sessions().has_full());
         let applied = self.applied();
-        let drained = self.drained;
+        let (drained, last) = (self.drained, self.storage.last_index());
         let unproved = planted!(self.options, ExpireWithoutRound);
         let planted = planted!(self.options, TimeOnCommandsOnly);
         let time = if planted { self.state().time() } else { self.leader_time(now) };
         let Some(leader) = self.leading() else { return };
         leader.expiry.at = None;
+        leader.expiry.note_delays(time, last, now.monotonic.saturating_sub(leader.since));
         // Until the last entry that ended sessions is applied, those sessions still look overdue.
-        if !serves || leader.expiry.logged > applied {
+        if !serves || leader.expiry.logged > applied || now.monotonic < leader.expiry.rest {
             return;
         }
         match deadline {
@@ -75,6 +119,7 @@ impl<D: Disk> Engine<D> {
         // The round proves nothing about a session that was registered or kept alive after the
         // round began. Its client may not even know yet that the session exists.
         items.retain(|item| item.judged_by <= known);
+        self.spare(now, judged_at, &mut items);
         let mut logged = None;
         if !items.is_empty() {
             self.end_what_is_over(now);
@@ -89,5 +134,21 @@ impl<D: Disk> Engine<D> {
         let Some(leader) = self.leading() else { return };
         leader.expiry.round = None;
         leader.expiry.logged = logged.unwrap_or(leader.expiry.logged);
+    }
+
+    /// Removes the sessions whose last keep-alive was applied late. The next heartbeat checks them
+    /// again.
+    fn spare(&mut self, now: Now, time: u64, items: &mut Vec<Unregister>) {
+        let (overdue, rest) = (items.len(), now.monotonic + self.heartbeat_interval() / 2);
+        let (RoleState::Leader(leader), Some(state)) =
+            (&mut self.role, self.executor_slot.resident())
+        else {
+            return;
+        };
+        let delays = &leader.expiry.delays;
+        items.retain(|item| !delays.iter().any(|it| it.spares(item, state.sessions(), time)));
+        if items.is_empty() && overdue > 0 {
+            leader.expiry.rest = rest;
+        }
     }
 }

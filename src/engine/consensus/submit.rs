@@ -283,8 +283,10 @@ impl<D: Disk> Engine<D> {
         if time <= logged || planted!(self.options, TimeOnCommandsOnly) {
             return;
         }
-        let known =
-            self.executor_slot.resident().is_some_and(|executor| executor.is_due(logged, time));
+        let known = match self.executor_slot.resident() {
+            Some(executor) => executor.is_due(logged, time),
+            None => self.seen().next_due.is_some_and(|due| due <= time),
+        };
         let unseen = self.storage.last_index() > self.applied() && time - logged >= UNSEEN_MS;
         if known || unseen {
             // If the tick does not fit, neither does the entry after it.

@@ -267,7 +267,7 @@ impl<M: StateMachine> Executor<M> {
         }
         let answers = match kind {
             Kind::Command => smallvec![self.numbered(&entry, time)],
-            Kind::KeyedCommand => Keyed::decode(entry.data)
+            Kind::KeyedCommand => Keyed::fields(entry.data)
                 .map_or_else(malformed, |keyed| smallvec![self.keyed(&entry, time, keyed)]),
             Kind::Register => Register::decode(entry.data).map_or_else(malformed, |register| {
                 smallvec![self.register(&entry, time, register)]

@@ -3,6 +3,7 @@
 
 mod codec;
 mod commit;
+mod effort;
 mod executor;
 mod frozen;
 mod live;
@@ -23,6 +24,7 @@ pub use codec::{
     is_command, is_query, unreadable,
 };
 pub use commit::{Commit, Context, Held, Later, Timer, TimerId, Topic};
+pub use effort::total_effort;
 pub use executor::{Applied, ApplyError, Executor};
 pub use frozen::{FrozenExecutor, sessions_and_machine};
 pub(crate) use live::Live;
@@ -41,6 +43,21 @@ use serde::{Serialize, de::DeserializeOwned};
 /// The name of the [figure](StateMachine::figures) that says how many bytes of the log are needed
 /// by held entries.
 pub const HELD_BYTES: &str = "held_bytes";
+
+/// The [effort](StateMachine::effort) from which a server applies an entry on another thread. It
+/// stands for a few milliseconds.
+pub const GREAT_EFFORT: u64 = 2048;
+
+/// A call of a state machine whose [effort](StateMachine::effort) is asked for.
+#[derive(Clone, Copy, Debug)]
+pub enum Task<'a> {
+    /// An encoded command, which may be malformed.
+    Command(&'a [u8]),
+    /// The end of a session.
+    Close(SessionId),
+    /// A timer that is due.
+    Timer(&'a Timer),
+}
 
 /// A replicated state machine.
 ///
@@ -187,6 +204,13 @@ pub trait StateMachine: Send + 'static {
     /// malformed.
     fn prefetch(&self, _commands: &[&[u8]]) {}
 
+    /// Estimates the effort of a task in steps of a microsecond or two, such as changed keys and
+    /// events. Counting may stop at [`GREAT_EFFORT`]. A server applies such an entry on another
+    /// thread, so that heartbeats continue. This is called for each entry, and must have no effect.
+    fn effort(&self, _task: Task<'_>) -> u64 {
+        0
+    }
+
     /// Answers a query from the current state.
     fn query(&self, query: Self::Query) -> Self::Answer;
 
@@ -241,6 +265,12 @@ pub trait StateMachine: Send + 'static {
     /// called some twenty times a second between two entries, so it must not walk the state.
     fn figures(&self) -> Vec<(&'static str, u64)> {
         Vec::new()
+    }
+
+    /// Estimates the size of a snapshot in bytes, without walking the state. If that falls far, the
+    /// next snapshot does not wait for the log to grow.
+    fn snapshot_size(&self) -> u64 {
+        0
     }
 
     /// Returns a frozen copy of the whole state, which is written in the background. Applying

@@ -27,6 +27,7 @@ pub(crate) trait Replica: Any + Send {
     fn authorize(&self, submit: &Submit, is_repeat: bool, time: u64) -> Result<(), AccessError>;
     fn digest(&self) -> u32;
     fn digest_at(&self, index: Index) -> Option<u32>;
+    fn effort(&self, entry: &EntryRef<'_>) -> u64;
     fn event_index(&self, ask: &Ask) -> Option<Index>;
     /// See [`StateMachine::figures`].
     fn figures(&self) -> Vec<(&'static str, u64)>;
@@ -46,6 +47,8 @@ pub(crate) trait Replica: Any + Send {
     /// See [`StateMachine::prefetch`].
     fn prefetch(&self, commands: &[&[u8]]);
     fn sessions(&self) -> &Sessions;
+    /// See [`StateMachine::snapshot_size`].
+    fn snapshot_size(&self) -> u64;
     fn take_touched(&mut self) -> Vec<Topic>;
     fn time(&self) -> u64;
     /// Returns the commands of [`StateMachine::upkeep`], with their modes and feature levels.
@@ -84,6 +87,9 @@ impl<M: StateMachine> Replica for Executor<M> {
     }
     fn digest_at(&self, index: Index) -> Option<u32> {
         Self::digest_at(self, index)
+    }
+    fn effort(&self, entry: &EntryRef<'_>) -> u64 {
+        Self::effort(self, entry)
     }
     fn event_index(&self, ask: &Ask) -> Option<Index> {
         Self::event_index(self, ask)
@@ -125,6 +131,9 @@ impl<M: StateMachine> Replica for Executor<M> {
     }
     fn sessions(&self) -> &Sessions {
         Self::sessions(self)
+    }
+    fn snapshot_size(&self) -> u64 {
+        self.machine().snapshot_size()
     }
     fn take_touched(&mut self) -> Vec<Topic> {
         Self::take_touched(self)

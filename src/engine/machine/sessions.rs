@@ -4,8 +4,8 @@ use super::{Executor, StateMachine};
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use crate::planted_here;
 use crate::sessions::{
-    Admission, Answer, CommandName, EndReason, KeepAlive, Keyed, Outcome, Register, Session,
-    Unregister, hash, hash_of,
+    Admission, Answer, CommandName, EndReason, KeepAlive, Outcome, Register, Session, Unregister,
+    hash, hash_of,
 };
 use copycat_protocol::Settings;
 use copycat_protocol::access::ANONYMOUS;
@@ -75,34 +75,39 @@ impl<M: StateMachine> Executor<M> {
         if planted_here!(self.context, KeysEndOnApplyOnly) { 0 } else { time }
     }
 
-    pub(super) fn keyed(&mut self, entry: &EntryRef<'_>, time: u64, keyed: Keyed) -> Answer {
+    pub(super) fn keyed(
+        &mut self,
+        entry: &EntryRef<'_>,
+        time: u64,
+        (key, operation, window_ms): (&str, &[u8], u64),
+    ) -> Answer {
         let session = entry.session;
         let event_index = self.context.sessions.get(session).map(Session::event_index);
         if session != 0 && event_index.is_none() {
             let error = self.context.sessions.missing(session, entry.index);
             return Self::answer(entry, None, Outcome::Refused(error));
         }
-        let hash = hash(session, &keyed.operation);
+        let hash = hash(session, operation);
         let kept = self.context.sessions.keys.bytes();
-        match self.context.sessions.keys.admit(&keyed.key, hash, self.key_time(time)) {
+        match self.context.sessions.keys.admit(key, hash, self.key_time(time)) {
             Admission::Repeat(answer) => answer,
             Admission::Refused(error) => Self::answer(entry, event_index, Outcome::Refused(error)),
             Admission::New if self.is_full(kept, |settings| settings.key_bytes) => {
                 Self::answer(entry, event_index, Outcome::Overloaded)
             }
             Admission::New => {
-                let name = CommandName::Key(keyed.key.clone());
+                let name = CommandName::Key(key.into());
                 self.context.repeatable = self.freezes.then_some((session, name));
-                let outcome = self.operate(session, time, &keyed.operation);
+                let outcome = self.operate(session, time, operation);
                 self.context.repeatable = None;
                 let answer = Self::answer(entry, event_index, outcome);
                 if let Outcome::Denied(_) = answer.outcome {
                     return answer;
                 }
                 self.context.sessions.keys.keep(
-                    keyed.key,
+                    key.into(),
                     hash,
-                    time.saturating_add(keyed.window_ms),
+                    time.saturating_add(window_ms),
                     answer.clone(),
                 );
                 answer

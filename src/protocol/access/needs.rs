@@ -54,7 +54,10 @@ impl Command {
             | Self::Subscribe { target: Target::Prefix(prefix), .. } => {
                 need(Need::Part(&KeyRange::of_prefix(prefix.clone())));
             }
-            Self::Unwatch { .. } | Self::Inline { .. } | Self::Resync { .. } => {}
+            Self::Unwatch { .. }
+            | Self::Inline { .. }
+            | Self::Resync { .. }
+            | Self::BoundEvents { .. } => {}
             Self::Lock { lock, .. }
             | Self::Unlock { lock, .. }
             | Self::Acquire { lock, .. }

@@ -41,11 +41,12 @@ fn troubles(sessions: &Sessions, circles: &[Vec<u64>]) -> Troubles {
 impl ServerBackend {
     async fn in_engine<T: Send + 'static>(
         &self,
+        kind: fn(Inspector) -> Event,
         timeout: Duration,
         read: impl FnOnce(&Engine<AnyDisk>) -> T + Send + Sync + 'static,
     ) -> Result<T, Refusal> {
         let event = |reply: async_channel::Sender<T>| {
-            Event::Inspect(Inspector(Box::new(move |engine| drop(reply.try_send(read(engine))))))
+            kind(Inspector(Box::new(move |engine| drop(reply.try_send(read(engine))))))
         };
         self.port.hear(timeout, event).await
     }
@@ -56,7 +57,9 @@ impl ServerBackend {
         read: impl FnOnce(&Executor<Store>) -> T + Send + Sync + 'static,
     ) -> Option<T> {
         self.keys.as_ref()?;
-        self.in_engine(BRIEF, |engine| engine.executor().map(read)).await.ok()?
+        self.in_engine(Event::InspectState, BRIEF, |engine| engine.executor().map(read))
+            .await
+            .ok()?
     }
 
     async fn troubles(&self) -> Option<Troubles> {
@@ -64,8 +67,9 @@ impl ServerBackend {
             Some(_) => self.in_store(|store| store.machine().deadlocks(NAMED)).await?(),
             None => Vec::new(),
         };
-        let read =
-            self.in_engine(BRIEF, move |engine| Some(troubles(engine.sessions()?, &circles)));
+        let read = self.in_engine(Event::InspectState, BRIEF, move |engine| {
+            Some(troubles(engine.sessions()?, &circles))
+        });
         read.await.ok()?
     }
 
@@ -86,7 +90,7 @@ impl ServerBackend {
         &self,
         from: u64,
     ) -> Result<(Vec<EntryView>, Option<u64>), Refusal> {
-        let read = self.in_engine(LOOK, move |engine| {
+        let read = self.in_engine(Event::Inspect, LOOK, move |engine| {
             let storage = engine.storage();
             let first = storage.next_entry(1).unwrap_or(u64::MAX);
             let (mut at, mut found, mut bytes) = (from.min(storage.last_index()), Vec::new(), 0);

@@ -18,7 +18,7 @@ use super::error::ServerErrorKind;
 use super::feed::Feeds;
 use super::flusher::Flusher;
 use super::gate::Gate;
-use super::inbox::{Arriving, Event};
+use super::inbox::{Arriving, Event, Inspector};
 use super::machine::MachineThread;
 use super::maintenance::Maintenance;
 use super::requests::{Reply, ReplyTo};
@@ -48,6 +48,8 @@ use tracing::info;
 
 /// The maximum number of events in a batch.
 const BATCH: usize = 1024;
+/// The maximum number of reads that wait for a lent state. Further ones do without it.
+const INSPECTORS: usize = 1024;
 /// The minimum interval between two releases of the memory of the log's pages.
 const RELEASE: Duration = Duration::from_secs(1);
 /// The time without a new entry after which the log counts as idle. It is then recorded on disk
@@ -88,8 +90,8 @@ impl Stopped {
 pub(crate) struct Wiring {
     pub(crate) flusher: Flusher,
     pub(crate) worker: Worker,
-    /// The thread of the state machine, if it has its own.
-    pub(crate) machine: Option<MachineThread>,
+    /// The thread for the entries that the engine lends.
+    pub(crate) machine: MachineThread,
     pub(crate) links: Links,
     pub(crate) door: Door,
     pub(crate) views: Views,
@@ -180,7 +182,7 @@ pub(crate) struct Driver {
     id: ServerId,
     flusher: Flusher,
     worker: Worker,
-    machine: Option<MachineThread>,
+    machine: MachineThread,
     links: Links,
     door: Door,
     views: Views,
@@ -193,6 +195,7 @@ pub(crate) struct Driver {
     stamp: Option<Stamp>,
     durability: Durability,
     measured: Measured,
+    inspectors: Vec<Inspector>,
     state: Progress,
 }
 
@@ -202,6 +205,8 @@ struct Progress {
     last_index: u64,
     last_change: Duration,
     idle_marked: bool,
+    /// True if the last view was made while the state was lent.
+    lacks_figures: bool,
     flushed_at: Duration,
     /// The time at which the log's memory was last released, and the applied index at that time.
     released_at: Duration,
@@ -261,6 +266,7 @@ impl Driver {
             stamp,
             durability,
             measured: Measured::default(),
+            inspectors: Vec::new(),
             state,
         }
     }
@@ -297,17 +303,16 @@ impl Driver {
             self.record_work(now.monotonic, &work);
             self.worker.start(work);
         }
-        if let Some(machine) = &self.machine
-            && let Some(job) = self.engine.lend()?
-        {
-            machine.apply(job);
-        }
         self.maintenance.look(&self.engine);
         self.route(now)?;
         more |= self.serve(now)?;
         self.publish(now)?;
         if self.has_left_office(now) {
             return Ok(Turn::End);
+        }
+        // Last, because all of the above may need the state.
+        if let Some(job) = self.engine.lend()? {
+            self.machine.apply(job);
         }
         Ok(if more { Turn::Again } else { Turn::Wait })
     }
@@ -351,8 +356,9 @@ impl Driver {
             }
             Event::Worked(Err(panic)) => resume_unwind(panic),
             Event::Applied => {
-                if let Some(job) = self.machine.as_ref().and_then(MachineThread::done) {
+                if let Some(job) = self.machine.done() {
                     self.engine.take_back(job)?;
+                    self.inspectors.drain(..).for_each(|inspector| (inspector.0)(&self.engine));
                 }
                 return Ok(());
             }
@@ -425,7 +431,13 @@ impl Driver {
                 let _ = reply.try_send(self.entries(from, limit, bytes));
                 return Ok(());
             }
-            Event::Inspect(inspector) => {
+            Event::InspectState(inspector)
+                if self.engine.sessions().is_none() && self.inspectors.len() < INSPECTORS =>
+            {
+                self.inspectors.push(inspector);
+                return Ok(());
+            }
+            Event::Inspect(inspector) | Event::InspectState(inspector) => {
                 (inspector.0)(&self.engine);
                 return Ok(());
             }
@@ -568,7 +580,12 @@ impl Driver {
             self.state.sent_away_at = now.monotonic;
             self.waiters.wake_all();
         }
-        self.views.publish(now.monotonic, status, news, || View::of(&self.engine));
+        let is_lent = self.engine.sessions().is_none();
+        let news = news || self.state.lacks_figures && !is_lent;
+        self.views.publish(now.monotonic, status, news, || {
+            self.state.lacks_figures = is_lent;
+            View::of(&self.engine)
+        });
         self.learn_settings()
     }
 }

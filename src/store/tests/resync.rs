@@ -56,3 +56,34 @@ fn upkeep_never_takes_the_last_event_without_sending_another() {
     queued.push((m.0.applied(), vec![kept]));
     assert_eq!(m.told(s), queued);
 }
+
+#[test]
+fn events_beyond_the_bound_of_an_entry_give_way() {
+    let mut m = Machine::new();
+    let sessions = [(); 3].map(|()| m.session());
+    let resyncs = sessions.map(|session| subscribe(&mut m, session, ""));
+    let (lock, mode) = (|| b"l".to_vec(), LockMode::Exclusive);
+    m.apply_of(sessions[0], &Command::Acquire { lock: lock(), mode, wait_ms: 0, queue: false });
+    let lost = Event::LockLost { lock: lock(), token: m.0.applied() };
+    m.apply(&Command::BoundEvents { bytes: 128 });
+    m.put("a", "", Condition::Always);
+    m = m.again();
+    let delete = Command::Delete { key: b"a".to_vec(), condition: Condition::Always };
+    m.apply(&Command::Batch(vec![delete, Command::Revoke { lock: lock(), session: sessions[0] }]));
+    m.put("b", "", Condition::Always);
+    let [first, second, third] = sessions.map(|session| m.told(session));
+    assert_eq!((first.len(), second.len(), &first[1].1[1]), (3, 3, &lost));
+    assert_eq!(third, [(m.0.applied(), vec![resyncs[2].clone()])]);
+}
+
+#[test]
+fn watch_is_told_although_all_earlier_ones_are_covered() {
+    let mut m = Machine::new();
+    let (full, late) = (m.session_with(Limits { events: 1, event_bytes: 1000 }), m.session());
+    subscribe(&mut m, full, "");
+    let add = Command::Add { key: vec![1], by: 1, ttl_ms: 0, condition: Condition::Always };
+    let mut commands = vec![add; 6];
+    commands[3] = Command::Subscribe { target: Target::Prefix(vec![]), values: false, limit: 1 };
+    m.apply_of(late, &Command::Batch(commands));
+    assert_eq!(m.told(late)[0].1.len(), 2);
+}

@@ -1,6 +1,7 @@
 //! A slow state machine.
 
 use super::{PATIENCE, block, list, until};
+use copycat::engine::machine::{GREAT_EFFORT, Task};
 use copycat::{
     Bincode, Commit, Consistency, Context, LocalNetwork, Role, Server, StateMachine, Storage,
 };
@@ -10,11 +11,11 @@ use std::time::{Duration, Instant};
 /// Ten election timeouts.
 const NAP: Duration = Duration::from_secs(5);
 
-/// A counter that first sleeps for as long as the command says.
+/// A counter that first sleeps for as long as the command says. It may warn its server of that.
 #[derive(Debug, Default)]
-struct Sleeper(u64);
+struct Sleeper<const WARNS: bool>(u64);
 
-impl StateMachine for Sleeper {
+impl<const WARNS: bool> StateMachine for Sleeper<WARNS> {
     type Codec = Bincode;
     type Command = Duration;
     type Query = ();
@@ -29,17 +30,21 @@ impl StateMachine for Sleeper {
         self.0
     }
 
+    fn effort(&self, _: Task<'_>) -> u64 {
+        if WARNS { GREAT_EFFORT } else { 0 }
+    }
+
     fn query(&self, (): ()) -> u64 {
         self.0
     }
 }
 
 /// Makes three servers sleep at the same time. Returns their terms before and after.
-fn terms_around_a_nap(machine_thread: bool) -> (u64, u64) {
+fn terms_around_a_nap<const WARNS: bool>(machine_thread: bool) -> (u64, u64) {
     let network = LocalNetwork::new();
     let start = |(id, name): (u64, String)| {
         let builder =
-            Server::<Sleeper>::builder(id).storage(Storage::Memory).memory_limit(64 << 20);
+            Server::<Sleeper<WARNS>>::builder(id).storage(Storage::Memory).memory_limit(64 << 20);
         let builder = builder
             .segment_size(1 << 20)
             .largest_entry((1 << 20) - 4096)
@@ -75,15 +80,22 @@ fn terms_around_a_nap(machine_thread: bool) -> (u64, u64) {
 #[test]
 fn slow_machine_on_its_own_thread_causes_no_election() {
     let _turn = alone();
-    let (before, after) = terms_around_a_nap(true);
+    let (before, after) = terms_around_a_nap::<false>(true);
     assert_eq!(before, after);
 }
 
-/// Shows that the test above would detect an election.
+#[test]
+fn entry_of_great_effort_causes_no_election() {
+    let _turn = alone();
+    let (before, after) = terms_around_a_nap::<true>(false);
+    assert_eq!(before, after);
+}
+
+/// Shows that the tests above would detect an election.
 #[test]
 fn slow_machine_on_the_server_thread_causes_an_election() {
     // The naps block the threads on which the servers of all tests run.
     let _turn = alone();
-    let (before, after) = terms_around_a_nap(false);
+    let (before, after) = terms_around_a_nap::<false>(false);
     assert!(after > before, "term {before} all along");
 }

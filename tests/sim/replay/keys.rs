@@ -48,6 +48,7 @@ fn number(random: &mut Random) -> i64 {
 fn second(random: &mut Random, depth: u32) -> Command {
     match random.below(8) {
         6 => Command::Inline { keys: (0..random.below(4)).map(|_| key(random).into()).collect() },
+        7 if random.below(2) == 0 => Command::BoundEvents { bytes: random.below(200) },
         7 => Command::Resync { sessions: (0..8).map(|_| random.below(20)).collect() },
         0 => Command::DeleteRange { range: range(random), limit: random.below(3) },
         1 | 2 => Command::Add {

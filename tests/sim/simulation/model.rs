@@ -25,7 +25,7 @@ pub(crate) const OWN: &str = "own-";
 pub(crate) const EPHEMERAL: &str = "ephemeral-";
 
 /// The commands that leaders log by themselves, as counted in reports.
-pub(crate) const UPKEEP: [&str; 2] = ["upkeep: inline", "upkeep: resync"];
+pub(crate) const UPKEEP: [&str; 3] = ["upkeep: inline", "upkeep: resync", "upkeep: bound"];
 
 /// Maximum difference between the speeds of two clocks in percent, from the simulator's drift and
 /// the slewing of log time.
@@ -369,8 +369,13 @@ impl Model {
         let command: Command =
             decode_operation(&operation).ok_or("MALFORMED: a command of ours")?;
         self.commands.insert(entry.index, (entry.sequence, crc32c::crc32c(&operation)));
-        if let Command::Inline { .. } | Command::Resync { .. } = command {
-            let kind = UPKEEP[usize::from(matches!(command, Command::Resync { .. }))];
+        let upkeep = match command {
+            Command::Inline { .. } => Some(UPKEEP[0]),
+            Command::Resync { .. } => Some(UPKEEP[1]),
+            Command::BoundEvents { .. } => Some(UPKEEP[2]),
+            _ => None,
+        };
+        if let Some(kind) = upkeep {
             *self.upkeep.entry(kind).or_default() += 1;
         }
         let fresh = self.known.insert(operation.clone());

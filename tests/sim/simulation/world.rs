@@ -119,10 +119,15 @@ impl World {
             auto_replace: profile.auto_replace,
             // Not drawn, so that the other draws stay as they are.
             machine_thread: setup.seed % 4 == 3,
+            lent_effort: if setup.seed % 8 == 1 { 3 } else { u64::MAX },
             append_pace: Duration::from_millis([0, 4, 20][setup.seed as usize % 3]),
             feed_pace: Duration::from_millis([0, 20, 20][setup.seed as usize % 3]),
-            // Less than a small queue holds.
-            event_bytes: if profile.limited && setup.seed % 2 == 1 { 1500 } else { u64::MAX },
+            // Less than one entry sends, or less than a small queue holds.
+            event_bytes: match setup.seed % 8 {
+                1 if profile.limited => 100,
+                3 | 5 | 7 if profile.limited => 1500,
+                _ => u64::MAX,
+            },
             snapshot_bytes: profile.snapshot_bytes,
             #[cfg(feature = "planted-bugs")]
             bug: setup.bug,

@@ -1,0 +1,47 @@
+//! Estimates of effort.
+
+use super::*;
+use copycat_engine::encode;
+use copycat_engine::machine::GREAT_EFFORT;
+use copycat_engine::sessions::{EndReason, Keyed, Unregister};
+
+fn put(key: &str, value: usize) -> Command {
+    let (key, value, condition) = (key.into(), vec![0; value], Condition::Always);
+    Command::Put { key, value, content_type: String::new(), ttl_ms: 50, ephemeral: true, condition }
+}
+
+#[test]
+fn each_way_to_change_keys_counts_them_and_their_watchers() {
+    let mut m = Machine::new();
+    let (session, watcher) = (m.session(), m.session());
+    for target in [Target::Prefix("a".into()), Target::Key("a1".into())] {
+        m.apply_of(watcher, &Command::Subscribe { target, values: false, limit: 9 });
+    }
+    let batch = Command::Batch(vec![put("a1", 0), put("a2", 0), put("b", 0)]);
+    m.apply_of(session, &batch);
+    let effort = |kind: Kind, after: u64, data: Vec<u8>| {
+        let (kind, time) = (kind as u8, m.1 + after);
+        m.0.effort(&copycat_storage::Entry { kind, time, data, ..Default::default() }.borrow())
+    };
+    let (range, limit) = (KeyRange::default(), 9);
+    let then = vec![Operation::DeleteRange { range: range.clone(), limit }];
+    let (condition, otherwise) =
+        (Predicate::All(vec![]), vec![Operation::Delete { key: "a".into() }]);
+    for (command, expected) in [
+        (put("a1", 1 << 20), 3),
+        (Command::Guarded { lock: vec![], token: 1, command: batch.into() }, 6),
+        (Command::DeleteRange { range, limit }, 7),
+        (Command::DeletePrefix { prefix: "a".into(), limit: 1 }, 4),
+        (Command::Transaction { condition, then, otherwise, max_bytes: 0 }, 9),
+        (Command::Batch(vec![put("a1", 0); 700]), GREAT_EFFORT),
+        (Command::Batch(vec![put("b", 1 << 20)]), GREAT_EFFORT),
+    ] {
+        let keyed = Keyed { key: "k".into(), operation: encode_operation(&command), window_ms: 1 };
+        assert_eq!(effort(Kind::KeyedCommand, 0, keyed.encode()), expected);
+        assert_eq!(effort(Kind::Command, 0, keyed.operation), expected);
+    }
+    let end = |session| Unregister { session, reason: EndReason::TimedOut, judged_by: 0 };
+    assert_eq!(effort(Kind::Unregister, 0, encode(&vec![end(session), end(watcher)])), 8);
+    let after = |ms| effort(Kind::Command, ms, encode_operation(&put("c", 0)));
+    assert_eq!([49, 50].map(after), [1, 7]);
+}
