@@ -4,7 +4,7 @@ use super::Strain;
 use crate::client::{Client, Target, key};
 use crate::http1::Http;
 use crate::servers::{Cluster, Kind};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,6 +17,8 @@ const WAITERS: usize = 15_800;
 const SESSIONS: usize = 50_000;
 const WATCHERS: usize = 5000;
 const CHANGES: usize = 200;
+const EPHEMERAL: usize = 200_000;
+const DELETED: usize = 10_000;
 const FLAGS: &[&str] = &["--connections-per-address", "17000"];
 
 async fn ask(http: &mut Http, method: &str, path: &str, body: &[u8]) -> io::Result<Value> {
@@ -117,6 +119,41 @@ async fn events(address: &str) -> io::Result<String> {
     watch(format!("{CHANGES} events pile up in each of {WATCHERS} sessions"), address, burst).await
 }
 
+/// Writes keys that belong to a new session, and returns the path of that.
+async fn fill(http: &mut Http, prefix: &str, count: usize) -> io::Result<String> {
+    let session =
+        ask(http, "POST", "/v1/sessions", br#"{"timeout":"1h"}"#).await?["session"].take();
+    let put = |n| json!({"put": {"key": format!("{prefix}/{n}"), "value": "", "ephemeral": true}});
+    for first in (0..count).step_by(1000) {
+        let batch: Value = (first..first + 1000).map(|n| json!({"command": put(n)})).collect();
+        let path = format!("/v1/commands?session={session}");
+        ask(http, "POST", &path, batch.to_string().as_bytes()).await?;
+    }
+    Ok(format!("/v1/sessions/{session}"))
+}
+
+/// Returns the rows of single entries, which cannot be applied in slices.
+async fn deletes(address: &str) -> io::Result<String> {
+    let mut http = Http::new(address);
+    let session = fill(&mut http, "owned", EPHEMERAL).await?;
+    fill(&mut http, "watched", DELETED).await?;
+    register(address, 100, Instant::now() + Duration::from_secs(300), true).await?;
+    let mut rows = String::new();
+    for (name, path) in [
+        (format!("a session with {EPHEMERAL} keys ends"), session.as_str()),
+        (format!("{DELETED} keys that 100 sessions watch are deleted"), "/v1/kv?prefix=watched"),
+    ] {
+        let burst = async {
+            ask(&mut http, "DELETE", path, b"").await?;
+            // An election would follow the answer.
+            sleep(Duration::from_secs(3)).await;
+            Ok(())
+        };
+        rows += &watch(name, address, burst).await?;
+    }
+    Ok(rows)
+}
+
 impl Strain {
     pub(super) async fn bursts(&self) -> io::Result<String> {
         let (program, data) = (&self.common.copycat, &self.common.data);
@@ -124,6 +161,9 @@ impl Strain {
         let leader = &cluster.kind.address(cluster.leader().await?);
         let head = "| at the leader | longest put of another client, ms | elections |";
         let rows = [waiters(leader).await?, expiry(leader).await?, events(leader).await?].concat();
-        Ok(format!("{head}\n|---|---:|---:|\n{rows}"))
+        drop(cluster);
+        let cluster = Cluster::start(Kind::Yardstick, program, data, FLAGS).await?;
+        let single = deletes(&cluster.kind.address(cluster.leader().await?)).await?;
+        Ok(format!("{head}\n|---|---:|---:|\n{rows}{single}"))
     }
 }
