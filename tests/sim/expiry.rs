@@ -247,15 +247,17 @@ fn key_ends_in_time_while_an_entry_of_great_effort_is_lent() {
     let mut server = Server::with(Options { lent_effort: 3, ..Options::default() });
     let submit = |it: Command| Submit::command(encode_operation(&it), Store::mode(&it));
     let delete = |key, condition| Command::Delete { key: vec![key], condition };
-    server.submit(submit(Command::Add {
+    server.submit(submit(Command::Put {
         key: vec![1],
-        by: 1,
+        value: Vec::new(),
+        content_type: String::new(),
+        ephemeral: false,
         ttl_ms: 5,
         condition: Condition::Always,
     }));
     server.submit(submit(Command::Batch(vec![delete(2, Condition::Always); 3])));
     server.submit(submit(Command::Batch(vec![delete(2, Condition::Always); 2])));
-    assert_eq!(server.turn(true).len(), 1);
+    assert!(matches!(server.turn(true).as_slice(), [Ok(_)]));
     let job = server.node.engine_mut().lend().expect("it goes on").expect("the first batch");
     server.now += Duration::from_millis(5);
     server.submit(submit(delete(1, Condition::Exists)));
