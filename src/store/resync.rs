@@ -60,12 +60,14 @@ impl Resyncs {
     /// remembered, so that further keys cost nothing for each watch.
     pub(super) fn cover(&mut self, mut watches: impl Iterator<Item = u64>, at: u64) -> bool {
         let Sent { index, covered, finished, .. } = &mut self.sent.0;
-        watches.next().filter(|first| *index == at && covered.contains(first)).is_some_and(
-            |first| {
-                finished.contains(&first)
-                    || watches.all(|it| covered.contains(&it)) && finished.insert(first)
-            },
-        )
+        let Some(first) = watches.next() else { return false };
+        if *index != at || !covered.contains(&first) {
+            return false;
+        }
+        if !finished.contains(&first) && watches.all(|it| covered.contains(&it)) {
+            finished.insert(first);
+        }
+        finished.contains(&first)
     }
 
     /// Must be called when a watch is added.
