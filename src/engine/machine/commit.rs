@@ -4,7 +4,6 @@ use super::principals::{Principal, Principals};
 use crate::sessions::{CommandName, Sessions};
 use copycat_protocol::access::{ANONYMOUS, AccessError, Right, Space, TokenId};
 use copycat_protocol::{Index, Payload, SessionId, Settings};
-use imbl::OrdMap;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -42,15 +41,18 @@ pub struct Held {
 }
 
 impl Held {
+    /// Returns the handle to a held entry again, for a machine that keeps only its
+    /// [`index`](Self::index). Like a clone, this does not hold the entry.
+    pub fn at(index: Index) -> Self {
+        Self { index }
+    }
+
     /// Returns the index of the entry.
     #[must_use]
     pub fn index(&self) -> Index {
         self.index
     }
 }
-
-/// Timers with their data, by due time and id.
-pub(super) type Timers = OrdMap<(u64, TimerId), Arc<[u8]>>;
 
 /// A timer that is due. Timers are plain data, so they survive in snapshots.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,6 +1,5 @@
 //! Estimates of how long an entry will take, before it is applied.
 
-use super::commit::Timer;
 use super::executor::Executor;
 use super::{GREAT_EFFORT, StateMachine, Task};
 use crate::sessions::{Keyed, Unregister};
@@ -32,8 +31,7 @@ impl<M: StateMachine> Executor<M> {
         if self.next_due().is_none_or(|due| due > entry.time) {
             return own.min(GREAT_EFFORT);
         }
-        let due = self.timers.iter().take_while(|((due, _), _)| *due <= entry.time);
-        let timers = due.map(|(&(due, id), data)| Timer::of(id, due, data).0);
+        let timers = self.timers.iter().take_while(|timer| timer.due <= entry.time);
         total_effort(timers.map(|timer| self.machine.effort(Task::Timer(&timer))).chain([own]))
     }
 }

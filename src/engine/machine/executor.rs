@@ -9,9 +9,10 @@
 //! - Two executors that applied the same entries have the same digest, and are equal in everything
 //!   that a snapshot contains.
 
-use super::commit::{Commit, Context, Later, Published, Timer, TimerId, Timers, Topic};
+use super::commit::{Commit, Context, Later, Published, TimerId, Topic};
 use super::live::{Live, Origin};
 use super::principals::{Principal, changed_access};
+use super::timers::Timers;
 use super::{Codec, CompactionMode, StateMachine};
 use crate::consensus::configuration::Configuration;
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
@@ -23,7 +24,7 @@ use copycat_protocol::{Index, Payload, SessionId, Term};
 use copycat_storage::EntryRef;
 use imbl::OrdMap;
 use smallvec::{SmallVec, smallvec};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use thiserror::Error;
 
 /// An error for an entry that this version cannot apply. The server must stop.
@@ -94,7 +95,6 @@ pub struct Executor<M: StateMachine> {
     /// True if the machine is frozen for snapshots, and not rebuilt from held entries.
     pub(super) freezes: bool,
     pub(super) timers: Timers,
-    pub(super) due_by_id: BTreeMap<TimerId, u64>,
     pub(super) digest: u32,
     pub(super) digests: VecDeque<(Index, u32)>,
     pub(super) context: Context<M::Event>,
@@ -124,8 +124,7 @@ impl<M: StateMachine> Executor<M> {
             released: SmallVec::new(),
             unheld: Vec::new(),
             origins: OrdMap::new(),
-            timers: Timers::new(),
-            due_by_id: BTreeMap::new(),
+            timers: Timers::default(),
             digest: 0,
             digests: VecDeque::new(),
             context: Context::new(M::Codec::encode),
@@ -206,7 +205,7 @@ impl<M: StateMachine> Executor<M> {
 
     /// Returns the log time at which a timer fires, unless it has fired or was cancelled.
     pub fn due(&self, timer: TimerId) -> Option<u64> {
-        self.due_by_id.get(&timer).copied()
+        self.timers.due_of(timer)
     }
 
     /// Returns a checksum over everything that was applied, answered, published, held, released and
@@ -235,12 +234,12 @@ impl<M: StateMachine> Executor<M> {
 
     /// Returns the log time at which the next timer is due.
     pub fn next_due(&self) -> Option<u64> {
-        self.timers.get_min().map(|&((due, _), _)| due)
+        self.timers.next_due()
     }
 
     /// Returns whether a timer is due later than `after`, and no later than `through`, in log time.
     pub fn is_due(&self, after: u64, through: u64) -> bool {
-        self.timers.range((after.saturating_add(1), 0)..=(through, TimerId::MAX)).next().is_some()
+        self.timers.is_due(after, through)
     }
 
     /// Applies the next entry.
@@ -415,20 +414,7 @@ impl<M: StateMachine> Executor<M> {
     /// Fires the timers that are due. A timer that is scheduled by one of them for now or earlier
     /// fires as well, so their number is bounded only by the machine.
     fn fire(&mut self) {
-        while let Some(&((due, id), ref data)) = self.timers.get_min()
-            && due <= self.time
-        {
-            let kept = data.clone();
-            let (timer, interval) = Timer::of(id, due, &kept);
-            self.timers.remove(&(due, id));
-            self.due_by_id.remove(&id);
-            // Before the callback, which may cancel it.
-            if let Some(interval) = interval
-                && let Some(next) = self.time.checked_add(interval - (self.time - due) % interval)
-            {
-                self.due_by_id.insert(id, next);
-                self.timers.insert((next, id), kept);
-            }
+        while let Some(timer) = self.timers.take_due(self.time) {
             self.machine.timer(timer, &mut self.context);
             self.settle();
         }
@@ -464,14 +450,11 @@ impl<M: StateMachine> Executor<M> {
         }
         for timer in scheduled.drain(..) {
             note(b's', timer.due);
-            self.due_by_id.insert(timer.id, timer.due);
-            self.timers.insert((timer.due, timer.id), timer.data.into());
+            self.timers.insert(timer.id, timer.due, &timer.data);
         }
         for id in cancelled.drain(..) {
             note(b'c', id);
-            if let Some(due) = self.due_by_id.remove(&id) {
-                self.timers.remove(&(due, id));
-            }
+            self.timers.cancel(id);
         }
         for (Later { session, index, name }, output) in answers.drain(..) {
             digest = crc32c::crc32c_append(digest, &output);

@@ -10,10 +10,11 @@
 //!
 //! Derived data is not included: the order of deadlines, and additional indexes of the same data.
 
-use super::commit::{Commit, TimerId, Timers};
+use super::commit::{Commit, TimerId};
 use super::live::{Live, Origin};
 use super::principals::Principals;
 use super::snapshot::{Frozen, INDEXES, Resolve, SnapshotError, SnapshotReader, SnapshotWriter};
+use super::timers::Timers;
 use super::{Codec, Executor, StateMachine};
 use crate::sessions::{FrozenSessions, Sessions};
 use crate::threads::{ONE_THREAD, Threads};
@@ -21,7 +22,7 @@ use bincode::{Decode, Encode};
 use copycat_protocol::codec::{Decoder, Encoder};
 use copycat_protocol::{Index, Settings, Term};
 use imbl::OrdMap;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 /// The version of the encoding, which is its first byte. Snapshots of version 0.1.0 have a 1 here,
 /// and lack the settings. Those of a cluster that never had tokens have a 2, so that servers of
@@ -103,11 +104,7 @@ impl FrozenExecutor {
         to.put(&self.settings);
         to.put_all(self.digests.iter());
         self.live.save(&mut to);
-        to.put(&(self.timers.len() as u64));
-        for (&(due, id), data) in &self.timers {
-            to.put(&(due, id));
-            to.put_bytes(data);
-        }
+        self.timers.save(&mut to);
         self.sessions.save(&mut to);
         match self.machine {
             FrozenMachine::Whole(machine) => {
@@ -136,7 +133,7 @@ impl FrozenExecutor {
     fn plant(&mut self, bug: crate::Bug) {
         use crate::Bug;
         match bug {
-            Bug::SnapshotWithoutTimers => self.timers = Timers::new(),
+            Bug::SnapshotWithoutTimers => self.timers = Timers::default(),
             Bug::SnapshotForgetsNextTimer => self.place.next_timer = 1,
             Bug::SnapshotForgetsTime => self.place.time = 0,
             _ => self.sessions.plant(bug),
@@ -238,12 +235,7 @@ impl<M: StateMachine> Executor<M> {
         );
         let digests: VecDeque<(Index, u32)> = from.take_all(|digest: (Index, u32)| digest)?;
         let live = Live::load(&mut from)?;
-        let (mut timers, mut due_by_id) = (Timers::new(), BTreeMap::new());
-        for _ in 0..from.take::<u64>()? {
-            let (due, id): (u64, TimerId) = from.take()?;
-            timers.insert((due, id), from.take_bytes()?.into());
-            due_by_id.insert(id, due);
-        }
+        let timers = Timers::load(&mut from)?;
         let sessions = Sessions::load(&mut from)?;
         self.context.sessions = sessions;
         if from.take()? {
@@ -269,7 +261,7 @@ impl<M: StateMachine> Executor<M> {
         self.context.turn_to(applied, time);
         self.context.next_timer = next_timer;
         self.context.settings = settings;
-        (self.live, self.timers, self.due_by_id, self.digests) = (live, timers, due_by_id, digests);
+        (self.live, self.timers, self.digests) = (live, timers, digests);
         Ok(())
     }
 

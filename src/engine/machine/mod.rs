@@ -16,6 +16,7 @@ mod snapshot;
 pub mod testing;
 #[cfg(test)]
 mod tests;
+mod timers;
 mod upkeep;
 
 pub use crate::threads::Threads;

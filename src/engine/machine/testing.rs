@@ -185,8 +185,7 @@ impl<M: StateMachine> Driven<M> {
 
     /// Returns the scheduled timers in the order in which they fire.
     pub fn timers(&self) -> Vec<Timer> {
-        let timers = self.executor.timers.iter();
-        timers.map(|(&(due, id), data)| Timer::of(id, due, data).0).collect()
+        self.executor.timers.iter().collect()
     }
 
     /// Returns the indexes of the entries that the machine holds, in order.
