@@ -42,6 +42,13 @@ fn growth(least: u64, last: u64, server: ServerId, quiet_seconds: u64) -> u64 {
     if last < LARGE { least } else { least.max(bytes) }
 }
 
+/// Returns the bytes to reserve for a snapshot, given the size of the last one and the machine's
+/// estimates then and now. Too many cost only addresses. An estimate lacks timers and sessions.
+fn capacity(last: u64, then: u64, now: u64) -> usize {
+    let added = now.saturating_sub(then).saturating_mul(2).min(last.max(LARGE) * 2);
+    usize::try_from(last + last / 8 + added).unwrap_or_default()
+}
+
 /// The least time between two snapshots of a log that grows fast.
 const PAUSE: Duration = Duration::from_secs(1);
 /// The number of segments by which the log may grow in that time.
@@ -233,13 +240,13 @@ impl<D: Disk> Engine<D> {
             encode(&(entry, configuration.clone()))
         };
         (self.background.applied, self.background.released) = (0, 0);
+        let size = capacity(last, self.background.frozen_size, estimate);
         self.background.frozen_size = estimate;
         self.background.copied = self.background.copied.saturating_sub(grown);
         // Values with a TTL go only with a major compaction, which must not be put off, too.
         self.background.snapshots += (grown / enough.max(LARGE)).saturating_sub(1);
         (self.background.wanted, self.background.frozen_at) = (false, now);
         let (frozen, time) = (Box::new(self.state().freeze()), self.state().time());
-        let size = usize::try_from(last).unwrap_or_default();
         Some(Work::Write { frozen, configuration, time, size })
     }
 
@@ -449,6 +456,12 @@ mod tests {
         assert_eq!(sizes.map(|grown| waits(grown, soon, plenty)), [false, true, true, false]);
         assert!(!waits(LARGE, PAUSE, plenty));
         assert!(waits(LARGE, soon, 8 * LARGE + 8) && !waits(LARGE, soon, 8 * LARGE));
+    }
+
+    #[test]
+    fn buffer_of_a_snapshot_has_room_for_growth_but_not_for_any_estimate() {
+        assert_eq!([0, 500, 600].map(|now| capacity(800, 500, now)), [900, 900, 1100]);
+        assert_eq!(capacity(0, 0, u64::MAX) as u64, 2 * LARGE);
     }
 
     #[test]
