@@ -2,7 +2,7 @@
 //! once more than half of an entry is dead, the leader moves its other values into the snapshots,
 //! by [`Command::Inline`].
 
-use super::{Command, Context, Event, Operation, Output, Record, Store, puts};
+use super::{Command, Context, Event, Meta, Operation, Output, Record, Store, puts};
 use copycat_engine::machine::Upkeep;
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use copycat_engine::planted_here;
@@ -77,14 +77,14 @@ impl Batches {
     }
 
     pub(super) fn add(&mut self, record: &Record) {
-        if let Some(held) = &record.held {
-            self.change(held.index(), |fill| fill.live += record.bytes());
+        if record.is_in_log() {
+            self.change(record.version(), |fill| fill.live += record.bytes());
         }
     }
 
     pub(super) fn remove(&mut self, record: &Record) {
-        if let Some(held) = &record.held {
-            self.change(held.index(), |fill| fill.live -= record.bytes());
+        if record.is_in_log() {
+            self.change(record.version(), |fill| fill.live -= record.bytes());
         }
     }
 
@@ -126,7 +126,7 @@ impl Store {
             let mut puts = Vec::new();
             puts::values(command, index, &mut puts);
             let holds = |record: &Record, place| {
-                record.held.is_some() && (record.version, record.place) == (index, place)
+                record.is_in_log() && (record.version(), record.meta().place) == (index, place)
             };
             let live = (0..).zip(puts).filter_map(|(place, (key, _))| {
                 self.keys.get(&key).is_some_and(|record| holds(record, place)).then_some(key)
@@ -154,16 +154,17 @@ impl Store {
     pub(super) fn inline(&mut self, keys: &[ByteBuf], context: &mut Context<Event>) -> Output {
         for key in keys {
             let Some(record) = self.keys.get(key).cloned() else { continue };
-            let Some(held) = record.held.clone() else { continue };
+            let meta = record.meta();
+            let Some(held) = meta.held() else { continue };
             context.release(held);
             if planted_here!(context, InlineKeepsReference) {
                 continue;
             }
-            let inlined = record.inlined();
+            let inlined = record.with(Meta { in_log: false, ..meta });
             self.sizes.remove(&record);
             self.sizes.add(&inlined);
             self.batches.remove(&record);
-            self.keys.insert(inlined);
+            self.insert(inlined, meta.session);
         }
         Output::Done
     }

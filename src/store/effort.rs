@@ -16,7 +16,7 @@ impl Store {
             },
             Task::Close(session) => self.parts.get(&session).map_or(0, |part| {
                 let others = (part.locks.len() + part.watches.len()) as u64;
-                total_effort(part.keys.iter().map(|key| self.of_key(key)).chain([others]))
+                total_effort(part.keys.iter().map(|it| self.of_key(it.key())).chain([others]))
             }),
             Task::Timer(timer) => match decode_operation(&timer.data) {
                 Some(TimerData::Key(key)) => self.of_key(&key),
@@ -63,7 +63,12 @@ impl Store {
             | Operation::Delete { key }
             | Operation::Add { key, .. } => self.of_key(key),
             Operation::DeleteRange { range, limit } => self.of_range(range, *limit),
-            Operation::Get { .. } | Operation::List(_) => 1,
+            Operation::List(scan) => {
+                1 + total_effort(
+                    (0..scan.limit).zip(list::within(&self.keys, &scan.range)).map(|_| 1),
+                )
+            }
+            Operation::Get { .. } => 1,
         }
     }
 }

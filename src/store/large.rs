@@ -35,7 +35,7 @@ impl Store {
     /// Returns a copy of a key's value, if the key has this version.
     #[must_use]
     pub fn value_of(&self, key: &[u8], version: u64) -> Option<Vec<u8>> {
-        Some(self.keys.get(key).filter(|record| record.version == version)?.value().to_vec())
+        Some(self.keys.get(key).filter(|record| record.version() == version)?.value().to_vec())
     }
 
     /// Returns whether a key has a value of 32 KiB or more. If no key has one, this costs nothing.

@@ -5,7 +5,7 @@
 //! - Each key with a large value holds the log entry of its last put, until it is inlined. No other
 //!   entry is held.
 //! - A key that was put with a TTL has one timer, which removes it. A key without a TTL has none.
-//! - The session of an ephemeral key is open, and `parts` names the key.
+//! - The session of an ephemeral key is open, and its part has the same record as `keys`.
 //! - A session without keys, watches, locks and a lock delay has no part, unless it has subscribed.
 
 mod access;
@@ -13,6 +13,7 @@ mod batches;
 mod bounds;
 mod changes;
 mod commands;
+mod defrag;
 mod effort;
 mod keys;
 pub mod large;
@@ -28,6 +29,7 @@ mod sizes;
 mod snapshot;
 mod updates;
 mod watches;
+mod writes;
 
 pub use changes::{ANY_KEY, CHANGES_BYTES};
 pub use copycat_protocol::changes::{ChangeKind, Changes, Follow, KeyChange};
@@ -53,7 +55,7 @@ use copycat_protocol::access::{AccessError, Need, Right, Rights, Visible};
 use imbl::{OrdMap, OrdSet};
 use keys::Keys;
 use locks::Lock;
-use record::{Contents, Expiry, Record, Source};
+use record::{Authors, Expiry, Meta, Record};
 use removed::{Local, Removed};
 use serde::{Deserialize, Serialize};
 use sizes::Sizes;
@@ -94,7 +96,7 @@ struct Value<'a> {
 /// The keys, locks and watches of a session.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Part {
-    keys: OrdSet<Arc<[u8]>>,
+    keys: Keys,
     locks: OrdSet<Arc<[u8]>>,
     /// Target of each watch by its number, and whether its events carry values.
     watches: OrdMap<u64, (Target, bool)>,
@@ -102,6 +104,13 @@ struct Part {
     lock_delay_ms: u64,
     /// True once the session has subscribed: see [`resync`].
     resyncs: bool,
+}
+
+impl Part {
+    fn is_empty(&self) -> bool {
+        let Self { keys, locks, watches, lock_delay_ms, resyncs } = self;
+        keys.len() + locks.len() + watches.len() == 0 && *lock_delay_ms == 0 && !resyncs
+    }
 }
 
 /// The purpose of a timer. Part of the log's state: only ever add variants at the end.
@@ -136,12 +145,14 @@ fn expiry(key: &[u8], ttl_ms: u64, context: &mut Context<Event>) -> Option<Expir
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Store {
     keys: Keys,
+    authors: Local<Authors>,
     batches: Batches,
     removed: Removed,
     changes: Local<changes::Window>,
     /// A record that the last put has replaced, or pushed out of the window of changes. The next
     /// one may take its memory.
     spare: Local<Option<Record>>,
+    defrag: Local<defrag::Defrag>,
     locks: OrdMap<Vec<u8>, Lock>,
     /// The locks that nobody has any more.
     freed: Local<Removed>,
@@ -159,7 +170,7 @@ impl Store {
     /// Returns the timer that ends a key, if the key has this version and a TTL.
     #[must_use]
     pub fn timer_of(&self, key: &[u8], version: u64) -> Option<TimerId> {
-        Some(self.keys.get(key).filter(|record| record.version == version)?.expiry()?.timer)
+        Some(self.keys.get(key).filter(|record| record.version() == version)?.meta().expiry?.timer)
     }
 
     /// Returns the number of keys.
@@ -175,7 +186,7 @@ impl Store {
     }
 
     fn version(&self, key: &[u8]) -> Option<u64> {
-        self.keys.get(key).map(|r| r.version)
+        self.keys.get(key).map(Record::version)
     }
 
     fn part(&mut self, session: SessionId) -> &mut Part {
@@ -183,89 +194,9 @@ impl Store {
     }
 
     fn forget_empty_part(&mut self, session: SessionId) {
-        if self.parts.get(&session).is_some_and(|part| *part == Part::default()) {
+        if self.parts.get(&session).is_some_and(Part::is_empty) {
             self.parts.remove(&session);
         }
-    }
-
-    /// Stores a value. Returns whether the key is new.
-    fn put(&mut self, key: &[u8], value: Value<'_>, context: &mut Context<Event>) -> bool {
-        context.touch(&[b"k", key]);
-        let version = context.index();
-        let Value { value, content_type, life, session, place } = value;
-        let held = (value.len() > INLINE).then(|| context.hold());
-        if session != 0 {
-            self.part(session).keys.insert(key.into());
-        }
-        let there = self.keys.get(key);
-        let expiry = match life {
-            Life::New(ttl_ms) => expiry(key, ttl_ms, context),
-            Life::Kept => there.and_then(Record::expiry),
-        };
-        let created_index = there.map_or(version, |there| there.created_index);
-        let (created, author) = (there.is_none(), context.author().cloned());
-        let source = Source { version, created_index, held, place, author };
-        let value = Contents::new(value, |bytes| context.share(bytes));
-        let old = self.spare.0.take();
-        let record = Record::recycling(old, key, value, content_type, source, expiry, session);
-        self.watches.tell(key, &Change::Put { record: &record, created }, &self.parts, context);
-        self.spare.0 = self.changes.0.note(key, &Change::Put { record: &record, created }, context);
-        self.sizes.add(&record);
-        self.batches.add(&record);
-        match self.keys.insert(record) {
-            Some(before) => {
-                self.forget(key, &before, session, context);
-                if before.is_unshared() {
-                    self.spare.0 = Some(before);
-                }
-            }
-            None => self.removed.forget(key),
-        }
-        created
-    }
-
-    /// Releases what a replaced or removed record had: its bytes, its log entry, its timer and its
-    /// place in its session's part. `session` is the session that the key is bound to now; 0 if
-    /// there is none.
-    fn forget(
-        &mut self,
-        key: &[u8],
-        record: &Record,
-        session: SessionId,
-        context: &mut Context<Event>,
-    ) {
-        self.sizes.remove(record);
-        self.batches.remove(record);
-        if let Some(held) = &record.held {
-            context.release(held.clone());
-        }
-        if let Some(expiry) = record.expiry()
-            && self.keys.get(key).is_none_or(|now| now.expiry() != record.expiry())
-        {
-            context.cancel(expiry.timer);
-        }
-        if record.session() != 0 && record.session() != session {
-            if let Some(part) = self.parts.get_mut(&record.session()) {
-                part.keys.remove(key);
-            }
-            self.forget_empty_part(record.session());
-        }
-    }
-
-    /// Removes a key. Returns the version that it had.
-    fn remove(&mut self, key: &[u8], context: &mut Context<Event>) -> Option<u64> {
-        let version = self.version(key)?;
-        self.remove_telling(key, &Change::Delete { version }, context);
-        Some(version)
-    }
-
-    fn remove_telling(&mut self, key: &[u8], change: &Change<'_>, context: &mut Context<Event>) {
-        let Some(record) = self.keys.remove(key) else { return };
-        context.touch(&[b"k", key]);
-        self.watches.tell(key, change, &self.parts, context);
-        self.changes.0.note(key, change, context);
-        self.forget(key, &record, 0, context);
-        self.removed.note(key.into(), context.index());
     }
 
     fn list_locks(&self, after: Option<&[u8]>, limit: u64, visible: &Visible) -> Answer {
@@ -401,6 +332,7 @@ impl StateMachine for Store {
         self.batches.begin(commit.index, &commit.operation);
         let output = self.command(commit.operation, commit.session, &mut 0, context);
         self.batches.end(commit.index);
+        self.defragment();
         output
     }
 
@@ -460,10 +392,11 @@ impl StateMachine for Store {
     fn close(&mut self, session: SessionId, context: &mut Context<Event>) {
         let Some(Part { keys, locks, watches, .. }) = self.parts.remove(&session) else { return };
         self.unwatch_all(session, watches.values().map(|(target, _)| target));
-        for key in &keys {
-            self.remove(key, context);
-        }
+        keys.consume(|record| {
+            self.remove(record.key(), context);
+        });
         self.release_all(session, &locks, context);
+        self.defragment();
     }
 
     /// Every change of a key cancels the key's timer, so the one that fires is its latest.
@@ -471,10 +404,11 @@ impl StateMachine for Store {
         match decode_operation(&timer.data) {
             Some(TimerData::Key(key)) => {
                 if let Some(record) = self.keys.get(key.as_slice())
-                    && record.expiry().is_some_and(|e| e.timer == timer.id)
+                    && record.meta().expiry.is_some_and(|e| e.timer == timer.id)
                 {
-                    let version = record.version;
+                    let version = record.version();
                     self.remove_telling(&key, &Change::Expire { version }, context);
+                    self.defragment();
                 }
             }
             Some(TimerData::GiveUp { lock, session }) => {
@@ -539,13 +473,13 @@ impl Store {
         match query {
             Query::Get { key } => match self.keys.get(key.as_slice()) {
                 Some(record) => {
-                    Answer::Value { item: Some(record.item(true)), changed: record.version }
+                    Answer::Value { item: Some(record.item(true)), changed: record.version() }
                 }
                 None => Answer::Value { item: None, changed: self.removed.last(&key) },
             },
             Query::Meta { key } => {
                 let record = self.keys.get(key.as_slice());
-                let changed_by = record.and_then(|record| record.author.as_deref().cloned());
+                let changed_by = record.and_then(Record::author).map(String::from);
                 Answer::Meta { item: record.map(|record| record.item(true)), changed_by }
             }
             Query::List(listing) => self.list(listing, visible),
@@ -569,7 +503,7 @@ impl Store {
                 };
                 Answer::Holdings {
                     locks: locks.iter().filter(has).take(limit).map(name).collect(),
-                    keys: keys.iter().take(limit).map(name).collect(),
+                    keys: keys.iter().take(limit).map(|record| record.key().to_vec()).collect(),
                 }
             }
             Query::Stays { lock, session } => Answer::Stays(

@@ -3,8 +3,9 @@
 use super::Item;
 use copycat_engine::machine::{Held, TimerId};
 use copycat_engine::{Payload, SessionId};
+use integer_encoding::VarInt;
 use std::borrow::Cow;
-use std::ops::Deref;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use triomphe::ThinArc;
 
@@ -15,6 +16,8 @@ const COMMON: [&str; 4] =
 const LARGE: usize = 4096;
 /// Size in bytes up to which a record is put together on the stack.
 const SHORT: usize = 512;
+/// The size of a record is a multiple of this, so that records with other numbers can be recycled.
+const ALIGN: usize = 8;
 
 /// The value for a new record.
 pub(super) enum Contents<'a> {
@@ -33,113 +36,147 @@ impl<'a> Contents<'a> {
     }
 }
 
-/// A running TTL.
+/// A running TTL, which is not 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Expiry {
     pub(super) ttl_ms: u64,
     pub(super) timer: TimerId,
 }
 
-/// The origin of a value.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Source {
+/// The numbers that are known of a key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Meta {
     pub(super) version: u64,
     pub(super) created_index: u64,
-    /// The log entry of the last put, if the value is not written into snapshots.
-    pub(super) held: Option<Held>,
-    /// Number of that put among the puts of its entry.
+    /// True if the value is not written into snapshots, and the key holds the entry of its version.
+    pub(super) in_log: bool,
+    /// Number of the last put among the puts of its entry.
     pub(super) place: u32,
-    /// The name of the token of the last put.
-    pub(super) author: Option<Arc<String>>,
+    /// The session that the key is bound to; 0 if there is none.
+    pub(super) session: SessionId,
+    pub(super) expiry: Option<Expiry>,
 }
 
-/// The fields that most records do not have.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Rare {
-    expiry: Option<Expiry>,
-    session: SessionId,
-    /// Boxed, so that keys with only a TTL or a session do not pay for its size.
-    large: Option<Box<Payload>>,
-}
-
-impl Rare {
-    fn boxed(self) -> Option<Box<Self>> {
-        (self != Self::default()).then(|| Box::new(self))
+impl Meta {
+    pub(super) fn held(&self) -> Option<Held> {
+        self.in_log.then(|| Held::at(self.version))
     }
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Head {
-    source: Source,
-    rare: Option<Box<Rare>>,
-    key_end: u32,
-    type_end: u32,
-    /// The position of the media type in [`COMMON`].
-    common: Option<u8>,
+/// The parts of a record that are not in its bytes.
+#[derive(Debug, PartialEq, Eq)]
+struct Outside {
+    author: Option<Arc<str>>,
+    large: Option<Payload>,
+}
+
+/// The name of the token of a put. All its records with small values share one allocation.
+#[derive(Clone, Debug)]
+pub(super) struct Author(Arc<Outside>);
+
+/// The authors that records have, and some that they had.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Authors {
+    by_name: BTreeMap<Arc<str>, Author>,
+    /// The number of those that were in use when the others were last dropped.
+    used: usize,
+}
+
+impl Authors {
+    pub(super) fn named(&mut self, name: &str) -> Author {
+        if let Some(author) = self.by_name.get(name) {
+            return author.clone();
+        }
+        if self.by_name.len() > 2 * self.used {
+            self.by_name.retain(|_, author| Arc::strong_count(&author.0) > 1);
+            self.used = self.by_name.len();
+        }
+        let name: Arc<str> = name.into();
+        let author = Author(Arc::new(Outside { author: Some(name.clone()), large: None }));
+        self.by_name.insert(name, author.clone());
+        author
+    }
 }
 
 /// A key's record. The map of keys, snapshots and the window of changes share it, and it never
-/// changes while any of them has it. Its bytes are the key, the media type unless it is common, and
-/// the value unless it is large.
+/// changes while any of them has it.
+///
+/// Its bytes are the position of the key in one byte, numbers in LEB128, zeros up to that position,
+/// the key, the media type unless it is common, and the value unless it is large. Numbers that are
+/// missing at the end are 0.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Record(ThinArc<Head, u8>);
+pub(super) struct Record(ThinArc<Option<Arc<Outside>>, u8>);
 
-impl Deref for Record {
-    type Target = Source;
-
-    fn deref(&self) -> &Source {
-        &self.head().source
-    }
+/// Converts a number of a record back to the type that it had.
+fn narrow<T: TryFrom<u64>>(number: u64) -> T {
+    T::try_from(number).ok().expect("it was written from this type")
 }
 
 impl Record {
-    /// Creates a record. `session` is 0 if the key is bound to none.
-    pub(super) fn new<'a>(
-        key: &[u8],
-        value: impl Into<Cow<'a, [u8]>>,
-        content_type: &str,
-        source: Source,
-        expiry: Option<Expiry>,
-        session: SessionId,
-    ) -> Self {
-        let value = Contents::new(value.into(), Payload::copied);
-        Self::recycling(None, key, value, content_type, source, expiry, session)
-    }
-
-    /// Like [`new`](Self::new), in the memory of an old record if that has the right size and is
-    /// not shared. Among many keys, freeing and allocating take a fifth of the time of a put.
-    pub(super) fn recycling(
+    /// Creates a record, in the memory of an old one if that has the right size and is not shared.
+    /// Among many keys, freeing and allocating take a fifth of the time of a put.
+    pub(super) fn new(
         old: Option<Self>,
         key: &[u8],
         value: Contents<'_>,
         content_type: &str,
-        source: Source,
-        expiry: Option<Expiry>,
-        session: SessionId,
+        meta: Meta,
+        author: Option<Author>,
     ) -> Self {
-        let common = (0..).zip(COMMON).find(|(_, one)| *one == content_type).map(|(at, _)| at);
-        let own = if common.is_some() { "" } else { content_type };
-        let (small, large) = match value {
-            Contents::Small(value) => (value, None),
-            Contents::Large(value) => (Cow::default(), Some(Box::new(value))),
+        let (small, outside) = match value {
+            Contents::Small(value) => (value, author.map(|author| author.0)),
+            Contents::Large(value) => {
+                let author = author.and_then(|author| author.0.author.clone());
+                (Cow::default(), Some(Arc::new(Outside { author, large: Some(value) })))
+            }
         };
-        let end = |bytes| u32::try_from(bytes).expect("the codec reads nothing of 4 GiB");
-        let (key_end, type_end) = (end(key.len()), end(key.len() + own.len()));
-        let rare = Rare { expiry, session, large }.boxed();
-        let head = Head { source, rare, key_end, type_end, common };
-        let parts = [key, own.as_bytes(), &small];
-        let fits = |old: &Self| old.0.slice.len() == type_end as usize + small.len();
+        Self::packed(old, key, &small, content_type, meta, outside)
+    }
+
+    /// Creates a record with a value and nothing else.
+    pub(super) fn bare(key: &[u8], value: &[u8]) -> Self {
+        Self::packed(None, key, value, "", Meta::default(), None)
+    }
+
+    /// Returns a copy with other numbers.
+    pub(super) fn with(&self, meta: Meta) -> Self {
+        let outside = self.outside().cloned();
+        Self::packed(None, self.key(), self.behind_key().1, self.content_type(), meta, outside)
+    }
+
+    fn packed(
+        old: Option<Self>,
+        key: &[u8],
+        small: &[u8],
+        content_type: &str,
+        Meta { version, created_index, in_log, place, session, expiry }: Meta,
+        outside: Option<Arc<Outside>>,
+    ) -> Self {
+        let (kind, own) = match COMMON.iter().position(|&common| common == content_type) {
+            Some(at) => (at, ""),
+            None => (COMMON.len() + content_type.len(), content_type),
+        };
+        let (ttl_ms, timer) = expiry.map_or((0, 0), |expiry| (expiry.ttl_ms, expiry.timer));
+        let (length, kind) = (key.len() as u64, kind as u64 * 2 + u64::from(in_log));
+        let numbers = [length, kind, version, created_index, place.into(), session, ttl_ms, timer];
+        let count = numbers.iter().rposition(|&number| number > 0).map_or(0, |last| last + 1);
+        let mut head = [0; 8 * 10 + ALIGN];
+        let end = numbers[..count].iter().fold(1, |at, n| at + n.encode_var(&mut head[at..]));
+        let rest = key.len() + own.len() + small.len();
+        let size = (end + rest).next_multiple_of(ALIGN);
+        head[0] = u8::try_from(size - rest).expect("a head is short");
+        let parts = [&head[..size - rest], key, own.as_bytes(), small];
         match old {
-            Some(old) if fits(&old) => old.overwritten(head, parts),
-            _ => Self::joined(head, parts),
+            Some(old) if old.size() == size => old.overwritten(outside, parts),
+            _ => Self::joined(outside, parts),
         }
     }
 
     /// The parts must have as many bytes as this record.
-    fn overwritten(mut self, head: Head, parts: [&[u8]; 3]) -> Self {
+    fn overwritten(mut self, outside: Option<Arc<Outside>>, parts: [&[u8]; 4]) -> Self {
         let unused = self.0.with_arc_mut(|shared| {
-            let Some(own) = triomphe::Arc::get_mut(shared) else { return Some(head) };
-            *own.header_mut() = head;
+            let Some(own) = triomphe::Arc::get_mut(shared) else { return Some(outside) };
+            *own.header_mut() = outside;
             parts.into_iter().fold(own.slice_mut(), |rest, part| {
                 let (room, rest) = rest.split_at_mut(part.len());
                 room.copy_from_slice(part);
@@ -147,21 +184,21 @@ impl Record {
             });
             None
         });
-        unused.map_or(self, |head| Self::joined(head, parts))
+        unused.map_or(self, |outside| Self::joined(outside, parts))
     }
 
     /// Joins the parts on the stack if they are short. Free memory of a record's size lies between
     /// old records, so each allocation of it misses the cache.
-    fn joined(head: Head, parts: [&[u8]; 3]) -> Self {
+    fn joined(outside: Option<Arc<Outside>>, parts: [&[u8]; 4]) -> Self {
         let (mut bytes, mut end) = ([0; SHORT], 0);
         for part in parts {
             let Some(room) = bytes.get_mut(end..end + part.len()) else {
-                return Self(ThinArc::from_header_and_slice(head, &parts.concat()));
+                return Self(ThinArc::from_header_and_slice(outside, &parts.concat()));
             };
             room.copy_from_slice(part);
             end += part.len();
         }
-        Self(ThinArc::from_header_and_slice(head, &bytes[..end]))
+        Self(ThinArc::from_header_and_slice(outside, &bytes[..end]))
     }
 
     /// Returns whether nobody else has this record.
@@ -169,76 +206,97 @@ impl Record {
         self.0.with_arc(triomphe::Arc::is_unique)
     }
 
-    /// Creates a record with a value and nothing else.
-    pub(super) fn bare(key: &[u8], value: &[u8]) -> Self {
-        Self::new(key, value, "", Source::default(), None, 0)
-    }
-
-    pub(super) fn with_expiry(&self, expiry: Option<Expiry>) -> Self {
-        let mut head = self.head().clone();
-        head.rare = Rare { expiry, ..*head.rare.unwrap_or_default() }.boxed();
-        Self(ThinArc::from_header_and_slice(head, &self.0.slice))
-    }
-
-    /// Returns the record without its hold on the log.
-    pub(super) fn inlined(&self) -> Self {
-        let mut head = self.head().clone();
-        head.source.held = None;
-        Self(ThinArc::from_header_and_slice(head, &self.0.slice))
-    }
-
     /// Returns the size of the key and the value in bytes.
     pub(super) fn bytes(&self) -> u64 {
         (self.key().len() + self.value().len()) as u64
     }
 
+    /// Returns the bytes that a copy takes, which shares a large value.
+    pub(super) fn size(&self) -> usize {
+        self.0.slice.len()
+    }
+
     /// Brings the heads and the keys of records into the processor's cache, all at once.
     pub(super) fn prefetch<'a>(records: impl Iterator<Item = &'a Self>) {
-        let touch = |it: &Self| it.version ^ u64::from(it.key().last().copied().unwrap_or(0));
+        // A cache line behind the start, since looking for the end of the key would wait.
+        let touch = |it: &Self| it.0.slice[40.min(it.size() - 1)];
         std::hint::black_box(records.fold(0, |all, record| all ^ touch(record)));
     }
 
-    fn head(&self) -> &Head {
-        &self.0.header.header
+    fn outside(&self) -> Option<&Arc<Outside>> {
+        self.0.header.header.as_ref()
+    }
+
+    /// Returns the first numbers, and the bytes from the key on.
+    #[inline]
+    fn unpacked<const N: usize>(&self) -> ([u64; N], &[u8]) {
+        let (head, rest) = self.0.slice.split_at(self.0.slice[0].into());
+        let (mut numbers, mut at) = ([0; N], 1);
+        for number in &mut numbers {
+            let Some((read, size)) = u64::decode_var(&head[at..]) else { break };
+            (*number, at) = (read, at + size);
+        }
+        (numbers, rest)
     }
 
     pub(super) fn key(&self) -> &[u8] {
-        &self.0.slice[..self.head().key_end as usize]
+        let ([length], rest) = self.unpacked();
+        &rest[..narrow(length)]
     }
 
-    pub(super) fn content_type(&self) -> &str {
-        let Head { key_end, type_end, common, .. } = *self.head();
-        match common {
-            Some(at) => COMMON[usize::from(at)],
-            None => str::from_utf8(&self.0.slice[key_end as usize..type_end as usize])
-                .expect("it was a string"),
+    /// Returns the media type, and the value unless it is large.
+    fn behind_key(&self) -> (&[u8], &[u8]) {
+        let ([length, kind], rest) = self.unpacked();
+        let (rest, kind) = (&rest[narrow(length)..], narrow::<usize>(kind / 2));
+        match COMMON.get(kind) {
+            Some(common) => (common.as_bytes(), rest),
+            None => rest.split_at(kind - COMMON.len()),
         }
     }
 
+    pub(super) fn content_type(&self) -> &str {
+        let ([_, kind], _) = self.unpacked();
+        let own = || str::from_utf8(self.behind_key().0).expect("it was a string");
+        COMMON.get(narrow::<usize>(kind / 2)).copied().unwrap_or_else(own)
+    }
+
     pub(super) fn value(&self) -> &[u8] {
-        let large = self.head().rare.as_ref().and_then(|rare| rare.large.as_deref());
-        large.map_or(&self.0.slice[self.head().type_end as usize..], Deref::deref)
+        let large = self.outside().and_then(|outside| outside.large.as_deref());
+        large.unwrap_or_else(|| self.behind_key().1)
     }
 
-    pub(super) fn expiry(&self) -> Option<Expiry> {
-        self.head().rare.as_ref()?.expiry
+    pub(super) fn author(&self) -> Option<&str> {
+        self.outside()?.author.as_deref()
     }
 
-    /// Returns the session that the key is bound to; 0 if there is none.
-    pub(super) fn session(&self) -> SessionId {
-        self.head().rare.as_ref().map_or(0, |rare| rare.session)
+    pub(super) fn version(&self) -> u64 {
+        let ([_, _, version], _) = self.unpacked();
+        version
+    }
+
+    /// See [`Meta::in_log`].
+    pub(super) fn is_in_log(&self) -> bool {
+        let ([_, kind], _) = self.unpacked();
+        kind % 2 == 1
+    }
+
+    pub(super) fn meta(&self) -> Meta {
+        let ([_, kind, version, created_index, place, session, ttl_ms, timer], _) = self.unpacked();
+        let (in_log, expiry) = (kind % 2 == 1, (ttl_ms > 0).then_some(Expiry { ttl_ms, timer }));
+        Meta { version, created_index, in_log, place: narrow(place), session, expiry }
     }
 
     /// Returns the key for an answer, with or without its value.
     pub(super) fn item(&self, value: bool) -> Item {
+        let Meta { version, created_index, session, expiry, .. } = self.meta();
         Item {
             key: self.key().to_vec(),
             value: if value { self.value().to_vec() } else { Vec::new() },
             content_type: self.content_type().into(),
-            version: self.version,
-            created_index: self.created_index,
-            ttl_ms: self.expiry().map_or(0, |e| e.ttl_ms),
-            session: self.session(),
+            version,
+            created_index,
+            ttl_ms: expiry.map_or(0, |e| e.ttl_ms),
+            session,
         }
     }
 }
@@ -246,40 +304,62 @@ impl Record {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use proptest::prelude::*;
+    use proptest::sample::select;
 
-    #[test]
-    fn record_returns_what_it_was_given() {
-        let expiry = Some(Expiry { ttl_ms: 5, timer: 6 });
-        for kind in COMMON.into_iter().chain(["text/é"]) {
-            for (length, session) in
-                [(0, 0), (SHORT - 1, 0), (SHORT, 0), (LARGE - 1, 9), (LARGE, 0)]
-            {
-                let value = vec![7; length];
-                let plain =
-                    Record::new(b"k", value.clone(), kind, Source::default(), None, session);
-                let ending = plain.with_expiry(expiry);
-                assert_eq!((ending.key(), ending.value()), (&b"k"[..], &value[..]));
-                assert_eq!((ending.content_type(), ending.session()), (kind, session));
-                assert_eq!((plain.expiry(), ending.expiry()), (None, expiry));
-                assert_eq!(ending.with_expiry(None), plain);
+    fn meta() -> impl Strategy<Value = Meta> {
+        let number = select(vec![0, 0, 1, 127, 128, 1 << 40, u64::MAX]);
+        let parts = (prop::array::uniform5(number), any::<bool>(), select(vec![0, 1, u32::MAX]));
+        parts.prop_map(|([version, created_index, session, ttl_ms, timer], in_log, place)| {
+            let expiry = (ttl_ms > 0).then_some(Expiry { ttl_ms, timer });
+            Meta { version, created_index, in_log, place, session, expiry }
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn record_returns_what_it_was_given(
+            key in select(vec![0, 1, 127, 128, 70_000]),
+            value in prop_oneof![0..9usize, SHORT - 40..SHORT, LARGE - 1..=LARGE],
+            kind in select([&COMMON[..], &["x", "text/é"]].concat()),
+            name in select(vec![None, Some("ann")]),
+            (first, second) in (meta(), meta()),
+        ) {
+            let (key, value) = (vec![200; key], vec![7; value]);
+            let contents = Contents::new(value.clone().into(), Payload::copied);
+            let author = name.map(|name| Authors::default().named(name));
+            let made = Record::new(None, &key, contents, kind, first, author);
+            for (it, meta) in [(made.with(second), second), (made, first)] {
+                Record::prefetch([&it].into_iter());
+                prop_assert!(it.key() == key && it.value() == value);
+                prop_assert_eq!((it.content_type(), it.author(), it.meta()), (kind, name, meta));
+                prop_assert_eq!((it.version(), it.is_in_log()), (meta.version, meta.in_log));
             }
         }
     }
 
     #[test]
+    fn author_is_kept_once_and_only_while_it_is_used() {
+        let mut authors = Authors::default();
+        let ann = authors.named("ann");
+        (0..100).for_each(|number| drop(authors.named(&number.to_string())));
+        assert!(Arc::ptr_eq(&ann.0, &authors.named("ann").0) && authors.by_name.len() <= 3);
+    }
+
+    #[test]
     fn only_a_record_of_the_same_size_that_is_not_shared_is_recycled() {
-        let source = Source { version: 5, ..Source::default() };
-        let value = || Contents::Small(b"new".into());
-        let new = |old| Record::recycling(old, b"k", value(), "a/b", source.clone(), None, 9);
+        let meta = Meta { version: 5, session: 9, ..Meta::default() };
+        let (value, author) = (|| Contents::Small(b"new".into()), Authors::default().named("ann"));
+        let new = |old| Record::new(old, b"k", value(), "a/b", meta, Some(author.clone()));
         let is_recycled = |old: Record| {
-            let (address, made) = (old.key().as_ptr(), new(Some(old)));
+            let (address, made) = (old.0.as_ptr(), new(Some(old)));
             assert_eq!(made, new(None));
-            made.key().as_ptr() == address
+            made.0.as_ptr() == address
         };
         let shared = Record::bare(b"key", b"1234");
         assert!(!is_recycled(shared.clone()) && shared == Record::bare(b"key", b"1234"));
         assert!(is_recycled(shared));
-        for other in [&b"123"[..], b"12345"] {
+        for other in [&b"123"[..], b"123456789012"] {
             assert_eq!(new(Some(Record::bare(b"key", other))), new(None));
         }
     }

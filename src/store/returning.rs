@@ -80,7 +80,7 @@ impl Store {
             Command::Put { key, condition, .. } | Command::Delete { key, condition } => {
                 let there = self.keys.get(key.as_slice());
                 let is_large = there.is_some_and(|record| {
-                    size(record) > max_bytes && condition.holds(Some(record.version))
+                    size(record) > max_bytes && condition.holds(Some(record.version()))
                 });
                 if is_large {
                     return Output::ResultTooLarge;

@@ -50,8 +50,8 @@ impl Sizes {
     fn count(&mut self, record: &Record, change: fn(&mut u64, u64)) {
         let bytes = record.value().len() as u64;
         change(&mut self.all, bytes);
-        change(&mut self.held, if record.held.is_some() { bytes } else { 0 });
-        change(&mut self.authored, record.author.is_some().into());
+        change(&mut self.held, if record.is_in_log() { bytes } else { 0 });
+        change(&mut self.authored, record.author().is_some().into());
         change(&mut self.large, is_large(record).into());
         change(
             &mut self.heads,

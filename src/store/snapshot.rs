@@ -13,18 +13,18 @@
 use super::Target;
 use super::locks::{Lock, More, Wait};
 use super::puts::{single, values};
+use super::record::{Author, Contents};
 use super::removed::{FrozenRemoved, Local, Removed};
-use super::{Batches, Expiry, Keys, Part, Record, Sizes, Source, Store};
-use copycat_engine::SessionId;
+use super::{Authors, Batches, Expiry, Keys, Meta, Part, Record, Sizes, Store};
 use copycat_engine::machine::{
     Frozen, Held, SnapshotError, SnapshotReader, SnapshotWriter, TimerId, decode_operation,
 };
+use copycat_engine::{Payload, SessionId};
 use imbl::OrdMap;
 use serde_bytes::{ByteBuf, Bytes};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::take;
-use std::sync::Arc;
 
 /// Version of the encoding, in the first byte. Snapshots of version 0.1.0 have a 1 here and end
 /// before the waits for locks. Those with a 2 end after them. From 4 on, keys have authors.
@@ -101,21 +101,20 @@ impl Frozen for FrozenStore {
         let has_authors = version >= 4;
         writer.write(&(version, self.last_token, self.last_watch, self.keys.len() as u64));
         take(&mut self.keys).consume(|record| {
-            let expiry = record.expiry().map(|Expiry { ttl_ms, timer }| (ttl_ms, timer));
-            let (content_type, session) = (record.content_type(), record.session());
-            let Source { version, created_index, held, .. } = &**record;
+            let meta @ Meta { version, created_index, in_log, place, session, .. } = record.meta();
+            let expiry = meta.expiry.map(|Expiry { ttl_ms, timer }| (ttl_ms, timer));
             let head: Head<'_> =
-                (content_type, *version, *created_index, session, expiry, held.is_some());
+                (record.content_type(), version, created_index, session, expiry, in_log);
             writer.write(&(Bytes::new(record.key()), head));
             if has_authors {
-                writer.write(&record.author.as_deref());
+                writer.write(&record.author());
             }
-            if let Some(held) = held {
+            if let Some(held) = &meta.held() {
                 writer.write_reference(held);
             } else {
                 writer.write(&Bytes::new(record.value()));
             }
-            writer.write(&record.place);
+            writer.write(&place);
         });
         writer.write(&(self.locks.len() as u64));
         for (name, lock) in &self.locks {
@@ -162,41 +161,38 @@ pub fn keys(bytes: &[u8]) -> Option<u64> {
 struct Stored<'a> {
     key: &'a [u8],
     content_type: &'a str,
-    source: Source,
-    expiry: Option<Expiry>,
-    session: SessionId,
+    meta: Meta,
+    author: Option<Author>,
 }
-
-/// The names of the authors, each of which is in memory once.
-type Authors<'a> = BTreeMap<&'a str, Arc<String>>;
 
 impl<'a> Stored<'a> {
     /// Reads a record and its value, which is empty if it is in the log. `authors` is `None` if the
     /// snapshot has none.
     fn read(
         reader: &mut SnapshotReader<'a>,
-        authors: Option<&mut Authors<'a>>,
+        authors: Option<&mut Authors>,
     ) -> Result<(Self, &'a [u8]), SnapshotError> {
         let (key, head): (&[u8], Head<'_>) = reader.read()?;
         let (content_type, version, created_index, session, expiry, in_log) = head;
         let author = match authors {
-            Some(authors) => reader
-                .read::<Option<&str>>()?
-                .map(|name| authors.entry(name).or_insert_with(|| Arc::new(name.into())).clone()),
+            Some(authors) => reader.read::<Option<&str>>()?.map(|name| authors.named(name)),
             None => None,
         };
-        let held = if in_log { Some(reader.read_reference()?) } else { None };
+        if in_log && reader.read_reference()?.index() != version {
+            return Err(SnapshotError::Malformed("a value is not of its key's version".into()));
+        }
         let value: &[u8] = if in_log { &[] } else { reader.read()? };
-        let source = Source { version, created_index, held, place: reader.read()?, author };
         let expiry = expiry.map(|(ttl_ms, timer)| Expiry { ttl_ms, timer });
-        Ok((Self { key, content_type, source, expiry, session }, value))
+        let meta = Meta { version, created_index, in_log, place: reader.read()?, session, expiry };
+        Ok((Self { key, content_type, meta, author }, value))
     }
 
-    /// Creates the record, which takes the source with it.
+    /// Creates the record, which takes the author with it.
     fn restore(&mut self, value: Cow<'_, [u8]>, tally: &mut Tally) -> Record {
-        let Self { key, content_type, ref mut source, expiry, session } = *self;
-        let record = Record::new(key, value, content_type, take(source), expiry, session);
-        if session != 0 {
+        let Self { key, content_type, meta, ref mut author } = *self;
+        let value = Contents::new(value, Payload::copied);
+        let record = Record::new(None, key, value, content_type, meta, author.take());
+        if meta.session != 0 {
             tally.bound.push(record.clone());
         }
         tally.sizes.add(&record);
@@ -219,7 +215,7 @@ impl Tally {
         store.sizes.merge(self.sizes);
         store.batches.merge(self.batches);
         for record in self.bound {
-            store.part(record.session()).keys.insert(record.key().into());
+            store.part(record.meta().session).keys.insert(record);
         }
     }
 }
@@ -239,14 +235,15 @@ fn read_records(
     has_authors: bool,
     store: &mut Store,
 ) -> Result<Vec<Record>, SnapshotError> {
-    let (mut records, mut authors, mut last) = (Vec::new(), has_authors.then(Authors::new), None);
+    let (mut records, mut last) = (Vec::new(), None);
     let (mut pieces, mut tally) = (BTreeMap::<u64, Placed<Stored<'_>>>::new(), Tally::default());
     for _ in 0..count {
-        let (mut stored, value) = Stored::read(reader, authors.as_mut())?;
+        let (mut stored, value) =
+            Stored::read(reader, has_authors.then_some(&mut store.authors.0))?;
         if last.replace(stored.key).is_some_and(|last| last >= stored.key) {
             return Err(SnapshotError::Malformed("keys out of order".into()));
         }
-        if let Some(held) = &stored.source.held {
+        if let Some(held) = stored.meta.held() {
             pieces.entry(held.index() / PIECE).or_default().push((records.len(), stored));
             records.push(None);
         } else {
@@ -269,7 +266,7 @@ fn fetch(
 ) -> Result<(Placed<Record>, Tally), SnapshotError> {
     let (mut records, mut tally) = (Vec::with_capacity(piece.len()), Tally::default());
     let mut wanted: Vec<(Held, &mut (usize, Stored<'_>))> =
-        piece.iter_mut().filter_map(|one| Some((one.1.source.held.clone()?, one))).collect();
+        piece.iter_mut().filter_map(|one| Some((one.1.meta.held()?, one))).collect();
     wanted.sort_unstable_by_key(|(held, _)| held.index());
     for same in wanted.chunk_by_mut(|a, b| a.0 == b.0) {
         let (operation, index) = (reader.operation(&same[0].0)?, same[0].0.index());
@@ -281,7 +278,7 @@ fn fetch(
             values(command, index, &mut carried);
         }
         for (_, (at, stored)) in same {
-            let place = stored.source.place as usize;
+            let place = stored.meta.place as usize;
             let value = match (only.take(), carried.get_mut(place)) {
                 (Some((key, value)), _) if (key, place) == (stored.key, 0) => value.into(),
                 (_, Some((key, value))) if key == stored.key => take(value).into(),

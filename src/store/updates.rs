@@ -1,6 +1,6 @@
 //! Commands that change a key by what it has, or create a key of its own.
 
-use super::{Context, Event, Keys, Life, Output, Store, Value, expiry, puts};
+use super::{Context, Event, Keys, Life, Meta, Output, Store, Value, expiry, puts};
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use copycat_engine::planted_here;
 
@@ -46,7 +46,7 @@ impl Store {
         context: &mut Context<Event>,
     ) {
         let (content_type, life, session) = match self.keys.get(key) {
-            Some(there) => (there.content_type().to_string(), Life::Kept, there.session()),
+            Some(there) => (there.content_type().to_string(), Life::Kept, there.meta().session),
             None => (NUMBER.to_string(), Life::New(ttl_ms), 0),
         };
         // The value is small, so a snapshot never looks for it in the log.
@@ -83,14 +83,14 @@ impl Store {
         context: &mut Context<Event>,
     ) -> Output {
         let Some(record) = self.keys.get(key) else { return Output::KeyNotFound };
-        let version = record.version;
-        if let Some(before) = record.expiry() {
+        let meta @ Meta { version, session, .. } = record.meta();
+        if let Some(before) = meta.expiry {
             if planted_here!(context, TouchKeepsTimer) {
                 return Output::Touched { version };
             }
             context.cancel(before.timer);
         }
-        self.keys.insert(record.with_expiry(expiry(key, ttl_ms, context)));
+        self.insert(record.with(Meta { expiry: expiry(key, ttl_ms, context), ..meta }), session);
         Output::Touched { version }
     }
 

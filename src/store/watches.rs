@@ -54,7 +54,7 @@ impl Change<'_> {
                 key,
                 value: values.then(|| serde_bytes::ByteBuf::from(record.value().to_vec())),
                 content_type: record.content_type().to_string(),
-                version: record.version,
+                version: record.version(),
                 created,
             },
             Change::Delete { version } => Event::Delete { watch, key, version },

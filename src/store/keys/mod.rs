@@ -1,8 +1,8 @@
 //! The records in the order of their keys: a B+ tree whose clones share their nodes.
 //!
 //! A general persistent map has a second copy of each key, and has to be built key by key. Here a
-//! leaf is a list of records, which have their keys in them. Nodes are dropped when they are empty,
-//! and never merged (Sen and Tarjan, "Deletion Without Rebalancing in Multiway Search Trees").
+//! leaf is a list of records, which have their keys in them. Neighbours are merged when they fill
+//! no more than three quarters of a node.
 
 mod sorted;
 
@@ -69,6 +69,26 @@ fn packed<T: Keyed>(items: Vec<T>, node: fn(Sorted<T>) -> Node) -> Vec<Child> {
     (0..count).map(|_| node(Sorted::new(rest.by_ref().take(WIDTH))).into_child()).collect()
 }
 
+/// Joins a child with a neighbour, if they leave room for more items.
+fn merge(children: &mut Sorted<Child>, at: usize) {
+    let len = |at: usize| children.at(at).node.len();
+    let mut uppers = at.max(1)..children.len().min(at + 2);
+    let Some(at) = uppers.find(|&at| len(at - 1) + len(at) <= WIDTH / 4 * 3) else { return };
+    let Child { bound, node } = children.remove(at);
+    let lower = Arc::make_mut(&mut children.at_mut(at - 1).node);
+    *lower = match (std::mem::take(lower), Arc::unwrap_or_clone(node)) {
+        (Node::Leaf(lower), Node::Leaf(upper)) => {
+            Node::Leaf(Sorted::new(lower.into_items().chain(upper.into_items())))
+        }
+        (Node::Branch(lower), Node::Branch(mut upper)) => {
+            // It was a first child, whose own bound may be anything.
+            upper.at_mut(0).bound = bound;
+            Node::Branch(Sorted::new(lower.into_items().chain(upper.into_items())))
+        }
+        _ => unreachable!("all leaves have the same depth"),
+    };
+}
+
 impl Node {
     fn into_child(self) -> Child {
         let bound = match &self {
@@ -128,6 +148,8 @@ impl Node {
                 let removed = Arc::make_mut(&mut children.at_mut(at).node).remove(key);
                 if children.at(at).node.len() == 0 {
                     children.remove(at);
+                } else if children.at(at).node.len() < WIDTH / 2 {
+                    merge(children, at);
                 }
                 removed
             }
@@ -273,10 +295,8 @@ impl Keys {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::record::Source;
     use proptest::prelude::*;
     use std::collections::BTreeMap;
-    use std::sync::Arc;
 
     fn of_sorted(records: impl Iterator<Item = Record>) -> Keys {
         Keys::of_sorted(records.collect(), &SnapshotReader::new(&[], &|_| None))
@@ -291,13 +311,26 @@ mod tests {
 
     #[test]
     fn consumed_records_are_let_go_on_the_way() {
-        let author = Some(Arc::new(String::new()));
-        let source = || Source { author: author.clone(), ..Source::default() };
-        let records = (0..200).map(|key| Record::new(&[key], &[][..], "", source(), None, 0));
-        of_sorted(records).consume(|record| {
-            let alive = author.as_ref().map_or(0, Arc::strong_count) - 1;
+        let records: Vec<_> = (0..200).map(|key| Record::bare(&[key], &[])).collect();
+        of_sorted(records.iter().cloned()).consume(|record| {
+            let alive = records.iter().filter(|record| !record.is_unshared()).count();
             assert!(alive < 200 - usize::from(record.key()[0]) + WIDTH, "{alive} at {record:?}");
         });
+    }
+
+    #[test]
+    fn nodes_follow_their_records_in_either_order() {
+        fn count(node: &Node) -> usize {
+            let Node::Branch(all) = node else { return 1 };
+            1 + all.range(0, all.len()).map(|child| count(&child.node)).sum::<usize>()
+        }
+        for order in [0, 4095] {
+            let mut keys = of_sorted((0..4096u16).map(|n| Record::bare(&n.to_be_bytes(), &[])));
+            for n in (0..4096u16).filter(|n| n % 16 > 0) {
+                assert!(keys.remove(&(n ^ order).to_be_bytes()).is_some());
+            }
+            assert!(count(&keys.root) < 400, "{}", count(&keys.root));
+        }
     }
 
     proptest! {

@@ -10,6 +10,8 @@ use std::cmp::Ordering;
 const PREFIX: usize = 47;
 /// The size of a cache line in bytes.
 const LINE: usize = 64;
+/// The number of items by which the room of a node grows.
+const STEP: usize = 3;
 
 /// An item with a key.
 pub(super) trait Keyed {
@@ -111,6 +113,9 @@ impl<T: Keyed> Sorted<T> {
 
     pub(super) fn insert(&mut self, at: usize, item: T) {
         let fits = item.key().starts_with(self.prefix());
+        if self.len() == self.items.capacity() {
+            self.items.reserve_exact(STEP);
+        }
         self.items.insert(at, (head(item.key(), self.prefix().len()), item));
         if !fits {
             self.derive_heads();
@@ -118,7 +123,23 @@ impl<T: Keyed> Sorted<T> {
     }
 
     pub(super) fn remove(&mut self, at: usize) -> T {
-        self.items.remove(at).1
+        let (_, item) = self.items.remove(at);
+        self.shrink();
+        item
+    }
+
+    /// Gives back room that is not needed soon. An allocator may keep the whole of a block that it
+    /// is asked to shrink.
+    fn shrink(&mut self) {
+        if self.items.capacity() > self.len() + 2 * STEP {
+            let mut smaller = Vec::with_capacity(self.len());
+            smaller.append(&mut self.items);
+            self.items = smaller;
+        }
+    }
+
+    pub(super) fn into_items(self) -> impl Iterator<Item = T> {
+        self.items.into_iter().map(|(_, item)| item)
     }
 
     /// Splits off the upper half of the items if there are more than `width`.
@@ -127,7 +148,7 @@ impl<T: Keyed> Sorted<T> {
             return None;
         }
         let upper = Self::new(self.items.drain(width / 2 + 1..).map(|(_, item)| item));
-        self.items.shrink_to_fit();
+        self.shrink();
         self.derive_heads();
         Some(upper)
     }

@@ -25,14 +25,25 @@ fn each_way_to_change_keys_counts_them_and_their_watchers() {
     };
     let (range, limit) = (KeyRange::default(), 9);
     let then = vec![Operation::DeleteRange { range: range.clone(), limit }];
-    let (condition, otherwise) =
-        (Predicate::All(vec![]), vec![Operation::Delete { key: "a".into() }]);
+    let scan = Scan {
+        range: range.clone(),
+        from: None,
+        descending: false,
+        limit: 2,
+        max_bytes: 9,
+        separator: None,
+        values: false,
+    };
+    let (condition, otherwise) = (
+        Predicate::All(vec![]),
+        vec![Operation::Delete { key: "a".into() }, Operation::List(scan)],
+    );
     for (command, expected) in [
         (put("a1", 1 << 20), 3),
         (Command::Guarded { lock: vec![], token: 1, command: batch.into() }, 6),
         (Command::DeleteRange { range, limit }, 7),
         (Command::DeletePrefix { prefix: "a".into(), limit: 1 }, 4),
-        (Command::Transaction { condition, then, otherwise, max_bytes: 0 }, 9),
+        (Command::Transaction { condition, then, otherwise, max_bytes: 0 }, 12),
         (Command::Batch(vec![put("a1", 0); 700]), GREAT_EFFORT),
         (Command::Batch(vec![put("b", 1 << 20)]), GREAT_EFFORT),
     ] {

@@ -2,6 +2,7 @@ mod bounds;
 mod changes;
 mod claims;
 mod commands;
+mod defrag;
 mod effort;
 mod encoded;
 mod figures;

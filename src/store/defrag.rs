@@ -1,0 +1,64 @@
+//! Defragmentation of the records' memory.
+//!
+//! An allocator returns only whole pages, and after deletes in no order, each page still has a
+//! record. So when a third of the keys is gone, further deletes copy the other records, which the
+//! allocator puts side by side. That costs at most two copies per delete in the long run.
+//!
+//! Servers do this at different times, so it must not change the state.
+
+use super::{Record, Store};
+
+/// The number of short records that a delete copies.
+const PACE: usize = 8;
+/// The bytes of a record that count as a further one.
+const SHORT: usize = 512;
+/// The number of short records in a step. Tests have few keys.
+const STEP: usize = if cfg!(any(test, feature = "planted-bugs")) { 2 } else { 128 };
+/// The number of deleted keys below which no pass begins.
+const FEW: usize = STEP * STEP;
+
+/// The progress of defragmentation.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Defrag {
+    /// The greatest number of keys since the last pass began.
+    peak: usize,
+    /// The key at which a running pass continues.
+    next: Option<Vec<u8>>,
+    /// The number of short records that this pass is behind its pace.
+    owed: usize,
+}
+
+impl Defrag {
+    /// Notes a delete, after which there are so many keys.
+    pub(super) fn note(&mut self, keys: usize) {
+        self.peak = self.peak.max(keys + 1);
+        if self.next.is_some() {
+            self.owed += PACE;
+        } else if self.peak - keys >= FEW.max(self.peak / 3) {
+            *self = Self { peak: keys, next: Some(Vec::new()), owed: 0 };
+        }
+    }
+}
+
+impl Store {
+    /// Copies the records that are owed. The store's invariants must hold.
+    pub(super) fn defragment(&mut self) {
+        while self.defrag.0.owed >= STEP
+            && let Some(first) = self.defrag.0.next.take()
+        {
+            self.defrag.0.owed -= STEP;
+            // While this clone exists, the nodes that change are copied, too.
+            let before = self.keys.clone();
+            Record::prefetch(before.between(&first, None).take(STEP));
+            let (mut rest, mut copied) = (before.between(&first, None), 0);
+            while copied < STEP
+                && let Some(record) = rest.next()
+            {
+                let meta = record.meta();
+                self.insert(record.with(meta), meta.session);
+                copied += 1 + record.size() / SHORT;
+            }
+            self.defrag.0.next = rest.next().map(|record| record.key().to_vec());
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! Deletes move the other records, and change nothing else.
+
+use super::*;
+
+/// Keeps the records, so that no other gets the address of one.
+fn records(keys: &Keys) -> Vec<Record> {
+    keys.between(b"stays", None).cloned().collect()
+}
+
+fn moved(before: &[Record], keys: &Keys) -> usize {
+    let now = records(keys);
+    assert_eq!(before, now);
+    before.iter().zip(&now).filter(|(a, b)| a.key().as_ptr() != b.key().as_ptr()).count()
+}
+
+/// Puts keys that belong to a new session, and returns that.
+fn fill(m: &mut Machine, prefix: &str, count: u32, ttl_ms: u64) -> SessionId {
+    let session = m.session();
+    for number in 0..count {
+        let (key, value) = (format!("{prefix}{number}").into(), LARGE[0].into());
+        let (content_type, ephemeral, condition) = ("a/b".into(), true, Condition::Always);
+        let put = Command::Put { key, value, content_type, ttl_ms, ephemeral, condition };
+        m.apply_of(session, &put);
+    }
+    session
+}
+
+#[test]
+fn records_move_once_a_third_of_the_keys_is_gone() {
+    let ends: [fn(&mut Machine, SessionId); 3] = [
+        |m, _| drop(m.apply(&Command::DeletePrefix { prefix: b"goes".into(), limit: 99 })),
+        |m, session| m.close(&[session]),
+        |m, _| m.pass(10),
+    ];
+    for end in ends {
+        let mut m = Machine::new();
+        let owner = fill(&mut m, "stays", 50, 9000);
+        for (count, expected) in [(20, 0), (40, 50), (20, 0)] {
+            let session = fill(&mut m, "goes", count, 10);
+            let before = records(&m.0.machine().keys);
+            end(&mut m, session);
+            let store = m.0.machine();
+            assert_eq!((store.len(), moved(&before, &store.keys)), (50, expected));
+            assert_eq!(moved(&records(&store.keys), &store.parts[&owner].keys), 0);
+        }
+    }
+}
+
+#[test]
+fn session_keeps_no_older_record_of_its_key() {
+    let mut m = Machine::new();
+    let (owner, key) = (fill(&mut m, "stays", 1, 0), b"stays0".to_vec());
+    let inline = Command::Inline { keys: vec![key.clone().into()] };
+    for command in [inline, Command::Touch { key, ttl_ms: 5, condition: Condition::Always }] {
+        m.apply(&command);
+        let store = m.0.machine();
+        assert_eq!(moved(&records(&store.keys), &store.parts[&owner].keys), 0);
+    }
+}
+
+#[test]
+fn delete_copies_few_records_and_fewer_long_ones() {
+    for (length, expected) in [(1, 8), (600, 4)] {
+        let mut m = Machine::new();
+        for number in 0..20 {
+            m.put(&format!("stays{number}"), &"v".repeat(length), Condition::Always);
+        }
+        let (session, before) = (fill(&mut m, "goes", 11, 0), records(&m.0.machine().keys));
+        m.close(&[session]);
+        assert_eq!(moved(&before, &m.0.machine().keys), expected);
+    }
+}
