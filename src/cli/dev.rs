@@ -6,7 +6,7 @@ use super::logging::Logs;
 use super::ports::Ports;
 use super::reload::Reload;
 use super::server::Tuning;
-use super::{Failure, cert, limits, out, signals};
+use super::{Failure, allocator, cert, limits, out, signals};
 use clap::Args;
 use copycat::Tls;
 use copycat::server::{Server, Storage};
@@ -146,6 +146,7 @@ impl Dev {
             servers.push(self.tuning.apply(server).bootstrap(members.clone())?);
         }
         let stoppers = servers.iter().map(Server::stopper).collect();
+        allocator::purge_now_and_then();
         signals::serve(hangups, stoppers, reload.on_hangup())?;
         if let Some(Place { http, peer, .. }) = places.first() {
             self.ports.warn(&http.to_string(), &peer.to_string(), None);

@@ -1,6 +1,7 @@
 //! The command line, with one file for each subcommand.
 
 mod addresses;
+mod allocator;
 mod answer;
 mod auth;
 mod bench;

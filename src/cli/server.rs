@@ -5,7 +5,7 @@ use super::logging::Logs;
 use super::ports::{self, Ports};
 use super::reload::Reload;
 use super::tokens::Tokens;
-use super::{Failure, duration, limits, service, signals};
+use super::{Failure, allocator, duration, limits, service, signals};
 use clap::{Args, ValueEnum};
 use copycat::Tls;
 use copycat::engine::{MemberType, Setting};
@@ -316,6 +316,7 @@ impl Server {
             Some(Members(members)) => server.bootstrap(members)?,
             None => server.join(self.join)?,
         };
+        allocator::purge_now_and_then();
         signals::serve(hangups, vec![server.stopper()], reload.on_hangup())?;
         self.ports.warn(&self.http, &self.peer, self.client.as_deref());
         self.tuning.tokens.enable(&server);

@@ -1,4 +1,4 @@
-//! The space that a leader frees by itself: dead parts of batches, and events that pile up.
+//! The space that servers free by themselves: dead parts of batches, events, and memory.
 
 use crate::compaction::bytes;
 use crate::full::SMALL;
@@ -6,6 +6,7 @@ use crate::harness::{Cluster, Server, get, json, turn, wait_for};
 use crate::insistent::Insistent;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
+use std::time::Duration;
 
 const SEGMENT: u64 = 2 << 20;
 
@@ -127,4 +128,24 @@ fn events_of_one_entry_are_bounded() {
     let index = c.ok("DELETE /v1/kv?prefix=k", "")["index"].take();
     let batch = c.ok(&format!("GET /v1/sessions/{}/events", sessions[0]), "")["batches"][0].take();
     assert_eq!((&batch["index"], &batch["events"][0]["type"]), (&index, &json!("resync")));
+}
+
+#[test]
+fn idle_server_returns_the_memory_of_deleted_keys() {
+    let _turn = turn();
+    // A snapshot would give the allocator work.
+    let flags = ["--changes", "1048576", "--snapshot-bytes", "1000000000"];
+    let cluster = Cluster::start_some(1, &flags, |_, _, _| {});
+    let mut c = Insistent::new(&cluster.addresses(), 0);
+    let memory = || cluster.servers[0].process().usage().1;
+    let (before, value) = (memory(), "x".repeat(1_000_000));
+    (0..120).for_each(|number| drop(c.ok(&format!("PUT /v1/kv/k{number}"), &value)));
+    assert!(memory() > before + 100_000_000);
+    // The server looks at its memory every three seconds.
+    std::thread::sleep(Duration::from_secs(7));
+    c.ok("DELETE /v1/kv?prefix=k", "");
+    wait_for("the memory to shrink", || (memory() < before + 70_000_000).then_some(()));
+    let status = format!("/proc/{}/status", cluster.servers[0].process().pid().as_raw_nonzero());
+    let may_regrow = || std::fs::read_to_string(&status).unwrap().contains("THP_enabled:\t1");
+    wait_for("huge pages to be forbidden", || (!may_regrow()).then_some(()));
 }

@@ -1,0 +1,63 @@
+//! The return of freed memory to the system.
+//!
+//! mimalloc purges its free pages only while it has other work, which an idle server may not give
+//! it for minutes. And Linux undoes a purge within minutes: it makes a huge page of each 2 MiB in
+//! which a single page is left (`khugepaged`).
+
+use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled};
+use std::hint::black_box;
+use std::thread;
+use std::time::Duration;
+
+/// The time between two purges. mimalloc keeps freed memory for at least a second.
+const PAUSE: Duration = Duration::from_secs(3);
+/// The size in bytes of a block that mimalloc gives a page of its own. Freeing that starts a purge,
+/// whose own function would need `unsafe`.
+const BLOCK: usize = 1 << 20;
+/// The bytes that are not worth doing without huge pages.
+const LITTLE: usize = 64 << 20;
+
+/// Returns the bytes of resident memory that belong to no file.
+fn anonymous() -> Option<usize> {
+    let text = std::fs::read_to_string("/proc/self/statm").ok()?;
+    let pages = |field| text.split(' ').nth(field)?.parse::<usize>().ok();
+    Some(pages(1)?.saturating_sub(pages(2)?) * rustix::param::page_size())
+}
+
+fn has_shrunk(bytes: usize, peak: usize) -> bool {
+    peak - bytes > LITTLE.max(peak / 2)
+}
+
+fn run() {
+    // An operator may have switched them off for good.
+    let has_huge_pages = transparent_huge_pages_are_disabled() == Ok(false);
+    let mut peak = 0;
+    loop {
+        thread::sleep(PAUSE);
+        if has_huge_pages && let Some(bytes) = anonymous() {
+            peak = peak.max(bytes);
+            // The huge pages that exist stay.
+            let _ = disable_transparent_huge_pages(has_shrunk(bytes, peak));
+        }
+        drop(black_box(Vec::<u8>::with_capacity(BLOCK)));
+    }
+}
+
+/// Starts a thread that purges, and forbids new huge pages while the process has shrunk by half.
+pub(super) fn purge_now_and_then() {
+    if let Err(error) = thread::Builder::new().name("purge".into()).spawn(run) {
+        tracing::warn!("freed memory may stay with this server: no thread to purge it: {error}");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_large_process_that_lost_half_of_its_memory_has_shrunk() {
+        let mebibytes = [(499, 1000), (500, 1000), (1, 60)];
+        let shrunk = mebibytes.map(|(now, peak)| has_shrunk(now << 20, peak << 20));
+        assert_eq!(shrunk, [true, false, false]);
+    }
+}
