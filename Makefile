@@ -177,7 +177,7 @@ coordinate: ## a counter, a lock and many watchers on this, etcd and ZooKeeper, 
 	$(MEASURE) coordinate --copycat $(COMPARE_TARGET)/release/copycat --data $(COMPARE_TARGET)/data \
 		--write docs/benchmarks.md $(COORDINATE)
 
-strain: ## the tail, large values, many keys, more members, bursts, into docs/ (STRAIN="--only large" for a look)
+strain: ## the tail, large values, many keys, memory, more members, bursts, into docs/ (STRAIN="--only large" for a look)
 	@benches/compare/peers/install.sh
 	ulimit -n hard
 	$(MEASURE) strain --copycat $(COMPARE_TARGET)/release/copycat --data $(COMPARE_TARGET)/data \

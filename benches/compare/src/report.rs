@@ -28,10 +28,11 @@ const NOTES: Marks = ["<!-- notes -->", "<!-- end of notes -->"];
 pub const CURVE: Marks = ["<!-- curve -->", "<!-- end of curve -->"];
 pub const COORDINATE: Marks = ["<!-- coordinate -->", "<!-- end of coordinate -->"];
 pub const RESTART: Marks = ["<!-- restart -->", "<!-- end of restart -->"];
-pub const STRAIN: [(&str, Marks); 5] = [
+pub const STRAIN: [(&str, Marks); 6] = [
     ("The tail", ["<!-- tail -->", "<!-- end of tail -->"]),
     ("Large beside small", ["<!-- large -->", "<!-- end of large -->"]),
     ("Many keys", ["<!-- growth -->", "<!-- end of growth -->"]),
+    ("Memory", ["<!-- memory -->", "<!-- end of memory -->"]),
     ("More members", ["<!-- members -->", "<!-- end of members -->"]),
     ("Bursts", ["<!-- bursts -->", "<!-- end of bursts -->"]),
 ];

@@ -21,7 +21,12 @@ const EPHEMERAL: usize = 200_000;
 const DELETED: usize = 10_000;
 const FLAGS: &[&str] = &["--connections-per-address", "17000"];
 
-async fn ask(http: &mut Http, method: &str, path: &str, body: &[u8]) -> io::Result<Value> {
+pub(super) async fn ask(
+    http: &mut Http,
+    method: &str,
+    path: &str,
+    body: &[u8],
+) -> io::Result<Value> {
     Ok(serde_json::from_str(&crate::events::ask(http, method, path, body).await?)?)
 }
 

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 /// Waits until snapshots and compactions have ended, which would slow down the other cluster.
 /// A server may begin a snapshot when it has been quiet for up to seven seconds.
-async fn rest(cluster: &Cluster) {
+pub(super) async fn rest(cluster: &Cluster) {
     let (begin, mut idle_seconds) = (Instant::now(), 0);
     while idle_seconds < 8 && begin.elapsed() < Duration::from_secs(180) {
         let before = cluster.cpu();

@@ -1,9 +1,10 @@
-//! Measurements of the tail, large values, many keys, more members, and bursts.
+//! Measurements of the tail, large values, many keys, memory, more members, and bursts.
 
 mod bursts;
 mod growth;
 mod large;
 mod members;
+mod memory;
 mod relay;
 mod tail;
 
@@ -25,6 +26,7 @@ enum Part {
     Tail,
     Large,
     Growth,
+    Memory,
     Members,
     Bursts,
 }
@@ -34,7 +36,7 @@ pub struct Strain {
     #[command(flatten)]
     common: Common,
     /// The measurements
-    #[arg(long, value_delimiter = ',', default_value = "tail,large,growth,members,bursts")]
+    #[arg(long, value_delimiter = ',', default_value = "tail,large,growth,memory,members,bursts")]
     only: Vec<Part>,
     /// Only systems whose name ends with one of these
     #[arg(long, value_delimiter = ',', default_value = "copycat,gRPC,ZooKeeper,relay")]
@@ -107,6 +109,7 @@ impl Strain {
                     Part::Tail => self.tail().await,
                     Part::Large => self.large().await,
                     Part::Growth => self.growth().await,
+                    Part::Memory => self.memory().await,
                     Part::Members => self.members().await,
                     Part::Bursts => self.bursts().await,
                 }
