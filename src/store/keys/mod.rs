@@ -333,6 +333,17 @@ mod tests {
         }
     }
 
+    #[test]
+    fn key_below_the_bound_of_a_first_child_survives_a_merge() {
+        let mut keys = of_sorted((0..32).map(|key| Record::bare(&[key], &[])));
+        // The first leaf of the second branch goes, and the next one takes its range.
+        (16..20).for_each(|key| drop(keys.remove(&[key])));
+        keys.insert(Record::bare(&[16], &[]));
+        for key in (4..16).chain(20..32) {
+            assert!(keys.remove(&[key]).is_some() && keys.contains_key(&[16]), "{key}");
+        }
+    }
+
     proptest! {
         #[test]
         fn keys_match_btreemap_model(

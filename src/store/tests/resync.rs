@@ -87,3 +87,14 @@ fn watch_is_told_although_all_earlier_ones_are_covered() {
     m.apply_of(late, &Command::Batch(commands));
     assert_eq!(m.told(late)[0].1.len(), 2);
 }
+
+#[test]
+fn session_stays_subscribed_without_watches() {
+    let mut m = Machine::new();
+    let (session, target) = (m.session(), Target::Key("k".into()));
+    m.apply_of(session, &Command::Subscribe { target, values: false, limit: 9 });
+    let watch = m.0.machine().last_watch;
+    m.apply_of(session, &Command::Unwatch { watch });
+    let part = &m.0.machine().parts[&session];
+    assert!(part.watches.is_empty() && part.resyncs);
+}

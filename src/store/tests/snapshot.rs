@@ -221,3 +221,12 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn reference_to_another_entry_than_that_of_the_version_is_refused() {
+    let (mut writer, version, reference) = (SnapshotWriter::new(), 5, 6);
+    writer.write(&[2u8, 0, 0, 1]);
+    writer.write(&("key", "", [version, version, 0u8], None::<()>, true, [reference, 0u8]));
+    let read = Store::default().install(&mut SnapshotReader::new(&writer.finish().0, &|_| None));
+    assert!(matches!(&read, Err(SnapshotError::Malformed(why)) if why.contains("version")));
+}
