@@ -29,12 +29,23 @@ pub(super) struct Defrag {
 }
 
 impl Defrag {
+    fn is_due(&self, keys: usize) -> bool {
+        self.peak.saturating_sub(keys) >= FEW.max(self.peak / 3)
+    }
+
+    /// Returns the number of records that a delete among so many keys may copy. That includes a
+    /// pass which begins within an entry of less than great effort.
+    pub(super) fn copies(&self, keys: usize) -> u64 {
+        let is_near = self.is_due(keys.saturating_sub(FEW / 4));
+        if self.next.is_some() || is_near { PACE as u64 } else { 0 }
+    }
+
     /// Notes a delete, after which there are so many keys.
     pub(super) fn note(&mut self, keys: usize) {
         self.peak = self.peak.max(keys + 1);
         if self.next.is_some() {
             self.owed += PACE;
-        } else if self.peak - keys >= FEW.max(self.peak / 3) {
+        } else if self.is_due(keys) {
             *self = Self { peak: keys, next: Some(Vec::new()), owed: 0 };
         }
     }

@@ -16,10 +16,10 @@ impl Store {
             },
             Task::Close(session) => self.parts.get(&session).map_or(0, |part| {
                 let others = (part.locks.len() + part.watches.len()) as u64;
-                total_effort(part.keys.iter().map(|it| self.of_key(it.key())).chain([others]))
+                total_effort(part.keys.iter().map(|it| self.of_delete(it.key())).chain([others]))
             }),
             Task::Timer(timer) => match decode_operation(&timer.data) {
-                Some(TimerData::Key(key)) => self.of_key(&key),
+                Some(TimerData::Key(key)) => self.of_delete(&key),
                 _ => 1,
             },
         }
@@ -29,17 +29,21 @@ impl Store {
         1 + self.watches.count(key)
     }
 
+    fn of_delete(&self, key: &[u8]) -> u64 {
+        self.of_key(key) + self.defrag.0.copies(self.keys.len())
+    }
+
     fn of_range(&self, range: &KeyRange, limit: u64) -> u64 {
         let records = (0..limit).zip(list::within(&self.keys, range));
-        1 + total_effort(records.map(|(_, record)| self.of_key(record.key())))
+        1 + total_effort(records.map(|(_, record)| self.of_delete(record.key())))
     }
 
     fn of_command(&self, command: &Command) -> u64 {
         match command {
             Command::Put { key, .. }
-            | Command::Delete { key, .. }
             | Command::Add { key, .. }
             | Command::Create { prefix: key, .. } => self.of_key(key),
+            Command::Delete { key, .. } => self.of_delete(key),
             Command::DeletePrefix { prefix, limit } => {
                 self.of_range(&KeyRange::of_prefix(prefix.clone()), *limit)
             }
@@ -60,8 +64,8 @@ impl Store {
         match operation {
             Operation::Put { key, .. }
             | Operation::PutEphemeral { key, .. }
-            | Operation::Delete { key }
             | Operation::Add { key, .. } => self.of_key(key),
+            Operation::Delete { key } => self.of_delete(key),
             Operation::DeleteRange { range, limit } => self.of_range(range, *limit),
             Operation::List(scan) => {
                 1 + total_effort(

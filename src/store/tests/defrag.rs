@@ -70,3 +70,24 @@ fn delete_copies_few_records_and_fewer_long_ones() {
         assert_eq!(moved(&before, &m.0.machine().keys), expected);
     }
 }
+
+#[test]
+fn effort_of_deletes_counts_the_copies_from_just_before_a_pass_to_its_end() {
+    let mut m = Machine::new();
+    let session = fill(&mut m, "owned", 1, 9000);
+    fill(&mut m, "goes", 29, 0);
+    let delete = |key: &str| Command::Delete { key: key.into(), condition: Condition::Always };
+    let (condition, then) = (Predicate::All(vec![]), vec![Operation::Delete { key: vec![] }]);
+    let all = encode_operation(&Command::Batch(vec![
+        delete("owned0"),
+        Command::DeletePrefix { prefix: "owned".into(), limit: 9 },
+        Command::Transaction { condition, then, otherwise: vec![], max_bytes: 0 },
+    ]));
+    let timer = Timer { id: 1, due: 0, data: encode_operation(&TimerData::Key("owned0".into())) };
+    for deleted in 1..=13 {
+        m.apply(&delete(&format!("goes{deleted}")));
+        let tasks = [Task::Command(&all), Task::Close(session), Task::Timer(&timer)];
+        let expected = if (9..=12).contains(&deleted) { [28, 9, 9] } else { [4, 1, 1] };
+        assert_eq!(tasks.map(|task| m.0.machine().effort(task)), expected, "{deleted}");
+    }
+}
