@@ -1,7 +1,7 @@
 //! The input of a state machine's callbacks, and the operations that they may use.
 
 use super::principals::{Principal, Principals};
-use crate::sessions::{CommandName, Sessions};
+use crate::sessions::{CommandName, Published, Sessions};
 use copycat_protocol::access::{ANONYMOUS, AccessError, Right, Space, TokenId};
 use copycat_protocol::{Index, Payload, SessionId, Settings};
 use serde::{Deserialize, Serialize};
@@ -94,22 +94,6 @@ pub enum Topic {
     Machine(Vec<u8>),
     /// A session: its events, its polls and its end.
     Session(SessionId),
-}
-
-/// The encoded events that an entry sends to one session.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Published {
-    pub(super) events: Vec<Vec<u8>>,
-    bytes: u64,
-    /// The number and the size of those that do not count towards the bounds of the queue.
-    pub(super) exempt: (u64, u64),
-}
-
-impl Published {
-    /// Returns the number and the size of the events that count towards the bounds of the queue.
-    fn counted(&self) -> (u64, u64) {
-        (self.events.len() as u64 - self.exempt.0, self.bytes - self.exempt.1)
-    }
 }
 
 /// The operations available to a state machine while it applies an entry. They affect nothing
@@ -389,12 +373,9 @@ impl<E> Context<E> {
         }
     }
 
-    fn push(&mut self, session: SessionId, event: Vec<u8>) -> &mut Published {
-        let sent = self.published.entry(session).or_default();
+    fn push(&mut self, session: SessionId, event: Vec<u8>) {
         self.event_bytes += event.len() as u64;
-        sent.bytes += event.len() as u64;
-        sent.events.push(event);
-        sent
+        self.published.entry(session).or_default().push(event);
     }
 
     /// Sends an event only if the session is open and its queue has room for it. Returns whether it
@@ -430,18 +411,15 @@ impl<E> Context<E> {
         let mut subjects = BTreeSet::from_iter(also);
         let mut unwanted = |event: &[u8]| subject(event).map(|s| subjects.insert(s)).is_some();
         self.work += self.sessions.withdraw(session, self.index, &mut unwanted);
-        if let Some(Published { mut events, .. }) = self.published.remove(&session) {
-            events.retain(|event| !unwanted(event));
-            let bytes = events.iter().map(|event| event.len() as u64).sum();
-            if !events.is_empty() {
-                self.published.insert(session, Published { events, bytes, exempt: (0, 0) });
-            }
-        }
+        let sent = self.published.remove(&session).unwrap_or_default();
+        let mut sent: Published = sent.iter().filter(|it| !unwanted(it)).map(Vec::from).collect();
         for event in subjects.into_iter().filter_map(summary) {
             let event = (self.encode)(&event);
-            let size = event.len() as u64;
-            let (events, bytes) = &mut self.push(session, event).exempt;
-            (*events, *bytes) = (*events + 1, *bytes + size);
+            self.event_bytes += event.len() as u64;
+            sent.push_exempt(event);
+        }
+        if sent.count() > 0 {
+            self.published.insert(session, sent);
         }
     }
 

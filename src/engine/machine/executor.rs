@@ -9,7 +9,7 @@
 //! - Two executors that applied the same entries have the same digest, and are equal in everything
 //!   that a snapshot contains.
 
-use super::commit::{Commit, Context, Later, Published, TimerId, Topic};
+use super::commit::{Commit, Context, Later, TimerId, Topic};
 use super::live::{Live, Origin};
 use super::principals::{Principal, changed_access};
 use super::timers::Timers;
@@ -392,16 +392,17 @@ impl<M: StateMachine> Executor<M> {
     /// Queues the events of this entry as one batch per session.
     fn publish(&mut self, index: Index) {
         let mut tails = Tails::default();
-        for (session, Published { events, exempt, .. }) in self.context.take_published() {
-            for event in &events {
-                self.digest = crc32c::crc32c_append(self.digest, event);
-                self.context.work += EVENT_WORK + event.len() as u64;
+        for (session, events) in self.context.take_published() {
+            self.context.work += events.count() * EVENT_WORK;
+            for chunk in events.chunks() {
+                self.digest = crc32c::crc32c_append(self.digest, chunk);
+                self.context.work += chunk.len() as u64;
             }
             #[cfg(feature = "planted-bugs")]
             if planted_here!(self.context, EventsTrimmed) {
                 self.context.sessions.trim(session);
             }
-            if self.context.sessions.publish(session, index, events, exempt, &mut tails) {
+            if self.context.sessions.publish(session, index, &events, &mut tails) {
                 self.context.touch_session(session);
                 #[cfg(feature = "planted-bugs")]
                 if planted_here!(self.context, WrongBackPointer) {

@@ -24,6 +24,8 @@ enum Command {
     Answer(usize),
     /// Returns whether the answer can be replaced later: as a whole, and in a part.
     Later,
+    /// Sends the session a long event of each of these bytes.
+    Tell([u8; 2]),
 }
 
 impl Frozen for Probe {
@@ -50,6 +52,12 @@ impl StateMachine for Probe {
                 }
                 assert_eq!(context.event_bytes(), u64::from(created) * EVENT as u64);
                 vec![created]
+            }
+            Command::Tell(bytes) => {
+                for byte in bytes {
+                    context.publish(commit.session, vec![byte; 2 * EVENT]);
+                }
+                Vec::new()
             }
             Command::Answer(bytes) => vec![0; bytes],
             Command::Later => {
@@ -130,6 +138,16 @@ impl Lab {
 
 fn output(bytes: &[u8]) -> Outcome {
     Outcome::Output(Bincode::encode(&bytes.to_vec()))
+}
+
+#[test]
+fn digest_covers_each_event() {
+    let digests = [[0, 0], [0, 1], [1, 0]].map(|bytes| {
+        let mut lab = Lab::new(true);
+        lab.numbered(&Command::Tell(bytes));
+        lab.executor.digest
+    });
+    assert!(!digests[1..].contains(&digests[0]));
 }
 
 #[test]

@@ -1,65 +1,37 @@
 //! The event queue of a session. Events are kept until they are acknowledged.
 
 use super::depths::Depth;
+use super::published::Published;
+use super::queued::{Queued, Tails};
 use copycat_protocol::Index;
 use copycat_protocol::codec::{DecodeError, Decoder, Encoder};
 use copycat_protocol::entries::Limits;
 use copycat_protocol::sessions::Batch;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// The number of bytes at the start of an event that are not shared. Sessions often get the same
-/// event except for a number near its start, such as that of their watch.
-const HEAD: usize = 15;
-/// The capacity of a queue that is kept while the queue is empty, in events.
+/// The capacity of a queue that is kept while the queue is empty, in batches.
 const SPARE: usize = 64;
 
-/// The distinct tails of the events of one entry, or of one snapshot.
-#[derive(Debug, Default)]
-pub(crate) struct Tails(BTreeSet<Arc<[u8]>>);
-
-impl Tails {
-    fn share(&mut self, tail: &[u8]) -> Arc<[u8]> {
-        if let Some(known) = self.0.get(tail) {
-            return Arc::clone(known);
-        }
-        let new = Arc::<[u8]>::from(tail);
-        self.0.insert(Arc::clone(&new));
-        new
-    }
-}
-
-/// An event, with the indexes of its batch.
+/// A [`Batch`] in a queue.
 #[derive(Clone, Debug)]
-struct Queued {
+struct Link {
     index: Index,
     previous: Index,
-    head: [u8; HEAD],
-    head_bytes: u8,
-    tail: Arc<[u8]>,
-}
-
-impl Queued {
-    fn len(&self) -> u64 {
-        u64::from(self.head_bytes) + self.tail.len() as u64
-    }
-
-    fn to_vec(&self) -> Vec<u8> {
-        [&self.head[..usize::from(self.head_bytes)], &self.tail].concat()
-    }
+    events: Queued,
 }
 
 /// The event queue of a session.
 ///
 /// Invariant: `acknowledged <= last`, and `queue` contains exactly the events above `acknowledged`,
-/// without those that the state machine has withdrawn.
+/// without those that the state machine has withdrawn. `depth` is their size.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Events {
     /// Pointers, because the queues of all watchers of a key double at the same entry.
-    queue: VecDeque<Arc<Queued>>,
+    queue: VecDeque<Arc<Link>>,
     last: Index,
     acknowledged: Index,
-    bytes: u64,
+    depth: Depth,
     /// The index at which events were last withdrawn. No snapshot contains it.
     withdrawn: Index,
 }
@@ -84,76 +56,71 @@ impl Events {
         let (last, acknowledged) = from.take()?;
         let mut events = Self { last, acknowledged, ..Self::default() };
         for _ in 0..from.take::<u64>()? {
-            events.add(&from.take()?, tails);
+            let batch: Batch = from.take()?;
+            let queued = Queued::new(batch.events.iter().map(Vec::as_slice), tails);
+            events.add(batch.index, batch.previous, queued);
         }
         Ok(events)
     }
 
     /// Returns the number of unacknowledged events.
     pub(crate) fn queued(&self) -> u64 {
-        self.queue.len() as u64
+        self.depth.events
     }
 
     pub(super) fn depth(&self) -> Depth {
-        Depth { events: self.queued(), bytes: self.bytes }
+        self.depth
     }
 
     /// Returns whether there are events that came after the last withdrawal.
     pub(super) fn has_grown(&self) -> bool {
-        self.queue.back().is_some_and(|event| event.index > self.withdrawn)
+        self.queue.back().is_some_and(|link| link.index > self.withdrawn)
     }
 
     /// Returns whether a batch of `events`, with `bytes` in total, keeps the queue within its
     /// limits.
     pub(super) fn fit(&self, events: u64, bytes: u64, limits: Limits) -> bool {
-        self.queued() + events <= limits.events && self.bytes + bytes <= limits.event_bytes
+        self.queued() + events <= limits.events && self.depth.bytes + bytes <= limits.event_bytes
     }
 
     /// Adds a batch. Returns false, and adds nothing, if the queue would exceed its limits.
-    /// `exempt` is the number and size of those of the events that do not count.
     pub(super) fn push(
         &mut self,
         index: Index,
-        events: Vec<Vec<u8>>,
-        exempt: (u64, u64),
+        events: &Published,
         limits: Limits,
         tails: &mut Tails,
     ) -> bool {
         assert!(index > self.last, "events at {index} behind those at {}", self.last);
-        let previous = self.queue.back().map_or(self.acknowledged, |event| event.index);
-        let batch = Batch { index, previous, events };
-        if !self.fit(batch.events.len() as u64 - exempt.0, batch.bytes() - exempt.1, limits) {
+        let (count, bytes) = events.counted();
+        if !self.fit(count, bytes, limits) {
             return false;
         }
         self.last = index;
-        self.add(&batch, tails);
+        self.add(index, self.end(), Queued::new(events.iter(), tails));
         true
     }
 
-    fn add(&mut self, batch: &Batch, tails: &mut Tails) {
-        for event in &batch.events {
-            let head_bytes = u8::try_from(event.len().min(HEAD)).expect("a head is short");
-            let ((own, tail), mut head) = (event.split_at(head_bytes.into()), [0; HEAD]);
-            head[..own.len()].copy_from_slice(own);
-            let (index, previous, tail) = (batch.index, batch.previous, tails.share(tail));
-            self.queue.push_back(Arc::new(Queued { index, previous, head, head_bytes, tail }));
-        }
-        self.bytes += batch.bytes();
+    /// Returns the index that the next batch refers to.
+    fn end(&self) -> Index {
+        self.queue.back().map_or(self.acknowledged, |link| link.index)
+    }
+
+    fn add(&mut self, index: Index, previous: Index, events: Option<Queued>) {
+        let Some(events) = events else { return };
+        let added = events.depth();
+        self.depth.events += added.events;
+        self.depth.bytes += added.bytes;
+        self.queue.push_back(Arc::new(Link { index, previous, events }));
     }
 
     /// Removes events, and the batches that are left empty, by the entry at `at`. The chain leads
     /// through the others.
     pub(super) fn withdraw(&mut self, at: Index, mut unwanted: impl FnMut(&[u8]) -> bool) {
-        self.queue.retain(|event| !unwanted(&event.to_vec()));
-        self.queue.shrink_to(SPARE);
-        let (mut previous, mut index) = (self.acknowledged, self.acknowledged);
-        for event in &mut self.queue {
-            if event.index != index {
-                (previous, index) = (index, event.index);
-            }
-            Arc::make_mut(event).previous = previous;
+        (self.depth, self.withdrawn) = (Depth::default(), at);
+        for link in std::mem::take(&mut self.queue) {
+            self.add(link.index, self.end(), link.events.without(&mut unwanted));
         }
-        (self.bytes, self.withdrawn) = (self.queue.iter().map(|event| event.len()).sum(), at);
     }
 
     /// Drops all batches up to this index. Events that do not exist yet cannot be acknowledged.
@@ -163,8 +130,10 @@ impl Events {
     }
 
     fn drop_through(&mut self, index: Index) {
-        while let Some(event) = self.queue.pop_front_if(|event| event.index <= index) {
-            self.bytes -= event.len();
+        while let Some(link) = self.queue.pop_front_if(|link| link.index <= index) {
+            let dropped = link.events.depth();
+            self.depth.events -= dropped.events;
+            self.depth.bytes -= dropped.bytes;
         }
         if self.queue.is_empty() {
             self.queue.shrink_to(SPARE);
@@ -192,25 +161,23 @@ impl Events {
 
     #[cfg(feature = "planted-bugs")]
     pub(super) fn break_pointer(&mut self) {
-        for event in self.queue.iter_mut().filter(|e| e.index == self.last && e.previous != 0) {
-            Arc::make_mut(event).previous = event.index - 1;
+        if let Some(link) = self.queue.back_mut().filter(|link| link.previous != 0) {
+            Arc::make_mut(link).previous = link.index - 1;
         }
     }
 
     /// Returns the batches after an index, up to `bytes` in total but at least one.
     pub(super) fn behind(&self, after: Index, bytes: usize) -> Vec<Batch> {
-        let mut first = self.queue.partition_point(|event| event.index <= after);
+        let first = self.queue.partition_point(|link| link.index <= after);
         let (mut left, mut found) = (bytes as u64, Vec::new());
-        while let Some(&Queued { index, previous, .. }) = self.queue.get(first).map(Arc::as_ref) {
-            let events = self.queue.range(first..).take_while(|event| event.index == index);
-            let size: u64 = events.clone().map(|event| event.len()).sum();
+        for link in self.queue.range(first..) {
+            let size = link.events.depth().bytes;
             if !found.is_empty() && size > left {
                 break;
             }
             left = left.saturating_sub(size);
-            let events: Vec<_> = events.map(|event| event.to_vec()).collect();
-            first += events.len();
-            found.push(Batch { index, previous, events });
+            let events = link.events.copies().collect();
+            found.push(Batch { index: link.index, previous: link.previous, events });
         }
         found
     }
@@ -219,26 +186,82 @@ impl Events {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    const LIMITS: Limits = Limits { events: 999, event_bytes: 9999 };
+
+    fn reloaded(queue: &Events, tails: &mut Tails) -> Events {
+        let mut saved = Encoder::default();
+        queue.save(&mut saved);
+        Events::load(&mut Decoder::new(&saved.finish()), tails).expect("it was saved")
+    }
 
     #[test]
-    fn sessions_share_all_but_the_head_of_an_event() {
-        let limits = Limits { events: 9, event_bytes: 9999 };
-        let event = |session: u8| [vec![0, session], vec![7; 1000]].concat();
-        let (mut tails, mut saved) = (Tails::default(), Encoder::default());
-        let published = [1, 2].map(|session| {
+    fn sessions_share_the_tails_of_events_and_equal_lists_of_them() {
+        let mut tails = Tails::default();
+        let published = [(1, 2), (2, 2), (3, 3), (4, 1)].map(|(session, count)| {
+            let events = (0..count).map(|byte| [vec![0, session], vec![byte; 1000]].concat());
             let mut queue = Events::default();
-            assert!(queue.push(5, vec![event(session), vec![9]], (0, 0), limits, &mut tails));
-            queue.save(&mut saved);
+            assert!(queue.push(5, &events.collect(), LIMITS, &mut tails));
             queue
         });
-        let (saved, mut tails) = (saved.finish(), Tails::default());
-        let mut from = Decoder::new(&saved);
-        let loaded = [1, 2].map(|_| Events::load(&mut from, &mut tails).expect("it was saved"));
-        for [one, two] in [published, loaded] {
-            assert!(Arc::ptr_eq(&one.queue[0].tail, &two.queue[0].tail));
-            let batch = Batch { index: 5, previous: 0, events: vec![event(2), vec![9]] };
-            assert_eq!(two.behind(0, 1), [batch]);
-            assert_eq!(one.depth(), Depth { events: 2, bytes: 1003 });
+        let mut tails = Tails::default();
+        let loaded = published.each_ref().map(|queue| reloaded(queue, &mut tails));
+        for mut queues in [published, loaded] {
+            queues[1].withdraw(6, |_| false);
+            let all = queues.each_ref().map(|queue| queue.queue[0].events.addresses());
+            assert_eq!(all.map(|(list, _)| list == all[0].0), [true, true, false, false]);
+            assert!(all.iter().all(|(_, tail)| *tail == all[0].1));
+        }
+    }
+
+    #[test]
+    fn batch_of_one_event_takes_64_bytes_with_its_reference_counts() {
+        assert!(size_of::<Link>() <= 48);
+    }
+
+    /// Few events, around the size of a head, so that lists often begin alike.
+    fn event() -> impl Strategy<Value = Vec<u8>> {
+        (0..3_u8, 0..4_usize)
+            .prop_map(|(first, size)| (first..).take([0, 15, 16, 17][size]).collect())
+    }
+
+    proptest! {
+        #[test]
+        fn queue_agrees_with_a_list_of_batches(steps in vec((0..7, vec(event(), 1..4)), 1..40)) {
+            let (mut queue, mut tails) = (Events::default(), Tails::default());
+            let mut model: Vec<Batch> = Vec::new();
+            for (index, (step, events)) in (1..).zip(steps) {
+                match step {
+                    0 => {
+                        queue.acknowledge(index / 2);
+                        model.retain(|batch| batch.index > index / 2);
+                    }
+                    1 => {
+                        queue.withdraw(index, |event| events.iter().any(|it| it == event));
+                        let mut previous = queue.acknowledged();
+                        model.retain_mut(|batch| {
+                            batch.events.retain(|event| !events.contains(event));
+                            !batch.events.is_empty()
+                        });
+                        for batch in &mut model {
+                            batch.previous = std::mem::replace(&mut previous, batch.index);
+                        }
+                    }
+                    2 => queue = reloaded(&queue, &mut tails),
+                    _ => {
+                        let published = events.iter().cloned().collect();
+                        prop_assert!(queue.push(index, &published, LIMITS, &mut tails));
+                        let previous = model.last().map_or(queue.acknowledged(), |it| it.index);
+                        model.push(Batch { index, previous, events });
+                    }
+                }
+                let events = model.iter().map(|batch| batch.events.len() as u64).sum();
+                let bytes = model.iter().map(Batch::bytes).sum();
+                prop_assert_eq!(queue.depth(), Depth { events, bytes });
+                prop_assert_eq!(&queue.behind(0, usize::MAX), &model);
+            }
         }
     }
 }

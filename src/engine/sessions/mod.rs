@@ -21,6 +21,8 @@ mod ended;
 mod events;
 mod keys;
 mod notes;
+mod published;
+mod queued;
 pub(crate) mod sequencing;
 mod session;
 mod shares;
@@ -33,8 +35,9 @@ pub use copycat_protocol::sessions::{
     Answer, Batch, EndReason, EventPage, Outcome, SessionError, SessionInfo,
 };
 pub use depths::Depth;
-pub(crate) use events::Tails;
 pub use notes::Lost;
+pub(crate) use published::Published;
+pub(crate) use queued::Tails;
 pub(crate) use session::{Admission, Session};
 
 use copycat_protocol::codec::{DecodeError, Decoder, Encoder};
@@ -300,8 +303,7 @@ impl Sessions {
         &mut self,
         id: SessionId,
         index: Index,
-        events: Vec<Vec<u8>>,
-        exempt: (u64, u64),
+        events: &Published,
         tails: &mut Tails,
     ) -> bool {
         let Some(session) = self.open.get_mut(&id).map(Arc::make_mut) else { return false };
@@ -309,7 +311,7 @@ impl Sessions {
             return false;
         }
         let queued = session.events.depth();
-        if !session.events.push(index, events, exempt, session.limits, tails) {
+        if !session.events.push(index, events, session.limits, tails) {
             self.full.insert(id);
             return false;
         }

@@ -1,6 +1,7 @@
 //! The state of one open session.
 
-use super::events::{Events, Tails};
+use super::events::Events;
+use super::queued::Tails;
 use bincode::{Decode, Encode};
 use copycat_protocol::codec::{DecodeError, Decoder, Encoder};
 use copycat_protocol::entries::{Limits, Register};
