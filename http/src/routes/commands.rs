@@ -3,7 +3,7 @@
 use super::holders::{named, stale};
 use super::submit::{at, internal, submit};
 use super::{Acting, App, Shared, locks, machine, stamped};
-use crate::backend::{Caller, Command, LockRequest, Output, Reply};
+use crate::backend::{Caller, Command, LockRequest, Output, Refusal, Reply};
 use crate::caller::{Claims, is_known};
 use crate::fence::Fence;
 use crate::json::decode::{self, Alone, Bounds, read_bytes};
@@ -16,7 +16,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use copycat_protocol::Code;
 use serde::de::DeserializeOwned;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 pub(crate) const PARAMS: &[&str] = &["session", "lock", "token", "timeout"];
 
@@ -29,12 +29,32 @@ async fn work<T: Send + 'static>(bytes: usize, work: impl FnOnce() -> T + Send +
     if bytes < LONG { work() } else { copycat_runtime::compute(work).await }
 }
 
+/// Does the [`work`] before a command is submitted, and takes its time out of the `timeout`. A long
+/// request may wait for many others.
+async fn prepare<T: Send + 'static>(
+    bytes: usize,
+    timeout: &mut Duration,
+    prepare: impl FnOnce() -> Result<T, Problem> + Send + 'static,
+) -> Result<T, Problem> {
+    if bytes < LONG {
+        return prepare();
+    }
+    let start = Instant::now();
+    let prepared = copycat_runtime::timeout(*timeout, work(bytes, prepare)).await;
+    *timeout = timeout.saturating_sub(start.elapsed());
+    match prepared {
+        Ok(prepared) if !timeout.is_zero() => prepared,
+        _ => Err(Problem::of_command(Refusal::Timeout { maybe_applied: false }, false)),
+    }
+}
+
 async fn parse<T: DeserializeOwned + Send + 'static>(
     app: &App,
     body: Vec<u8>,
+    timeout: &mut Duration,
 ) -> Result<T, Problem> {
     let depth = app.config.json_depth;
-    work(body.len(), move || json::parse(&body, depth)).await
+    prepare(body.len(), timeout, move || json::parse(&body, depth)).await
 }
 
 /// The parts of a request other than its JSON.
@@ -65,9 +85,9 @@ pub(super) async fn transactions(
     Acting(app): Acting,
     request: Request,
 ) -> Result<Response, Problem> {
-    let (Asked { timeout, claims, fence }, body) = read(&app, request).await?;
+    let (Asked { mut timeout, claims, fence }, body) = read(&app, request).await?;
     let caller = claims.caller()?;
-    let Object(shape) = parse(&app, body).await?;
+    let Object(shape) = parse(&app, body, &mut timeout).await?;
     let bounds = bounds(&app, &caller);
     let command = decode::transaction(shape, bounds, bounds.read_bytes)?;
     let names = Names::of(&command);
@@ -83,11 +103,12 @@ pub(super) async fn commands(Acting(app): Acting, request: Request) -> Result<Re
     if app.backend.keys().is_none() {
         return machine::command(&app, request).await;
     }
-    let (asked, body) = read(&app, request).await?;
+    let (mut asked, body) = read(&app, request).await?;
     if json::is_array(&body) {
         return several(&app, body, asked).await;
     }
-    let Object(CommandRequest { command, session, sequence }) = parse(&app, body).await?;
+    let Object(CommandRequest { command, session, sequence }) =
+        parse(&app, body, &mut asked.timeout).await?;
     let caller = asked.claims.in_body(("session", session), ("sequence", sequence))?.caller()?;
     let command = match decode::alone(command, bounds(&app, &caller), asked.fence.is_some())? {
         Alone::Lock(request) => return lock(&app, request, caller, asked.timeout).await,
@@ -126,7 +147,7 @@ fn bounds<'a>(app: &'a App, caller: &Caller) -> Bounds<'a> {
 }
 
 async fn several(app: &Shared, body: Vec<u8>, asked: Asked) -> Result<Response, Problem> {
-    let Asked { timeout, claims, fence } = asked;
+    let Asked { mut timeout, claims, fence } = asked;
     let (bytes, shared) = (body.len(), app.clone());
     let decode = move || {
         let requests: Vec<_> = json::parse(&body, shared.config.json_depth)?;
@@ -140,7 +161,7 @@ async fn several(app: &Shared, body: Vec<u8>, asked: Asked) -> Result<Response, 
         };
         Ok::<_, Problem>((caller, command, names))
     };
-    let (caller, command, names) = work(bytes, decode).await?;
+    let (caller, command, names) = prepare(bytes, &mut timeout, decode).await?;
     let (known, fenced) = (is_known(&caller), fence.is_some());
     let guard = fence.as_ref().filter(|_| !known).map(|fence| fence.lock().to_vec());
     let answer: Reply<Output> =
@@ -180,5 +201,21 @@ mod tests {
     fn only_work_for_long_requests_leaves_the_loop() {
         let stays = |bytes| block_on(spawn(work(bytes, is_on_loop)));
         assert_eq!([LONG - 1, LONG].map(stays), [true, false]);
+    }
+
+    #[test]
+    fn preparation_of_a_long_request_counts_towards_its_timeout() {
+        let (whole, moment) = (Duration::from_secs(60), Duration::from_millis(5));
+        let mut left = whole;
+        let pause = move || {
+            std::thread::sleep(moment);
+            Ok(())
+        };
+        assert!(block_on(prepare(LONG, &mut left, pause)).is_ok());
+        assert!(left + moment <= whole);
+
+        let (_release, released) = std::sync::mpsc::channel::<()>();
+        let late = block_on(prepare(LONG, &mut { moment }, move || Ok(released.recv())));
+        assert_eq!(late.unwrap_err().code(), Code::Timeout);
     }
 }
