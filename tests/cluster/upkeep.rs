@@ -149,3 +149,23 @@ fn idle_server_returns_the_memory_of_deleted_keys() {
     let may_regrow = || std::fs::read_to_string(&status).unwrap().contains("THP_enabled:\t1");
     wait_for("huge pages to be forbidden", || (!may_regrow()).then_some(()));
 }
+
+#[test]
+fn metrics_keep_their_figures_beside_entries_of_great_effort() {
+    let _turn = turn();
+    let cluster = Cluster::start_some(1, &[], |_, _, _| {});
+    let mut c = Insistent::new(&cluster.addresses(), 0).levelled();
+    for _ in 0..100 {
+        let session = c.session();
+        c.ok(&format!("POST /v1/sessions/{session}/watches"), r#"{"prefix":"k"}"#);
+    }
+    let has = |line: &str| get(cluster.servers[0].http, "/metrics").text().contains(line);
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| (0..5).for_each(|_| put_long_keys(&mut c, 10)));
+        while !writer.is_finished() {
+            assert!(has("\ncopycat_keys "));
+        }
+    });
+    // One key is that of `levelled`.
+    wait_for("the last figures", || has("\ncopycat_keys 1001\n").then_some(()));
+}
