@@ -114,7 +114,7 @@ pub struct Limits {
 
 impl Default for Limits {
     fn default() -> Self {
-        Self { configurations: 50_000, steps: 20_000_000 }
+        Self { configurations: 500_000, steps: 20_000_000 }
     }
 }
 
