@@ -17,6 +17,15 @@ pub(super) const CONNECTIONS: usize = 4096;
 const ASK_EVERY: Duration = Duration::from_secs(1);
 const SECOND: Duration = Duration::from_secs(1);
 
+/// The last one to check the rights of a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Judge {
+    /// The gate, for monitoring and for all that it refuses.
+    Gate,
+    /// The engine, for commands and queries.
+    Engine,
+}
+
 /// Roles and tokens as a server knows them. Clones share the state.
 #[derive(Clone, Debug)]
 pub(crate) struct Gate(Arc<Mutex<State>>);
@@ -29,6 +38,8 @@ struct State {
     /// True if this server applies the log, and has caught up since it began to.
     follows: bool,
     ask_at: Duration,
+    /// True if the last question to the leader was answered.
+    was_answered: bool,
     /// Log time minus monotonic time in milliseconds, at least.
     offset: i128,
     /// True if nobody is let in until tokens are on.
@@ -72,6 +83,7 @@ impl Gate {
             confirmed: false,
             follows: false,
             ask_at: Duration::ZERO,
+            was_answered: false,
             offset: offset((0, clock::monotonic())),
             awaits_tokens,
             connections,
@@ -131,14 +143,20 @@ impl Gate {
         state.awaits_tokens && !state.access.is_enabled()
     }
 
-    /// Returns whether it is time to ask the leader for the table, which the caller then does.
-    pub(crate) fn take_due(&self) -> bool {
+    /// Returns whether the leader must be asked before the table is used. That stays so while
+    /// somebody asks: the table may be of any age, and that caller may hang up.
+    pub(crate) fn is_due(&self, judge: Judge, now: impl FnOnce() -> Duration) -> bool {
+        let state = self.lock();
+        !state.follows && (judge == Judge::Gate && state.was_answered || now() >= state.ask_at)
+    }
+
+    /// Records the end of a question to the leader. One that does not answer must not hold up every
+    /// request.
+    pub(crate) fn note_asked(&self, was_answered: bool, now: Duration) {
         let mut state = self.lock();
-        let due = !state.follows && clock::monotonic() >= state.ask_at;
-        if due && state.confirmed {
-            state.ask_at = clock::monotonic() + ASK_EVERY;
+        if state.confirmed {
+            (state.was_answered, state.ask_at) = (was_answered, now + ASK_EVERY);
         }
-        due
     }
 
     /// Counts a request against its token's rate. The requests of one second may come at once (the
@@ -200,6 +218,23 @@ mod tests {
         };
         assert_eq!([0, 99, 300, 9000].map(|ms| passed(2, ms)), [10, 0, 3, 10]);
         assert_eq!(passed(1, 9000), 100);
+    }
+
+    #[test]
+    fn last_judge_asks_each_time_unless_the_leader_has_just_failed() {
+        let gate = Gate::new(enabled(9), false, 1);
+        let due = |ms| {
+            [Judge::Gate, Judge::Engine].map(|by| gate.is_due(by, || Duration::from_millis(ms)))
+        };
+        gate.note_asked(false, SECOND);
+        assert_eq!(due(1999), [true, true], "the table may not be committed");
+        gate.learn(Some(enabled(9)), 0);
+        for was_answered in [false, true] {
+            gate.note_asked(was_answered, SECOND);
+            assert_eq!([1999, 2000].map(due), [[was_answered, false], [true, true]]);
+        }
+        gate.follow(&Arc::default(), true, (0, Duration::ZERO));
+        assert_eq!(due(2000), [false, false]);
     }
 
     #[test]

@@ -78,7 +78,8 @@ async fn next(app: Shared, mut told: Told) -> Said<Told> {
     loop {
         let recorded = async {
             app.tape.passed(told.point).await;
-            Ok((told.event, Some(Vec::new())))
+            // This also checks the token.
+            events(&app, Some(told.event), Duration::ZERO).await
         };
         let (last, found) = match events(&app, Some(told.event), LOOK).or(recorded).await {
             Ok(found) => found,

@@ -6,6 +6,7 @@ use crate::engine::machine::{Ask, Outcome};
 use crate::engine::sessions::Submit;
 use crate::engine::{ConfigurationError, Consistency, Index};
 use crate::secret;
+use crate::server::gate::Judge;
 use crate::server::requests::{Refusal, Reply, Request};
 use copycat_protocol::access::{
     ANONYMOUS, Access, AccessChange, AccessError, ClusterRight, MEMBER, Right, Space, Token,
@@ -31,9 +32,7 @@ impl Port {
 
     /// Returns a port for requests of the server itself or the embedding program, with all rights.
     pub(crate) async fn own(self: &Arc<Self>) -> Arc<Self> {
-        if self.gate.take_due() {
-            let _ = self.refresh_if_led().await;
-        }
+        self.refresh_if_due(Judge::Engine).await;
         // A leader of feature level 2 cannot read a request with a token.
         match self.gate.table().0.is_enabled() {
             true => Arc::new(Self { token: MEMBER, ..Self::clone(self) }),
@@ -97,7 +96,19 @@ impl Port {
     }
 
     async fn refresh_if_led(&self) -> Result<(), Refusal> {
-        if self.views.has_leader() { self.refresh(PATIENCE).await } else { Err(Refusal::NoLeader) }
+        if !self.views.has_leader() {
+            return Err(Refusal::NoLeader);
+        }
+        let refreshed = self.refresh(PATIENCE).await;
+        self.gate.note_asked(refreshed.is_ok(), clock::monotonic());
+        refreshed
+    }
+
+    /// Asks the leader for its table, if this server has no current state and must do so now.
+    pub(super) async fn refresh_if_due(&self, last: Judge) {
+        if self.gate.is_due(last, clock::monotonic) {
+            let _ = self.refresh_if_led().await;
+        }
     }
 
     /// Recognises a caller by its secret, checks its right to the cluster, and counts its request.
@@ -125,7 +136,9 @@ impl Port {
             && token.is_none()
             && verdict.is_ok()
             && !self.gate.is_open();
-        if insists || is_ours && doubted || self.gate.take_due() {
+        let is_passed_on = need == ClusterRight::None && verdict.is_ok();
+        let last = if is_passed_on { Judge::Engine } else { Judge::Gate };
+        if insists || is_ours && doubted || self.gate.is_due(last, clock::monotonic) {
             let refreshed =
                 if insists { self.refresh(PATIENCE).await } else { self.refresh_if_led().await };
             (token, verdict) = judge();

@@ -19,7 +19,7 @@ use super::audit::Audit;
 use super::clock;
 use super::driver::Shared;
 use super::feed::{Feeds, Page};
-use super::gate::{Connected, Gate};
+use super::gate::{Connected, Gate, Judge};
 use super::inbox::{Event, Inbox};
 use super::monitor::Monitor;
 use super::requests::{Refusal, Reply, ReplyTo, Request};
@@ -308,12 +308,11 @@ impl Port {
     /// Waits until there is one, but at most for `wait`.
     ///
     /// # Errors
-    /// Returns an error if there are too many waiters or the server has ended.
+    /// Returns an error if there are too many waiters, the server has ended, or the token has lost
+    /// its right by then.
     pub(crate) async fn feed(&self, after: Option<u64>, wait: Duration) -> Result<Page, Refusal> {
-        // A stream outlives the check of its request.
-        self.check(ClusterRight::Read)?;
         let waiter = self.feeds.wait().ok_or(Refusal::Overloaded)?;
-        let found = self.feeds.behind(after);
+        let mut found = self.feeds.behind(after);
         if !wait.is_zero()
             && !found.is_trimmed
             && found.events.is_empty()
@@ -322,8 +321,11 @@ impl Port {
             if self.has_ended() {
                 return Err(Refusal::ShuttingDown);
             }
-            return Ok(self.feeds.behind(after));
+            found = self.feeds.behind(after);
         }
+        // A wait or a stream outlives the check of its request.
+        self.refresh_if_due(Judge::Gate).await;
+        self.check(ClusterRight::Read)?;
         Ok(found)
     }
 

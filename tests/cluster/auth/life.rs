@@ -6,11 +6,13 @@ use crate::harness::{
     local, long, server_arguments, turn, wait_for,
 };
 use copycat_testkit::http::Client;
+use rustix::process::Signal;
 use serde_json::json;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::thread;
+use std::time::Duration;
 
 /// Writes keys until the token is refused.
 fn write_until_refused(user: &Caller, written: &AtomicU64) {
@@ -63,18 +65,8 @@ fn streams_end_with_their_token() {
     let _turn = beside();
     let (_cluster, admin) = closed(1, &[]);
     let user = admin.token(&json!({ "name": "user", "roles": ["admin"] }));
-    let streams = ["/v1/dashboard", "/v1/changes", "/v1/kv/k?wait=60s"].map(|path| {
-        let mut stream = TcpStream::connect(user.at).unwrap();
-        stream.set_read_timeout(Some(PATIENCE)).unwrap();
-        let headers = "Host: localhost\r\nAccept: text/event-stream\r\nConnection: close";
-        write!(
-            stream,
-            "GET {path} HTTP/1.1\r\n{headers}\r\nAuthorization: {}\r\n\r\n",
-            user.bearer()
-        )
-        .unwrap();
-        stream
-    });
+    let streams =
+        ["/v1/dashboard", "/v1/changes", "/v1/kv/k?wait=60s"].map(|path| begin(&user, path));
     assert!(streams[..2].iter().all(|stream| stream.peek(&mut [0]).is_ok()));
     admin.revoke(&user);
     admin.done("PUT /v1/kv/k precious");
@@ -215,11 +207,8 @@ fn cluster_stays_closed_through_restarts_and_recovery() {
     );
 }
 
-#[test]
-fn member_without_state_asks_the_leader_who_may_call() {
-    let _turn = turn();
-    let (cluster, admin) = closed(1, &[]);
-    let (directory, port) = (Directory::new(), free_ports(2));
+/// Starts a reserve member that serves HTTP at this port. Also returns its flags.
+fn start_reserve(cluster: &Cluster, directory: &Directory, port: u16) -> (Process, Vec<String>) {
     let line = format!(
         "server --id 2 --type reserve --data {} --http {} --peer {} --join {}",
         directory.join("data").display(),
@@ -230,6 +219,91 @@ fn member_without_state_asks_the_leader_who_may_call() {
     let flags: Vec<String> = line.split(' ').map(Into::into).collect();
     let reserve = Process::start(directory.join("log"), &flags);
     wait_for("the reserve", || is_ready(local(port)).then_some(()));
+    (reserve, flags)
+}
+
+/// Sends a GET that accepts a stream, and does not wait for the answer.
+fn begin(caller: &Caller, path: &str) -> TcpStream {
+    let mut stream = TcpStream::connect(caller.at).unwrap();
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    let (bearer, kind) = (caller.bearer(), "text/event-stream");
+    let head = format!("GET {path} HTTP/1.0\r\nAccept: {kind}\r\nAuthorization: {bearer}\r\n\r\n");
+    stream.write_all(head.as_bytes()).unwrap();
+    stream
+}
+
+fn status(stream: &mut TcpStream) -> u16 {
+    let mut start = [0; "HTTP/1.0 200".len()];
+    stream.read_exact(&mut start).unwrap();
+    String::from_utf8_lossy(&start[9..]).parse().unwrap()
+}
+
+/// Reads a stream until it refuses its token.
+fn until_refused(mut stream: TcpStream) -> String {
+    let (mut text, mut piece) = (String::new(), vec![0; 1 << 16]);
+    wait_for("the refusal", || {
+        let size = stream.read(&mut piece).unwrap();
+        text += &String::from_utf8_lossy(&piece[..size]);
+        text.contains("event: error").then_some(())
+    });
+    assert!(text.contains("unauthenticated"), "{text}");
+    text
+}
+
+/// A member that misses its leader judges by the tokens that it knows.
+const PATIENT: [&str; 2] = ["--election-timeout", "5s"];
+
+#[test]
+fn no_request_overtakes_the_one_that_asks_for_the_tokens() {
+    let _turn = turn();
+    let (cluster, admin) = closed(1, &PATIENT);
+    let (directory, port) = (Directory::new(), free_ports(2));
+    let _reserve = start_reserve(&cluster, &directory, port);
+    let user = admin.grant("user", &json!({ "cluster": "read" })).at(local(port));
+    user.done("GET /v1/cluster");
+    admin.revoke(&user);
+    cluster.servers[0].process().signal(Signal::STOP);
+    let mut all = [(); 4].map(|()| begin(&user, "/v1/cluster"));
+    thread::sleep(Duration::from_millis(50));
+    cluster.servers[0].process().signal(Signal::CONT);
+    assert_eq!(all.each_mut().map(status), [401; 4]);
+    admin.done(r#"POST /v1/auth {"enabled":false}"#);
+    Caller::anonymous(user.at).done("GET /v1/kv");
+}
+
+#[test]
+fn stream_at_an_idle_reserve_ends_with_its_token() {
+    let _turn = turn();
+    let (cluster, admin) = closed(1, &[]);
+    let (directory, port) = (Directory::new(), free_ports(2));
+    let _reserve = start_reserve(&cluster, &directory, port);
+    let user = admin.grant("user", &json!({ "cluster": "read" })).at(local(port));
+    user.done("GET /v1/cluster");
+    let mut stream = begin(&user, "/v1/dashboard");
+    assert_eq!(status(&mut stream), 200);
+    admin.revoke(&user);
+    until_refused(stream);
+}
+
+#[test]
+fn cluster_event_behind_a_revocation_is_not_delivered() {
+    let _turn = turn();
+    let (_cluster, admin) = closed(1, &[]);
+    let user = admin.grant("user", &json!({ "cluster": "read" }));
+    let mut stream = begin(&user, "/v1/cluster/events");
+    assert_eq!(status(&mut stream), 200);
+    admin.revoke(&user);
+    admin.done("POST /v1/snapshots");
+    let text = until_refused(stream);
+    assert!(!text.contains("snapshot"), "{text}");
+}
+
+#[test]
+fn member_without_state_asks_the_leader_who_may_call() {
+    let _turn = turn();
+    let (cluster, admin) = closed(1, &[]);
+    let (directory, port) = (Directory::new(), free_ports(2));
+    let (reserve, flags) = start_reserve(&cluster, &directory, port);
     for request in [r#"POST /v1/cluster/leader {"member":1}"#, "GET /v1/cluster", "PUT /v1/kv/k"] {
         assert_eq!(Caller::anonymous(local(port)).send(request).status, 401, "{request}");
     }
