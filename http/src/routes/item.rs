@@ -76,7 +76,7 @@ pub(super) async fn preview(
     }
     let end = match item.ttl_ms {
         0 => None,
-        _ => app.backend.expiry(item.key.clone(), item.version).await,
+        _ => app.backend.expiry(item.key.clone(), item.version, from.index).await,
     };
     let body = json::Key::from(&item).by(changed_by).previewed(size, end);
     let mut response = json::response(StatusCode::OK, &body);

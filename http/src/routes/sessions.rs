@@ -93,11 +93,11 @@ fn session_timeout(given: Option<&str>) -> Result<Duration, Problem> {
 }
 
 /// Returns the name of each session's token, or nothing while tokens are off.
-async fn principals(app: &super::App, sessions: &[SessionView]) -> Vec<Option<String>> {
+async fn principals(app: &super::App, sessions: &[SessionView], index: u64) -> Vec<Option<String>> {
     if app.token.is_none() {
         return Vec::new();
     }
-    let owners = app.backend.owners(sessions.iter().map(|s| s.info.session).collect()).await;
+    let owners = app.backend.owners(sessions.iter().map(|s| s.info.session).collect(), index).await;
     let (access, _) = app.backend.auth().table();
     owners.into_iter().map(|id| Some(access.token(id)?.name.to_string())).collect()
 }
@@ -118,7 +118,7 @@ pub(super) async fn list(
         app.backend.sessions(after, page.limit, page.read).await.map_err(Problem::of_query)?;
     let next = answer.output.next.map(|id| cursor::encode(&id.to_be_bytes()));
     let sessions: &[SessionView] = &answer.output.sessions;
-    let mut names = principals(&app, sessions).await.into_iter();
+    let mut names = principals(&app, sessions, answer.index).await.into_iter();
     let sessions =
         sessions.iter().map(|s| json::Session::listed(s).of(names.next().flatten())).collect();
     let body = json::Sessions { sessions, next, index: answer.index };
@@ -134,7 +134,8 @@ pub(super) async fn one(
 ) -> Result<Response, Problem> {
     let read = Params::parse(uri.query(), READ)?.read(&headers)?;
     let answer = app.backend.session(in_path(&uri)?, read).await.map_err(Problem::of_query)?;
-    let name = principals(&app, std::slice::from_ref(&answer.output)).await.pop().flatten();
+    let found = std::slice::from_ref(&answer.output);
+    let name = principals(&app, found, answer.index).await.pop().flatten();
     Ok(stamped(
         json::response(StatusCode::OK, &json::Session::whole(&answer.output).of(name)),
         &answer,

@@ -6,7 +6,9 @@ use crate::engine::machine::Executor;
 use crate::engine::sessions::Sessions;
 use crate::server::inbox::{Event, Inspector};
 use crate::store::Store;
-use copycat_http::{EntryView, Feed, Inspection, Refusal, SessionNote, Troubles};
+use copycat_http::{
+    Consistency, EntryView, Feed, Inspection, Read, Refusal, SessionNote, Troubles,
+};
 use copycat_storage::AnyDisk;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -52,7 +54,7 @@ impl ServerBackend {
     }
 
     /// Reads the store. Returns `None` if the server has another state machine, or is busy.
-    pub(super) async fn in_store<T: Send + 'static>(
+    async fn in_store<T: Send + 'static>(
         &self,
         read: impl FnOnce(&Executor<Store>) -> T + Send + Sync + 'static,
     ) -> Option<T> {
@@ -60,6 +62,19 @@ impl ServerBackend {
         self.in_engine(Event::InspectState, BRIEF, |engine| engine.executor().map(read))
             .await
             .ok()?
+    }
+
+    /// Reads the store for an addition to the answer at an index, which the leader may have given.
+    /// Also returns `None` if this server does not reach that index soon.
+    pub(super) async fn in_store_from<T: Send + 'static>(
+        &self,
+        index: u64,
+        read: impl FnOnce(&Executor<Store>) -> T + Send + Sync + 'static,
+    ) -> Option<T> {
+        // Any query that needs no rights makes this server catch up, unless it is far behind.
+        let catch_up = Read { consistency: Consistency::Sequential, index, timeout: BRIEF };
+        self.keys.as_ref()?.lock_delay(0, catch_up).await.ok()?;
+        self.in_store(move |store| (store.applied() >= index).then(|| read(store))).await?
     }
 
     async fn troubles(&self) -> Option<Troubles> {

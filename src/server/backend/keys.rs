@@ -43,10 +43,12 @@ impl StoreKeys {
 
     /// Returns a session's lock delay in milliseconds. A server of the release before does not know
     /// the query, and has no delays.
-    pub(super) async fn lock_delay(&self, session: u64, read: Read) -> u64 {
+    pub(super) async fn lock_delay(&self, session: u64, read: Read) -> Result<u64, Refusal> {
         match self.port.look(&Query::LockDelay { session }, read).await {
-            Ok((_, Answer::LockDelay(delay))) => delay,
-            _ => 0,
+            Ok((_, Answer::LockDelay(delay))) => Ok(delay),
+            Ok(_) => Err(Refusal::Internal),
+            Err(Refusal::Malformed) => Ok(0),
+            Err(refusal) => Err(refusal),
         }
     }
 }

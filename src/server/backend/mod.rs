@@ -161,7 +161,7 @@ impl Backend for ServerBackend {
         let Some(keys) = &self.keys else { return Ok(reply.with(view)) };
         let read = Read { consistency: Consistency::Sequential, index: reply.index, ..read };
         let (locks, ephemeral_keys) = keys.holdings(session, read).await?;
-        let lock_delay_ms = keys.lock_delay(session, read).await;
+        let lock_delay_ms = keys.lock_delay(session, read).await?;
         Ok(reply.with(SessionView { locks, ephemeral_keys, lock_delay_ms, ..view }))
     }
 
@@ -229,13 +229,15 @@ impl Backend for ServerBackend {
         *self.sample.lock().unwrap_or_else(PoisonError::into_inner) = sample;
     }
 
-    async fn owners(&self, sessions: Vec<u64>) -> Vec<u64> {
-        let owners = self.in_store(move |store| sessions.iter().map(|&s| store.owner(s)).collect());
+    async fn owners(&self, sessions: Vec<u64>, index: u64) -> Vec<u64> {
+        let owners = self
+            .in_store_from(index, move |store| sessions.iter().map(|&s| store.owner(s)).collect());
         owners.await.unwrap_or_default()
     }
 
-    async fn expiry(&self, key: Vec<u8>, version: u64) -> Option<u64> {
-        self.in_store(move |store| store.due(store.machine().timer_of(&key, version)?)).await?
+    async fn expiry(&self, key: Vec<u8>, version: u64, index: u64) -> Option<u64> {
+        self.in_store_from(index, move |store| store.due(store.machine().timer_of(&key, version)?))
+            .await?
     }
 
     async fn segments(&self) -> Result<Vec<SegmentView>, Refusal> {

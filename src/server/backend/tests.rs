@@ -1,5 +1,6 @@
-//! Waits and large reads. The tests stand in for the driver, and answer its requests.
+//! Waits, and reads in two steps. The tests stand in for the driver, and answer its requests.
 
+use super::ServerBackend;
 use super::keys::StoreKeys;
 use crate::engine::machine::{
     Ask, MachineType, Outcome, Topic, decode_operation, encode_operation,
@@ -20,8 +21,8 @@ use crate::store::{
 };
 use async_std::future::timeout;
 use async_std::task::block_on;
-use copycat_http::{Caller, Consistency, Keys, LockOutput, LockRequest, Read, Reply};
-use copycat_storage::{MemDisk, Seed, Storage};
+use copycat_http::{Caller, Consistency, Keys, LockOutput, LockRequest, Read, Refusal, Reply};
+use copycat_storage::{AnyDisk, RamDisk, Seed, Storage};
 use futures_lite::future::{or, zip};
 use serde::Serialize;
 use std::sync::Arc;
@@ -30,16 +31,24 @@ use std::time::Duration;
 /// Longer than any test takes.
 const LONG: Duration = Duration::from_secs(60);
 
-fn view() -> View {
+fn engine() -> Engine<AnyDisk> {
     let size = copycat_storage::Options { segment_size: 4096 };
-    let storage = Storage::open(MemDisk::new(), size, Seed { identity: 1, salt: 1, now_ms: 1 });
+    let storage = Storage::open(
+        AnyDisk::Ram(RamDisk::new(1 << 30)),
+        size,
+        Seed { identity: 1, salt: 1, now_ms: 1 },
+    );
     let (now, alone) = (
         Now { monotonic: Duration::ZERO, wall: 1000 },
         Configuration::bootstrap([(1, "s1:1".into())]),
     );
     let (storage, options) = (storage.expect("it opens"), Options::default());
     let engine = Engine::new(1, options, 1, now, storage, MachineType::new(Store::default), alone);
-    View::of(&engine.expect("it starts"))
+    engine.expect("it starts")
+}
+
+fn view() -> View {
+    View::of(&engine())
 }
 
 struct Stage {
@@ -260,4 +269,37 @@ fn large_value_comes_from_here_only_at_the_version_of_the_leader() {
         let expected = if is_same { (8, found("own", 99)) } else { (9, found("sent", 0)) };
         assert_eq!((reply.index, reply.output), expected, "{listed:?}");
     }
+}
+
+#[test]
+fn lock_delay_that_cannot_be_read_is_not_taken_for_none() {
+    let driver = Arc::<Shared>::default();
+    let _busy = driver.lock().expect("nobody has it");
+    let stage = Stage::new(&driver);
+    let read = Read { consistency: Consistency::Sequential, index: 3, timeout: LONG };
+    for (refusal, expected) in
+        [(Refusal::Malformed, Ok(0)), (Refusal::NoLeader, Err(Refusal::NoLeader))]
+    {
+        let refuse =
+            async { stage.query(&Query::LockDelay { session: 2 }).await.2.answer(Err(refusal)) };
+        assert_eq!(block_on(zip(stage.keys.lock_delay(2, read), refuse)).0, expected);
+    }
+}
+
+/// The leader answers the sequential queries of a server that is far behind.
+#[test]
+fn older_state_adds_nothing_to_an_answer() {
+    let driver = Arc::<Shared>::default();
+    let _busy = driver.lock().expect("nobody has it");
+    let (stage, empty) = (Stage::new(&driver), engine());
+    let backend = ServerBackend::with_keys(Arc::clone(&stage.keys.port));
+    let servers = async {
+        answer(stage.request().await.1, 1, said(&Answer::LockDelay(0)));
+        let Some(Event::InspectState(inspector)) = stage.requests.next().await else {
+            panic!("no read of the state")
+        };
+        (inspector.0)(&empty);
+        std::future::pending().await
+    };
+    assert_eq!(block_on(or(backend.in_store_from(1, |_| ()), servers)), None);
 }

@@ -161,3 +161,27 @@ fn large_value_is_read_only_with_the_right_to_it() {
         assert_eq!(statuses, [200, 403, 401], "at {at}");
     }
 }
+
+/// A lease read sends no heartbeat, by which the follower would learn of the last commit.
+#[test]
+fn follower_completes_the_answers_of_its_leader_from_no_older_state() {
+    const PREVIEW: &str = "GET /v1/kv/app/k?preview&consistency=lease";
+    let _turn = beside();
+    let (cluster, admin) = closed(3, &CALM);
+    let reader = admin.grant("user", &below("app", "write"));
+    let leader = wait_for("a leader", || admin.done("GET /v1/cluster")["leader"].as_u64());
+    let writer = reader.at(cluster.servers.iter().find(|it| it.id == leader).unwrap().http);
+    writer.done("PUT /v1/kv/app/k?ttl=1h 1");
+    // A busy server may leave these fields out, so they need only be there several times in a row.
+    let is_complete = |_| {
+        writer.done(r#"POST /v1/commands {"command":{"touch":{"key":"app/k","ttl":"2h"}}}"#);
+        let end = reader.done(PREVIEW)["expires_at_ms"].take();
+        let right = wait_for("the key's end", || writer.done(PREVIEW)["expires_at_ms"].as_u64());
+        assert!(end.is_null() || end == right, "{end} instead of {right}");
+        let session = writer.session();
+        let listed = reader.done("GET /v1/sessions?consistency=lease");
+        writer.send(&format!("DELETE /v1/sessions/{session}"));
+        end.is_u64() && listed["sessions"][0]["principal"] == "user"
+    };
+    wait_for("complete answers", || (0..5).all(is_complete).then_some(()));
+}
