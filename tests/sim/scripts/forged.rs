@@ -471,3 +471,22 @@ fn planted_bug_makes_a_fed_server_refuse_an_unknown_leader() {
     let bug = Some(copycat_engine::Bug::FedIsHeard);
     assert!(!fed_by_a_voter_it_believes(Options { bug, ..Options::default() }));
 }
+
+/// An append from the time of a loss can arrive when the log is complete again.
+#[cfg(feature = "planted-bugs")]
+#[test]
+fn late_append_takes_the_vote_only_of_a_member_that_lacks_entries() {
+    let is_lost = |bug, needed| {
+        let mut lab = Lab::serving_with(Options { bug, ..Options::default() });
+        // It forgets how far its log is that of the leader.
+        lab.order("crash 1");
+        lab.order("start 1");
+        let mut late = append(1, (2, 1), Vec::new(), 2);
+        let Message::Append { recover_to, .. } = &mut late else { unreachable!() };
+        *recover_to = Some(needed);
+        assert_eq!(lab.forge((3, 33), 1, late), None);
+        lab.running(1).storage().meta().lost
+    };
+    assert!(!is_lost(None, LAST) && is_lost(None, LAST + 1));
+    assert!(is_lost(Some(copycat_engine::Bug::LateLossAccepted), LAST));
+}
