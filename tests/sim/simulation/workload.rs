@@ -16,7 +16,9 @@ use copycat_store::{
     Command, Condition, Operation, OperationOutput, Output, Predicate, Query, Store,
 };
 use copycat_testkit::Rng;
-use copycat_testkit::linearizability::{History, Op, OpId, Outcome as Answer, Require, Written};
+use copycat_testkit::linearizability::{
+    History, Kind, Op, OpId, Outcome as Answer, Require, Written,
+};
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -445,9 +447,9 @@ impl Workload {
         {
             return Err(format!("DONE, AND REFUSED: {:?}", decode_operation::<Command>(operation)));
         }
-        self.history
-            .check()
-            .map(|_| ())
-            .map_err(|violation| format!("NOT LINEARIZABLE: {violation}"))
+        self.history.check().map(|_| ()).map_err(|violation| match violation.kind {
+            Kind::Undecided => format!("UNDECIDED: {violation}"),
+            _ => format!("NOT LINEARIZABLE: {violation}"),
+        })
     }
 }
