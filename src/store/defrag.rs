@@ -7,15 +7,21 @@
 //! Servers do this at different times, so it must not change the state.
 
 use super::{Record, Store};
+use copycat_engine::machine::GREAT_EFFORT;
 
 /// The number of short records that a delete copies.
 const PACE: usize = 8;
 /// The bytes of a record that count as a further one.
 const SHORT: usize = 512;
-/// The number of short records in a step. Tests have few keys.
-const STEP: usize = if cfg!(any(test, feature = "planted-bugs")) { 2 } else { 128 };
+/// Tests have few keys.
+const IS_TEST: bool = cfg!(any(test, feature = "planted-bugs"));
+/// The number of short records in a step.
+const STEP: usize = if IS_TEST { 2 } else { 128 };
 /// The number of deleted keys below which no pass begins.
 const FEW: usize = STEP * STEP;
+/// The number of deletes by which an estimate looks ahead.
+const AHEAD: usize = FEW / 4;
+const _: () = assert!(IS_TEST || AHEAD as u64 >= GREAT_EFFORT);
 
 /// The progress of defragmentation.
 #[derive(Clone, Debug, Default)]
@@ -36,7 +42,7 @@ impl Defrag {
     /// Returns the number of records that a delete among so many keys may copy. That includes a
     /// pass which begins within an entry of less than great effort.
     pub(super) fn copies(&self, keys: usize) -> u64 {
-        let is_near = self.is_due(keys.saturating_sub(FEW / 4));
+        let is_near = self.is_due(keys.saturating_sub(AHEAD));
         if self.next.is_some() || is_near { PACE as u64 } else { 0 }
     }
 
