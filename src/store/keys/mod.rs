@@ -213,7 +213,10 @@ impl Keys {
     pub(super) fn of_sorted(records: Vec<Record>, reader: &SnapshotReader<'_>) -> Self {
         let (len, mut rest) = (records.len(), records.into_iter());
         let runs = (0..len.div_ceil(RUN)).map(|_| rest.by_ref().take(RUN).collect());
-        let leaves = reader.in_parallel(runs, |run| packed(run, Node::Leaf));
+        let leaves = reader.in_parallel(runs, |run: Vec<_>| {
+            Record::prefetch(run.iter());
+            packed(run, Node::Leaf)
+        });
         let mut level: Vec<Child> = leaves.into_iter().flatten().collect();
         while level.len() > 1 {
             level = packed(level, Node::Branch);
