@@ -107,18 +107,19 @@ fn told() -> Vec<Operation> {
             "What a session is told",
         )
         .about(
-            "Held until there is something behind `after`, or the wait is over: a batch an \
-                 index. A poll keeps the session alive once, when it arrives, and is held for at \
-                 most half of the session's timeout; the newest one ends the others. With `Accept: \
-                 text/event-stream`, Server-Sent Events: a message a batch, `id` its index, \
-                 `event: events`; `Last-Event-ID` resumes, and acknowledges, as `after` does; the \
-                 larger one counts. What a stream sends is acknowledged by keep-alives, which it \
-                 needs to live, too. There is a comment every 15 seconds while nothing happens. An \
-                 error is the last message, `event: session_expired`, `superseded`, `events_gap` \
-                 or `error`, with a problem. A stream takes no notice of `wait`. A poll by a \
-                 browser that does not say for which page it asks, as over plain HTTP, needs one \
-                 of the headers `Copycat-Client`, `Copycat-Session` and `Authorization: Bearer …`: \
-                 403 `foreign_origin` without.",
+            "Held until there is something behind `after`, or the wait is over: a batch an index. \
+             It reads this server's state, which may lag: to get the events of a write, give a \
+             `wait`. A poll keeps the session alive once, when it arrives, and is held for at most \
+             half of the session's timeout; the newest one ends the others. With `Accept: \
+             text/event-stream`, Server-Sent Events: a message a batch, `id` its index, `event: \
+             events`; `Last-Event-ID` resumes, and acknowledges, as `after` does; the larger one \
+             counts. What a stream sends is acknowledged by keep-alives, which it needs to live, \
+             too. There is a comment every 15 seconds while nothing happens. An error is the last \
+             message, `event: session_expired`, `superseded`, `events_gap` or `error`, with a \
+             problem. A stream takes no notice of `wait`. A poll by a browser that does not say \
+             for which page it asks, as over plain HTTP, needs one of the headers \
+             `Copycat-Client`, `Copycat-Session` and `Authorization: Bearer …`: 403 \
+             `foreign_origin` without.",
         )
         .takes(events::PARAMS, &["Copycat-Session", "Copycat-Client", "Last-Event-ID"])
         .answers(200, "The batches, perhaps none.", vec![(JSON, shape("Events")), (STREAM, text())])
