@@ -144,7 +144,7 @@ impl Gate {
     }
 
     /// Returns whether the leader must be asked before the table is used. That stays so while
-    /// somebody asks: the table may be of any age, and that caller may hang up.
+    /// somebody asks, since the table may be of any age.
     pub(crate) fn is_due(&self, judge: Judge, now: impl FnOnce() -> Duration) -> bool {
         let state = self.lock();
         !state.follows && (judge == Judge::Gate && state.was_answered || now() >= state.ask_at)

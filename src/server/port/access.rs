@@ -19,6 +19,8 @@ use std::time::Duration;
 
 /// The time for which a caller waits for the leader's table, before this server's own decides.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// The same for a message of a stream. The dashboard is promised one each second.
+const STREAM_PATIENCE: Duration = Duration::from_millis(400);
 
 /// The token of a caller, if it is known, and whether the caller is let in.
 type Verdict = (Option<Arc<Token>>, Result<(), Refusal>);
@@ -32,7 +34,9 @@ impl Port {
 
     /// Returns a port for requests of the server itself or the embedding program, with all rights.
     pub(crate) async fn own(self: &Arc<Self>) -> Arc<Self> {
-        self.refresh_if_due(Judge::Engine).await;
+        if self.gate.is_due(Judge::Engine, clock::monotonic) {
+            let _ = self.refresh_if_led().await;
+        }
         // A leader of feature level 2 cannot read a request with a token.
         match self.gate.table().0.is_enabled() {
             true => Arc::new(Self { token: MEMBER, ..Self::clone(self) }),
@@ -99,16 +103,22 @@ impl Port {
         if !self.views.has_leader() {
             return Err(Refusal::NoLeader);
         }
-        let refreshed = self.refresh(PATIENCE).await;
-        self.gate.note_asked(refreshed.is_ok(), clock::monotonic());
-        refreshed
+        // The question must end even if its caller leaves, or impatient callers would all wait.
+        let (port, (reply, answer)) = (self.clone(), async_channel::bounded(1));
+        runtime::spawn(async move {
+            let refreshed = port.refresh(PATIENCE).await;
+            port.gate.note_asked(refreshed.is_ok(), clock::monotonic());
+            let _ = reply.try_send(refreshed);
+        });
+        answer.recv().await.unwrap_or(Err(Refusal::ShuttingDown))
     }
 
-    /// Asks the leader for its table, if this server has no current state and must do so now.
-    pub(super) async fn refresh_if_due(&self, last: Judge) {
-        if self.gate.is_due(last, clock::monotonic) {
-            let _ = self.refresh_if_led().await;
+    /// Checks this port's token for a wait or a stream, which outlives the check of its request.
+    pub(super) async fn check_again(&self, need: ClusterRight) -> Result<(), Refusal> {
+        if self.gate.is_due(Judge::Gate, clock::monotonic) {
+            let _ = runtime::timeout(STREAM_PATIENCE, self.refresh_if_led()).await;
         }
+        self.check(need)
     }
 
     /// Recognises a caller by its secret, checks its right to the cluster, and counts its request.

@@ -19,7 +19,7 @@ use super::audit::Audit;
 use super::clock;
 use super::driver::Shared;
 use super::feed::{Feeds, Page};
-use super::gate::{Connected, Gate, Judge};
+use super::gate::{Connected, Gate};
 use super::inbox::{Event, Inbox};
 use super::monitor::Monitor;
 use super::requests::{Refusal, Reply, ReplyTo, Request};
@@ -323,9 +323,7 @@ impl Port {
             }
             found = self.feeds.behind(after);
         }
-        // A wait or a stream outlives the check of its request.
-        self.refresh_if_due(Judge::Gate).await;
-        self.check(ClusterRight::Read)?;
+        self.check_again(ClusterRight::Read).await?;
         Ok(found)
     }
 

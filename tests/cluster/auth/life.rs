@@ -251,7 +251,7 @@ fn until_refused(mut stream: TcpStream) -> String {
 }
 
 /// A member that misses its leader judges by the tokens that it knows.
-const PATIENT: [&str; 2] = ["--election-timeout", "5s"];
+const PATIENT: [&str; 2] = ["--election-timeout", "60s"];
 
 #[test]
 fn no_request_overtakes_the_one_that_asks_for_the_tokens() {
@@ -269,6 +269,23 @@ fn no_request_overtakes_the_one_that_asks_for_the_tokens() {
     assert_eq!(all.each_mut().map(status), [401; 4]);
     admin.done(r#"POST /v1/auth {"enabled":false}"#);
     Caller::anonymous(user.at).done("GET /v1/kv");
+}
+
+#[test]
+fn impatient_client_gets_through_while_the_leader_hangs() {
+    let _turn = turn();
+    let (cluster, admin) = closed(1, &PATIENT);
+    let (directory, port) = (Directory::new(), free_ports(2));
+    let _reserve = start_reserve(&cluster, &directory, port);
+    let user = admin.at(local(port));
+    user.done("GET /v1/server");
+    cluster.servers[0].process().signal(Signal::STOP);
+    let mut answered = wait_for("an answer", || {
+        let stream = begin(&user, "/v1/server");
+        stream.set_read_timeout(Some(Duration::from_millis(500))).unwrap();
+        stream.peek(&mut [0]).is_ok().then_some(stream)
+    });
+    assert_eq!(status(&mut answered), 200);
 }
 
 #[test]
