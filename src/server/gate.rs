@@ -13,7 +13,8 @@ use std::time::Duration;
 
 /// The default number of connections that one token may have to a server.
 pub(super) const CONNECTIONS: usize = 4096;
-/// The interval at which a server without a current state asks the leader for the table.
+/// The interval at which a server without a current state asks the leader for the table, if the
+/// engine judges its requests again, or the last question has failed.
 const ASK_EVERY: Duration = Duration::from_secs(1);
 const SECOND: Duration = Duration::from_secs(1);
 
