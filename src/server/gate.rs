@@ -13,9 +13,9 @@ use std::time::Duration;
 
 /// The default number of connections that one token may have to a server.
 pub(super) const CONNECTIONS: usize = 4096;
-/// The interval at which a server without a current state asks the leader for the table, if the
-/// engine judges its requests again, or the last question has failed.
-const ASK_EVERY: Duration = Duration::from_secs(1);
+/// The interval at which a server without a current state asks the leader for the table, unless a
+/// request needs it sooner.
+pub(super) const ASK_EVERY: Duration = Duration::from_secs(1);
 const SECOND: Duration = Duration::from_secs(1);
 
 /// The last one to check the rights of a request.

@@ -54,8 +54,8 @@ pub(super) struct Parts {
     pub(super) timeout: Duration,
     /// The task of the driver. It returns the driver's result, or the panic that ended it.
     pub(super) driving: JoinHandle<thread::Result<Result<(), Stopped>>>,
-    /// The tasks that accept connections. They end by themselves when the driver does.
-    pub(super) listeners: Vec<JoinHandle<()>>,
+    /// The tasks that accept connections and ask for tokens. They end when the driver does.
+    pub(super) tasks: Vec<JoinHandle<()>>,
 }
 
 /// A handle that stops a server.
@@ -316,7 +316,7 @@ impl<M: StateMachine> Server<M> {
     /// # Errors
     /// Returns an error if the server had to stop by itself.
     pub fn wait(self) -> Result<(), ServerError> {
-        let Parts { driving, http_done, listeners, port, .. } = self.parts;
+        let Parts { driving, http_done, tasks, port, .. } = self.parts;
         let result = runtime::block_on(driving);
         runtime::block_on(async {
             // All callers have been answered. The HTTP server sends these replies and ends.
@@ -324,8 +324,8 @@ impl<M: StateMachine> Server<M> {
                 if let Some(done) = http_done {
                     let _ = done.recv().await;
                 }
-                for listener in listeners {
-                    listener.await;
+                for task in tasks {
+                    task.await;
                 }
             };
             let _ = runtime::timeout(CLOSING, closing).await;

@@ -386,9 +386,11 @@ pub(super) fn start(
     // Clients have their own address, or share that of the peers.
     let at_peers =
         doors.client.as_ref().map_or_else(|| clients.clone(), |own| clients.send_to(own.address()));
-    let mut listeners =
-        vec![runtime::spawn(listen(doors.peer, hall(at_peers, true), ended.clone()))];
-    listeners.extend(
+    let mut tasks = vec![
+        runtime::spawn(port.clone().ask_for_tokens(ended.clone())),
+        runtime::spawn(listen(doors.peer, hall(at_peers, true), ended.clone())),
+    ];
+    tasks.extend(
         doors.client.map(|own| runtime::spawn(listen(own, hall(clients, false), ended.clone()))),
     );
     let http_done = doors
@@ -401,5 +403,5 @@ pub(super) fn start(
     };
     let driving = runtime::spawn(drive);
     let timeout = settings.timeout;
-    Ok(Parts { port, inbox, http, http_done, feeds, timeout, driving, listeners })
+    Ok(Parts { port, inbox, http, http_done, feeds, timeout, driving, tasks })
 }

@@ -1,4 +1,5 @@
-//! Waits, and reads in two steps. The tests stand in for the driver, and answer its requests.
+//! Waits, reads in two steps, and questions for tokens. The tests stand in for the driver, and
+//! answer its requests.
 
 use super::ServerBackend;
 use super::keys::StoreKeys;
@@ -22,9 +23,13 @@ use crate::store::{
 use async_std::future::timeout;
 use async_std::task::block_on;
 use copycat_http::{Caller, Consistency, Keys, LockOutput, LockRequest, Read, Refusal, Reply};
+use copycat_protocol::access::{Access, AccessChange, AccessError, ClusterRight};
+use copycat_protocol::codec::Encoder;
 use copycat_storage::{AnyDisk, RamDisk, Seed, Storage};
-use futures_lite::future::{or, zip};
+use futures_lite::future::{or, poll_once, zip};
+use futures_util::future::join_all;
 use serde::Serialize;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -302,4 +307,62 @@ fn older_state_adds_nothing_to_an_answer() {
         std::future::pending().await
     };
     assert_eq!(block_on(or(backend.in_store_from(1, |_| ()), servers)), None);
+}
+
+/// Runs a test at a server that has a leader and no state.
+fn at_reserve(test: impl AsyncFnOnce(&Stage, &Port)) {
+    let stage = Stage::new(&Arc::default());
+    let port = Arc::new(Port::clone(&stage.keys.port));
+    let status = crate::engine::Status { leader: Some(2), ..view().status };
+    port.views().publish(Duration::ZERO, status, true, view);
+    let (_running, ended) = async_channel::bounded(1);
+    let both = or(test(&stage, &port), port.clone().ask_for_tokens(ended));
+    block_on(timeout(LONG, both)).expect("an end");
+}
+
+/// Answers a question for tokens.
+fn tell_tokens((request, reply): (Request, ReplyTo), is_enabled: bool) {
+    assert!(matches!(request, Request::Query { ask: Ask::Access { .. }, .. }), "{request:?}");
+    let enabled = Access::default().changed(AccessChange::Enable([1; 32]), 0, (1, 0)).unwrap();
+    let mut to = Encoder::default();
+    to.put(&0_u64);
+    if is_enabled { enabled } else { Access::default() }.save(&mut to);
+    answer(reply, 1, Outcome::Output(to.finish()));
+}
+
+#[test]
+fn callers_who_come_during_a_question_for_tokens_share_the_next() {
+    at_reserve(async |stage, port| {
+        let admit = async || port.admit(None, ClusterRight::Read).await.1;
+        let (mut first, mut others) = (pin!(admit()), join_all((0..20).map(|_| admit())));
+        assert_eq!(poll_once(&mut first).await, None);
+        let question = stage.request().await;
+        assert_eq!(poll_once(&mut others).await, None);
+        tell_tokens(question, false);
+        assert_eq!(first.await, Ok(()));
+        assert_eq!(poll_once(&mut others).await, None, "that answer may be older than they are");
+        tell_tokens(stage.request().await, true);
+        assert_eq!(others.await, vec![Err(Refusal::Access(AccessError::NoToken)); 20]);
+        assert!(stage.requests.is_empty());
+    });
+}
+
+#[test]
+fn reserve_learns_of_tokens_without_a_caller() {
+    at_reserve(async |stage, port| {
+        tell_tokens(stage.request().await, true);
+        stage.request().await;
+        assert!(port.gate.table().0.is_enabled());
+    });
+}
+
+#[test]
+fn stream_gives_up_on_a_silent_leader_before_a_request_does() {
+    at_reserve(async |_, port| {
+        let mut request = pin!(port.admit(None, ClusterRight::Read));
+        assert!(poll_once(&mut request).await.is_none());
+        port.feed(None, Duration::ZERO).await.expect("a page");
+        assert!(poll_once(&mut request).await.is_none());
+        assert_eq!(request.await.1, Ok(()));
+    });
 }

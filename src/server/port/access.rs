@@ -6,14 +6,16 @@ use crate::engine::machine::{Ask, Outcome};
 use crate::engine::sessions::Submit;
 use crate::engine::{ConfigurationError, Consistency, Index};
 use crate::secret;
-use crate::server::gate::Judge;
+use crate::server::gate::{ASK_EVERY, Judge};
 use crate::server::requests::{Refusal, Reply, Request};
+use async_channel::{Receiver, Sender};
 use copycat_protocol::access::{
     ANONYMOUS, Access, AccessChange, AccessError, ClusterRight, MEMBER, Right, Space, Token,
     TokenId,
 };
 use copycat_protocol::codec::Decoder;
 use copycat_runtime as runtime;
+use futures_lite::future::or;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,6 +26,9 @@ const STREAM_PATIENCE: Duration = Duration::from_millis(400);
 
 /// The token of a caller, if it is known, and whether the caller is let in.
 type Verdict = (Option<Arc<Token>>, Result<(), Refusal>);
+
+/// A caller that waits for the leader's table.
+pub(super) type Asker = Sender<Result<(), Refusal>>;
 
 impl Port {
     /// Returns a port for one connection, whose requests are those of a token.
@@ -103,14 +108,37 @@ impl Port {
         if !self.views.has_leader() {
             return Err(Refusal::NoLeader);
         }
-        // The question must end even if its caller leaves, or impatient callers would all wait.
-        let (port, (reply, answer)) = (self.clone(), async_channel::bounded(1));
-        runtime::spawn(async move {
-            let refreshed = port.refresh(PATIENCE).await;
-            port.gate.note_asked(refreshed.is_ok(), clock::monotonic());
-            let _ = reply.try_send(refreshed);
-        });
-        answer.recv().await.unwrap_or(Err(Refusal::ShuttingDown))
+        let (reply, answer) = async_channel::bounded(1);
+        self.askers.0.try_send(reply).map_err(|_| Refusal::ShuttingDown)?;
+        let answer = runtime::timeout(PATIENCE, answer.recv()).await;
+        answer.map_err(|_| Refusal::NoLeader)?.unwrap_or(Err(Refusal::ShuttingDown))
+    }
+
+    /// Asks the leader for its table until `ended` is closed: for callers, and regularly while this
+    /// server has no current state.
+    ///
+    /// One question is under way at a time, so callers without rights cannot overload the leader.
+    /// Those who come meanwhile share the next one, since no answer may be older than its caller.
+    pub(crate) async fn ask_for_tokens(self: Arc<Self>, ended: Receiver<()>) {
+        let waiting = || std::iter::from_fn(|| self.askers.1.try_recv().ok());
+        let ask = async {
+            loop {
+                let first = runtime::timeout(ASK_EVERY, self.askers.1.recv()).await;
+                let askers: Vec<_> = first.into_iter().flatten().chain(waiting()).collect();
+                if !askers.is_empty()
+                    || self.views.has_leader() && self.gate.is_due(Judge::Engine, clock::monotonic)
+                {
+                    let refreshed = self.refresh(PATIENCE).await;
+                    self.gate.note_asked(refreshed.is_ok(), clock::monotonic());
+                    for asker in askers {
+                        let _ = asker.try_send(refreshed);
+                    }
+                }
+            }
+        };
+        let _ = or(ended.recv(), ask).await;
+        self.askers.1.close();
+        waiting().for_each(drop);
     }
 
     /// Checks this port's token for a wait or a stream, which outlives the check of its request.

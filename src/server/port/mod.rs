@@ -29,6 +29,7 @@ use super::waiters::{Waiter, Waiters};
 use crate::engine::machine::{Ask, MachineType, Outcome, Topic};
 use crate::engine::sessions::{EventPage, KeepAlive, SessionError, Submit};
 use crate::engine::{Consistency, Index, ServerId, SessionId};
+use access::Asker;
 use async_channel::{Receiver, Sender};
 use copycat_protocol::access::{ANONYMOUS, ClusterRight, TokenId};
 use copycat_runtime::{self as runtime, queue};
@@ -56,6 +57,7 @@ pub(crate) struct Port {
     feeds: Feeds,
     monitor: Arc<Monitor>,
     pub(crate) gate: Gate,
+    askers: (Sender<Asker>, Receiver<Asker>),
     pub(crate) audit: Option<Audit>,
     token: TokenId,
     _connected: Option<Arc<Connected>>,
@@ -82,6 +84,7 @@ impl Port {
             feeds,
             monitor,
             gate,
+            askers: async_channel::unbounded(),
             audit,
             token: ANONYMOUS,
             _connected: None,
