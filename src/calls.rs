@@ -120,6 +120,8 @@ pub enum Lost {
     GivenUp,
     /// The client and the cluster disagree about the session.
     Broken,
+    /// The client's token has ended, or may no longer have sessions. The client is closed.
+    Access(AccessError),
 }
 
 impl std::fmt::Display for Lost {
@@ -132,6 +134,7 @@ impl std::fmt::Display for Lost {
             Self::NotFound => "the cluster does not know it",
             Self::GivenUp => "the client gave it up",
             Self::Broken => "client and cluster do not agree about it",
+            Self::Access(error) => return error.fmt(f),
         })
     }
 }

@@ -2,13 +2,17 @@
 
 use super::events::{Events, Heard};
 use super::keys::{CONTENT_TYPE, Delete, Put};
-use super::{Error, Keys};
+use super::run::Wish;
+use super::{Client, Error, Inner, Keys, Outcome};
+use crate::calls::TIMEOUT;
 use crate::clock;
 use crate::engine::{Index, SessionId};
 use crate::store::{self, Command, LockMode, LockValue, Output, Permits, Store};
 use async_lock::MutexGuardArc;
 use async_std::future;
 use async_std::task::{self, JoinHandle};
+use copycat_runtime::queue;
+use futures_lite::future::or;
 use std::future::{Future, IntoFuture};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,6 +21,8 @@ use std::time::Duration;
 
 /// The longest name of a lock, in bytes.
 const NAME: usize = 255;
+/// The pause before a release that has failed is repeated.
+const RELEASE_AGAIN: Duration = Duration::from_secs(1);
 
 impl Keys {
     /// Waits for a lock and takes it. The returned request can be refined, and takes effect when it
@@ -152,12 +158,21 @@ impl<'a> Lock<'a> {
             true => Command::Claim { lock, mode, wait_ms, queue, permits, value, refuse_deadlock },
             false => Command::Acquire { lock, mode, wait_ms, queue },
         };
-        let answer = keys.command(command).await?;
+        let answer = keys.command(command).await.inspect_err(|error| {
+            if error.outcome() == Outcome::NotApplied {
+                place.here = None;
+            }
+        })?;
         let session = answer.session;
         let token = match answer.output {
             Output::Granted { token, .. } => token,
             Output::Queued { .. } => {
-                let granted = granted(&mut events, &name, session, answer.index);
+                let granted = async {
+                    match granted(&mut events, &name, session, answer.index).await? {
+                        Some(token) => Ok(token),
+                        None => Err(place.dismissed().await),
+                    }
+                };
                 match left() {
                     Some(left) => {
                         future::timeout(left, granted).await.map_err(|_| Error::LockHeld)??
@@ -189,19 +204,21 @@ impl<'a> IntoFuture for Lock<'a> {
     }
 }
 
-/// Waits for the lock that was queued for at index `queued`. Returns its token.
+/// Waits for the lock that was queued for at index `queued`. Returns its token, or `None` if the
+/// session was removed from the queue.
 async fn granted(
     events: &mut Events<Store>,
     name: &[u8],
     session: SessionId,
     queued: Index,
-) -> Result<u64, Error> {
+) -> Result<Option<u64>, Error> {
     loop {
         match events.hear().await.ok_or(Error::Closed)? {
             Heard::Event(event) if event.index > queued => match event.event {
-                store::Event::LockAcquired { lock, token, .. } if lock == name => return Ok(token),
-                // The session was removed from the queue.
-                store::Event::LockLost { lock, .. } if lock == name => return Err(Error::LockHeld),
+                store::Event::LockAcquired { lock, token, .. } if lock == name => {
+                    return Ok(Some(token));
+                }
+                store::Event::LockLost { lock, .. } if lock == name => return Ok(None),
                 _ => {}
             },
             Heard::Lost(lost, how) if lost == session => return Err(Error::SessionLost(how)),
@@ -223,25 +240,68 @@ struct Place {
 }
 
 impl Place {
+    fn release(&self) -> Command {
+        Command::Unlock { lock: self.name.clone(), token: self.token }
+    }
+
     async fn give_up(&mut self) -> Result<bool, Error> {
-        let here = self.here.take();
-        let command = Command::Unlock { lock: self.name.clone(), token: self.token };
-        let answer = self.keys.command(command).await;
-        drop(here);
-        Ok(matches!(answer?.output, Output::Unlocked { held: true }))
+        let answer = self.keys.command(self.release()).await?;
+        self.here = None;
+        Ok(matches!(answer.output, Output::Unlocked { held: true }))
+    }
+
+    /// Returns the reason why this place was removed from its queue. The event does not tell it,
+    /// but a release needs the same right as a grant.
+    async fn dismissed(&mut self) -> Error {
+        let _here = self.here.take();
+        match self.give_up().await {
+            Err(refused @ Error::Access(_)) => refused,
+            _ => Error::LockHeld,
+        }
     }
 }
 
 impl Drop for Place {
     fn drop(&mut self) {
-        if self.here.is_some() {
-            let (keys, name, token) =
-                (self.keys.clone(), std::mem::take(&mut self.name), self.token);
-            let mut place = Self { keys, name, token, here: self.here.take() };
-            // A lost session has no locks, so an error needs no handling.
-            task::spawn(async move { place.give_up().await });
+        if let Some(here) = self.here.take() {
+            let (client, release) = (self.keys.client.inner.clone(), self.release());
+            task::spawn(async move {
+                until_released(client, release).await;
+                drop(here);
+            });
         }
     }
+}
+
+/// Repeats a release until it is applied, or its session or its client has ended. Otherwise, the
+/// session would keep a lock that no guard has.
+async fn until_released(client: Arc<Inner>, release: Command) {
+    let (wishes, shared) = (client.wishes.clone(), client.shared.clone());
+    let repeat = async {
+        let mut refused_in = None;
+        loop {
+            let (reply, answer) = queue::bounded(1);
+            // If the client has ended, the reply is dropped.
+            let _ = wishes.send(Wish::Operate(Client::<Store>::operation(&release), reply)).await;
+            let Some(Err(error @ (Error::Access(_) | Error::StorageFull))) = answer.recv().await
+            else {
+                return;
+            };
+            match refused_in.replace(shared.session()) {
+                None => tracing::warn!("cannot release a lock, and will try again: {error}"),
+                before if before != refused_in => return,
+                Some(_) => {}
+            }
+            task::sleep(RELEASE_AGAIN).await;
+        }
+    };
+    // A client that the program has dropped lives on for its releases, but not for ever.
+    let keep = async {
+        task::sleep(TIMEOUT).await;
+        drop(client);
+        std::future::pending::<()>().await;
+    };
+    or(repeat, keep).await;
 }
 
 #[derive(Debug, Default)]
@@ -313,7 +373,7 @@ impl LockGuard {
     ///
     /// # Errors
     /// Returns [`Error::TokenStale`] if the lock is no longer held. See also
-    /// [`Client::submit`](super::Client::submit).
+    /// [`Client::submit`].
     pub async fn set_value(
         &self,
         value: impl Into<Vec<u8>>,
@@ -333,7 +393,7 @@ impl LockGuard {
     ///
     /// # Errors
     /// Returns [`Error::TokenStale`] if the lock is no longer held. See also
-    /// [`Client::submit`](super::Client::submit). After an error, the lock is released.
+    /// [`Client::submit`]. After an error, the lock is released.
     pub async fn downgrade(mut self) -> Result<Self, Error> {
         let (keys, name) = (self.place.keys.clone(), self.name().to_vec());
         let events = keys.client.events();
@@ -353,8 +413,8 @@ impl LockGuard {
     /// Releases the lock. Returns whether it was still held.
     ///
     /// # Errors
-    /// Fails if this is unknown because the client is closed or has lost its session. The lock is
-    /// then released with the session.
+    /// See [`Client::submit`]. After an error, or if this future is dropped, the release is
+    /// repeated in the background until it succeeds or the session ends.
     pub async fn unlock(mut self) -> Result<bool, Error> {
         self.place.give_up().await
     }

@@ -329,8 +329,7 @@ impl<M: StateMachine> Client<M> {
     /// Fails if the command gets no answer. [`Error::outcome`] tells whether it may have been
     /// applied. If no server is reachable, the call waits until its timeout.
     pub async fn submit(&self, command: M::Command) -> Result<Reply<M::Output>, Error> {
-        let operation =
-            Operation::Command { mode: M::mode(&command) as u8, bytes: M::Codec::encode(&command) };
+        let operation = Self::operation(&command);
         drop(command);
         let Answered { session, index, output, consistency, .. } = self.operate(operation).await?;
         // The command was applied, even if its output cannot be decoded.
@@ -355,6 +354,10 @@ impl<M: StateMachine> Client<M> {
         Ok(Reply { output, index, session, consistency })
     }
 
+    fn operation(command: &M::Command) -> Operation {
+        Operation::Command { mode: M::mode(command) as u8, bytes: M::Codec::encode(command) }
+    }
+
     async fn operate(&self, operation: Operation) -> Result<Answered, Error> {
         let (Operation::Command { bytes, .. } | Operation::Query { bytes, .. }) = &operation;
         if bytes.len() > wire::OPERATION_LIMIT {
@@ -368,11 +371,11 @@ impl<M: StateMachine> Client<M> {
                 .wishes
                 .send(Wish::Operate(operation, reply))
                 .await
-                .map_err(|_| Error::Closed)?;
+                .map_err(|_| self.inner.shared.closed())?;
             if changes {
                 outcome = Outcome::Unknown;
             }
-            answer.recv().await.unwrap_or(Err(Error::Closed))
+            answer.recv().await.unwrap_or_else(|| Err(self.inner.shared.closed()))
         };
         timeout(self.timeout, call).await.unwrap_or(Err(Error::Timeout(outcome)))
     }

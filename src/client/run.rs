@@ -105,6 +105,9 @@ impl Task {
         if let Some(searching) = self.searching.take() {
             searching.cancel().await;
         }
+        if let Error::Access(error) = why {
+            self.shared.note_refused(error);
+        }
         self.shared.turn_to(State::Closed);
         // Operations that stayed in the queue would keep their callers waiting for a reply as long
         // as the client exists.

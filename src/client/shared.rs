@@ -1,10 +1,11 @@
 //! The state that a client's handles, listeners and task share.
 
-use super::{Lost, State};
+use super::{Error, Lost, State};
 use crate::engine::SessionId;
 use crate::engine::sessions::Batch;
 use crate::wire::Cluster;
 use async_channel::{Receiver, Sender, TrySendError};
+use copycat_protocol::access::AccessError;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -80,6 +81,8 @@ struct Standing {
     state: State,
     /// True once the client's task has ended. Nobody is notified after that.
     ended: bool,
+    /// The refusal that has closed the client, if one has.
+    refused: Option<AccessError>,
     session: SessionId,
     /// The time until which the session is certain to live, on the monotonic clock.
     valid_until: Duration,
@@ -105,6 +108,7 @@ impl Shared {
         let standing = Standing {
             state: State::Suspended,
             ended: false,
+            refused: None,
             session: 0,
             valid_until: Duration::ZERO,
             cluster: Cluster::default(),
@@ -182,8 +186,9 @@ impl Shared {
 
     pub(super) fn turn_to(&self, state: State) {
         let mut standing = self.lock();
-        standing.state = state;
-        standing.states.retain(|listener| listener.try_send(state).is_ok());
+        if std::mem::replace(&mut standing.state, state) != state {
+            standing.states.retain(|listener| listener.try_send(state).is_ok());
+        }
         if state == State::Closed {
             standing.session = 0;
         }
@@ -191,6 +196,15 @@ impl Shared {
 
     pub(super) fn lost(&self, session: SessionId, how: Lost) {
         self.lock().tell(&Notice::Lost(session, how));
+    }
+
+    pub(super) fn note_refused(&self, error: AccessError) {
+        self.lock().refused = Some(error);
+    }
+
+    /// Returns the error for a call of a client that has ended.
+    pub(super) fn closed(&self) -> Error {
+        self.lock().refused.map_or(Error::Closed, Error::Access)
     }
 
     pub(super) fn deliver(&self, batch: Batch) {

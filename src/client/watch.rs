@@ -3,6 +3,7 @@
 use super::events::{Event, Events, Heard};
 use super::keys::checked;
 use super::{Error, Keys, Lost, State};
+use crate::calls::TIMEOUT;
 use crate::engine::{ConfigurationError, Index, SessionId};
 use crate::store::{self, Command, Output, Store, Target};
 use async_std::task;
@@ -123,7 +124,8 @@ impl Watch {
         }
     }
 
-    /// Returns the index at which the watch began. All later changes are reported.
+    /// Returns the index at which the watch began. All later changes are reported, of the keys that
+    /// the client's token may read at the time of the change.
     #[must_use]
     pub fn since(&self) -> Index {
         self.since
@@ -214,7 +216,8 @@ impl Drop for Watch {
             shared.remove(&watch);
             // The watches of a session that has ended are gone.
             if keys.client.session() == Some(session) {
-                let _ = keys.command(Command::Unwatch { watch }).await;
+                let client = keys.client.clone().with_timeout(TIMEOUT);
+                let _ = client.submit(Command::Unwatch { watch }).await;
             }
         });
     }

@@ -315,7 +315,10 @@ impl Core {
         if matches!(self.phase, Phase::Closed(_)) {
             return;
         }
-        self.leave_session(Lost::GivenUp);
+        self.leave_session(match error {
+            Error::Access(error) => Lost::Access(error),
+            _ => Lost::GivenUp,
+        });
         self.fail_all(&error);
         self.phase = Phase::Closed(error);
         self.turn_to(State::Closed);

@@ -164,7 +164,7 @@ impl Clients {
         };
         let read = or(client.read(&mut reader), admit);
         let write = client.write(&mut writer, answered, pushed);
-        let news = push::news(&self.port, cluster, client.pushes.clone());
+        let news = push::news(&port, cluster, client.pushes.clone());
         let events = push::events(&port, followed, client.pushes.clone(), &unsent);
         let ended = or(or(read, write), or(news, events)).await;
         drop(place);

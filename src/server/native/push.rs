@@ -9,6 +9,7 @@ use crate::server::port::Port;
 use crate::server::requests::Refusal;
 use crate::wire::{Cluster, ToClient};
 use async_channel::{Receiver, Sender};
+use copycat_protocol::access::ClusterRight;
 use copycat_runtime as runtime;
 use futures_lite::future::or;
 use std::io;
@@ -25,7 +26,8 @@ fn ended() -> io::Error {
     io::Error::other("the server has ended")
 }
 
-/// Pushes changes of the cluster to a client that knows the state `known`. Ends with the server.
+/// Pushes changes of the cluster to a client that knows the state `known`. Ends with the server,
+/// or with the client's token. The client learns why when it connects again.
 pub(super) async fn news(
     port: &Port,
     mut known: Cluster,
@@ -38,6 +40,7 @@ pub(super) async fn news(
         if port.has_ended() {
             return Err(ended());
         }
+        port.check(ClusterRight::None).map_err(io::Error::other)?;
         let cluster = cluster(port);
         if cluster != known {
             known = cluster.clone();
