@@ -30,7 +30,7 @@ mod threads;
 
 pub use consensus::{
     AppliedJob, ApplyJob, Configuration, Engine, Event, Failed, Fatal, FeatureLevel, Input, Member,
-    MemberChange, MemberProgress, Output, Query, Status, Unserved, Work, Worked,
+    MemberChange, MemberProgress, Output, Query, Status, Traffic, Unserved, Work, Worked,
 };
 pub use copycat_protocol::{
     Change, ConfigurationError, Consistency, DecodeError, HIGHEST_PRIORITY, Identity, Index, Kind,

@@ -483,7 +483,6 @@ impl Bug {
         Self::StaysWithoutRoom,
         Self::PromisesForgotten,
         Self::LossAcceptedLate,
-        Self::LateLossAccepted,
         Self::RecentOutliveCut,
         Self::FullFollowersIgnored,
         Self::DeletesNeedRoom,
@@ -528,6 +527,7 @@ impl Bug {
         Self::ReadsWaitForHeartbeat,
         Self::RoundPerFailedEnd,
         Self::MajorityPaced,
+        Self::LateLossAccepted,
     ];
 }
 

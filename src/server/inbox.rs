@@ -3,7 +3,7 @@
 use super::requests::{Refusal, Reply, ReplyTo, Request};
 use super::transport::frame::{Question, Refused};
 use crate::budget::Share;
-use crate::engine::{Engine, Identity, Message, RequestId, ServerId, Worked};
+use crate::engine::{Engine, Identity, Message, RequestId, ServerId, Traffic, Worked};
 use async_channel::Sender;
 use copycat_runtime::queue::{self, Unsent};
 use copycat_storage::{
@@ -141,6 +141,8 @@ pub(crate) enum Event {
     Disconnected {
         id: ServerId,
     },
+    /// Frames of a peer, or for it, are arriving slowly.
+    Traffic(ServerId, Traffic),
     /// Replies from a member may be lost, because its connection to this server broke or was
     /// replaced.
     RepliesLost {

@@ -44,6 +44,7 @@ mod logs;
 mod members;
 mod metrics;
 mod moved;
+mod narrow;
 mod native;
 mod outputs;
 mod owner;

@@ -9,6 +9,7 @@ use super::MemberType;
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use super::planted;
 use super::progress::Progress;
+use super::traffic::Excuse;
 use super::{Engine, Fatal, RoleState};
 use crate::message::{AppendOutcome, Message, WireEntry};
 use copycat_protocol::{Index, Now, ServerId, Term};
@@ -70,6 +71,17 @@ pub(super) struct FeedState {
     behind: Option<(Duration, Index)>,
     /// Number of times that this member asked another feeder.
     asked: usize,
+    /// The time until which a feed may be arriving.
+    excused: Duration,
+}
+
+impl FeedState {
+    /// Records incoming traffic. A new feeder is not known before its first feed is complete.
+    pub(super) fn excuse(&mut self, excuse: Excuse) {
+        if let Some((since, _)) = self.behind {
+            self.excused = excuse.until(since);
+        }
+    }
 }
 
 impl<D: Disk> Engine<D> {
@@ -88,9 +100,6 @@ impl<D: Disk> Engine<D> {
         for id in ids {
             if !again && self.holds_feed(now, id) {
                 continue;
-            }
-            if again && let Some(fed) = self.feeding.fed.get_mut(&id) {
-                fed.progress.probe_again();
             }
             let mut sent = false;
             for _ in 0..FEEDS_A_POLL {
@@ -263,7 +272,8 @@ impl<D: Disk> Engine<D> {
         let RoleState::Follower(f) = &mut self.role else { return Ok(()) };
         f.verified = f.verified.max(commit);
         f.feed.from = Some(from);
-        match outcome {
+        // An empty log has no news by which it would be acknowledged.
+        match outcome.or((commit == 0).then_some(AppendOutcome::Matched(0))) {
             Some(outcome) => self.send(from, Message::FeedReply { start, outcome, wants }),
             // A feed that brought nothing new is answered at once. Otherwise, a probe that matched
             // would wait for its reply.
@@ -307,7 +317,7 @@ impl<D: Disk> Engine<D> {
         }
         match f.feed.behind {
             Some((since, at)) if at == commit => {
-                if now.monotonic >= since + t {
+                if now.monotonic >= f.feed.excused.max(since + t) {
                     let feeders = self.configurations.current().feeders_of(id, leader);
                     f.feed.asked += 1;
                     f.feed.behind = Some((now.monotonic, commit));
@@ -325,6 +335,6 @@ impl<D: Disk> Engine<D> {
     /// Returns the time at which a passive member without progress asks the next feeder.
     pub(super) fn next_feed_request(&self) -> Option<Duration> {
         let RoleState::Follower(f) = &self.role else { return None };
-        f.feed.behind.map(|(since, _)| since + self.election_timeout())
+        f.feed.behind.map(|(since, _)| f.feed.excused.max(since + self.election_timeout()))
     }
 }

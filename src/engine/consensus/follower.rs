@@ -20,6 +20,8 @@ const EARLY_SPREAD: u32 = 3;
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
 pub(super) struct Follower {
     pub(super) deadline: Duration,
+    /// Time of the leader's last message.
+    pub(super) led_at: Duration,
     pub(super) verified: Index,
     pub(super) told: Index,
     pub(super) round: u64,
@@ -40,6 +42,7 @@ impl Follower {
     pub(super) fn new(deadline: Duration) -> Self {
         Self {
             deadline,
+            led_at: Duration::ZERO,
             verified: 0,
             told: 0,
             round: 0,
@@ -150,6 +153,14 @@ impl<D: Disk> Engine<D> {
             self.outputs.push(Output::Event(Event::Leader { leader: from, term: self.term() }));
             self.transferred(from);
         }
+        if let RoleState::Follower(f) = &mut self.role {
+            f.led_at = now.monotonic;
+        }
+        self.hear_leader(now);
+    }
+
+    /// Begins the election timeout anew.
+    pub(super) fn hear_leader(&mut self, now: Now) {
         self.heard = Some(now.monotonic);
         let deadline = now.monotonic + self.election_delay();
         if let RoleState::Follower(f) = &mut self.role {

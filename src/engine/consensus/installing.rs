@@ -8,6 +8,7 @@
 
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use super::planted;
+use super::traffic::Excuse;
 use super::{Engine, Event, Fatal, Output, RoleState, Unserved, Work};
 use crate::message::{Message, SnapshotId, Want, WireEntry};
 use copycat_protocol::{Index, Now, ServerId};
@@ -45,6 +46,8 @@ struct Outgoing<D: Disk> {
     stream: SnapshotStream<D::File>,
     /// Time of the last request.
     asked: Duration,
+    /// The time until which the link counts as busy with the answer.
+    excused: Duration,
 }
 
 /// A snapshot that this server is fetching.
@@ -55,8 +58,10 @@ struct Receiving<D: Disk> {
     incoming: Option<Incoming<D>>,
     /// Time of the last request, which is repeated if no piece arrives.
     asked: Duration,
-    /// Time at which data last arrived.
+    /// Time at which data last arrived, or this sender was chosen.
     got: Duration,
+    /// The time until which the link counts as busy with the request or its answer.
+    excused: Duration,
     /// True while entries remain to be copied from the own log.
     copying: bool,
 }
@@ -75,6 +80,18 @@ pub(super) struct Installing<D: Disk> {
 impl<D: Disk> Default for Installing<D> {
     fn default() -> Self {
         Self { outgoing: BTreeMap::new(), receiving: None, staging: false, staged: None }
+    }
+}
+
+impl<D: Disk> Installing<D> {
+    /// Records traffic between this server and a peer.
+    pub(super) fn excuse(&mut self, peer: ServerId, excuse: Excuse) {
+        if let Some(outgoing) = self.outgoing.get_mut(&peer) {
+            outgoing.excused = excuse.until(outgoing.asked);
+        }
+        if let Some(receiving) = self.receiving.as_mut().filter(|r| r.from == peer) {
+            receiving.excused = excuse.until(receiving.got);
+        }
     }
 }
 
@@ -125,7 +142,8 @@ impl<D: Disk> Engine<D> {
             self.installing.outgoing.remove(&from);
             match self.storage.stream().filter(wanted) {
                 Some(stream) => {
-                    drop(self.installing.outgoing.insert(from, Outgoing { stream, asked }));
+                    let outgoing = Outgoing { stream, asked, excused: Duration::ZERO };
+                    self.installing.outgoing.insert(from, outgoing);
                 }
                 None => {
                     self.offer(now, from, 0);
@@ -188,25 +206,23 @@ impl<D: Disk> Engine<D> {
         if self.installing.staging || self.installing.staged.is_some() {
             return;
         }
-        let same = |r: &Receiving<D>| r.id == id;
-        if self.installing.receiving.as_ref().is_none_or(|r| !same(r)) {
-            // A transfer from another server continues as long as data arrives.
-            let patience = self.election_timeout();
-            if self
-                .installing
-                .receiving
-                .as_ref()
-                .is_some_and(|r| r.from != from && now.monotonic < r.got + patience)
-            {
-                return;
-            }
+        // Offers repeat, and each further request would bring the same piece again. A transfer from
+        // another server continues as long as data arrives.
+        let goes_on = |r: &Receiving<D>| match r.from == from {
+            true => r.id == id,
+            false => now.monotonic < r.excused.max(r.got + self.election_timeout()),
+        };
+        if self.installing.receiving.as_ref().is_some_and(goes_on) {
+            return;
+        }
+        if self.installing.receiving.as_ref().is_none_or(|r| r.id != id) {
             self.abandon();
-            let (asked, got) = (Duration::ZERO, now.monotonic);
+            let (asked, excused, got) = (Duration::ZERO, Duration::ZERO, now.monotonic);
             self.installing.receiving =
-                Some(Receiving { id, from, incoming: None, asked, got, copying: false });
+                Some(Receiving { id, from, incoming: None, asked, got, excused, copying: false });
         }
         if let Some(receiving) = &mut self.installing.receiving {
-            receiving.from = from;
+            (receiving.from, receiving.got) = (from, now.monotonic);
         }
         self.fetch(now);
     }
@@ -330,10 +346,10 @@ impl<D: Disk> Engine<D> {
         if !self.is_stateful() {
             self.abandon();
         }
-        let (again, patience) = (self.heartbeat_interval() * 2, self.election_timeout() * KEPT);
-        self.installing.outgoing.retain(|_, o| now.monotonic < o.asked + patience);
+        let patience = self.election_timeout() * KEPT;
+        self.installing.outgoing.retain(|_, o| now.monotonic < o.excused.max(o.asked + patience));
         let Some(receiving) = &mut self.installing.receiving else { return Ok(false) };
-        if now.monotonic >= receiving.got + patience {
+        if now.monotonic >= receiving.excused.max(receiving.got + patience) {
             self.abandon();
             return Ok(false);
         }
@@ -356,8 +372,7 @@ impl<D: Disk> Engine<D> {
             self.go_on(now, result);
             return Ok(false);
         }
-        let late = |r: &Receiving<D>| now.monotonic >= r.asked + again;
-        if self.installing.receiving.as_ref().is_some_and(late) {
+        if self.fetch_at().is_some_and(|at| now.monotonic >= at) {
             self.fetch(now);
         }
         Ok(more)
@@ -366,7 +381,7 @@ impl<D: Disk> Engine<D> {
     /// Returns the time at which a late piece is requested again.
     pub(super) fn fetch_at(&self) -> Option<Duration> {
         let receiving = self.installing.receiving.as_ref()?;
-        Some(receiving.asked + self.heartbeat_interval() * 2)
+        Some(receiving.excused.max(receiving.asked + self.heartbeat_interval() * 2))
     }
 
     /// Returns a job that makes the received snapshot durable, if it is complete.
@@ -478,7 +493,7 @@ mod explore {
         Staged<D>: Clone,
     {
         fn clone(&self) -> Self {
-            let outgoing = |o: &Outgoing<D>| Outgoing { stream: o.stream.clone(), asked: o.asked };
+            let outgoing = |o: &Outgoing<D>| Outgoing { stream: o.stream.clone(), ..*o };
             Self {
                 outgoing: self.outgoing.iter().map(|(&to, o)| (to, outgoing(o))).collect(),
                 receiving: self
@@ -494,10 +509,12 @@ mod explore {
     impl<D: Disk> fmt::Debug for Installing<D> {
         fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
             for (to, o) in &self.outgoing {
-                write!(f, "{to} {:?} {:?}", o.stream, o.asked)?;
+                write!(f, "{to} {:?} {:?} {:?}", o.stream, o.asked, o.excused)?;
             }
-            if let Some(Receiving { id, from, incoming, asked, got, copying }) = &self.receiving {
-                write!(f, "{id:?} {from} {incoming:?} {asked:?} {got:?} {copying}")?;
+            if let Some(Receiving { id, from, incoming, asked, got, excused, copying }) =
+                &self.receiving
+            {
+                write!(f, "{id:?} {from} {incoming:?} {asked:?} {got:?} {excused:?} {copying}")?;
             }
             write!(f, "{} {:?}", self.staging, self.staged)
         }

@@ -1,8 +1,8 @@
 //! The inputs and outputs of an engine.
 
-use super::Change;
 use super::events::Event;
 use super::work::Worked;
+use super::{Change, Traffic};
 use crate::machine::{ApplyError, Ask};
 use crate::message::Message;
 use crate::sessions::Submit;
@@ -63,6 +63,8 @@ pub enum Input<D: Disk> {
     },
     /// The connection to a member broke: a hint that the member may be down.
     Disconnected(ServerId),
+    /// Bytes flow slowly between this server and a member: a hint that messages are late, not lost.
+    Traffic(ServerId, Traffic),
     /// Leadership is to be transferred.
     Transfer {
         /// The new leader; `None` for the member with the most complete log.

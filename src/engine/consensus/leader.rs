@@ -237,7 +237,6 @@ impl<D: Disk> Engine<D> {
         let Some(leader) = self.leading() else { return };
         if now.monotonic >= leader.heartbeat_at {
             leader.heartbeat_at = now.monotonic + interval;
-            leader.progress.values_mut().for_each(Progress::probe_again);
             self.start_round(now);
         }
     }

@@ -163,10 +163,11 @@ impl<D: Disk> Engine<D> {
                 })
         };
         // The member must also know that it is to keep the state. If it considers itself a reserve,
-        // it accepts no entries.
+        // it accepts no entries. It must have the log through that configuration, since even few
+        // entries may be megabytes.
         let known = self.configurations.committed().0;
         let close = |p: &Progress| {
-            p.counted() > 0
+            p.counted() >= known.max(1)
                 && p.counted() + self.options.promotion_lag >= self.commit
                 && p.configuration >= known
         };

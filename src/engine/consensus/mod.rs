@@ -46,6 +46,7 @@ mod status;
 mod submit;
 mod terms;
 mod timing;
+mod traffic;
 mod upkeep;
 mod work;
 
@@ -57,6 +58,7 @@ pub use executor_slot::{AppliedJob, ApplyJob};
 pub use io::{Fatal, Input, Output, Query, Unserved};
 pub use joining::record_join;
 pub use status::{MemberProgress, Status};
+pub use traffic::Traffic;
 pub use work::{Work, Worked};
 
 use super::machine::{Applied, CompactionMode, MachineType, Replica, Topic};
@@ -321,6 +323,7 @@ impl<D: Disk> Engine<D> {
                 self.lose_member(now, id);
                 self.lose_sight(id);
             }
+            Input::Traffic(peer, traffic) => self.on_traffic(now, peer, traffic),
             Input::Transfer { target, reply } => self.start_transfer(now, target, reply),
             Input::Change { id, change } => self.ask_for_change(id, change),
         }

@@ -8,7 +8,8 @@ use std::time::Duration;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mode {
     /// It is not known where the member's log agrees with the leader's. Appends are sent one at a
-    /// time until one matches.
+    /// time until one matches. None is repeated, since it may be long: the next heartbeat asks the
+    /// same without entries.
     Probe {
         /// True while an append is on its way.
         waiting: bool,
@@ -30,6 +31,9 @@ pub(super) struct Progress {
     pub(super) next: Index,
     /// The last index of each append with entries that is on its way, oldest first.
     pub(super) inflight: VecDeque<Index>,
+    /// True if the member did not store what it was sent, and has stored nothing since. Its disk
+    /// may be full, so it gets one append at a time.
+    is_stalled: bool,
     /// The highest round that the member has answered.
     pub(super) round: u64,
     pub(super) heard: Duration,
@@ -67,6 +71,7 @@ impl Progress {
             match_index: 0,
             next: last + 1,
             inflight: VecDeque::new(),
+            is_stalled: false,
             round: 0,
             heard: now,
             answered: None,
@@ -93,6 +98,7 @@ impl Progress {
     pub(super) fn is_free(&self, inflight: usize) -> bool {
         match self.mode {
             Mode::Probe { waiting } => !waiting,
+            Mode::Replicate if self.is_stalled => self.inflight.is_empty(),
             Mode::Replicate => self.inflight.len() < inflight,
         }
     }
@@ -110,16 +116,10 @@ impl Progress {
         Some(self.paced_until).filter(|&until| may_wait && now < until)
     }
 
-    /// Allows the next probe, because the last one may be lost by now.
-    pub(super) fn probe_again(&mut self) {
-        if let Mode::Probe { waiting } = &mut self.mode {
-            *waiting = false;
-        }
-    }
-
     /// Records that the member's log agrees through `index`. Returns whether that is new.
     pub(super) fn matched(&mut self, index: Index) -> bool {
         let news = index > self.match_index;
+        self.is_stalled &= !news;
         self.match_index = self.match_index.max(index);
         self.next = self.next.max(index + 1);
         while self.inflight.front().is_some_and(|&last| last <= index) {
@@ -144,6 +144,7 @@ impl Progress {
         if stale {
             return false;
         }
+        self.is_stalled |= self.mode == Mode::Replicate;
         self.probe_from(hint.min(previous));
         true
     }
@@ -273,6 +274,19 @@ mod tests {
         assert_eq!((p.next, p.mode), (11, Mode::Replicate), "5 to 10 are on their way");
         assert!(p.matched(10));
         assert_eq!((p.next, p.inflight.len()), (11, 0));
+    }
+
+    #[test]
+    fn member_that_stores_nothing_gets_one_append_at_a_time() {
+        let mut p = Progress::new(4, Duration::ZERO);
+        p.matched(4);
+        p.sent_entries(9);
+        assert!(p.is_free(8) && p.rejected(9, 5));
+        p.sent_entries(9);
+        p.matched(4);
+        assert!(!p.is_free(8));
+        p.matched(5);
+        assert!(p.is_free(8));
     }
 
     #[test]

@@ -422,6 +422,7 @@ impl Driver {
                 self.desk.disconnected(&self.engine, now, id);
                 Input::Disconnected(id)
             }
+            Event::Traffic(peer, traffic) => Input::Traffic(peer, traffic),
             Event::RepliesLost { id } => {
                 self.desk.disconnected(&self.engine, now, id);
                 return Ok(());

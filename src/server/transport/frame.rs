@@ -2,7 +2,7 @@
 //!
 //! A connection carries frames in one direction only, from the server that dialed it. The other
 //! direction carries the welcome and then one byte for each ping, so that a dead connection is
-//! noticed.
+//! noticed, and others while frames arrive slowly.
 
 use crate::budget::{Budget, Share};
 use crate::engine::{

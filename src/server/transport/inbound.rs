@@ -4,12 +4,12 @@ use super::Door;
 use super::frame::{self, Frame, Greeting, Hello, Purpose, Rejection, WIRE_VERSION, Welcome};
 use super::join::{JOIN_TIMEOUT, answers};
 use super::places::{Place, Places};
-use super::proving::ALL_READ;
+use super::proving::{ALL_READ, READING};
+use super::reading::{Reader, Reading, Report};
 use super::refusals::Refusals;
-use crate::budget::Share;
 use crate::clock;
 use crate::engine::machine::Outcome;
-use crate::engine::{Change, MemberType, decode};
+use crate::engine::{Change, MemberType, ServerId, Traffic, decode};
 use crate::server::descriptors::{Accepting, Descriptors};
 use crate::server::inbox::{Event, Inbox};
 use crate::server::monitor::Open;
@@ -17,11 +17,10 @@ use crate::server::native::Clients;
 use crate::server::requests::{Refusal, Reply, ReplyTo, Request};
 use crate::transport::secured::{self, Proof};
 use crate::transport::{Connection, Listener, Transport};
-use crate::wire;
 use async_channel::Receiver;
 use async_std::io::{BufReader, WriteExt};
 use copycat_runtime as runtime;
-use futures_lite::{AsyncBufReadExt, AsyncRead, AsyncWrite, FutureExt};
+use futures_lite::{AsyncWrite, FutureExt};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,10 +31,6 @@ const GREETING_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum duration of a connection from a server that is not a member. The server dials again
 /// if it has more to send.
 const STRANGER: Duration = Duration::from_secs(10);
-/// The time for which a connection may be silent, as a multiple of the interval between two pings.
-const SILENCES: u32 = 5;
-/// The time that a frame may take once it has begun: the longest one at 1 Mbit/s.
-const FRAME_TIMEOUT: Duration = Duration::from_secs(300);
 /// The maximum number of bytes that are read from a socket at once.
 const READ_BUFFER: usize = 64 * 1024;
 /// The pause after a failure to accept a connection.
@@ -56,7 +51,6 @@ pub(crate) struct Hall {
     refusals: Refusals,
 }
 
-type Reader = BufReader<Box<dyn AsyncRead + Send + Unpin>>;
 type Writer = Box<dyn AsyncWrite + Send + Unpin>;
 
 /// Accepts connections until the channel `ended` is closed. The connections then end, too.
@@ -95,22 +89,14 @@ pub(crate) async fn listen(listener: Box<dyn Listener>, hall: Hall, ended: Recei
     }
 }
 
-/// Reads the next frame. It must begin soon, since peers ping, but a long one may take its time.
-async fn next_frame(
-    reader: &mut Reader,
-    silence: Duration,
-    share: &mut Share,
-) -> io::Result<Frame> {
-    let silent = |_| io::Error::new(io::ErrorKind::TimedOut, "the peer is silent");
-    let arrived =
-        runtime::timeout(silence * SILENCES, reader.fill_buf()).await.map_err(silent)??;
-    // Most frames are there at once, and are decoded where they are.
-    if let Some(bytes) = wire::arrived(arrived, share).await? {
-        let (frame, length) = (wire::parse(bytes), bytes.len());
-        reader.consume(wire::LENGTH + length);
-        return frame;
+/// This server's driver, and a peer with the way back to it.
+struct Ends<'a>(&'a Inbox, ServerId, &'a mut Writer);
+
+impl Report for Ends<'_> {
+    async fn report(&mut self) -> io::Result<()> {
+        self.0.offer(Event::Traffic(self.1, Traffic::Incoming));
+        runtime::io_timeout(GREETING_TIMEOUT, self.2.write_all(&[READING])).await
     }
-    runtime::timeout(FRAME_TIMEOUT, frame::read(reader, share)).await.map_err(silent)?
 }
 
 /// Sends the reply to a greeting.
@@ -274,12 +260,7 @@ impl Hall {
         ended.map(drop)
     }
 
-    async fn serve(
-        &self,
-        mut reader: Reader,
-        mut writer: Writer,
-        guest: &Guest,
-    ) -> io::Result<End> {
+    async fn serve(&self, reader: Reader, mut writer: Writer, guest: &Guest) -> io::Result<End> {
         let (door, inbox, hello) = (&self.door, &self.inbox, &mut guest.hello.clone());
         let (mut judged, mut shut) = (door.generation(), false);
         let (from, identity) = (hello.from, hello.identity);
@@ -288,9 +269,10 @@ impl Hall {
         }
         let budgets = &door.monitor.budgets;
         let budget = if guest.member { &budgets.members } else { &budgets.strangers };
+        let mut reading = Reading::new(reader, self.silence);
         loop {
             let mut share = budget.share();
-            let frame = next_frame(&mut reader, self.silence, &mut share).await?;
+            let frame = reading.next(&mut share, Ends(inbox, from, &mut writer)).await?;
             let generation = door.generation();
             if generation != judged {
                 if hello.cluster == 0 {
@@ -376,50 +358,5 @@ async fn introduce(hello: Hello, member_type: MemberType, inbox: &Inbox) -> Welc
         },
         Some(Err(Refusal::Configuration(error))) => Welcome::Rejected(Rejection::MayNotJoin(error)),
         _ => Welcome::Later,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::budget::Budget;
-    use crate::transport::LocalNetwork;
-    use copycat_protocol::Submit;
-
-    #[test]
-    fn frame_must_begin_soon_and_may_take_its_time() {
-        let silence = Duration::from_millis(20);
-        let submit = Submit::Command {
-            operation: vec![7; 300 << 10].into(),
-            mode: 0,
-            session: 0,
-            sequence: 0,
-            key: None,
-        };
-        let long = Frame::Request { id: 1, request: Request::Submit(submit), timeout_ms: 1 };
-        let mut bytes = Vec::new();
-        assert!(frame::put(&mut bytes, long.clone()));
-        runtime::block_on(async {
-            let network = LocalNetwork::new();
-            let listener = network.host("b").listen("b").await.expect("it is free");
-            let mut sender = network.host("a").dial("b").await.expect("it listens");
-            let receiver = listener.accept().await.expect("a connection");
-            let mut reader = BufReader::with_capacity(READ_BUFFER, receiver.reader);
-            sender.writer.write_all(&bytes[..1000]).await.expect("there is room");
-            let rest = runtime::spawn(async move {
-                // Longer than the peer may be silent.
-                for piece in bytes[1000..].chunks(20 << 10) {
-                    runtime::sleep(silence).await;
-                    sender.writer.write_all(piece).await.expect("it is read");
-                }
-                sender
-            });
-            let mut share = Budget::new(1 << 20).share();
-            let frame = next_frame(&mut reader, silence, &mut share).await;
-            assert_eq!(frame.expect("a frame"), long);
-            let _sender = rest.await;
-            let frame = next_frame(&mut reader, silence, &mut share).await;
-            assert_eq!(frame.expect_err("nothing is sent").kind(), io::ErrorKind::TimedOut);
-        });
     }
 }

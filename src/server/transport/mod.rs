@@ -17,6 +17,7 @@ mod outgoing;
 mod places;
 mod proving;
 mod queue;
+mod reading;
 mod refusals;
 mod unreached;
 

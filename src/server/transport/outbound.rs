@@ -3,10 +3,10 @@
 use super::Door;
 use super::frame::{Frame, Purpose, Refused, Rejection, Welcome, greet, level_of};
 use super::outgoing::Outgoing;
-use super::proving::{ALL_READ, OUTDATED};
-use super::queue::{Leaving, WRITE_BYTES, Waiting, queue};
+use super::proving::{ALL_READ, OUTDATED, READING};
+use super::queue::{Leaving, Waiting, queue};
 use crate::clock;
-use crate::engine::{ConfigurationError, Identity, Refusal, ServerId};
+use crate::engine::{ConfigurationError, Identity, Refusal, ServerId, Traffic};
 use crate::server::inbox::{Event, Inbox};
 use crate::server::requests::{ReplyTo, Request};
 use crate::transport::{Connection, Transport};
@@ -18,9 +18,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tracing::{error, info, warn};
 
-/// The maximum number of bytes that share a time limit. A frame may be much longer, and takes as
-/// long as the link needs for it.
-const PIECE: usize = 2 * WRITE_BYTES;
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 const BACKOFF_LAST: Duration = Duration::from_secs(1);
 /// The interval at which a pause between two attempts is checked for news of the peer.
@@ -93,6 +90,8 @@ struct Pings {
     at: Mutex<Option<Duration>>,
     /// True once an answer has said that the peer has other certificates by now.
     outdated: AtomicBool,
+    /// True if the peer has said that it still reads the frames before the ping.
+    is_reading: AtomicBool,
 }
 
 impl Pings {
@@ -102,6 +101,7 @@ impl Pings {
 
     fn sent(&self, now: Duration) {
         *self.at() = Some(now);
+        self.is_reading.store(false, Ordering::Relaxed);
     }
 
     /// Records that the peer has answered. Returns how long after the ping, unless it had answered
@@ -374,7 +374,13 @@ impl Link {
                     return Ok(true);
                 }
                 pings.outdated.fetch_or(pongs[..count].contains(&OUTDATED), Ordering::Relaxed);
-                if let Some(after) = pings.answered(clock::monotonic()) {
+                if pongs[..count].contains(&READING) {
+                    pings.is_reading.store(true, Ordering::Relaxed);
+                    self.inbox.offer(Event::Traffic(self.id, Traffic::Outgoing));
+                }
+                if pongs[..count].iter().any(|&byte| byte != READING)
+                    && let Some(after) = pings.answered(clock::monotonic())
+                {
                     self.door.monitor.answered(self.id, after);
                 }
             }
@@ -429,8 +435,14 @@ impl Link {
             if !self.still_knows(&mut peer) {
                 return Err(io::Error::other("it belongs to another cluster, or is too old"));
             }
-            // A ping that is nearly due goes with other frames, which saves both ends a wake-up.
             let now = clock::monotonic();
+            if now >= check_at
+                && pings.is_unanswered()
+                && pings.is_reading.swap(false, Ordering::Relaxed)
+            {
+                check_at = now + self.silence;
+            }
+            // A ping that is nearly due goes with other frames, which saves both ends a wake-up.
             let due =
                 now >= check_at || now + self.silence / 8 >= check_at && !pings.is_unanswered();
             if due {
@@ -445,13 +457,16 @@ impl Link {
             if is_last {
                 self.put(&mut buffer, Frame::Last, peer.version);
             }
-            for piece in buffer.pieces().flat_map(|piece| piece.chunks(PIECE)) {
-                runtime::io_timeout(self.silence * 2, stream.write_all(piece)).await?;
+            for piece in buffer.pieces() {
+                self.write_piece(stream, piece).await?;
             }
             buffer.clear();
             if is_last {
                 // The peer's answer ends this wait.
-                runtime::sleep(self.silence * 2).await;
+                pings.is_reading.store(true, Ordering::Relaxed);
+                while pings.is_reading.swap(false, Ordering::Relaxed) {
+                    runtime::sleep(self.silence * 2).await;
+                }
                 return Err(io::Error::new(io::ErrorKind::TimedOut, "the peer is silent"));
             }
             if due {
@@ -461,6 +476,21 @@ impl Link {
                 check_at = now + self.silence;
             }
         }
+    }
+
+    /// Writes bytes, in as much time as the link needs while it takes any.
+    async fn write_piece(
+        &self,
+        to: &mut (impl io::Write + Unpin),
+        mut rest: &[u8],
+    ) -> io::Result<()> {
+        while !rest.is_empty() {
+            match runtime::io_timeout(self.silence * 2, to.write(rest)).await? {
+                0 => return Err(io::ErrorKind::WriteZero.into()),
+                written => rest = &rest[written..],
+            }
+        }
+        Ok(())
     }
 
     /// Asks the leader to record the peer's address if the peer has moved. This is repeated until

@@ -20,6 +20,8 @@ use copycat_tls::Tls;
 const PONG: u8 = 1;
 pub(super) const OUTDATED: u8 = 2;
 pub(super) const ALL_READ: u8 = 3;
+/// Frames are arriving slowly. Earlier releases take this for the answer to a ping.
+pub(super) const READING: u8 = 4;
 
 impl Door {
     /// Returns an error unless the dialer has proved to be the server that it claims to be. For a

@@ -5,15 +5,16 @@
 use std::collections::VecDeque;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
 /// The way in which the proxy treats connections.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Link {
     /// Forwards everything.
+    #[default]
     Open,
     /// Closes existing connections, and new ones at once.
     Cut,
@@ -22,11 +23,15 @@ pub enum Link {
     Silent,
     /// Forwards everything, but delays the bytes of the side that dialed by this duration.
     Slow(Duration),
+    /// Forwards at most this many bytes a second of each side that dialed.
+    Narrow(u32),
     /// Delivers bytes on their way when they are due, and drops all later ones. A connection that
     /// lost bytes ends when the link opens again.
     Fading,
 }
 
+/// Maximum number of bytes that a narrow link forwards at once.
+const PACKET: usize = 8 * 1024;
 const TICK: Duration = Duration::from_millis(20);
 /// Maximum number of bytes held for one direction of a connection. The proxy stops reading at this
 /// limit.
@@ -34,9 +39,7 @@ const HELD: usize = 64 * 1024 * 1024;
 
 #[derive(Debug, Default)]
 struct Shared {
-    link: AtomicU8,
-    /// Delay of a slow link in milliseconds.
-    delay: AtomicU64,
+    link: Mutex<Link>,
     /// Number of cuts. Connections from before the last one end.
     cuts: AtomicU64,
     /// Number of bytes that were read, in both directions.
@@ -46,13 +49,7 @@ struct Shared {
 
 impl Shared {
     fn link(&self) -> Link {
-        match self.link.load(Ordering::SeqCst) {
-            0 => Link::Open,
-            1 => Link::Cut,
-            2 => Link::Silent,
-            3 => Link::Slow(Duration::from_millis(self.delay.load(Ordering::SeqCst))),
-            _ => Link::Fading,
-        }
+        *self.link.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -100,18 +97,7 @@ impl Proxy {
 
     /// Changes the behaviour of the proxy.
     pub fn set(&self, link: Link) {
-        let code = match link {
-            Link::Open => 0,
-            Link::Cut => 1,
-            Link::Silent => 2,
-            Link::Slow(delay) => {
-                let delay = u64::try_from(delay.as_millis()).unwrap_or(u64::MAX);
-                self.shared.delay.store(delay, Ordering::SeqCst);
-                3
-            }
-            Link::Fading => 4,
-        };
-        self.shared.link.store(code, Ordering::SeqCst);
+        *self.shared.link.lock().unwrap_or_else(PoisonError::into_inner) = link;
         if link == Link::Cut {
             self.shared.cuts.fetch_add(1, Ordering::SeqCst);
         }
@@ -202,10 +188,15 @@ fn pump(from: &TcpStream, to: &TcpStream, shared: &Shared, cuts: u64, slowed: bo
             continue;
         }
         let count = |&n: &usize| _ = shared.bytes.fetch_add(n as u64, Ordering::SeqCst);
-        match from_half.read(&mut buffer).inspect(count) {
+        let most = if let Link::Narrow(_) = link { PACKET } else { buffer.len() };
+        match from_half.read(&mut buffer[..most]).inspect(count) {
             Ok(0) => pipe.ended = true,
             Ok(n) => match shared.link() {
                 Link::Slow(_) if !slowed => pipe.take(&buffer[..n], Link::Open),
+                Link::Narrow(rate) if slowed => {
+                    thread::sleep(Duration::from_secs(n as u64) / rate);
+                    pipe.take(&buffer[..n], Link::Open);
+                }
                 link => pipe.take(&buffer[..n], link),
             },
             Err(e)

@@ -10,6 +10,7 @@ mod orders;
 mod pace;
 mod pieces;
 mod rounds;
+mod traffic;
 
 use copycat_engine::machine::{Ask, MachineType, StateMachine, encode_operation};
 use copycat_engine::sessions::Submit;

@@ -62,7 +62,7 @@ fn entries_are_not_held_back_from_a_member_whose_reader_waits() {
 }
 
 /// Starts a cluster whose passive member, server 4, has just been fed.
-fn feeding() -> Lab {
+pub(super) fn feeding() -> Lab {
     let feed_pace = Duration::from_millis(20);
     let mut lab = busy("1 2 3", Options { feed_pace, ..Options::default() });
     for order in ["join 3 4 passive", "enter 4 3", "wait 100ms", "wait 100ms", "wait 30ms"] {

@@ -5,7 +5,7 @@ use copycat_engine::{Input, Message, Options, Output, SnapshotId, Want};
 
 /// Returns a cluster in which server 1 fetches a snapshot from server 2, and has just requested the
 /// entries that it refers to.
-fn fetching(options: Options) -> (Lab, SnapshotId) {
+pub(super) fn fetching(options: Options) -> (Lab, SnapshotId) {
     let mut lab = Lab { options, ..Lab::default() };
     let script = include_str!("install.txt");
     for line in script.lines().filter(|line| !line.starts_with([' ', '#']) && !line.is_empty()) {
@@ -28,7 +28,7 @@ fn fetching(options: Options) -> (Lab, SnapshotId) {
 }
 
 /// Passes a message to a server. Returns the messages that it sends at once.
-fn sent(lab: &mut Lab, (from, to): (u64, u64), message: Message) -> Vec<Message> {
+pub(super) fn sent(lab: &mut Lab, (from, to): (u64, u64), message: Message) -> Vec<Message> {
     let (now, cluster) = (lab.now(), lab.cluster(2));
     let engine = lab.running(to);
     engine

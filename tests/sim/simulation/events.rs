@@ -21,6 +21,12 @@ pub(crate) enum Event {
         id: ServerId,
         identity: Identity,
     },
+    Traffic {
+        at: usize,
+        life: u64,
+        peer: ServerId,
+        traffic: copycat_engine::Traffic,
+    },
     Disconnected {
         at: usize,
         life: u64,
@@ -139,6 +145,7 @@ impl Event {
         match self {
             Self::Deliver { .. } => "event: message arrives",
             Self::Met { .. } | Self::Disconnected { .. } => "event: connection",
+            Self::Traffic { .. } => "event: traffic on a slow link",
             Self::FlushDone { .. } => "event: flush ends",
             Self::WorkDone { .. } | Self::ApplyDone { .. } => "event: work ends",
             Self::Wake { .. } => WAKE,

@@ -3,7 +3,7 @@
 use crate::simulation::events::Event;
 use crate::simulation::server::Place;
 use crate::simulation::world::World;
-use copycat_engine::{Message, ServerId};
+use copycat_engine::{Message, ServerId, Traffic};
 use copycat_storage::Disk;
 use copycat_testkit::Rng;
 
@@ -162,9 +162,20 @@ impl World {
                 self.count("message delayed");
                 delay += self.rng.below(self.profile.slow_max);
             }
+            if delay > 100_000 && self.rng.chance(1, 8) {
+                self.report_traffic(from_id, to, delay);
+            }
             let (to, from, message) = (to as usize - 1, from_id, message.clone());
             let life = self.servers[to].life;
             self.schedule(delay, Event::Deliver { to, life, from, identity, cluster, message });
+        }
+    }
+
+    /// Tells both ends, at some time within a delay, that a message is on its way.
+    fn report_traffic(&mut self, from: ServerId, to: ServerId, delay: u64) {
+        for (id, peer, traffic) in [(to, from, Traffic::Incoming), (from, to, Traffic::Outgoing)] {
+            let (at, delay) = (Self::at(id), self.rng.below(delay));
+            self.schedule(delay, Event::Traffic { at, life: self.servers[at].life, peer, traffic });
         }
     }
 

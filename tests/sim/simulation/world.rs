@@ -349,11 +349,13 @@ impl World {
                     self.act(to, Some(Input::Message { from, identity, cluster, message }))?;
                 }
             }
+            Event::Met { at, .. } if self.postponed(at) => {
+                self.schedule(self.servers[at].paused_until - self.time, event);
+            }
             Event::Met { at, life, id, identity } => {
                 let admits = |e: &SimEngine| e.configuration().admits(id, identity);
                 if self.servers[at].life == life
                     && self.servers[at].engine.as_ref().is_some_and(admits)
-                    && !self.postponed(at)
                 {
                     let http = format!("s{id}:2");
                     // During the faults, connections may be older than the cluster's id.
@@ -370,6 +372,12 @@ impl World {
                 if self.servers[at].life == life && self.servers[at].is_up() && !self.postponed(at)
                 {
                     self.reconnected(at, id, Input::Disconnected(id))?;
+                }
+            }
+            Event::Traffic { at, life, peer, traffic } => {
+                if self.servers[at].life == life && self.servers[at].is_up() && !self.postponed(at)
+                {
+                    self.act(at, Some(Input::Traffic(peer, traffic)))?;
                 }
             }
             Event::FlushDone { at, life } => self.flush_done(at, life)?,

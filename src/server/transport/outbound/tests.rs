@@ -2,6 +2,7 @@ use super::*;
 use crate::engine::{Change, Configuration, Message};
 use crate::server::inbox::Arriving;
 use crate::server::transport::frame::{self, Greeting, Me, Question};
+use crate::server::transport::queue::WRITE_BYTES;
 use crate::transport::LocalNetwork;
 use copycat_protocol::CompactionMode;
 use copycat_protocol::{Refusal, Request, Submit};
@@ -135,23 +136,23 @@ fn link_full_of_appends_carries_replies() {
 #[test]
 fn long_frame_takes_the_time_that_a_slow_link_needs() {
     let (waiting, link, ..) = link(&LocalNetwork::new(), Duration::from_secs(1));
-    let submit = Submit::command(vec![0; 4 << 20], CompactionMode::Default);
+    let submit = Submit::command(vec![0; 256 << 10], CompactionMode::Default);
     let request = Request::Submit(submit);
     waiting.push(Frame::Request { id: 1, request, timeout_ms: 1 });
     drop(waiting);
     let taken = AtomicUsize::new(0);
-    // The frame takes 2.6 s, which is more than the time limit of 2 s for a piece.
+    // The frame takes 2.6 s, which is more than the time limit of 2 s for a write.
     let pause = || Box::pin(runtime::sleep(Duration::from_millis(40)));
     let mut next = pause();
     let mut slow = Writer(|cx: &mut Context<'_>, bytes: &[u8]| {
         ready!(next.as_mut().poll(cx));
         next = pause();
-        let some = bytes.len().min(64 << 10);
+        let some = bytes.len().min(4 << 10);
         taken.fetch_add(some, Ordering::Relaxed);
         Poll::Ready(Ok(some))
     });
     write(&link, &mut slow).expect("it goes on as long as bytes are taken");
-    assert!(taken.load(Ordering::Relaxed) > 4 << 20);
+    assert!(taken.load(Ordering::Relaxed) > 256 << 10);
 }
 
 /// The driver is busy for longer than dialing may take.

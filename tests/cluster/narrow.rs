@@ -1,0 +1,56 @@
+//! Links on which a value takes several election timeouts.
+
+use crate::harness::{Cluster, ask, get, json, turn, wait_for};
+use crate::insistent::Insistent;
+use copycat_testkit::proxy::Link;
+
+const VALUE: usize = 1 << 20;
+/// A value takes three and a half seconds.
+const NARROW: Link = Link::Narrow(300_000);
+
+#[test]
+fn large_put_causes_no_election() {
+    let _turn = turn();
+    let cluster = Cluster::start();
+    cluster.servers.iter().for_each(|server| server.link(NARROW));
+    // A busy machine may cause one.
+    wait_for("a put within one term", || {
+        let follower = cluster.servers[(cluster.leader() + 1) % 3].http;
+        let term = || json(&get(follower, "/v1/server"))["term"].as_u64().unwrap();
+        let before = term();
+        let put = ask(follower, "PUT", "/v1/kv/k?timeout=12s", &[], &vec![7; VALUE]);
+        (put.status < 300 && term() == before).then_some(())
+    });
+}
+
+#[test]
+fn member_catches_up_by_a_snapshot() {
+    let _turn = turn();
+    let mut cluster = Cluster::start();
+    cluster.wait_until_caught_up();
+    cluster.servers[0].kill();
+    let others = &cluster.addresses()[1..];
+    let mut client = Insistent::new(others, 0);
+    wait_for("a log that has lost the first entries", || {
+        for key in ["a", "b"].repeat(10) {
+            client.ok(&format!("PUT /v1/kv/{key}"), &key.repeat(VALUE));
+        }
+        let is_compacted = |&at: &_| {
+            ask(at, "POST", "/v1/snapshots", &[], b"");
+            ask(at, "POST", "/v1/log/compactions", &[], br#"{"kind":"major"}"#);
+            json(&get(at, "/v1/log/entries?from=1&limit=1"))["entries"][0]["index"].as_u64()
+                > Some(10)
+        };
+        others.iter().all(is_compacted).then_some(())
+    });
+    cluster.servers[0].link(NARROW);
+    cluster.servers[0].start();
+    cluster.wait_until_caught_up();
+    let member = &cluster.servers[0];
+    assert!(
+        member.process().output().contains("a peer's snapshot"),
+        "{}",
+        member.process().output()
+    );
+    assert!(get(member.http, "/v1/kv/a?consistency=sequential").text() == "a".repeat(VALUE));
+}
