@@ -168,6 +168,7 @@ impl<D: Disk> Engine<D> {
         let known = self.configurations.committed().0;
         let close = |p: &Progress| {
             p.counted() >= known.max(1)
+                && p.has_recovered()
                 && p.counted() + self.options.promotion_lag >= self.commit
                 && p.configuration >= known
         };

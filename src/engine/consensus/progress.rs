@@ -54,6 +54,9 @@ pub(super) struct Progress {
     /// Set if the member lost its log: the index through which it must hold the log before it
     /// counts again.
     pub(super) lost_until: Option<Index>,
+    /// The highest `lost_until` so far. Until the member holds it, an append on its way may take
+    /// its vote, even if it has reported its recovery up to an earlier one.
+    highest_loss: Index,
     /// The index that the member had acknowledged to this leader before it was restarted.
     promised: Index,
     /// True if the member has less than it acknowledged, and has not yet reported that it knows so.
@@ -82,6 +85,7 @@ impl Progress {
             is_cut_off: false,
             is_full: false,
             lost_until: None,
+            highest_loss: 0,
             promised: 0,
             lapsed: false,
             whole_in: None,
@@ -92,6 +96,11 @@ impl Progress {
     /// Returns the match index that counts for a quorum.
     pub(super) fn counted(&self) -> Index {
         if self.lost_until.is_some() { 0 } else { self.match_index }
+    }
+
+    /// Returns whether no append that was sent can make the member give up its vote.
+    pub(super) fn has_recovered(&self) -> bool {
+        self.counted() >= self.highest_loss
     }
 
     /// Returns whether entries may be sent now, if at most `inflight` messages may be on their way.
@@ -172,7 +181,7 @@ impl Progress {
     /// `leader_last`.
     fn lost(&mut self, leader_last: Index) {
         (self.promised, self.lapsed) = (0, false);
-        self.lost_until.get_or_insert(leader_last);
+        self.highest_loss = *self.lost_until.get_or_insert(leader_last);
     }
 
     /// Records that the member reports a complete log, which matches durably through `matched`. The
@@ -202,6 +211,7 @@ impl Progress {
         }
         // Entries that matched since this start are still there.
         (self.promised, self.lapsed, self.lost_until) = (0, true, Some(leader_last));
+        self.highest_loss = leader_last;
         Some(promised)
     }
 
@@ -235,6 +245,7 @@ impl Progress {
                     promised,
                     lapsed,
                     lost_until,
+                    highest_loss: self.highest_loss,
                     ..kept
                 };
                 true
@@ -287,6 +298,19 @@ mod tests {
         assert!(!p.is_free(8));
         p.matched(5);
         assert!(p.is_free(8));
+    }
+
+    #[test]
+    fn recovery_up_to_an_earlier_loss_is_not_final() {
+        let mut p = Progress::new(4, Duration::ZERO);
+        for (start, lost, last) in [(1, true, 5), (2, true, 9), (3, false, 12)] {
+            assert!(p.is_of_last_start(start, start, start));
+            p.reported(start, lost, 0, last);
+        }
+        p.matched(8);
+        assert!(p.counted() == 8 && !p.has_recovered());
+        p.matched(9);
+        assert!(p.has_recovered());
     }
 
     #[test]
