@@ -310,6 +310,8 @@ pub enum Bug {
     ParkedForgotten,
     /// A large command that waits for its turn gets it only when another one arrives.
     LargeForgotten,
+    /// A large command goes on waiting for a preload whose connection broke.
+    LostPreloadAwaited,
     /// A request to a known but unreachable leader waits until it times out.
     PatienceForgotten,
     /// A query that only a leader could make answerable waits although no leader is known.
@@ -502,6 +504,7 @@ impl Bug {
         Self::RefusedNotParked,
         Self::ParkedForgotten,
         Self::LargeForgotten,
+        Self::LostPreloadAwaited,
         Self::PatienceForgotten,
         Self::LeaderlessReadsHeld,
         Self::TimeoutsForgotten,

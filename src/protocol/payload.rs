@@ -8,7 +8,7 @@ use bincode::{Decode, Encode, impl_borrow_decode};
 use bytes::Bytes;
 use std::cell::RefCell;
 use std::fmt;
-use std::ops::Deref;
+use std::ops::{Deref, Range};
 use std::sync::Arc;
 
 /// A part shares its payload's buffer if it is this many times as long as the rest, which it then
@@ -53,6 +53,19 @@ impl Payload {
                 Self(Buffer::Moved(whole.slice_ref(bytes)))
             }
             _ => Self::copied(bytes),
+        }
+    }
+
+    /// Returns a range of this payload. Unlike a [part](Self::part), even a short one may keep the
+    /// whole buffer in memory.
+    ///
+    /// # Panics
+    /// Panics if the range is not inside the payload.
+    #[must_use]
+    pub fn slice(&self, range: Range<usize>) -> Self {
+        match &self.0 {
+            Buffer::Moved(whole) => Self(Buffer::Moved(whole.slice(range))),
+            Buffer::Copied(whole) => Self::copied(&whole[range]),
         }
     }
 

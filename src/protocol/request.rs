@@ -52,6 +52,16 @@ impl Request {
         if let Submit::Command { operation, .. } = submit.inner() { Some(operation) } else { None }
     }
 
+    /// Returns the operation of a command, to share or to replace it.
+    pub fn command_mut(&mut self) -> Option<&mut Payload> {
+        let submit = match self {
+            Self::Submit(Submit::By(_, Inner(inner))) => &mut **inner,
+            Self::Submit(submit) => submit,
+            _ => return None,
+        };
+        if let Submit::Command { operation, .. } = submit { Some(operation) } else { None }
+    }
+
     /// Returns whether the request can be repeated safely, since a repeat is recognised or changes
     /// nothing.
     #[must_use]

@@ -1,6 +1,6 @@
 //! Sample frames of peers, for the mutation tests.
 
-use super::transport::frame::{Frame, Hello, Me, Purpose, Rejection, Welcome};
+use super::transport::frame::{Frame, Hello, Me, Purpose, Rejection, Splice, Welcome};
 use crate::engine::machine::Ask;
 use crate::engine::sessions::Submit;
 use crate::engine::{
@@ -18,11 +18,14 @@ pub(crate) fn frames(
 ) -> Vec<Vec<u8>> {
     let request = |request| Frame::Request { id: 300, request, timeout_ms: 10_000 };
     let query = |ask| Request::Query { consistency: Consistency::Lease, index: 300, ask };
+    let splices = vec![Splice { number: 1, length: 300, position: 0, offset: 2 }];
     let frames = (messages.into_iter().map(Frame::Consensus))
         .chain(submits.into_iter().map(|submit| request(Request::Submit(submit))))
         .chain(asks.into_iter().map(|ask| request(query(ask))))
         .chain(changes.into_iter().map(|change| request(Request::Change(change))))
         .chain(answers.map(|result| Frame::Reply { id: u64::MAX, result }))
+        .chain([Frame::Chunk { number: 1, total: 70_000, bytes: vec![7; 9].into() }])
+        .chain([Frame::Spliced { splices, frame: vec![3].into() }, Frame::Forget { number: 1 }])
         .chain([request(Request::Transfer(2)), Frame::Ping]);
     frames.map(|frame| encode(&frame)).collect()
 }

@@ -143,6 +143,12 @@ pub(crate) enum Event {
     },
     /// Frames of a peer, or for it, are arriving slowly.
     Traffic(ServerId, Traffic),
+    /// The preload of a request has ended.
+    Preloaded {
+        to: ServerId,
+        id: RequestId,
+        is_ready: bool,
+    },
     /// Replies from a member may be lost, because its connection to this server broke or was
     /// replaced.
     RepliesLost {
@@ -267,7 +273,8 @@ impl Inbox {
     }
 
     /// Adds an event from one of the server's own threads, even if the queue is full. Each has one
-    /// job at a time, and a stop comes once. Does nothing if the driver has ended.
+    /// job at a time, the desk limits its preloads, and a stop comes once. Does nothing if the
+    /// driver has ended.
     pub(crate) fn deliver(&self, event: Event) {
         let _ = self.0.force(event);
     }

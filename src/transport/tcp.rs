@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 
 /// The number of unsent bytes that the kernel takes for a peer. It would take megabytes, and no
 /// urgent frame could overtake those. Bytes in flight do not count, so long links stay full.
-const UNSENT: u32 = 128 * 1024;
+const UNSENT: u32 = 32 * 1024;
 
 /// The TCP transport. Addresses have the form `HOST:PORT`. To listen, port 0 selects any free port.
 #[derive(Clone, Copy, Debug, Default)]

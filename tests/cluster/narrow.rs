@@ -24,6 +24,41 @@ fn large_put_causes_no_election() {
 }
 
 #[test]
+fn small_puts_pass_a_large_one_on_both_of_its_hops() {
+    let _turn = turn();
+    let cluster = Cluster::start();
+    cluster.wait_until_caught_up();
+    let value: Vec<u8> = (0..=250).cycle().take(VALUE).collect();
+    let follower = cluster.servers[(cluster.leader() + 1) % 3].http;
+    let mut client = Insistent::new(&[follower], 0);
+    cluster.servers.iter().for_each(|server| server.link(NARROW));
+    // Progress counts in bytes on the links, not in time. An election may spoil a round.
+    wait_for("small puts that each wait for less than a value", || {
+        let put = || ask(follower, "PUT", "/v1/kv/large?timeout=14s", &[], &value).status;
+        std::thread::scope(|scope| {
+            let (large, mut longest) = (scope.spawn(put), 0);
+            while !large.is_finished() {
+                let before = carried(&cluster);
+                client.ok("PUT /v1/kv/small", "x");
+                let links = carried(&cluster).into_iter().zip(before);
+                longest = links.map(|(now, before)| now - before).fold(longest, u64::max);
+            }
+            println!("a small put waited for {longest} bytes");
+            (large.join().unwrap() < 300 && longest < VALUE as u64 * 9 / 10).then_some(())
+        })
+    });
+    cluster.wait_until_caught_up();
+    for server in &cluster.servers {
+        assert!(get(server.http, "/v1/kv/large?consistency=sequential").body == value);
+    }
+}
+
+/// Returns the number of bytes that each server's link has carried.
+fn carried(cluster: &Cluster) -> Vec<u64> {
+    cluster.servers.iter().map(|server| server.proxy.bytes()).collect()
+}
+
+#[test]
 fn member_catches_up_by_a_snapshot() {
     let _turn = turn();
     let mut cluster = Cluster::start();

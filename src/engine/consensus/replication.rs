@@ -88,6 +88,19 @@ impl<D: Disk> Engine<D> {
         (is_spare || planted!(self.options, MajorityPaced)).then_some(until)
     }
 
+    /// Returns the other voters that would be sent a new entry soon, and the number of them that a
+    /// majority needs.
+    pub(crate) fn voters_in_step(&self) -> (Vec<ServerId>, usize) {
+        let RoleState::Leader(leader) = &self.role else { return (Vec::new(), 0) };
+        let is_in_step = |p: &Progress| {
+            let is_near = p.next > self.storage.last_index() || self.recent.get(p.next).is_some();
+            is_near && p.answered.is_some() && !p.is_cut_off && !p.is_full
+        };
+        let voters = self.configuration().voters();
+        let voters = voters.filter(|id| leader.progress.get(id).is_some_and(is_in_step));
+        (voters.collect(), self.quorum() - 1)
+    }
+
     /// Returns the index through which a member has the log, if it lacks entries that are no longer
     /// in the log here.
     fn lacks_entries(&self, id: ServerId) -> Option<Index> {

@@ -15,10 +15,12 @@
 //! - A request is not submitted after its caller has disconnected.
 
 mod large;
+mod pacing;
 mod returns;
 mod table;
 
 pub use copycat_protocol::{Refusal, Reply, Request};
+pub use large::Preload;
 pub use returns::Return;
 pub use table::Origin;
 
@@ -65,6 +67,9 @@ pub enum Effect<C> {
         /// The id of the request.
         id: RequestId,
     },
+    /// Send the bytes of a large command to a voter ahead of its entry, or do not. The command
+    /// waits for [`Desk::preloaded`] or [`Desk::disconnected`] in both cases.
+    Preload(ServerId, Preload),
 }
 
 /// The request desk of a server. See the [module documentation](self).
@@ -200,24 +205,6 @@ impl<C: Caller> Desk<C> {
             self.finish_without_leader(id);
         } else {
             self.forward(now, id, engine.leader());
-        }
-        Ok(())
-    }
-
-    /// Hands over the large commands whose turn it is, or all if this server no longer leads.
-    fn submit_large<D: Disk>(&mut self, engine: &mut Engine<D>, now: Now) -> Result<(), Fatal> {
-        let place = |table: &Table<C>, id| table.get(id).map(|pending| pending.place);
-        self.large.submitted.retain(|&(id, _)| place(&self.table, id) == Some(Place::Engine));
-        while let Some(&id) = self.large.waiting.front() {
-            if place(&self.table, id) == Some(Place::Queued) {
-                if engine.role() != Role::Leader {
-                    self.restart_wait(now, id);
-                } else if !self.large.has_room(now.monotonic, engine.large_command()) {
-                    break;
-                }
-                self.hand_over(engine, now, id)?;
-            }
-            self.large.waiting.pop_front();
         }
         Ok(())
     }
@@ -377,6 +364,9 @@ impl<C: Caller> Desk<C> {
     /// Reports that the connection to or from a member broke, or was replaced by a new one.
     /// Requests or replies on the old connection may be lost.
     pub fn disconnected<D: Disk>(&mut self, engine: &Engine<D>, now: Now, server: ServerId) {
+        if !planted!(self, LostPreloadAwaited) {
+            self.large.disconnected(server);
+        }
         if planted!(self, ForwardedForgotten) {
             return;
         }
@@ -505,7 +495,8 @@ impl<C: Caller> Desk<C> {
     #[must_use]
     pub fn deadline(&self) -> Option<Duration> {
         let finished = self.idle_since.map(|since| since + LINGER);
-        [self.table.next_due(), self.retry_at, finished].into_iter().flatten().min()
+        let all = [self.table.next_due(), self.retry_at, self.large.deadline(), finished];
+        all.into_iter().flatten().min()
     }
 
     /// Returns whether the engine has received input since the last call. If so, it must be polled.

@@ -423,6 +423,10 @@ impl Driver {
                 Input::Disconnected(id)
             }
             Event::Traffic(peer, traffic) => Input::Traffic(peer, traffic),
+            Event::Preloaded { to, id, is_ready } => {
+                self.desk.preloaded(now, to, id, is_ready);
+                return Ok(());
+            }
             Event::RepliesLost { id } => {
                 self.desk.disconnected(&self.engine, now, id);
                 return Ok(());

@@ -25,6 +25,12 @@ impl Driver {
                     }
                 }
                 Effect::Return(answer) => self.desk.unreturned(now, answer),
+                Effect::Preload(server, preload) => {
+                    let id = preload.id;
+                    if !self.links.preload(server, preload) {
+                        self.desk.preloaded(now, server, id, false);
+                    }
+                }
                 Effect::Forward { server, id } => {
                     // Checked first. Otherwise each attempt would copy a large command for a leader
                     // that cannot take it.

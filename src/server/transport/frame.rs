@@ -281,6 +281,25 @@ pub(crate) enum Frame {
     Stages { index: Index, stages: Stages },
     /// The last frame of a connection that is renewed with other certificates.
     Last,
+    /// The next bytes of a payload of `total` bytes. From here on, the frames are only for servers
+    /// that have asked for [chunks](super::chunks).
+    Chunk { number: u64, total: usize, bytes: Payload },
+    /// An encoded frame whose payloads lack the bytes that came in chunks.
+    Spliced { splices: Vec<Splice>, frame: Payload },
+    /// The chunks of a payload are not needed.
+    Forget { number: u64 },
+}
+
+/// The place in a frame of the chunks with a number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
+pub(crate) struct Splice {
+    pub(crate) number: u64,
+    /// The size of the chunks in bytes.
+    pub(crate) length: usize,
+    /// The position of the entry in its append; 0 in a request or a reply.
+    pub(crate) position: usize,
+    /// The number of the payload's bytes before the chunks.
+    pub(crate) offset: usize,
 }
 
 /// A question about one server, which answers it from what it knows. Unlike a request, it goes to
@@ -305,6 +324,7 @@ impl Frame {
             Self::Consensus(_) | Self::Request { .. } | Self::Reply { .. } | Self::Ping => true,
             Self::Question { .. } | Self::Answer { .. } | Self::Stages { .. } => version >= 7,
             Self::Last => version >= 7,
+            Self::Chunk { .. } | Self::Spliced { .. } | Self::Forget { .. } => false,
         }
     }
 }

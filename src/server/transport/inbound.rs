@@ -1,10 +1,11 @@
 //! Incoming connections of peers and native clients.
 
 use super::Door;
+use super::chunks::Joiner;
 use super::frame::{self, Frame, Greeting, Hello, Purpose, Rejection, WIRE_VERSION, Welcome};
 use super::join::{JOIN_TIMEOUT, answers};
 use super::places::{Place, Places};
-use super::proving::{ALL_READ, READING};
+use super::proving::{ALL_READ, CHUNKS, READING};
 use super::reading::{Reader, Reading, Report};
 use super::refusals::Refusals;
 use crate::clock;
@@ -264,12 +265,15 @@ impl Hall {
         let (door, inbox, hello) = (&self.door, &self.inbox, &mut guest.hello.clone());
         let (mut judged, mut shut) = (door.generation(), false);
         let (from, identity) = (hello.from, hello.identity);
-        if !guest.member {
+        if guest.member {
+            runtime::io_timeout(GREETING_TIMEOUT, writer.write_all(&[CHUNKS])).await?;
+        } else {
             inbox.offer(Event::Stranger { id: from, peer: hello.peer.clone() });
         }
         let budgets = &door.monitor.budgets;
         let budget = if guest.member { &budgets.members } else { &budgets.strangers };
         let mut reading = Reading::new(reader, self.silence);
+        let mut joiner = Joiner::new(budget.clone());
         loop {
             let mut share = budget.share();
             let frame = reading.next(&mut share, Ends(inbox, from, &mut writer)).await?;
@@ -291,6 +295,10 @@ impl Hall {
                     shut = true;
                 }
             }
+            let has_chunks = guest.member && !shut;
+            let frame =
+                if has_chunks { joiner.take(frame, &mut share).await? } else { Some(frame) };
+            let Some(frame) = frame else { continue };
             match frame {
                 // A leader that was removed still has to reply to the request for its removal,
                 // which may have come through this server.
@@ -337,6 +345,9 @@ impl Hall {
                     inbox.offer(Event::Answered { from, id, answer: Some(answer) });
                 }
                 Frame::Stages { index, stages } => door.monitor.timeline.learn(index, stages),
+                Frame::Chunk { .. } | Frame::Spliced { .. } | Frame::Forget { .. } => {
+                    return Err(io::Error::other("a chunk that was not asked for"));
+                }
             }
         }
     }

@@ -4,6 +4,7 @@
 use super::finding::{self, find};
 use super::frame::Frame;
 use super::{Door, Peer};
+use crate::engine::node::Preload;
 use crate::engine::{Configuration, MEMBERS, ServerId};
 use crate::server::inbox::Inbox;
 use crate::server::requests::Request;
@@ -124,6 +125,11 @@ impl Links {
     /// Queues a frame. Returns false, and drops it, if there is no connection or no room.
     pub(crate) fn send(&self, to: ServerId, frame: Frame) -> bool {
         self.peers.get(&to).is_some_and(|peer| peer.send(frame))
+    }
+
+    /// Queues a preload, like a frame.
+    pub(crate) fn preload(&self, to: ServerId, preload: Preload) -> bool {
+        self.peers.get(&to).is_some_and(|peer| peer.preload(preload))
     }
 
     /// Returns whether all queues are empty.

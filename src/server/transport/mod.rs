@@ -7,6 +7,7 @@
 //! else.
 
 mod addresses;
+mod chunks;
 mod finding;
 pub(crate) mod frame;
 mod inbound;
@@ -19,7 +20,9 @@ mod proving;
 mod queue;
 mod reading;
 mod refusals;
+mod speed;
 mod unreached;
+mod writing;
 
 use crate::engine::{Configuration, Identity, ServerId};
 use crate::server::monitor::Monitor;

@@ -2,11 +2,12 @@
 
 use super::Door;
 use super::frame::{Frame, Purpose, Refused, Rejection, Welcome, greet, level_of};
-use super::outgoing::Outgoing;
-use super::proving::{ALL_READ, OUTDATED, READING};
+use super::proving::{ALL_READ, CHUNKS, OUTDATED, READING};
 use super::queue::{Leaving, Waiting, queue};
+use super::writing::Writing;
 use crate::clock;
-use crate::engine::{ConfigurationError, Identity, Refusal, ServerId, Traffic};
+use crate::engine::node::Preload;
+use crate::engine::{Identity, ServerId, Traffic};
 use crate::server::inbox::{Event, Inbox};
 use crate::server::requests::{ReplyTo, Request};
 use crate::transport::{Connection, Transport};
@@ -16,7 +17,7 @@ use futures_lite::FutureExt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use tracing::{error, info, warn};
+use tracing::{info, warn};
 
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
 const BACKOFF_LAST: Duration = Duration::from_secs(1);
@@ -72,6 +73,11 @@ impl Peer {
     pub(crate) fn send(&self, frame: Frame) -> bool {
         self.connected.load(Ordering::Acquire) && self.frames.push(frame)
     }
+
+    /// Queues a preload, like a frame.
+    pub(crate) fn preload(&self, preload: Preload) -> bool {
+        self.connected.load(Ordering::Acquire) && self.frames.preload(preload)
+    }
 }
 
 struct Link {
@@ -84,7 +90,7 @@ struct Link {
     connected: Arc<AtomicBool>,
 }
 
-/// The latest ping of a connection.
+/// The latest ping of a connection, and what else the peer has said on it.
 #[derive(Debug, Default)]
 struct Pings {
     at: Mutex<Option<Duration>>,
@@ -92,6 +98,8 @@ struct Pings {
     outdated: AtomicBool,
     /// True if the peer has said that it still reads the frames before the ping.
     is_reading: AtomicBool,
+    /// True once the peer has asked for chunks.
+    has_chunks: AtomicBool,
 }
 
 impl Pings {
@@ -374,11 +382,12 @@ impl Link {
                     return Ok(true);
                 }
                 pings.outdated.fetch_or(pongs[..count].contains(&OUTDATED), Ordering::Relaxed);
+                pings.has_chunks.fetch_or(pongs[..count].contains(&CHUNKS), Ordering::Relaxed);
                 if pongs[..count].contains(&READING) {
                     pings.is_reading.store(true, Ordering::Relaxed);
                     self.inbox.offer(Event::Traffic(self.id, Traffic::Outgoing));
                 }
-                if pongs[..count].iter().any(|&byte| byte != READING)
+                if pongs[..count].iter().any(|&byte| byte != READING && byte != CHUNKS)
                     && let Some(after) = pings.answered(clock::monotonic())
                 {
                     self.door.monitor.answered(self.id, after);
@@ -389,30 +398,6 @@ impl Link {
         write.or(watch).await
     }
 
-    fn put(&self, buffer: &mut Outgoing, frame: Frame, version: u16) {
-        if let Frame::Request { id, request, .. } = &frame
-            && request.level() > level_of(version)
-        {
-            // The peer could not read it, and would end the connection.
-            let refusal = ConfigurationError::LevelTooLow(request.level());
-            let (from, result) = (self.id, Err(Refusal::Configuration(refusal)));
-            self.inbox.offer(Event::ForwardReply { from, id: *id, result });
-            return;
-        }
-        if !frame.is_known_to(version) {
-            if let Frame::Question { id, .. } = frame {
-                self.inbox.offer(Event::Answered { from: self.id, id, answer: None });
-            }
-            return;
-        }
-        if !buffer.put(frame) {
-            error!(
-                "server {}: a frame to server {} is too long, and is not sent",
-                self.door.me.id, self.id
-            );
-        }
-    }
-
     async fn write(
         &self,
         stream: &mut (impl io::Write + Unpin),
@@ -420,22 +405,28 @@ impl Link {
         address: &str,
         mut peer: Judged,
     ) -> io::Result<()> {
-        let mut buffer = Outgoing::default();
+        let mut writing = Writing::new(self.door.me.id, (self.id, peer.version), &self.inbox);
         let mut check_at = clock::monotonic() + self.silence;
         loop {
             let time = check_at.saturating_sub(clock::monotonic());
-            let next = match runtime::timeout(time, self.frames.next()).await {
-                Ok(None) => return Ok(()),
-                next => next.ok().flatten(),
+            let next = if writing.is_busy() {
+                // The frames that are to pass the next chunk come from other tasks.
+                runtime::yield_now().await;
+                None
+            } else {
+                match runtime::timeout(time, self.frames.next()).await {
+                    Ok(None) => return Ok(()),
+                    next => next.ok().flatten(),
+                }
             };
-            self.frames.fill(next, |frame| {
-                self.put(&mut buffer, frame, peer.version);
-                buffer.len()
-            });
+            let now = clock::monotonic();
+            if pings.has_chunks.load(Ordering::Relaxed) {
+                writing.allow_chunks(now);
+            }
+            writing.fill(&self.frames, next);
             if !self.still_knows(&mut peer) {
                 return Err(io::Error::other("it belongs to another cluster, or is too old"));
             }
-            let now = clock::monotonic();
             if now >= check_at
                 && pings.is_unanswered()
                 && pings.is_reading.swap(false, Ordering::Relaxed)
@@ -450,17 +441,17 @@ impl Link {
                     return Err(io::Error::new(io::ErrorKind::TimedOut, "the peer is silent"));
                 }
                 self.report_move(address, peer.identity);
-                self.put(&mut buffer, Frame::Ping, peer.version);
+                writing.ping(&self.frames);
             }
             let is_last = pings.outdated.load(Ordering::Relaxed)
                 || peer.certificates != self.door.certificates();
             if is_last {
-                self.put(&mut buffer, Frame::Last, peer.version);
+                writing.finish();
             }
-            for piece in buffer.pieces() {
+            for piece in writing.buffer.pieces() {
                 self.write_piece(stream, piece).await?;
             }
-            buffer.clear();
+            writing.written(now, clock::monotonic());
             if is_last {
                 // The peer's answer ends this wait.
                 pings.is_reading.store(true, Ordering::Relaxed);

@@ -33,6 +33,7 @@ fn large_payloads(frame: &Frame) -> Vec<&[u8]> {
             | Message::Pieces { entries, .. },
         ) => return entries.iter().map(|entry| &*entry.data).filter(is_large).collect(),
         Frame::Request { request, .. } => request.command(),
+        Frame::Chunk { bytes, .. } | Frame::Spliced { frame: bytes, .. } => Some(&bytes[..]),
         Frame::Reply { result: Ok(Reply { output: Outcome::Output(bytes), .. }), .. } => {
             Some(&bytes[..])
         }

@@ -22,6 +22,8 @@ pub(super) const OUTDATED: u8 = 2;
 pub(super) const ALL_READ: u8 = 3;
 /// Frames are arriving slowly. Earlier releases take this for the answer to a ping.
 pub(super) const READING: u8 = 4;
+/// The first byte to a member: it may send chunks. Earlier releases neither send nor heed it.
+pub(super) const CHUNKS: u8 = 5;
 
 impl Door {
     /// Returns an error unless the dialer has proved to be the server that it claims to be. For a

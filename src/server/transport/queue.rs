@@ -1,13 +1,14 @@
 //! The frames that wait for one peer.
 //!
-//! There are three queues. Messages of the engine and keep-alives overtake requests and replies,
+//! Of the frames, the messages of the engine and keep-alives overtake requests and replies,
 //! which may be megabytes each: behind them, heartbeats would come too late, and the peer would
 //! stand for election. Keep-alives stay in order with the messages, because a leader ends sessions
 //! after a round of messages, and a keep-alive that was sent before its answer must count.
-//! Long replies come last, so that readers of large values do not delay everybody else. Requests
-//! keep their order, because numbered commands need it.
+//! Long requests and replies come last, so that large values do not delay everybody else. Only
+//! numbered commands need their order, and keep it.
 
 use super::frame::Frame;
+use crate::engine::node::Preload;
 use copycat_protocol::{Request, Submit};
 use copycat_runtime::queue::{Receiver, Sender, bounded};
 use futures_lite::FutureExt;
@@ -19,17 +20,30 @@ const FRAMES: usize = 4096;
 /// The maximum size of the requests and replies in their queues in bytes, give or take one of them.
 /// The request desk keeps further ones and tries again later.
 const BYTES: u64 = 64 * 1024 * 1024;
-/// The size in bytes from which a reply is long.
+/// The size in bytes from which a request or a reply is long.
 const LONG: u64 = 64 * 1024;
-/// The number of bytes of urgent frames in one write, and of other ones, give or take a frame.
-pub(super) const WRITE_BYTES: usize = 256 * 1024;
 
 /// Creates the two ends of the queues.
 pub(super) fn queue() -> (Waiting, Leaving) {
     let (urgent, bulk, long) = (bounded(FRAMES), bounded(FRAMES), bounded(FRAMES));
-    let bytes = Arc::new(AtomicU64::new(0));
-    let waiting = Waiting { urgent: urgent.0, bulk: bulk.0, long: long.0, bytes: bytes.clone() };
-    (waiting, Leaving { urgent: urgent.1, bulk: bulk.1, long: long.1, bytes })
+    let (preloads, bytes) = (bounded(FRAMES), Arc::new(AtomicU64::new(0)));
+    let waiting = Waiting {
+        urgent: urgent.0,
+        bulk: bulk.0,
+        long: long.0,
+        preloads: preloads.0,
+        bytes: bytes.clone(),
+    };
+    (waiting, Leaving { urgent: urgent.1, bulk: bulk.1, long: long.1, preloads: preloads.1, bytes })
+}
+
+/// An item of one of the queues.
+#[derive(Debug)]
+pub(super) enum Item {
+    Urgent(Frame),
+    Short(Frame),
+    Long(Frame),
+    Preload(Preload),
 }
 
 /// The end at which frames are queued.
@@ -38,6 +52,7 @@ pub(super) struct Waiting {
     urgent: Sender<Frame>,
     bulk: Sender<Frame>,
     long: Sender<Frame>,
+    preloads: Sender<Preload>,
     bytes: Arc<AtomicU64>,
 }
 
@@ -47,6 +62,7 @@ pub(super) struct Leaving {
     urgent: Receiver<Frame>,
     bulk: Receiver<Frame>,
     long: Receiver<Frame>,
+    preloads: Receiver<Preload>,
     bytes: Arc<AtomicU64>,
 }
 
@@ -59,11 +75,7 @@ fn is_urgent(frame: &Frame) -> bool {
     match frame {
         Frame::Consensus(_) | Frame::Ping => true,
         Frame::Request { request, .. } => is_keep_alive(request),
-        Frame::Reply { .. }
-        | Frame::Question { .. }
-        | Frame::Answer { .. }
-        | Frame::Stages { .. }
-        | Frame::Last => false,
+        _ => false,
     }
 }
 
@@ -77,7 +89,9 @@ fn size(frame: &Frame) -> u64 {
 }
 
 fn is_long(frame: &Frame) -> bool {
-    matches!(frame, Frame::Reply { .. }) && size(frame) >= LONG
+    size(frame) >= LONG
+        && !matches!(frame, Frame::Request { request: Request::Submit(submit), .. }
+            if matches!(submit.inner(), Submit::Command { sequence: 1.., .. }))
 }
 
 impl Waiting {
@@ -106,52 +120,47 @@ impl Waiting {
         }
         queued
     }
+
+    /// Queues a preload. Returns false if there is no room.
+    pub(super) fn preload(&self, preload: Preload) -> bool {
+        self.preloads.try_send(preload).is_ok()
+    }
 }
 
 impl Leaving {
-    /// Waits for the next frame. Returns `None` once the other end is gone and nothing is left.
-    pub(super) async fn next(&self) -> Option<Frame> {
-        let other = self.bulk.recv().or(self.long.recv());
-        let other = async { other.await.map(|frame| self.took(frame)) };
-        let next = self.urgent.recv().or(other).await;
+    /// Waits for the next item. Returns `None` once the other end is gone and no frame is left.
+    pub(super) async fn next(&self) -> Option<Item> {
+        let urgent = async { self.urgent.recv().await.map(Item::Urgent) };
+        let short = async { Some(Item::Short(self.took(self.bulk.recv().await?))) };
+        let long = async { Some(Item::Long(self.took(self.long.recv().await?))) };
+        let preload = async { self.preloads.recv().await.map(Item::Preload) };
         // One queue may have ended before the others.
-        next.or_else(|| self.take_urgent()).or_else(|| self.take())
-    }
-
-    /// Takes the frames of one write, among them that which [`next`](Self::next) has returned.
-    /// `put` returns the size of the write so far. Each queue has a part in each write, so that a
-    /// link which is full of appends carries replies, and one full of short replies long ones.
-    pub(super) fn fill(&self, next: Option<Frame>, mut put: impl FnMut(Frame) -> usize) {
-        let (mut urgent, mut other) = match next {
-            Some(frame) if is_urgent(&frame) => (Some(frame), None),
-            next => (None, next),
-        };
-        let mut bytes = 0;
-        while bytes < WRITE_BYTES
-            && let Some(frame) = urgent.take().or_else(|| self.take_urgent())
-        {
-            bytes = put(frame);
-        }
-        let (most, mut has_long) = (bytes + WRITE_BYTES, false);
-        while bytes < most
-            && let Some(frame) = other.take().or_else(|| self.take())
-        {
-            has_long |= is_long(&frame);
-            bytes = put(frame);
-        }
-        if !has_long && let Some(frame) = self.long.try_recv() {
-            put(self.took(frame));
-        }
+        urgent.or(short).or(long).or(preload).await.or_else(|| self.any())
     }
 
     /// Takes a frame that goes before the others, if there is one.
-    fn take_urgent(&self) -> Option<Frame> {
-        self.urgent.try_recv()
+    pub(super) fn urgent(&self) -> Option<Item> {
+        self.urgent.try_recv().map(Item::Urgent)
     }
 
-    /// Takes a request or a reply, if there is one.
-    fn take(&self) -> Option<Frame> {
-        self.bulk.try_recv().or_else(|| self.long.try_recv()).map(|frame| self.took(frame))
+    pub(super) fn short(&self) -> Option<Item> {
+        Some(Item::Short(self.took(self.bulk.try_recv()?)))
+    }
+
+    pub(super) fn long(&self) -> Option<Item> {
+        Some(Item::Long(self.took(self.long.try_recv()?)))
+    }
+
+    pub(super) fn preload(&self) -> Option<Item> {
+        self.preloads.try_recv().map(Item::Preload)
+    }
+
+    fn any(&self) -> Option<Item> {
+        self.urgent().or_else(|| self.short()).or_else(|| self.long())
+    }
+
+    pub(super) fn has_urgent(&self) -> bool {
+        !self.urgent.is_empty()
     }
 
     fn took(&self, frame: Frame) -> Frame {
@@ -161,7 +170,7 @@ impl Leaving {
 
     /// Drops all frames.
     pub(super) fn clear(&self) {
-        while self.take_urgent().or_else(|| self.take()).is_some() {}
+        while self.any().or_else(|| self.preload()).is_some() {}
     }
 
     /// Returns whether the other end is gone.
@@ -202,45 +211,11 @@ mod tests {
         drop(waiting);
         task::block_on(async {
             for frame in urgent.into_iter().chain(bulk) {
-                assert_eq!(leaving.next().await, Some(frame));
+                let next = leaving.next().await;
+                assert!(matches!(next, Some(Item::Urgent(it) | Item::Short(it)) if it == frame));
             }
-            assert_eq!(leaving.next().await, None);
+            assert!(leaving.next().await.is_none());
         });
-    }
-
-    #[test]
-    fn write_has_short_frames_first_and_room_for_each_kind() {
-        let (waiting, leaving) = queue();
-        let request = |id, bytes| {
-            let operation = vec![0; bytes].into();
-            let submit =
-                Submit::Command { operation, mode: 0, session: 1, sequence: id, key: None };
-            Frame::Request { id, request: Request::Submit(submit), timeout_ms: 1 }
-        };
-        let [one, two] = [1, 2].map(|id| reply(id, WRITE_BYTES));
-        let rest = [request(3, 100_000), request(4, 0), reply(5, 0), Frame::Ping, Frame::Ping];
-        assert!([one, two].into_iter().chain(rest).all(|frame| waiting.push(frame)));
-        let write = || {
-            let (mut ids, mut bytes) = (Vec::new(), 0);
-            leaving.fill(task::block_on(leaving.next()), |frame| {
-                // A ping stands for a long append.
-                let (id, size) = match &frame {
-                    Frame::Request { id, .. } | Frame::Reply { id, .. } => (*id, size(&frame)),
-                    _ => (0, WRITE_BYTES as u64),
-                };
-                ids.push(id);
-                bytes += usize::try_from(size).expect("it is small");
-                bytes
-            });
-            ids
-        };
-        assert_eq!((write(), write()), (vec![0, 3, 4, 5, 1], vec![0, 2]));
-        assert!([6, 7].into_iter().all(|id| waiting.push(reply(id, WRITE_BYTES))));
-        assert_eq!((write(), waiting.is_empty(), write()), (vec![6], false, vec![7]));
-        let full = [reply(8, WRITE_BYTES), request(9, WRITE_BYTES), request(10, 0)];
-        assert!(full.into_iter().all(|frame| waiting.push(frame)));
-        assert_eq!((write(), write()), (vec![9, 8], vec![10]));
-        assert_eq!(waiting.bytes.load(Ordering::Relaxed), 0);
     }
 
     #[test]
@@ -252,7 +227,7 @@ mod tests {
         assert!(waiting.push(Frame::Consensus(Message::TimeoutNow { term: 1 })));
         let keep_alive = Request::Submit(Submit::KeepAlive(KeepAlive::default()));
         assert!(!waiting.has_room(None) && waiting.has_room(Some(&keep_alive)));
-        assert!(leaving.take().is_some() && waiting.has_room(None));
+        assert!(leaving.long().is_some() && waiting.has_room(None));
         leaving.clear();
         assert!(waiting.is_empty());
         while waiting.has_room(None) {

@@ -5,8 +5,8 @@ use crate::node::{Frame, Node, Outgoing, bootstrap};
 use crate::queue::{Queue, Ticket};
 use copycat_engine::node::{Caller, Request};
 use copycat_engine::{
-    Configuration, Engine, Fatal, Input, LEVEL, Now, Output, Payload, Refusal, Reply, Role,
-    ServerId, encode,
+    Configuration, Engine, Fatal, Input, LEVEL, Now, Output, Payload, Refusal, Reply, RequestId,
+    Role, ServerId, encode,
 };
 use copycat_storage::Disk;
 use copycat_testkit::Rng;
@@ -48,6 +48,8 @@ enum Step<D: Disk> {
     Disconnected(ServerId),
     /// The same for the connection from the other.
     RepliesLost(ServerId),
+    /// A preload for a server is written, unless the connection with this number has ended.
+    Preloaded(ServerId, u64, RequestId),
     Flushed,
     Worked,
     Wake,
@@ -288,6 +290,12 @@ impl<D: Disk, C: Caller, X> Cluster<D, C, X> {
                 self.after(delay, at, Step::Dial(peer));
             }
             Step::RepliesLost(peer) => node.disconnected(now, peer),
+            Step::Preloaded(to, connection, id) => {
+                let link = self.link(at, to);
+                if link.is_open && link.connection == connection {
+                    self.node_mut(at).desk.preloaded(now, to, id, true);
+                }
+            }
             Step::Flushed => {
                 let persisted = node.flush.take().expect("a flush runs").run();
                 node.step(now, Input::Persisted(persisted.expect("the disk works")))?;
@@ -410,6 +418,12 @@ impl<D: Disk, C: Caller, X> Cluster<D, C, X> {
                 Outgoing::Answer(caller, result) => {
                     self.news.push_back(News::Answer(caller, result));
                 }
+                Outgoing::Preload(to, id) if self.link(at, to).seems_open => {
+                    let delay = self.paused_until(to).saturating_sub(time) + self.rng.below(3000);
+                    let step = Step::Preloaded(to, self.link(at, to).connection, id);
+                    self.after(delay, at, step);
+                }
+                Outgoing::Preload(to, id) => self.node_mut(at).desk.preloaded(now, to, id, false),
                 Outgoing::Frame(to, frame) => {
                     let (link, is_request) =
                         (self.link(at, to), matches!(frame, Frame::Request(..)));

@@ -41,6 +41,8 @@ pub enum Outgoing<C> {
     Answer(C, Result<Reply, Refusal>),
     /// A frame for another server. If it cannot be sent, call [`Node::unsent`].
     Frame(ServerId, Frame),
+    /// A preload for another server. Its end must be reported to the desk.
+    Preload(ServerId, RequestId),
 }
 
 /// A server with a disk of type `D` and clients of type `C`.
@@ -239,6 +241,7 @@ impl<D: Disk, C: Caller> Node<D, C> {
         let outgoing = |effect| match effect {
             Effect::Answer { caller, result } => Some(Outgoing::Answer(caller, result)),
             Effect::Return(reply) => Some(Outgoing::Frame(reply.server, Frame::Reply(reply))),
+            Effect::Preload(to, preload) => Some(Outgoing::Preload(to, preload.id)),
             Effect::Forward { server, id } => {
                 let Some((request, timeout)) = desk.forwarded(now, id) else {
                     desk.unsent(now, id);

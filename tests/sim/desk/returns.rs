@@ -5,7 +5,7 @@ use copycat_engine::machine::{Ask, MachineType, Outcome, StateMachine, encode_op
 use copycat_engine::node::{Refusal, Reply, Request, Return};
 use copycat_engine::sessions::Submit;
 use copycat_engine::{Consistency, Input, Message, Now, Options, Output, RequestId};
-use copycat_sim::{Frame, Nobody, Node, Outgoing, bootstrap};
+use copycat_sim::{Cluster, Frame, News, Nobody, Node, Outgoing, bootstrap};
 use copycat_storage::MemDisk;
 use copycat_store::{Command, Condition, Store};
 use std::time::Duration;
@@ -212,4 +212,27 @@ fn small_command_overtakes_large_ones_which_keep_their_order() {
     let ends: Vec<_> = returned.map(|answer| (answer.id, answer.result.err())).collect();
     let unsent = Some(Refusal::Timeout { maybe_applied: false });
     assert_eq!(ends, [(0, None), (1, None), (5, None), (3, unsent), (2, None), (4, None)]);
+}
+
+#[test]
+fn large_command_is_applied_although_all_its_preloads_are_lost() {
+    let is_applied = |options: Options| {
+        let node = |id| Node {
+            segment_size: 2 << 20,
+            ..Node::new(id, MemDisk::new(), options.clone(), MachineType::new(Store::default))
+        };
+        let mut cluster = Cluster::<_, _, ()>::new(1, (1..=3).map(node).collect());
+        while cluster.next(3_000_000).is_some() {}
+        let leader = cluster.leader().expect("a leader");
+        cluster.ask(leader, Nobody, sized_put(None, 100_000), 2_000_000);
+        (1..=3).filter(|&id| id != leader).for_each(|id| cluster.cut(leader, id));
+        std::iter::from_fn(|| cluster.next(6_000_000))
+            .any(|it| matches!(it, News::Answer(_, Ok(_))))
+    };
+    assert!(is_applied(Options::default()));
+    #[cfg(feature = "planted-bugs")]
+    {
+        let bug = Some(copycat_engine::Bug::LostPreloadAwaited);
+        assert!(!is_applied(Options { bug, ..Options::default() }));
+    }
 }

@@ -63,6 +63,7 @@ impl World {
         for outgoing in all {
             match outgoing {
                 Outgoing::Answer(caller, result) => self.tell(at, &caller, result)?,
+                Outgoing::Preload(to, id) => self.servers[at].desk.preloaded(now, to, id, false),
                 Outgoing::Frame(to, frame) => self.pass_on(at, to, frame),
             }
         }

@@ -1,8 +1,8 @@
 use super::*;
-use crate::engine::{Change, Configuration, Message};
+use crate::engine::{Change, Configuration, ConfigurationError, Message};
 use crate::server::inbox::Arriving;
 use crate::server::transport::frame::{self, Greeting, Me, Question};
-use crate::server::transport::queue::WRITE_BYTES;
+use crate::server::transport::writing::WRITE_BYTES;
 use crate::transport::LocalNetwork;
 use copycat_protocol::CompactionMode;
 use copycat_protocol::{Refusal, Request, Submit};
@@ -185,20 +185,20 @@ fn request_that_an_older_peer_cannot_read_is_refused_here() {
     let (_waiting, link, _inbox, arriving) = link(&LocalNetwork::new(), Duration::from_secs(60));
     let request =
         |change| Frame::Request { id: 9, request: Request::Change(change), timeout_ms: 1000 };
-    let mut buffer = Outgoing::default();
-    link.put(&mut buffer, request(Change::Level(2)), 5);
-    assert_eq!(buffer.len(), 0);
+    let is_sent = |frame, version| {
+        let mut writing = Writing::new(1, (2, version), &link.inbox);
+        writing.put(frame);
+        writing.buffer.len() > 0
+    };
+    assert!(!is_sent(request(Change::Level(2)), 5));
     let refused = Refusal::Configuration(ConfigurationError::LevelTooLow(2));
     assert!(matches!(arriving.take(), Some(Event::ForwardReply { from: 2, id: 9, result })
         if result == Err(refused)));
     let question = Frame::Question { id: 9, question: Question::Report };
-    link.put(&mut buffer, question.clone(), 6);
-    assert_eq!(buffer.len(), 0);
+    assert!(!is_sent(question.clone(), 6));
     let unanswered = Event::Answered { from: 2, id: 9, answer: None };
     assert_eq!(format!("{:?}", arriving.take()), format!("{:?}", Some(unanswered)));
-    link.put(&mut buffer, question, frame::WIRE_VERSION);
-    assert_ne!(std::mem::take(&mut buffer).len(), 0);
+    assert!(is_sent(question, frame::WIRE_VERSION));
     let known = Change::Remove { id: 3, configuration: 7, force: false };
-    link.put(&mut buffer, request(known), frame::WIRE_VERSION - 1);
-    assert!(buffer.len() > 0 && arriving.take().is_none());
+    assert!(is_sent(request(known), frame::WIRE_VERSION - 1) && arriving.take().is_none());
 }
