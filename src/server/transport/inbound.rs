@@ -273,7 +273,7 @@ impl Hall {
         let budgets = &door.monitor.budgets;
         let budget = if guest.member { &budgets.members } else { &budgets.strangers };
         let mut reading = Reading::new(reader, self.silence);
-        let mut joiner = Joiner::new(budget.clone());
+        let mut joiner = Joiner::default();
         loop {
             let mut share = budget.share();
             let frame = reading.next(&mut share, Ends(inbox, from, &mut writer)).await?;
@@ -296,8 +296,7 @@ impl Hall {
                 }
             }
             let has_chunks = guest.member && !shut;
-            let frame =
-                if has_chunks { joiner.take(frame, &mut share).await? } else { Some(frame) };
+            let frame = if has_chunks { joiner.take(frame, &mut share)? } else { Some(frame) };
             let Some(frame) = frame else { continue };
             match frame {
                 // A leader that was removed still has to reply to the request for its removal,

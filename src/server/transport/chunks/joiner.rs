@@ -1,36 +1,34 @@
 //! The receiving side.
 
 use super::{PAYLOADS, replace};
-use crate::budget::{Budget, Share};
+use crate::budget::Share;
 use crate::server::transport::frame::{FRAME_LIMIT, Frame, Splice};
 use crate::wire::invalid;
 use copycat_protocol::Payload;
 use std::collections::BTreeMap;
 use std::io;
 
-/// The chunks that a connection has received, by the numbers of their payloads.
+/// The chunks that a connection has received, and the announced sizes, by the numbers of their
+/// payloads.
 ///
-/// Invariant: each share covers the capacity of its buffer.
-#[derive(Debug)]
+/// Invariant: those sizes add up to at most one longest frame. They take nothing from the members'
+/// budget until they are in a frame, or they could fill it, and keep their own further chunks out.
+#[derive(Debug, Default)]
 pub(in crate::server::transport) struct Joiner {
-    budget: Budget,
-    payloads: BTreeMap<u64, (Vec<u8>, Share)>,
+    payloads: BTreeMap<u64, (Vec<u8>, usize)>,
 }
 
 impl Joiner {
-    pub(crate) fn new(budget: Budget) -> Self {
-        Self { budget, payloads: BTreeMap::new() }
+    /// Returns the number of bytes that are reserved.
+    pub(super) fn held(&self) -> usize {
+        self.payloads.values().map(|(_, total)| total).sum()
     }
 
     /// Takes the next frame with its share. Returns a whole frame, if that is or completes one.
     /// After an error, the connection must end.
-    pub(crate) async fn take(
-        &mut self,
-        frame: Frame,
-        share: &mut Share,
-    ) -> io::Result<Option<Frame>> {
+    pub(crate) fn take(&mut self, frame: Frame, share: &mut Share) -> io::Result<Option<Frame>> {
         match frame {
-            Frame::Chunk { number, total, bytes } => self.add(number, total, &bytes).await?,
+            Frame::Chunk { number, total, bytes } => self.add(number, total, &bytes)?,
             Frame::Forget { number } => drop(self.payloads.remove(&number)),
             Frame::Spliced { splices, frame } => {
                 let mut frame = frame.decoded().map_err(invalid)?;
@@ -45,19 +43,15 @@ impl Joiner {
         Ok(None)
     }
 
-    async fn add(&mut self, number: u64, total: usize, chunk: &[u8]) -> io::Result<()> {
+    fn add(&mut self, number: u64, total: usize, chunk: &[u8]) -> io::Result<()> {
         if !self.payloads.contains_key(&number) {
-            let held: usize = self.payloads.values().map(|(_, share)| share.bytes()).sum();
-            if self.payloads.len() >= PAYLOADS || total > FRAME_LIMIT as usize - held {
+            if self.payloads.len() >= PAYLOADS || total > FRAME_LIMIT as usize - self.held() {
                 return Err(invalid("chunks of too many or too long payloads"));
             }
-            // All at once, so that payloads which have begun do not wait for each other's room.
-            let mut share = self.budget.share();
-            share.grow(total).await?;
-            self.payloads.insert(number, (Vec::with_capacity(total), share));
+            self.payloads.insert(number, (Vec::with_capacity(total), total));
         }
         match self.payloads.get_mut(&number) {
-            Some((bytes, share)) if bytes.len() + chunk.len() <= share.bytes() => {
+            Some((bytes, total)) if bytes.len() + chunk.len() <= *total => {
                 bytes.extend_from_slice(chunk);
                 Ok(())
             }

@@ -7,7 +7,6 @@ use copycat_protocol::entries::Keyed;
 use copycat_protocol::{CompactionMode, Kind, Request, Submit};
 use copycat_storage::Entry;
 use copycat_testkit::Rng;
-use futures_lite::future::block_on;
 use std::io;
 use std::sync::Arc;
 
@@ -51,12 +50,12 @@ fn preload(splitter: &mut Splitter, id: u64, bytes: Vec<u8>) -> Arc<Payload> {
 /// Returns the whole frames that a receiver gets, and the bytes that it still holds then.
 fn join(wire: &[Frame]) -> io::Result<(Vec<Frame>, usize)> {
     let budget = Budget::default();
-    let (mut joiner, mut whole) = (Joiner::new(budget.clone()), Vec::new());
+    let (mut joiner, mut whole) = (Joiner::default(), Vec::new());
     for frame in wire {
         let frame = decode(&encode(frame)).expect("a frame");
-        whole.extend(block_on(joiner.take(frame, &mut budget.share()))?);
+        whole.extend(joiner.take(frame, &mut budget.share())?);
     }
-    Ok((whole, budget.figures().0))
+    Ok((whole, joiner.held()))
 }
 
 #[test]
