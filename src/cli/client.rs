@@ -228,17 +228,26 @@ impl Client {
 
     /// Works like [`attempt`](Self::attempt). The error also tells whether a server answered.
     fn try_next(&self, call: &Call<'_>, time: Duration) -> Result<Answer, (Failure, bool)> {
-        let at = self.at.load(Ordering::Relaxed);
+        let at = self.position();
         let endpoint = &self.endpoints[at % self.endpoints.len()];
         let failure = match self.try_one(endpoint, call, time) {
             Ok(answer) if !answer.is_passing() => return Ok(answer),
             Ok(answer) => (Failure::new(format!("{endpoint}: {}", answer.failure().text)), true),
             Err(e) => (Failure::new(format!("{endpoint}: {}", said(&e))), false),
         };
-        // Several threads may find the same server down, but only the first one moves on to the
-        // next server.
-        let _ = self.at.compare_exchange(at, at + 1, Ordering::Relaxed, Ordering::Relaxed);
+        self.leave(at);
         Err(failure)
+    }
+
+    /// Returns the position of the server that gets the next attempt.
+    pub(super) fn position(&self) -> usize {
+        self.at.load(Ordering::Relaxed)
+    }
+
+    /// Moves on to the server after a position. Several threads may find the same server down, but
+    /// only the first one has an effect.
+    pub(super) fn leave(&self, at: usize) {
+        let _ = self.at.compare_exchange(at, at + 1, Ordering::Relaxed, Ordering::Relaxed);
     }
 
     /// Repeats an idempotent call until it is answered or the time is over.

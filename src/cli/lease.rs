@@ -3,8 +3,10 @@
 use super::Failure;
 use super::client::{Call, Client, Pauses};
 use serde_json::{Value, json};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::mpsc::RecvTimeoutError::{Disconnected, Timeout};
+use std::sync::mpsc::channel;
+use std::sync::{Arc, OnceLock};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -15,6 +17,8 @@ pub(super) const ATTEMPT: Duration = Duration::from_secs(5);
 pub(super) const PATIENCE: Duration = Duration::from_secs(5);
 /// The time for which the session is left to another client that polls it.
 const SUPERSEDED: Duration = Duration::from_secs(1);
+/// The maximum number of keep-alives that wait for their answers.
+const OVERLAPPING: u32 = 4;
 /// The longest wait of one request.
 pub(super) const LONGEST_WAIT: Duration = Duration::from_secs(30);
 
@@ -25,6 +29,8 @@ pub(super) struct Lease {
     /// The servers let the session live at least until this time, in milliseconds of [`now`].
     alive_until: AtomicU64,
     ended: AtomicBool,
+    /// The reason why the servers take no keep-alive any more.
+    refusal: OnceLock<String>,
 }
 
 /// The result of a poll.
@@ -99,7 +105,8 @@ impl Lease {
         let session =
             session.ok_or_else(|| Failure::new("the server's answer names no session"))?;
         let (client, ended) = (Arc::clone(client), AtomicBool::new(false));
-        let lease = Self { client, session, timeout, alive_until: AtomicU64::new(0), ended };
+        let (alive_until, refusal) = (AtomicU64::new(0), OnceLock::new());
+        let lease = Self { client, session, timeout, alive_until, ended, refusal };
         lease.was_alive_at(sent);
         Ok(Arc::new(lease))
     }
@@ -134,7 +141,7 @@ impl Lease {
     pub(super) fn keep(
         self: &Arc<Self>,
         interval: Duration,
-        alive: impl Fn() + Send + 'static,
+        alive: impl Fn() + Clone + Send + 'static,
         over: impl FnOnce(String) + Send + 'static,
     ) {
         let lease = Arc::clone(self);
@@ -145,29 +152,49 @@ impl Lease {
         });
     }
 
-    fn keep_on(&self, interval: Duration, alive: &impl Fn()) -> Option<String> {
-        let path = format!("/v1/sessions/{}/keep-alive", self.session);
-        let call = Call::new("POST", &path);
-        let mut due = self.left().saturating_sub(self.timeout.saturating_sub(interval));
+    /// A server that is late may be dead or only slow. So the next one is asked, while the late
+    /// answer still counts.
+    fn keep_on(
+        self: &Arc<Self>,
+        interval: Duration,
+        alive: &(impl Fn() + Clone + Send + 'static),
+    ) -> Option<String> {
+        let until_due = || self.left().saturating_sub(self.timeout.saturating_sub(interval));
+        let (mut pause, patience) = (until_due(), interval.min(ATTEMPT));
         let mut pauses = Pauses::new(&self.client);
-        loop {
-            thread::sleep(due);
+        while self.refusal.get().is_none() {
+            thread::sleep(pause);
             if self.has_ended() {
                 return None;
             }
-            let sent = now();
-            match self.client.attempt(&call, interval.min(ATTEMPT)) {
-                Ok(answer) if answer.status == 200 => {
-                    self.was_alive_at(sent);
-                    alive();
-                    (due, pauses) = (interval, Pauses::new(&self.client));
+            let (lease, alive, at) = (Arc::clone(self), alive.clone(), self.client.position());
+            let (teller, outcome) = channel();
+            // If there is no thread to be had, the attempt counts as failed.
+            let attempt = move || teller.send(lease.renew(patience * OVERLAPPING).then(alive));
+            let _ = thread::Builder::new().spawn(attempt);
+            match outcome.recv_timeout(patience) {
+                Ok(Some(())) => (pause, pauses) = (until_due(), Pauses::new(&self.client)),
+                Ok(None) | Err(Disconnected) => pause = pauses.next().min(interval),
+                Err(Timeout) => {
+                    self.client.leave(at);
+                    pause = until_due();
                 }
-                Ok(answer) if matches!(answer.status, 401 | 403 | 404 | 410) => {
-                    return Some(answer.failure().text);
-                }
-                Ok(_) | Err(_) => due = pauses.next().min(interval),
             }
         }
+        self.refusal.get().cloned()
+    }
+
+    /// Sends a keep-alive. Returns whether it was taken.
+    fn renew(&self, time: Duration) -> bool {
+        let (path, sent) = (format!("/v1/sessions/{}/keep-alive", self.session), now());
+        let Ok(answer) = self.client.attempt(&Call::new("POST", &path), time) else { return false };
+        let status = answer.status;
+        match status {
+            200 => self.was_alive_at(sent),
+            401 | 403 | 404 | 410 => drop(self.refusal.set(answer.failure().text)),
+            _ => {}
+        }
+        status == 200
     }
 
     /// Polls for events, and acknowledges those up to `after`.

@@ -117,6 +117,28 @@ fn a_job_that_is_cut_off_is_dead_before_the_next_begins() {
 }
 
 #[test]
+fn job_outlives_a_slow_server_and_a_silent_one() {
+    let _turn = turn();
+    let cluster = Cluster::start();
+    // A keep-alive is due every 1.8 s, and the job is stopped after 7 s without one.
+    let slow = Link::Slow(std::time::Duration::from_secs(2));
+    let jobs = [("slow", slow, 1), ("silent", Link::Silent, 2)].map(|(name, link, servers)| {
+        let directory = Directory::new();
+        let proxy = Proxy::start("127.0.0.1:0".parse().unwrap(), cluster.servers[0].http).unwrap();
+        let at = [proxy.address(), cluster.servers[1].http].map(endpoint)[..servers].join(",");
+        let command = ["sh", "-c", r#"touch "$DIR/runs"; sleep 9"#];
+        let job = lock(&directory, &at, &[name, "--ttl", "10s"], &command);
+        wait_for("the job to run", || directory.join("runs").exists().then_some(()));
+        proxy.set(link);
+        (job, proxy, directory)
+    });
+    for (job, _proxy, _directory) in jobs {
+        let said = job.said();
+        assert!(said.status.success(), "{}", said.err);
+    }
+}
+
+#[test]
 fn job_ends_when_copycat_lock_ends() {
     if !cfg!(target_os = "linux") {
         return;
