@@ -221,8 +221,8 @@ pub struct SegmentView {
     /// 1, plus 1 for each time that compaction has rewritten the file.
     pub generation: u64,
     /// The reason why compaction does not drop the file: `active` (it is being written to),
-    /// `above the snapshot`, `referred to by the snapshot`, or `above the global index` (for
-    /// tombstones); `null` if there is none.
+    /// `above the snapshot`, `needed by a member` (that catches up), `referred to by the snapshot`,
+    /// or `above the global index` (for tombstones); `null` if there is none.
     #[schema(required)]
     pub pinned_by: Option<&'static str>,
 }

@@ -19,11 +19,16 @@ pub struct Options {
     /// Maximum number of append messages with entries in flight to one member. At the limit, the
     /// leader waits for replies.
     pub append_inflight: usize,
+    /// The size in bytes of those messages from which the leader waits, too. It must not be 0.
+    pub inflight_bytes: u64,
     /// The minimum interval between two messages with entries to a voter that no commit and no
     /// request waits for. Such a voter then flushes less often. With zero, entries leave at once.
     pub append_pace: Duration,
     /// The same for a passive member. No commit ever waits for one, so this may be longer.
     pub feed_pace: Duration,
+    /// Size in bytes of the pieces in which a snapshot is sent, at least 128. Members that differ
+    /// in this exchange snapshots slowly.
+    pub piece_bytes: usize,
     /// Size in bytes from which a command may wait at a leader while smaller ones overtake it.
     pub large_command: usize,
     /// Maximum number of uncommitted entries of the leader's term. Further commands are refused as
@@ -83,9 +88,11 @@ impl Options {
             settings,
             append_entries: 1024,
             append_bytes: 256 * 1024,
-            append_inflight: 32,
+            append_inflight: 256,
+            inflight_bytes: 8 * 1024 * 1024,
             append_pace: Duration::ZERO,
             feed_pace: Duration::ZERO,
+            piece_bytes: 256 * 1024,
             large_command: 64 * 1024,
             uncommitted_entries: 16 * 1024,
             waiting_queries: 16 * 1024,
@@ -124,6 +131,8 @@ pub enum Bug {
     StepDownClearsVote,
     /// A linearizable read is answered before a quorum has confirmed the leader.
     ReadWithoutRound,
+    /// A linearizable read is confirmed by a round that was under way when it arrived.
+    ReadByEarlierRound,
     /// A linearizable read is answered before an entry of the leader's own term is committed.
     ReadBeforeInitialize,
     /// A leader keeps its lease after it has told another member to take over.
@@ -336,6 +345,10 @@ pub enum Bug {
     RepeatsNeedRoom,
     /// A query that arrives during a round of heartbeats waits for the next regular one.
     ReadsWaitForHeartbeat,
+    /// Compaction drops the entries that a member needs after the snapshot that it fetches.
+    LaggardLeftBehind,
+    /// A transfer counts as idle while its entries are copied from the own log.
+    CopyingIsIdle,
     /// Each failed attempt to end sessions on a full disk begins another round of heartbeats.
     RoundPerFailedEnd,
     /// A key that a command creates is named by log time instead of the index.
@@ -400,6 +413,7 @@ impl Bug {
         Self::TruncateWithoutConflict,
         Self::StepDownClearsVote,
         Self::ReadWithoutRound,
+        Self::ReadByEarlierRound,
         Self::ReadBeforeInitialize,
         Self::ReadBeforeApplied,
         Self::AloneWithoutFlush,
@@ -528,6 +542,8 @@ impl Bug {
         Self::EntriesAfterTransfer,
         Self::RepeatsNeedRoom,
         Self::ReadsWaitForHeartbeat,
+        Self::LaggardLeftBehind,
+        Self::CopyingIsIdle,
         Self::RoundPerFailedEnd,
         Self::MajorityPaced,
         Self::LateLossAccepted,

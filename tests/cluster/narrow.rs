@@ -1,6 +1,6 @@
 //! Links on which a value takes several election timeouts.
 
-use crate::harness::{Cluster, ask, get, json, turn, wait_for};
+use crate::harness::{Cluster, ask, get, json, peek, turn, wait_for};
 use crate::insistent::Insistent;
 use copycat_testkit::proxy::Link;
 
@@ -56,6 +56,45 @@ fn small_puts_pass_a_large_one_on_both_of_its_hops() {
 /// Returns the number of bytes that each server's link has carried.
 fn carried(cluster: &Cluster) -> Vec<u64> {
     cluster.servers.iter().map(|server| server.proxy.bytes()).collect()
+}
+
+#[test]
+fn member_catches_up_while_its_snapshot_grows_old() {
+    let _turn = turn();
+    let flags = ["--segment-size", "2097152", "--largest-entry", "1048576"];
+    let mut cluster = Cluster::start_with(&flags, |_, _, _| {});
+    cluster.wait_until_caught_up();
+    cluster.servers[0].kill();
+    let others = &cluster.addresses()[1..];
+    let (mut client, value) = (Insistent::new(others, 0), "v".repeat(VALUE / 2));
+    let mut put = |key: &str| drop(client.ok(&format!("PUT /v1/kv/{key}"), &value));
+    (0..20).for_each(|key| put(&key.to_string()));
+    let has_holes = |&at: &_| {
+        ask(at, "POST", "/v1/log/compactions", &[], br#"{"kind":"major"}"#);
+        let log = json(&get(at, "/v1/log"));
+        log["segments"].as_array().unwrap().iter().skip(2).any(|it| it["generation"] != 1)
+    };
+    wait_for("logs with holes", || {
+        put("hot");
+        others.iter().all(has_holes).then_some(())
+    });
+    cluster.servers[0].link(Link::Narrow(4_000_000));
+    cluster.servers[0].start();
+    let member = &cluster.servers[0];
+    // The writes take half of what the link carries, however busy the machine is.
+    let (mut written, mut was_kept) = (member.proxy.bytes(), false);
+    wait_for("a member that has caught up", || {
+        while written + (VALUE as u64) < member.proxy.bytes() {
+            put("hot");
+            written += VALUE as u64;
+        }
+        was_kept |= others.iter().any(|&at| get(at, "/v1/log").text().contains("needed by a"));
+        let applied = |at| peek(at, "/v1/server")?["applied_index"].as_u64();
+        (applied(member.http)? >= applied(others[0])?).then_some(())
+    });
+    let output = member.process().output();
+    let installs = output.matches("a peer's snapshot").count();
+    assert!(was_kept && (1..=output.matches("leads term").count()).contains(&installs), "{output}");
 }
 
 #[test]

@@ -134,7 +134,7 @@ pub(super) struct Background {
     /// True if a compaction is wanted; `major` asks for a major one.
     compact: bool,
     pub(super) major: bool,
-    /// True if entries were kept only for a stream at the last look.
+    /// True if entries were kept only for another member at the last look.
     pinned: bool,
     /// True if a snapshot was requested.
     wanted: bool,
@@ -262,8 +262,9 @@ impl<D: Disk> Engine<D> {
                 (self.background.snapshots, self.background.major) = (0, true);
             }
         }
-        // When a stream ends, there is something to drop without a new snapshot.
-        let pinned = self.storage.is_pinned();
+        // When a stream ends or a member has caught up, there is something to drop without a new
+        // snapshot.
+        let pinned = self.storage.is_pinned() || self.laggards().next().is_some();
         if std::mem::replace(&mut self.background.pinned, pinned) && !pinned {
             self.background.compact = true;
             self.background.major |= self.room.is_full;
@@ -275,8 +276,11 @@ impl<D: Disk> Engine<D> {
             return None;
         }
         let machine_snapshots = self.seen().freezes;
-        let through =
-            if planted!(self.options, ReleasedDroppedAtOnce) { self.applied() } else { durable };
+        let through = if planted!(self.options, ReleasedDroppedAtOnce) {
+            self.applied()
+        } else {
+            self.compaction_bound()
+        };
         let bounds = Bounds { through, global: self.global.min(through), machine_snapshots };
         if std::mem::take(&mut self.background.major)
             && let Some(job) = self.storage.plan_major(bounds)
@@ -309,7 +313,9 @@ impl<D: Disk> Engine<D> {
                 if compacted.is_major() {
                     self.background.copied += compacted.bytes();
                 }
+                let laggards = self.laggards().collect();
                 let ended = self.storage.compacted(compacted);
+                self.report_left_behind(laggards);
                 self.background.compact_after = self.storage.write_sequence();
                 match ended {
                     Ok(()) => {

@@ -46,7 +46,7 @@ impl<D: Disk> Engine<D> {
                 self.on_feed(now, from, (previous_index, previous_term), entries, commit)?;
             }
             Message::FeedReply { start, outcome, wants } => {
-                self.on_feed_reply(from, start, outcome, wants);
+                self.on_feed_reply(now, from, start, outcome, wants);
             }
             Message::FeedRequest { start, index } => self.on_feed_request(now, from, start, index),
             Message::Offer { snapshot } => self.on_offer(now, from, snapshot),
@@ -54,7 +54,7 @@ impl<D: Disk> Engine<D> {
             Message::Piece { snapshot, offset, bytes } => {
                 self.on_piece(now, from, snapshot, offset, &bytes);
             }
-            Message::Pieces { snapshot, entries } => self.on_pieces(now, from, snapshot, entries),
+            Message::Pieces { snapshot, entries } => self.on_pieces(now, from, snapshot, &entries),
             // These two do not change the term by themselves: a poll only asks, and a vote is
             // refused while a leader is heard.
             Message::Poll { term, last_index, last_term } => {

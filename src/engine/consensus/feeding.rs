@@ -27,7 +27,7 @@ const ASKED: u32 = 4;
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
 struct Fed {
     progress: Progress,
-    /// End of the feeding that the member asked for; `None` if this server is its assigned feeder.
+    /// The time until which the member is fed even if this server is not its assigned feeder.
     until: Option<Duration>,
 }
 
@@ -46,6 +46,10 @@ impl Feeding {
     /// Returns the next index to send to each member that is fed from here.
     pub(super) fn next_indexes(&self) -> impl Iterator<Item = Index> {
         self.fed.values().map(|fed| fed.progress.next)
+    }
+
+    pub(super) fn progress(&self, member: ServerId) -> Option<&Progress> {
+        self.fed.get(&member).map(|fed| &fed.progress)
     }
 
     /// Returns the highest index whose commit a fed member waits for; 0 if there is none.
@@ -105,7 +109,7 @@ impl<D: Disk> Engine<D> {
             for _ in 0..FEEDS_A_POLL {
                 let Some(fed) = self.feeding.fed.get(&id) else { break };
                 let next = fed.progress.next;
-                if !fed.progress.is_free(self.options.append_inflight)
+                if !fed.progress.is_free(&self.options)
                     || next > self.commit
                     || !self.has_entries_from(next)
                 {
@@ -168,7 +172,8 @@ impl<D: Disk> Engine<D> {
         let commit = self.commit;
         self.feeding.fed.retain(|id, fed| {
             fed.until = fed.until.filter(|&until| now.monotonic < until);
-            feeds && passive.contains(id) && (assigned.contains(id) || fed.until.is_some())
+            let is_asked = fed.until.is_some() || self.installing.fetched_by(*id).is_some();
+            feeds && passive.contains(id) && (assigned.contains(id) || is_asked)
         });
         for id in assigned {
             let new = || Fed { progress: Progress::new(commit, now.monotonic), until: None };
@@ -189,8 +194,8 @@ impl<D: Disk> Engine<D> {
                 .min(self.options.append_entries);
             entries = self.entries_from(previous_index + 1, room)?;
         }
-        if let (Some(last), Some(fed)) = (entries.last(), self.feeding.fed.get_mut(&to)) {
-            fed.progress.sent_entries(last.index);
+        if let Some(fed) = self.feeding.fed.get_mut(&to) {
+            fed.progress.sent_entries(&entries);
         }
         self.send(to, Message::Feed { previous_index, previous_term, entries, commit });
         Ok(())
@@ -198,6 +203,7 @@ impl<D: Disk> Engine<D> {
 
     pub(super) fn on_feed_reply(
         &mut self,
+        now: Now,
         from: ServerId,
         start: u64,
         outcome: AppendOutcome,
@@ -205,14 +211,19 @@ impl<D: Disk> Engine<D> {
     ) {
         let hint = self.agreement_hint(outcome);
         let commit = self.commit;
-        let Some(Fed { progress: p, .. }) = self.feeding.fed.get_mut(&from) else { return };
+        let renewed = now.monotonic + self.election_timeout() * ASKED;
+        let Some(Fed { progress: p, until }) = self.feeding.fed.get_mut(&from) else { return };
         // A late reply from an earlier start does no harm: the next reply corrects it, and a feed
         // commits nothing.
         p.is_of_last_start(start, 1, 0);
         p.wants = wants;
         match outcome {
             AppendOutcome::Matched(index) => {
-                p.matched(index.min(commit));
+                // Until the member is past the snapshot, other feeders may lack its next entries.
+                let lags = self.storage.snapshot().is_some_and(|s| index < s.index);
+                if p.matched(index.min(commit)) && lags {
+                    *until = Some(renewed);
+                }
             }
             AppendOutcome::Rejected { previous_index, .. } => {
                 p.rejected(previous_index, hint.min(commit + 1));
@@ -310,8 +321,14 @@ impl<D: Disk> Engine<D> {
             || self.may_be(MemberType::Passive) && !by_promise;
         let (id, commit, t) = (self.id, self.commit, self.election_timeout());
         let leader = self.leader.unwrap_or(0);
-        let RoleState::Follower(f) = &mut self.role else { return };
+        let RoleState::Follower(f) = &mut self.role else {
+            return self.installing.note_caught_up();
+        };
         if !passive || leader == 0 || commit >= f.leader_commit {
+            // After a long install, the leader may have to be heard again.
+            if !passive || leader != 0 {
+                self.installing.note_caught_up();
+            }
             f.feed.behind = None;
             return;
         }
@@ -320,6 +337,7 @@ impl<D: Disk> Engine<D> {
                 if now.monotonic >= f.feed.excused.max(since + t) {
                     let feeders = self.configurations.current().feeders_of(id, leader);
                     f.feed.asked += 1;
+                    self.installing.note_fed(false);
                     f.feed.behind = Some((now.monotonic, commit));
                     let next = feeders[f.feed.asked % feeders.len()];
                     if !planted!(self.options, HungryForEver) {
@@ -328,7 +346,12 @@ impl<D: Disk> Engine<D> {
                     }
                 }
             }
-            _ => f.feed.behind = Some((now.monotonic, commit)),
+            before => {
+                f.feed.behind = Some((now.monotonic, commit));
+                if before.is_some() {
+                    self.installing.note_fed(true);
+                }
+            }
         }
     }
 

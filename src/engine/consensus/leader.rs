@@ -47,8 +47,8 @@ pub(super) struct Leader {
     pub(super) round: u64,
     /// Start times of the latest rounds.
     rounds: VecDeque<(u64, Duration)>,
-    /// The highest round that a majority has answered, and its start time.
-    confirmed: (u64, Duration),
+    /// The highest round that a majority has answered. It may be older than all of `rounds`.
+    confirmed: u64,
     /// Start time of the round from which the lease counts, and the length of a lease at that time.
     /// It is the highest round answered by a majority of members that know the leader's settings.
     leased: Option<(Duration, Duration)>,
@@ -105,7 +105,7 @@ impl Leader {
     }
 
     pub(super) fn confirmed_round(&self) -> u64 {
-        self.confirmed.0
+        self.confirmed
     }
 
     /// Probes a member that has just connected or reconnected, because messages to it may be lost.
@@ -133,7 +133,7 @@ impl<D: Disk> Engine<D> {
             progress,
             round: 0,
             rounds: VecDeque::new(),
-            confirmed: (0, Duration::ZERO),
+            confirmed: 0,
             leased: None,
             round_unsent: BTreeSet::new(),
             held_until: None,
@@ -255,7 +255,7 @@ impl<D: Disk> Engine<D> {
         }
         leader.round_unsent = leader.progress.keys().copied().collect();
         if alone {
-            leader.confirmed = (leader.round, now.monotonic);
+            leader.confirmed = leader.round;
             leader.leased = lease.map(|length| (now.monotonic, length));
         }
         leader.round
@@ -267,7 +267,7 @@ impl<D: Disk> Engine<D> {
     pub(super) fn lease_end(&self) -> Option<Duration> {
         let RoleState::Leader(leader) = &self.role else { return None };
         #[cfg(feature = "planted-bugs")]
-        if planted!(self.options, LeaseFromReceipt) && leader.confirmed.0 > 0 {
+        if planted!(self.options, LeaseFromReceipt) && leader.confirmed > 0 {
             return Some(leader.reply_at + self.election_timeout() * 2);
         }
         let both = [self.configuration(), self.configurations.committed().1];
@@ -389,15 +389,13 @@ impl<D: Disk> Engine<D> {
             let voters = self.configuration().voters();
             let mut answered: Vec<u64> =
                 voters.map(|v| if v == self.id { leader.round } else { of(v) }).collect();
-            let confirmed = reached_by_majority(&mut answered);
-            leader.rounds.iter().rfind(|(round, _)| *round <= confirmed).copied()
+            reached_by_majority(&mut answered)
         };
         let (confirmed, leased) = (highest(&|_| true), highest(&|p| self.knows_settings(p)));
+        let leased = leader.rounds.iter().rfind(|(round, _)| *round <= leased).copied();
         let lease = self.lease_timeout();
         let Some(leader) = self.leading() else { return };
-        if let Some((round, began)) = confirmed {
-            leader.confirmed = (round, began.min(now.monotonic));
-        }
+        leader.confirmed = leader.confirmed.max(confirmed);
         if let (Some((round, began)), Some(length)) = (leased, lease) {
             leader.leased = Some((began.min(now.monotonic), length));
             leader.rounds.retain(|&(later, _)| later > round);

@@ -31,6 +31,7 @@ mod installing;
 mod io;
 mod joining;
 mod judging;
+mod laggards;
 mod leader;
 mod level;
 mod membership;
@@ -375,7 +376,7 @@ impl<D: Disk> Engine<D> {
         let more = self.serve_reads(now)? || more;
         self.acknowledge();
         // Queries that arrived during a round need the next one as soon as that has ended.
-        let reads = self.needs_read_round() && !planted!(self.options, ReadsWaitForHeartbeat);
+        let reads = self.needs_read_round(now) && !planted!(self.options, ReadsWaitForHeartbeat);
         Ok(more || reads)
     }
 
@@ -413,7 +414,12 @@ impl<D: Disk> Engine<D> {
             RoleState::Candidate(c) => c.deadline,
             RoleState::Leader(l) => l.deadline(self.is_resident()),
         };
-        let others = [self.feeding.deadline(), self.next_feed_request(), self.fetch_at()];
+        let others = [
+            self.feeding.deadline(),
+            self.next_feed_request(),
+            self.fetch_at(),
+            self.read_round_at(),
+        ];
         others.into_iter().flatten().fold(next, Duration::min)
     }
 

@@ -1,5 +1,8 @@
 //! The leader's view of another member's log.
 
+use super::executor_slot::weight;
+use crate::Options;
+use crate::message::WireEntry;
 use copycat_protocol::Index;
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -29,8 +32,8 @@ pub(super) struct Progress {
     /// The index through which the log is durable at the member.
     pub(super) match_index: Index,
     pub(super) next: Index,
-    /// The last index of each append with entries that is on its way, oldest first.
-    pub(super) inflight: VecDeque<Index>,
+    /// The last index and the bytes of each append with entries that is on its way, oldest first.
+    inflight: VecDeque<(Index, u64)>,
     /// True if the member did not store what it was sent, and has stored nothing since. Its disk
     /// may be full, so it gets one append at a time.
     is_stalled: bool,
@@ -103,12 +106,15 @@ impl Progress {
         self.counted() >= self.highest_loss
     }
 
-    /// Returns whether entries may be sent now, if at most `inflight` messages may be on their way.
-    pub(super) fn is_free(&self, inflight: usize) -> bool {
+    /// Returns whether entries may be sent now.
+    pub(super) fn is_free(&self, options: &Options) -> bool {
         match self.mode {
             Mode::Probe { waiting } => !waiting,
             Mode::Replicate if self.is_stalled => self.inflight.is_empty(),
-            Mode::Replicate => self.inflight.len() < inflight,
+            Mode::Replicate => {
+                let bytes: u64 = self.inflight.iter().map(|(_, bytes)| bytes).sum();
+                self.inflight.len() < options.append_inflight && bytes < options.inflight_bytes
+            }
         }
     }
 
@@ -131,13 +137,14 @@ impl Progress {
         self.is_stalled &= !news;
         self.match_index = self.match_index.max(index);
         self.next = self.next.max(index + 1);
-        while self.inflight.front().is_some_and(|&last| last <= index) {
+        while self.inflight.front().is_some_and(|&(last, _)| last <= index) {
             self.inflight.pop_front();
         }
         if matches!(self.mode, Mode::Probe { .. }) && index + 1 >= self.next {
             self.mode = Mode::Replicate;
             // The entries that were sent with the probe are on their way.
-            self.next = self.inflight.back().map_or(self.next, |&last| self.next.max(last + 1));
+            self.next =
+                self.inflight.back().map_or(self.next, |&(last, _)| self.next.max(last + 1));
         }
         news
     }
@@ -258,7 +265,8 @@ impl Progress {
         self.start = Some((start, 0));
     }
 
-    pub(super) fn sent_entries(&mut self, last: Index) {
+    pub(super) fn sent_entries(&mut self, entries: &[WireEntry]) {
+        let Some(last) = entries.last().map(|entry| entry.index) else { return };
         match &mut self.mode {
             Mode::Probe { waiting } => {
                 *waiting = true;
@@ -266,20 +274,38 @@ impl Progress {
             }
             Mode::Replicate => self.next = last + 1,
         }
-        self.inflight.push_back(last);
+        self.inflight.push_back((last, entries.iter().map(|e| weight(e.data.len())).sum()));
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use copycat_storage::Entry;
+
+    /// Returns an entry that counts as 100 bytes.
+    fn entry(index: Index) -> WireEntry {
+        Entry { index, data: vec![0; 36], ..Entry::default() }.into()
+    }
+
+    #[test]
+    fn appends_on_their_way_are_bounded_by_number_and_size() {
+        let mut p = Progress::new(0, Duration::ZERO);
+        p.matched(0);
+        p.sent_entries(&[1, 2].map(entry));
+        p.sent_entries(&[entry(3)]);
+        let is_free = |(append_inflight, inflight_bytes)| {
+            p.is_free(&Options { append_inflight, inflight_bytes, ..Options::default() })
+        };
+        assert_eq!([(3, 301), (2, 301), (3, 300)].map(is_free), [true, false, false]);
+    }
 
     #[test]
     fn a_probe_that_matches_starts_the_pipeline() {
         let mut p = Progress::new(10, Duration::ZERO);
         assert!(p.rejected(10, 5));
         assert_eq!((p.next, p.mode), (5, Mode::Probe { waiting: false }));
-        p.sent_entries(10);
+        p.sent_entries(&[entry(10)]);
         assert!(!p.rejected(10, 5), "the repeated answer to the first probe is old");
         assert!(p.matched(4));
         assert_eq!((p.next, p.mode), (11, Mode::Replicate), "5 to 10 are on their way");
@@ -291,13 +317,13 @@ mod tests {
     fn member_that_stores_nothing_gets_one_append_at_a_time() {
         let mut p = Progress::new(4, Duration::ZERO);
         p.matched(4);
-        p.sent_entries(9);
-        assert!(p.is_free(8) && p.rejected(9, 5));
-        p.sent_entries(9);
+        p.sent_entries(&[entry(9)]);
+        assert!(p.is_free(&Options::default()) && p.rejected(9, 5));
+        p.sent_entries(&[entry(9)]);
         p.matched(4);
-        assert!(!p.is_free(8));
+        assert!(!p.is_free(&Options::default()));
         p.matched(5);
-        assert!(p.is_free(8));
+        assert!(p.is_free(&Options::default()));
     }
 
     #[test]
@@ -318,7 +344,7 @@ mod tests {
         let mut p = Progress::new(0, Duration::ZERO);
         p.matched(0);
         for last in [5, 9, 12] {
-            p.sent_entries(last);
+            p.sent_entries(&[entry(last)]);
         }
         assert_eq!((p.next, p.inflight.len()), (13, 3));
         p.matched(5);
@@ -333,7 +359,7 @@ mod tests {
         p.matched(10);
         assert!(!p.rejected(9, 1));
         assert!(!p.rejected(u64::MAX, 1), "that was never sent");
-        p.sent_entries(14);
+        p.sent_entries(&[entry(14)]);
         assert!(p.rejected(10 + 3, 1));
         assert_eq!(p.next, 11);
     }

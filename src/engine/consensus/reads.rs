@@ -5,6 +5,9 @@
 //! are answered once a majority has answered the round and the read index is applied (Raft
 //! dissertation, 6.4). A lease query skips the round while the lease holds. A sequential query
 //! waits for its index to be applied.
+//!
+//! Where a round takes long, several are under way. Otherwise, a query would wait for the end of
+//! one round and then for the whole of the next.
 
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use super::planted;
@@ -14,11 +17,17 @@ use crate::sessions::Submit;
 use copycat_protocol::access::TokenId;
 use copycat_protocol::{Consistency, Index, Now, RequestId};
 use copycat_storage::Disk;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
 
 /// The size of the answers after which a poll serves no further query. The driver can then pass
 /// them on, or refuse them for lack of memory, before the next ones exist.
 const ANSWER_BYTES: u64 = 1024 * 1024;
+/// The time that a round waits after the last one, for each that is under way. Near members answer
+/// sooner, so rounds overlap only between far ones.
+const GAP: Duration = Duration::from_millis(2);
+/// The maximum number of rounds that queries wait for.
+const ROUNDS: u32 = 16;
 
 /// A task to perform once the state is fresh enough.
 #[derive(Debug)]
@@ -38,14 +47,24 @@ struct Waiting {
     task: Task,
 }
 
+/// Linearizable queries that wait for a round to be confirmed, and then for an index to be applied.
+/// Invariant: they arrived before that round began.
+#[derive(Debug)]
+#[cfg_attr(feature = "planted-bugs", derive(Clone))]
+struct Round {
+    number: u64,
+    began: Duration,
+    read_index: Index,
+    waiting: Vec<Waiting>,
+}
+
 #[derive(Debug, Default)]
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
 pub(super) struct Reads {
     /// Linearizable queries that wait for the next round.
     arrived: Vec<Waiting>,
-    /// Linearizable queries that wait for this round to be confirmed, and then for this index to be
-    /// applied.
-    round: Option<(u64, Index, Vec<Waiting>)>,
+    /// The rounds under way, oldest first.
+    rounds: VecDeque<Round>,
     /// Queries that wait for their index to be applied.
     ready: BTreeMap<(Index, RequestId), Waiting>,
     /// Sequential queries that arrived before this server learned how far the log is committed.
@@ -60,7 +79,7 @@ pub(super) struct Reads {
 impl Reads {
     fn len(&self) -> usize {
         self.arrived.len()
-            + self.round.as_ref().map_or(0, |(_, _, w)| w.len())
+            + self.rounds.iter().map(|round| round.waiting.len()).sum::<usize>()
             + self.ready.len()
             + self.early.len()
     }
@@ -78,8 +97,8 @@ impl Reads {
             return;
         }
         self.arrived.retain(|w| !cancelled.contains(&w.id));
-        if let Some((_, _, waiting)) = &mut self.round {
-            waiting.retain(|w| !cancelled.contains(&w.id));
+        for round in &mut self.rounds {
+            round.waiting.retain(|w| !cancelled.contains(&w.id));
         }
         self.ready.retain(|(_, id), _| !cancelled.contains(id));
         self.early.retain(|(_, w)| !cancelled.contains(&w.id));
@@ -102,7 +121,7 @@ impl Reads {
 
     /// Removes the queries that only a leader can answer. Returns their ids.
     pub(super) fn leave_office(&mut self) -> Vec<RequestId> {
-        let unconfirmed = self.round.take().map(|(_, _, w)| w).unwrap_or_default();
+        let unconfirmed = self.rounds.drain(..).flat_map(|round| round.waiting);
         self.arrived.drain(..).chain(unconfirmed).map(|w| w.id).collect()
     }
 
@@ -232,27 +251,38 @@ impl<D: Disk> Engine<D> {
         self.reads.arrived.push(Waiting { id, consistency: Consistency::Linearizable, task });
     }
 
-    /// Returns whether queries wait for a round of heartbeats that can begin now.
-    pub(super) fn needs_read_round(&self) -> bool {
-        !self.reads.arrived.is_empty() && self.reads.round.is_none() && self.serves_reads()
+    /// Returns the time from which the next round of heartbeats can begin, if queries wait for one.
+    pub(super) fn read_round_at(&self) -> Option<Duration> {
+        let Reads { arrived, rounds, .. } = &self.reads;
+        let count = u32::try_from(rounds.len()).ok().filter(|&count| count < ROUNDS)?;
+        let at = rounds.back().map_or(Duration::ZERO, |last| last.began + GAP * count);
+        (!arrived.is_empty() && self.serves_reads()).then_some(at)
     }
 
-    /// Starts a round of heartbeats if queries wait for one and none is under way.
+    /// Returns whether queries wait for a round of heartbeats that can begin now.
+    pub(super) fn needs_read_round(&self, now: Now) -> bool {
+        self.read_round_at().is_some_and(|at| now.monotonic >= at)
+    }
+
+    /// Starts a round of heartbeats if queries wait for one that can begin now.
     pub(super) fn begin_read_round(&mut self, now: Now) {
-        if !self.needs_read_round() {
+        if !self.needs_read_round(now) {
             return;
         }
         let read_index = self.commit;
-        let round = self.start_round(now);
-        self.reads.round = Some((round, read_index, std::mem::take(&mut self.reads.arrived)));
+        let mut number = self.start_round(now);
+        if planted!(self.options, ReadByEarlierRound) {
+            number = self.reads.rounds.front().map_or(number, |first| first.number);
+        }
+        let waiting = std::mem::take(&mut self.reads.arrived);
+        self.reads.rounds.push_back(Round { number, began: now.monotonic, read_index, waiting });
     }
 
     /// Performs tasks whose conditions are met. Returns whether there are more.
     pub(super) fn serve_reads(&mut self, now: Now) -> Result<bool, Fatal> {
-        if let RoleState::Leader(leader) = &self.role
-            && let Some((round, _, _)) = &self.reads.round
-            && leader.confirmed_round() >= *round
-            && let Some((_, read_index, waiting)) = self.reads.round.take()
+        while let RoleState::Leader(leader) = &self.role
+            && let Some(Round { read_index, waiting, .. }) =
+                self.reads.rounds.pop_front_if(|round| round.number <= leader.confirmed_round())
         {
             let read_index = if planted!(self.options, ReadBeforeApplied) { 0 } else { read_index };
             for w in waiting {
@@ -330,7 +360,9 @@ mod tests {
         };
         let mut reads = Reads::default();
         reads.arrived.extend([1, 2].map(waiting));
-        reads.round = Some((1, 1, [3, 4].map(waiting).into()));
+        let round =
+            |id| Round { number: id, began: GAP, read_index: 1, waiting: vec![waiting(id)] };
+        reads.rounds.extend([4, 3].map(round));
         reads.ready.extend([5, 6].map(|id| ((900, id), waiting(id))));
         reads.early.extend([7, 8].map(|id| (900, waiting(id))));
         for id in [1, 3, 5, 7, 99] {

@@ -114,7 +114,7 @@ impl<D: Disk> Engine<D> {
         leader.progress.get(&id).is_some_and(|p| {
             p.next <= self.storage.last_index()
                 && self.has_entries_from(p.next)
-                && p.is_free(self.options.append_inflight)
+                && p.is_free(&self.options)
         })
     }
 
@@ -141,8 +141,8 @@ impl<D: Disk> Engine<D> {
         }
         let RoleState::Leader(leader) = &mut self.role else { return Ok(false) };
         let Some(p) = leader.progress.get_mut(&to) else { return Ok(false) };
-        if let Some(last) = entries.last() {
-            p.sent_entries(last.index);
+        if !entries.is_empty() {
+            p.sent_entries(&entries);
             p.pace(self.storage.last_index(), now.monotonic + self.options.append_pace);
         }
         // A member whose disk is full gives its last room only to entries that it takes for

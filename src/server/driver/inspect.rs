@@ -93,11 +93,12 @@ impl Driver {
         let storage = self.engine.storage();
         let (durable, global) =
             (storage.snapshot().map_or(0, |s| s.index), self.engine.global_index());
-        let segments = storage.segments();
+        let (segments, bound) = (storage.segments(), self.engine.compaction_bound());
         let last = segments.last().map_or(0, |segment| segment.id);
         let pinned_by = |segment: &copycat_storage::SegmentInfo| match () {
             () if segment.id == last => Some("active"),
             () if segment.last > durable => Some("above the snapshot"),
+            () if segment.last > bound => Some("needed by a member"),
             () if storage.references_between(segment.first, segment.last) > 0 => {
                 Some("referred to by the snapshot")
             }

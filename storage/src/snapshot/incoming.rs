@@ -213,10 +213,12 @@ impl<D: Disk> Incoming<D> {
         known.then(|| self.snapshot.reference(self.next))
     }
 
-    /// Returns the entries that the snapshot still needs, starting with the next one.
-    pub(crate) fn needs(&self) -> impl Iterator<Item = Reference> + '_ {
-        let end = if self.groups.is_empty() { self.next } else { self.snapshot.references() };
-        (self.next..end).map(|i| self.snapshot.reference(i))
+    /// Returns the entries that the snapshot still needs, from the index `first` on.
+    pub(crate) fn needs(&self, first: u64) -> impl Iterator<Item = Reference> + '_ {
+        let places =
+            || self.snapshot.references_below(first).max(self.next)..self.snapshot.references();
+        let known = if self.groups.is_empty() { 0..0 } else { places() };
+        known.map(|i| self.snapshot.reference(i))
     }
 
     /// Returns whether all bytes and entries are there.

@@ -13,9 +13,6 @@ use crate::snapshot::{
 };
 use crate::storage::Storage;
 
-/// Maximum number of references that [`Storage::wanted`] looks up in one call.
-const LOOKED_UP: usize = 1024;
-
 impl<D: Disk> Storage<D> {
     /// Returns information about the snapshot that the log builds on: the latest durable one, or
     /// one installed since.
@@ -276,12 +273,10 @@ impl<D: Disk> Storage<D> {
         Ok(())
     }
 
-    /// Returns up to `most` indexes, from the next one on, of entries that a snapshot being
-    /// received needs and that are not here. Looks only at the next 1,024 entries that it needs,
-    /// because it reads those that are here.
-    pub fn wanted(&self, incoming: &Incoming<D>, most: usize) -> Vec<u64> {
-        let next = incoming.needs().take(LOOKED_UP);
-        next.filter(|r| !self.has(r)).take(most).map(|r| r.index).collect()
+    /// Returns the entries that a snapshot being received needs from the index `first` on, up to
+    /// one that is here.
+    pub fn wanted(&self, incoming: &Incoming<D>, first: u64) -> impl Iterator<Item = Reference> {
+        incoming.needs(first).take_while(|reference| !self.has(reference))
     }
 
     fn has(&self, reference: &Reference) -> bool {
@@ -456,12 +451,13 @@ mod tests {
     }
 
     #[test]
-    fn search_for_missing_entries_is_bounded() {
+    fn only_missing_entries_are_wanted() {
         let mut storage = storage(1_400);
         let mut incoming = storage.receive(&snapshot(1_500)).expect("it is newer");
-        assert!(storage.wanted(&incoming, 9).is_empty(), "the next ones are here");
+        assert!(storage.wanted(&incoming, 0).next().is_none(), "the next ones are here");
         while storage.stage_own(&mut incoming, 128).expect("room") > 0 {}
-        assert_eq!(storage.wanted(&incoming, 2), [1_401, 1_402]);
+        let next = |first| storage.wanted(&incoming, first).next().map(|it| it.index);
+        assert_eq!([0, 1_500, 1_501].map(next), [Some(1_401), Some(1_500), None]);
     }
 
     #[test]

@@ -61,7 +61,8 @@ impl Life {
                         assert!(self.disk.is_cut());
                         return false;
                     }
-                    for index in storage.wanted(incoming, 10) {
+                    let wanted = storage.wanted(incoming, 0).take(10).map(|it| it.index);
+                    for index in wanted.collect::<Vec<_>>() {
                         if incoming.next().is_some_and(|next| next.index == index) {
                             let entry = leader.get(index).unwrap().unwrap().to_owned();
                             if storage.stage(incoming, &entry).is_err() {

@@ -53,12 +53,9 @@ pub(crate) fn receive<D: Disk>(
         if to.stage_own(&mut incoming, 10).unwrap() > 0 {
             continue;
         }
-        let wanted = to.wanted(&incoming, 8);
+        let wanted: Vec<_> = to.wanted(&incoming, 0).take(8).map(|it| it.index).collect();
         assert!(!wanted.is_empty());
         for index in wanted {
-            while incoming.next().unwrap().index != index {
-                assert!(to.stage_own(&mut incoming, 1).unwrap() > 0);
-            }
             asked.push(index);
             let entry = from.get(index).unwrap().unwrap().to_owned();
             to.stage(&mut incoming, &entry).unwrap();

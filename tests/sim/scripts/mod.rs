@@ -6,6 +6,7 @@
 mod damage;
 mod describe;
 mod forged;
+mod laggards;
 mod orders;
 mod pace;
 mod pieces;

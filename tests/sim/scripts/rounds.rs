@@ -1,7 +1,7 @@
 //! Rounds of heartbeats: how many there are, and which leader gets the answer.
 
 use super::Lab;
-use copycat_engine::{Input, Message, Options, Output};
+use copycat_engine::{Input, Message, Options, Output, Traffic};
 use copycat_store::Store;
 
 pub(super) fn settle(lab: &mut Lab) {
@@ -58,6 +58,53 @@ fn planted_bug_causes_a_storm_of_heartbeats() {
     let bug = Some(copycat_engine::Bug::RoundPerFailedEnd);
     let heartbeats = heartbeats_on_full_disks(Options { bug, ..Options::default() });
     assert!(heartbeats > 10, "{heartbeats}");
+}
+
+/// Lets the first heartbeat of server 3 that is on its way reach server 1, and the answer come
+/// back. Returns the number of reads that are answered by then.
+fn answer_one_round(lab: &mut Lab) -> usize {
+    lab.wire.retain(|it| (it.0, it.1) == (3, 1));
+    let later = lab.wire.split_off(1);
+    (0..2).for_each(|_| lab.deliver(None));
+    lab.wire.splice(..0, later);
+    lab.trace.matches("(Linearizable)").count()
+}
+
+/// Reads once a millisecond. Returns the number of answers after each round.
+fn overlapping_reads(options: Options) -> [usize; 4] {
+    let lab = &mut Lab { options, ..Lab::default() };
+    lab.order("cluster 1 2 3 leader=3");
+    for _ in 0..10 {
+        lab.order("get 3 a");
+        lab.order("wait 1ms");
+    }
+    assert_eq!((lab.running(3).deadline() - lab.time).as_millis(), 2, "for the fourth round");
+    [(); 4].map(|()| answer_one_round(lab))
+}
+
+#[test]
+fn slow_rounds_overlap_and_each_confirms_only_the_reads_before_it() {
+    assert_eq!(overlapping_reads(Options::default()), [1, 2, 6, 10]);
+}
+
+#[cfg(feature = "planted-bugs")]
+#[test]
+fn planted_bug_confirms_later_reads() {
+    let bug = Some(copycat_engine::Bug::ReadByEarlierRound);
+    assert!(overlapping_reads(Options { bug, ..Options::default() })[0] > 1);
+}
+
+#[test]
+fn round_counts_however_late_its_answer_is() {
+    let lab = &mut Lab::default();
+    lab.order("cluster 1 2 3 leader=3");
+    for _ in 0..100 {
+        lab.order("get 3 a");
+        lab.step(3, Some(Input::Traffic(1, Traffic::Outgoing)));
+        lab.order("wait 100ms");
+    }
+    assert_eq!(lab.trace.matches("3 -> 1  Append").count(), 100 + 16);
+    assert_eq!(answer_one_round(lab), 1);
 }
 
 #[test]

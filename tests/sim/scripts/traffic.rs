@@ -155,7 +155,9 @@ fn joining_server_votes_only_with_all_entries_from_before_it_joined() {
 fn snapshot_is_kept_for_a_member_that_still_reads_a_piece() {
     for (peer, is_kept) in [(1, true), (3, false)] {
         let (mut lab, snapshot) = fetching(Options::default());
-        lab.order("put 2 z 1");
+        // Server 2 does not wait for the install of a member that it does not feed.
+        let configuration = lab.running(2).configuration().index;
+        lab.order(&format!("turn 2 1 passive {configuration}"));
         for _ in 0..60 {
             lab.step(2, Some(Input::Traffic(peer, Outgoing)));
             for order in

@@ -113,6 +113,10 @@ pub(crate) struct Oracles {
     watched: Vec<Watched>,
     /// The requests that servers have not answered, with the time of their arrival.
     asked: BTreeMap<(usize, RequestId), u64>,
+    /// The last round at the first arrival of each query at a term's leader. It may be doubled.
+    queries: BTreeMap<(usize, Term, RequestId), u64>,
+    /// Those terms and rounds for the linearizable answers of the current step.
+    reads: Vec<(Term, u64)>,
     rounds: BTreeMap<Term, Rounds>,
     /// The terms of the log of each term's leader when it was elected, by index.
     logs: BTreeMap<Term, Vec<Term>>,
@@ -133,6 +137,8 @@ impl Oracles {
             jumps,
             watched,
             asked: BTreeMap::new(),
+            queries: BTreeMap::new(),
+            reads: Vec::new(),
             rounds: BTreeMap::new(),
             logs: BTreeMap::new(),
             forced: BTreeSet::new(),
@@ -151,6 +157,7 @@ impl Oracles {
     /// Handles the end of a server's process, or a power cut.
     pub(crate) fn down(&mut self, at: usize, power: bool) {
         self.asked.retain(|&(asked, _), _| asked != at);
+        self.reads.clear();
         if power {
             self.watched[at].answered = 0;
         }
@@ -162,6 +169,11 @@ impl Oracles {
     }
 
     pub(crate) fn asked(&mut self, at: usize, input: Option<&SimInput>, time: u64) {
+        if let Some(&Input::Query { id, .. }) = input
+            && let Watched { term, role: Some(Role::Leader), .. } = self.watched[at]
+        {
+            self.queries.entry((at, term, id)).or_insert(self.rounds.entry(term).or_default().last);
+        }
         match input {
             Some(
                 &Input::Submit { id, .. }
@@ -184,6 +196,10 @@ impl Oracles {
     ) -> Result<(), String> {
         let at = server.id as usize - 1;
         self.asked.remove(&(at, id));
+        let by_round = response.is_some_and(|r| r.consistency == Some(Consistency::Linearizable));
+        let term = self.watched[at].term;
+        let last = self.queries.get(&(at, term, id)).filter(|_| by_round);
+        self.reads.extend(last.map(|&last| (term, last)));
         let Some(response) = response.filter(|r| r.consistency == Some(Consistency::Sequential))
         else {
             return Ok(());
@@ -230,6 +246,7 @@ impl Oracles {
             self.leads(&servers[at], time, cue);
             self.keeps_quorum(&servers[at], status.term)?;
         }
+        self.confirms_reads()?;
         let term_of_last = engine.storage().last_term();
         if term_of_last > status.term {
             return Err(format!(
@@ -239,6 +256,17 @@ impl Oracles {
             ));
         }
         self.leases(servers, time)
+    }
+
+    /// Checks that a majority has answered a round that began after each read arrived.
+    fn confirms_reads(&mut self) -> Result<(), String> {
+        for (term, last) in self.reads.drain(..) {
+            let rounds = self.rounds.entry(term).or_default();
+            if rounds.alone.is_empty() && rounds.confirmed.last().is_none_or(|it| it.0 <= last) {
+                return Err(format!("READ WITHOUT A ROUND: none after {last} in term {term}"));
+            }
+        }
+        Ok(())
     }
 
     /// Checks that a server which lacks entries that it acknowledged knows so once its leader has

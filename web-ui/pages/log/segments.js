@@ -122,6 +122,7 @@ export function whyKept(s, { snapshot, global_index }) {
     return snapshot
       ? `A restart needs it: the snapshot ends at ${number(snapshot.index)}.`
       : "A restart needs it: there is no snapshot yet.";
+  if (s.pinned_by === "needed by a member") return "A member needs it to catch up.";
   if (s.pinned_by === "above the global index")
     return `A member still needs its deletions: all have only ${number(global_index)}.`;
   return s.pinned_by ? "The snapshot refers to values in it." : "Nothing: compaction may drop it.";

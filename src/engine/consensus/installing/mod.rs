@@ -2,10 +2,14 @@
 //! lacks entries that compaction has dropped. The member fetches the snapshot piece by piece, and
 //! then replaces its log and state with it.
 //!
-//! The receiver requests each piece. A slow receiver therefore delays nobody, and lost pieces are
-//! requested again. A transfer can continue with any server that has the same snapshot. Everything
-//! in a snapshot is committed, so these messages carry no term.
+//! The receiver requests each piece, several at a time. A slow receiver therefore delays nobody,
+//! and lost pieces are requested again. A transfer can continue with any server that has the same
+//! snapshot. Everything in a snapshot is committed, so these messages carry no term.
 
+mod sending;
+mod window;
+
+use super::executor_slot::weight;
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use super::planted;
 use super::traffic::Excuse;
@@ -13,20 +17,19 @@ use super::{Engine, Event, Fatal, Output, RoleState, Unserved, Work};
 use crate::message::{Message, SnapshotId, Want, WireEntry};
 use copycat_protocol::{Index, Now, ServerId};
 use copycat_storage::{
-    Disk, Incoming, InstallError, Refused, SnapshotInfo, SnapshotStream, Staged,
+    Disk, Incoming, InstallError, Refused, SnapshotInfo, SnapshotStream, Staged, Storage,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
+use window::{Position, Window};
 
-/// Bytes of a snapshot, or of the entries it refers to, in one message.
-const PIECE: usize = 256 * 1024;
-/// Maximum number of entries requested at once, and of own entries copied in one step.
+/// Maximum number of entries in a piece.
 const ENTRIES: usize = 128;
 /// Number of election timeouts after which an idle transfer is dropped.
 const KEPT: u32 = 10;
-/// Number of election timeouts after which the snapshot of an idle transfer is offered again. A
-/// member that still fetches it asks more often.
-const SILENT: u32 = 2;
+/// Number of times in a row that a passive member asks for the entries after its new snapshot in
+/// vain, before it takes another one. Only one of its feeders has kept them.
+const STALLS: u8 = 3;
 /// The report of a snapshot that was received and cannot be stored.
 const NOT_KEPT: &str = "a snapshot from a peer could not be kept";
 
@@ -56,14 +59,65 @@ struct Receiving<D: Disk> {
     from: ServerId,
     /// The received data; `None` before the first piece.
     incoming: Option<Incoming<D>>,
-    /// Time of the last request, which is repeated if no piece arrives.
+    window: Window,
+    /// Time of the last request or piece. Requests are repeated if no piece follows.
     asked: Duration,
-    /// Time at which data last arrived, or this sender was chosen.
+    /// Time at which data last arrived or was copied, or this sender was chosen.
     got: Duration,
     /// The time until which the link counts as busy with the request or its answer.
     excused: Duration,
-    /// True while entries remain to be copied from the own log.
-    copying: bool,
+}
+
+impl<D: Disk> Receiving<D> {
+    fn is_complete(&self) -> bool {
+        self.incoming.as_ref().is_some_and(Incoming::is_complete)
+    }
+
+    /// Returns the position of the first thing that is missing.
+    fn position(&self) -> Position {
+        match &self.incoming {
+            None => Position::Byte(0),
+            Some(it) if it.received() < it.info().size => Position::Byte(it.received()),
+            Some(it) => Position::Entry(it.next().map_or(Index::MAX, |next| next.index)),
+        }
+    }
+
+    /// Returns the next request, its end, and the size of its answer in bytes. It asks for no more
+    /// than the sender puts into a piece.
+    fn request(&self, storage: &Storage<D>, piece: u64) -> Option<(Want, Position, u64)> {
+        match self.window.end().unwrap_or(self.position()) {
+            Position::Byte(offset) => {
+                let size = self.incoming.as_ref().map_or(1, |it| it.info().size);
+                let end = Position::Byte(size.min(offset + piece));
+                (offset < size).then_some((Want::Bytes(offset), end, piece))
+            }
+            Position::Entry(first) => {
+                let (mut indexes, mut bytes) = (Vec::new(), 0);
+                let mut wanted = storage.wanted(self.incoming.as_ref()?, first).take(ENTRIES);
+                while bytes < piece
+                    && let Some(reference) = wanted.next()
+                {
+                    indexes.push(reference.index);
+                    bytes += u64::from(reference.length);
+                }
+                let end = Position::Entry(indexes.last()?.checked_add(1)?);
+                Some((Want::Entries(indexes), end, bytes))
+            }
+        }
+    }
+
+    /// Copies up to a piece of the next entries from the own log. Returns whether there were any.
+    fn copy(&mut self, storage: &mut Storage<D>, piece: u64) -> Result<bool, InstallError> {
+        let whole = self.incoming.as_mut().filter(|it| it.received() == it.info().size);
+        let (Some(incoming), mut bytes) = (whole, 0) else { return Ok(false) };
+        while bytes < piece
+            && let Some(next) = incoming.next()
+            && storage.stage_own(incoming, 1)? > 0
+        {
+            bytes += weight(next.length as usize);
+        }
+        Ok(bytes > 0)
+    }
 }
 
 /// The snapshot transfers under way.
@@ -75,15 +129,34 @@ pub(super) struct Installing<D: Disk> {
     /// A durable snapshot that waits to replace the log, for a flush or for the state machine's
     /// return.
     staged: Option<Staged<D>>,
+    /// The number of [`STALLS`] that are left. Until then, offers are ignored.
+    stalls: u8,
 }
 
 impl<D: Disk> Default for Installing<D> {
     fn default() -> Self {
-        Self { outgoing: BTreeMap::new(), receiving: None, staging: false, staged: None }
+        Self { outgoing: BTreeMap::new(), receiving: None, staging: false, staged: None, stalls: 0 }
     }
 }
 
 impl<D: Disk> Installing<D> {
+    /// Returns the index of the snapshot that a member fetches or installs.
+    pub(super) fn fetched_by(&self, member: ServerId) -> Option<Index> {
+        self.outgoing.get(&member).map(|o| o.stream.info().index)
+    }
+
+    /// Records whether this passive member has got any entries since it last looked.
+    pub(super) fn note_fed(&mut self, is_fed: bool) {
+        if self.stalls > 0 {
+            self.stalls = if is_fed { STALLS } else { self.stalls - 1 };
+        }
+    }
+
+    /// Records that this member waits for no feeder.
+    pub(super) fn note_caught_up(&mut self) {
+        self.stalls = 0;
+    }
+
     /// Records traffic between this server and a peer.
     pub(super) fn excuse(&mut self, peer: ServerId, excuse: Excuse) {
         if let Some(outgoing) = self.outgoing.get_mut(&peer) {
@@ -107,83 +180,6 @@ impl<D: Disk> Engine<D> {
         self.installing.staged.is_some()
     }
 
-    /// Returns whether a member that has the log before `next` can be sent entries. Otherwise, it
-    /// is offered the snapshot.
-    pub(super) fn has_entries_from(&self, next: Index) -> bool {
-        next >= self.storage.contiguous_from()
-    }
-
-    /// Offers the snapshot to a member that has the log through `has`, unless it is fetching one. A
-    /// member that was restarted, or gave the transfer up, is offered the same snapshot again: it
-    /// is kept for that member until the transfer is dropped.
-    pub(super) fn offer(&mut self, now: Now, to: ServerId, has: Index) {
-        let silent = self.election_timeout() * SILENT;
-        let outgoing = self.installing.outgoing.get(&to).filter(|o| o.stream.info().index > has);
-        let info = match outgoing {
-            Some(outgoing) if now.monotonic < outgoing.asked + silent => None,
-            Some(outgoing) => Some(outgoing.stream.info()),
-            None => self.storage.snapshot(),
-        };
-        if let Some(info) = info {
-            self.send(to, Message::Offer { snapshot: info.into() });
-        }
-    }
-
-    pub(super) fn on_fetch(
-        &mut self,
-        now: Now,
-        from: ServerId,
-        snapshot: SnapshotId,
-        want: Want,
-    ) -> Result<(), Fatal> {
-        let asked = now.monotonic;
-        let wanted = |stream: &SnapshotStream<D::File>| SnapshotId::from(stream.info()) == snapshot;
-        if !self.installing.outgoing.get(&from).is_some_and(|o| wanted(&o.stream)) {
-            self.installing.outgoing.remove(&from);
-            match self.storage.stream().filter(wanted) {
-                Some(stream) => {
-                    let outgoing = Outgoing { stream, asked, excused: Duration::ZERO };
-                    self.installing.outgoing.insert(from, outgoing);
-                }
-                None => {
-                    self.offer(now, from, 0);
-                    return Ok(());
-                }
-            }
-        }
-        let Some(outgoing) = self.installing.outgoing.get_mut(&from) else { return Ok(()) };
-        outgoing.asked = asked;
-        let message = match want {
-            Want::Bytes(offset) => {
-                let bytes = outgoing.stream.chunk(offset, PIECE)?.to_vec();
-                Message::Piece { snapshot, offset, bytes }
-            }
-            Want::Entries(indexes) => {
-                let (mut entries, mut bytes) = (Vec::new(), 0);
-                for index in indexes.into_iter().take(ENTRIES) {
-                    let Some(entry) = self.storage.get(index)? else {
-                        // The log was replaced after the stream began, so the snapshot is no longer
-                        // available here.
-                        if entries.is_empty() && !planted!(self.options, PiecesOfNothing) {
-                            self.installing.outgoing.remove(&from);
-                            self.offer(now, from, 0);
-                            return Ok(());
-                        }
-                        break;
-                    };
-                    bytes += entry.data.len();
-                    entries.push(WireEntry::from(entry.to_owned()));
-                    if bytes >= PIECE {
-                        break;
-                    }
-                }
-                Message::Pieces { snapshot, entries }
-            }
-        };
-        self.send(from, message);
-        Ok(())
-    }
-
     pub(super) fn on_offer(&mut self, now: Now, from: ServerId, id: SnapshotId) {
         // A candidate may start a transfer, too. It cannot win an election if it lacks entries that
         // the leader has compacted.
@@ -203,7 +199,7 @@ impl<D: Disk> Engine<D> {
             }
             return;
         }
-        if self.installing.staging || self.installing.staged.is_some() {
+        if self.installing.staging || self.is_installing() || self.installing.stalls > 0 {
             return;
         }
         // Offers repeat, and each further request would bring the same piece again. A transfer from
@@ -217,13 +213,12 @@ impl<D: Disk> Engine<D> {
         }
         if self.installing.receiving.as_ref().is_none_or(|r| r.id != id) {
             self.abandon();
-            let (asked, excused, got) = (Duration::ZERO, Duration::ZERO, now.monotonic);
-            self.installing.receiving =
-                Some(Receiving { id, from, incoming: None, asked, got, excused, copying: false });
         }
-        if let Some(receiving) = &mut self.installing.receiving {
-            (receiving.from, receiving.got) = (from, now.monotonic);
-        }
+        let incoming = self.installing.receiving.take().and_then(|r| r.incoming);
+        let window = Window::new(self.options.piece_bytes as u64);
+        let (asked, got, excused) = (now.monotonic, now.monotonic, Duration::ZERO);
+        self.installing.receiving =
+            Some(Receiving { id, from, incoming, window, asked, got, excused });
         self.fetch(now);
     }
 
@@ -234,21 +229,32 @@ impl<D: Disk> Engine<D> {
         }
     }
 
-    /// Requests the next missing piece or entries.
+    /// Requests the next pieces, as far as the window has room.
     fn fetch(&mut self, now: Now) {
-        let Some(receiving) = &mut self.installing.receiving else { return };
-        let want = match &receiving.incoming {
-            None => Want::Bytes(0),
-            Some(incoming) if incoming.received() < incoming.info().size => {
-                Want::Bytes(incoming.received())
-            }
-            Some(incoming) => Want::Entries(self.storage.wanted(incoming, ENTRIES)),
-        };
-        receiving.asked = now.monotonic;
-        let (from, snapshot) = (receiving.from, receiving.id);
-        if !matches!(&want, Want::Entries(none) if none.is_empty()) {
+        let (piece, too_long) = (self.options.piece_bytes as u64, self.election_timeout());
+        while let Some(r) = &mut self.installing.receiving {
+            r.window.arrived(now.monotonic, r.position(), too_long);
+            let request = r.window.has_room().then(|| r.request(&self.storage, piece));
+            let Some((want, end, bytes)) = request.flatten() else { return };
+            r.window.ask(now.monotonic, end, bytes);
+            r.asked = now.monotonic;
+            let (from, snapshot) = (r.from, r.id);
             self.send(from, Message::Fetch { snapshot, want });
         }
+    }
+
+    /// Repeats the requests that are late. If there are none, because the own log has the next
+    /// entries, an empty one tells the sender that the snapshot is still needed.
+    fn fetch_again(&mut self, now: Now) {
+        let Some(r) = &mut self.installing.receiving else { return };
+        r.asked = now.monotonic;
+        if r.window.end().is_some() {
+            r.window.restart();
+        } else {
+            let (from, snapshot) = (r.from, r.id);
+            self.send(from, Message::Fetch { snapshot, want: Want::Entries(Vec::new()) });
+        }
+        self.fetch(now);
     }
 
     pub(super) fn on_piece(
@@ -261,8 +267,11 @@ impl<D: Disk> Engine<D> {
     ) {
         let wanted = |r: &&mut Receiving<D>| r.id == id && r.from == from && !bytes.is_empty();
         let Some(receiving) = self.installing.receiving.as_mut().filter(wanted) else { return };
+        if Position::Byte(offset) > receiving.position() {
+            return receiving.window.overtaken(receiving.position());
+        }
         let result = match &mut receiving.incoming {
-            None if offset == 0 => self.storage.receive(bytes).and_then(|incoming| {
+            None => self.storage.receive(bytes).and_then(|incoming| {
                 if SnapshotId::from(incoming.info()) != id {
                     self.storage.abandon(incoming);
                     return Err(InstallError::Unusable(
@@ -272,12 +281,8 @@ impl<D: Disk> Engine<D> {
                 receiving.incoming = Some(incoming);
                 Ok(())
             }),
-            None => return,
             Some(incoming) => incoming.write(offset, bytes).map(drop),
         };
-        if result.is_ok() {
-            receiving.got = now.monotonic;
-        }
         self.go_on(now, result);
     }
 
@@ -286,54 +291,43 @@ impl<D: Disk> Engine<D> {
         now: Now,
         from: ServerId,
         id: SnapshotId,
-        entries: Vec<WireEntry>,
+        entries: &[WireEntry],
     ) {
         let Some(receiving) =
             self.installing.receiving.as_mut().filter(|r| r.id == id && r.from == from)
         else {
             return;
         };
+        if entries.first().is_some_and(|e| Position::Entry(e.index) > receiving.position()) {
+            return receiving.window.overtaken(receiving.position());
+        }
         let Some(incoming) = &mut receiving.incoming else { return };
-        let (mut result, mut staged) = (Ok(()), false);
-        for entry in entries {
-            // The next entries may be in the own log.
-            result = self.storage.stage_own(incoming, ENTRIES).map(drop);
-            if result.is_ok() && incoming.next().is_some_and(|next| next.index == entry.index) {
-                result = self.storage.stage(incoming, entry.borrow());
-                staged |= result.is_ok();
-            }
-            if result.is_err() {
-                break;
-            }
-        }
-        // A duplicate or useless message triggers no request. Otherwise, two requests would be
-        // under way from then on, or a storm of them.
-        if staged && let Some(receiving) = &mut self.installing.receiving {
-            receiving.got = now.monotonic;
-        }
-        if staged || result.is_err() {
-            self.go_on(now, result);
-        }
+        let next = incoming.next().map(|next| next.index);
+        // A duplicate or useless message is no progress.
+        let Some(first) = entries.iter().position(|e| Some(e.index) == next) else { return };
+        let stage = |entry: &WireEntry| self.storage.stage(incoming, entry.borrow());
+        let result = entries[first..].iter().try_for_each(stage);
+        self.go_on(now, result);
     }
 
+    /// Handles the result of taking a piece.
     fn go_on(&mut self, now: Now, result: Result<(), InstallError>) {
         match result {
-            Ok(()) => {}
+            Ok(()) => {
+                if let Some(receiving) = &mut self.installing.receiving {
+                    (receiving.asked, receiving.got) = (now.monotonic, now.monotonic);
+                }
+                self.fetch(now);
+            }
             // A duplicate: the next piece is on its way, or is requested again if it does not
             // arrive.
-            Err(InstallError::Offset { .. } | InstallError::Order { .. }) => return,
+            Err(InstallError::Offset { .. } | InstallError::Order { .. }) => {}
             Err(e) => {
                 if !is_outdated(&e) {
                     self.complain("a snapshot from a peer was not taken", e);
                 }
-                return self.abandon();
+                self.abandon();
             }
-        }
-        let Some(receiving) = &mut self.installing.receiving else { return };
-        let whole = receiving.incoming.as_ref().is_some_and(|i| i.received() == i.info().size);
-        receiving.copying = whole;
-        if !whole {
-            self.fetch(now);
         }
     }
 
@@ -343,37 +337,27 @@ impl<D: Disk> Engine<D> {
         if let Some(staged) = self.installing.staged.take() {
             self.install(now, staged)?;
         }
-        if !self.is_stateful() {
+        self.drop_idle_streams(now);
+        let Some(r) = &self.installing.receiving else { return Ok(false) };
+        let is_idle = now.monotonic >= r.excused.max(r.got + self.election_timeout() * KEPT);
+        if is_idle || !self.is_stateful() || r.id.index <= self.commit {
             self.abandon();
         }
-        let patience = self.election_timeout() * KEPT;
-        self.installing.outgoing.retain(|_, o| now.monotonic < o.excused.max(o.asked + patience));
         let Some(receiving) = &mut self.installing.receiving else { return Ok(false) };
-        if now.monotonic >= receiving.excused.max(receiving.got + patience) {
-            self.abandon();
-            return Ok(false);
+        let copied = receiving.copy(&mut self.storage, self.options.piece_bytes as u64);
+        let more = matches!(copied, Ok(true));
+        // A complete snapshot may wait for a long compaction to end.
+        let is_busy = more || receiving.is_complete();
+        if is_busy && !planted!(self.options, CopyingIsIdle) {
+            receiving.got = now.monotonic;
         }
-        let mut more = false;
-        let mut result = Ok(());
-        if receiving.copying
-            && let Some(incoming) = &mut receiving.incoming
-        {
-            let copied = self.storage.stage_own(incoming, ENTRIES);
-            more = matches!(copied, Ok(copied) if copied > 0);
-            if !more {
-                receiving.copying = false;
-                if copied.is_ok() && !incoming.is_complete() {
-                    self.fetch(now);
-                }
-            }
-            result = copied.map(drop);
-        }
-        if result.is_err() {
-            self.go_on(now, result);
-            return Ok(false);
+        match copied {
+            Ok(true) => {}
+            Ok(false) => self.fetch(now),
+            Err(e) => self.go_on(now, Err(e)),
         }
         if self.fetch_at().is_some_and(|at| now.monotonic >= at) {
-            self.fetch(now);
+            self.fetch_again(now);
         }
         Ok(more)
     }
@@ -386,8 +370,7 @@ impl<D: Disk> Engine<D> {
 
     /// Returns a job that makes the received snapshot durable, if it is complete.
     pub(super) fn staging(&mut self) -> Option<Work<D>> {
-        let complete = |r: &Receiving<D>| r.incoming.as_ref().is_some_and(Incoming::is_complete);
-        if !self.installing.receiving.as_ref().is_some_and(complete) {
+        if !self.installing.receiving.as_ref().is_some_and(Receiving::is_complete) {
             return None;
         }
         let incoming = self.installing.receiving.take()?.incoming?;
@@ -455,6 +438,7 @@ impl<D: Disk> Engine<D> {
             return Ok(());
         }
         self.recent.clear();
+        self.installing.stalls = STALLS;
         // The whole log is gone, and with it its uncommitted configurations, even those below the
         // snapshot.
         self.configurations.roll_back(0);
@@ -496,12 +480,14 @@ mod explore {
             let outgoing = |o: &Outgoing<D>| Outgoing { stream: o.stream.clone(), ..*o };
             Self {
                 outgoing: self.outgoing.iter().map(|(&to, o)| (to, outgoing(o))).collect(),
-                receiving: self
-                    .receiving
-                    .as_ref()
-                    .map(|r| Receiving { incoming: r.incoming.clone(), ..*r }),
+                receiving: self.receiving.as_ref().map(|r| Receiving {
+                    incoming: r.incoming.clone(),
+                    window: r.window.clone(),
+                    ..*r
+                }),
                 staging: self.staging,
                 staged: self.staged.clone(),
+                stalls: self.stalls,
             }
         }
     }
@@ -511,12 +497,12 @@ mod explore {
             for (to, o) in &self.outgoing {
                 write!(f, "{to} {:?} {:?} {:?}", o.stream, o.asked, o.excused)?;
             }
-            if let Some(Receiving { id, from, incoming, asked, got, excused, copying }) =
+            if let Some(Receiving { id, from, incoming, asked, got, excused, window }) =
                 &self.receiving
             {
-                write!(f, "{id:?} {from} {incoming:?} {asked:?} {got:?} {excused:?} {copying}")?;
+                write!(f, "{id:?} {from} {incoming:?} {asked:?} {got:?} {excused:?} {window:?}")?;
             }
-            write!(f, "{} {:?}", self.staging, self.staged)
+            write!(f, "{} {:?} {}", self.staging, self.staged, self.stalls)
         }
     }
 }
