@@ -441,6 +441,8 @@ impl StateMachine for Store {
 
     fn install(&mut self, reader: &mut SnapshotReader<'_>) -> Result<(), SnapshotError> {
         let changes = Local(self.changes.0.restarted(reader.index()));
+        // The memory need not have room for two states.
+        *self = Self::default();
         *self = Self { changes, ..snapshot::read(reader)? };
         Ok(())
     }

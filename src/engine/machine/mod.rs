@@ -293,7 +293,8 @@ pub trait StateMachine: Send + 'static {
         Err(SnapshotError::NotSupported)
     }
 
-    /// Replaces the state by that of a snapshot.
+    /// Replaces the state by that of a snapshot. A large machine should drop its old state first,
+    /// so that it does not need the memory of both.
     ///
     /// # Errors
     /// If the snapshot does not belong to this machine. The state may then be anything, so the

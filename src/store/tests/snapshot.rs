@@ -193,6 +193,19 @@ fn a_store_of_version_0_1_0_is_read() {
 }
 
 #[test]
+fn old_records_are_freed_before_new_ones_are_read() {
+    let (mut m, log) = furnished();
+    let (bytes, references) = m.0.freeze().write();
+    let old = m.0.machine().keys.get(b"b").expect("it was put").clone();
+    assert!(!old.is_unshared() && !references.is_empty());
+    let resolve = |index: u64| {
+        assert!(old.is_unshared());
+        operation(&at(&log, index)?.into())
+    };
+    m.0.install(&bytes, &resolve).expect("it is read");
+}
+
+#[test]
 #[should_panic(expected = "over a state at")]
 fn installing_older_snapshot_panics() {
     let (mut m, log) = furnished();
