@@ -225,9 +225,8 @@ fn seed() -> Result<Seed, ServerError> {
     Ok(Seed { identity: random()? | 1, salt: (random()? >> 32) as u32, now_ms: clock::wall_ms() })
 }
 
-/// Treats the log as lost if it ends before the last entry that this server had when it was
-/// stopped. It is then an older copy. The server remembers that entry, so that the log counts again
-/// when its files of then are put back.
+/// Treats the log as lost if it is an older copy. After an orderly stop, the server knows its last
+/// entry, so the log counts again when its files of then are put back.
 fn look_for_older_log(
     settings: &Settings,
     storage: &Storage<AnyDisk>,

@@ -67,20 +67,22 @@ pub struct Meta {
     /// Last entry at the time of a clean shutdown; 0 if there was none or the server is running. It
     /// stays while `lost` is set because the log ends before it.
     pub promised: u64,
-    /// An index through which the entries are known to be committed. It may be behind.
+    /// An index through which the entries are known to be committed, and durable here unless `lost`
+    /// is set. It may be behind.
     pub committed: u64,
 }
 
 impl Meta {
     /// Returns a description of the loss if a log that ends at `last` is an older copy: this server
-    /// had more entries when it was stopped.
+    /// had more entries when it was stopped, or shortly before it was killed.
     pub fn older_copy(&self, last: u64) -> Option<String> {
-        (last < self.promised).then(|| {
-            format!(
-                "the log ends at entry {last}, and had {} when this server was stopped: it is an \
-                 older copy",
-                self.promised
-            )
+        let (had, when) = match self.promised {
+            // A lost log is shorter while it is recovered.
+            0 if !self.lost => (self.committed, "while this server ran"),
+            promised => (promised, "when this server was stopped"),
+        };
+        (last < had).then(|| {
+            format!("the log ends at entry {last}, and had {had} {when}: it is an older copy")
         })
     }
 }

@@ -234,12 +234,20 @@ fn leader_of_another_cluster_does_not_cause_a_repair() {
 #[test]
 fn older_copy_of_a_log_is_recognised_offline() {
     let _turn = turn();
+    put_back_a_log_after(Signal::TERM);
+    put_back_a_log_after(Signal::KILL);
+}
+
+fn put_back_a_log_after(signal: Signal) {
     let one = One::new(&[]);
     let (data, directory) = (one.data(), one.data().display().to_string());
     let run = |keys| {
         let process = one.start();
         put_many(one.http, keys);
-        assert!(process.stop(Signal::TERM).success());
+        // The commit index is recorded once a second, and the flush of a later put contains that.
+        std::thread::sleep(Duration::from_millis(1100));
+        put_many(one.http, 0..2);
+        process.stop(signal);
     };
     run(0..10);
     let older = files(&data);

@@ -290,6 +290,7 @@ impl<D: Disk> Engine<D> {
         {
             let mut meta = self.storage.meta().clone();
             (meta.lost, meta.promised) = (false, 0);
+            meta.committed = meta.committed.min(index);
             self.storage.set_meta(meta);
             self.term_sequence = self.storage.write_sequence();
         }
