@@ -139,6 +139,8 @@ impl Dev {
                 .http_address(http.to_string())
                 .peer_address(peer.to_string())
                 .advertise_peer(peer.to_string())
+                // The flags were checked, port by port.
+                .insecure()
                 .keys_and_locks();
             if let Some(tls) = &tls {
                 server = server.tls(tls.clone());

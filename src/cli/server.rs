@@ -298,6 +298,8 @@ impl Server {
         let server = copycat::server::Server::<Store>::builder(self.id)
             .storage(Storage::Mapped(self.data))
             .http_address(&self.http)
+            // The flags were checked, port by port.
+            .insecure()
             .keys_and_locks()
             .peer_address(&self.peer)
             .advertise_peer(advertised)

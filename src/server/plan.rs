@@ -35,6 +35,7 @@ pub(super) struct Settings {
     pub(super) snapshot_bytes: Option<u64>,
     pub(super) transport: Arc<dyn Transport>,
     pub(super) tls: Option<copycat_tls::Tls>,
+    pub(super) insecure: bool,
     pub(super) peer: Option<String>,
     pub(super) advertise_peer: Option<String>,
     pub(super) client: Option<String>,

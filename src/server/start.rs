@@ -65,6 +65,18 @@ impl Doors {
         let client = settings.client.as_ref().map(|at| bind("the client address", at)).transpose();
         Ok(Self { http: http.transpose()?, peer: bind("the peer address", peer)?, client: client? })
     }
+
+    /// Fails if other machines can reach one of the addresses.
+    fn require_loopback(&self) -> Result<(), ServerError> {
+        let native = self.client.iter().chain([&self.peer]).flat_map(|it| it.address().parse());
+        let mut all = native.chain(self.http.as_ref().map(|&(_, at)| at));
+        let Some(open) = all.find(|at| !at.ip().is_loopback()) else { return Ok(()) };
+        let text = format!(
+            "{open} is reachable from other machines: give the builder `tls`, use a loopback \
+             address, or call `insecure`"
+        );
+        Err(ServerError::of_kind(ServerErrorKind::Parameters, text))
+    }
 }
 
 /// Converts a failure to listen into a message that says what to do.
@@ -312,6 +324,9 @@ pub(super) fn start(
     let initial = Configuration::bootstrap(settings.bootstrap.iter().cloned());
     // Before anything is created, so that a start at a port in use leaves no trace.
     let doors = Doors::open(&settings, &peer)?;
+    if settings.tls.is_none() && !settings.insecure {
+        doors.require_loopback()?;
+    }
     let audit = audit(&settings)?;
     let mut traces = Traces::of(&settings);
     let mut kept = disks::open(&settings, &mut traces)?;

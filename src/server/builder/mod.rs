@@ -69,6 +69,7 @@ impl<M: StateMachine> Builder<M> {
             snapshot_bytes: None,
             transport: Arc::new(Tcp),
             tls: None,
+            insecure: false,
             peer: None,
             advertise_peer: None,
             client: None,
@@ -148,6 +149,13 @@ impl<M: StateMachine> Builder<M> {
     /// ```
     pub fn tls(self, tls: Tls) -> Self {
         self.with(|s| s.tls = Some(tls))
+    }
+
+    /// Allows addresses that other machines can reach without [`tls`](Self::tls). Otherwise, the
+    /// server refuses to start at them. Use this only if the network or the transport keeps
+    /// strangers out.
+    pub fn insecure(self) -> Self {
+        self.with(|s| s.insecure = true)
     }
 
     /// Sets the address at which peers reach the server. The default is its address in the list of

@@ -18,7 +18,7 @@ fn server(client: Option<&str>) -> (Server<Store>, String) {
         .memory_limit(64 << 20);
     builder = builder.peer_address(&peer);
     if let Some(client) = client {
-        builder = builder.client_address(client);
+        builder = builder.client_address(client).insecure();
     }
     (builder.bootstrap([(1, peer.clone())]).unwrap(), peer)
 }

@@ -229,6 +229,10 @@ fn builder_errors_name_the_cause() {
     assert!(told(homeless.join(["b"])).contains("peer address"));
     let anywhere = builder(&network, None, 1).peer_address("0.0.0.0:9700").join([at(2)]);
     assert!(told(anywhere).contains("given the peer address 0.0.0.0:9700"));
+    let (tcp, any) = (|| Server::<Tally>::builder(1).storage(Storage::Memory), "0.0.0.0:0");
+    for open in [tcp().peer_address(any), tcp().client_address(any), tcp().http_address(any)] {
+        assert!(told(open.bootstrap([(1, "127.0.0.1:0")])).contains("or call `insecure`"));
+    }
     let first = builder(&network, None, 1).bootstrap([(1, at(1))]).unwrap();
     let twice = told(builder(&network, None, 1).bootstrap([(1, at(1))]));
     assert!(twice.contains("the peer address host-1") && twice.contains("listens"), "{twice}");
