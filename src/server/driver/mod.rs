@@ -125,6 +125,8 @@ pub(crate) async fn run(
 async fn drive(shared: &Shared, inbox: &Arriving) -> Result<(), Stopped> {
     let mut next = Turn::Again;
     loop {
+        // Readers run the state machine on their own tasks.
+        assert!(!shared.is_poisoned(), "a query has panicked");
         let until = lock(shared).as_ref().map_or(Duration::ZERO, Driver::deadline);
         let time = until.saturating_sub(clock::monotonic());
         // Other threads may keep the inbox full. Heartbeats leave only if other tasks run, too.

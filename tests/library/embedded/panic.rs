@@ -3,8 +3,8 @@
 use super::{PATIENCE, block, list, turn, until};
 use async_std::future::timeout;
 use copycat::{
-    Bincode, Commit, Context, Frozen, LocalNetwork, Outcome, Role, Server, SnapshotWriter,
-    StateMachine, Storage,
+    Bincode, Commit, Consistency, Context, Frozen, LocalNetwork, Outcome, Role, Server,
+    SnapshotWriter, StateMachine, Storage,
 };
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
@@ -34,6 +34,7 @@ impl StateMachine for Fragile {
     }
 
     fn query(&self, (): ()) -> u64 {
+        assert!(!self.broken.load(Ordering::Relaxed), "it is broken");
         self.count
     }
 }
@@ -100,6 +101,22 @@ fn callers_and_listeners_of_a_panicking_server_are_released() {
         assert!(victim.wait().unwrap_err().to_string().contains("it is broken"));
         servers.into_iter().for_each(|(server, _)| server.shutdown().unwrap());
     }
+}
+
+#[test]
+fn panic_in_a_sequential_query_stops_the_server() {
+    let _turn = turn();
+    let mut servers = start(false);
+    let leader = until("a leader", || servers.iter().position(leads));
+    let (victim, broken) = servers.remove(leader);
+    broken.store(true, Ordering::Relaxed);
+    let query = || block(victim.query((), Consistency::Sequential));
+    drop(thread::scope(|scope| scope.spawn(query).join()));
+    let (told, end) = mpsc::channel();
+    thread::spawn(move || told.send(victim.wait()));
+    let said = end.recv_timeout(PATIENCE).expect("it stops").unwrap_err().to_string();
+    assert!(said.contains("a bug of the server or of its state machine"), "{said}");
+    servers.into_iter().for_each(|(server, _)| server.shutdown().unwrap());
 }
 
 /// A machine whose state cannot be written.
