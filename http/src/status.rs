@@ -153,6 +153,10 @@ pub struct ServerView {
     /// The index up to which the server's state was found to match that of a majority. A server
     /// whose state differs stops.
     pub compared_index: u64,
+    /// An index at which this server, as the leader, found that a member has another state, while
+    /// no majority agreed. Absent if there is none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub diverged_index: Option<u64>,
     /// Number of open sessions.
     pub sessions: usize,
     /// True if the server lost its log and is recovering it.

@@ -45,6 +45,8 @@ pub struct Options {
     /// The [effort](crate::machine::StateMachine::effort) from which an entry is lent even without
     /// `machine_thread`. By default, none is.
     pub lent_effort: u64,
+    /// The effort from which commands and queries take turns, and other requests overtake them.
+    pub costly_effort: u64,
     /// The threads on which the state machine may read a snapshot: the calling one by default.
     pub install_threads: Threads,
     /// Maximum number of entries that a member may lack to become a voter. Commits then do not have
@@ -99,6 +101,7 @@ impl Options {
             apply_batch: 1024,
             machine_thread: false,
             lent_effort: u64::MAX,
+            costly_effort: 32,
             install_threads: ONE_THREAD,
             promotion_lag: 128,
             sequential_lag: 16 * 1024,

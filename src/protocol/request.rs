@@ -295,6 +295,15 @@ impl Ask {
         if let Self::By(_, Inner(inner)) = self { inner } else { self }
     }
 
+    /// Returns the encoded query, if this is one for the state machine.
+    #[must_use]
+    pub fn query(&self) -> Option<&[u8]> {
+        match self.inner() {
+            Self::Machine(operation) | Self::OfSession { operation, .. } => Some(operation),
+            _ => None,
+        }
+    }
+
     /// Returns the session that the query refers to.
     #[must_use]
     pub fn session(&self) -> Option<SessionId> {

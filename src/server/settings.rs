@@ -27,7 +27,8 @@ pub(super) fn differing(
 ) -> Option<String> {
     given.differs_from(current.settings.as_ref()?)?;
     let (setting, given, in_force) = given.differs_from(committed.settings.as_ref()?)?;
-    Some(refused(setting, given, in_force))
+    let line = refused(setting, given, in_force);
+    Some(format!("{line}; if that was done while this server was down, start it once without it"))
 }
 
 /// The settings that a server's flags name, and what they are compared with while it runs.

@@ -159,6 +159,11 @@ impl Window {
         }
         Changes::Page { changes, through: None }
     }
+
+    /// Returns the number of changes after an index.
+    pub(super) fn count_after(&self, index: u64) -> u64 {
+        (self.kept.len() - self.kept.partition_point(|kept| kept.index <= index)) as u64
+    }
 }
 
 impl Store {

@@ -1,10 +1,21 @@
-//! Estimates of the keys that a task changes and the events that it sends.
+//! Estimates of the keys that a task changes or reads, and of the events that it sends.
 
-use super::{Command, KeyRange, Operation, Store, TimerData, list, puts};
+use super::{Command, KeyRange, Operation, Query, Record, Store, TimerData, list, puts};
 use copycat_engine::machine::{GREAT_EFFORT, Task, decode_operation, total_effort};
 
 /// The size in bytes from which a command with parts is not decoded for an estimate.
 const LONG: usize = 32 * 1024;
+/// The first byte of an encoded [`Query::Get`], which is not decoded for an estimate.
+const GET: u8 = 0;
+/// The number of keys from which a range is taken to have as many as its query allows.
+const FEW: u64 = 32;
+/// The number of keys that are counted in a step.
+const COUNTED: u64 = 64;
+
+/// Returns the effort of copying a record into an answer.
+fn of_read(record: &Record) -> u64 {
+    1 + record.value().len() as u64 / 1024
+}
 
 impl Store {
     pub(super) fn estimate(&self, task: Task<'_>) -> u64 {
@@ -14,8 +25,11 @@ impl Store {
                 None if bytes.len() >= LONG => GREAT_EFFORT,
                 None => decode_operation(bytes).map_or(0, |command| self.of_command(&command)),
             },
+            Task::Query([GET, ..]) => 1,
+            Task::Query(bytes) => decode_operation(bytes).map_or(0, |query| self.of_query(query)),
             Task::Close(session) => self.parts.get(&session).map_or(0, |part| {
-                let others = (part.locks.len() + part.watches.len()) as u64;
+                let locks = part.locks.iter().map(|name| self.of_release(name));
+                let others = total_effort(locks) + part.watches.len() as u64;
                 total_effort(part.keys.iter().map(|it| self.of_delete(it.key())).chain([others]))
             }),
             Task::Timer(timer) => match decode_operation(&timer.data) {
@@ -23,6 +37,39 @@ impl Store {
                 _ => 1,
             },
         }
+    }
+
+    fn of_query(&self, query: Query) -> u64 {
+        let of_list = |range: &KeyRange, limit: u64, from: Option<Vec<u8>>| {
+            let first = (0..limit.min(FEW)).zip(list::within(&self.keys, range));
+            let effort = total_effort(first.map(|(_, record)| of_read(record)));
+            // A later page may have larger values.
+            if effort < FEW && from.is_none() { effort } else { effort.max(limit).max(FEW) }
+        };
+        match query {
+            Query::List(it) => of_list(&KeyRange::of_prefix(it.prefix), it.limit, it.start),
+            Query::Scan(it) => of_list(&it.range, it.limit, it.from),
+            Query::Count { range, .. } => {
+                let is_long = (0..FEW).zip(list::within(&self.keys, &range)).count() as u64 == FEW;
+                if is_long { self.keys.len() as u64 / COUNTED } else { 1 }
+            }
+            Query::Locks { limit, .. } | Query::LockStates { limit, .. } => {
+                limit.min(self.locks.len() as u64) + self.lock_waiters / COUNTED
+            }
+            Query::Changes(follow) => follow.after.map_or(1, |after| {
+                let count = self.changes.0.count_after(after);
+                count.min(follow.limit) + count / COUNTED
+            }),
+            Query::Holdings { session, limit } => {
+                let part = self.parts.get(&session);
+                part.map_or(1, |it| limit.min((it.keys.len() + it.locks.len()) as u64))
+            }
+            _ => 1,
+        }
+    }
+
+    fn of_release(&self, name: &[u8]) -> u64 {
+        1 + self.locks.get(name).map_or(0, |lock| total_effort(lock.sharing_next().map(|_| 1)))
     }
 
     fn of_key(&self, key: &[u8]) -> u64 {
@@ -55,6 +102,9 @@ impl Store {
             Command::Guarded { command, .. } | Command::Returning { command, .. } => {
                 self.of_command(command)
             }
+            Command::Unlock { lock, .. }
+            | Command::Downgrade { lock, .. }
+            | Command::Revoke { lock, .. } => self.of_release(lock),
             Command::Inline { keys } => keys.len() as u64,
             _ => 1,
         }
@@ -68,11 +118,10 @@ impl Store {
             Operation::Delete { key } => self.of_delete(key),
             Operation::DeleteRange { range, limit } => self.of_range(range, *limit),
             Operation::List(scan) => {
-                1 + total_effort(
-                    (0..scan.limit).zip(list::within(&self.keys, &scan.range)).map(|_| 1),
-                )
+                let records = (0..scan.limit).zip(list::within(&self.keys, &scan.range));
+                1 + total_effort(records.map(|(_, it)| if scan.values { of_read(it) } else { 1 }))
             }
-            Operation::Get { .. } => 1,
+            Operation::Get { key } => self.keys.get(key).map_or(1, of_read),
         }
     }
 }

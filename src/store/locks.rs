@@ -135,6 +135,8 @@ impl Lock {
     /// Returns whether this session can have the lock now. A holder does not block itself.
     fn admits(&self, session: SessionId, mode: LockMode, permits: u64) -> bool {
         let others = self.holders.values().filter(|holder| holder.session != session);
+        // If one holder of a plain lock shares it, all do.
+        let others = others.take(if self.limit == 0 { 1 } else { usize::MAX });
         let others = others.map(|holder| (holder.mode, holder.claim.permits));
         let mut others = others.chain(self.delayed.values().map(|had| (had.mode, had.permits)));
         if self.limit == 0 {
@@ -199,6 +201,11 @@ impl Lock {
     /// Returns the number of sessions in the queue.
     pub(super) fn waiters(&self) -> u64 {
         self.queue.len() as u64
+    }
+
+    /// Returns the waiters that may all get the lock at once.
+    pub(super) fn sharing_next(&self) -> impl Iterator<Item = SessionId> {
+        self.queue.iter().take_while(|w| w.mode == LockMode::Shared).map(|w| w.session)
     }
 
     fn position(&self, session: SessionId) -> Option<usize> {

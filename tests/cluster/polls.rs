@@ -1,6 +1,7 @@
-//! The cost of thousands of waiting clients.
+//! The cost of thousands of waiting clients, and polls at a server that is cut off.
 
-use crate::harness::{Cluster, alone, ask, json, long};
+use crate::harness::{Cluster, Server, alone, ask, json, long, turn};
+use crate::insistent::Insistent;
 use crate::load::Load;
 use serde_json::json as value;
 use std::io::{Read, Write};
@@ -100,4 +101,22 @@ fn thousands_of_polls_cost_little() {
         assert!(median >= 0.9, "puts at {median:.2} of the rate without");
         assert!(growth < 100 * 1024 * 1024, "{growth} bytes");
     }
+}
+
+#[test]
+fn poll_that_keeps_nothing_alive_fails_unless_it_has_events() {
+    let _turn = turn();
+    let mut cluster = Cluster::start();
+    let mut client = Insistent::new(&cluster.addresses(), 0);
+    let session = format!("/v1/sessions/{}", client.session());
+    client.ok(&format!("POST {session}/watches"), r#"{"key":"k"}"#);
+    let index = client.index("PUT /v1/kv/k", "");
+    cluster.wait_until_caught_up();
+    cluster.servers[1..].iter_mut().for_each(Server::kill);
+    let poll = |(after, wait)| {
+        let path = format!("{session}/events?after={after}&wait={wait}s&timeout=1s");
+        ask(cluster.servers[0].http, "GET", &path, &[], b"").status
+    };
+    let statuses = [(0, 0), (index, 0), (index, 5)].map(poll);
+    assert!(matches!(statuses, [200, 503 | 504, 503 | 504]), "{statuses:?}");
 }

@@ -38,10 +38,10 @@ impl StateMachine for Counter {
 
 type Lab = Cluster<MemDisk, Nobody, ()>;
 
-/// Starts three servers and elects a leader. The server `wrong` miscounts, if there is one.
-fn start(wrong: Option<u64>) -> Lab {
+/// Starts three servers and elects a leader. The `wrong` ones miscount, each in its own way.
+fn start(wrong: &[u64]) -> Lab {
     let node = |id| {
-        let wrong_from = if wrong == Some(id) { 40 } else { u64::MAX };
+        let wrong_from = if wrong.contains(&id) { 40 + id } else { u64::MAX };
         let machine = MachineType::new(move || Counter { count: 0, wrong_from });
         Node::new(id, MemDisk::new(), Options::default(), machine)
     };
@@ -75,23 +75,35 @@ fn compared(lab: &Lab) -> u64 {
     lab.running().map(|id| lab.engine(id).status().compared).min().unwrap()
 }
 
+fn diverged(lab: &Lab) -> Option<u64> {
+    lab.running().find_map(|id| lab.engine(id).status().diverged)
+}
+
 #[test]
 fn server_that_differs_from_a_majority_stops() {
     for wrong in 1..=3 {
-        let mut lab = start(Some(wrong));
+        let mut lab = start(&[wrong]);
         let (stopped, fatal) = work(&mut lab, 300).expect_err("it is found");
         assert!(stopped == wrong && matches!(fatal, Fatal::Diverged { .. }), "{fatal}");
         pass(&mut lab, 3000).unwrap();
         work(&mut lab, 200).expect("the others go on");
         assert!(compared(&lab) >= 128, "and compare each other");
+        assert_eq!(diverged(&lab), None);
     }
+}
+
+#[test]
+fn leader_reports_states_that_differ_without_a_majority() {
+    let mut lab = start(&[1, 2]);
+    work(&mut lab, 300).unwrap();
+    assert_eq!(diverged(&lab), Some(64));
 }
 
 /// Two servers run on older copies of their disks. The third has the only copy of the entries that
 /// were committed since, and keeps it.
 #[test]
 fn committed_entries_are_not_replaced() {
-    let mut lab = start(None);
+    let mut lab = start(&[]);
     work(&mut lab, 20).unwrap();
     let older = [1, 2].map(|id| (id, lab.node(id).disk.fork()));
     work(&mut lab, 20).unwrap();
@@ -116,7 +128,7 @@ fn committed_entries_are_not_replaced() {
 
 #[test]
 fn servers_with_equal_states_never_stop() {
-    let mut lab = start(None);
+    let mut lab = start(&[]);
     work(&mut lab, 300).unwrap();
-    assert!(compared(&lab) >= 192);
+    assert!(compared(&lab) >= 192 && diverged(&lab).is_none());
 }

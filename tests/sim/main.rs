@@ -2,6 +2,8 @@
 //! clocks. They are a single program, because they share most of their code.
 //! `cargo test -p copycat-sim scripts::` runs one of them.
 
+mod costly;
+mod crowds;
 mod desk;
 mod divergence;
 mod expiry;

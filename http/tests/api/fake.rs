@@ -488,6 +488,7 @@ impl Backend for Fake {
             time_ms: 0,
             digest: "0".repeat(8),
             compared_index: 0,
+            diverged_index: None,
             sessions: 0,
             log_lost: false,
             global_index: 6,

@@ -232,6 +232,10 @@ fn addresses(seen: &[Seen]) -> Option<Finding> {
 /// Returns a finding about the state of a member.
 fn state(one: &Seen) -> Option<Finding> {
     let id = one.id();
+    if let Some(index) = one.server["diverged_index"].as_u64() {
+        let text = format!("server {id} has another state than a member at entry {index}");
+        return Some(Finding::fault("state", text, "stop writes, and read the log of that server"));
+    }
     if one.server["log_lost"] == true {
         let text = format!("server {id} has lost its log, and gets it back from the leader");
         return Some(Finding::advice("log", text, "wait; then look at its disk"));
@@ -294,6 +298,12 @@ mod tests {
         assert_eq!(addresses(&all), None);
         assert!(all.iter().all(|one| silent(one, &all).is_none() && state(one).is_none()));
         assert_eq!(pace(Duration::from_millis(500), &all, None).level, Level::Ok);
+    }
+
+    #[test]
+    fn differing_states_are_a_fault() {
+        let one = Seen { server: json!({ "diverged_index": 64 }), ..seen(1, "a:1") };
+        assert_eq!(state(&one).map(|finding| finding.level), Some(Level::Fault));
     }
 
     #[test]

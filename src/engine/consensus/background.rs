@@ -397,7 +397,8 @@ impl<D: Disk> Engine<D> {
         installed.map_err(|e| Fatal::Snapshot(info.index, e.to_string()))?;
         assert_eq!(self.applied(), info.index, "the state is that of the snapshot's index");
         if let Some(before) = self.configurations.learn(entry, configuration) {
-            self.configurations_committed(&[(0, before)]);
+            // The recorded reason is only that of the last change.
+            self.configurations_committed(&[(0, before)], Some("learned from a snapshot"));
         }
         (self.background.applied, self.background.released) = (0, 0);
         self.background.frozen_size = self.state().snapshot_size();

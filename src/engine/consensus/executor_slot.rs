@@ -8,7 +8,7 @@
 //! executor waits. Entries count as applied only when it is back.
 
 use super::{Applied, Engine, Fatal, Refusal, RoleState};
-use crate::machine::{ApplyError, Executor, Live, Replica, StateMachine, changed_access};
+use crate::machine::{ApplyError, Executor, Live, Replica, StateMachine, Task, changed_access};
 use crate::message::WireEntry;
 use crate::sessions::{Sessions, Submit};
 use copycat_protocol::access::Access;
@@ -189,6 +189,20 @@ impl<D: Disk> Engine<D> {
             ExecutorSlot::Resident(executor) => executor.held(),
             ExecutorSlot::Out(_, live) => live,
         }
+    }
+
+    /// Estimates the effort of a command. Returns `None` while a single entry is lent. A machine on
+    /// its own thread is out too often to wait for it.
+    pub(crate) fn effort(&self, command: &[u8]) -> Option<u64> {
+        match self.executor_slot.resident() {
+            Some(state) => Some(state.effort_of(Task::Command(command)).min(u32::MAX.into())),
+            None => self.options.machine_thread.then_some(0),
+        }
+    }
+
+    /// Returns [`Options::costly_effort`](crate::Options::costly_effort).
+    pub(crate) fn costly_effort(&self) -> u64 {
+        self.options.costly_effort
     }
 
     pub(super) fn is_resident(&self) -> bool {

@@ -70,6 +70,7 @@ where
             flush_since: self.flush_since,
             agreed: self.agreed,
             compared: self.compared,
+            diverged: self.diverged,
             planted_durable: self.planted_durable,
             outputs: Vec::new(),
         }

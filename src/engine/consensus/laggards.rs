@@ -59,8 +59,7 @@ impl<D: Disk> Engine<D> {
         for (id, has) in laggards {
             if !self.has_entries_from(has + 1) {
                 let text = format!(
-                    "server {id} lags too far to keep the log for it, and needs a snapshot; if \
-                     this repeats, its link or disk is too slow, or the disk here too small"
+                    "server {id} lags too far to keep the log for it, and needs a snapshot"
                 );
                 self.outputs.push(Output::Event(Event::Trouble { text }));
             }

@@ -566,25 +566,4 @@ impl<D: Disk> Engine<D> {
             self.send(from, Message::TimeoutNow { term });
         }
     }
-
-    /// Updates the agreed digest to the latest one that a majority of the voters has reported.
-    pub(super) fn agree_on_digest(&mut self) {
-        let own = self.seen().last_digest;
-        if own.0 <= self.agreed.0 {
-            return;
-        }
-        let quorum = self.quorum();
-        let voters: Vec<ServerId> = self.configuration().voters().collect();
-        let RoleState::Leader(leader) = &self.role else { return };
-        let digests = voters
-            .iter()
-            .map(|v| if *v == self.id { Some(own) } else { leader.digests.get(v).copied() });
-        let mut counted = BTreeMap::new();
-        for digest in digests.flatten().filter(|&(index, _)| index > self.agreed.0) {
-            *counted.entry(digest).or_insert(0) += 1;
-        }
-        if let Some((&digest, _)) = counted.iter().rev().find(|&(_, &count)| count >= quorum) {
-            self.agreed = digest;
-        }
-    }
 }

@@ -294,8 +294,12 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Handles the configurations that a committed one supersedes: reports the changes, and updates
-    /// this server's own status.
-    pub(super) fn configurations_committed(&mut self, superseded: &[(Index, Configuration)]) {
+    /// this server's own status. A `reason` replaces the recorded ones.
+    pub(super) fn configurations_committed(
+        &mut self,
+        superseded: &[(Index, Configuration)],
+        reason: Option<&str>,
+    ) {
         let Some((_, first)) = superseded.first() else { return };
         let (index, committed) = self.configurations.committed();
         let was = first.type_of(self.id);
@@ -310,7 +314,7 @@ impl<D: Disk> Engine<D> {
         let cluster = committed.cluster;
         for (pair, index) in steps.windows(2).zip(at) {
             for (member, change) in MemberChange::between(&pair[0], &pair[1]) {
-                let reason = pair[1].reason.clone();
+                let reason = reason.unwrap_or(&pair[1].reason).to_owned();
                 self.outputs.push(Output::Event(Event::Member { member, change, index, reason }));
             }
             let (before, after) = (&pair[0], &pair[1]);
@@ -381,7 +385,7 @@ impl<D: Disk> Engine<D> {
         #[cfg(feature = "planted-bugs")]
         executor.plant(self.options.bug);
         self.executor_slot = ExecutorSlot::Resident(executor);
-        (self.commit, self.compared, self.agreed) = (0, 0, (0, 0));
+        (self.commit, self.compared, self.diverged, self.agreed) = (0, 0, 0, (0, 0));
         self.background.forget();
         if let RoleState::Follower(f) = &mut self.role {
             f.forget_log();
@@ -405,7 +409,7 @@ impl<D: Disk> Engine<D> {
     ) {
         self.follow(now, from);
         if let Some(before) = self.configurations.learn(index, configuration) {
-            self.configurations_committed(&[(0, before)]);
+            self.configurations_committed(&[(0, before)], None);
         }
     }
 

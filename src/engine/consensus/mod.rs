@@ -18,6 +18,7 @@ mod background;
 mod change;
 mod clock;
 pub(crate) mod configuration;
+mod digests;
 mod dispatch;
 mod election;
 mod events;
@@ -167,6 +168,8 @@ pub struct Engine<D: Disk> {
     agreed: (Index, u32),
     /// The last index at which this server's state was found to match the majority's.
     compared: Index,
+    /// The last index at which it was reported to differ from a member's.
+    diverged: Index,
     /// The last entry that was rejected because it is larger than any segment.
     too_large: Index,
     /// The indexes that a planted bug believes to be durable.
@@ -262,6 +265,7 @@ impl<D: Disk> Engine<D> {
             flush_since: None,
             agreed: (0, 0),
             compared: 0,
+            diverged: 0,
             too_large: 0,
             #[cfg(feature = "planted-bugs")]
             planted_durable: (0, 0),
@@ -578,6 +582,6 @@ impl<D: Disk> Engine<D> {
         assert!(commit <= self.storage.last_index(), "commit {commit} above the last index");
         self.commit = commit;
         let superseded = self.configurations.commit(commit);
-        self.configurations_committed(&superseded);
+        self.configurations_committed(&superseded, None);
     }
 }

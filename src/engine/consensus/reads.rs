@@ -12,7 +12,7 @@
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use super::planted;
 use super::{Engine, Fatal, Output, Query, Refusal, Reply, RoleState, Unserved};
-use crate::machine::{Ask, Outcome, Replica, StateMachine};
+use crate::machine::{self, Ask, GREAT_EFFORT, Outcome, Replica, StateMachine};
 use crate::sessions::Submit;
 use copycat_protocol::access::TokenId;
 use copycat_protocol::{Consistency, Index, Now, RequestId};
@@ -23,6 +23,8 @@ use std::time::Duration;
 /// The size of the answers after which a poll serves no further query. The driver can then pass
 /// them on, or refuse them for lack of memory, before the next ones exist.
 const ANSWER_BYTES: u64 = 1024 * 1024;
+/// The bytes that a step of effort counts as.
+const STEP: u64 = ANSWER_BYTES / GREAT_EFFORT;
 /// The time that a round waits after the last one, for each that is under way. Near members answer
 /// sooner, so rounds overlap only between far ones.
 const GAP: Duration = Duration::from_millis(2);
@@ -67,6 +69,8 @@ pub(super) struct Reads {
     rounds: VecDeque<Round>,
     /// Queries that wait for their index to be applied.
     ready: BTreeMap<(Index, RequestId), Waiting>,
+    /// Queries that could be answered, with their efforts. They take long, so others go first.
+    costly: VecDeque<(u64, Waiting)>,
     /// Sequential queries that arrived before this server learned how far the log is committed.
     early: Vec<(Index, Waiting)>,
     /// The first commit index that a leader had learned in its own term and reported. No query is
@@ -81,6 +85,7 @@ impl Reads {
         self.arrived.len()
             + self.rounds.iter().map(|round| round.waiting.len()).sum::<usize>()
             + self.ready.len()
+            + self.costly.len()
             + self.early.len()
     }
 
@@ -101,6 +106,7 @@ impl Reads {
             round.waiting.retain(|w| !cancelled.contains(&w.id));
         }
         self.ready.retain(|(_, id), _| !cancelled.contains(id));
+        self.costly.retain(|(_, w)| !cancelled.contains(&w.id));
         self.early.retain(|(_, w)| !cancelled.contains(&w.id));
     }
 
@@ -134,7 +140,8 @@ impl Reads {
     /// Removes all queries, because the state is gone. Returns their ids.
     pub(super) fn abandon(&mut self) -> Vec<RequestId> {
         let mut waiting = self.leave_office();
-        let Self { ready, early, .. } = std::mem::take(self);
+        let Self { ready, early, costly, .. } = std::mem::take(self);
+        waiting.extend(costly.into_iter().map(|(_, w)| w.id));
         waiting.extend(ready.into_values().chain(early.into_iter().map(|(_, w)| w)).map(|w| w.id));
         waiting
     }
@@ -195,10 +202,10 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Answers a sequential query if its index is already applied, and returns `None` if it would
-    /// have to wait. Changes nothing, so it may be called between any two steps.
+    /// have to wait, or is costly. Changes nothing, so it may be called between any two steps.
     #[must_use]
     pub fn query_now(&self, index: Index, ask: &Ask) -> Option<Reply> {
-        let (state, applied) = (self.state_from(index)?, self.applied());
+        let (state, applied) = (self.state_for(index, ask.query())?, self.applied());
         let output = state
             .ask(ask)
             .filter(|output| !matches!(output, Outcome::Refused(_) | Outcome::Denied(_)))?;
@@ -214,20 +221,27 @@ impl<D: Disk> Engine<D> {
         token: TokenId,
         query: &[u8],
     ) -> Option<(Reply, M::Answer)> {
-        let answer = self.state_from(index)?.of::<M>()?.typed_as(token, query).ok()??;
+        let answer =
+            self.state_for(index, Some(query))?.of::<M>()?.typed_as(token, query).ok()??;
         let reply = self.answer_of(self.applied(), Outcome::Output(Vec::new()));
         Some((Reply { consistency: Some(Consistency::Sequential), ..reply }, answer))
     }
 
     /// Returns the state machine, if it is of this type and may answer a sequential query now.
     pub fn machine_now<M: StateMachine>(&self) -> Option<&M> {
-        Some(self.state_from(0)?.of::<M>()?.machine())
+        Some(self.state_for(0, None)?.of::<M>()?.machine())
     }
 
-    /// Returns the state if it may answer a sequential query for this index.
-    fn state_from(&self, index: Index) -> Option<&dyn Replica> {
+    /// Returns the state if it may answer a sequential query for this index at once.
+    fn state_for(&self, index: Index, query: Option<&[u8]>) -> Option<&dyn Replica> {
         let is_ready = !self.is_behind() && self.applied() >= index.max(self.reads.learned()?);
-        self.executor_slot.resident().filter(|_| is_ready)
+        self.executor_slot.resident().filter(|_| is_ready && self.cost(query).is_none())
+    }
+
+    /// Returns the effort of a query if it is costly. The state must be here.
+    fn cost(&self, query: Option<&[u8]>) -> Option<u64> {
+        let effort = self.state().effort_of(machine::Task::Query(query?));
+        (effort >= self.options.costly_effort).then_some(effort.min(GREAT_EFFORT))
     }
 
     fn sequential(&mut self, index: Index, waiting: Waiting) {
@@ -297,6 +311,11 @@ impl<D: Disk> Engine<D> {
         if !self.is_resident() {
             return Ok(false);
         }
+        Ok(self.serve_ready(now)? | self.serve_costly(now)?)
+    }
+
+    /// Performs some tasks whose index is applied. Returns whether there are more.
+    fn serve_ready(&mut self, now: Now) -> Result<bool, Fatal> {
         let (applied, mut bytes) = (self.applied(), 0);
         while let Some(entry) = self.reads.ready.first_entry()
             && entry.key().0 <= applied
@@ -304,13 +323,36 @@ impl<D: Disk> Engine<D> {
             if bytes >= ANSWER_BYTES {
                 return Ok(true);
             }
-            let Waiting { id, consistency, task } = entry.remove();
-            match task {
-                Task::Ask(ask) => bytes += self.answer(now, id, consistency, ask),
-                Task::Submit(submit) => self.submit(now, id, submit, true)?,
+            let waiting = entry.remove();
+            if let Task::Ask(ask) = &waiting.task
+                && let Some(effort) = self.cost(ask.query())
+            {
+                self.reads.costly.push_back((effort, waiting));
+                bytes += STEP;
+            } else {
+                bytes += self.perform(now, waiting)?;
             }
         }
         Ok(false)
+    }
+
+    /// Answers some costly queries. Returns whether there are more.
+    fn serve_costly(&mut self, now: Now) -> Result<bool, Fatal> {
+        let mut bytes = 0;
+        while let Some((effort, waiting)) = self.reads.costly.pop_front_if(|_| bytes < ANSWER_BYTES)
+        {
+            bytes += self.perform(now, waiting)?.max(effort * STEP);
+        }
+        Ok(!self.reads.costly.is_empty())
+    }
+
+    /// Performs a task, and returns the size of its answer.
+    fn perform(&mut self, now: Now, waiting: Waiting) -> Result<u64, Fatal> {
+        let Waiting { id, consistency, task } = waiting;
+        match task {
+            Task::Ask(ask) => Ok(self.answer(now, id, consistency, ask)),
+            Task::Submit(submit) => self.submit(now, id, submit, true).map(|()| 0),
+        }
     }
 
     /// Answers a query, and returns the size of the answer.
@@ -365,11 +407,12 @@ mod tests {
         reads.rounds.extend([4, 3].map(round));
         reads.ready.extend([5, 6].map(|id| ((900, id), waiting(id))));
         reads.early.extend([7, 8].map(|id| (900, waiting(id))));
-        for id in [1, 3, 5, 7, 99] {
+        reads.costly.extend([9, 10].map(|id| (900, waiting(id))));
+        for id in [1, 3, 5, 7, 9, 99] {
             reads.cancel(id);
         }
-        assert_eq!(reads.len(), 8, "no search for each of them");
+        assert_eq!(reads.len(), 10, "no search for each of them");
         reads.remove_cancelled();
-        assert_eq!(reads.abandon(), [2, 4, 6, 8]);
+        assert_eq!(reads.abandon(), [2, 4, 10, 6, 8]);
     }
 }

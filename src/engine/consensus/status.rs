@@ -2,7 +2,7 @@
 
 use super::executor_slot::Seen;
 use super::progress::Progress;
-use super::{Engine, Fatal, MemberType, RoleState};
+use super::{Engine, MemberType, RoleState};
 use copycat_protocol::{Identity, Index, Role, ServerId, Term};
 use copycat_storage::Disk;
 use std::time::Duration;
@@ -57,6 +57,9 @@ pub struct Status {
     pub digest: u32,
     /// The last index at which the state was found to match that of a majority.
     pub compared: Index,
+    /// An index at which this server, as the leader, found that a member has another state, while
+    /// no majority agreed.
+    pub diverged: Option<Index>,
     /// Log time of the last applied entry, in milliseconds.
     pub time: u64,
     /// The last known log time, in milliseconds, and the monotonic time at which it was current. It
@@ -67,29 +70,6 @@ pub struct Status {
 }
 
 impl<D: Disk> Engine<D> {
-    /// Compares this server's state with that of a majority.
-    ///
-    /// # Errors
-    /// Returns an error if the states differ. Everything that was answered since then may be wrong,
-    /// and this server must not answer any more.
-    pub(super) fn compare_digest(&mut self) -> Result<(), Fatal> {
-        if matches!(self.role, RoleState::Leader(_)) {
-            self.agree_on_digest();
-        }
-        let (index, agreed) = self.agreed;
-        if index <= self.compared {
-            return Ok(());
-        }
-        match self.executor_slot.resident().and_then(|executor| executor.digest_at(index)) {
-            Some(own) if own != agreed => Err(Fatal::Diverged { index, own, agreed }),
-            Some(_) => {
-                self.compared = index;
-                Ok(())
-            }
-            None => Ok(()),
-        }
-    }
-
     /// Returns the current status.
     pub fn status(&self) -> Status {
         let meta = self.storage.meta();
@@ -114,6 +94,7 @@ impl<D: Disk> Engine<D> {
             is_full: self.room.is_full,
             digest,
             compared: self.compared,
+            diverged: (self.diverged > self.compared).then_some(self.diverged),
             time,
             clock: self.clock.last(),
             sessions,

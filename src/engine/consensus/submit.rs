@@ -21,8 +21,8 @@ use crate::machine::CompactionMode;
 use crate::message::WireEntry;
 use crate::sessions::sequencing::Logged;
 use crate::sessions::{
-    Admission, Answer, KeepAlive, Keyed, Outcome, Register, Session, SessionError, Submit, hash,
-    hash_of,
+    Admission, Answer, KeepAlive, Keyed, Outcome, Pool, Register, Session, SessionError, Submit,
+    hash, hash_of,
 };
 use copycat_protocol::access::{self, TokenId};
 use copycat_protocol::{Index, LOCK_DELAYS, Now, Payload, RequestId, SessionId, Setting, Settings};
@@ -34,6 +34,8 @@ const KEEP_ALIVES: usize = 1024;
 /// Maximum advance of log time, in milliseconds, over entries that this leader has not applied.
 /// They may have set timers that it does not know of.
 const UNSEEN_MS: u64 = 50;
+/// More than the size of the key and the answer of a registration, in bytes.
+const REGISTRATION: u64 = 512;
 
 /// The content of an entry that is to be appended.
 pub(super) struct Draft {
@@ -361,14 +363,16 @@ impl<D: Disk> Engine<D> {
             Admission::Repeat(answer) => self.tell(id, answer),
             Admission::Refused(error) => self.decline(id, Refusal::Session(error)),
             Admission::New => {
-                let Settings { keys: mut most, key_bytes: mut most_bytes, sessions, .. } =
-                    *self.settings();
-                if draft.kind == Kind::Register {
-                    // Commands with keys never keep a session from being registered.
-                    most = most.saturating_add(sessions);
-                    most_bytes = u64::MAX;
-                }
-                let most = usize::try_from(most).unwrap_or(usize::MAX);
+                let Settings { keys, key_bytes, sessions, .. } = *self.settings();
+                let (pool, most) = if draft.kind == Kind::Register {
+                    // The share of one caller is enough for all sessions.
+                    let bytes = sessions.saturating_mul(REGISTRATION).max(key_bytes / 2);
+                    (Pool::Registrations, (sessions.saturating_mul(2).max(keys), bytes))
+                } else {
+                    // When a command is applied, the bytes of both pools count.
+                    let taken = self.state().sessions().keys.bytes_of(Pool::Registrations);
+                    (Pool::Commands, (keys, key_bytes.saturating_sub(taken)))
+                };
                 let RoleState::Leader(leader) = &self.role else { return Ok(()) };
                 let coming = leader.sequencing.key_count();
                 // A key that expires before its entry is applied is new again, both here and when
@@ -382,16 +386,7 @@ impl<D: Disk> Engine<D> {
                         .state()
                         .sessions()
                         .keys
-                        .has_room(coming, time, most, most_bytes) =>
-                    {
-                        self.decline(id, Refusal::Overloaded);
-                    }
-                    None if draft.kind != Kind::Register
-                        && !self
-                            .state()
-                            .sessions()
-                            .keys
-                            .has_share(&key, coming, time, most, most_bytes) =>
+                        .has_room(pool, &key, coming, time, most) =>
                     {
                         self.decline(id, Refusal::Overloaded);
                     }

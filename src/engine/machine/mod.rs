@@ -54,6 +54,8 @@ pub const GREAT_EFFORT: u64 = 2048;
 pub enum Task<'a> {
     /// An encoded command, which may be malformed.
     Command(&'a [u8]),
+    /// An encoded query, which may be malformed.
+    Query(&'a [u8]),
     /// The end of a session.
     Close(SessionId),
     /// A timer that is due.
@@ -207,7 +209,8 @@ pub trait StateMachine: Send + 'static {
 
     /// Estimates the effort of a task in steps of a microsecond or two, such as changed keys and
     /// events. Counting may stop at [`GREAT_EFFORT`]. A server applies such an entry on another
-    /// thread, so that heartbeats continue. This is called for each entry, and must have no effect.
+    /// thread, so that heartbeats continue. Costly commands and queries take turns, so that others
+    /// pass them. This is called for each request and entry, and must have no effect.
     fn effort(&self, _task: Task<'_>) -> u64 {
         0
     }

@@ -28,6 +28,7 @@ pub(crate) trait Replica: Any + Send {
     fn digest(&self) -> u32;
     fn digest_at(&self, index: Index) -> Option<u32>;
     fn effort(&self, entry: &EntryRef<'_>) -> u64;
+    fn effort_of(&self, task: super::Task<'_>) -> u64;
     fn event_index(&self, ask: &Ask) -> Option<Index>;
     /// See [`StateMachine::figures`].
     fn figures(&self) -> Vec<(&'static str, u64)>;
@@ -90,6 +91,9 @@ impl<M: StateMachine> Replica for Executor<M> {
     }
     fn effort(&self, entry: &EntryRef<'_>) -> u64 {
         Self::effort(self, entry)
+    }
+    fn effort_of(&self, task: super::Task<'_>) -> u64 {
+        self.machine().effort(task)
     }
     fn event_index(&self, ask: &Ask) -> Option<Index> {
         Self::event_index(self, ask)

@@ -14,6 +14,8 @@
 //!   ends as "unknown" within an election timeout.
 //! - A request is not submitted after its caller has disconnected.
 
+mod ahead;
+mod costly;
 mod large;
 mod pacing;
 mod returns;
@@ -27,12 +29,16 @@ pub use table::Origin;
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use super::options::planted;
 use super::{Engine, Fatal, Input, Now, Query, RequestId, Role, ServerId, Unserved};
+use crate::machine::GREAT_EFFORT;
 use copycat_storage::Disk;
+use costly::Costly;
 use large::Large;
 use returns::Returns;
 use std::time::Duration;
 use table::{Pending, Place, Table};
 
+/// Maximum number of pending requests on a server.
+const REQUESTS: usize = 16 * 1024;
 /// The interval at which parked requests are offered to a leader again.
 const RETRY: Duration = Duration::from_millis(50);
 /// Time that a request waits for a leader to appear, in election timeouts.
@@ -78,6 +84,7 @@ pub struct Desk<C> {
     id: ServerId,
     table: Table<C>,
     large: Large,
+    costly: Costly,
     retry_at: Option<Duration>,
     /// Replies for servers that could not take them.
     unreturned: Returns,
@@ -105,6 +112,7 @@ impl<C: Caller> Desk<C> {
             id,
             table: Table::new(first),
             large: Large::default(),
+            costly: Costly::default(),
             retry_at: None,
             unreturned: Returns::default(),
             leader: None,
@@ -144,8 +152,16 @@ impl<C: Caller> Desk<C> {
             self.answer(origin, Err(Refusal::ShuttingDown), deadline);
             return Ok(());
         }
-        match self.table.admit(origin, request, now.monotonic, timeout) {
-            Ok(id) => self.hand_over(engine, now, id),
+        match self.table.admit(origin, request, now.monotonic, timeout, engine.commit_index()) {
+            Ok(id) => {
+                while let Some(last) = self.table.excess() {
+                    if last != id {
+                        engine.step(now, Input::Cancel(last))?;
+                    }
+                    self.finish(last, Err(Refusal::Overloaded));
+                }
+                self.hand_over(engine, now, id)
+            }
             Err(origin) => {
                 self.answer(origin, Err(Refusal::Overloaded), deadline);
                 Ok(())
@@ -169,7 +185,10 @@ impl<C: Caller> Desk<C> {
             self.table.remove(id);
             return Ok(());
         }
-        if engine.role() == Role::Leader
+        let leads = engine.role() == Role::Leader;
+        let may_wait = leads && pending.place != Place::Costly;
+        if may_wait
+            && pending.place != Place::Unrated
             && self.large.takes(now.monotonic, &pending.request, engine.large_command())
         {
             if pending.place != Place::Queued {
@@ -179,11 +198,18 @@ impl<C: Caller> Desk<C> {
             }
             self.large.submitted.push((id, pending.request.command().map_or(0, <[u8]>::len)));
         }
+        let command = pending.request.command().filter(|_| leads);
+        let (effort, least) =
+            (command.map_or(Some(0), |it| engine.effort(it)), engine.costly_effort());
+        if may_wait && let Some(place) = self.costly.takes(id, &pending.request, effort, least) {
+            self.table.hand_to(id, place);
+            return Ok(());
+        }
         let sequential = matches!(
             pending.request,
             Request::Query { consistency: super::Consistency::Sequential, .. }
         );
-        if engine.role() == Role::Leader || sequential {
+        if leads || sequential {
             // Clones the request, since it is submitted again if the engine refuses it or loses it
             // with its leadership.
             let input = match &pending.request {
@@ -199,7 +225,14 @@ impl<C: Caller> Desk<C> {
             };
             self.table.hand_to(id, Place::Engine);
             self.stepped = true;
-            return engine.step(now, input);
+            let before = engine.storage().last_index();
+            engine.step(now, input)?;
+            // It may be like the entry that the state is lent for.
+            let effort = effort.unwrap_or(GREAT_EFFORT);
+            if effort >= least.max(1) {
+                self.costly.count(before, engine.storage().last_index(), effort);
+            }
+            return Ok(());
         }
         if matches!(pending.origin, Origin::Remote { .. }) {
             self.finish_without_leader(id);
@@ -260,7 +293,7 @@ impl<C: Caller> Desk<C> {
     }
 
     /// Processes the passing of time: ends overdue requests, offers parked ones to a leader
-    /// again, and submits large commands that have waited. Call it after the engine's replies.
+    /// again, and submits the commands that have waited. Call it after the engine's replies.
     ///
     /// # Errors
     /// If the engine must stop.
@@ -271,6 +304,7 @@ impl<C: Caller> Desk<C> {
         if self.retry_at.is_some_and(|at| now.monotonic >= at) {
             self.retry(engine, now)?;
         }
+        self.submit_costly(engine, now)?;
         if planted!(self, LargeForgotten) {
             return Ok(());
         }

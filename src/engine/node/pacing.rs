@@ -25,7 +25,12 @@ impl<C: Caller> Desk<C> {
         now: Now,
     ) -> Result<(), Fatal> {
         let least = engine.large_command();
-        self.large.submitted.retain(|&(id, _)| is_at(&self.table, id, Place::Engine));
+        let has_passed = |id| {
+            [Place::Unrated, Place::Costly, Place::Engine]
+                .iter()
+                .any(|&at| is_at(&self.table, id, at))
+        };
+        self.large.submitted.retain(|&(id, _)| has_passed(id));
         self.large.retain(|id| is_at(&self.table, id, Place::Queued));
         while engine.role() == Role::Leader {
             self.large.review(|| engine.voters_in_step());
@@ -38,10 +43,7 @@ impl<C: Caller> Desk<C> {
             }
         }
         while let Some(id) = self.large.pop() {
-            if is_at(&self.table, id, Place::Queued) {
-                self.restart_wait(now, id);
-                self.hand_over(engine, now, id)?;
-            }
+            self.resume(engine, now, id, Place::Queued)?;
         }
         Ok(())
     }

@@ -1,14 +1,14 @@
 //! Replies for servers that cannot take them at the moment: they are not connected, or their queue
 //! is full.
 
-use super::table::REQUESTS;
-use super::{Refusal, Reply};
+use super::table::KEEP_ALIVES;
+use super::{REQUESTS, Refusal, Reply};
 use crate::{RequestId, ServerId};
 use std::time::Duration;
 
 /// Maximum number of kept replies, as many as there are pending requests at most. Further ones are
 /// lost, and their callers wait until they time out.
-const ANSWERS: usize = REQUESTS;
+const ANSWERS: usize = REQUESTS + KEEP_ALIVES;
 /// Maximum total size of the outputs in kept replies, in bytes. A reply beyond it is replaced with
 /// [`Refusal::LeaderLost`], upon which the other server repeats the request if it can.
 const BYTES: u64 = 8 * 1024 * 1024;

@@ -1,13 +1,14 @@
 //! The pending requests of a desk, by id, by deadline, and by holder.
 
-use super::{Refusal, Request};
-use crate::sessions::SessionError;
-use crate::{Consistency, RequestId, ServerId};
+use super::ahead::Ahead;
+use super::{REQUESTS, Refusal, Request};
+use crate::sessions::{SessionError, Submit};
+use crate::{Consistency, Index, RequestId, ServerId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Maximum number of pending requests on a server.
-pub(super) const REQUESTS: usize = 16 * 1024;
+/// The number of places beyond [`REQUESTS`] that only keep-alives get.
+pub(super) const KEEP_ALIVES: usize = REQUESTS / 2;
 
 /// The sender of a request.
 #[derive(Debug)]
@@ -30,6 +31,10 @@ pub(super) enum Place {
     Parked,
     /// No holder: a large command waits for its turn at this leader.
     Queued,
+    /// No holder: a command waits for the effort in this leader's log to fall.
+    Costly,
+    /// No holder: a command waits for the lent state, which tells whether it is costly.
+    Unrated,
     /// This server's engine.
     Engine,
     /// The member that it was forwarded to.
@@ -55,7 +60,7 @@ impl<C> Pending<C> {
     /// Returns whether the request may have had an effect, or may yet have one.
     pub(super) fn may_have_effect(&self) -> bool {
         !matches!(self.request, Request::Query { .. })
-            && (self.uncertain || !matches!(self.place, Place::Parked | Place::Queued))
+            && (self.uncertain || matches!(self.place, Place::Engine | Place::Member(_)))
     }
 
     /// Returns the refusal to send. A member that refuses a repeat does not know the outcome of the
@@ -96,6 +101,7 @@ pub(super) struct Table<C> {
     by_id: BTreeMap<RequestId, Box<Pending<C>>>,
     by_due: BTreeSet<(Duration, RequestId)>,
     parked: BTreeSet<RequestId>,
+    ahead: Ahead,
 }
 
 impl<C> Table<C> {
@@ -105,6 +111,7 @@ impl<C> Table<C> {
             by_id: BTreeMap::new(),
             by_due: BTreeSet::new(),
             parked: BTreeSet::new(),
+            ahead: Ahead::default(),
         }
     }
 
@@ -115,12 +122,16 @@ impl<C> Table<C> {
         request: Request,
         arrived: Duration,
         timeout: Duration,
+        commit: Index,
     ) -> Result<RequestId, Origin<C>> {
-        if self.by_id.len() >= REQUESTS {
+        let keeps_alive =
+            matches!(&request, Request::Submit(it) if matches!(it.inner(), Submit::KeepAlive(_)));
+        if self.by_id.len() >= REQUESTS + if keeps_alive { KEEP_ALIVES } else { 0 } {
             return Err(origin);
         }
         let id = self.next;
         self.next = self.next.wrapping_add(1);
+        self.ahead.add(id, &request, commit);
         let deadline = arrived.saturating_add(timeout);
         let (place, waits_since) = (Place::Parked, arrived);
         let pending = Pending {
@@ -148,7 +159,13 @@ impl<C> Table<C> {
     pub(super) fn remove(&mut self, id: RequestId) -> Option<Pending<C>> {
         let pending = self.by_id.remove(&id)?;
         self.by_due.remove(&(pending.due(), id));
+        self.ahead.remove(id, &pending.request);
         Some(*pending)
+    }
+
+    /// See [`Ahead::excess`].
+    pub(super) fn excess(&self) -> Option<RequestId> {
+        self.ahead.excess()
     }
 
     /// Assigns the request to `place`, from which a reply is expected.
@@ -229,7 +246,6 @@ impl<C> Table<C> {
 mod tests {
     use super::*;
     use crate::machine::Ask;
-    use crate::sessions::Submit;
 
     const fn ms(ms: u64) -> Duration {
         Duration::from_millis(ms)
@@ -244,7 +260,7 @@ mod tests {
     }
 
     fn admit(table: &mut Table<()>, request: Request, at: u64, timeout: u64) -> RequestId {
-        table.admit(Origin::Local(()), request, ms(at), ms(timeout)).expect("room")
+        table.admit(Origin::Local(()), request, ms(at), ms(timeout), 0).expect("room")
     }
 
     #[test]
@@ -271,7 +287,7 @@ mod tests {
     fn request_may_have_the_longest_timeout() {
         let mut table = Table::new(0);
         let timeout = Duration::MAX;
-        assert!(table.admit(Origin::Local(()), query(), ms(1), timeout).is_ok());
+        assert!(table.admit(Origin::Local(()), query(), ms(1), timeout, 0).is_ok());
         assert_eq!(table.next_due(), Some(timeout));
     }
 
@@ -350,8 +366,8 @@ mod tests {
         for _ in 0..REQUESTS {
             admit(&mut table, query(), 0, 0);
         }
-        assert!(table.admit(Origin::Local(()), query(), ms(0), ms(0)).is_err());
+        assert!(table.admit(Origin::Local(()), query(), ms(0), ms(0), 0).is_err());
         assert_eq!(table.take_overdue(ms(0)).len(), REQUESTS);
-        assert!(table.admit(Origin::Local(()), query(), ms(0), ms(0)).is_ok());
+        assert!(table.admit(Origin::Local(()), query(), ms(0), ms(0), 0).is_ok());
     }
 }

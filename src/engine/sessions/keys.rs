@@ -4,9 +4,9 @@
 //! command, and applying checks it against the entry's time. An expired key can therefore be used
 //! again even if no applied entry has dropped it.
 
-use super::SessionError;
 use super::session::Admission;
 use super::shares::{Shares, Usage, caller};
+use super::{Outcome, SessionError};
 use bincode::{Decode, Encode};
 use copycat_protocol::Index;
 use copycat_protocol::codec::{DecodeError, Decoder, Encoder};
@@ -20,6 +20,13 @@ const FEW: usize = 4096;
 /// The interval at which an idle log drops expired keys while there are more, in milliseconds.
 const SWEEP_MS: u64 = 250;
 
+/// The keys that share a limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Pool {
+    Commands,
+    Registrations,
+}
+
 #[derive(Debug, Encode, Decode)]
 struct Kept {
     hash: u64,
@@ -29,6 +36,13 @@ struct Kept {
 }
 
 impl Kept {
+    fn pool(&self) -> Pool {
+        match self.answer.outcome {
+            Outcome::Registered { .. } => Pool::Registrations,
+            _ => Pool::Commands,
+        }
+    }
+
     fn bytes(&self, key: &str) -> u64 {
         self.answer.outcome.bytes() + key.len() as u64
     }
@@ -46,8 +60,8 @@ pub(crate) struct Keys {
     /// Ordered by end, since entries may have different windows and so do not expire in the order
     /// of their arrival.
     by_end: BTreeSet<(u64, Arc<str>)>,
-    bytes: u64,
-    shares: Shares,
+    /// By [`Pool`].
+    shares: [Shares; 2],
 }
 
 impl Keys {
@@ -77,41 +91,33 @@ impl Keys {
 
     /// Returns the size of the kept answers and their keys, in bytes.
     pub(crate) fn bytes(&self) -> u64 {
-        self.bytes
+        self.bytes_of(Pool::Commands) + self.bytes_of(Pool::Registrations)
     }
 
-    /// Returns whether there is room for one more key at this log time, in addition to `coming`
-    /// keys that are logged but not applied. There is room if fewer than `most` keys are kept, with
-    /// less than `most_bytes` of answers and keys. Expired keys that are not dropped yet do not
-    /// count.
-    pub(crate) fn has_room(&self, coming: usize, time: u64, most: usize, most_bytes: u64) -> bool {
-        let (mut kept, mut bytes) = (self.by_key.len() + coming, self.bytes);
-        let mut ended = self.by_end.iter().take_while(|&&(end, _)| end <= time);
-        while kept >= most || bytes >= most_bytes {
-            let Some((_, key)) = ended.next() else { return false };
-            kept -= 1;
-            bytes -= self.by_key.get(key).map_or(0, |kept| kept.bytes(key));
-        }
-        true
+    pub(crate) fn bytes_of(&self, pool: Pool) -> u64 {
+        self.shares[pool as usize].all.bytes
     }
 
-    /// Returns whether the caller of a key is within its share of the table. The other arguments
-    /// are those of [`has_room`](Self::has_room).
-    pub(crate) fn has_share(
+    /// Returns whether there is room for a key at this log time, in addition to `coming` keys that
+    /// are logged but not applied. Its pool must have fewer than so many keys and bytes, and its
+    /// caller must be within its share of them. Expired keys that are not dropped yet do not count.
+    pub(crate) fn has_room(
         &self,
+        pool: Pool,
         key: &str,
         coming: usize,
         time: u64,
-        most: usize,
-        most_bytes: u64,
+        (keys, bytes): (u64, u64),
     ) -> bool {
-        let most = Usage { keys: most as u64, bytes: most_bytes };
-        let mut all = Usage { keys: self.by_key.len() as u64, bytes: self.bytes };
-        let mut own = self.shares.of(key);
+        let shares = &self.shares[pool as usize];
+        let (mut own, mut all) = (shares.of(key), shares.all);
         let mut ended = self.by_end.iter().take_while(|&&(end, _)| end <= time);
-        while !own.is_fair(coming as u64, all, most) {
+        while !own.is_fair(coming as u64, all, Usage { keys, bytes }) {
             let Some((_, other)) = ended.next() else { return false };
-            let bytes = self.by_key.get(other).map_or(0, |kept| kept.bytes(other));
+            let Some(kept) = self.by_key.get(other).filter(|kept| kept.pool() == pool) else {
+                continue;
+            };
+            let bytes = kept.bytes(other);
             all.remove(bytes);
             if caller(other) == caller(key) {
                 own.remove(bytes);
@@ -123,12 +129,10 @@ impl Keys {
     /// Keeps an answer until the log time `end`.
     pub(crate) fn keep(&mut self, key: String, hash: u64, end: u64, answer: Answer) {
         let (key, kept): (Arc<str>, Kept) = (key.into(), Kept { hash, end, answer });
-        self.bytes += kept.bytes(&key);
-        self.shares.add(&key, kept.bytes(&key));
+        self.shares[kept.pool() as usize].add(&key, kept.bytes(&key));
         self.by_end.insert((end, Arc::clone(&key)));
         if let Some(before) = self.by_key.insert(Arc::clone(&key), kept.into()) {
-            self.bytes -= before.bytes(&key);
-            self.shares.remove(&key, before.bytes(&key));
+            self.shares[before.pool() as usize].remove(&key, before.bytes(&key));
             if before.end != end {
                 self.by_end.remove(&(before.end, key));
             }
@@ -140,10 +144,9 @@ impl Keys {
         let Some(kept) = self.by_key.get_mut(key).filter(|kept| kept.answer.index == index) else {
             return;
         };
-        self.bytes = self.bytes - kept.answer.outcome.bytes() + answer.outcome.bytes();
-        self.shares.remove(key, kept.bytes(key));
+        self.shares[kept.pool() as usize].remove(key, kept.bytes(key));
         *kept = Arc::new(Kept { hash: kept.hash, end: kept.end, answer });
-        self.shares.add(key, kept.bytes(key));
+        self.shares[kept.pool() as usize].add(key, kept.bytes(key));
     }
 
     /// Returns a copy for a snapshot.
@@ -154,11 +157,10 @@ impl Keys {
     pub(super) fn load(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         let kept: Vec<(Arc<str>, Arc<Kept>)> =
             from.take_all(|(key, kept): (String, Kept)| (key.into(), kept.into()))?;
-        let bytes = kept.iter().map(|(key, kept)| kept.bytes(key)).sum();
         let by_end = kept.iter().map(|(key, kept)| (kept.end, Arc::clone(key))).collect();
-        let mut shares = Shares::default();
-        kept.iter().for_each(|(key, kept)| shares.add(key, kept.bytes(key)));
-        Ok(Self { by_key: kept.into_iter().collect(), by_end, bytes, shares })
+        let mut shares = <[Shares; 2]>::default();
+        kept.iter().for_each(|(key, kept)| shares[kept.pool() as usize].add(key, kept.bytes(key)));
+        Ok(Self { by_key: kept.into_iter().collect(), by_end, shares })
     }
 
     /// Returns the log time by which an entry should drop expired keys. Otherwise the first entry
@@ -173,8 +175,7 @@ impl Keys {
         while self.by_end.first().is_some_and(|&(end, _)| end <= time) {
             let Some((_, key)) = self.by_end.pop_first() else { return };
             if let Some(kept) = self.by_key.remove(&*key) {
-                self.bytes -= kept.bytes(&key);
-                self.shares.remove(&key, kept.bytes(&key));
+                self.shares[kept.pool() as usize].remove(&key, kept.bytes(&key));
             }
         }
     }
@@ -191,7 +192,6 @@ impl FrozenKeys {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Outcome;
     use super::*;
 
     const WINDOW: u64 = 600_000;
@@ -205,7 +205,7 @@ mod tests {
         let mut keys = Keys::default();
         keys.keep("a".into(), 1, 1000 + WINDOW, answer(5));
         keys.keep("b".into(), 2, 2000 + WINDOW, answer(6));
-        assert_eq!((keys.by_key.len(), keys.bytes), (2, 22));
+        assert_eq!((keys.by_key.len(), keys.bytes()), (2, 22));
         assert!(matches!(keys.admit("a", 1, 1000), Admission::Repeat(first) if first == answer(5)));
         assert!(matches!(
             keys.admit("a", 2, 1000),
@@ -217,7 +217,7 @@ mod tests {
         assert!(matches!(keys.admit("a", 1, 0), Admission::New));
         assert!(matches!(keys.admit("b", 2, 1000 + WINDOW), Admission::Repeat(_)));
         keys.expire(2000 + WINDOW);
-        assert_eq!((keys.by_key.len(), keys.bytes), (0, 0));
+        assert_eq!((keys.by_key.len(), keys.bytes()), (0, 0));
     }
 
     #[test]
@@ -242,21 +242,22 @@ mod tests {
         keys.expire(2000);
         assert!(!keys.has("short", 0) && keys.has("long", 2000));
         keys.keep("long".into(), 1, 3000, answer(7));
-        assert_eq!((keys.by_key.len(), keys.by_end.len(), keys.bytes), (1, 1, 14));
+        assert_eq!((keys.by_key.len(), keys.by_end.len(), keys.bytes()), (1, 1, 14));
         keys.expire(3000);
-        assert_eq!((keys.by_key.len(), keys.by_end.len(), keys.bytes), (0, 0, 0));
+        assert_eq!((keys.by_key.len(), keys.by_end.len(), keys.bytes()), (0, 0, 0));
     }
 
     #[test]
     fn caller_that_fills_the_table_is_refused_before_others() {
-        for (most, bytes) in [(80, u64::MAX), (usize::MAX, 80 * 14)] {
+        for (most, bytes) in [(80, u64::MAX), (u64::MAX, 80 * 14)] {
             let mut keys = Keys::default();
             (0..70).for_each(|n| keys.keep(format!("a:{n:02}"), 1, 2000, answer(5)));
-            let has = |key, coming, time| keys.has_share(key, coming, time, most, bytes);
+            let has =
+                |key, coming, time| keys.has_room(Pool::Commands, key, coming, time, (most, bytes));
             assert!(has("a:", 0, 0) && !has("a:", 1, 0), "what is under way counts");
             assert!(has("b:", 1, 0) && has("a", 1, 0) && has("a:", 1, 2000));
             keys.expire(2000);
-            assert_eq!(keys.shares.of("a:"), Usage::default());
+            assert_eq!(keys.shares[0].of("a:"), Usage::default());
         }
     }
 
@@ -265,14 +266,13 @@ mod tests {
         let mut keys = Keys::default();
         keys.keep("a".into(), 1, 2000, answer(5));
         keys.keep("b".into(), 2, 3000, answer(6));
-        assert!(
-            keys.has_room(0, 0, 3, 23)
-                && !keys.has_room(1, 0, 3, 23)
-                && !keys.has_room(0, 0, 3, 22)
-        );
-        assert!(!keys.has_room(0, 1999, 2, 100) && keys.has_room(0, 2000, 2, 100));
-        assert!(!keys.has_room(1, 2000, 2, 100) && keys.has_room(1, 3000, 2, 100));
-        assert!(!keys.has_room(0, 2000, 10, 11) && keys.has_room(0, 2000, 10, 12));
-        assert!(!keys.has_room(2, 3000, 2, 100));
+        let has = |coming, time, most, bytes| {
+            keys.has_room(Pool::Commands, "c:", coming, time, (most, bytes))
+        };
+        assert!(has(0, 0, 3, 23) && !has(1, 0, 3, 23) && !has(0, 0, 3, 22));
+        assert!(!has(0, 1999, 2, 100) && has(0, 2000, 2, 100));
+        assert!(!has(1, 2000, 2, 100) && has(1, 3000, 2, 100));
+        assert!(!has(0, 2000, 10, 11) && has(0, 2000, 10, 12));
+        assert!(!has(2, 3000, 2, 100));
     }
 }

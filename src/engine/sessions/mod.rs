@@ -45,6 +45,7 @@ use copycat_protocol::{Index, SessionId};
 use depths::Depths;
 use ended::Ended;
 use imbl::OrdMap;
+pub(crate) use keys::Pool;
 use keys::{FrozenKeys, Keys};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;

@@ -9,15 +9,18 @@
 //! - `counts` has the number of each session's commands in `logged`, and no 0. Their sequence
 //!   numbers may have gaps: a command that was refused when it was applied can be logged again.
 //! - A held command is not in the log, and its sequence number is above the expected one.
+//! - `bytes` is the size of all that is in `held`.
 
 use copycat_protocol::Submit;
 use copycat_protocol::{Index, RequestId, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Maximum number of held commands of all sessions. At the limit, a command that arrives early is
-/// refused as a sequence gap.
-const HELD: usize = 4096;
+/// Maximum size of the requests for held commands in bytes. A session gets no more than it leaves
+/// free. Beyond that, a command that arrives early is refused as a sequence gap.
+const BYTES: usize = 64 << 20;
+/// The least size that a request counts as, which bounds their number.
+const LEAST: usize = BYTES / 4096;
 /// Maximum number of held commands of one session, and of requests waiting for the same held
 /// command.
 const HELD_OF_ONE: usize = 256;
@@ -41,6 +44,17 @@ struct Held {
     until: Duration,
 }
 
+fn size(submit: &Submit) -> usize {
+    if let Submit::Command { operation, .. } = submit { operation.len().max(LEAST) } else { LEAST }
+}
+
+impl Held {
+    /// Each request has its own copy of the command.
+    fn bytes(&self) -> usize {
+        self.requests.len() * size(&self.submit)
+    }
+}
+
 #[derive(Debug)]
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
 enum LoggedName {
@@ -56,6 +70,7 @@ pub(crate) struct Sequencing {
     keys: BTreeMap<String, Logged>,
     by_index: BTreeMap<Index, LoggedName>,
     held: BTreeMap<(SessionId, u64), Held>,
+    bytes: usize,
     /// Deadlines of the held commands. They are sorted, since the hold time may change.
     ends: BTreeSet<(Duration, (SessionId, u64))>,
 }
@@ -137,23 +152,24 @@ impl Sequencing {
         submit: Submit,
         until: Duration,
     ) -> Option<bool> {
-        if let Some(held) = self.held.get_mut(&(session, sequence)) {
-            if held.hash != hash {
-                return Some(true);
+        let own = self.held.range((session, 0)..=(session, u64::MAX));
+        let (count, own) = own.fold((0, 0), |(n, bytes), (_, held)| (n + 1, bytes + held.bytes()));
+        let more = size(&submit);
+        match self.held.get_mut(&(session, sequence)) {
+            Some(held) if held.hash != hash => return Some(true),
+            _ if own + more > BYTES.saturating_sub(self.bytes + more) => return Some(false),
+            Some(held) if held.requests.len() < HELD_OF_ONE => {
+                held.requests.push(id);
+                self.bytes += size(&held.submit);
             }
-            held.requests.push(id);
-            return if held.requests.len() > HELD_OF_ONE {
-                held.requests.pop().map(|_| false)
-            } else {
-                None
-            };
+            None if count < HELD_OF_ONE => {
+                self.ends.insert((until, (session, sequence)));
+                let held = Held { requests: vec![id], hash, submit, until };
+                self.held.insert((session, sequence), held);
+                self.bytes += more;
+            }
+            _ => return Some(false),
         }
-        let of_one = self.held.range((session, 0)..=(session, u64::MAX)).count();
-        if self.held.len() >= HELD || of_one >= HELD_OF_ONE {
-            return Some(false);
-        }
-        self.ends.insert((until, (session, sequence)));
-        self.held.insert((session, sequence), Held { requests: vec![id], hash, submit, until });
         None
     }
 
@@ -164,7 +180,9 @@ impl Sequencing {
         session: SessionId,
         sequence: u64,
     ) -> Option<(Vec<RequestId>, Submit)> {
-        self.held.remove(&(session, sequence)).map(|held| (held.requests, held.submit))
+        let held = self.held.remove(&(session, sequence))?;
+        self.bytes -= held.bytes();
+        Some((held.requests, held.submit))
     }
 
     /// Removes the held commands whose deadline has passed, and returns their sessions and
@@ -177,9 +195,9 @@ impl Sequencing {
             self.ends.pop_first();
             // The command with this deadline may have been taken, and another one held since.
             if self.held.get(&number).is_some_and(|held| held.until == until)
-                && let Some(held) = self.held.remove(&number)
+                && let Some((requests, _)) = self.take(number.0, number.1)
             {
-                overdue.extend(held.requests.into_iter().map(|id| (number.0, id)));
+                overdue.extend(requests.into_iter().map(|id| (number.0, id)));
             }
         }
         overdue
@@ -192,6 +210,7 @@ impl Sequencing {
 
     /// Removes all held commands and returns their requests. Called when the leader steps down.
     pub(crate) fn leave_office(&mut self) -> Vec<RequestId> {
+        self.bytes = 0;
         std::mem::take(&mut self.held).into_values().flat_map(|held| held.requests).collect()
     }
 }
@@ -249,5 +268,18 @@ mod tests {
             assert_eq!(sequencing.last_number(7), expected);
         }
         assert!(sequencing.counts.is_empty());
+    }
+
+    #[test]
+    fn held_bytes_of_one_session_leave_room_for_others_and_are_given_back() {
+        let operation = vec![0; 1 << 20].into();
+        let large = Submit::Command { operation, mode: 0, session: 7, sequence: 3, key: None };
+        let mut all = Sequencing::default();
+        // Every second request is a repeat.
+        let mut hold = |id, n| all.hold((id, n / 2), n, 5, large.clone(), Duration::ZERO);
+        let held = [1, 2, 3].map(|id| (0..99).filter(|&n| hold(id, n).is_none()).count());
+        assert_eq!(held, [32, 16, 8]);
+        all.take(1, 0);
+        assert_eq!((all.bytes >> 20, all.overdue(Duration::ZERO).len(), all.bytes), (54, 54, 0));
     }
 }

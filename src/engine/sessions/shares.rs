@@ -33,33 +33,39 @@ impl Usage {
     /// applied. They count as the caller's, with the average size of its answers.
     pub(super) fn is_fair(self, coming: u64, all: Self, most: Self) -> bool {
         let within = |own: u64, coming: u64, all: u64, most: u64| {
-            own + coming <= most.saturating_sub(all + coming).saturating_mul(TIMES_FREE)
+            let free = most.saturating_sub(all + coming);
+            free > 0 && own + coming <= free.saturating_mul(TIMES_FREE)
         };
         within(self.keys, coming, all.keys, most.keys)
             && within(self.bytes, coming * (self.bytes / self.keys.max(1)), all.bytes, most.bytes)
     }
 }
 
-/// The usage of each caller that has a key.
+/// The usage of each caller that has a key, and their sum.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Shares(BTreeMap<Box<str>, Usage>);
+pub(super) struct Shares {
+    callers: BTreeMap<Box<str>, Usage>,
+    pub(super) all: Usage,
+}
 
 impl Shares {
     /// Returns the usage of a key's caller.
     pub(super) fn of(&self, key: &str) -> Usage {
-        self.0.get(caller(key)).copied().unwrap_or_default()
+        self.callers.get(caller(key)).copied().unwrap_or_default()
     }
 
     pub(super) fn add(&mut self, key: &str, bytes: u64) {
-        let usage = self.0.entry(caller(key).into()).or_default();
-        (usage.keys, usage.bytes) = (usage.keys + 1, usage.bytes + bytes);
+        for usage in [self.callers.entry(caller(key).into()).or_default(), &mut self.all] {
+            (usage.keys, usage.bytes) = (usage.keys + 1, usage.bytes + bytes);
+        }
     }
 
     pub(super) fn remove(&mut self, key: &str, bytes: u64) {
-        let Some(usage) = self.0.get_mut(caller(key)) else { return };
+        let Some(usage) = self.callers.get_mut(caller(key)) else { return };
         usage.remove(bytes);
+        self.all.remove(bytes);
         if usage.keys == 0 {
-            self.0.remove(caller(key));
+            self.callers.remove(caller(key));
         }
     }
 }

@@ -99,6 +99,7 @@ pub(super) fn server(view: &View, started: Duration) -> ServerView {
         time_ms: s.time,
         digest: format!("{:08x}", s.digest),
         compared_index: s.compared,
+        diverged_index: s.diverged,
         sessions: s.sessions,
         log_lost: s.lost_log,
         global_index: view.global_index,

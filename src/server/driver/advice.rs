@@ -1,7 +1,14 @@
 //! Advice for operators, which the log adds to the warnings of the engine.
 
 /// A part of a warning, and the advice for it. The first match counts.
-const ADVICE: [(&str, &str); 7] = [
+const ADVICE: [(&str, &str); 10] = [
+    (
+        "has another state",
+        "unless one of them stops now, clients get differing answers: look for a clock, a random \
+         number or a hash order in the state machine",
+    ),
+    ("lags too far", "if this repeats, its link or disk is too slow, or the disk here too small"),
+    ("beside the old log", "free that space; if the old log takes it, replace this member"),
     (
         "committed here",
         "if that server runs on an older copy of its directory, stop it and keep this one's",

@@ -30,6 +30,12 @@ impl Driver {
                         (result, valid_until),
                     )?;
                 }
+                // A member goes on sending until it learns that it was removed.
+                Output::Refused { peer, removed, .. }
+                    if removed || !self.engine.configuration().members.contains_key(&peer) =>
+                {
+                    debug!("server {}: ignored server {peer}, which is no member", self.id);
+                }
                 Output::Refused { peer, identity, .. } => {
                     warn!(
                         "server {}: a message of server {peer} is refused: its directory has \

@@ -1,7 +1,8 @@
 //! The replies and events that one client has not accepted yet, within the budgets of the port.
 //!
 //! A long reply to a query for which there is no room is replaced with a refusal, and the client
-//! asks again. Events wait. A reply to a command is always kept, or its outcome would be unknown.
+//! asks again. Events wait. A reply to a command is kept, unless the connection holds many: each
+//! repeat gets its own copy. Its outcome is then unknown until the client repeats it once more.
 
 use crate::budget::{Budgets, LOOK, Share};
 use crate::server::requests::{Refusal, Reply};
@@ -13,6 +14,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The number of bytes that a connection may hold even if the budget is used up.
 const FREE: usize = 16 * 1024;
+/// The same with the replies to commands.
+const ANSWERS: usize = 16 * 1024 * 1024;
 
 pub(super) struct Unsent<'a> {
     budgets: &'a Budgets,
@@ -87,8 +90,13 @@ impl<'a> Unsent<'a> {
             let _ = self.eased.0.try_send(());
         }
         let is_query = matches!(&result, Ok(Reply { consistency: Some(_), .. }));
-        if is_query && state.held.bytes() + bytes > FREE && !self.budgets.replies.admits(bytes) {
+        let exceeds =
+            |free| state.held.bytes() + bytes > free && !self.budgets.replies.admits(bytes);
+        if is_query && exceeds(FREE) {
             return Err(Refusal::Overloaded);
+        }
+        if bytes > FREE && exceeds(ANSWERS) {
+            return Err(Refusal::Timeout { maybe_applied: true });
         }
         state.held.add(bytes);
         result
@@ -124,5 +132,25 @@ impl<'a> Unsent<'a> {
         self.lock().held.give_back(bytes);
         // If the channel is full, the waiter has already been woken.
         let _ = self.eased.0.try_send(());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::machine::Outcome;
+
+    #[test]
+    fn unread_answers_to_commands_are_bounded_and_never_called_not_applied() {
+        let budgets = Budgets::default();
+        budgets.limit_clients(1, 1);
+        let unsent = Unsent::new(&budgets);
+        let answer = |bytes| {
+            let (output, event_index, consistency) = (Outcome::Output(vec![0; bytes]), None, None);
+            let reply = Reply { index: 1, term: 1, event_index, output, consistency, served_by: 1 };
+            unsent.admit(0, Ok(reply)).err()
+        };
+        let unknown = Some(Refusal::Timeout { maybe_applied: true });
+        assert_eq!([8 << 20, 8 << 20, 1 << 20, 100].map(answer), [None, None, unknown, None]);
     }
 }

@@ -68,7 +68,7 @@ impl Port {
     ///
     /// # Errors
     /// Returns [`Refusal::Superseded`] as soon as a newer poll of the session has taken over, on
-    /// this or another server.
+    /// this or another server. A poll without events fails if its keep-alive does.
     pub(crate) async fn poll(&self, poll: Poll, timeout: Duration) -> Result<Polled, Refusal> {
         let session = poll.session;
         // A poll supersedes others at once, which only the session's owner may do.
@@ -95,12 +95,15 @@ impl Port {
         // supersede the next poll on another server. If no leader accepts it, it will not be
         // logged, and the events found here are returned. A stream continues and must know the
         // entry by which it took over, or no poll on another server would supersede it.
-        if let Some(announced) = announced
-            && let Some(Ok(reply)) = announced.recv().await
-        {
-            ticket.announced(reply.index);
+        let mut failed = None;
+        if let Some(announced) = announced {
+            match announced.recv().await.unwrap_or(Err(Refusal::LeaderLost)) {
+                Ok(reply) => ticket.announced(reply.index),
+                Err(refusal) => failed = Some(refusal),
+            }
         }
-        answer
+        let polled = answer?;
+        require_alive(&poll, &polled.page, failed).map(|()| polled)
     }
 
     /// Holds a poll until there are events. Handles the result of its announcement if that arrives
@@ -121,7 +124,7 @@ impl Port {
         let (mut seen, mut patience) =
             (poll.after.filter(|&after| after > session).unwrap_or(0), timeout);
         let begun = clock::monotonic();
-        let mut wait = poll.wait;
+        let (mut wait, mut failed) = (poll.wait, None);
         loop {
             let look =
                 async { Looked::Page(self.events(session, poll.after, floor, patience).await) };
@@ -140,7 +143,7 @@ impl Port {
                     continue;
                 }
                 Looked::Announced(heard) => {
-                    settle(ticket, announced, heard)?;
+                    failed = settle(ticket, announced, heard)?;
                     continue;
                 }
                 Looked::Page(Err(Refusal::Timeout { .. } | Refusal::NoLeader)) if catches_up => {
@@ -152,6 +155,7 @@ impl Port {
             if ticket.is_superseded(page.poll) {
                 return Err(Refusal::Superseded);
             }
+            require_alive(poll, &page, failed)?;
             if poll.stream.is_none() {
                 wait = poll.wait.min(Duration::from_millis(page.timeout_ms / 2));
             }
@@ -169,24 +173,39 @@ impl Port {
             let told = async { Woken::Announced(heard(announced.as_ref()).await) };
             match runtime::timeout(left, or(changed, told)).await.unwrap_or(Woken::Over) {
                 Woken::Changed(index) => floor = floor.max(index),
-                Woken::Announced(heard) => settle(ticket, announced, heard)?,
+                Woken::Announced(heard) => failed = settle(ticket, announced, heard)?,
                 Woken::Over => {}
             }
         }
     }
 }
 
-/// Handles the result of the announcement.
+/// Handles the result of the announcement. Returns the reason if no leader accepted it, and an
+/// error if the session does not exist or has ended.
 fn settle(
     ticket: &Ticket,
     announced: &mut Option<Announcement>,
     heard: Heard,
-) -> Result<(), Refusal> {
+) -> Result<Option<Refusal>, Refusal> {
     *announced = None;
-    if let Some(entry) = verdict(heard)? {
-        ticket.announced(entry);
+    match heard.unwrap_or(Err(Refusal::LeaderLost)) {
+        Ok(reply) => {
+            ticket.announced(reply.index);
+            Ok(None)
+        }
+        Err(refusal @ Refusal::Session(SessionError::NotFound | SessionError::Ended(_))) => {
+            Err(refusal)
+        }
+        Err(refusal) => Ok(Some(refusal)),
     }
-    Ok(())
+}
+
+/// Passes on the failure of a poll's keep-alive, unless there are events. Otherwise, the client of
+/// a server that is cut off would see only successes while it loses its locks.
+fn require_alive(poll: &Poll, page: &EventPage, failed: Option<Refusal>) -> Result<(), Refusal> {
+    let counts = poll.keep_alive && page.batches.is_empty();
+    // Timeouts begin anew when the disks have room again.
+    failed.filter(|&refusal| counts && refusal != Refusal::StorageFull).map_or(Ok(()), Err)
 }
 
 /// Waits for the result of the announcement. Waits forever if there is none.
@@ -194,18 +213,5 @@ async fn heard(announced: Option<&Announcement>) -> Heard {
     match announced {
         Some(receiver) => receiver.recv().await,
         None => std::future::pending().await,
-    }
-}
-
-/// Returns the index of the announcement's entry, or `None` if no leader accepted it. In that case
-/// the poll continues, and the events found here are returned. Returns an error if the session does
-/// not exist or has ended.
-fn verdict(heard: Heard) -> Result<Option<Index>, Refusal> {
-    match heard.unwrap_or(Err(Refusal::LeaderLost)) {
-        Ok(reply) => Ok(Some(reply.index)),
-        Err(refusal @ Refusal::Session(SessionError::NotFound | SessionError::Ended(_))) => {
-            Err(refusal)
-        }
-        Err(_) => Ok(None),
     }
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 use copycat_engine::encode;
-use copycat_engine::machine::GREAT_EFFORT;
+use copycat_engine::machine::{GREAT_EFFORT, Task};
 use copycat_engine::sessions::{EndReason, Keyed, Unregister};
 
 fn put(key: &str, value: usize) -> Command {
@@ -55,4 +55,32 @@ fn each_way_to_change_keys_counts_them_and_their_watchers() {
     assert_eq!(effort(Kind::Unregister, 0, encode(&vec![end(session), end(watcher)])), 8);
     let after = |ms| effort(Kind::Command, ms, encode_operation(&put("c", 0)));
     assert_eq!([49, 50].map(after), [1, 7]);
+}
+
+#[test]
+fn reads_count_their_keys_and_bytes_and_a_release_its_grants() {
+    let mut m = Machine::new();
+    let session = m.session();
+    let puts = (0..640).map(|n| put(&format!("a{n:03}"), 0)).chain([put("b", 99 << 10)]);
+    m.apply_of(session, &Command::Batch(puts.collect()));
+    let (alone, shared) = (LockMode::Exclusive, LockMode::Shared);
+    let holder = [alone, shared, shared, alone, shared].map(|mode| {
+        let session = m.session();
+        m.apply_of(session, &Command::Lock { lock: "l".into(), mode, wait_ms: 0, queue: true });
+        session
+    })[0];
+    let store = m.0.machine();
+    assert_eq!(store.effort(Task::Close(holder)), 3);
+    let list = |prefix: &str, limit| {
+        let (prefix, start, separator) = (prefix.into(), None, None);
+        Query::List(Listing { prefix, start, limit, max_bytes: 9, separator, values: true })
+    };
+    let count = |it: &str| Query::Count { range: KeyRange::of_prefix(it.into()), from: None };
+    let all =
+        [list("a", 500), list("a", 2), list("a00", 500), list("b", 1), count("a"), count("b")];
+    let efforts = all.map(|query| store.effort(Task::Query(&encode_operation(&query))));
+    assert_eq!(efforts, [500, 2, 10, 100, 10, 1]);
+    let (condition, then) = (Predicate::All(vec![]), vec![Operation::Get { key: "b".into() }]);
+    let read = Command::Transaction { condition, then, otherwise: vec![], max_bytes: 0 };
+    assert_eq!(store.effort(Task::Command(&encode_operation(&read))), 100);
 }

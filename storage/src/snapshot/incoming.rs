@@ -47,6 +47,9 @@ pub enum InstallError {
     /// Another snapshot is about to become durable. The caller can retry after the next flush.
     #[error("another snapshot is about to become durable")]
     Busy,
+    /// The disk has less than this many bytes free, which are needed beside the old log.
+    #[error("it needs {} MiB of free space beside the old log", .0.div_ceil(1 << 20))]
+    NoRoom(u64),
     /// No segment to continue in could be created, or an earlier flush failed.
     #[error(transparent)]
     Append(#[from] AppendError),
@@ -106,11 +109,21 @@ impl<D: Disk> std::fmt::Debug for Incoming<D> {
     }
 }
 
+/// Fails early if an install would fill the disk in vain. It has `taken` some of its bytes already.
+/// It may use the reserve, since nothing else can free the old log.
+fn require_room(disk: &impl Disk, needed: u64, taken: u64) -> Result<(), InstallError> {
+    match disk.available() {
+        Ok(free) if free < needed - taken => Err(InstallError::NoRoom(needed)),
+        _ => Ok(()),
+    }
+}
+
 impl<D: Disk> Incoming<D> {
     /// Starts with the first bytes of the file, which must contain the header.
     pub(crate) fn begin(disk: D, first: &[u8], begun: Begun) -> Result<Incoming<D>, InstallError> {
         let head = Incoming::<D>::peek(first)?;
         crate::log::compaction::remove_leftover(&disk, RECEIVING)?;
+        require_room(&disk, head.info.size.saturating_add(begun.segment_size as u64), 0)?;
         let file = disk.create(RECEIVING, head.info.size)?;
         Ok(Incoming {
             disk,
@@ -148,8 +161,8 @@ impl<D: Disk> Incoming<D> {
     /// [`Storage::stage`](crate::Storage::stage) may be called.
     ///
     /// # Errors
-    /// [`InstallError::Offset`], which changes nothing, or [`InstallError::Unusable`], after which
-    /// the snapshot should be abandoned.
+    /// [`InstallError::Offset`], which changes nothing, or [`InstallError::Unusable`] or
+    /// [`InstallError::NoRoom`], after which the snapshot should be abandoned.
     pub fn write(&mut self, offset: u64, bytes: &[u8]) -> Result<bool, InstallError> {
         let info = self.snapshot.info();
         if offset != self.received {
@@ -170,6 +183,9 @@ impl<D: Disk> Incoming<D> {
             }
             self.snapshot.check_tables()?;
             self.groups = self.plan()?;
+            let sizes = self.groups.iter().map(|group| group.contents.size(head.runs));
+            let more: u64 = sizes.chain([self.begun.segment_size]).map(|size| size as u64).sum();
+            require_room(&self.disk, info.size + more, info.size)?;
         }
         Ok(self.received >= front)
     }

@@ -241,7 +241,8 @@ impl<D: Disk> Storage<D> {
     ///
     /// # Errors
     /// [`InstallError::Stale`] or [`InstallError::InLog`] if the snapshot is not needed here,
-    /// [`InstallError::Unusable`] if the bytes do not belong to a snapshot, or any I/O error.
+    /// [`InstallError::Unusable`] if the bytes do not belong to a snapshot,
+    /// [`InstallError::NoRoom`], or any I/O error.
     pub fn receive(&mut self, first: &[u8]) -> Result<Incoming<D>, InstallError> {
         let info = Incoming::<D>::peek(first)?.info;
         self.is_wanted(&info)?;

@@ -75,7 +75,14 @@ impl World {
         let large_command = if seed % 3 == 1 { 0 } else { options.large_command };
         let append_pace = std::time::Duration::from_millis(seed % 5);
         let snapshot_bytes = u64::MAX;
-        let options = Options { snapshot_bytes, large_command, append_pace, ..options.clone() };
+        let costly_effort = if seed % 5 == 4 { 0 } else { options.costly_effort };
+        let options = Options {
+            snapshot_bytes,
+            large_command,
+            costly_effort,
+            append_pace,
+            ..options.clone()
+        };
         let node = |id| Node {
             segment_size: 1 << 20,
             ..Node::new(id, MemDisk::new(), options.clone(), MachineType::new(Store::default))

@@ -159,6 +159,19 @@ fn kept_entries_go_without_further_writes_when_their_member_stays_away() {
 }
 
 #[test]
+fn snapshot_without_room_is_reported_once_and_fetched_when_there_is_room() {
+    let lab = &mut behind(1, (0, 300), Options::default());
+    // The snapshot and its entries would fit, but not the segment after them.
+    lab.order("free 1 205000");
+    (0..750).for_each(|_| hop(lab));
+    let count = |text| lab.trace.matches(text).count();
+    assert_eq!(["MiB of free space", "Entries of snapshot", "Bytes(0)"].map(count), [1, 0, 2]);
+    lab.order("free 1 240000");
+    (0..100).for_each(|_| hop(lab));
+    assert_eq!(installs(lab), 1);
+}
+
+#[test]
 fn many_pieces_arrive_in_each_round_trip_and_a_lost_one_is_fetched_again() {
     for lost in [None, Some(25), Some(50)] {
         let lab = &mut behind(1, (0, 800), Options::default());

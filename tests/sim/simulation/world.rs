@@ -119,6 +119,7 @@ impl World {
             auto_replace: profile.auto_replace,
             // Not drawn, so that the other draws stay as they are.
             machine_thread: setup.seed % 4 == 3,
+            costly_effort: if setup.seed % 9 == 8 { 0 } else { 32 },
             lent_effort: if setup.seed % 8 == 1 { 3 } else { u64::MAX },
             append_pace: Duration::from_millis([0, 4, 20][setup.seed as usize % 3]),
             piece_bytes: [256 * 1024, 512, 256 * 1024, 2048, 256 * 1024][setup.seed as usize % 5],

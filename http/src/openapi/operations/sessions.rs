@@ -110,7 +110,8 @@ fn told() -> Vec<Operation> {
             "Held until there is something behind `after`, or the wait is over: a batch an index. \
              It reads this server's state, which may lag: to get the events of a write, give a \
              `wait`. A poll keeps the session alive once, when it arrives, and is held for at most \
-             half of the session's timeout; the newest one ends the others. With `Accept: \
+             half of the session's timeout; the newest one ends the others. If that keep-alive \
+             fails, so does a poll without events: try another server. With `Accept: \
              text/event-stream`, Server-Sent Events: a message a batch, `id` its index, `event: \
              events`; `Last-Event-ID` resumes, and acknowledges, as `after` does; the larger one \
              counts. What a stream sends is acknowledged by keep-alives, which it needs to live, \

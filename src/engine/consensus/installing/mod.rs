@@ -30,6 +30,8 @@ const KEPT: u32 = 10;
 /// Number of times in a row that a passive member asks for the entries after its new snapshot in
 /// vain, before it takes another one. Only one of its feeders has kept them.
 const STALLS: u8 = 3;
+/// Number of election timeouts after which a snapshot is tried although the last one had no room.
+const CRAMPED: u32 = 20;
 /// The report of a snapshot that was received and cannot be stored.
 const NOT_KEPT: &str = "a snapshot from a peer could not be kept";
 
@@ -131,11 +133,21 @@ pub(super) struct Installing<D: Disk> {
     staged: Option<Staged<D>>,
     /// The number of [`STALLS`] that are left. Until then, offers are ignored.
     stalls: u8,
+    /// The free bytes that the last snapshot would have needed, and the time at which another one
+    /// is tried without them, since the state may have shrunk.
+    cramped: Option<(u64, Duration)>,
 }
 
 impl<D: Disk> Default for Installing<D> {
     fn default() -> Self {
-        Self { outgoing: BTreeMap::new(), receiving: None, staging: false, staged: None, stalls: 0 }
+        Self {
+            outgoing: BTreeMap::new(),
+            receiving: None,
+            staging: false,
+            staged: None,
+            stalls: 0,
+            cramped: None,
+        }
     }
 }
 
@@ -200,6 +212,12 @@ impl<D: Disk> Engine<D> {
             return;
         }
         if self.installing.staging || self.is_installing() || self.installing.stalls > 0 {
+            return;
+        }
+        if let Some((needed, until)) = self.installing.cramped
+            && now.monotonic < until
+            && self.free_space().is_some_and(|free| free < needed)
+        {
             return;
         }
         // Offers repeat, and each further request would bring the same piece again. A transfer from
@@ -323,7 +341,16 @@ impl<D: Disk> Engine<D> {
             // arrive.
             Err(InstallError::Offset { .. } | InstallError::Order { .. }) => {}
             Err(e) => {
-                if !is_outdated(&e) {
+                let until = now.monotonic + self.election_timeout() * CRAMPED;
+                let is_known = match e {
+                    InstallError::NoRoom(needed) => self
+                        .installing
+                        .cramped
+                        .replace((needed, until))
+                        .is_some_and(|(before, _)| needed <= before.saturating_add(before / 8)),
+                    _ => false,
+                };
+                if !is_known && !is_outdated(&e) {
                     self.complain("a snapshot from a peer was not taken", e);
                 }
                 self.abandon();
@@ -438,7 +465,7 @@ impl<D: Disk> Engine<D> {
             return Ok(());
         }
         self.recent.clear();
-        self.installing.stalls = STALLS;
+        (self.installing.stalls, self.installing.cramped) = (STALLS, None);
         // The whole log is gone, and with it its uncommitted configurations, even those below the
         // snapshot.
         self.configurations.roll_back(0);
@@ -488,6 +515,7 @@ mod explore {
                 staging: self.staging,
                 staged: self.staged.clone(),
                 stalls: self.stalls,
+                cramped: self.cramped,
             }
         }
     }
@@ -502,7 +530,7 @@ mod explore {
             {
                 write!(f, "{id:?} {from} {incoming:?} {asked:?} {got:?} {excused:?} {window:?}")?;
             }
-            write!(f, "{} {:?} {}", self.staging, self.staged, self.stalls)
+            write!(f, "{} {:?} {} {:?}", self.staging, self.staged, self.stalls, self.cramped)
         }
     }
 }
