@@ -4,7 +4,9 @@
 use crate::backup::restore;
 use crate::disks::put;
 use crate::full::{Mounts, assert_alive, cluster_of};
-use crate::harness::{Cluster, Directory, PATIENCE, ask, copycat, json, long, turn, wait_for};
+use crate::harness::{
+    Cluster, Directory, PATIENCE, ask, copycat, json, long, peek, turn, wait_for,
+};
 use crate::load::{Load, assert_kept};
 use copycat_testkit::http::Client;
 use std::net::SocketAddr;
@@ -69,6 +71,10 @@ pub fn leave_behind(cluster: &mut Cluster, at: usize) {
             attempt(others[0], "PUT", "/v1/kv/junk", &[7; 900_000]).filter(|status| *status < 300)
         });
     }
+    // The log is kept for a member that is available.
+    wait_for("the member to be missed", || {
+        (peek(others[0], "/v1/cluster")?["members"][at]["status"] == "unavailable").then_some(())
+    });
     for server in others {
         wait_for("a snapshot", || snapshot(server).filter(|status| *status < 300));
         wait_for("a compaction", || compact(server).filter(|status| *status < 300));
