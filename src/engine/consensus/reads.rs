@@ -6,7 +6,7 @@
 //! dissertation, 6.4). A lease query skips the round while the lease holds. A sequential query
 //! waits for its index to be applied.
 //!
-//! Where a round takes long, several are under way. Otherwise, a query would wait for the end of
+//! Rounds overlap where each of them takes long. Otherwise, a query would wait for the end of
 //! one round and then for the whole of the next.
 
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
