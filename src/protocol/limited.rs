@@ -33,22 +33,31 @@ impl de::Error for DecodeError {
 
 /// Decodes a value from the front of `bytes` and returns it with the remaining bytes.
 pub fn take<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<(T, &'a [u8]), DecodeError> {
-    let mut reader = Reader { rest: bytes, depth: 0 };
+    let mut reader = Reader { rest: bytes, depth: 0, room: usize::MAX };
     let value = T::deserialize(&mut reader)?;
     Ok((value, reader.rest))
 }
 
 /// Decodes a value from `bytes`, which must contain nothing else.
 pub fn whole<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
-    match take(bytes)? {
-        (value, []) => Ok(value),
-        (_, rest) => Err(DecodeError::behind(rest.len())),
-    }
+    whole_within(bytes, usize::MAX)
+}
+
+/// Works like [`whole`], but fails once the enums in the value take more than `room` bytes of
+/// memory. A variant of one byte takes as much as the largest.
+///
+/// Sizes in memory differ between builds, so this must not decide what a logged entry means.
+pub fn whole_within<T: DeserializeOwned>(bytes: &[u8], room: usize) -> Result<T, DecodeError> {
+    let mut reader = Reader { rest: bytes, depth: 0, room };
+    let value = T::deserialize(&mut reader)?;
+    if reader.rest.is_empty() { Ok(value) } else { Err(DecodeError::behind(reader.rest.len())) }
 }
 
 struct Reader<'a> {
     rest: &'a [u8],
     depth: usize,
+    /// The memory that is left for enums, in bytes.
+    room: usize,
 }
 
 impl<'a> Reader<'a> {
@@ -390,6 +399,8 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de> {
         _: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, DecodeError> {
+        let room = self.room.checked_sub(size_of::<V::Value>());
+        self.room = room.ok_or_else(|| DecodeError::new("too many parts"))?;
         self.within(|reader| visitor.visit_enum(reader))
     }
 

@@ -5,6 +5,7 @@
 //! keeps its effect. The HTTP API has bounds of its own, which are tighter.
 
 use super::{Command, LockValue, Operation, Permits, Target, puts};
+use copycat_protocol::limited;
 use copycat_protocol::locks::{LOCK_PERMITS, LOCK_VALUE_BYTES};
 
 /// Maximum size of a key in bytes.
@@ -20,6 +21,8 @@ const DELETED_KEYS: u64 = 10_000;
 const WATCHES: u64 = 1000;
 /// Maximum number of parts of a command.
 const PARTS: u64 = 256 * 1024;
+/// Maximum size of those parts and their conditions in memory, in bytes.
+const DECODED_BYTES: usize = 48 * 1024 * 1024;
 /// The number of parts that a request for a lock counts as. Its answer names holders and waiters.
 const LOCK_PARTS: u64 = 64;
 /// The same for a request that searches for a deadlock.
@@ -141,6 +144,11 @@ impl Sums {
             Operation::Delete { .. } | Operation::Get { .. } => true,
         }
     }
+}
+
+/// Decodes a command, but gives up as soon as it has far too many parts.
+pub(super) fn decode(bytes: &[u8]) -> Option<Command> {
+    limited::whole_within(bytes, DECODED_BYTES).ok()
 }
 
 /// Returns whether a command is within the bounds.

@@ -3,7 +3,8 @@
 use super::{Command, KeyRange, Operation, Query, Record, Store, TimerData, list, puts};
 use copycat_engine::machine::{GREAT_EFFORT, Task, decode_operation, total_effort};
 
-/// The size in bytes from which a command with parts is not decoded for an estimate.
+/// The size in bytes from which a command with parts is not decoded for an estimate. It counts
+/// as a great effort for each so many bytes.
 const LONG: usize = 32 * 1024;
 /// The first byte of an encoded [`Query::Get`], which is not decoded for an estimate.
 const GET: u8 = 0;
@@ -22,7 +23,7 @@ impl Store {
         match task {
             Task::Command(bytes) => match puts::borrowed(bytes) {
                 Some((_, put)) => self.of_key(put.key),
-                None if bytes.len() >= LONG => GREAT_EFFORT,
+                None if bytes.len() >= LONG => (bytes.len() as u64) * GREAT_EFFORT / LONG as u64,
                 None => decode_operation(bytes).map_or(0, |command| self.of_command(&command)),
             },
             Task::Query([GET, ..]) => 1,

@@ -347,7 +347,10 @@ impl StateMachine for Store {
     }
 
     fn accept_encoded(command: &[u8]) -> Option<(CompactionMode, u32)> {
-        let (_, put) = puts::borrowed(command)?;
+        let Some((_, put)) = puts::borrowed(command) else {
+            let command = bounds::decode(command).filter(Self::accepts)?;
+            return Some((Self::mode(&command), command.level()));
+        };
         bounds::is_put_small(put.key, put.content_type).then_some((puts::mode(put.ttl_ms), 1))
     }
 

@@ -132,17 +132,22 @@ pub(super) struct Lock {
 }
 
 impl Lock {
-    /// Returns whether this session can have the lock now. A holder does not block itself.
-    fn admits(&self, session: SessionId, mode: LockMode, permits: u64) -> bool {
-        let others = self.holders.values().filter(|holder| holder.session != session);
-        // If one holder of a plain lock shares it, all do.
-        let others = others.take(if self.limit == 0 { 1 } else { usize::MAX });
-        let others = others.map(|holder| (holder.mode, holder.claim.permits));
-        let mut others = others.chain(self.delayed.values().map(|had| (had.mode, had.permits)));
+    /// Returns the number of free permits; 0 if the lock is not a semaphore.
+    fn free_permits(&self) -> u64 {
         if self.limit == 0 {
-            return others.all(|(held, _)| mode == LockMode::Shared && held == LockMode::Shared);
+            return 0;
         }
-        others.map(|(_, permits)| permits).sum::<u64>().saturating_add(permits) <= self.limit
+        let held = self.holders.values().map(|holder| holder.claim.permits);
+        self.limit.saturating_sub(held.chain(self.delayed.values().map(|had| had.permits)).sum())
+    }
+
+    /// Returns whether this session can have the lock in this mode now, apart from permits. A
+    /// holder does not block itself.
+    fn admits(&self, session: SessionId, mode: LockMode) -> bool {
+        // If one holder shares the lock, all do.
+        let other = self.holders.values().find(|it| it.session != session).map(|it| it.mode);
+        let mut others = other.into_iter().chain(self.delayed.values().map(|had| had.mode));
+        self.limit > 0 || others.all(|held| mode == LockMode::Shared && held == LockMode::Shared)
     }
 
     /// Returns whether nobody has the lock or waits for it, and no delay keeps it.
@@ -361,8 +366,13 @@ impl Store {
             || lock.queue.is_empty()
             || planted_here!(context, LockOvertakes)
             || limit > 0 && fewer_first;
-        let counted = if planted_here!(context, PermitsOverdrawn) { 1 } else { permits };
-        if place.is_none() && its_turn && lock.admits(session, mode, counted) {
+        let counted =
+            if planted_here!(context, PermitsOverdrawn) { permits.min(1) } else { permits };
+        if place.is_none()
+            && its_turn
+            && lock.admits(session, mode)
+            && counted <= lock.free_permits()
+        {
             let claim = Claim { permits, value: wish.value.map(Arc::new) };
             let token = self.grant(&name, (session, mode, claim), context);
             return Output::Granted { token, mode };
@@ -454,9 +464,12 @@ impl Store {
     /// Grants a lock to the waiters whose turn it is. Removes a lock that has neither holders nor
     /// waiters.
     fn promote(&mut self, name: &[u8], context: &mut Context<Event>) {
+        let awaited = self.locks.get(name).filter(|lock| !lock.queue.is_empty());
+        let mut free = awaited.map_or(0, Lock::free_permits);
         while let Some(lock) = self.locks.get_mut(name)
             && let Some(first) = lock.queue.front()
-            && lock.admits(first.session, first.mode, first.claim.permits)
+            && lock.admits(first.session, first.mode)
+            && first.claim.permits <= free
         {
             let session = first.session;
             if context.is_open(session) && !context.may(session, Right::Write, Space::Locks, name) {
@@ -477,6 +490,7 @@ impl Store {
             if !context.is_open(session) && !planted_here!(context, LockToEnded) {
                 continue;
             }
+            free -= claim.permits;
             let token = self.grant(name, (session, mode, claim), context);
             tell(wait, &Output::Granted { token, mode }, context);
             if stays {

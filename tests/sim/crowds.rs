@@ -8,7 +8,7 @@ use copycat_engine::sessions::{KeepAlive, Submit};
 use copycat_engine::{Consistency, Index, Options};
 use copycat_sim::{Cluster, News, Nobody, Node};
 use copycat_storage::MemDisk;
-use copycat_store::{Command, Query, Store};
+use copycat_store::{Command, Operation, Predicate, Query, Store};
 use std::iter::repeat_n;
 
 type Lab = Cluster<MemDisk, Nobody, ()>;
@@ -96,4 +96,26 @@ fn registrations_of_one_caller_leave_idempotency_keys_to_others() {
     });
     assert_eq!(opened.count(), 36);
     assert_eq!(send(lab, [register(Some("b:1".into())), command(Some("a:x".into()))]), (2, 0));
+}
+
+#[test]
+fn large_answers_under_way_count_towards_their_callers_share() {
+    let mut options = Options::default();
+    options.settings.key_bytes = 1 << 16;
+    let lab = &mut start(options);
+    let of = |operation, key| {
+        let (condition, then) = (Predicate::All(vec![]), vec![operation]);
+        let command =
+            Command::Transaction { condition, then, otherwise: vec![], max_bytes: 65_536 };
+        let operation = encode_operation(&command).into();
+        Request::Submit(Submit::Command { operation, mode: 0, session: 0, sequence: 0, key })
+    };
+    let (value, content_type) = (vec![0; 3100], String::new());
+    send(lab, [of(Operation::Put { key: vec![1], value, content_type, ttl_ms: 0 }, None)]);
+    let get = |n| of(Operation::Get { key: vec![1] }, Some(format!("a:{n}")));
+    assert_eq!(send(lab, (0..8).map(get)), (8, 0));
+    // These make the average of its answers small.
+    assert!((0..99).all(|n| send(lab, [command(Some(format!("a:s{n}")))]) == (1, 0)));
+    assert_eq!(send(lab, (8..40).map(get)), (11, 21));
+    assert_eq!(send(lab, [command(Some("b:1".into()))]), (1, 0));
 }

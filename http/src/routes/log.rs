@@ -45,19 +45,34 @@ pub(super) async fn log(Acting(app): Acting, uri: Uri) -> Result<Response, Probl
 pub(super) async fn entries(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     let params = Params::parse(uri.query(), ENTRIES)?;
     let (limit, timeout) = (limit(&params)?, params.timeout()?);
-    if let Some(key) = params.bytes("key") {
-        let (key, from) = (key::checked(key.to_vec())?, params.number("from")?.unwrap_or(u64::MAX));
-        let page = within(timeout, search(&app, &key, from, limit)).await?;
-        return Ok(of_server(json::response(StatusCode::OK, &page), &app.backend.server()));
-    }
-    let from = params.number("from")?.unwrap_or(0).max(1);
-    let found = within(timeout, app.backend.entries(from, limit, PAGE_BYTES)).await?;
+    let key = params.bytes("key").map(|key| key::checked(key.to_vec())).transpose()?;
+    let from = params.number("from")?;
+    let response = within(timeout, async {
+        // A page of batches takes many milliseconds, and many times its size in memory.
+        let _turn = app.log_turn.lock().await;
+        let (found, next) = match key {
+            Some(key) => search(&app, &key, from.unwrap_or(u64::MAX), limit).await?,
+            None => list(&app, from.unwrap_or(0).max(1), limit).await?,
+        };
+        let render = move || {
+            let entries = found.iter().map(json::Entry::from).collect();
+            json::response(StatusCode::OK, &json::Entries { entries, next })
+        };
+        Ok(runtime::compute(render).await)
+    });
+    Ok(of_server(response.await?, &app.backend.server()))
+}
+
+/// Some entries, and the index at which the next page starts.
+type Page = (Vec<EntryView>, Option<u64>);
+
+/// Returns the entries from an index upwards.
+async fn list(app: &App, from: u64, limit: u64) -> Result<Page, Refusal> {
+    let found = app.backend.entries(from, limit, PAGE_BYTES).await?;
     // Read after the entries, so that the log has at least those that were found.
-    let server = app.backend.server();
-    let next =
-        found.last().filter(|last| last.index < server.log.last_index).map(|last| last.index + 1);
-    let page = json::Entries { entries: found.iter().map(json::Entry::from).collect(), next };
-    Ok(of_server(json::response(StatusCode::OK, &page), &server))
+    let end = app.backend.server().log.last_index;
+    let next = found.last().filter(|last| last.index < end).map(|last| last.index + 1);
+    Ok((found, next))
 }
 
 /// Returns true if an entry asks to change a key. Its condition may have failed.
@@ -75,18 +90,18 @@ fn writes(entry: &EntryView, key: &[u8]) -> bool {
 }
 
 /// Returns the entries that write a key, from an index downwards.
-async fn search(app: &App, key: &[u8], from: u64, limit: u64) -> Result<json::Entries, Refusal> {
+async fn search(app: &App, key: &[u8], from: u64, limit: u64) -> Result<Page, Refusal> {
     let (begun, mut entries, mut bytes, mut next) = (Instant::now(), Vec::new(), 0, Some(from));
     while let Some(from) = next.filter(|&at| at == from || begun.elapsed() < SEARCH) {
         let found;
         (found, next) = app.backend.entries_down(from).await?;
-        for entry in found.iter().filter(|entry| writes(entry, key)) {
+        for entry in found.into_iter().filter(|entry| writes(entry, key)) {
             bytes += entry.bytes;
             if entries.len() as u64 == limit || bytes > PAGE_BYTES && !entries.is_empty() {
-                return Ok(json::Entries { entries, next: Some(entry.index) });
+                return Ok((entries, Some(entry.index)));
             }
-            entries.push(entry.into());
+            entries.push(entry);
         }
     }
-    Ok(json::Entries { entries, next })
+    Ok((entries, next))
 }

@@ -104,6 +104,8 @@ pub(crate) struct App {
     tape: Arc<Tape>,
     slow: Arc<Slow>,
     budget: Arc<Budget>,
+    /// Held while a page of the log is made.
+    log_turn: Arc<async_std::sync::Mutex<()>>,
     /// Returns the OpenAPI document of a server with or without keys and locks, below a path.
     openapi: fn(bool, &str) -> String,
 }
@@ -178,6 +180,7 @@ impl Api {
             history: history.clone(),
             slow: slow.clone(),
             tape: Arc::default(),
+            log_turn: Arc::default(),
             budget,
             openapi,
         });

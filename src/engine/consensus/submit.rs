@@ -36,6 +36,9 @@ const KEEP_ALIVES: usize = 1024;
 const UNSEEN_MS: u64 = 50;
 /// More than the size of the key and the answer of a registration, in bytes.
 const REGISTRATION: u64 = 512;
+/// The largest answer that is expected for a keyed command, in KiB. Up to that, each step of its
+/// effort after the first is taken to copy a KiB.
+const ANSWER_KIB: u64 = 64;
 
 /// The content of an entry that is to be appended.
 pub(super) struct Draft {
@@ -183,12 +186,13 @@ impl<D: Disk> Engine<D> {
             }
             Submit::Command { operation, session, sequence: 0, key: Some(key), .. } => {
                 let hash = hash(session, &operation);
+                let steps = self.effort(&operation).unwrap_or(0).saturating_sub(1);
                 let (operation, window_ms) = (operation.into(), self.window_ms());
                 let data = Keyed { key: key.clone(), operation, window_ms }.encode().into();
                 self.keyed(
                     now,
                     id,
-                    (key, hash),
+                    (key, hash, steps.min(ANSWER_KIB) * 1024),
                     Draft { kind: Kind::KeyedCommand, mode, session, sequence: token, data },
                 )
             }
@@ -250,7 +254,7 @@ impl<D: Disk> Engine<D> {
         let (hash, data) = (hash_of(&register), register.encode().into());
         let draft = Draft { kind: Kind::Register, mode: MODE, session: 0, sequence: token, data };
         match key {
-            Some(key) => self.keyed(now, id, (key, hash), draft),
+            Some(key) => self.keyed(now, id, (key, hash, 0), draft),
             None => self.append_for(now, &[id], draft).map(drop),
         }
     }
@@ -355,7 +359,7 @@ impl<D: Disk> Engine<D> {
         &mut self,
         now: Now,
         id: RequestId,
-        (key, hash): (String, u64),
+        (key, hash, answer_bytes): (String, u64, u64),
         draft: Draft,
     ) -> Result<(), Fatal> {
         let time = self.key_time(now);
@@ -374,7 +378,7 @@ impl<D: Disk> Engine<D> {
                     (Pool::Commands, (keys, key_bytes.saturating_sub(taken)))
                 };
                 let RoleState::Leader(leader) = &self.role else { return Ok(()) };
-                let coming = leader.sequencing.key_count();
+                let coming = leader.sequencing.coming(&key);
                 // A key that expires before its entry is applied is new again, both here and when
                 // it is applied.
                 match leader.sequencing.key(&key).filter(|logged| logged.end > time) {
@@ -405,7 +409,7 @@ impl<D: Disk> Engine<D> {
                         if self.append_for(now, &[id], draft)? {
                             let logged = Logged { index: self.storage.last_index(), hash, end };
                             if let Some(leader) = self.leading() {
-                                leader.sequencing.log_key(key, logged);
+                                leader.sequencing.log_key(key, logged, answer_bytes);
                             }
                         }
                     }

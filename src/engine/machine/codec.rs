@@ -1,6 +1,6 @@
 //! Encodings for the operations of a state machine in the log, on the wire and in snapshots.
 
-use super::{CompactionMode, StateMachine};
+use super::StateMachine;
 use crate::consensus::configuration::Configuration;
 use crate::sessions::{KeepAlive, Keyed, Register, Unregister};
 use bincode::enc::write::SizeWriter;
@@ -116,15 +116,7 @@ pub fn decode_query_output<M: StateMachine>(bytes: &[u8]) -> Option<M::Answer> {
 /// Returns whether the bytes encode a command that this machine accepts.
 #[must_use]
 pub fn is_command<M: StateMachine>(command: &[u8]) -> bool {
-    mode_of::<M>(command).is_some()
-}
-
-/// Returns the compaction mode and the feature level of a command, if this machine accepts it.
-pub(super) fn mode_of<M: StateMachine>(command: &[u8]) -> Option<(CompactionMode, u32)> {
-    M::accept_encoded(command).or_else(|| {
-        let command = M::Codec::decode(command)?;
-        M::accepts(&command).then(|| (M::mode(&command), M::level(&command)))
-    })
+    M::accept_encoded(command).is_some()
 }
 
 /// Returns a human-readable reason why servers cannot read an entry: its data does not match its

@@ -189,9 +189,12 @@ pub trait StateMachine: Send + 'static {
     }
 
     /// Returns the [`mode`](Self::mode) and the [`level`](Self::level) of a command from its bytes,
-    /// if the machine [`accepts`](Self::accepts) it. Returns `None` to have the command decoded.
-    fn accept_encoded(_command: &[u8]) -> Option<(CompactionMode, u32)> {
-        None
+    /// or `None` to refuse it. The default decodes it and asks [`accepts`](Self::accepts). A
+    /// machine may spare itself the copies of that, or refuse a command that takes too much to
+    /// decode.
+    fn accept_encoded(command: &[u8]) -> Option<(CompactionMode, u32)> {
+        let command = Self::Codec::decode(command)?;
+        Self::accepts(&command).then(|| (Self::mode(&command), Self::level(&command)))
     }
 
     /// Works like [`needs`](Self::needs) on the bytes of a command, and returns true. Returns false

@@ -1,7 +1,6 @@
 //! An executor without its machine's type. The engine and the server work on bytes, so they are
 //! compiled once, and not again for each state machine.
 
-use super::codec::mode_of;
 use super::{
     Applied, ApplyError, Codec, CompactionMode, Executor, FrozenExecutor, Live, Resolve,
     SnapshotError, StateMachine, Threads, Topic, Upkeep, is_query,
@@ -184,12 +183,13 @@ impl MachineType {
     pub fn new<M: StateMachine>(make: impl Fn() -> M + Send + Sync + 'static) -> Self {
         Self {
             create: Arc::new(move || Box::new(Executor::new(make()))),
-            mode: mode_of::<M>,
+            mode: M::accept_encoded,
             frees: |operation| {
                 M::Codec::decode(operation).is_some_and(|command| M::frees(&command))
             },
             subjects: |operation, subjects| {
                 if !M::needs_encoded(operation, &mut |need| subjects.add_need(need))
+                    && M::accept_encoded(operation).is_some()
                     && let Some(command) = M::Codec::decode(operation)
                 {
                     M::needs(&command, &mut |need| subjects.add_need(need));
@@ -217,7 +217,7 @@ impl MachineType {
         (self.frees)(operation)
     }
 
-    /// Adds the keys and locks that a command is about.
+    /// Adds the keys and locks that a command is about, if the machine accepts it.
     pub fn add_subjects(&self, operation: &[u8], subjects: &mut Subjects) {
         (self.subjects)(operation, subjects);
     }

@@ -105,14 +105,14 @@ impl Keys {
         &self,
         pool: Pool,
         key: &str,
-        coming: usize,
+        coming: Usage,
         time: u64,
         (keys, bytes): (u64, u64),
     ) -> bool {
         let shares = &self.shares[pool as usize];
         let (mut own, mut all) = (shares.of(key), shares.all);
         let mut ended = self.by_end.iter().take_while(|&&(end, _)| end <= time);
-        while !own.is_fair(coming as u64, all, Usage { keys, bytes }) {
+        while !own.is_fair(coming, all, Usage { keys, bytes }) {
             let Some((_, other)) = ended.next() else { return false };
             let Some(kept) = self.by_key.get(other).filter(|kept| kept.pool() == pool) else {
                 continue;
@@ -196,6 +196,10 @@ mod tests {
 
     const WINDOW: u64 = 600_000;
 
+    fn small(keys: u64) -> Usage {
+        Usage { keys, bytes: 0 }
+    }
+
     fn answer(index: u64) -> Answer {
         Answer { index, term: 1, event_index: None, outcome: Outcome::Output(vec![0; 10]) }
     }
@@ -252,8 +256,9 @@ mod tests {
         for (most, bytes) in [(80, u64::MAX), (u64::MAX, 80 * 14)] {
             let mut keys = Keys::default();
             (0..70).for_each(|n| keys.keep(format!("a:{n:02}"), 1, 2000, answer(5)));
-            let has =
-                |key, coming, time| keys.has_room(Pool::Commands, key, coming, time, (most, bytes));
+            let has = |key, coming, time| {
+                keys.has_room(Pool::Commands, key, small(coming), time, (most, bytes))
+            };
             assert!(has("a:", 0, 0) && !has("a:", 1, 0), "what is under way counts");
             assert!(has("b:", 1, 0) && has("a", 1, 0) && has("a:", 1, 2000));
             keys.expire(2000);
@@ -267,7 +272,7 @@ mod tests {
         keys.keep("a".into(), 1, 2000, answer(5));
         keys.keep("b".into(), 2, 3000, answer(6));
         let has = |coming, time, most, bytes| {
-            keys.has_room(Pool::Commands, "c:", coming, time, (most, bytes))
+            keys.has_room(Pool::Commands, "c:", small(coming), time, (most, bytes))
         };
         assert!(has(0, 0, 3, 23) && !has(1, 0, 3, 23) && !has(0, 0, 3, 22));
         assert!(!has(0, 1999, 2, 100) && has(0, 2000, 2, 100));

@@ -11,6 +11,7 @@
 //! - A held command is not in the log, and its sequence number is above the expected one.
 //! - `bytes` is the size of all that is in `held`.
 
+use super::shares::{Shares, Usage};
 use copycat_protocol::Submit;
 use copycat_protocol::{Index, RequestId, SessionId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -59,7 +60,8 @@ impl Held {
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
 enum LoggedName {
     Number(SessionId, u64),
-    Key(String),
+    /// A key, and the expected size of its answer.
+    Key(String, u64),
 }
 
 #[derive(Debug, Default)]
@@ -68,6 +70,8 @@ pub(crate) struct Sequencing {
     logged: BTreeMap<(SessionId, u64), Logged>,
     counts: BTreeMap<SessionId, usize>,
     keys: BTreeMap<String, Logged>,
+    /// The sums of the expected sizes in `by_index`.
+    expected: Shares,
     by_index: BTreeMap<Index, LoggedName>,
     held: BTreeMap<(SessionId, u64), Held>,
     bytes: usize,
@@ -84,9 +88,11 @@ impl Sequencing {
         self.by_index.insert(logged.index, LoggedName::Number(session, sequence));
     }
 
-    /// Records that a command with an idempotency key was logged.
-    pub(crate) fn log_key(&mut self, key: String, logged: Logged) {
-        self.by_index.insert(logged.index, LoggedName::Key(key.clone()));
+    /// Records that a command with an idempotency key was logged, whose answer may have so many
+    /// bytes.
+    pub(crate) fn log_key(&mut self, key: String, logged: Logged, bytes: u64) {
+        self.expected.add(&key, bytes);
+        self.by_index.insert(logged.index, LoggedName::Key(key.clone(), bytes));
         self.keys.insert(key, logged);
     }
 
@@ -110,7 +116,8 @@ impl Sequencing {
                         }
                     }
                 }
-                LoggedName::Key(key) => {
+                LoggedName::Key(key, bytes) => {
+                    self.expected.remove(&key, bytes);
                     if self.keys.get(&key).is_some_and(|logged| logged.index == at) {
                         self.keys.remove(&key);
                     }
@@ -134,9 +141,10 @@ impl Sequencing {
         Some((last, self.counts[&session]))
     }
 
-    /// Returns the number of idempotency keys that are logged but not applied.
-    pub(crate) fn key_count(&self) -> usize {
-        self.keys.len()
+    /// Returns the number of idempotency keys that are logged but not applied, and the expected
+    /// size of the answers to this key's caller.
+    pub(crate) fn coming(&self, key: &str) -> Usage {
+        Usage { keys: self.keys.len() as u64, bytes: self.expected.of(key).bytes }
     }
 
     /// Holds a command that arrived early, or adds the request to the same command if that is

@@ -18,7 +18,7 @@ pub(super) fn caller(key: &str) -> &str {
 
 /// A number of keys, and their size with their answers in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Usage {
+pub(crate) struct Usage {
     pub(super) keys: u64,
     pub(super) bytes: u64,
 }
@@ -29,15 +29,17 @@ impl Usage {
         (self.keys, self.bytes) = (self.keys - 1, self.bytes - bytes);
     }
 
-    /// Returns whether a caller with this usage may have more. `coming` keys are logged but not
-    /// applied. They count as the caller's, with the average size of its answers.
-    pub(super) fn is_fair(self, coming: u64, all: Self, most: Self) -> bool {
+    /// Returns whether a caller with this usage may have more. `coming` has the number of keys that
+    /// are logged but not applied, and the bytes expected for the caller's among them. All count as
+    /// the caller's, with at least the average size of its answers.
+    pub(super) fn is_fair(self, coming: Self, all: Self, most: Self) -> bool {
         let within = |own: u64, coming: u64, all: u64, most: u64| {
             let free = most.saturating_sub(all + coming);
             free > 0 && own + coming <= free.saturating_mul(TIMES_FREE)
         };
-        within(self.keys, coming, all.keys, most.keys)
-            && within(self.bytes, coming * (self.bytes / self.keys.max(1)), all.bytes, most.bytes)
+        let average = self.bytes / self.keys.max(1);
+        within(self.keys, coming.keys, all.keys, most.keys)
+            && within(self.bytes, coming.bytes.max(coming.keys * average), all.bytes, most.bytes)
     }
 }
 

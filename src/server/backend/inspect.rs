@@ -9,7 +9,8 @@ use crate::store::Store;
 use copycat_http::{
     Consistency, EntryView, Feed, Inspection, Read, Refusal, SessionNote, Troubles,
 };
-use copycat_storage::AnyDisk;
+use copycat_runtime as runtime;
+use copycat_storage::{AnyDisk, Entry, Storage};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -38,6 +39,19 @@ fn troubles(sessions: &Sessions, circles: &[Vec<u64>]) -> Troubles {
         resyncs: sessions.condensed().take(NAMED).map(|(id, name)| note(id, name)).collect(),
         lost: lost.collect(),
     }
+}
+
+/// Returns the highest index below `end` that has an entry. A restore leaves a billion without.
+fn entry_below(storage: &Storage<AnyDisk>, mut end: u64) -> Option<u64> {
+    let mut found = storage.next_entry(1).filter(|&first| first < end)?;
+    while found + 1 < end {
+        let middle = found.midpoint(end);
+        match storage.next_entry(middle).filter(|&next| next < end) {
+            Some(next) => found = next,
+            None => end = middle,
+        }
+    }
+    Some(found)
 }
 
 impl ServerBackend {
@@ -117,12 +131,17 @@ impl ServerBackend {
                 }
                 at -= 1;
             }
-            Ok((found, (at >= first).then_some(at)))
+            Ok((found, entry_below(storage, at + 1)))
         });
         let (found, next) = read.await?.map_err(|e: String| {
             tracing::error!("the log cannot be read: {e}");
             Refusal::Internal
         })?;
-        Ok((found.iter().map(|entry| views::entry(entry, self.logged)).collect(), next))
+        Ok((self.entry_views(found).await, next))
+    }
+
+    pub(super) async fn entry_views(&self, entries: Vec<Entry>) -> Vec<EntryView> {
+        let logged = self.logged;
+        runtime::compute(move || entries.iter().map(|it| views::entry(it, logged)).collect()).await
     }
 }

@@ -214,7 +214,7 @@ impl Backend for ServerBackend {
             tracing::error!("the log cannot be read: {e}");
             Refusal::Internal
         })?;
-        Ok(entries.iter().map(|entry| views::entry(entry, self.logged)).collect())
+        Ok(self.entry_views(entries).await)
     }
 
     async fn entries_down(&self, from: u64) -> Result<(Vec<EntryView>, Option<u64>), Refusal> {

@@ -7,6 +7,7 @@
 //! the budgets of the port: see [`unsent`].
 
 mod gauge;
+mod pace;
 mod push;
 mod trail;
 mod unsent;
@@ -21,11 +22,13 @@ use crate::engine::sessions::{KeepAlive, SessionError, Submit};
 use crate::engine::{ServerId, SessionId};
 use crate::wire::{self, Cluster, ToClient, ToServer, Welcome};
 use async_channel::{Receiver, Sender};
+use async_lock::Mutex;
 use async_std::io::{self, Read, Write, WriteExt};
 use copycat_protocol::access::ClusterRight;
 use copycat_runtime::{self as runtime, queue};
 use futures_lite::future::or;
 use gauge::Gauge;
+use pace::Pace;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -60,6 +63,7 @@ const NAME: usize = 255;
 type Answered = (u64, Result<Reply, Refusal>);
 
 /// A service for native clients. Clones share its limit of clients.
+#[derive(Clone)]
 pub(crate) struct Clients {
     port: Arc<Port>,
     /// The number of connected clients.
@@ -67,14 +71,8 @@ pub(crate) struct Clients {
     descriptors: Descriptors,
     /// The address to which clients are redirected, if they are not served on this port.
     elsewhere: Option<Arc<str>>,
-}
-
-impl Clone for Clients {
-    fn clone(&self) -> Self {
-        let (port, count, elsewhere) =
-            (self.port.clone(), self.count.clone(), self.elsewhere.clone());
-        Self { port, count, descriptors: self.descriptors, elsewhere }
-    }
+    /// Held by the connection that pauses; see [`pace`].
+    pausing: Arc<Mutex<()>>,
 }
 
 /// Returns the state of the cluster for clients.
@@ -87,7 +85,7 @@ fn cluster(port: &Port) -> Cluster {
 
 impl Clients {
     pub(crate) fn new(port: Arc<Port>, descriptors: Descriptors) -> Self {
-        Self { port, count: Arc::default(), descriptors, elsewhere: None }
+        Self { port, count: Arc::default(), descriptors, elsewhere: None, pausing: Arc::default() }
     }
 
     /// Returns a service that redirects clients to another address.
@@ -162,7 +160,7 @@ impl Clients {
             pushes,
             follow,
         };
-        let read = or(client.read(&mut reader), admit);
+        let read = or(client.read(&mut reader, &self.pausing), admit);
         let write = client.write(&mut writer, answered, pushed);
         let news = push::news(&port, cluster, client.pushes.clone());
         let events = push::events(&port, followed, client.pushes.clone(), &unsent);
@@ -290,8 +288,8 @@ enum Way {
 }
 
 impl Client<'_> {
-    async fn read(&self, reader: &mut (impl Read + Unpin)) -> io::Result<()> {
-        let mut answered = 0;
+    async fn read(&self, reader: &mut (impl Read + Unpin), pausing: &Mutex<()>) -> io::Result<()> {
+        let (mut answered, mut pace) = (0, Pace::default());
         loop {
             // Requests that have arrived together may all be answered without a pause. The driver
             // and other connections need this thread in between.
@@ -310,7 +308,15 @@ impl Client<'_> {
             let sent = || io::Error::from(io::ErrorKind::BrokenPipe);
             match wire::parse(&bytes)? {
                 ToServer::Request { id, request } => {
-                    answered += self.request(id, request, (bytes.len(), share))?;
+                    let is_command = matches!(request, wire::Request::Command { .. });
+                    let begun = (is_command && bytes.len() >= pace::TIMED).then(clock::monotonic);
+                    let checked = (self.trail.describe(id, &request), self.way(request));
+                    let took = begun.map(|begun| clock::monotonic().saturating_sub(begun));
+                    answered += self.request(id, checked, (bytes.len(), share))?;
+                    drop(bytes);
+                    if let Some(took) = took {
+                        pace.took(took, pausing).await;
+                    }
                 }
                 ToServer::Follow { session: 0, .. } => {
                     let none = ToClient::Ended { session: 0, error: SessionError::NotFound };
@@ -329,11 +335,9 @@ impl Client<'_> {
     fn request(
         &self,
         id: u64,
-        request: wire::Request,
+        (described, way): (Option<trail::Begun>, Way),
         (bytes, share): (usize, Share),
     ) -> io::Result<usize> {
-        let described = self.trail.describe(id, &request);
-        let way = self.way(request);
         let (answered, expected) = match &way {
             Way::Back(result) => (size(result), 0),
             Way::Driver(Request::Query { .. }) => (0, self.gauge.expected()),

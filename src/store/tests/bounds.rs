@@ -60,6 +60,19 @@ fn the_limits_of_all_parts_of_a_command_add_up() {
     }
 }
 
+#[test]
+fn conditions_count_towards_the_memory_of_a_command() {
+    let of = |count| Command::Transaction {
+        condition: Predicate::All(vec![Predicate::All(vec![]); count]),
+        then: vec![],
+        otherwise: vec![],
+        max_bytes: 0,
+    };
+    assert!(accepted(&of(400_000)) && !accepted(&of(1_000_000)));
+    let delete = Command::Delete { key: vec![], condition: Condition::Always };
+    assert!(accepted(&Command::Batch(vec![delete; 256 * 1024 - 1])), "the most parts");
+}
+
 fn cases_of_the_third_level(
     delete: impl Fn(u64) -> Command,
     guarded: impl Fn(Command) -> Command,

@@ -114,7 +114,7 @@ fn encoded_put_is_accepted_like_a_decoded_one() {
     for bytes in commands() {
         let command = Bincode::decode(&bytes).filter(Store::accepts);
         let expected = command.map(|it| (Store::mode(&it), Store::level(&it)));
-        assert_eq!(Store::accept_encoded(&bytes).or(expected), expected, "{bytes:?}");
+        assert_eq!(Store::accept_encoded(&bytes), expected, "{bytes:?}");
     }
 }
 
