@@ -4,6 +4,7 @@ use crate::clock;
 use crate::engine::ServerId;
 use async_channel::{Receiver, Sender};
 use copycat_protocol::Code;
+use copycat_protocol::access::without_secrets;
 use copycat_protocol::audit::Record;
 use serde_json::{Value, json};
 use std::fs::{self, File};
@@ -72,9 +73,7 @@ fn line(server: ServerId, record: &Record) -> String {
     line["outcome"] = record.outcome.into();
     line["code"] = record.code.map(Code::name).into();
     line["index"] = record.index.into();
-    let mut line = format!("{line}\n");
-    crate::secret::hide(&mut line);
-    line
+    without_secrets(format!("{line}\n"))
 }
 
 impl Audit {

@@ -6,6 +6,7 @@ use copycat_engine::sessions::{EndReason, KeepAlive, SessionError, Submit};
 use copycat_engine::{
     Change, Consistency, Input, Now, Options, Output, Query, Refusal, Reply, Unserved,
 };
+use copycat_protocol::access::{AccessChange, MEMBER, NewToken};
 use copycat_sim::{Node, bootstrap};
 use copycat_storage::MemDisk;
 use copycat_store::{Command, Condition, Query as StoreQuery, Store, Target};
@@ -90,6 +91,24 @@ impl Server {
 
     fn is_open(&self, session: u64) -> bool {
         self.node.engine().executor::<Store>().expect("it is here").sessions().is_open(session)
+    }
+}
+
+/// A server that restarts knows no later time than that of its last entry.
+#[test]
+fn idle_log_keeps_the_time_until_the_last_token_has_ended() {
+    let mut server = Server::start();
+    let brief = NewToken { ttl_ms: 100_000, ..NewToken::admin([2; 32]) };
+    // The first attempt marks the feature level as used.
+    let enable = || AccessChange::Enable([1; 32]);
+    for change in [enable(), enable(), AccessChange::CreateToken(brief)] {
+        server.submit(Submit::Access(Box::new(change)).by(MEMBER));
+        server.turn(true);
+    }
+    let start = server.node.engine().status().time;
+    for logged in [0, 60, 100, 100, 100] {
+        server.wait(40_000, true);
+        assert_eq!((server.node.engine().status().time - start) / 1000, logged);
     }
 }
 

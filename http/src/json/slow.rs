@@ -2,6 +2,7 @@
 
 use super::text::{Encoding, owned};
 use crate::timing::{Timing, micros};
+use copycat_protocol::access::without_secrets;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use utoipa::ToSchema;
@@ -53,7 +54,7 @@ impl SlowRequest {
     pub(crate) fn about(mut self, key: Option<&[u8]>) -> Self {
         if let Some(key) = key {
             let (key, encoding) = owned(key);
-            (self.key, self.key_encoding) = (Some(key), encoding);
+            (self.key, self.key_encoding) = (Some(without_secrets(key)), encoding);
         }
         self
     }

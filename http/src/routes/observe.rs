@@ -14,7 +14,7 @@ use crate::timing::{Arrival, Timing, micros};
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
 use axum::response::Response;
-use copycat_protocol::access::Token;
+use copycat_protocol::access::{Token, without_secrets};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -80,6 +80,11 @@ impl Observed {
         Ok(())
     }
 
+    /// Returns the path as others may see it.
+    fn path(&self) -> String {
+        without_secrets(self.uri.path().into()).chars().take(PATH).collect()
+    }
+
     /// Returns the key or the lock that the URL names.
     pub(super) fn key(&self) -> Option<Vec<u8>> {
         let path = self.uri.path();
@@ -134,10 +139,10 @@ impl Api {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let (operation, consistency) = kind.map(Kind::names).unzip();
         let listed = SlowRequest {
-            id: String::from_utf8_lossy(id.as_bytes()).into(),
+            id: without_secrets(String::from_utf8_lossy(id.as_bytes()).into()),
             time_ms: micros(now) / 1000,
             method: request.method.to_string(),
-            path: request.uri.path().chars().take(PATH).collect(),
+            path: request.path(),
             key: None,
             key_encoding: None,
             operation: operation.map(Into::into),
@@ -164,10 +169,10 @@ impl Api {
         let (id, headers) = (trace_id(parent)?, response.headers());
         let (trace_id, index) = (id.to_str().ok()?, number(headers, &INDEX));
         let (me, status) = (self.backend.id(), response.status().as_u16());
-        let (method, path) = (&request.method, request.uri.path());
+        let (method, path) = (&request.method, request.path());
         let times = headers.get(SERVER_TIMING)?.to_str().ok()?;
-        let line = format_args!("server {me}: {method} {path:.PATH$}: {status} ({times})");
-        match request.is_traced {
+        let line = format_args!("server {me}: {method} {path}: {status} ({times})");
+        match request.is_traced && !is_refusal(status) {
             true => tracing::info!(trace_id, index, "{line}"),
             false => tracing::debug!(trace_id, index, "{line}"),
         }

@@ -173,11 +173,7 @@ impl Drop for Visit<'_> {
     fn drop(&mut self) {
         let Some(record) = &mut self.record else { return };
         if let Some(app) = &*lock(&self.visitor.app) {
-            app.note(|noted| {
-                let Subjects { named, more } = std::mem::take(noted);
-                named.iter().for_each(|(kind, name)| record.subjects.add(kind, name));
-                record.subjects.more += more;
-            });
+            app.note(|noted| record.subjects.merge(std::mem::take(noted)));
         }
         if self.is_recorded {
             self.anonymous.backend.auth().audit(record);

@@ -22,6 +22,9 @@ use std::time::Duration;
 
 /// Number of recent rounds from which a lease may still be counted.
 const ROUNDS_KEPT: usize = 64;
+/// The longest time without an entry while something is to end by log time, in milliseconds. A
+/// server that restarts takes up log time at its last entry, and so may lose this much.
+const UNLOGGED_MS: u64 = 60_000;
 
 #[derive(Debug)]
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
@@ -441,14 +444,16 @@ impl<D: Disk> Engine<D> {
         }
     }
 
-    /// Appends a tick if a timer of the machine or a sweep of idempotency keys is due, and no other
-    /// entry is on its way to advance time.
+    /// Appends a tick if a timer of the machine, a sweep of idempotency keys or the end of a token
+    /// is due, and no other entry is on its way to advance time.
     pub(super) fn tick_timers(&mut self, now: Now) {
         if !self.is_resident() {
             return;
         }
-        let dues = [self.state().next_due(), self.state().sessions().keys.next_sweep()];
-        let due = dues.into_iter().flatten().min();
+        let (state, logged) = (self.state(), self.state().time());
+        let end = state.next_due().into_iter().chain(state.access().next_end(logged)).min();
+        let end = end.map(|end| end.min(logged.saturating_add(UNLOGGED_MS)));
+        let due = end.into_iter().chain(state.sessions().keys.next_sweep()).min();
         let idle = self.storage.last_index() == self.applied();
         let RoleState::Leader(leader) = &mut self.role else { return };
         leader.tick_at = None;

@@ -59,7 +59,8 @@ impl Principals {
         token: TokenId,
         time: u64,
     ) -> Result<Principal<'a>, AccessError> {
-        Ok(Principal { token, rights: self.access.rights(token, time)?, all: self, sessions })
+        let rights = self.access.rights(token, time)?;
+        Ok(Principal { token, rights, all: self, sessions, is_logged: true })
     }
 
     pub(super) fn save(&self, to: &mut Encoder) {
@@ -79,9 +80,16 @@ pub(super) struct Principal<'a> {
     pub(super) rights: Rights<'a>,
     all: &'a Principals,
     sessions: &'a Sessions,
+    is_logged: bool,
 }
 
 impl Principal<'_> {
+    /// Returns the caller of a command that is not logged yet. Only these checks may become
+    /// stricter without a new feature level.
+    pub(super) fn before_the_log(self) -> Self {
+        Self { is_logged: false, ..self }
+    }
+
     /// Returns whether a session is open, and belongs to another token.
     fn is_foreign(&self, session: SessionId) -> bool {
         self.all.access.is_enabled()
@@ -132,7 +140,10 @@ impl Principal<'_> {
             Need::Lock(lock, right) => self.rights.check(Space::Locks, lock, right),
             Need::Range(range, right) => self.rights.check_range(range, right),
             Need::Part(range) => self.rights.visible(Space::Keys, range).map(drop),
-            Need::Session(session) => self.check_own_or(session, ClusterRight::Admin),
+            Need::Holder(id) if !self.is_logged && !self.sessions.is_open(id) => {
+                self.rights.check_cluster(ClusterRight::Admin)
+            }
+            Need::Session(id) | Need::Holder(id) => self.check_own_or(id, ClusterRight::Admin),
         }
     }
 }

@@ -26,7 +26,7 @@ impl<M: StateMachine> Executor<M> {
         if !self.access().is_enabled() {
             return Ok(());
         }
-        let caller = self.context.principal(submit.token(), time)?;
+        let caller = self.context.principal(submit.token(), time)?.before_the_log();
         match submit.inner() {
             Submit::Command { operation, session, .. } => {
                 if *session != 0 {

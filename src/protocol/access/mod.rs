@@ -6,6 +6,7 @@
 mod error;
 mod needs;
 mod rights;
+mod secrets;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -13,6 +14,7 @@ mod tests;
 pub use error::{AccessError, ClusterRight, Right};
 pub use needs::Need;
 pub use rights::{Rights, Role, Rule, Space, Visible};
+pub use secrets::{SECRET_DIGITS, SECRET_PREFIX, without_secrets};
 pub use table::{ADMIN, Access, AccessChange, NewToken, Token, is_name};
 
 /// The id of a token: the index of the entry that created it.

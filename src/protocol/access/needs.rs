@@ -18,6 +18,9 @@ pub enum Need<'a> {
     Lock(&'a [u8], Right),
     /// Ownership of a session, or the right to administer the cluster.
     Session(SessionId),
+    /// The same for what a session holds. That may outlast the session, and its owner's right to
+    /// it.
+    Holder(SessionId),
 }
 
 impl Command {
@@ -64,7 +67,11 @@ impl Command {
             | Self::Downgrade { lock, .. }
             | Self::Claim { lock, .. }
             | Self::SetLockValue { lock, .. } => need(Need::Lock(lock, Write)),
-            Self::Revoke { lock, session } | Self::Dismiss { lock, session, .. } => {
+            Self::Revoke { lock, session } => {
+                need(Need::Lock(lock, Write));
+                need(Need::Holder(*session));
+            }
+            Self::Dismiss { lock, session, .. } => {
                 need(Need::Lock(lock, Write));
                 need(Need::Session(*session));
             }

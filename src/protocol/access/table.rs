@@ -9,7 +9,7 @@ use super::{
 use crate::codec::{DecodeError, Decoder, Encoder};
 use crate::ids::Index;
 use bincode::{Decode, Encode};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The name of the role that has all rights, and of the first token.
@@ -122,6 +122,7 @@ pub struct Access {
     roles: BTreeMap<String, Arc<IndexedRole>>,
     tokens: BTreeMap<TokenId, Linked>,
     by_hash: BTreeMap<Hash, TokenId>,
+    by_end: BTreeSet<(Option<u64>, TokenId)>,
 }
 
 impl Access {
@@ -163,6 +164,12 @@ impl Access {
     #[must_use]
     pub fn find(&self, hash: &Hash) -> Option<&Arc<Token>> {
         self.token(*self.by_hash.get(hash)?)
+    }
+
+    /// Returns the first end of a token that is live at this log time.
+    #[must_use]
+    pub fn next_end(&self, time: u64) -> Option<u64> {
+        self.by_end.range((Some(time.checked_add(1)?), 0)..).next()?.0
     }
 
     /// Returns the rights of a caller at a log time.
@@ -241,6 +248,7 @@ impl Access {
     fn insert(&mut self, token: Arc<Token>) -> Result<(), AccessError> {
         let roles = token.roles.iter().map(|name| self.roles.get(name).cloned());
         let roles = roles.collect::<Option<_>>().ok_or(AccessError::NoSuchRole)?;
+        self.by_end.insert((token.end, token.id));
         self.by_hash.insert(token.hash, token.id);
         self.tokens.insert(token.id, (token, roles));
         Ok(())
@@ -248,6 +256,7 @@ impl Access {
 
     fn remove(&mut self, token: &Token) {
         self.tokens.remove(&token.id);
+        self.by_end.remove(&(token.end, token.id));
         self.by_hash.remove(&token.hash);
     }
 

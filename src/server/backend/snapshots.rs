@@ -7,6 +7,7 @@ use crate::engine::machine::Ask;
 use crate::server::inbox::{ChoreRefusal, Event};
 use crate::server::port::{Port, Read};
 use copycat_http::{Backup, Compaction, Refusal, SnapshotTaken};
+use copycat_protocol::access::ClusterRight;
 use copycat_storage::{Entry, MappedFile, SnapshotStream};
 use futures_lite::{StreamExt, stream};
 use std::sync::Arc;
@@ -37,6 +38,8 @@ impl ServerBackend {
         major: bool,
         timeout: Duration,
     ) -> Result<Compaction, Refusal> {
+        // The body may have arrived long after the caller was admitted.
+        self.port.check(ClusterRight::Admin)?;
         let done = self
             .port
             .hear(timeout, |reply| Event::Compact { major, reply })

@@ -10,8 +10,8 @@ use crate::server::gate::{ASK_EVERY, Judge};
 use crate::server::requests::{Refusal, Reply, Request};
 use async_channel::{Receiver, Sender};
 use copycat_protocol::access::{
-    ANONYMOUS, Access, AccessChange, AccessError, ClusterRight, MEMBER, Right, Space, Token,
-    TokenId,
+    ANONYMOUS, Access, AccessChange, AccessError, ClusterRight, MEMBER, Right, SECRET_PREFIX,
+    Space, Token, TokenId,
 };
 use copycat_protocol::codec::Decoder;
 use copycat_runtime as runtime;
@@ -167,7 +167,7 @@ impl Port {
         if let Some(Err(error)) = token.as_ref().map(|it| self.gate.count(it, clock::monotonic())) {
             return (token, Err(Refusal::Access(error)));
         }
-        let is_ours = secret.is_some_and(|secret| secret.starts_with(secret::PREFIX));
+        let is_ours = secret.is_some_and(|secret| secret.starts_with(SECRET_PREFIX));
         let doubted = token.is_none() || verdict.is_err() || need == ClusterRight::Admin;
         // Tokens may have been turned on while this server was away, and its log has values.
         let insists = need == ClusterRight::Admin

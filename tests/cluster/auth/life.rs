@@ -336,3 +336,53 @@ fn member_without_state_asks_the_leader_who_may_call() {
     assert_eq!(Caller::anonymous(user.at).once("GET /v1/server/slow", &[]).status, 503);
     assert_eq!(admin.at(user.at).once("GET /v1/auth/self", &[]).status, 503);
 }
+
+#[test]
+fn expired_token_stays_expired_after_a_restart() {
+    let _turn = beside();
+    let (mut cluster, admin) = closed(1, &[]);
+    let brief = admin.token(&json!({ "name": "brief", "roles": ["admin"], "ttl": "2s" }));
+    wait_for("the end to be logged", || {
+        let applied = admin.done("GET /v1/server")["applied_index"].as_u64().unwrap();
+        (applied > brief.id && brief.send("GET /v1/kv/a").status == 401).then_some(())
+    });
+    cluster.servers[0].kill();
+    cluster.servers[0].start();
+    wait_for("the server", || is_ready(admin.at).then_some(()));
+    assert_eq!(brief.send("PUT /v1/kv/a v").status, 401);
+}
+
+#[test]
+fn only_an_administrator_ends_a_lock_delay() {
+    let _turn = beside();
+    let (_cluster, admin) = closed(1, &[]);
+    let user = admin.grant("user", &below("", "write"));
+    let holder = wait_for("a lock", || {
+        let id =
+            admin.done(r#"POST /v1/sessions {"timeout":"1s","lock_delay":"1h"}"#)["session"].take();
+        (admin.send(&format!("PUT /v1/locks/l?session={id}")).status == 200).then_some(id)
+    });
+    let look = format!("GET /v1/sessions/{holder}");
+    wait_for("its end", || (admin.send(&look).status == 410).then_some(()));
+    let revoke = |session| format!("DELETE /v1/locks/l/holders/{session}");
+    assert_eq!(user.send(&revoke(holder.clone())).status, 403);
+    admin.done(&revoke(holder));
+    let own = user.session();
+    user.done(&format!("PUT /v1/locks/l?session={own}"));
+    user.done(&revoke(own.into()));
+}
+
+#[test]
+fn secret_in_a_path_is_not_shown_to_others() {
+    let _turn = beside();
+    let (cluster, admin) = closed(1, &[]);
+    let parent = ("traceparent", "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01");
+    for caller in [&Caller::anonymous(admin.at), &admin] {
+        caller.once(&format!("PUT /v1/kv/{}?trace v", admin.secret), &[parent]);
+    }
+    let output = || cluster.servers[0].process().output();
+    let logged = wait_for("a line", || Some(output()).filter(|it| it.contains("/v1/kv/ct_")));
+    for text in [logged, admin.send("GET /v1/server/slow?refused").text()] {
+        assert!(text.contains("ct_***") && !text.contains(&admin.secret), "{text}");
+    }
+}
