@@ -102,7 +102,7 @@ impl Survivor {
             committed,
             lost: meta.lost
                 || meta.older_copy(archive.last_index()).is_some()
-                || is_unflushed(&meta),
+                || is_unflushed(&meta, path),
             configuration,
             disk,
         })

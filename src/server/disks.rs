@@ -297,7 +297,11 @@ fn prepared(settings: &Settings, mut storage: Storage<AnyDisk>) -> Result<Kept, 
     look_at_small_files(settings, &storage)?;
     look_for_older_log(settings, &storage, &mut meta)?;
     let stamp = look_for_copy(settings, &storage);
-    let unflushed = prepare(&mut meta, settings.durability) && !meta.lost;
+    let directory = match &settings.storage {
+        Some(Place::Mapped(directory)) => Some(directory.as_path()),
+        Some(Place::Memory) | None => None,
+    };
+    let unflushed = prepare(&mut meta, settings.durability, directory) && !meta.lost;
     storage.set_meta(meta);
     Ok(Kept { storage, unflushed, stamp })
 }

@@ -1,7 +1,10 @@
 //! The durability levels: their record on disk, and the effect of a power failure under the weaker
 //! ones.
 
+use super::cache::Cache;
+use super::stamp::has_failed;
 use copycat_storage::{Disk, Meta, Storage};
+use std::path::Path;
 use std::time::Duration;
 
 /// The point at which a write counts as durable.
@@ -37,33 +40,24 @@ impl Durability {
     }
 }
 
-/// Returns the id of the machine's current boot, or 0 if the system does not tell.
-fn boot() -> u128 {
-    let id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
-    u128::from_str_radix(&id.trim().replace('-', ""), 16).unwrap_or(0)
-}
-
 /// Records the durability level in `meta`. Returns whether acknowledged writes may be lost. This is
-/// the case if the last run had a level below `always`, the machine was restarted since, and the
-/// server was neither stopped in order nor idle with everything flushed.
-pub(super) fn prepare(meta: &mut Meta, durability: Durability) -> bool {
-    note(meta, durability, boot())
+/// the case if the last run had a level below `always`, its page cache is gone or a flush failed,
+/// and the server was neither stopped in order nor idle with everything flushed.
+pub(super) fn prepare(meta: &mut Meta, durability: Durability, directory: Option<&Path>) -> bool {
+    note(meta, durability, Cache::of(directory), directory.is_some_and(has_failed))
 }
 
 /// Returns whether writes that a stopped server acknowledged may be lost; see [`prepare`].
-pub(crate) fn is_unflushed(meta: &Meta) -> bool {
-    was_unflushed(meta, boot())
+pub(crate) fn is_unflushed(meta: &Meta, directory: &Path) -> bool {
+    prepare(&mut meta.clone(), Durability::Always, Some(directory))
 }
 
-fn was_unflushed(meta: &Meta, boot: u128) -> bool {
-    meta.durability != Durability::Always.number() && !meta.clean && meta.boot != boot
-}
-
-fn note(meta: &mut Meta, durability: Durability, boot: u128) -> bool {
-    let unflushed = was_unflushed(meta, boot);
+fn note(meta: &mut Meta, durability: Durability, cache: Cache, has_failed: bool) -> bool {
+    let is_gone = has_failed || !cache.is(meta.boot);
+    let unflushed = meta.durability != Durability::Always.number() && !meta.clean && is_gone;
     meta.durability = durability.number();
     meta.clean = false;
-    meta.boot = if durability == Durability::Always { 0 } else { boot };
+    meta.boot = if durability == Durability::Always { 0 } else { cache.id() };
     unflushed
 }
 
@@ -71,8 +65,8 @@ fn note(meta: &mut Meta, durability: Durability, boot: u128) -> bool {
 /// other servers, this server counts as one that lost its log until it has caught up with its
 /// leader. A single server continues with what it has, because there is nobody to ask.
 pub(super) fn after_power_loss(meta: &mut Meta, alone: bool, last_index: u64) -> String {
-    let why = "the power failed while it ran with a durability below always and was not at rest, \
-               so that the last writes that it acknowledged may be gone";
+    let why = "the disk or the power failed while it ran with a durability below always and was \
+               not at rest, so that the last writes that it acknowledged may be gone";
     if alone {
         return format!(
             "{why}; there is no other server to ask: it goes on with what it has, through entry \
@@ -149,7 +143,7 @@ mod tests {
 
     fn run(before: &Meta, durability: Durability, boot: u128) -> (Meta, bool) {
         let mut meta = before.clone();
-        let unflushed = note(&mut meta, durability, boot);
+        let unflushed = note(&mut meta, durability, Cache { boot, mount: 8 }, false);
         (meta, unflushed)
     }
 
@@ -164,6 +158,15 @@ mod tests {
         assert!(run(&weak, INTERVAL, 2).1, "the power failed");
         assert!(run(&weak, Durability::Always, 2).1, "whatever it runs under now");
         assert!(!run(&Meta { clean: true, ..weak }, INTERVAL, 2).1, "at rest, or stopped in order");
+    }
+
+    #[test]
+    fn writes_are_also_lost_by_a_new_mount_or_a_failed_flush() {
+        let (weak, _) = run(&Meta::default(), INTERVAL, 1);
+        let after =
+            |mount, failed| note(&mut weak.clone(), INTERVAL, Cache { boot: 1, mount }, failed);
+        assert!(after(16, false) && after(8, true) && !after(8, false));
+        assert!(!run(&Meta { boot: 1, ..weak }, INTERVAL, 1).1, "of the release before");
     }
 
     #[test]

@@ -10,6 +10,7 @@ mod audit;
 #[cfg(feature = "http")]
 mod backend;
 mod builder;
+mod cache;
 mod cluster;
 mod cores;
 mod descriptors;

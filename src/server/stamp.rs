@@ -14,6 +14,9 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+/// The text in place of a stamp after a flush has failed.
+const FAILED: &str = "failed\n";
+
 /// The stamp of a running server's directory.
 #[derive(Debug)]
 pub(crate) struct Stamp {
@@ -29,6 +32,11 @@ pub(crate) struct Stamp {
 #[must_use]
 pub fn is_copy(directory: &Path) -> bool {
     Stamp::read(directory, u64::MAX).1
+}
+
+/// Returns whether the last server on a directory ended because a flush failed.
+pub(super) fn has_failed(directory: &Path) -> bool {
+    fs::read_to_string(directory.join("LOCK")).is_ok_and(|text| text == FAILED)
 }
 
 fn nanos(time: io::Result<SystemTime>) -> u128 {
@@ -59,6 +67,12 @@ impl Stamp {
         if self.opened.take_if(is_due).is_some() {
             self.write(storage.meta_counter());
         }
+    }
+
+    /// Records that a flush has failed. A file system that refuses this must be mounted anew, which
+    /// the next start notices, too.
+    pub(crate) fn fail(&self) {
+        let _ = fs::write(&self.path, FAILED);
     }
 
     /// Writes the stamp for a counter that is durable. The server does not depend on it.
@@ -92,7 +106,10 @@ mod tests {
         File::create(first.join("LOCK")).unwrap();
         let (stamp, is_copy) = Stamp::read(&first, 1);
         assert!(!is_copy, "older releases leave the file empty");
+        stamp.fail();
+        assert!(has_failed(&first) && !Stamp::read(&first, 1).1);
         stamp.write(5);
+        assert!(!has_failed(&first));
         fs::rename(&first, &renamed).unwrap();
         assert_eq!([4, 5, 6].map(|counter| Stamp::read(&renamed, counter).1), [true, false, false]);
         let (original, copied) = (renamed.join("LOCK"), copy.join("LOCK"));

@@ -3,7 +3,7 @@
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, BufReader};
 use std::ops::Range;
-use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -146,6 +146,9 @@ impl FileDisk {
             if self.shared.writable {
                 closer::keep(&file)?;
             }
+            if write {
+                fill_holes(&file)?;
+            }
             Ok(file)
         };
         // A file that was deleted meanwhile may have been replaced by another.
@@ -287,7 +290,10 @@ fn new_file() -> OpenOptions {
 }
 
 /// Creates a directory and its missing parents, and makes each durable in its parent.
-fn create_directory(path: &Path) -> io::Result<()> {
+///
+/// # Errors
+/// Any I/O error.
+pub fn create_directory(path: &Path) -> io::Result<()> {
     if path.is_dir() {
         return Ok(());
     }
@@ -301,6 +307,15 @@ fn create_directory(path: &Path) -> io::Result<()> {
         _ => {}
     }
     File::open(parent)?.sync_all()
+}
+
+/// Allocates the holes of a sparse copy. On a full disk, a write to one would end in SIGBUS.
+fn fill_holes(file: &File) -> io::Result<()> {
+    let found = file.metadata()?;
+    if found.blocks() * 512 < found.len() {
+        fallocate(file, FallocateFlags::empty(), 0, found.len())?;
+    }
+    Ok(())
 }
 
 /// Reads a file to its end. If a *mapped* page cannot be read, the system ends the process by a

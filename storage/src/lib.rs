@@ -37,7 +37,9 @@ pub use disk::{Disk, DiskFile, Flush};
 pub use entries::each_entry;
 pub use entry::{Entry, EntryRef};
 pub use error::{AppendError, Corrupt, OpenError, WorkError};
-pub use file_disk::{DirectoryError, FileDisk, FileFlush, HISTORY, MappedFile, clear_directory};
+pub use file_disk::{
+    DirectoryError, FileDisk, FileFlush, HISTORY, MappedFile, clear_directory, create_directory,
+};
 pub use job::{FlushJob, Persisted};
 pub use log::{Bounds, Compacted, CompactionJob, Lookup, PrepareJob, Prepared, SegmentInfo};
 pub use mem_disk::{MemDisk, MemFile, MemFlush};

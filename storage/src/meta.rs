@@ -55,7 +55,7 @@ pub struct Meta {
     pub lost: bool,
     /// Durability level that the server ran with; a number defined by the caller.
     pub durability: u8,
-    /// Boot of the machine during which a durability level below `always` was in use; 0 = none.
+    /// Boot and mount during which a durability level below `always` was in use; 0 = none.
     pub boot: u128,
     /// Set if the server was shut down cleanly.
     pub clean: bool,

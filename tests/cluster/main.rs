@@ -25,6 +25,7 @@ mod docs;
 mod elections;
 mod errors;
 mod examples;
+mod failing;
 mod failover;
 mod frames;
 mod fresh;

@@ -355,7 +355,7 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Returns whether the other voters are a majority, counting those that are available.
-    fn is_dispensable(&self) -> bool {
+    pub(super) fn is_dispensable(&self) -> bool {
         let members = &self.configuration().members;
         let others = self
             .configuration()

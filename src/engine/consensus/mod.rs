@@ -18,6 +18,7 @@ mod background;
 mod change;
 mod clock;
 pub(crate) mod configuration;
+mod damage;
 mod digests;
 mod dispatch;
 mod election;

@@ -1,6 +1,7 @@
 //! The latest entries of the log, in the buffers in which they arrived. They are sent and applied
 //! from here, which spares each of these a checksum, and each message a copy.
 
+use super::damage::Damage;
 use super::executor_slot::weight;
 use super::{Engine, Fatal, RoleState};
 use crate::message::WireEntry;
@@ -18,6 +19,8 @@ const ENTRIES: usize = 8192;
 pub(super) struct Recent {
     entries: VecDeque<WireEntry>,
     bytes: u64,
+    /// Kept here because it is void at the same times.
+    pub(super) damage: Damage,
 }
 
 impl Recent {
@@ -69,13 +72,24 @@ impl Recent {
 
 impl<D: Disk> Engine<D> {
     /// Returns the entries for a message: up to `count` consecutive ones, of up to
-    /// [`Options::append_bytes`](crate::Options) in total, but at least one.
-    pub(super) fn entries_from(&self, from: Index, count: usize) -> Result<Vec<WireEntry>, Fatal> {
+    /// [`Options::append_bytes`](crate::Options) in total, but at least one unless they are
+    /// damaged.
+    pub(super) fn entries_from(
+        &mut self,
+        from: Index,
+        count: usize,
+    ) -> Result<Vec<WireEntry>, Fatal> {
         let bytes = self.options.append_bytes;
         if let Some(entries) = self.recent.entries(from, count, bytes) {
             return Ok(entries);
         }
-        Ok(self.storage.entries(from, count, bytes)?.into_iter().map(Into::into).collect())
+        match self.storage.entries(from, count, bytes) {
+            Ok(entries) => Ok(entries.into_iter().map(Into::into).collect()),
+            Err(found) => {
+                self.recent.damage.index = found.index.max(from);
+                self.cannot_send(found).map(|()| Vec::new())
+            }
+        }
     }
 
     /// Forgets the recent entries that are applied, and sent to each voter within reach and to each

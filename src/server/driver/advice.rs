@@ -1,7 +1,12 @@
 //! Advice for operators, which the log adds to the warnings of the engine.
 
 /// A part of a warning, and the advice for it. The first match counts.
-const ADVICE: [(&str, &str); 10] = [
+const ADVICE: [(&str, &str); 11] = [
+    (
+        "cannot be sent what it lacks",
+        "its memory may have the only good copy, so do not stop it: save the keys by copycat \
+         export; once the damaged value is written again, take a snapshot",
+    ),
     (
         "has another state",
         "unless one of them stops now, clients get differing answers: look for a clock, a random \

@@ -21,10 +21,10 @@ fn has_willing_majority(configuration: &Configuration, refused: &BTreeSet<Server
 
 impl Driver {
     /// Renames a file whose bytes have changed, so that it is not read again. The next start finds
-    /// that it is missing and gets the log back from the peers. A server without peers keeps all of
-    /// its files.
+    /// that it is missing and gets the log back from the peers. The only voter keeps all of its
+    /// files.
     pub(super) fn set_aside(&self, corrupt: &Corrupt) {
-        if self.engine.configuration().members.keys().all(|&member| member == self.id) {
+        if self.engine.configuration().voters().eq([self.id]) {
             return;
         }
         let disk = self.engine.storage().disk();
@@ -44,6 +44,9 @@ impl Driver {
         self.waiters.wake_all();
         self.feeds.end();
         self.flusher.stop();
+        if let Some(stamp) = self.stamp.filter(|_| self.engine.storage().has_failed()) {
+            stamp.fail();
+        }
         self.worker.stop();
     }
 
@@ -129,9 +132,10 @@ impl Driver {
         Ok(())
     }
 
-    /// Flushes until nothing is left. Returns false if a job of the flusher does not end.
+    /// Flushes until nothing is left. Returns false if the result of a flush cannot arrive.
     fn flush_all(&mut self, inbox: &Arriving) -> Result<bool, Stopped> {
         let now = clock::now();
+        let (stall, mut has_warned) = (self.engine.flush_stall(), false);
         loop {
             self.engine.storage_mut().mark_idle();
             if let Some(job) = self.engine.flush(now) {
@@ -141,12 +145,17 @@ impl Driver {
                 return Ok(true);
             } else {
                 // The flusher still has a job.
-                match runtime::block_on(runtime::timeout(self.engine.flush_stall(), inbox.next())) {
+                match runtime::block_on(runtime::timeout(stall, inbox.next())) {
                     Ok(Some(Event::Persisted(result))) => {
                         self.engine.storage_mut().persisted(result.map_err(Stopped::Disk)?);
                     }
                     Ok(Some(event)) => event.refuse(),
-                    Ok(None) | Err(_) => return Ok(false),
+                    Ok(None) => return Ok(false),
+                    Err(_) => {}
+                }
+                if !has_warned && clock::monotonic() >= now.monotonic + stall {
+                    has_warned = true;
+                    warn!("server {}: its stop waits for a flush: check the disk", self.id);
                 }
             }
         }

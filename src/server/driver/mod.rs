@@ -3,7 +3,7 @@
 //! It runs where the sockets are served, so that passing on incoming and outgoing messages wakes no
 //! thread. It takes events from its inbox in batches, steps the engine, polls it once, hands
 //! pending writes to the flusher, and routes the outputs: messages to peers, and replies to
-//! callers. It never waits for a disk, a peer or a client.
+//! callers. It never waits for a flush, a peer or a client.
 
 mod advice;
 mod ending;
@@ -63,10 +63,7 @@ const SAVE_AGAIN: Duration = Duration::from_secs(1);
 pub(crate) enum Stopped {
     #[error(transparent)]
     Fatal(#[from] Fatal),
-    #[error(
-        "the disk failed: {0}; nothing unflushed was acknowledged; replace the disk or restore the \
-         directory"
-    )]
+    #[error("the disk failed: {0}; replace the disk or restore the directory")]
     Disk(std::io::Error),
     #[error("no majority can be reached: server {peer}: {refused}")]
     Refused { peer: ServerId, refused: Refused },

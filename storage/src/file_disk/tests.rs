@@ -74,3 +74,15 @@ fn failed_append_goes_through_the_mapping() {
     fs::remove_dir_all(path).expect("it is ours");
     assert_eq!(&found[..11], b"\0\0headdata\0");
 }
+
+#[test]
+fn holes_of_a_sparse_copy_are_allocated_before_it_is_mapped() {
+    let path = std::env::temp_dir().join(format!("copycat-sparse-{}", std::process::id()));
+    let disk = FileDisk::open(&path).expect("a directory");
+    let file = File::create(path.join("log")).expect("a file");
+    file.set_len(1 << 20).expect("a hole");
+    disk.open("log").expect("the file");
+    let blocks = file.metadata().expect("it is open").blocks();
+    fs::remove_dir_all(path).expect("it is ours");
+    assert!(blocks >= 2048, "{blocks}");
+}

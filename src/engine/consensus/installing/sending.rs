@@ -5,7 +5,7 @@ use super::planted;
 use super::{ENTRIES, Engine, Fatal, KEPT, Outgoing};
 use crate::message::{Message, SnapshotId, Want, WireEntry};
 use copycat_protocol::{Index, Now, ServerId};
-use copycat_storage::{Disk, SnapshotStream};
+use copycat_storage::{Corrupt, Disk, SnapshotStream};
 use std::time::Duration;
 
 /// Number of election timeouts after which the snapshot of an idle transfer is offered again. A
@@ -18,7 +18,7 @@ impl<D: Disk> Engine<D> {
     /// Returns whether a member that has the log before `next` can be sent entries. Otherwise, it
     /// is offered the snapshot.
     pub(in crate::consensus) fn has_entries_from(&self, next: Index) -> bool {
-        next >= self.storage.contiguous_from()
+        next >= self.storage.contiguous_from() && !self.withholds(next)
     }
 
     /// Offers the snapshot to a member that has the log through `has`, unless it is fetching one. A
@@ -44,6 +44,19 @@ impl<D: Disk> Engine<D> {
         snapshot: SnapshotId,
         want: Want,
     ) -> Result<(), Fatal> {
+        self.answer_fetch(now, from, snapshot, want).or_else(|found| {
+            self.installing.outgoing.remove(&from);
+            self.cannot_send(found)
+        })
+    }
+
+    fn answer_fetch(
+        &mut self,
+        now: Now,
+        from: ServerId,
+        snapshot: SnapshotId,
+        want: Want,
+    ) -> Result<(), Corrupt> {
         let asked = now.monotonic;
         let wanted = |stream: &SnapshotStream<D::File>| SnapshotId::from(stream.info()) == snapshot;
         if !self.installing.outgoing.get(&from).is_some_and(|o| wanted(&o.stream)) {

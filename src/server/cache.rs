@@ -1,0 +1,42 @@
+//! The identity of the page cache that holds the unflushed writes of a directory. It changes when
+//! the machine restarts, and when the file system is mounted anew.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Cache {
+    /// The id of the machine's boot, or 0 if the system does not tell.
+    pub(super) boot: u128,
+    /// The same for the mount.
+    pub(super) mount: u64,
+}
+
+/// Returns a number that ext4 and XFS get when they are read from their device. The id of the mount
+/// point would also change with each start of a container, which loses nothing.
+fn mount(directory: &Path) -> Option<u64> {
+    let device = fs::metadata(directory).ok()?.dev();
+    let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
+    let link = fs::read_link(format!("/sys/dev/block/{major}:{minor}")).ok()?;
+    let of = |kind| Some(fs::metadata(Path::new(kind).join(link.file_name()?)).ok()?.ino());
+    of("/sys/fs/ext4").or_else(|| of("/sys/fs/xfs"))
+}
+
+impl Cache {
+    pub(super) fn of(directory: Option<&Path>) -> Self {
+        let id = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+        let boot = u128::from_str_radix(&id.trim().replace('-', ""), 16).unwrap_or(0);
+        Self { boot, mount: directory.and_then(mount).unwrap_or(0) }
+    }
+
+    /// Returns the number for the meta file.
+    pub(super) fn id(self) -> u128 {
+        self.boot ^ u128::from(self.mount)
+    }
+
+    /// Returns whether such a number names this cache. Earlier releases recorded only the boot.
+    pub(super) fn is(self, id: u128) -> bool {
+        self.boot != 0 && (id == self.id() || id == self.boot)
+    }
+}

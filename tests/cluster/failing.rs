@@ -1,0 +1,68 @@
+//! Disks that fail under a running server.
+
+use crate::disks::put;
+use crate::harness::{Directory, ask, beside, get, wait_for};
+use crate::shape::Shape;
+use std::fs::File;
+use std::os::unix::fs::FileExt;
+use std::process::Command;
+
+fn wait_for_line(shape: &Shape, line: &str) {
+    wait_for(line, || shape.running[&1].output().contains(line).then_some(()));
+}
+
+#[test]
+fn only_voter_outlives_damage_that_it_finds_while_sending() {
+    let _turn = beside();
+    let mut shape = Shape::start(1, &[]);
+    let (at, value) = (shape.http(1), [7; 100_000]);
+    put(at, "key", &value);
+    let log = File::options().write(true).open(shape.data(1) + "/0000000001-0001.log").unwrap();
+    log.write_all_at(b"!", 50_000).unwrap();
+    shape.join(2, &[1], "passive");
+    wait_for_line(&shape, "cannot be sent what it lacks");
+    assert!(get(at, "/v1/kv/key").body == value);
+    put(at, "key", &value);
+    assert!(ask(at, "POST", "/v1/snapshots", &[], b"").status < 300);
+    shape.wait_until_ready(2);
+    shape.wait_until_caught_up(2);
+}
+
+/// An ext4 file system in a file.
+struct Image(Directory);
+
+impl Image {
+    fn run(&self, script: &str) -> bool {
+        Command::new("sh")
+            .args(["-ec", script])
+            .current_dir(self.0.join(""))
+            .status()
+            .unwrap()
+            .success()
+    }
+}
+
+impl Drop for Image {
+    fn drop(&mut self) {
+        self.run("umount -l disk");
+    }
+}
+
+#[test]
+fn unflushed_writes_count_as_lost_when_the_disk_was_mounted_anew() {
+    let _turn = beside();
+    let (image, mount) = (Image(Directory::new()), "mount -o loop image disk");
+    if !image.run(&format!("truncate -s 400M image; mkfs.ext4 -q image; mkdir disk; {mount}")) {
+        return println!("skipped: this needs root and a loop device");
+    }
+    let mut shape = Shape::start_in(&image.0.join("disk"), 1, &["--durability", "never"]);
+    // On a busy machine, the server may come to rest before it is killed.
+    wait_for("a warning", || {
+        put(shape.http(1), "key", b"v");
+        shape.kill(1);
+        assert!(image.run(&format!("umount disk; {mount}")));
+        shape.run(1, &["--bootstrap", &shape.bootstrap(1)]);
+        shape.wait_until_ready(1);
+        shape.running[&1].output().contains("may be gone").then_some(())
+    });
+}
