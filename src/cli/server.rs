@@ -24,7 +24,7 @@ use std::time::Duration;
                         --http 127.0.0.1:8703 --peer 127.0.0.1:9703 --join \
                         127.0.0.1:9700,127.0.0.1:9701")]
 pub(super) struct Server {
-    /// Number of this server in the cluster, from 1; never use it again for another server
+    /// Number of this server in the cluster, from 1; another may have it once this one is removed
     #[arg(long, env = "COPYCAT_ID", value_parser = clap::value_parser!(u64).range(1..))]
     id: u64,
     /// Data directory of this server

@@ -47,6 +47,7 @@ mod metrics;
 mod moved;
 mod narrow;
 mod native;
+mod outdated;
 mod outputs;
 mod owner;
 mod polls;

@@ -162,6 +162,9 @@ fn passive_members_answer_and_reserve_members_forward() {
         (peek(shape.http(others[1]), "/v1/server")?["log"]["last_index"] == 0).then_some(())
     });
     put(shape.http(others[1]), "last", "v");
+    shape.wait_until_ready(others[1]);
+    let said = shape.change(others[1], &["demote", &others[1].to_string()]);
+    assert!(said.contains("is reserve"), "{said}");
 }
 
 #[test]

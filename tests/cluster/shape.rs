@@ -17,6 +17,8 @@ pub struct Shape {
     pub running: BTreeMap<u64, Process>,
     /// The number of times that each server's disk was wiped. Each time it gets a new directory.
     wiped: BTreeMap<u64, u32>,
+    /// The peer addresses that are not derived from the id.
+    pub moved: BTreeMap<u64, SocketAddr>,
     extra: Vec<String>,
 }
 
@@ -41,6 +43,7 @@ impl Shape {
             first,
             running: BTreeMap::new(),
             wiped: BTreeMap::new(),
+            moved: BTreeMap::new(),
             extra,
         };
         let list = shape.bootstrap(voters);
@@ -58,7 +61,7 @@ impl Shape {
     }
 
     pub fn peer(&self, id: u64) -> SocketAddr {
-        local(self.first + 20 + u16::try_from(id).unwrap())
+        self.moved.get(&id).copied().unwrap_or(local(self.first + 20 + u16::try_from(id).unwrap()))
     }
 
     pub fn data(&self, id: u64) -> String {

@@ -15,6 +15,7 @@ mod scripts;
 mod seeds;
 mod sharing;
 mod simulation;
+mod timeouts;
 mod upgrade;
 
 /// With the system's allocator, a simulated run spends a sixth of its time on memory.

@@ -40,9 +40,9 @@ pub(super) struct Promote {
 pub(super) struct Demote {
     /// Number of the member
     id: u64,
-    /// New type
-    #[arg(long, value_parser = one_of([Type::Passive, Type::Reserve]), default_value = "passive")]
-    to: MemberType,
+    /// New type [default: passive, but a reserve member stays one]
+    #[arg(long, value_parser = one_of([Type::Passive, Type::Reserve]))]
+    to: Option<MemberType>,
     #[command(flatten)]
     how: How,
 }
@@ -112,7 +112,15 @@ impl Promote {
 
 impl Demote {
     pub(super) fn run(self) -> Result<(), Failure> {
-        self.how.change(&self.how.client(), self.id, &Change::Type(self.to))
+        let client = self.how.client();
+        let to = match self.to {
+            Some(to) => to,
+            None => match member(&look(&client)?, self.id) {
+                Some(member) if member["type"] == "reserve" => MemberType::Reserve,
+                _ => MemberType::Passive,
+            },
+        };
+        self.how.change(&client, self.id, &Change::Type(to))
     }
 }
 

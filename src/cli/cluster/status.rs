@@ -171,6 +171,7 @@ impl Seen {
             let [id, priority, status, http, peer, matched, lag] =
                 ["id", "priority", "status", "http", "peer", "match_index", "lag"]
                     .map(|field| cell(&m[field]));
+            let lag = if m["type"] == "reserve" { "-".into() } else { lag };
             let version = cell(&self.server(&m["id"])["server"]["version"]);
             [id, view::type_of(m), priority, status, http, peer, matched, lag, heard, version]
         });

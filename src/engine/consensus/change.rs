@@ -260,12 +260,14 @@ impl Configuration {
     pub(super) fn replace_dead(&self, known: &Known<'_>) -> Option<Self> {
         use MemberType::{Active, Passive, Reserve};
         let alive = |id: &ServerId| self.is_available(*id) && (known.heard)(*id);
+        // A future voter is passive only in passing.
+        let staying = |of| self.of_type(of).filter(|id| self.members[id].becoming.is_none());
         // A member that has not answered this leader yet may have just joined. It counts as missing
         // only once it is marked unavailable.
-        let count = |of: MemberType| self.of_type(of).filter(|&id| self.is_available(id)).count();
-        let total = |of: MemberType| self.of_type(of).count();
+        let count = |of: MemberType| staying(of).filter(|&id| self.is_available(id)).count();
+        let total = |of: MemberType| staying(of).count();
         let (actives, passives) = (self.wanted.0 as usize, self.wanted.1 as usize);
-        let dead = |of: MemberType| self.of_type(of).find(|&id| !self.is_available(id));
+        let dead = |of: MemberType| staying(of).find(|&id| !self.is_available(id));
         let ready = |id: &ServerId| alive(id) && (known.caught_up)(*id);
         // A member that came back after it was replaced is surplus.
         let surplus = || self.of_type(Active).filter(|&id| id != known.me).last();
@@ -553,6 +555,14 @@ mod tests {
         assert_eq!(c.replace_dead(&nobody), None);
         lose(&mut c, 5);
         assert_eq!(c.replace_dead(&nobody), None, "the reserve has not answered either");
+    }
+
+    #[test]
+    fn future_voter_is_no_surplus_passive_member() {
+        let c = change(&of(&[Active, Active, Active, Reserve]), &turn(4, Active));
+        let mut c = c.expect("fine").expect("new");
+        lose(&mut c, 4);
+        assert_eq!(with_known(&c, |known| c.replace_dead(known)), None);
     }
 
     #[test]

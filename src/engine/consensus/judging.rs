@@ -12,7 +12,8 @@
 //!   (for example from a voter's answer to a poll), and in which no leader is known, it follows the
 //!   sender only if that is a member, or if no voter has led or stood for election for [`QUIET`]
 //!   election timeouts. It also follows it if no voter was heard at all for [`SILENT`] election
-//!   timeouts. A server that leads, or that hears its leader, trusts none of them.
+//!   timeouts, or none has led or followed it for [`ADRIFT`]. A server that leads, or
+//!   that hears its leader, trusts none of them.
 //! - A term far above the own one is never adopted. For nonvoting senders, the limit is [`LEAP`].
 //!
 //! This is not authentication: anyone who uses a voter's server id and identity passes. Only TLS
@@ -37,6 +38,8 @@ const VOTERS_LEAP: Term = 1 << 40;
 const QUIET: u32 = 2;
 /// Number of election timeouts after which the voters that were heard count as gone.
 const SILENT: u32 = 4;
+/// The same for voters that only ask for votes. They may be as outdated as this server.
+const ADRIFT: u32 = 10;
 /// Maximum number of senders for which reported rejections are remembered.
 const TOLD: usize = 128;
 
@@ -48,13 +51,15 @@ pub(super) struct Voters {
     active: Duration,
     /// Time at which a voter last sent anything but a feed or a snapshot.
     heard: Duration,
+    /// Time at which a voter last led or followed this server.
+    led: Duration,
     /// The latest term in which a rejected message of this sender was reported.
     told: BTreeMap<ServerId, Term>,
 }
 
 impl Voters {
     pub(super) fn new(now: Duration) -> Self {
-        Self { active: now, heard: now, told: BTreeMap::new() }
+        Self { active: now, heard: now, led: now, told: BTreeMap::new() }
     }
 }
 
@@ -134,7 +139,9 @@ impl<D: Disk> Engine<D> {
     /// Returns whether this server knows no voter, or has heard none for so long that all may have
     /// been replaced.
     fn is_forsaken(&self, now: Now) -> bool {
-        let silent = now.monotonic >= self.voters.heard + self.election_timeout() * SILENT;
+        let t = self.election_timeout();
+        let silent =
+            now.monotonic >= (self.voters.heard + t * SILENT).min(self.voters.led + t * ADRIFT);
         !self.configurations.have_voters() || silent && !self.hears_leader(now)
     }
 
@@ -221,6 +228,13 @@ impl<D: Disk> Engine<D> {
         );
         if !feeds || planted!(self.options, FedIsHeard) {
             self.voters.heard = now.monotonic;
+        }
+        let leads = matches!(
+            message,
+            Message::Append { .. } | Message::Configure { .. } | Message::AppendReply { .. }
+        );
+        if leads || planted!(self.options, FedIsHeard) {
+            self.voters.led = now.monotonic;
         }
         if let Message::Append { .. }
         | Message::Configure { .. }

@@ -111,6 +111,13 @@ impl Leader {
         self.confirmed
     }
 
+    /// Begins to count by a shorter election timeout. Until now, members were asked too rarely for
+    /// it, so the `available` ones count as just heard.
+    pub(super) fn quicken(&mut self, now: Duration, available: impl Fn(ServerId) -> bool) {
+        (self.heartbeat_at, self.awake) = (now, now);
+        self.progress.iter_mut().filter(|(id, _)| available(**id)).for_each(|(_, p)| p.heard = now);
+    }
+
     /// Probes a member that has just connected or reconnected, because messages to it may be lost.
     pub(super) fn met(&mut self, id: ServerId) {
         if let Some(p) = self.progress.get_mut(&id) {

@@ -193,6 +193,9 @@ impl<D: Disk> Engine<D> {
         let voters: Vec<ServerId> = self.configuration().voters().collect();
         let index =
             self.append_own(now, Kind::Configuration, CompactionMode::Full, encode(&next)).ok()?;
+        if next.settings.is_some_and(|it| it.election_timeout < self.election_timeout()) {
+            self.leading()?.quicken(now.monotonic, |id| next.is_available(id));
+        }
         self.configurations.push(index, next);
         let (id, last) = (self.id, self.storage.last_index());
         let members: Vec<(ServerId, MemberType)> =

@@ -104,7 +104,9 @@ impl<D: Disk> Engine<D> {
     /// Returns the status for operators and probes, which names no leader that has been silent for
     /// two election timeouts. A member that cannot stand for election would name it for ever.
     pub fn status_at(&self, now: crate::Now) -> Status {
-        let status = self.status();
+        let mut status = self.status();
+        // A reserve member has given its log up, and needs none.
+        status.lost_log &= self.is_stateful();
         let is_old = |heard| now.monotonic > heard + self.vote_timeout() * 2;
         if status.role == Role::Follower && self.heard.is_some_and(is_old) {
             return Status { leader: None, ready: false, ..status };

@@ -65,6 +65,12 @@ impl Driver {
             self.leave(now, "its peers say that");
             return Ok(());
         }
+        // Members may have been replaced at their addresses. The leader then dials this server.
+        if matches!(refused, Refused::ByPeer(Rejection::WrongServer(_)))
+            && self.engine.status().cluster != 0
+        {
+            return Ok(());
+        }
         self.state.refused.insert(peer);
         if !self.state.heard_leader
             && !has_willing_majority(self.engine.configuration(), &self.state.refused)

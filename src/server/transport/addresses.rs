@@ -63,6 +63,12 @@ impl Door {
         addresses
     }
 
+    /// Returns whether a server was a member, and is none in the configuration in force.
+    pub(super) fn has_left(&self, id: ServerId) -> bool {
+        let known = self.lock();
+        !known.configuration.members.contains_key(&id) && known.former.iter().any(|it| it.0 == id)
+    }
+
     /// Returns the addresses of a member that do not rest on its own claim. Other servers have
     /// none.
     pub(super) fn configured(&self, id: ServerId) -> Vec<String> {

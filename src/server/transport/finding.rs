@@ -1,7 +1,7 @@
 //! The search for a server of this cluster that is missing from this server's outdated
 //! configuration. The members are asked for its address. The address that the server claims is
 //! dialed only if no member replies, for example because all others were replaced while this server
-//! was down.
+//! was down, or if this server stays without another leader: those that reply may be outdated, too.
 
 use super::Door;
 use super::frame::{Purpose, Welcome};
@@ -13,9 +13,12 @@ use copycat_runtime as runtime;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The minimum interval between two searches. It limits the cost of a server that connects again
-/// and again.
+/// The minimum interval between two searches for one server. It limits the cost of a server that
+/// connects again and again.
 pub(super) const PAUSE: Duration = Duration::from_secs(1);
+/// The maximum number of searches in that time. New members connect together, each time in the same
+/// order, and the leader must not always be left out.
+pub(super) const AT_ONCE: usize = 16;
 /// The time that one member has to reply.
 const PATIENCE: Duration = Duration::from_secs(2);
 
@@ -32,7 +35,9 @@ pub(super) async fn find(
         match runtime::io_timeout(PATIENCE, ask(&*transport, &address, &hello)).await {
             Ok(Welcome::Joined { configuration, .. }) => {
                 answered = true;
-                if let Some(peer) = address_in(&configuration, hello.cluster, id) {
+                if let Some(peer) = address_in(&configuration, hello.cluster, id)
+                    && !door.addresses(id).iter().any(|known| **known == peer)
+                {
                     inbox.offer(Event::Found { id, peer });
                     return;
                 }
@@ -41,9 +46,18 @@ pub(super) async fn find(
             Err(e) => tracing::debug!("{address} does not tell where server {id} is: {e}"),
         }
     }
-    if !answered {
-        inbox.offer(Event::Found { id, peer: claimed });
+    if answered {
+        let is_led = || door.leader().is_some_and(|leader| leader != id);
+        if is_led() {
+            return;
+        }
+        // Longer than an ordinary election.
+        runtime::sleep(PATIENCE).await;
+        if is_led() {
+            return;
+        }
     }
+    inbox.offer(Event::Found { id, peer: claimed });
 }
 
 fn address_in(configuration: &Configuration, cluster: u128, id: ServerId) -> Option<String> {
@@ -61,6 +75,10 @@ mod tests {
 
     /// Returns the address that is found for server 9 if member 2 gives this answer, or none.
     fn found(answer: Option<Welcome>) -> Option<String> {
+        found_under(Some(2), answer)
+    }
+
+    fn found_under(leader: Option<ServerId>, answer: Option<Welcome>) -> Option<String> {
         let configuration = Configuration::bootstrap([(1, "a:1".into()), (2, "b:1".into())]);
         let me = Me {
             id: 1,
@@ -88,6 +106,7 @@ mod tests {
                 inbox,
                 Arc::new(network.host("a")) as Arc<dyn Transport>,
             );
+            with.0.follow(leader);
             find(with, vec!["b:1".into()], 9, "claimed:1".into()).await;
             other.await;
         });
@@ -108,6 +127,9 @@ mod tests {
         assert_eq!(found(joined(&configuration)).as_deref(), Some("right:1"));
         configuration.members.remove(&9);
         assert_eq!(found(joined(&configuration)), None, "nobody knows it");
+        for leader in [None, Some(9)] {
+            assert_eq!(found_under(leader, joined(&configuration)).as_deref(), Some("claimed:1"));
+        }
         configuration.cluster = 8;
         assert_eq!(found(joined(&configuration)), None, "another cluster");
         assert_eq!(found(Some(Welcome::Rejected(frame::Rejection::Cluster))), None);

@@ -334,9 +334,8 @@ impl Hall {
                     runtime::io_timeout(GREETING_TIMEOUT, writer.write_all(&[ALL_READ])).await?;
                     return Ok(End::Renewed);
                 }
-                Frame::Question { .. } if !guest.member => {
-                    return Err(io::Error::other("a question of no member"));
-                }
+                // It may be a leader that this server does not know yet.
+                Frame::Question { .. } if !guest.member => {}
                 Frame::Question { id, question } => {
                     inbox.offer(Event::Question { from, id, question });
                 }

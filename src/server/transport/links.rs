@@ -33,8 +33,8 @@ pub(crate) struct Links {
     strangers: BTreeSet<ServerId>,
     /// The times until which the connections to removed members are kept.
     parting: BTreeMap<ServerId, Duration>,
-    /// The time at which the members were last asked for an unknown server.
-    asked_at: Option<Duration>,
+    /// The unknown servers that were searched for lately, and the times.
+    searched: BTreeMap<ServerId, Duration>,
 }
 
 impl Links {
@@ -47,7 +47,16 @@ impl Links {
         silence: Duration,
     ) -> Self {
         let (peers, strangers, parting) = (BTreeMap::new(), BTreeSet::new(), BTreeMap::new());
-        Self { door, inbox, transport, silence, peers, strangers, parting, asked_at: None }
+        Self {
+            door,
+            inbox,
+            transport,
+            silence,
+            peers,
+            strangers,
+            parting,
+            searched: BTreeMap::new(),
+        }
     }
 
     /// Adapts the connections to a change of the current or of the committed configuration.
@@ -81,11 +90,13 @@ impl Links {
         claimed: String,
         configuration: &Configuration,
     ) {
-        if self.peers.contains_key(&id) || self.asked_at.is_some_and(|at| now < at + finding::PAUSE)
-        {
+        self.searched.retain(|_, at| now < *at + finding::PAUSE);
+        let must_wait = self.searched.len() >= finding::AT_ONCE || self.searched.contains_key(&id);
+        // It may have the id of a former member, and another address.
+        if must_wait || self.peers.get(&id).is_some_and(Peer::is_connected) {
             return;
         }
-        self.asked_at = Some(now);
+        self.searched.insert(id, now);
         let others = configuration.members.iter().filter(|&(&id, _)| id != self.door.me.id);
         let members = others.map(|(_, member)| member.peer.clone()).collect();
         let with = (self.door.clone(), self.inbox.clone(), self.transport.clone());

@@ -58,10 +58,14 @@ impl Peer {
         Self { frames: waiting, connected }
     }
 
+    pub(super) fn is_connected(&self) -> bool {
+        self.connected.load(Ordering::Acquire)
+    }
+
     /// Returns whether there is a connection, and room for this request, or for a reply if there is
     /// none.
     pub(crate) fn takes(&self, request: Option<&Request>) -> bool {
-        self.connected.load(Ordering::Acquire) && self.frames.has_room(request)
+        self.is_connected() && self.frames.has_room(request)
     }
 
     /// Returns whether the queues are empty.
@@ -71,12 +75,12 @@ impl Peer {
 
     /// Queues a frame. Returns false, and drops it, if there is no connection or no room.
     pub(crate) fn send(&self, frame: Frame) -> bool {
-        self.connected.load(Ordering::Acquire) && self.frames.push(frame)
+        self.is_connected() && self.frames.push(frame)
     }
 
     /// Queues a preload, like a frame.
     pub(crate) fn preload(&self, preload: Preload) -> bool {
-        self.connected.load(Ordering::Acquire) && self.frames.preload(preload)
+        self.is_connected() && self.frames.preload(preload)
     }
 }
 
@@ -278,6 +282,9 @@ impl Link {
 
     fn failed(&self, way: &mut Way, why: &str) {
         way.refused = None;
+        if self.door.has_left(self.id) {
+            return self.door.unreached.forget(self.id);
+        }
         if way.trouble.is_told_now(why, clock::monotonic()) {
             let (me, id, at) = (self.door.me.id, self.id, &way.address);
             warn!(

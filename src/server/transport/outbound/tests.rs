@@ -202,3 +202,16 @@ fn request_that_an_older_peer_cannot_read_is_refused_here() {
     let known = Change::Remove { id: 3, configuration: 7, force: false };
     assert!(is_sent(request(known), frame::WIRE_VERSION - 1) && arriving.take().is_none());
 }
+
+#[test]
+fn removed_member_is_not_reported_as_unreachable() {
+    let (_waiting, link, ..) = link(&LocalNetwork::new(), Duration::from_secs(1));
+    let mut with = Configuration::bootstrap([(1, "a".into()), (2, "b".into())]);
+    with.members.get_mut(&2).expect("a member").identity = Some(20);
+    let without = Configuration::bootstrap([(1, "a".into())]);
+    for (configuration, lines) in [(&with, 1), (&without, 0), (&with, 1)] {
+        link.door.update(7, configuration, configuration);
+        link.failed(&mut Way::new("b".into()), "refused");
+        assert_eq!(link.door.unreached.lines().len(), lines);
+    }
+}
