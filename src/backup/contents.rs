@@ -1,6 +1,6 @@
-//! Counts of a backup's contents.
+//! The state in a backup.
 
-use crate::engine::machine::sessions_and_machine;
+use crate::engine::machine::{renumber_state, sessions_and_machine};
 use crate::store::keys_in_snapshot;
 
 /// The position of the payload length in a snapshot file. The payload is at the end of the file
@@ -28,6 +28,14 @@ fn state(file: &[u8]) -> Option<&[u8]> {
     let length = u64::from_le_bytes(file.get(PAYLOAD)?.try_into().ok()?);
     let start = file.len().checked_sub(usize::try_from(length).ok()?)?;
     parts(file.get(start..)?).map(|(_, state)| state)
+}
+
+/// Returns a snapshot file with the same state at a higher index, if this version reads it.
+pub(super) fn renumbered(file: Vec<u8>, index: u64) -> Option<Vec<u8>> {
+    copycat_storage::renumber_snapshot(file, index, |payload| {
+        let start = payload.len() - parts(payload)?.1.len();
+        renumber_state(payload, start, index)
+    })
 }
 
 /// Returns whether a start can read the state in a snapshot file. This does not cover the part that

@@ -56,7 +56,7 @@ fn damaged<T>(offset: u64, reason: impl Into<String>) -> Result<T, BackupError> 
 }
 
 /// The maximum size of a snapshot that is held in memory to count its contents, in bytes.
-pub(super) const COUNTED: u64 = 256 * 1024 * 1024;
+const COUNTED: u64 = 256 * 1024 * 1024;
 
 impl<R: Read> Reader<R> {
     /// Reads the header of a backup.

@@ -284,7 +284,7 @@ impl Remains {
     /// each of several. Returns each member with its directory.
     ///
     /// The log of the best directory is first copied to a place beside `to`, so its disk needs room
-    /// for twice the log.
+    /// for twice the log. For `skip`, see [`Restore::skip`].
     ///
     /// # Errors
     /// Returns an error if `to` is not empty or the disk fails. The original directories are never
@@ -293,8 +293,10 @@ impl Remains {
         &self,
         to: &Path,
         bootstrap: &[(ServerId, String)],
+        skip: u64,
     ) -> Result<Vec<(ServerId, PathBuf, Restored)>, ServerError> {
-        if fs::read_dir(to).is_ok_and(|mut names| names.next().is_some()) {
+        if fs::read_dir(to).is_ok_and(|all| all.flatten().any(|it| it.file_name() != "lost+found"))
+        {
             return Err(at(to, "it is not empty: name a new directory"));
         }
         // Without `.` and `/` at its end, so that the copy gets a place beside it, and not in it.
@@ -303,13 +305,13 @@ impl Remains {
         name.push(".part");
         let work = PathBuf::from(name);
         if let Some(parent) = work.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-            fs::create_dir_all(parent).map_err(|e| at(parent, e))?;
+            copycat_storage::create_directory(parent).map_err(|e| at(parent, e))?;
         }
         fs::DirBuilder::new().mode(0o700).create(&work).map_err(|e| match e.kind() {
             io::ErrorKind::AlreadyExists => at(&work, "it is left of another try: delete it"),
             _ => at(&work, e),
         })?;
-        let made = self.make(&work, to, bootstrap);
+        let made = self.make(&work, to, bootstrap, skip);
         // If this fails, the next attempt reports the files that are left.
         let _ = fs::remove_dir_all(&work);
         made
@@ -320,6 +322,7 @@ impl Remains {
         work: &Path,
         to: &Path,
         bootstrap: &[(ServerId, String)],
+        skip: u64,
     ) -> Result<Vec<(ServerId, PathBuf, Restored)>, ServerError> {
         let configuration = Configuration::bootstrap(bootstrap.iter().cloned());
         let backup = self.survivors[self.best].save(work, &configuration, self.admin)?;
@@ -332,6 +335,7 @@ impl Remains {
                 data: place(id),
                 id,
                 bootstrap: bootstrap.to_vec(),
+                skip,
             };
             Ok((id, place(id), restore.run()?))
         };

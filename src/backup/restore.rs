@@ -1,16 +1,17 @@
 //! Restoring a backup as the beginning of a new cluster.
 
-use super::reader::COUNTED;
+use super::contents::renumbered;
 use super::{BackupError, Contents, Part, Reader};
 use crate::clock::wall_ms;
 use crate::engine::{Configuration, ServerId, encode};
 use crate::server::ServerError;
-use copycat_storage::{
-    Disk, FileDisk, Incoming, InstallError, Meta, Seed, Storage, clear_directory,
-};
+use copycat_storage::{Disk, FileDisk, InstallError, Meta, Seed, Storage, clear_directory};
 use std::fs::File;
 use std::io::BufReader;
 use std::path::PathBuf;
+
+/// The highest index at which a new cluster begins. JSON numbers are exact up to twice as much.
+const HIGHEST: u64 = 1 << 52;
 
 /// A restore of a backup into the data directory of one server.
 #[derive(Clone, Debug)]
@@ -23,29 +24,36 @@ pub struct Restore {
     pub id: ServerId,
     /// The new cluster's members and their peer addresses, the same for each of them.
     pub bootstrap: Vec<(ServerId, String)>,
+    /// The number of indexes to leave out, the same for each server. If the old cluster has used
+    /// more since the backup, its versions, session ids and fencing tokens may be issued again.
+    pub skip: u64,
 }
 
 /// The result of a restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Restored {
-    /// The index of the last entry whose effect was restored. The new cluster's indexes, versions
-    /// and tokens are above it.
+    /// The index of the last entry whose effect was restored.
     pub index: u64,
+    /// The index of the new cluster's first entry.
+    pub next_index: u64,
     /// The term of that entry.
     pub term: u64,
     /// The number of log entries that came with the snapshot.
     pub entries: u64,
-    /// Counts of the contents, if the backup is one of keys and locks and small enough to be
-    /// counted.
+    /// Counts of the contents, if the backup is one of keys and locks.
     pub contents: Option<Contents>,
     /// The new identity of the directory.
     pub identity: u64,
 }
 
 impl Restore {
+    /// A [`skip`](Self::skip) that is enough for 11 days of 1,000 entries a second.
+    pub const SKIP: u64 = 1_000_000_000;
+
     /// Restores the backup into the data directory, completely or not at all. If this fails,
     /// everything that it created is deleted. If the process ends early, no server starts on the
-    /// directory. The backup is read once, so it may come from a pipe.
+    /// directory. The backup is read once, so it may come from a pipe. Its snapshot is held in
+    /// memory.
     ///
     /// Restore every server of the new cluster from the same backup and with the same list, before
     /// any of them is started. The first leader creates a new cluster id, so that no server of the
@@ -73,6 +81,9 @@ impl Restore {
         }
         let reader = Reader::new(BufReader::with_capacity(1 << 20, backup))
             .map_err(|e| self.unreadable(&e))?;
+        if self.skip > HIGHEST.saturating_sub(reader.header().index) {
+            return Err(ServerError::new("--skip is too large: indexes must stay exact in JSON"));
+        }
         let is_new = !self.data.exists();
         self.is_empty()?;
         let disk = FileDisk::restore(&self.data).map_err(ServerError::new)?;
@@ -104,7 +115,9 @@ impl Restore {
         let (header, contents) = (reader.header(), self.fill(&mut reader, &mut storage)?);
         let info =
             storage.snapshot().ok_or_else(|| failed(&"nothing was restored, which is a bug"))?;
-        if (info.index, info.term, info.references) != (header.index, header.term, header.entries) {
+        if (info.index, info.term, info.references)
+            != (header.index + self.skip, header.term, header.entries)
+        {
             return Err(failed(&"the backup's header does not match its snapshot"));
         }
         let meta = storage.meta().clone();
@@ -125,7 +138,8 @@ impl Restore {
         }
         disk.complete().map_err(|e| failed(&e))?;
         Ok(Restored {
-            index: info.index,
+            index: header.index,
+            next_index: info.index + 1,
             term: info.term,
             entries: info.references,
             contents,
@@ -156,8 +170,7 @@ impl Restore {
         Ok(())
     }
 
-    /// Installs the snapshot in memory. Returns counts of its contents, if it is small enough to be
-    /// counted.
+    /// Installs the snapshot in memory. Returns counts of its contents.
     fn fill<D: Disk>(
         &self,
         reader: &mut Reader<BufReader<File>>,
@@ -167,30 +180,21 @@ impl Restore {
             let (backup, place) = (self.backup.display(), self.data.display());
             ServerError::new(format!("{backup} cannot be restored into {place}: {e}"))
         };
-        let (mut incoming, mut file): (Option<Incoming<D>>, _) = (None, Vec::new());
-        while let Some(part) = reader.next_part().map_err(|e| self.unreadable(&e))? {
-            if let Part::Snapshot(bytes) = &part
-                && reader.header().snapshot <= COUNTED
-            {
-                file.extend_from_slice(bytes);
-            }
-            match (part, &mut incoming) {
-                (Part::Snapshot(bytes), None) => {
-                    incoming = Some(storage.receive(&bytes).map_err(wrong)?);
-                }
-                (Part::Snapshot(bytes), Some(incoming)) => {
-                    incoming.write(incoming.received(), &bytes).map_err(wrong)?;
-                }
-                (Part::Entry(entry), Some(incoming)) => {
-                    storage.stage(incoming, &entry).map_err(wrong)?;
-                }
-                (Part::Entry(_), None) => {
-                    return Err(wrong(InstallError::Unusable("it has no snapshot".to_owned())));
-                }
-            }
+        let (index, mut file) = (reader.header().index + self.skip, Vec::new());
+        let mut next = || reader.next_part().map_err(|e| self.unreadable(&e));
+        let mut part = next()?;
+        while let Some(Part::Snapshot(bytes)) = part {
+            file.extend(bytes);
+            part = next()?;
         }
-        let incoming = incoming
-            .ok_or_else(|| wrong(InstallError::Unusable("it has no snapshot".to_owned())))?;
+        let unusable = || wrong(InstallError::Unusable("this version cannot read it".into()));
+        let file = renumbered(file, index).ok_or_else(unusable)?;
+        let mut incoming = storage.receive(&file).map_err(wrong)?;
+        while let Some(found) = part {
+            let Part::Entry(entry) = found else { return Err(unusable()) };
+            storage.stage(&mut incoming, &entry).map_err(wrong)?;
+            part = next()?;
+        }
         let staged =
             storage.received(incoming).and_then(copycat_storage::StageJob::run).map_err(wrong)?;
         storage.install(staged).map_err(|refused| wrong(refused.reason))?;
@@ -236,6 +240,28 @@ mod tests {
         }
     }
 
+    const LAST: u64 = 30 + Restore::SKIP;
+
+    /// Returns a payload that begins like a state at this index.
+    fn payload(index: u64) -> Vec<u8> {
+        [vec![0, 0, 0, 0, 1], encode(&index), vec![9; 100_000]].concat()
+    }
+
+    #[test]
+    fn damaged_snapshot_gets_no_new_checksums() {
+        let (backup, mut file) = (backup(), Vec::new());
+        let mut reader = Reader::new(backup.as_slice()).expect("a backup");
+        while let Ok(Some(Part::Snapshot(bytes))) = reader.next_part() {
+            file.extend(bytes);
+        }
+        assert!(renumbered(file.clone(), 30).is_some_and(|same| same == file));
+        for at in [20, 100, 200, 90_000] {
+            let mut bad = file.clone();
+            bad[at] ^= 1;
+            assert!(renumbered(bad, LAST).is_none(), "{at}");
+        }
+    }
+
     fn flush(storage: &mut Storage<MemDisk>) {
         storage.flush_now().expect("a flush");
     }
@@ -250,7 +276,7 @@ mod tests {
         }
         flush(&mut storage);
         let references: Vec<u64> = (1..=30).step_by(3).collect();
-        let payload = vec![9; 100_000];
+        let payload = payload(30);
         let job = storage
             .take_snapshot(Snapshot { index: 30, time: 30, references, payload })
             .expect("a job");
@@ -280,7 +306,14 @@ mod tests {
         let backup = directory.join("backup");
         std::fs::write(&backup, bytes).expect("a file");
         let bootstrap = vec![(1, "127.0.0.1:1".to_string()), (2, "127.0.0.1:2".to_string())];
-        Restore { backup, data: directory.join(format!("server-{id}")), id, bootstrap }.run()
+        Restore {
+            backup,
+            data: directory.join(format!("server-{id}")),
+            id,
+            bootstrap,
+            skip: Restore::SKIP,
+        }
+        .run()
     }
 
     #[test]
@@ -298,16 +331,16 @@ mod tests {
             (2, 0, 4, restored.identity)
         );
         assert!(!meta.lost && restored.identity != 1);
-        assert_eq!((storage.last_index(), storage.last_term()), (30, 4));
-        assert_eq!(storage.snapshot_payload().expect("whole"), vec![9; 100_000]);
+        assert_eq!((storage.last_index(), storage.last_term()), (LAST, 4));
+        assert_eq!(storage.snapshot_payload().expect("whole"), payload(LAST));
         for index in 1..=30 {
             let there = storage.get(index).expect("whole").map(|e| e.to_owned());
             assert_eq!(there, (index % 3 == 1).then(|| entry(index)), "{index}");
         }
         let (index, configuration): (u64, Configuration) =
             crate::engine::decode(storage.configuration()).expect("a configuration");
-        assert_eq!((index, configuration.members.len(), configuration.cluster), (30, 2, 0));
-        storage.append(&entry(31)).expect("it goes on");
+        assert_eq!((index, configuration.members.len(), configuration.cluster), (LAST, 2, 0));
+        storage.append(&entry(LAST + 1)).expect("it goes on");
         drop(storage);
         let again = restore(&directory.0, &backup(), 2).expect_err("it is not empty").to_string();
         assert!(again.contains("not empty"), "{again}");

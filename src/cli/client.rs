@@ -3,6 +3,7 @@
 use super::answer::{Answer, SERVED_BY, stranger};
 use super::trust::Trust;
 use super::{Endpoints, Failure};
+use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use ureq::SendBody;
@@ -18,6 +19,9 @@ const TIMEOUT: Duration = Duration::from_secs(65);
 const SILENCE: Duration = Duration::from_secs(5);
 /// The maximum size of an answer in bytes.
 const ANSWER_LIMIT: u64 = 64 * 1024 * 1024;
+/// The number of requests after which a load balancer has all but surely chosen each of its
+/// servers.
+const BALANCED: u32 = 64;
 
 /// The first and the longest pause between two attempts at a call.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
@@ -186,10 +190,15 @@ impl Client {
     }
 
     /// Returns the body of a GET as a stream without a time limit. It comes from the first endpoint
-    /// that can be reached and does not refer to another server.
-    pub(super) fn download(&self, path: &str) -> Result<impl std::io::Read + use<>, Failure> {
+    /// that has it at the index `least` or above, and does not refer to another server.
+    pub(super) fn download(
+        &self,
+        path: &str,
+        least: u64,
+    ) -> Result<impl std::io::Read + use<>, Failure> {
         let (mut last, mut refused) = (String::new(), None);
-        for endpoint in &self.endpoints {
+        let mut queue: VecDeque<_> = self.endpoints.iter().map(|it| (it, BALANCED)).collect();
+        while let Some((endpoint, tries)) = queue.pop_front() {
             let request = ureq::http::Request::get(format!("{endpoint}{path}")).body(());
             let answered = request.map_err(ureq::Error::from).and_then(|request| {
                 let request = self.agent.configure_request(request).timeout_global(None);
@@ -203,6 +212,15 @@ impl Client {
                 }
             };
             let (parts, mut body) = response.into_parts();
+            let index =
+                parts.headers.get("copycat-index").and_then(|it| it.to_str().ok()?.parse().ok());
+            if matches!(parts.status.as_u16(), 200 | 404) && index.unwrap_or(0) < least {
+                queue.extend((tries > 1).then_some((endpoint, tries - 1)));
+                refused = Some(Failure::new(format!(
+                    "{endpoint} has an older snapshot: name a single server"
+                )));
+                continue;
+            }
             if parts.status.as_u16() == 200 {
                 if !parts.headers.contains_key(SERVED_BY) {
                     return Err(stranger(200));
@@ -212,12 +230,17 @@ impl Client {
             let read = body.with_config().limit(ANSWER_LIMIT).read_to_vec();
             let body = read.map_err(|e| Failure::new(format!("{endpoint}: {e}")))?;
             let answer = Answer { status: parts.status.as_u16(), headers: parts.headers, body };
-            if !answer.is_for_another() {
+            if !answer.is_for_another() && answer.status != 404 {
                 return Err(answer.failure());
             }
-            refused = Some(answer);
+            refused = Some(answer.failure());
         }
-        Err(refused.map_or_else(|| nobody(&last), |answer| answer.failure()))
+        Err(refused.unwrap_or_else(|| nobody(&last)))
+    }
+
+    /// Makes the first endpoint the last.
+    pub(super) fn rotate(&mut self) {
+        self.endpoints.rotate_left(1);
     }
 
     /// Attempts an idempotent call once, at one server. If that does not help, the next attempt

@@ -21,3 +21,9 @@ pub(super) fn part_of(file: &Path, force: bool) -> Result<PathBuf, Failure> {
         _ => Ok(file.with_added_extension("part")),
     }
 }
+
+/// Makes the name of a file durable.
+pub(super) fn sync_name(file: &Path) -> std::io::Result<()> {
+    let parent = file.parent().filter(|parent| !parent.as_os_str().is_empty());
+    std::fs::File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
+}

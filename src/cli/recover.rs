@@ -3,7 +3,7 @@
 use super::addresses::{self, Members};
 use super::{Failure, Format, out};
 use clap::Args;
-use copycat::backup::{Remains, Restored, Survivor};
+use copycat::backup::{Remains, Restore, Restored, Survivor};
 use serde_json::{Value, json};
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
@@ -30,6 +30,9 @@ pub(super) struct Recover {
     #[arg(long, value_name = "1=ADDR,2=ADDR,…", requires = "to",
         value_parser = addresses::bootstrap)]
     bootstrap: Option<Members>,
+    /// Indexes to leave out, so that the lost servers' last tokens are not issued again
+    #[arg(long, value_name = "N", default_value_t = Restore::SKIP)]
+    skip: u64,
     /// Output format
     #[arg(long, value_enum, default_value = "text")]
     output: Format,
@@ -122,7 +125,7 @@ fn told(remains: &Remains, useless: &[Useless]) -> Value {
 fn start(made: &[(u64, PathBuf, Restored)], Members(list): &Members) -> String {
     let bootstrap: Vec<String> = list.iter().map(|(id, at)| format!("{id}={at}")).collect();
     let (bootstrap, mut text) = (bootstrap.join(","), String::new());
-    let index = made.first().map_or(0, |(_, _, restored)| restored.index);
+    let index = made.first().map_or(0, |(_, _, restored)| restored.next_index - 1);
     let _ = writeln!(
         text,
         "A new cluster is made; its indexes, versions and tokens go on above {index}. Start it \
@@ -185,12 +188,12 @@ impl Recover {
                 return Err(Failure::with_code(text, 2));
             }
             let token = add_admin.then(|| remains.add_admin()).transpose()?;
-            let made = remains.recover(Path::new(&to), &list.0)?;
+            let made = remains.recover(Path::new(&to), &list.0, self.skip)?;
             found["made"] = made
                 .iter()
                 .map(|(id, data, restored)| {
                     json!({ "server": id, "data": data.to_string_lossy(),
-                    "index": restored.index })
+                    "index": restored.index, "next_index": restored.next_index })
                 })
                 .collect();
             let mut text = start(&made, &list);

@@ -1,6 +1,7 @@
 //! `copycat snapshot`
 
-use super::client::Call;
+use super::answer::Answer;
+use super::client::{Call, Client};
 use super::{Failure, Format, Target, addresses, destination, out};
 use clap::{Args, Subcommand};
 use copycat::backup::{Contents, Header, Reader, Restore as Job};
@@ -21,7 +22,7 @@ pub(super) struct Snapshot {
 enum Command {
     /// Takes a snapshot of the state of the server at the endpoint
     Take(Take),
-    /// Saves the latest snapshot of the server at the endpoint to a file, complete and verified
+    /// Takes a snapshot at the endpoint and saves it to a file, complete and verified
     Save(Save),
     /// Makes the data directory for one server of a new cluster from a saved snapshot
     Restore(Restore),
@@ -44,13 +45,14 @@ struct Take {
     target: Target,
 }
 
+fn take(client: &Client) -> Result<Answer, Failure> {
+    let query = vec![("timeout", b"60s".to_vec())];
+    client.call(&Call { query, ..Call::new("POST", "/v1/snapshots") })
+}
+
 impl Take {
     fn run(self) -> Result<(), Failure> {
-        let call = Call {
-            query: vec![("timeout", b"60s".to_vec())],
-            ..Call::new("POST", "/v1/snapshots")
-        };
-        let answer = self.target.client().call(&call)?.expect(&[200, 201])?;
+        let answer = take(&self.target.client())?.expect(&[200, 201])?;
         let what = if answer.status == 201 {
             "snapshot taken"
         } else {
@@ -66,9 +68,7 @@ impl Take {
 }
 
 #[derive(Args)]
-#[command(
-    after_help = "Example:\n  copycat snapshot take && copycat snapshot save ./copycat.backup"
-)]
+#[command(after_help = "Example:\n  copycat snapshot save ./copycat.backup")]
 struct Save {
     /// File to write, first under the name FILE.part; `-` is standard output
     #[arg(value_name = "FILE")]
@@ -76,6 +76,9 @@ struct Save {
     /// Replace the file if it exists
     #[arg(long)]
     force: bool,
+    /// Take no snapshot, but save the server's latest one, however old it is
+    #[arg(long)]
+    latest: bool,
     #[command(flatten)]
     target: Target,
 }
@@ -120,6 +123,9 @@ fn create(part: &Path) -> io::Result<File> {
     File::options().write(true).create_new(true).mode(0o600).open(part)
 }
 
+/// The number of attempts at a current snapshot. Each waits a second for a leader.
+const ATTEMPTS: u32 = 4;
+
 /// The file name for standard input and output.
 const STANDARD: &str = "-";
 
@@ -158,9 +164,7 @@ fn counted(contents: Option<Contents>) -> String {
 impl Save {
     fn run(self) -> Result<(), Failure> {
         if self.file == Path::new(STANDARD) {
-            let to = out::file()?;
-            let body = self.target.client().download("/v1/snapshots/latest")?;
-            let Saved { header, contents, bytes } = copy(body, to, &self.file)?;
+            let Saved { header, contents, bytes } = self.fetch(out::file()?, &self.file)?;
             let counted = counted(contents);
             out::note(format_args!(
                 "index {}, {counted}{} entries, {bytes} bytes",
@@ -193,11 +197,34 @@ impl Save {
         })
     }
 
+    /// Takes a snapshot that has all acknowledged writes, and returns its index.
+    fn take_current(client: &mut Client) -> Result<u64, Failure> {
+        let failed =
+            |why| Failure::new(format!("{why}; --latest saves an older snapshot, if there is one"));
+        for _ in 0..ATTEMPTS {
+            let answer = take(client)?;
+            if answer.status >= 500 {
+                return Err(failed(answer.failure().text));
+            }
+            let taken = answer.expect(&[200, 201])?.json()?;
+            if taken["caught_up"] != false {
+                return Ok(taken["index"].as_u64().unwrap_or(0));
+            }
+            client.rotate();
+        }
+        Err(failed("the server cannot catch up with a leader, and may lack writes".into()))
+    }
+
+    fn fetch(&self, to: File, name: &Path) -> Result<Saved, Failure> {
+        let mut client = self.target.client();
+        let least = if self.latest { 0 } else { Self::take_current(&mut client)? };
+        copy(client.download("/v1/snapshots/latest", least)?, to, name)
+    }
+
     fn download(&self, part: &Path) -> Result<Saved, Failure> {
         let failed = |e: io::Error| Failure::new(format!("{}: {e}", part.display()));
-        let body = self.target.client().download("/v1/snapshots/latest")?;
         let to = create(part).map_err(|e| Failure::new(format!("{}: {e}", part.display())))?;
-        let copied = copy(body, to.try_clone().map_err(failed)?, part)?;
+        let copied = self.fetch(to.try_clone().map_err(failed)?, part)?;
         to.sync_all().map_err(failed)?;
         if self.force {
             fs::rename(part, &self.file).map_err(failed)?;
@@ -205,12 +232,7 @@ impl Save {
             // Unlike a rename, this never replaces a file that was created in the meantime.
             fs::hard_link(part, &self.file).and_then(|()| fs::remove_file(part)).map_err(failed)?;
         }
-        let parent = self
-            .file
-            .parent()
-            .filter(|parent| !parent.as_os_str().is_empty())
-            .unwrap_or(Path::new("."));
-        File::open(parent).and_then(|directory| directory.sync_all()).map_err(failed)?;
+        destination::sync_name(&self.file).map_err(failed)?;
         Ok(copied)
     }
 }
@@ -235,6 +257,10 @@ struct Restore {
     /// All members of the new cluster and their peer addresses; the same list for each server
     #[arg(long, value_name = "1=ADDR,2=ADDR,…", value_parser = addresses::bootstrap)]
     bootstrap: addresses::Members,
+    /// Indexes to leave out, so that tokens from after the backup are not issued again; the same
+    /// for each server
+    #[arg(long, value_name = "N", default_value_t = Job::SKIP)]
+    skip: u64,
     /// Output format
     #[arg(long, value_enum, default_value = "text")]
     output: Format,
@@ -244,7 +270,13 @@ impl Restore {
     fn run(self) -> Result<(), Failure> {
         let is_standard = self.file == Path::new(STANDARD);
         let backup = if is_standard { "standard input".into() } else { self.file };
-        let job = Job { backup, data: self.data, id: self.id, bootstrap: self.bootstrap.0 };
+        let job = Job {
+            backup,
+            data: self.data,
+            id: self.id,
+            bootstrap: self.bootstrap.0,
+            skip: self.skip,
+        };
         // Not opened by a name such as /dev/stdin, because that fails if it is a socket.
         let standard = || {
             io::stdin()
@@ -258,6 +290,7 @@ impl Restore {
             Format::Json => out::line(serde_json::json!({
                 "data": job.data.to_string_lossy(),
                 "index": restored.index,
+                "next_index": restored.next_index,
                 "term": restored.term,
                 "keys": contents.map(|contents| contents.keys),
                 "sessions": contents.map(|contents| contents.sessions),
@@ -265,11 +298,12 @@ impl Restore {
                 "identity": format!("{:016x}", restored.identity),
             })),
             Format::Text => out::line(format_args!(
-                "{place}: index {}, {}{} entries; start the server when all of its cluster are \
-                 restored",
+                "{place}: index {}, {}{} entries, next index {}; start the server when all of its \
+                 cluster are restored",
                 restored.index,
                 counted(contents),
-                restored.entries
+                restored.entries,
+                restored.next_index
             )),
         })
     }

@@ -89,7 +89,7 @@ fn restored_cluster_continues_above_the_backup() {
     let _turn = beside();
     let directory = Directory::new();
     let file = directory.join("copycat.backup").display().to_string();
-    let old = Cluster::start();
+    let mut old = Cluster::start();
     let servers = old.addresses();
     let (session, token) = fill(&servers);
     let version = numbered(servers[0], session);
@@ -103,7 +103,7 @@ fn restored_cluster_continues_above_the_backup() {
     let compacted = run(&["log", "compact", "--kind", "major", "--endpoint", &server]);
     assert_eq!(compacted["kind"], "major", "{compacted}");
     let before = keys(servers[0]);
-    let saved = run(&["snapshot", "save", &file, "--endpoint", &server]);
+    let saved = run(&["snapshot", "save", "--latest", &file, "--endpoint", &server]);
     assert_eq!(
         (&saved["index"], &saved["entries"]),
         (&taken["index"], &taken["references"]),
@@ -112,11 +112,17 @@ fn restored_cluster_continues_above_the_backup() {
     assert_eq!((&saved["keys"], &saved["sessions"]), (&before.len().into(), &1.into()), "{saved}");
     let again = copycat(&["snapshot", "save", &file, "--endpoint", &server]);
     assert!(!again.status.success() && again.err.contains("--force"), "{}", again.err);
+    put(servers[0], "just-in-time", b"x");
+    let before = keys(servers[0]);
     run(&["snapshot", "save", &file, "--force", "--endpoint", &server]);
     assert!(!directory.join("copycat.backup.part").exists());
     // Later writes are not part of the backup.
+    let index = (0..20).map(|n| lock(servers[0], &format!("late-{n}"), session)).max().unwrap();
     put(servers[0], "late", b"x");
     let old_cluster = json(&get(servers[0], "/v1/cluster"))["cluster_id"].clone();
+    old.servers[1..].iter_mut().for_each(Server::kill);
+    let alone = copycat(&["snapshot", "save", &file, "--force", "--endpoint", &at(servers[0])]);
+    assert!(!alone.status.success() && alone.err.contains("may lack writes"), "{}", alone.err);
     drop(old);
 
     let mut new = Cluster::start_on(|id, data, bootstrap| {
@@ -139,12 +145,18 @@ fn restored_cluster_continues_above_the_backup() {
         (&session.into(), &token.into())
     );
     assert_eq!(numbered(servers[2], session), version, "the answer that it got before");
-    let index = taken["index"].as_u64().unwrap();
     assert!(put(servers[1], "new", b"x") > index);
     assert!(put(servers[1], "key-001", b"x") > index);
     let other = register(servers[0]);
     let next = lock(servers[2], "other", other);
     assert!(other > index && next > token && next > index, "session {other}, token {next}");
+    let (mut from, mut pages) = (Some(next), 0);
+    while let Some(at) = from {
+        from =
+            json(&get(servers[0], &format!("/v1/log/entries?key=none&from={at}")))["next"].as_u64();
+        pages += 1;
+        assert!(pages < 5, "a search of the log passes the skipped indexes at once");
+    }
     // All data survives a kill of all servers, and `copycat check` finds no damage.
     let before = keys(servers[0]);
     new.servers.iter_mut().for_each(Server::kill);
@@ -174,7 +186,7 @@ fn a_damaged_backup_is_refused_with_its_place() {
         none.text()
     );
     let name = file.display().to_string();
-    let said = copycat(&["snapshot", "save", &name, "--endpoint", &server]);
+    let said = copycat(&["snapshot", "save", "--latest", &name, "--endpoint", &server]);
     assert!(!said.status.success() && said.err.contains("no snapshot"), "{}", said.err);
     put(servers[0], "big", &[7; 100_000]);
     cluster.wait_until_caught_up();

@@ -67,7 +67,7 @@ export default function Keys({ say }) {
       from: 560,
       cell: (r) => r.item && html`<${Life} id=${r.name.id} item=${r.item} />`,
     },
-    { title: "Version", width: "5rem", align: "end", from: 800, cell: (r) => r.item?.version },
+    { title: "Version", width: "6.5rem", align: "end", from: 800, cell: (r) => r.item?.version },
   ];
   const rows = useMemo(
     () => list.rows.toSorted((/** @type {any} */ a, /** @type {any} */ b) => b.folder - a.folder),

@@ -37,7 +37,7 @@ export default function Locks({ say }) {
   const columns = [
     { title: "Lock", cell: (l) => html`<${NameText} name=${l.name} show=${visible} />` },
     { title: "Held by", width: "minmax(0, 1.4fr)", cell: holders },
-    { title: "Token", width: "5rem", align: "end", from: 560, cell: fence },
+    { title: "Token", width: "7rem", align: "end", from: 560, cell: fence },
     {
       title: "Held for",
       width: "6rem",

@@ -74,7 +74,7 @@ export default function Log({ moment, say }) {
   `;
   /** @type {import("../lib/table.js").Column[]} */
   const columns = [
-    { title: "From", width: "5.5rem", cell: (s) => html`<b>${number(s.first_index)}</b>` },
+    { title: "From", width: "7.5rem", cell: (s) => html`<b>${number(s.first_index)}</b>` },
     { title: "Rewritten", width: "4.2rem", from: 1100, cell: (s) => `${s.generation - 1} ×` },
     { title: "What of it lives", cell: (s) => html`<${Contents} segment=${s} marks=${marks} />` },
     { title: "In numbers", from: 900, cell: inNumbers },

@@ -21,6 +21,8 @@ pub struct Compaction {
 pub struct SnapshotTaken {
     /// True if the snapshot was taken now, false if there was an equally recent one.
     pub new: bool,
+    /// True if it has all writes that were acknowledged before the request.
+    pub caught_up: bool,
     /// The last entry that the snapshot covers.
     pub index: u64,
     /// The term of that entry.

@@ -56,11 +56,13 @@ pub(crate) struct Snapshot {
     bytes: u64,
     /// Number of log entries that the snapshot refers to.
     references: u64,
+    /// False if it may lack acknowledged writes: the server could not catch up with a leader.
+    caught_up: bool,
 }
 
 impl From<backend::SnapshotTaken> for Snapshot {
     fn from(taken: backend::SnapshotTaken) -> Self {
-        let backend::SnapshotTaken { new: _, index, term, bytes, references } = taken;
-        Self { index, term, bytes, references }
+        let backend::SnapshotTaken { new: _, caught_up, index, term, bytes, references } = taken;
+        Self { index, term, bytes, references, caught_up }
     }
 }

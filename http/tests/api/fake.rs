@@ -249,7 +249,7 @@ impl Backend for Fake {
         state.failing().map_or(Ok(()), Err)?;
         let new = !state.has_snapshot;
         state.has_snapshot = true;
-        Ok(SnapshotTaken { new, index: 8, term: 3, bytes: 200, references: 2 })
+        Ok(SnapshotTaken { new, caught_up: true, index: 8, term: 3, bytes: 200, references: 2 })
     }
 
     async fn backup(&self, _timeout: Duration) -> Result<Option<Backup>, Refusal> {

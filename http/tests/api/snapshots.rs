@@ -29,7 +29,7 @@ fn a_log_is_compacted_in_one_of_two_ways() {
 #[test]
 fn a_snapshot_is_taken_once() {
     let server = server();
-    let told = json!({ "index": 8, "term": 3, "bytes": 200, "references": 2 });
+    let told = json!({ "index": 8, "term": 3, "bytes": 200, "references": 2, "caught_up": true });
     let first = server.call("POST", "/v1/snapshots", &[], b"");
     assert_eq!(
         (first.status, first.json(), first.header("copycat-index")),

@@ -19,7 +19,7 @@ use super::{Codec, Executor, StateMachine};
 use crate::sessions::{FrozenSessions, Sessions};
 use crate::threads::{ONE_THREAD, Threads};
 use bincode::{Decode, Encode};
-use copycat_protocol::codec::{Decoder, Encoder};
+use copycat_protocol::codec::{Decoder, Encoder, encode};
 use copycat_protocol::{Index, Settings, Term};
 use imbl::OrdMap;
 use std::collections::VecDeque;
@@ -148,6 +148,14 @@ fn begin(from: &mut Decoder<'_>) -> Result<(Place, Option<Settings>), SnapshotEr
         return Err(SnapshotError::Version(version));
     }
     Ok((from.take()?, if version == 1 { None } else { from.take()? }))
+}
+
+/// Sets the applied index of the snapshot that begins at the offset `start`. Returns `None` if this
+/// version does not read it.
+pub fn renumber_state(bytes: &mut Vec<u8>, start: usize, applied: Index) -> Option<()> {
+    let (place, _) = begin(&mut Decoder::of_snapshot(bytes.get(start..)?)).ok()?;
+    bytes.splice(start + 1..=start + encode(&place).len(), encode(&Place { applied, ..place }));
+    Some(())
 }
 
 /// Returns the number of open sessions in a snapshot, and the bytes that the machine wrote into it,

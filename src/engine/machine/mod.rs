@@ -27,7 +27,7 @@ pub use codec::{
 pub use commit::{Commit, Context, Held, Later, Timer, TimerId, Topic};
 pub use effort::total_effort;
 pub use executor::{Applied, ApplyError, Executor};
-pub use frozen::{FrozenExecutor, sessions_and_machine};
+pub use frozen::{FrozenExecutor, renumber_state, sessions_and_machine};
 pub(crate) use live::Live;
 pub(crate) use principals::changed_access;
 pub use replica::MachineType;

@@ -64,7 +64,8 @@ impl ServerBackend {
     pub(super) async fn snapshot(&self, timeout: Duration) -> Result<SnapshotTaken, Refusal> {
         let begun = Instant::now();
         // A server that is cut off must still be able to save what it has.
-        if let Err(why) = self.catch_up(CATCH_UP.min(timeout / 4)).await {
+        let caught_up = self.catch_up(CATCH_UP.min(timeout / 4)).await;
+        if let Err(why) = caught_up {
             let id = self.port.id();
             tracing::warn!(
                 "server {id}: the requested snapshot may lack the latest writes: {why}; take \
@@ -80,6 +81,7 @@ impl ServerBackend {
         let info = taken.info;
         Ok(SnapshotTaken {
             new: taken.new,
+            caught_up: caught_up.is_ok(),
             index: info.index,
             term: info.term,
             bytes: info.size,

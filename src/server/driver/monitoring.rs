@@ -76,7 +76,9 @@ impl Driver {
     /// Counts what has happened since the last call.
     pub(super) fn measure(&mut self, status: &Status) {
         let (measured, monitor) = (&mut self.measured, &self.door.monitor);
-        let flushed = status.durable_index.saturating_sub(measured.durable);
+        // An installed or restored snapshot skips indexes.
+        let first = self.engine.storage().contiguous_from().saturating_sub(1);
+        let flushed = status.durable_index.saturating_sub(measured.durable.max(first));
         if flushed > 0 {
             monitor.flushed_entries.fetch_add(flushed, Ordering::Relaxed);
         }

@@ -252,6 +252,34 @@ impl Tables {
     }
 }
 
+/// Returns a snapshot file with a higher index, as if the entries up to there had had no effect.
+/// `edit` adapts the payload. Returns `None` if that fails, or if the file is damaged.
+pub fn renumber_snapshot(
+    mut file: Vec<u8>,
+    index: u64,
+    edit: impl FnOnce(&mut Vec<u8>) -> Option<()>,
+) -> Option<Vec<u8>> {
+    let old = Head::decode(NAME, &file, file.len() as u64).ok()?;
+    let SnapshotInfo { term, time, references, checksum, .. } = old.info;
+    let kept = file[HEADER..][..tables_len(old.runs, size(references), 0)].to_vec();
+    let tables = |payload: &[u8]| {
+        let mut tables = Tables(kept.clone());
+        payload.chunks(BLOCK).for_each(|block| tables.push_block(block));
+        (crc32c::crc32c(tables.complete()), tables.0)
+    };
+    file.drain(..old.front());
+    // New checksums must not vouch for damaged bytes.
+    if tables(&file).0 != checksum || index < old.info.index {
+        return None;
+    }
+    edit(&mut file)?;
+    let mut head = Head::new(index, term, time, file.len(), size(references), old.runs);
+    let (checksum, tables) = tables(&file);
+    head.info.checksum = checksum;
+    file.splice(..0, head.encode().into_iter().chain(tables));
+    Some(file)
+}
+
 /// A snapshot whose header and tables were checked.
 #[derive(Debug)]
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]

@@ -10,7 +10,7 @@ mod job;
 
 use std::sync::{Arc, Weak};
 
-pub use file::{Reference, SnapshotInfo};
+pub use file::{Reference, SnapshotInfo, renumber_snapshot};
 pub use incoming::{Incoming, InstallError, Refused, StageJob, Staged};
 pub use job::{SnapshotJob, Written};
 

@@ -49,7 +49,7 @@ export function Entries({ from, segment, until }) {
   const columns = [
     {
       title: "Index",
-      width: "clamp(3.5rem, 8vw, 6rem)",
+      width: "clamp(3.5rem, 10vw, 7.5rem)",
       align: "end",
       cell: (/** @type {any} */ e) => number(e.index),
     },
@@ -67,7 +67,7 @@ export function Entries({ from, segment, until }) {
       cell: (/** @type {any} */ e) => html`<time>${clock(e.time_ms)}</time>`,
     },
     { title: "Kind", width: "7rem", from: 480, cell: (/** @type {any} */ e) => e.kind },
-    { title: "Token", width: "5rem", from: 620, cell: (/** @type {any} */ e) => e.token_id },
+    { title: "Token", width: "6.5rem", from: 620, cell: (/** @type {any} */ e) => e.token_id },
     { title: "Mode", width: "6rem", from: 800, cell: (/** @type {any} */ e) => e.mode },
     {
       title: "Bytes",
