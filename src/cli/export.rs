@@ -19,6 +19,8 @@ use std::time::{Duration, Instant};
 
 /// The number of keys in a page.
 const PAGE: usize = 1000;
+/// The size in bytes up to which text is always written as text.
+const LONG: usize = 4096;
 /// The time for which a page is asked for again when there is no leader.
 const PAGE_PATIENCE: Duration = Duration::from_secs(30);
 
@@ -38,7 +40,7 @@ pub(super) struct Export {
     /// Export only keys with this prefix
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: OsString,
-    /// Continue an interrupted export
+    /// Continue an interrupted export; give the same --prefix
     #[arg(long)]
     resume: bool,
     /// Replace the file if it exists
@@ -102,9 +104,18 @@ fn line(item: &Value) -> Option<String> {
     let mut put = Map::new();
     for field in ["key", "key_encoding", "value", "encoding", "content_type"] {
         // UTF-8 is the default.
-        if let Some(value) = item.get(field).filter(|value| *value != "utf-8") {
+        if let Some(value) =
+            item.get(field).filter(|value| !field.ends_with("encoding") || *value != "utf-8")
+        {
             put.insert(field.into(), value.clone());
         }
+    }
+    // JSON takes six bytes for a control character, which may be too many for an import.
+    if let Some(text) = item["value"].as_str().filter(|text| text.len() > LONG)
+        && item["value"].to_string().len() > 2 * text.len()
+    {
+        put.insert("value".into(), STANDARD.encode(text).into());
+        put.insert("encoding".into(), "base64".into());
     }
     if let Some(ms) = item["ttl_ms"].as_u64() {
         let ttl = if ms % 1000 == 0 { format!("{}s", ms / 1000) } else { format!("{ms}ms") };
@@ -179,6 +190,7 @@ impl Export {
             Failure { text, ..failure }
         })?;
         file.sync_all().and_then(|()| fs::rename(&part, &self.file)).map_err(failed)?;
+        destination::sync_name(&self.file).map_err(failed)?;
         let told =
             json!({ "file": self.file.to_string_lossy(), "keys": keys, "left_out": left_out });
         self.target.print_done(&told, |_| format!("{place}: {}", counted(keys, left_out)))

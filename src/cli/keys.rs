@@ -261,33 +261,39 @@ impl Delete {
         };
         let (mut deleted, mut items) = (0, Vec::new());
         let most = self.limit.unwrap_or(u64::MAX);
-        loop {
-            let mut answer = step(most - deleted).map_err(|failure| match deleted {
-                0 => failure,
-                _ => Failure {
-                    text: format!("{}; {deleted} keys were deleted before", failure.text),
-                    ..failure
-                },
-            })?;
+        let (mut answer, ended) = loop {
+            let answer: Value = match step(most - deleted) {
+                Ok(answer) => answer,
+                Err(failure) if deleted == 0 => return Err(failure),
+                Err(Failure { text, code }) => {
+                    let text = format!("{text}; {deleted} keys were deleted before");
+                    // The code 1 promises that nothing was done.
+                    let failure = Failure::with_code(text, if code == 1 { 5 } else { code });
+                    break (serde_json::json!({ "more": true }), Err(failure));
+                }
+            };
             let step = answer["deleted"].as_u64().unwrap_or(0);
             deleted += step;
             items.extend(answer["items"].as_array().into_iter().flatten().cloned());
             if answer["more"] != true || deleted >= most || step == 0 {
-                answer["deleted"] = deleted.into();
-                if !self.returns {
-                    return self.target.print_done(&answer, |_| format!("deleted keys: {deleted}"));
-                }
-                // A shell then gets nothing, not an empty line.
-                if items.is_empty() && self.target.output == Format::Text {
-                    return Ok(());
-                }
-                answer["items"] = Value::Array(items);
-                let lines = |answer: &Value| -> Vec<String> {
-                    answer["items"].as_array().into_iter().flatten().map(line).collect()
-                };
-                return self.target.print_done(&answer, |answer| lines(answer).join("\n"));
+                break (answer, Ok(()));
             }
+        };
+        answer["deleted"] = deleted.into();
+        if !self.returns {
+            ended?;
+            return self.target.print_done(&answer, |_| format!("deleted keys: {deleted}"));
         }
+        // A shell then gets nothing, not an empty line.
+        if items.is_empty() && self.target.output == Format::Text {
+            return ended;
+        }
+        // These are printed after a failure, too: there is no other copy.
+        answer["items"] = Value::Array(items);
+        let lines = |answer: &Value| -> Vec<String> {
+            answer["items"].as_array().into_iter().flatten().map(line).collect()
+        };
+        self.target.print_done(&answer, |answer| lines(answer).join("\n")).and(ended)
     }
 }
 

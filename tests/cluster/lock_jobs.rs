@@ -279,3 +279,23 @@ fn a_job_has_its_standard_input_and_may_be_told_to_ignore_hangups() {
         assert_eq!(program.said().status.code(), Some(7));
     }
 }
+
+#[test]
+fn job_is_stopped_when_its_lock_is_gone_without_an_event() {
+    let _turn = turn();
+    let cluster = Cluster::start();
+    let http = cluster.servers[0].http;
+    let job = format!("curl -sX DELETE {http}/v1/locks/l?session=$COPYCAT_SESSION; sleep 20");
+    let said = copycat(&[
+        "lock",
+        "l",
+        "--ttl=6s",
+        "--endpoint",
+        &http.to_string(),
+        "--",
+        "sh",
+        "-c",
+        &job,
+    ]);
+    assert!(said.err.contains("no longer holds it"), "{}", said.err);
+}

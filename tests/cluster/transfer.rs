@@ -3,8 +3,8 @@
 use crate::harness::{BINARY, Directory, Process, ask, beside, copycat, free_ports, get, is_ready};
 use crate::harness::{local, server_arguments, wait_for};
 use std::fs;
-use std::io::Write;
-use std::net::SocketAddr;
+use std::io::{BufRead, BufReader, Write};
+use std::net::{SocketAddr, TcpListener};
 use std::process::{Command, Stdio};
 
 fn server(directory: &Directory) -> (Process, SocketAddr) {
@@ -75,6 +75,37 @@ fn exported_keys_are_imported_with_type_and_ttl() {
     .unwrap();
     let wrong = copycat(&["import", &file, "--endpoint", &endpoint]);
     assert!(!wrong.status.success() && wrong.err.contains("line 2: "), "{}", wrong.err);
+}
+
+#[test]
+fn awkward_values_survive_export_and_import() {
+    let _turn = beside();
+    let directory = Directory::new();
+    let (_server, http) = server(&directory);
+    let all = [("/v1/kv/utf-8", b"utf-8".to_vec()), ("/v1/kv/zeros", vec![0; 1 << 20])];
+    assert!(all.iter().all(|(path, value)| ask(http, "PUT", path, &[], value).status == 201));
+    let file = directory.join("keys").display().to_string();
+    for [command, what] in [["export", &file], ["delete", "--all"], ["import", &file]] {
+        let said = copycat(&[command, what, "--endpoint", &http.to_string()]);
+        assert!(said.status.success(), "{}", said.err);
+    }
+    assert!(all.iter().all(|(path, value)| get(http, path).body == *value));
+}
+
+#[test]
+fn keys_that_were_taken_are_printed_after_a_failure() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let endpoint = listener.local_addr().unwrap().to_string();
+    // A server that ends after the first step.
+    std::thread::spawn(move || {
+        let (mut stream, _) = { listener }.accept().unwrap();
+        BufReader::new(&stream).lines().map(Result::unwrap).find(String::is_empty);
+        let body = r#"{"deleted":1,"more":true,"items":[{"key":"q","value":"precious"}]}"#;
+        let head = "HTTP/1.1 200 OK\r\nCopycat-Served-By: 1\r\nConnection: close";
+        write!(stream, "{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
+    });
+    let said = copycat(&["delete", "--prefix", "q", "--return", "--endpoint", &endpoint]);
+    assert!(said.out.contains("precious") && said.status.code() == Some(5), "{}", said.err);
 }
 
 #[test]

@@ -88,7 +88,7 @@ impl Seeker {
             match self.ask(&lease)? {
                 Ok(token) => {
                     let held = Held { lease, token };
-                    listen(&held, &self.teller);
+                    listen(&self.name, &held, &self.teller);
                     return Ok(held);
                 }
                 // Without contact for too long, the place in the queue is lost. There is still time

@@ -13,7 +13,7 @@ mod supervise;
 mod timing;
 
 use super::client::{Call, Client, Pauses, segment};
-use super::lease::{self, Lease, Polled};
+use super::lease::{self, ATTEMPT, Lease, Polled};
 use super::{Endpoints, Failure, duration, out, signals};
 use ask::{Held, Seeker};
 pub(super) use ask::{Patience, Terms, host};
@@ -266,10 +266,12 @@ impl Task {
 }
 
 /// Notifies the main thread when the lock is lost.
-fn listen(held: &Held, teller: &Sender<Happening>) {
+fn listen(name: &[u8], held: &Held, teller: &Sender<Happening>) {
     let (lease, token) = (Arc::clone(&held.lease), held.token);
-    let teller = teller.clone();
+    let (teller, path) = (teller.clone(), format!("/v1/locks/{}/verify", segment(name)));
     thread::spawn(move || {
+        let query = vec![("token", token.to_string().into_bytes())];
+        let verify = Call { query, ..Call::new("GET", &path) };
         let mut pauses = Pauses::new(&lease.client);
         let mut after = None;
         let why = loop {
@@ -289,7 +291,14 @@ fn listen(held: &Held, teller: &Sender<Happening>) {
                 }
                 Polled::Gap => after = None,
                 Polled::Over(why) => break why,
-                Polled::Nothing => thread::sleep(pauses.next()),
+                Polled::Nothing => {
+                    thread::sleep(pauses.next());
+                    continue;
+                }
+            }
+            // The job knows the session, and may have acknowledged the event first.
+            if lease.client.attempt(&verify, ATTEMPT).is_ok_and(|answer| answer.status == 412) {
+                break format!("it was revoked or released: token {token} no longer holds it");
             }
         };
         let _ = teller.send(Happening::Lost(lease.session, why));
