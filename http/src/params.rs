@@ -109,17 +109,18 @@ impl Params {
     /// Returns the options of a read: `?consistency=`, `?index=` or the header `Copycat-Index`, and
     /// `?timeout=`.
     pub(crate) fn read(&self, headers: &HeaderMap) -> Result<Read, Problem> {
-        self.read_as(self.text("consistency")?, self.number("index")?, headers)
+        self.read_as(None, None, headers)
     }
 
-    /// Returns the options of a read whose consistency and index are given elsewhere.
+    /// Returns the options of a read whose consistency and index may be given in the body.
     pub(crate) fn read_as(
         &self,
         consistency: Option<&str>,
         index: Option<u64>,
         headers: &HeaderMap,
     ) -> Result<Read, Problem> {
-        let consistency = match consistency {
+        let index = agreed("index", index, self.number("index")?)?;
+        let consistency = match agreed("consistency", consistency, self.text("consistency")?)? {
             None | Some("linearizable") => Consistency::Linearizable,
             Some("lease") => Consistency::Lease,
             Some("sequential") => Consistency::Sequential,
@@ -140,6 +141,13 @@ impl Params {
             (a, b) => a.or(b).unwrap_or(0),
         };
         Ok(Read { consistency, index, timeout: self.timeout()? })
+    }
+}
+
+fn agreed<T: PartialEq>(name: &str, body: Option<T>, url: Option<T>) -> Result<Option<T>, Problem> {
+    match (body, url) {
+        (Some(a), Some(b)) if a != b => Err(Problem::bad_request(name, "body and URL differ")),
+        (a, b) => Ok(a.or(b)),
     }
 }
 

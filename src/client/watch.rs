@@ -99,7 +99,14 @@ impl Keys {
 }
 
 impl Watch {
+    /// Subscribes in a task that outlives a cancelled call, and then drops the watch, which ends
+    /// it.
     async fn begin(keys: &Keys, target: Target) -> Result<Self, Error> {
+        let keys = keys.clone();
+        task::spawn(async move { Self::subscribe(&keys, target).await }).await
+    }
+
+    async fn subscribe(keys: &Keys, target: Target) -> Result<Self, Error> {
         let mut shared = keys.client.inner.watches.0.lock().await;
         // Listen before the watch begins, so that no event is missed.
         let events = keys.client.events();

@@ -123,6 +123,15 @@ fn told_address(settings: &Settings, peer: &str) -> Result<String, ServerError> 
     Ok(told.to_string())
 }
 
+/// Returns the HTTP address for clients. A wildcard is replaced by the host at which peers reach
+/// this server.
+fn told_http(bound: SocketAddr, peer: &str) -> String {
+    match peer.rsplit_once(':') {
+        Some((host, _)) if bound.ip().is_unspecified() => format!("{host}:{}", bound.port()),
+        _ => bound.to_string(),
+    }
+}
+
 /// Makes the server dial with TLS if it has certificates. `told` is its peer address for others.
 fn secure(settings: &mut Settings, told: &str) -> Result<(), ServerError> {
     if let Some(tls) = &settings.tls {
@@ -331,8 +340,8 @@ pub(super) fn start(
     let mut traces = Traces::of(&settings);
     let mut kept = disks::open(&settings, &mut traces)?;
     let http = doors.http.as_ref().map(|&(_, at)| at);
-    let advertised =
-        settings.advertise_http.clone().or(http.map(|at| at.to_string())).unwrap_or_default();
+    let reachable = http.map(|at| told_http(at, &told));
+    let advertised = settings.advertise_http.clone().or(reachable).unwrap_or_default();
     let (id, identity, given) = (settings.id, kept.storage.meta().identity, settings.given.clone());
     // Restored servers must not form a cluster with others, or with servers restored from another
     // backup.

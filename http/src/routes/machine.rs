@@ -13,7 +13,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 
 pub(crate) const COMMAND: &[&str] = &["session", "timeout"];
-pub(crate) const QUERY: &[&str] = &["timeout"];
+pub(crate) const QUERY: &[&str] = &["consistency", "index", "timeout"];
 
 fn problem(
     unanswered: Unanswered,

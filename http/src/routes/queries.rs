@@ -13,7 +13,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 
 pub(crate) const PATH: &str = "/v1/queries";
-pub(crate) const PARAMS: &[&str] = &["timeout"];
+pub(crate) const PARAMS: &[&str] = &["consistency", "index", "timeout"];
 
 pub(super) async fn queries(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     if app.backend.keys().is_none() {

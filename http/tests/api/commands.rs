@@ -227,8 +227,8 @@ fn invalid_queries_are_refused() {
     let strong = json!({"query": {"get": {"key": "a"}}, "consistency": "strong"});
     server.query(&strong).problem(400, "bad_consistency");
     server
-        .post("/v1/queries?consistency=lease", &json!({"query": {"get": {"key": "a"}}}))
-        .bad("consistency");
+        .post("/v1/queries?consistency=lease&wait=1s", &json!({"query": {"get": {"key": "a"}}}))
+        .bad("wait");
     assert!(server.fake.state().reads.is_empty());
     // A query has the outcome of a read, although it is sent by POST.
     server.fake.state().failure = Some(Refusal::LeaderLost);

@@ -69,7 +69,8 @@ impl<M: StateMachine> Builder<M> {
         self.with(|s| s.http = Some(address.into()))
     }
 
-    /// Sets the HTTP address that other servers give to clients. The default is the server's own.
+    /// Sets the HTTP address that other servers give to clients. The default is the server's own,
+    /// with the host of its peer address in place of a wildcard.
     /// Requests may use it as their `Host`, and also the addresses that the other members
     /// advertise.
     pub fn advertise_http(self, address: impl Into<String>) -> Self {

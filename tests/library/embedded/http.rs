@@ -13,6 +13,25 @@ fn body(answer: &Answer) -> Value {
     serde_json::from_slice(&answer.body).unwrap_or_else(|e| panic!("{e}: {}", answer.text()))
 }
 
+#[test]
+fn wildcard_address_is_not_advertised() {
+    let _turn = turn();
+    let server = Server::<Tally>::builder(1).storage(Storage::Memory).insecure();
+    let server = server.transport(LocalNetwork::new().host("a")).http_address("0.0.0.0:0");
+    let server = server.bootstrap([(1, "a:1")]).unwrap();
+    let port = server.http().unwrap().port();
+    let mut client = Client::new(([127, 0, 0, 1], port).into(), PATIENCE);
+    until("its address", || {
+        client
+            .request("GET", "/v1/cluster", &[], b"")
+            .unwrap()
+            .text()
+            .contains(&format!("a:{port}"))
+            .then_some(())
+    });
+    server.shutdown().unwrap();
+}
+
 fn serves<C: Codec>() {
     let server = Server::<Tally<C>>::builder(1)
         .storage(Storage::Memory)
@@ -44,6 +63,11 @@ fn serves<C: Codec>() {
         (found.header("copycat-consistency"), &body(&found)["output"]),
         (Some("linearizable"), &json!(11))
     );
+
+    let path = "/v1/queries?consistency=sequential";
+    let found = send("POST", path, json!({"query": null}));
+    assert_eq!(found.header("copycat-consistency"), Some("sequential"));
+    assert_eq!(send("POST", path, json!({"query": null, "consistency": "lease"})).status, 400);
 
     let page = body(&send("GET", &format!("/v1/sessions/{session}/events?wait=10s"), Value::Null));
     let events: Vec<&Value> = page["batches"]
