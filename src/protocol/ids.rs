@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-/// The number of a member. Unique in its cluster and never reused; zero means *none*.
+/// The number of a member. Unique among the present members; zero means *none*.
 pub type ServerId = u64;
 /// A random number created with a data directory. A server with a wiped disk comes back with a
 /// different one.
