@@ -43,7 +43,7 @@ pub struct Options {
     /// together with the state machine.
     pub machine_thread: bool,
     /// The [effort](crate::machine::StateMachine::effort) from which an entry is lent even without
-    /// `machine_thread`. By default, none is.
+    /// `machine_thread`. By default, none is. With either, installed snapshots are lent, too.
     pub lent_effort: u64,
     /// The effort from which commands and queries take turns, and other requests overtake them.
     pub costly_effort: u64,

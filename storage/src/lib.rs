@@ -47,7 +47,7 @@ pub use meta::Meta;
 pub use ram_disk::{AnyDisk, RamDisk};
 pub use snapshot::{
     Incoming, InstallError, Reference, Refused, Snapshot, SnapshotInfo, SnapshotJob,
-    SnapshotStream, StageJob, Staged, Written, renumber_snapshot,
+    SnapshotSource, SnapshotStream, StageJob, Staged, Written, renumber_snapshot,
 };
 pub use storage::{
     DEFAULT_SEGMENT, Keep, MAX_SEGMENT, MIN_SEGMENT, Opened, Options, Seed, Storage,

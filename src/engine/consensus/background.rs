@@ -6,12 +6,9 @@
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use super::planted;
 use super::{Configuration, MemberStatus, MemberType};
-use super::{Engine, Fatal, RoleState, Work, Worked, decode, encode};
-use crate::machine::operation;
+use super::{Engine, Fatal, RoleState, Work, Worked, encode};
 use copycat_protocol::{Index, ServerId};
-use copycat_storage::{AppendError, Bounds, Corrupt, Disk, Snapshot, WorkError};
-use std::cell::Cell;
-use std::sync::OnceLock;
+use copycat_storage::{AppendError, Bounds, Disk, Snapshot, WorkError};
 use std::time::Duration;
 
 /// Least number of snapshots from one major compaction to the next. A major compaction searches the
@@ -20,12 +17,6 @@ const MAJOR_EVERY: u64 = 8;
 
 /// Size in bytes from which a snapshot delays the next one.
 const LARGE: u64 = 16 << 20;
-
-thread_local! {
-    /// The place among a snapshot's references at which this thread's next entry probably is. It
-    /// saves a search, and has no other effect.
-    static HINT: Cell<usize> = const { Cell::new(0) };
-}
 
 /// The number of applied bytes below which a second is quiet.
 const QUIET_BYTES: u64 = 256 << 10;
@@ -88,15 +79,6 @@ impl Load {
     }
 }
 
-/// Splits a snapshot's payload into the index of the configuration's entry, the configuration, and
-/// the executor's bytes. Returns `None` if the payload is malformed.
-pub(super) fn parts(payload: &[u8]) -> Option<(Index, Configuration, &[u8])> {
-    let (length, rest) = payload.split_first_chunk::<4>()?;
-    let (configuration, state) = rest.split_at_checked(u32::from_le_bytes(*length) as usize)?;
-    let (index, configuration) = decode(configuration).ok()?;
-    Some((index, configuration, state))
-}
-
 /// The failure of a snapshot or a compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Failed {
@@ -151,6 +133,11 @@ impl Background {
     pub(super) fn note_applied(&mut self, bytes: u64) {
         self.applied += bytes;
         self.load.add(bytes);
+    }
+
+    /// Records that the state is that of the snapshot, with the machine's estimate of its bytes.
+    pub(super) fn note_loaded(&mut self, size: u64) {
+        (self.applied, self.released, self.frozen_size) = (0, 0, size);
     }
 
     pub(super) fn pass_time(&mut self, now: Duration) {
@@ -367,42 +354,6 @@ impl<D: Disk> Engine<D> {
     pub(super) fn complain(&mut self, what: &'static str, error: impl std::fmt::Display) {
         let text = format!("{what}: {error}");
         self.outputs.push(super::Output::Event(super::Event::Trouble { text }));
-    }
-
-    /// Replaces the state with that of the storage's snapshot.
-    ///
-    /// # Errors
-    /// Returns an error if the snapshot cannot be read or refers to an entry that is not in the
-    /// log.
-    pub(super) fn become_snapshot(&mut self) -> Result<(), Fatal> {
-        let Some(info) = self.storage.snapshot() else { return Ok(()) };
-        let payload = self.storage.snapshot_payload()?;
-        let malformed = || {
-            Fatal::Snapshot(info.index, "its format is not one that this version can read".into())
-        };
-        let (entry, configuration, state) = parts(payload).ok_or_else(malformed)?;
-        let executor =
-            self.executor_slot.resident_mut().expect("a state is replaced when it is here");
-        let (storage, damage) = (&self.storage, OnceLock::<Corrupt>::new());
-        let resolve = |index| {
-            let mut hint = HINT.get();
-            let found = storage.referred(index, &mut hint);
-            HINT.set(hint);
-            operation(&found.map_err(|corrupt| damage.set(corrupt)).ok()??)
-        };
-        let installed = executor.install_on(self.options.install_threads, state, &resolve);
-        if let Some(corrupt) = damage.into_inner() {
-            return Err(corrupt.into());
-        }
-        installed.map_err(|e| Fatal::Snapshot(info.index, e.to_string()))?;
-        assert_eq!(self.applied(), info.index, "the state is that of the snapshot's index");
-        if let Some(before) = self.configurations.learn(entry, configuration) {
-            // The recorded reason is only that of the last change.
-            self.configurations_committed(&[(0, before)], Some("learned from a snapshot"));
-        }
-        (self.background.applied, self.background.released) = (0, 0);
-        self.background.frozen_size = self.state().snapshot_size();
-        Ok(())
     }
 
     /// Raises the global index to the lowest durable index of all available stateful members, as

@@ -67,9 +67,11 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Returns whether this server should be elected now. With a hung disk it could lead others,
-    /// but store nothing.
+    /// but store nothing, and without its state it could serve nobody.
     fn is_fit(&self, now: Now) -> bool {
-        self.may_stand() && (!self.has_hung_disk(now) || planted!(self.options, HungDiskStands))
+        self.may_stand()
+            && !self.is_loading()
+            && (!self.has_hung_disk(now) || planted!(self.options, HungDiskStands))
     }
 
     /// Returns whether this server may vote. Its own configuration does not matter. A candidate

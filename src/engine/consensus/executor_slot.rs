@@ -8,7 +8,7 @@
 //! executor waits. Entries count as applied only when it is back.
 
 use super::{Applied, Engine, Fatal, Refusal, RoleState};
-use crate::machine::{ApplyError, Executor, Live, Replica, StateMachine, Task, changed_access};
+use crate::machine::{Executor, Live, Replica, StateMachine, Task, changed_access};
 use crate::message::WireEntry;
 use crate::sessions::{Sessions, Submit};
 use copycat_protocol::access::Access;
@@ -74,9 +74,13 @@ impl ExecutorSlot {
     }
 }
 
-/// Committed entries to apply, in order, on another thread.
+/// A function that replaces a state with that of a snapshot.
+type Loader = Box<dyn FnOnce(&mut dyn Replica) -> Result<(), Fatal> + Send>;
+
+/// Committed entries to apply, in order, or a snapshot to load, on another thread.
 pub struct ApplyJob {
     executor: Box<dyn Replica>,
+    loader: Option<Loader>,
     entries: Vec<WireEntry>,
 }
 
@@ -84,7 +88,7 @@ pub struct ApplyJob {
 pub struct AppliedJob {
     executor: Box<dyn Replica>,
     applied: Vec<(u64, Applied)>,
-    error: Option<ApplyError>,
+    error: Option<Fatal>,
     /// The index and the log time of the first entry.
     first: Option<(Index, u64)>,
 }
@@ -102,18 +106,19 @@ impl std::fmt::Debug for AppliedJob {
 }
 
 impl ApplyJob {
-    /// Applies the entries. Blocks for as long as the state machine takes.
+    /// Runs the job. Blocks for as long as the state machine takes.
     ///
     /// # Panics
     /// Panics if the state machine panics. The server must then stop.
     #[must_use]
     pub fn run(mut self) -> AppliedJob {
-        let (mut applied, mut error) = (Vec::with_capacity(self.entries.len()), None);
+        let mut error = self.loader.and_then(|load| load(&mut *self.executor).err());
+        let mut applied = Vec::with_capacity(self.entries.len());
         for entry in &self.entries {
             match self.executor.apply(entry.borrow(), shared(entry)) {
                 Ok(one) => applied.push((weight(entry.data.len()), one)),
                 Err(e) => {
-                    error = Some(e);
+                    error = Some(e.into());
                     break;
                 }
             }
@@ -238,11 +243,14 @@ impl<D: Disk> Engine<D> {
     /// job has run, it must be returned through [`take_back`](Self::take_back). Returns `None` if
     /// there is nothing to apply or the state machine is already out. Without
     /// [`Options::machine_thread`](crate::Options::machine_thread), only a single entry of
-    /// [`lent_effort`](crate::Options::lent_effort) is lent.
+    /// [`lent_effort`](crate::Options::lent_effort) is lent, or the load of an installed snapshot.
     ///
     /// # Errors
     /// Returns an error if the log cannot be read.
     pub fn lend(&mut self) -> Result<Option<ApplyJob>, Fatal> {
+        if let Some(job) = self.installing.load.take() {
+            return Ok(Some(job));
+        }
         let next = self.applied() + 1;
         let lends_all = self.options.machine_thread;
         let most = if lends_all { self.options.apply_batch } else { 1 };
@@ -265,25 +273,41 @@ impl<D: Disk> Engine<D> {
         if !lends_all && self.state().effort(&entries[0].borrow()) < self.options.lent_effort {
             return Ok(None);
         }
+        Ok(Some(ApplyJob { executor: self.take_out(), loader: None, entries }))
+    }
+
+    /// Lends out the executor, which must be here, to have its state replaced.
+    pub(super) fn lend_for_load(
+        &mut self,
+        load: impl FnOnce(&mut dyn Replica) -> Result<(), Fatal> + Send + 'static,
+    ) -> ApplyJob {
+        let executor = self.take_out();
+        // The entries that it held went with the old log, and their set is freed with the job.
+        self.executor_slot = ExecutorSlot::Out(self.seen(), Live::default());
+        ApplyJob { executor, loader: Some(Box::new(load)), entries: Vec::new() }
+    }
+
+    fn take_out(&mut self) -> Box<dyn Replica> {
         let out = ExecutorSlot::Out(self.seen(), self.state().held().clone());
-        let ExecutorSlot::Resident(executor) = std::mem::replace(&mut self.executor_slot, out)
-        else {
-            return Ok(None);
-        };
-        Ok(Some(ApplyJob { executor, entries }))
+        match std::mem::replace(&mut self.executor_slot, out) {
+            ExecutorSlot::Resident(executor) => executor,
+            ExecutorSlot::Out(..) => unreachable!("it was here a moment ago"),
+        }
     }
 
     /// Takes the executor back. Call [`poll`](Self::poll) afterwards, to process the requests that
     /// clients submitted in the meantime.
     ///
     /// # Errors
-    /// Returns an error if an entry could not be applied. The server must then stop.
+    /// Returns an error if an entry could not be applied, or a snapshot not loaded. The server must
+    /// then stop.
     ///
     /// # Panics
     /// Panics if the executor was not lent out.
     pub fn take_back(&mut self, job: AppliedJob) -> Result<(), Fatal> {
         assert!(!self.is_resident(), "an executor came back that was not out");
         let AppliedJob { executor, applied, error, first } = job;
+        let was_loading = self.is_loading();
         if let Some(leader) = self.leading() {
             leader.expiry.returned = leader.expiry.returned.or(first);
         }
@@ -295,7 +319,10 @@ impl<D: Disk> Engine<D> {
             self.answer_commands(applied);
         }
         if let Some(error) = error {
-            return Err(error.into());
+            return Err(error);
+        }
+        if was_loading {
+            self.loaded();
         }
         Ok(())
     }

@@ -53,6 +53,7 @@ where
             global: self.global,
             feeding: self.feeding.clone(),
             transfer_reply: self.transfer_reply,
+            attempts: self.attempts.clone(),
             met: self.met.clone(),
             clock: self.clock.clone(),
             heard: self.heard,
@@ -96,7 +97,7 @@ impl<D: Disk> Engine<D> {
             storage.is_flushed()
         )?;
         write!(to, "{:?}{:?}{}", self.role, self.leader, self.commit)?;
-        write!(to, "{:?}", self.configurations)?;
+        write!(to, "{:?}{:?}", self.configurations, self.attempts)?;
         write!(to, "{} {} {:?}", self.discard, self.global, self.background)?;
         write!(to, "{:?}{:?}{:?}", self.installing, self.feeding, self.transfer_reply)?;
         write!(to, "{:?}{:?}{:?}{:?}", self.met, self.heard, self.promises, self.pending)?;

@@ -1,4 +1,4 @@
-//! The leader: commits, rounds of heartbeats, the lease, and leadership transfer.
+//! The leader: commits, rounds of heartbeats, and the lease.
 
 use super::expiry::Expiry;
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
@@ -6,13 +6,11 @@ use super::planted;
 use super::preference::SETTLE;
 use super::progress::Progress;
 use super::quorum::reached_by_majority;
+use super::transfer::Transfer;
 use super::upkeep::NextUpkeep;
 use super::{Change, ConfigurationError};
-use super::{
-    CompactionMode, Engine, Event, Kind, MemberType, Output, Refusal, RoleState, Unserved, encode,
-};
-use crate::machine::Outcome;
-use crate::message::{AppendOutcome, Message};
+use super::{CompactionMode, Engine, Event, Kind, MemberType, Output, Refusal, RoleState};
+use crate::message::AppendOutcome;
 use crate::sessions::KeepAlive;
 use crate::sessions::sequencing::Sequencing;
 use copycat_protocol::{Index, Now, RequestId, ServerId};
@@ -25,17 +23,6 @@ const ROUNDS_KEPT: usize = 64;
 /// The longest time without an entry while something is to end by log time, in milliseconds. A
 /// server that restarts takes up log time at its last entry, and so may lose this much.
 const UNLOGGED_MS: u64 = 60_000;
-
-#[derive(Debug)]
-#[cfg_attr(feature = "planted-bugs", derive(Clone))]
-struct Transfer {
-    target: ServerId,
-    deadline: Duration,
-    /// True once `TimeoutNow` was sent.
-    sent: bool,
-    /// True if any other voter would do as well.
-    is_open: bool,
-}
 
 /// The state of a leader.
 ///
@@ -60,17 +47,17 @@ pub(super) struct Leader {
     /// The time at which entries that are held back must leave.
     pub(super) held_until: Option<Duration>,
     heartbeat_at: Duration,
-    transfer: Option<Transfer>,
+    pub(super) transfer: Option<Transfer>,
     /// True once `TimeoutNow` was sent: another server may then lead before any lease expires.
-    no_lease: bool,
+    pub(super) no_lease: bool,
     /// Time at which a timer of the machine is due; checked in `poll`.
     tick_at: Option<Duration>,
     /// Time at which the leader last checked the clock.
     awake: Duration,
     /// True if a majority has disk space for client writes.
     pub(super) room: bool,
-    /// Configuration changes that wait until the last one is committed.
-    pub(super) changes: VecDeque<(RequestId, Change)>,
+    /// Configuration changes that wait until the last one is committed, and when they came.
+    pub(super) changes: VecDeque<(RequestId, Change, Duration)>,
     pub(super) sequencing: Sequencing,
     /// Keep-alives that are not in the log yet.
     pub(super) keep_alives: Vec<(RequestId, KeepAlive)>,
@@ -109,6 +96,13 @@ impl Leader {
 
     pub(super) fn confirmed_round(&self) -> u64 {
         self.confirmed
+    }
+
+    /// Brings the next heartbeats forward, unless all members that answer have just done so.
+    pub(super) fn ask_again(&mut self, now: Duration) {
+        if self.progress.values().any(|p| p.answered.is_some_and(|at| at < now)) {
+            self.heartbeat_at = self.heartbeat_at.min(now);
+        }
     }
 
     /// Begins to count by a shorter election timeout. Until now, members were asked too rarely for
@@ -327,7 +321,7 @@ impl<D: Disk> Engine<D> {
         (p.heard, p.answered) = (now.monotonic, Some(now.monotonic));
         p.configuration = p.configuration.max(configuration);
         p.round = p.round.max(round.min(leader.round));
-        p.wants = wants;
+        (p.wants, p.digested) = (wants, p.digested.max(digest.0));
         let matched = if let AppendOutcome::Matched(index) = outcome { index } else { 0 };
         // A reserve member has given its log up, and has none to recover.
         if !reserve {
@@ -479,103 +473,6 @@ impl<D: Disk> Engine<D> {
                 leader.tick_at = Some(now.monotonic + Duration::from_millis(due - time));
             }
             _ => {}
-        }
-    }
-
-    /// Starts a leadership transfer.
-    pub(super) fn start_transfer(
-        &mut self,
-        now: Now,
-        target: Option<ServerId>,
-        reply: Option<RequestId>,
-    ) {
-        let (id, t) = (self.id, self.election_timeout());
-        let voters: Vec<ServerId> = self.configuration().voters().filter(|&v| v != id).collect();
-        let is_member =
-            target.is_none_or(|target| self.configuration().members.contains_key(&target));
-        let priorities: BTreeMap<ServerId, u8> =
-            voters.iter().map(|&v| (v, self.configuration().priority_of(v))).collect();
-        let Some(leader) = self.leading() else {
-            if let Some(reply) = reply {
-                self.decline(reply, Unserved::NotLeader { leader: self.leader });
-            }
-            return;
-        };
-        let heard =
-            |v: &ServerId| leader.progress.get(v).is_some_and(|p| now.monotonic < p.heard + t);
-        let closest = || {
-            let key = |v: &ServerId| {
-                let (p, priority) = (leader.progress.get(v)?, priorities[v]);
-                Some((!p.is_cut_off, p.answered.is_some(), priority > 0, p.counted(), priority))
-            };
-            voters.iter().copied().filter(heard).max_by_key(key)
-        };
-        let error = match target {
-            Some(target) if target == id => None,
-            Some(target) if !is_member => Some(ConfigurationError::NotMember(target)),
-            Some(target) if !voters.contains(&target) => Some(ConfigurationError::NotVoter(target)),
-            Some(target) if reply.is_some() && !heard(&target) => {
-                Some(ConfigurationError::Unreachable(target))
-            }
-            _ if leader.transfer.is_some() && reply.is_some() => Some(ConfigurationError::Busy),
-            _ => None,
-        };
-        if let (Some(reply), Some(error)) = (reply, error) {
-            return self.decline(reply, Refusal::Configuration(error));
-        }
-        let is_open = target.is_none() && reply.is_none();
-        let successor = target.filter(|v| voters.contains(v)).or_else(closest);
-        if let Some(target) = successor.filter(|_| leader.transfer.is_none() && target != Some(id))
-        {
-            leader.transfer =
-                Some(Transfer { target, deadline: now.monotonic + t, sent: false, is_open });
-            self.transfer_reply = reply;
-            self.continue_transfer(target);
-        } else if let Some(reply) = reply {
-            // This server stays the leader.
-            self.name_leader(reply, id);
-        }
-    }
-
-    /// Handles a broken connection to a member. If that was to take over, it may never hear so, and
-    /// another one is chosen. Two candidates are no danger: each needs a majority.
-    pub(super) fn lose_member(&mut self, now: Now, id: ServerId) {
-        let Some(leader) = self.leading() else { return };
-        leader.progress.entry(id).and_modify(|p| p.is_cut_off = true);
-        let Some(lost) = leader.transfer.take_if(|t| t.is_open && t.target == id) else { return };
-        self.start_transfer(now, None, None);
-        if let Some(transfer) = self.leading().and_then(|leader| leader.transfer.as_mut()) {
-            transfer.deadline = lost.deadline;
-        }
-    }
-
-    /// Answers a pending transfer request now that another server leads, whether or not it is the
-    /// requested one.
-    pub(super) fn transferred(&mut self, leader: ServerId) {
-        if let Some(reply) = self.transfer_reply.take() {
-            self.name_leader(reply, leader);
-        }
-    }
-
-    /// Answers a transfer request with the current leader.
-    fn name_leader(&mut self, reply: RequestId, leader: ServerId) {
-        self.reply(reply, self.answer_of(self.commit, Outcome::Output(encode(&leader))));
-    }
-
-    /// Tells the successor to start its election once it has the whole log.
-    fn continue_transfer(&mut self, from: ServerId) {
-        let (last, term) = (self.storage.last_index(), self.term());
-        let planted = planted!(self.options, LeaseAfterTransfer);
-        let Some(leader) = self.leading() else { return };
-        let caught_up = leader.progress.get(&from).is_some_and(|p| p.counted() == last);
-        if let Some(transfer) = &mut leader.transfer
-            && transfer.target == from
-            && caught_up
-            && !transfer.sent
-        {
-            transfer.sent = true;
-            leader.no_lease = !planted;
-            self.send(from, Message::TimeoutNow { term });
         }
     }
 }

@@ -10,6 +10,7 @@ use super::executor_slot::ExecutorSlot;
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use super::planted;
 use super::progress::Progress;
+use super::quorum::majority;
 use super::{Change, ConfigurationError};
 use super::{
     CompactionMode, Engine, Fatal, Kind, Met, Output, Refusal, RoleState, Unserved, encode,
@@ -20,9 +21,15 @@ use crate::machine::Outcome;
 use crate::message::Message;
 use copycat_protocol::{Index, LEVEL, Now, RequestId, ServerId, UPKEEP};
 use copycat_storage::Disk;
+use std::time::Duration;
 
 /// Maximum number of queued changes.
 const CHANGES: usize = 16;
+
+/// Returns whether a change is refused if it would lose the quorum.
+fn is_guarded(change: &Change) -> bool {
+    matches!(change, Change::Type { force: false, .. } | Change::Remove { force: false, .. })
+}
 
 impl<D: Disk> Engine<D> {
     /// Returns this server's type in the configuration in force, or `None` if it is not a member.
@@ -49,7 +56,7 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Queues a requested configuration change.
-    pub(super) fn ask_for_change(&mut self, id: RequestId, change: Change) {
+    pub(super) fn ask_for_change(&mut self, now: Now, id: RequestId, change: Change) {
         if planted!(self.options, MoveIgnored)
             && let Change::Join { id: member, peer, .. } = &change
             && self.configuration().members.get(member).is_some_and(|known| known.peer != *peer)
@@ -66,7 +73,10 @@ impl<D: Disk> Engine<D> {
             // A command that still waits for a level asks for it again.
             leader.wants_level = 0;
         }
-        leader.changes.push_back((id, change));
+        if is_guarded(&change) {
+            leader.ask_again(now.monotonic);
+        }
+        leader.changes.push_back((id, change, now.monotonic));
     }
 
     /// Changes the configuration if there is a reason for it and the last change is committed.
@@ -86,16 +96,20 @@ impl<D: Disk> Engine<D> {
         {
             return;
         }
-        while let Some((id, change)) = self.leading().and_then(|l| l.changes.pop_front()) {
-            match self.with_known(now, |current, known| current.after(&change, known)) {
+        while let Some((id, change, asked)) = self.leading().and_then(|l| l.changes.pop_front()) {
+            let decided = self.with_known(now, |current, known| current.after(&change, known));
+            let waits = match &decided {
                 // A new leader may still hear the missing voters, since its first round is on its
                 // way.
-                Err(ConfigurationError::LosesQuorum { .. }) if self.awaits_answers(now) => {
-                    if let Some(leader) = self.leading() {
-                        leader.changes.push_front((id, change));
-                    }
-                    break;
-                }
+                Err(ConfigurationError::LosesQuorum { .. }) => self.awaits_answers(now),
+                Ok(Some(next)) => is_guarded(&change) && !self.has_quorum_since(next, asked),
+                _ => false,
+            };
+            if waits && let Some(leader) = self.leading() {
+                leader.changes.push_front((id, change, asked));
+                break;
+            }
+            match decided {
                 Ok(Some(next)) => {
                     match self.propose(now, next, true) {
                         Some(index) => drop(self.pending.insert((index, self.term(), 0, id))),
@@ -122,11 +136,23 @@ impl<D: Disk> Engine<D> {
         }
     }
 
+    /// Returns whether a configuration has the current voters, or a majority of its voters has
+    /// answered since a time. One that was stopped just before counts as heard for another T.
+    fn has_quorum_since(&self, next: &Configuration, time: Duration) -> bool {
+        let RoleState::Leader(leader) = &self.role else { return false };
+        let is_fresh = |p: &Progress| p.answered >= Some(time) && p.lost_until.is_none();
+        let answers =
+            |id: &ServerId| *id == self.id || leader.progress.get(id).is_some_and(is_fresh);
+        next.voters().eq(self.configuration().voters())
+            || next.voters().filter(answers).count() >= majority(next.voters().count())
+            || planted!(self.options, QuorumOfTheRemembered)
+    }
+
     /// Returns whether a queued change removes a member whose identity this leader has learned, but
     /// not yet recorded.
     fn removes_unidentified(&self) -> bool {
         let RoleState::Leader(leader) = &self.role else { return false };
-        leader.changes.iter().any(|(_, change)| {
+        leader.changes.iter().any(|(_, change, _)| {
             let Change::Remove { id, .. } = change else { return false };
             let member = self.configuration().members.get(id);
             member.is_some_and(|member| member.identity.is_none()) && self.met.contains_key(id)
@@ -173,8 +199,11 @@ impl<D: Disk> Engine<D> {
                 && p.configuration >= known
         };
         let unready = planted!(self.options, PromoteUnready);
-        let caught_up =
-            |id| unready || progress(id).is_some_and(|p| p.answered.is_some() && close(p));
+        let caught_up = |id| {
+            unready
+                || progress(id).is_some_and(|p| p.answered.is_some() && close(p))
+                    && self.has_state(id)
+        };
         let level = |id| match id == self.id {
             true => Some(LEVEL),
             false => self.met.get(&id).map(|met| met.level),

@@ -36,6 +36,7 @@ mod judging;
 mod laggards;
 mod leader;
 mod level;
+mod loading;
 mod membership;
 mod preference;
 mod progress;
@@ -50,6 +51,7 @@ mod submit;
 mod terms;
 mod timing;
 mod traffic;
+mod transfer;
 mod upkeep;
 mod work;
 
@@ -138,6 +140,7 @@ pub struct Engine<D: Disk> {
     feeding: Feeding,
     /// The request that waits until another member leads.
     transfer_reply: Option<RequestId>,
+    attempts: preference::Attempts,
     met: BTreeMap<ServerId, Met>,
     clock: LogClock,
     /// Time at which a leader of any term was last heard. A restarted server acts as if it had just
@@ -250,6 +253,7 @@ impl<D: Disk> Engine<D> {
             global: 0,
             feeding: Feeding::default(),
             transfer_reply: None,
+            attempts: preference::Attempts::default(),
             met: BTreeMap::new(),
             clock,
             heard: (!fresh && !led && !at_once).then_some(now.monotonic),
@@ -285,7 +289,7 @@ impl<D: Disk> Engine<D> {
             }
             engine.state_mut().plant(bug);
         }
-        engine.become_snapshot()?;
+        engine.become_snapshot(false)?;
         engine.set_commit(settled);
         engine.fit_segments();
         // Recovery emits no events.
@@ -331,7 +335,7 @@ impl<D: Disk> Engine<D> {
             }
             Input::Traffic(peer, traffic) => self.on_traffic(now, peer, traffic),
             Input::Transfer { target, reply } => self.start_transfer(now, target, reply),
-            Input::Change { id, change } => self.ask_for_change(id, change),
+            Input::Change { id, change } => self.ask_for_change(now, id, change),
         }
         Ok(())
     }

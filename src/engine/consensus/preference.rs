@@ -6,8 +6,11 @@
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use super::planted;
 use super::{Engine, RoleState};
-use copycat_protocol::Now;
+use crate::machine::DIGEST_EVERY;
+use copycat_protocol::{Index, Now, ServerId};
 use copycat_storage::Disk;
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 /// Number of election timeouts for which a new leader leads at least. A preferred server that is
 /// asked to stop, and has handed over, is gone by then.
@@ -15,6 +18,24 @@ pub(super) const SETTLE: u32 = 2;
 /// Number of election timeouts between two attempts to hand over. A failed one holds clients up for
 /// one election timeout.
 const AGAIN: u32 = 20;
+/// The number of times that this pause doubles for a member that does not take over.
+const DOUBLINGS: u32 = 8;
+
+/// This server's attempts to hand over to members that have not led since. They outlive its term,
+/// which a member that cannot win ends. Each new term gives all sessions their whole timeout again.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Attempts {
+    /// The configuration in which they were made. An operator's change begins anew.
+    configuration: Index,
+    /// For each member, their number and the earliest time of the next one.
+    failed: BTreeMap<ServerId, (u32, Duration)>,
+}
+
+impl Attempts {
+    pub(super) fn forget(&mut self, member: ServerId) {
+        self.failed.remove(&member);
+    }
+}
 
 impl<D: Disk> Engine<D> {
     /// On the leader, hands leadership to the voter with the highest priority, if that is above the
@@ -29,19 +50,38 @@ impl<D: Disk> Engine<D> {
         {
             return;
         }
+        if self.attempts.configuration != self.configuration().index {
+            self.attempts =
+                Attempts { configuration: self.configuration().index, ..Attempts::default() };
+        }
+        let is_due = |id| self.attempts.failed.get(&id).is_none_or(|&(_, at)| now.monotonic >= at);
         let has_room = |id| leader.progress.get(&id).is_some_and(|p| !p.is_full);
         let preferred = self.with_known(now, |configuration, known| {
             let own = configuration.priority_of(known.me);
-            let fit = |id| (known.heard)(id) && (known.caught_up)(id) && has_room(id);
+            let fit = |id| (known.heard)(id) && (known.caught_up)(id) && has_room(id) && is_due(id);
             let voters = configuration.voters().map(|id| (configuration.priority_of(id), id));
             voters.filter(|&(priority, id)| priority > own && fit(id)).max()
         });
         let Some((_, id)) = preferred else { return };
-        let again = now.monotonic + self.election_timeout() * AGAIN;
+        let pause = self.election_timeout() * AGAIN;
+        let (count, next) = self.attempts.failed.entry(id).or_default();
+        (*count, *next) = (DOUBLINGS.min(*count + 1), now.monotonic + pause * (1 << *count));
+        if *count == 2 {
+            self.complain("a preferred member did not take over", format!("server {id}"));
+        }
         if let Some(leader) = self.leading() {
-            leader.prefer_at = again;
+            leader.prefer_at = now.monotonic + pause;
         }
         self.start_transfer(now, Some(id), None);
+    }
+
+    /// Returns false if this leader takes a member to be loading a snapshot: its last digest is
+    /// from before entries that are dropped here. It may have the whole log, but would not take
+    /// over.
+    pub(super) fn has_state(&self, member: ServerId) -> bool {
+        let RoleState::Leader(leader) = &self.role else { return true };
+        let told = leader.progress.get(&member).map_or(0, |p| p.digested);
+        told >= self.seen().last_digest.0 || told + DIGEST_EVERY > self.storage.highest_hole()
     }
 
     /// Stands for election, since no leader was heard.

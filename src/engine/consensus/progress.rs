@@ -44,6 +44,8 @@ pub(super) struct Progress {
     pub(super) answered: Option<Duration>,
     /// The entry of the latest configuration that the member knows to be committed.
     pub(super) configuration: Index,
+    /// The highest index of a digest that the member has reported since its start.
+    pub(super) digested: Index,
     /// The last commit index that was sent to the member.
     pub(super) commit_sent: Index,
     /// The highest index whose commit the member waits for.
@@ -82,6 +84,7 @@ impl Progress {
             heard: now,
             answered: None,
             configuration: 0,
+            digested: 0,
             commit_sent: 0,
             wants: 0,
             paced_until: Duration::ZERO,

@@ -197,6 +197,7 @@ impl<D: Disk> Engine<D> {
     /// has no state at all.
     pub(super) fn is_behind(&self) -> bool {
         !self.is_stateful()
+            || self.is_loading()
             || matches!(&self.role, RoleState::Follower(f)
                 if f.leader_commit > self.applied() + self.options.sequential_lag)
     }

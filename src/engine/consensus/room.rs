@@ -135,10 +135,10 @@ impl<D: Disk> Engine<D> {
             return false;
         }
         let fit = |p: &&Progress| p.answered.is_some() && now.monotonic < p.heard + t && !p.is_full;
-        let with_room = voters
-            .into_iter()
-            .filter_map(|v| Some((leader.progress.get(&v).filter(fit)?.counted(), v)));
-        let Some((_, successor)) = with_room.max() else { return false };
+        let with_room = voters.into_iter().filter_map(|v| {
+            Some((self.has_state(v), leader.progress.get(&v).filter(fit)?.counted(), v))
+        });
+        let Some((.., successor)) = with_room.max() else { return false };
         self.room.transfer_at = now.monotonic + t * AGAIN;
         self.start_transfer(now, Some(successor), None);
         true

@@ -60,7 +60,7 @@ impl<D: Disk> Engine<D> {
                 waiting.extend(early);
             }
             waiting.extend(leader.keep_alives.iter().map(|&(id, _)| id));
-            waiting.extend(leader.changes.iter().map(|&(id, _)| id));
+            waiting.extend(leader.changes.iter().map(|&(id, ..)| id));
             waiting.extend(std::mem::take(&mut self.deferred).into_iter().map(|(id, _)| id));
         }
         for id in waiting {

@@ -70,7 +70,7 @@ pub struct Applied {
 /// The effort of sending an event beside that for its bytes; see [`Applied::work`].
 const EVENT_WORK: u64 = 1024;
 /// Number of applied entries between two kept digests.
-const DIGEST_EVERY: Index = 64;
+pub(crate) const DIGEST_EVERY: Index = 64;
 /// Number of kept digests.
 const DIGESTS: usize = 256;
 

@@ -26,6 +26,7 @@ pub use codec::{
 };
 pub use commit::{Commit, Context, Held, Later, Timer, TimerId, Topic};
 pub use effort::total_effort;
+pub(crate) use executor::DIGEST_EVERY;
 pub use executor::{Applied, ApplyError, Executor};
 pub use frozen::{FrozenExecutor, renumber_state, sessions_and_machine};
 pub(crate) use live::Live;

@@ -552,7 +552,8 @@ impl Driver {
     /// Passes the applied roles and tokens to the gate, before the executor is lent out again.
     fn publish_access(&self) {
         let status = self.engine.status();
-        if matches!(status.member_type, None | Some(MemberType::Reserve)) {
+        let is_stateless = matches!(status.member_type, None | Some(MemberType::Reserve));
+        if is_stateless || self.engine.is_loading() {
             self.gate.lose_state();
         } else if let Some(access) = self.engine.access() {
             self.gate.follow(access, status.ready, status.clock);

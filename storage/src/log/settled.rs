@@ -7,11 +7,11 @@ use std::sync::Arc;
 use crate::bytes::narrow;
 use crate::disk::Disk;
 use crate::entry::EntryRef;
-use crate::error::AppendError;
+use crate::error::{AppendError, Corrupt};
 use crate::log::compaction::{self, Bounds, Compacted, CompactionJob, Kind, MOST_SOURCES, Output};
 use crate::log::segment::{Segment, Source};
 use crate::log::{Anew, Log, SegmentHeader, header};
-use crate::snapshot::{Reference, SnapshotFile};
+use crate::snapshot::{SnapshotFile, referred};
 
 /// Number of small neighbours that a minor compaction merges even if they have nothing to drop.
 const MANY_SMALL: usize = 8;
@@ -74,9 +74,14 @@ impl<D: Disk> Log<D> {
         self.segments.partition_point(|s| s.first() <= index).checked_sub(1)
     }
 
-    /// Returns the entry that a reference describes, if it is here and not damaged.
-    pub(crate) fn described(&self, reference: &Reference) -> Option<EntryRef<'_>> {
-        self.segments[self.segment_of(reference.index)?].described(reference)
+    /// Returns the entry that a snapshot refers to.
+    pub(crate) fn referred(
+        &self,
+        snapshot: &SnapshotFile<D::File>,
+        index: u64,
+        hint: &mut usize,
+    ) -> Result<Option<EntryRef<'_>>, Corrupt> {
+        referred(snapshot, &self.segments, index, hint)
     }
 
     /// Marks the entry at `index` as released, if it exists. Returns the bytes that this frees.

@@ -431,8 +431,12 @@ impl<F: DiskFile> SnapshotFile<F> {
 
     /// Returns the whole payload after checking it.
     pub(crate) fn payload(&self) -> Result<&[u8], Corrupt> {
-        (0..self.head.blocks()).try_for_each(|i| self.block(i).map(drop))?;
-        Ok(&self.file.bytes()[self.head.front()..][..size(self.head.info.payload)])
+        self.prefix(usize::MAX)
+    }
+
+    /// Returns the first `most` bytes of the payload, or all of a shorter one, after checking them.
+    pub(crate) fn prefix(&self, most: usize) -> Result<&[u8], Corrupt> {
+        self.raw(self.head.front() as u64, most.min(size(self.head.info.payload)))
     }
 
     /// Returns at most `most` raw bytes of the file from `offset` on. Checks those of the payload.

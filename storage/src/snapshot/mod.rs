@@ -7,15 +7,18 @@
 mod file;
 mod incoming;
 mod job;
+mod source;
 
 use std::sync::{Arc, Weak};
 
 pub use file::{Reference, SnapshotInfo, renumber_snapshot};
 pub use incoming::{Incoming, InstallError, Refused, StageJob, Staged};
 pub use job::{SnapshotJob, Written};
+pub use source::SnapshotSource;
 
 pub(crate) use file::{NAME, RECEIVING, SnapshotFile, WRITING, corrupt};
 pub(crate) use incoming::Begun;
+pub(crate) use source::referred;
 
 use crate::disk::DiskFile;
 use crate::error::Corrupt;

@@ -1,5 +1,6 @@
 //! Snapshots, compaction and installs: work that runs in parallel with appends and flushes.
 
+use std::io;
 use std::sync::Arc;
 
 use crate::disk::Disk;
@@ -9,7 +10,8 @@ use crate::log::{Bounds, Compacted, CompactionJob, Lookup};
 use crate::meta::Meta;
 use crate::snapshot::{
     Begun, Commit, Incoming, InstallError, NAME, RECEIVING, Reference, Refused, Snapshot,
-    SnapshotInfo, SnapshotJob, SnapshotStream, StageJob, Staged, WRITING, Work, Written,
+    SnapshotInfo, SnapshotJob, SnapshotSource, SnapshotStream, StageJob, Staged, WRITING, Work,
+    Written,
 };
 use crate::storage::Storage;
 
@@ -29,6 +31,26 @@ impl<D: Disk> Storage<D> {
         self.snapshots.current.as_ref().map_or(Ok(&[]), |snapshot| snapshot.payload())
     }
 
+    /// Returns the first `most` bytes of that payload, or all of a shorter one. Checks only their
+    /// blocks.
+    ///
+    /// # Errors
+    /// [`Corrupt`] if these have changed since they were written.
+    pub fn snapshot_prefix(&self, most: usize) -> Result<&[u8], Corrupt> {
+        self.snapshots.current.as_ref().map_or(Ok(&[]), |snapshot| snapshot.prefix(most))
+    }
+
+    /// Opens the snapshot and the log up to it for another thread.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::NotFound`] if there is no snapshot, or any error of opening a segment.
+    pub fn snapshot_source(&self) -> io::Result<SnapshotSource<D::File>> {
+        let snapshot = self.snapshots.current.clone().ok_or(io::ErrorKind::NotFound)?;
+        let sources = self.log.sources(snapshot.info().index);
+        let segments = sources.iter().map(|it| it.open(&self.disk)).collect::<io::Result<_>>()?;
+        Ok(SnapshotSource { snapshot, segments })
+    }
+
     /// Returns the log entries that the snapshot refers to, in order of index.
     pub fn snapshot_references(&self) -> impl Iterator<Item = Reference> + '_ {
         let snapshots = self.snapshots.current.iter();
@@ -42,11 +64,8 @@ impl<D: Disk> Storage<D> {
     /// # Errors
     /// [`Corrupt`] if its bytes have changed since they were written.
     pub fn referred(&self, index: u64, hint: &mut usize) -> Result<Option<EntryRef<'_>>, Corrupt> {
-        let known = self.snapshots.current.as_ref().and_then(|file| file.reference_to(index, hint));
-        match known.map(|known| self.log.described(&known)) {
-            Some(Some(entry)) => Ok(Some(entry)),
-            // The entry's own checksum tells damage from another entry.
-            Some(None) => self.get(index).map(|_| None),
+        match &self.snapshots.current {
+            Some(snapshot) => self.log.referred(snapshot, index, hint),
             None => self.get(index),
         }
     }

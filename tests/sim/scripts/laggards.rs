@@ -4,7 +4,7 @@ use super::Lab;
 use copycat_engine::{Input, Message, Options, Output, Want};
 
 /// Lets 20 ms pass, in which each message makes one hop.
-fn hop(lab: &mut Lab) {
+pub(super) fn hop(lab: &mut Lab) {
     lab.order("wait 20ms");
     work(lab);
 }
@@ -24,7 +24,7 @@ fn work(lab: &mut Lab) {
 }
 
 /// Makes hops, with an overwrite of a twentieth of a segment in each.
-fn write(lab: &mut Lab, hops: usize) {
+pub(super) fn write(lab: &mut Lab, hops: usize) {
     for _ in 0..hops {
         lab.order("large 3 hot 750");
         hop(lab);
@@ -41,7 +41,7 @@ fn until(lab: &mut Lab, holds: impl Fn(&mut Lab) -> bool) -> Option<usize> {
 
 /// Returns a cluster led by server 3, with the passive member 4 and some values of a piece each.
 /// One member is down and needs a snapshot. It has the first `own` of the values.
-fn behind(id: u64, (own, values): (usize, usize), mut options: Options) -> Lab {
+pub(super) fn behind(id: u64, (own, values): (usize, usize), mut options: Options) -> Lab {
     (options.piece_bytes, options.snapshot_bytes) = (512, 4096);
     let mut lab = Lab { options, ..Lab::default() };
     for order in ["cluster 1 2 3 leader=3", "join 3 4 passive", "enter 4 3"] {
@@ -71,7 +71,7 @@ fn keeps(lab: &mut Lab) -> bool {
     leader.compaction_bound() + 40 < leader.status().commit
 }
 
-fn installs(lab: &Lab) -> usize {
+pub(super) fn installs(lab: &Lab) -> usize {
     lab.trace.matches("Installed").count()
 }
 

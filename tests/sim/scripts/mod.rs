@@ -7,11 +7,13 @@ mod damage;
 mod describe;
 mod forged;
 mod laggards;
+mod loading;
 mod orders;
 mod pace;
 mod pieces;
 mod rounds;
 mod traffic;
+mod unreached;
 
 use copycat_engine::machine::{Ask, MachineType, StateMachine, encode_operation};
 use copycat_engine::sessions::Submit;

@@ -23,7 +23,7 @@
 //! - `get 1 key [lease|sequential N]`.
 //! - `register 1 timeout-ms [key]`, `alive 1 session [sequence event-index]`, `close 1 session`,
 //!   `session 1 id`, `watch 1 session prefix`, `events 1 session [after]`.
-//! - `transfer 1 2`, `join 1 id type`, `enter id told-by`, `turn 1 id type configuration`,
+//! - `transfer 1 2`, `join 1 id type`, `enter id told-by`, `turn 1 id type configuration [force]`,
 //!   `remove 1 id configuration`, `priority 1 id priority configuration`,
 //!   `set 1 setting value configuration` (times in ms).
 //! - `snapshot 1`, `compact 1`: request background work. `work 1` begins it, and `done 1` ends it.
@@ -253,7 +253,8 @@ impl Lab {
             "turn" => {
                 let (at, id, member_type, configuration) =
                     (number(1), number(2), type_of(words[3]), number(4));
-                self.change(at, Change::Type { id, member_type, configuration, force: false });
+                let force = words.get(5) == Some(&"force");
+                self.change(at, Change::Type { id, member_type, configuration, force });
             }
             "remove" => {
                 let (at, id, configuration) = (number(1), number(2), number(3));

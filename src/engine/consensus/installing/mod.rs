@@ -13,7 +13,7 @@ use super::executor_slot::weight;
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use super::planted;
 use super::traffic::Excuse;
-use super::{Engine, Event, Fatal, Output, RoleState, Unserved, Work};
+use super::{ApplyJob, Engine, Fatal, RoleState, Unserved, Work};
 use crate::message::{Message, SnapshotId, Want, WireEntry};
 use copycat_protocol::{Index, Now, ServerId};
 use copycat_storage::{
@@ -131,6 +131,8 @@ pub(super) struct Installing<D: Disk> {
     /// A durable snapshot that waits to replace the log, for a flush or for the state machine's
     /// return.
     staged: Option<Staged<D>>,
+    /// The job that loads an installed snapshot, until the driver takes it.
+    pub(super) load: Option<ApplyJob>,
     /// The number of [`STALLS`] that are left. Until then, offers are ignored.
     stalls: u8,
     /// The free bytes that the last snapshot would have needed, and the time at which another one
@@ -145,6 +147,7 @@ impl<D: Disk> Default for Installing<D> {
             receiving: None,
             staging: false,
             staged: None,
+            load: None,
             stalls: 0,
             cramped: None,
         }
@@ -469,7 +472,7 @@ impl<D: Disk> Engine<D> {
         // The whole log is gone, and with it its uncommitted configurations, even those below the
         // snapshot.
         self.configurations.roll_back(0);
-        self.become_snapshot()?;
+        self.become_snapshot(self.options.machine_thread || self.options.lent_effort < u64::MAX)?;
         self.clock.note(info.time, now);
         // The answers to requests at or below the snapshot's index are not known here.
         while let Some(&(at, _, _, id)) = self.pending.first()
@@ -488,7 +491,6 @@ impl<D: Disk> Engine<D> {
             f.verified = info.index;
             (f.told, f.feed.told) = (0, 0);
         }
-        self.outputs.push(Output::Event(Event::Installed { index: info.index }));
         Ok(())
     }
 }
@@ -504,6 +506,7 @@ mod explore {
         Staged<D>: Clone,
     {
         fn clone(&self) -> Self {
+            assert!(self.load.is_none(), "a lent executor cannot be copied");
             let outgoing = |o: &Outgoing<D>| Outgoing { stream: o.stream.clone(), ..*o };
             Self {
                 outgoing: self.outgoing.iter().map(|(&to, o)| (to, outgoing(o))).collect(),
@@ -514,6 +517,7 @@ mod explore {
                 }),
                 staging: self.staging,
                 staged: self.staged.clone(),
+                load: None,
                 stalls: self.stalls,
                 cramped: self.cramped,
             }

@@ -1,0 +1,56 @@
+//! Reading a snapshot, and the entries that it refers to.
+
+use std::sync::Arc;
+
+use crate::disk::DiskFile;
+use crate::entry::EntryRef;
+use crate::error::Corrupt;
+use crate::log::Segment;
+use crate::snapshot::SnapshotFile;
+
+/// A snapshot with its own mappings of the log, from which another thread can load a state. Nothing
+/// that happens to the storage changes it.
+pub struct SnapshotSource<F: DiskFile> {
+    pub(crate) snapshot: Arc<SnapshotFile<F>>,
+    pub(crate) segments: Vec<Segment<F>>,
+}
+
+impl<F: DiskFile> std::fmt::Debug for SnapshotSource<F> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("SnapshotSource").field(&self.snapshot.info()).finish_non_exhaustive()
+    }
+}
+
+impl<F: DiskFile> SnapshotSource<F> {
+    /// Works like [`Storage::snapshot_payload`](crate::Storage::snapshot_payload).
+    ///
+    /// # Errors
+    /// [`Corrupt`] if its bytes have changed since they were written.
+    pub fn payload(&self) -> Result<&[u8], Corrupt> {
+        self.snapshot.payload()
+    }
+
+    /// Works like [`Storage::referred`](crate::Storage::referred).
+    ///
+    /// # Errors
+    /// [`Corrupt`] if its bytes have changed since they were written.
+    pub fn referred(&self, index: u64, hint: &mut usize) -> Result<Option<EntryRef<'_>>, Corrupt> {
+        referred(&self.snapshot, &self.segments, index, hint)
+    }
+}
+
+pub(crate) fn referred<'a, F: DiskFile>(
+    snapshot: &SnapshotFile<F>,
+    segments: &'a [Segment<F>],
+    index: u64,
+    hint: &mut usize,
+) -> Result<Option<EntryRef<'a>>, Corrupt> {
+    let begun = segments.partition_point(|segment| segment.first() <= index);
+    let Some(segment) = segments[..begun].last() else { return Ok(None) };
+    match snapshot.reference_to(index, hint).map(|known| segment.described(&known)) {
+        Some(Some(entry)) => Ok(Some(entry)),
+        // The entry's own checksum tells damage from another entry.
+        Some(None) => segment.get(index).map(|_| None),
+        None => segment.get(index),
+    }
+}
