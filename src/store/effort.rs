@@ -12,6 +12,8 @@ const GET: u8 = 0;
 const FEW: u64 = 32;
 /// The number of keys that are counted in a step.
 const COUNTED: u64 = 64;
+/// The number of holders and waiters that are listed in a step.
+const LISTED: u64 = 8;
 
 /// Returns the effort of copying a record into an answer.
 fn of_read(record: &Record) -> u64 {
@@ -56,6 +58,9 @@ impl Store {
             }
             Query::Locks { limit, .. } | Query::LockStates { limit, .. } => {
                 limit.min(self.locks.len() as u64) + self.lock_waiters / COUNTED
+            }
+            Query::LockState { lock, most } => {
+                self.locks.get(&lock).map_or(1, |lock| most.min(lock.claims()) / LISTED + 1)
             }
             Query::Changes(follow) => follow.after.map_or(1, |after| {
                 let count = self.changes.0.count_after(after);

@@ -286,10 +286,20 @@ pub(super) async fn verify(
     let token = params
         .number("token")?
         .ok_or_else(|| Problem::bad_request("token", "missing: name the token to verify"))?;
-    let query = Query::LockState { lock: lock.clone(), most: u64::MAX };
-    let (output, from) = app.keys()?.query(query, read).await.map_err(Problem::of_query)?.split();
-    let Answer::LockState { lock: found, .. } = output else { return Err(Problem::internal()) };
-    let holders = found.map(|lock| lock.holders).unwrap_or_default();
+    // Most locks have one holder, and the whole state has all who wait for it.
+    let mut most = 1;
+    let (holders, from) = loop {
+        let query = Query::LockState { lock: lock.clone(), most };
+        let reply = app.keys()?.query(query, read).await.map_err(Problem::of_query)?;
+        let (Answer::LockState { lock: found, .. }, from) = reply.split() else {
+            return Err(Problem::internal());
+        };
+        let holders = found.map(|lock| lock.holders).unwrap_or_default();
+        if most > 1 || holders.first().is_none_or(|first| first.token == token) {
+            break (holders, from);
+        }
+        most = u64::MAX;
+    };
     match holders.iter().find(|holder| holder.token == token) {
         Some(holder) => {
             let body = json::Held::new(&lock, holder.session, token, holder.mode, from.index);

@@ -16,6 +16,11 @@ fn size(value: &LockValue) -> usize {
 }
 
 impl Lock {
+    /// Returns the number of holders and waiters.
+    pub(crate) fn claims(&self) -> u64 {
+        self.holders.len() as u64 + self.waiters()
+    }
+
     /// Returns the state of the lock, and the total size of the values in it. The names of the
     /// sessions are not known here.
     fn state(&self, name: &[u8], most: usize) -> (LockState, usize) {

@@ -69,7 +69,16 @@ fn reads_count_their_keys_and_bytes_and_a_release_its_grants() {
         m.apply_of(session, &Command::Lock { lock: "l".into(), mode, wait_ms: 0, queue: true });
         session
     })[0];
+    for _ in 0..80 {
+        let session = m.session();
+        m.apply_of(
+            session,
+            &Command::Lock { lock: "q".into(), mode: alone, wait_ms: 0, queue: true },
+        );
+    }
     let store = m.0.machine();
+    let state = |most| encode_operation(&Query::LockState { lock: "q".into(), most });
+    assert_eq!([1, u64::MAX].map(|most| store.effort(Task::Query(&state(most)))), [1, 11]);
     assert_eq!(store.effort(Task::Close(holder)), 3);
     let list = |prefix: &str, limit| {
         let (prefix, start, separator) = (prefix.into(), None, None);
