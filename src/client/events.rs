@@ -1,6 +1,6 @@
 //! The events that the state machine publishes to a session, as the program receives them.
 
-use super::shared::{Ear, Notice, Shared};
+use super::shared::{Ear, Notice};
 use super::{Client, Lost, State};
 use crate::engine::machine::{Codec, StateMachine};
 use crate::engine::sessions::Batch;
@@ -50,8 +50,8 @@ pub struct Events<M: StateMachine> {
 }
 
 impl<M: StateMachine> Events<M> {
-    pub(super) fn new(shared: &Shared) -> Self {
-        Self { ear: shared.listen(), batch: VecDeque::new(), through: 0, machine: PhantomData }
+    pub(super) fn new(ear: Ear) -> Self {
+        Self { ear, batch: VecDeque::new(), through: 0, machine: PhantomData }
     }
 
     /// Returns the next event, or `None` if the client is closed or this listener left 65,536
@@ -160,7 +160,7 @@ impl<M: StateMachine> Client<M> {
     /// all of them have taken it.
     #[must_use]
     pub fn events(&self) -> Events<M> {
-        Events::new(&self.inner.shared)
+        Events::new(self.inner.shared.listen(true))
     }
 
     /// Calls `callback` for each event from now on, in order. It runs in its own task on a thread

@@ -3,7 +3,7 @@
 
 use super::strategy::{ConnectionStrategy, ServerSelection};
 use super::trouble::Trouble;
-use crate::calls::Error;
+use crate::calls::{Error, Lost};
 use crate::engine::{Refusal, ServerId};
 use crate::secret::Secret;
 use crate::transport::{Connection, Transport, secured};
@@ -14,6 +14,7 @@ use async_std::net;
 use async_std::task::{self, JoinHandle};
 use copycat_runtime::{io_timeout, timeout};
 use futures_lite::{AsyncBufReadExt, AsyncRead, AsyncWrite, AsyncWriteExt};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -93,8 +94,8 @@ impl Search {
     /// Searches until a server is found.
     ///
     /// # Errors
-    /// Returns the causes of the last round if the strategy allows no further one, or the refusal
-    /// of the token.
+    /// Returns the causes of the last round if the strategy allows no further one, the refusal
+    /// of the token, or the loss of the session if another cluster has taken the addresses.
     pub(super) async fn run(mut self) -> Result<(Link, Cluster), Error> {
         let mut pauses = self.strategy.pauses();
         loop {
@@ -126,9 +127,13 @@ impl Search {
         if addresses.is_empty() {
             return Ok(Err(vec!["no address of a server is given".into()]));
         }
-        let mut causes = Vec::new();
+        let (mut causes, mut replaced) = (Vec::new(), BTreeSet::new());
         for address in addresses {
             match self.reach(&address).await {
+                Ok((link, cluster)) if !self.is_own(&cluster) => {
+                    causes.push(format!("{address}: it is no member of this client's cluster"));
+                    replaced.extend((cluster.id != 0).then_some(link.server));
+                }
                 Ok((link, cluster)) => return Ok(Ok(self.improve(&address, link, cluster).await)),
                 Err(e) => match e.get_ref().and_then(|cause| cause.downcast_ref()) {
                     Some(&Refusal::Access(error)) if !error.is_passing() => {
@@ -138,14 +143,26 @@ impl Search {
                 },
             }
         }
+        // A single address may have passed to a stranger while the cluster is out of reach.
+        if replaced.len() > members.len() / 2 {
+            tracing::error!("the client ends: its cluster was restored or rebuilt; make a new one");
+            return Err(Error::SessionLost(Lost::NotFound));
+        }
         Ok(Err(causes))
+    }
+
+    /// Returns whether this is the cluster that the client first saw. In another one, its session
+    /// may have other locks or belong to somebody else, and its indexes mean nothing.
+    fn is_own(&self, cluster: &Cluster) -> bool {
+        self.cluster.id == 0 || self.cluster.id == cluster.id
     }
 
     /// Moves to a better server if the cluster information from this one names one.
     async fn improve(&self, address: &str, link: Link, cluster: Cluster) -> (Link, Cluster) {
         match self.selection.better(link.server, &cluster) {
             Some(better) if better != address => {
-                self.reach(&better).await.unwrap_or((link, cluster))
+                let found = self.reach(&better).await.ok();
+                found.filter(|(_, other)| self.is_own(other)).unwrap_or((link, cluster))
             }
             _ => (link, cluster),
         }

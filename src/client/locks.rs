@@ -15,8 +15,8 @@ use copycat_runtime::queue;
 use futures_lite::future::or;
 use std::future::{Future, IntoFuture};
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 /// The longest name of a lock, in bytes.
@@ -116,7 +116,8 @@ impl<'a> Lock<'a> {
         self
     }
 
-    /// Waits at most this long, and then fails with [`Error::LockHeld`].
+    /// Waits at most this long for other holders, and then fails with [`Error::LockHeld`]. A
+    /// cluster that does not answer has the client's timeout.
     pub fn wait(mut self, wait: Duration) -> Self {
         self.wait = Some(wait);
         self
@@ -304,9 +305,19 @@ async fn until_released(client: Arc<Inner>, release: Command) {
     or(repeat, keep).await;
 }
 
-#[derive(Debug, Default)]
+/// The state that a guard shares with its watcher.
+#[derive(Debug)]
 struct Told {
     lost: AtomicBool,
+    /// The `here` of its place. Once the loss is certain, other callers need not wait for the
+    /// guard.
+    here: Mutex<Option<MutexGuardArc<()>>>,
+}
+
+impl Told {
+    fn take_here(&self) -> Option<MutexGuardArc<()>> {
+        self.here.lock().unwrap_or_else(PoisonError::into_inner).take()
+    }
 }
 
 /// A held lock. Dropping the guard releases the lock in the background; [`unlock`](Self::unlock)
@@ -327,14 +338,28 @@ pub struct LockGuard {
 }
 
 impl LockGuard {
-    fn new(place: Place, session: SessionId, token: u64, events: Events<Store>) -> Self {
-        let told = Arc::new(Told::default());
+    fn new(mut place: Place, session: SessionId, token: u64, events: Events<Store>) -> Self {
+        let told = Arc::new(Told { lost: false.into(), here: place.here.take().into() });
         let (going, gone) = async_channel::bounded(1);
         let (keys, name, tell) = (place.keys.clone(), place.name.clone(), told.clone());
         let watcher = task::spawn(async move {
-            until_lost(&keys, &name, session, token, events).await;
-            tell.lost.store(true, Ordering::Release);
-            going.close();
+            let report = || {
+                tell.lost.store(true, Ordering::Release);
+                going.close();
+            };
+            let doubt = async {
+                // Keep-alives may succeed in the meantime.
+                while let Some(left) = outlived(&keys, session) {
+                    task::sleep(left).await;
+                }
+                report();
+                std::future::pending().await
+            };
+            let is_certain = or(until_lost(&name, session, token, events), doubt).await;
+            report();
+            if is_certain {
+                drop(tell.take_here());
+            }
         });
         Self { place, session, token, told, gone, watcher: Some(watcher) }
     }
@@ -361,7 +386,8 @@ impl LockGuard {
         self.told.lost.load(Ordering::Acquire)
     }
 
-    /// Waits until the lock is lost or may be lost.
+    /// Waits until the lock is lost or may be lost. Drop the guard before you ask for the lock
+    /// again: if its session has survived, it still has the lock.
     pub async fn lost(&self) {
         if !self.is_lost() {
             // Nothing is ever sent. The channel closes when the lock is lost.
@@ -394,12 +420,13 @@ impl LockGuard {
     /// # Errors
     /// Returns [`Error::TokenStale`] if the lock is no longer held. See also
     /// [`Client::submit`]. After an error, the lock is released.
-    pub async fn downgrade(mut self) -> Result<Self, Error> {
+    pub async fn downgrade(self) -> Result<Self, Error> {
+        let here = Some(self.told.take_here().ok_or(Error::TokenStale)?);
         let (keys, name) = (self.place.keys.clone(), self.name().to_vec());
         let events = keys.client.events();
         let command = Command::Downgrade { lock: name.clone(), token: Some(self.token) };
         // If this future is dropped, the lock is released with either token.
-        let mut place = Place { keys, name, token: None, here: self.place.here.take() };
+        let mut place = Place { keys, name, token: None, here };
         match place.keys.command(command).await?.output {
             Output::Granted { token, .. } => {
                 place.token = Some(token);
@@ -416,12 +443,17 @@ impl LockGuard {
     /// See [`Client::submit`]. After an error, or if this future is dropped, the release is
     /// repeated in the background until it succeeds or the session ends.
     pub async fn unlock(mut self) -> Result<bool, Error> {
+        self.place.here = self.told.take_here();
+        if self.place.here.is_none() {
+            return Ok(false);
+        }
         self.place.give_up().await
     }
 }
 
 impl Drop for LockGuard {
     fn drop(&mut self) {
+        self.place.here = self.place.here.take().or_else(|| self.told.take_here());
         if let Some(watcher) = self.watcher.take() {
             task::spawn(watcher.cancel());
         }
@@ -435,26 +467,23 @@ fn outlived(keys: &Keys, session: SessionId) -> Option<Duration> {
     Some(left).filter(|left| !left.is_zero())
 }
 
+/// Waits until a lock is revoked or its session is lost. Returns false if the events end first.
 async fn until_lost(
-    keys: &Keys,
     name: &[u8],
     session: SessionId,
     token: u64,
     mut events: Events<Store>,
-) {
-    while let Some(left) = outlived(keys, session) {
-        match future::timeout(left, events.hear()).await {
-            Ok(Some(Heard::Event(event))) => match event.event {
-                store::Event::LockLost { lock, token: lost } if lock == name && lost == token => {
-                    return;
-                }
-                _ => {}
-            },
-            Ok(Some(Heard::Lost(lost, _))) if lost == session => return,
-            Ok(Some(Heard::Lost(..) | Heard::Open(_))) => {}
-            Ok(None) => return,
-            // Keep-alives may have succeeded in the meantime.
-            Err(_) => {}
+) -> bool {
+    while let Some(heard) = events.hear().await {
+        let is_lost = match heard {
+            Heard::Event(event) => matches!(event.event,
+                store::Event::LockLost { lock, token: lost } if lock == name && lost == token),
+            Heard::Lost(lost, _) => lost == session,
+            Heard::Open(_) => false,
+        };
+        if is_lost {
+            return true;
         }
     }
+    false
 }

@@ -411,18 +411,21 @@ impl<M: StateMachine> Client<M> {
     /// [`RecoveryStrategy::Close`].
     ///
     /// # Errors
-    /// Fails if the client is closed.
+    /// Fails if the client is closed, or after the timeout. The client goes on trying then.
     pub async fn recover(&self) -> Result<SessionId, Error> {
         let old = self.inner.shared.session();
         let mut ear = self.events();
         self.inner.shared.ask_to_recover();
-        loop {
-            match ear.hear().await {
-                Some(events::Heard::Open(session)) if session != old => return Ok(session),
-                Some(_) => {}
-                None => return Err(Error::Closed),
+        let opened = async {
+            loop {
+                match ear.hear().await {
+                    Some(events::Heard::Open(session)) if session != old => return Ok(session),
+                    Some(_) => {}
+                    None => return Err(Error::Closed),
+                }
             }
-        }
+        };
+        timeout(self.timeout, opened).await.unwrap_or(Err(Error::Timeout(Outcome::Unknown)))
     }
 
     /// Ends the session once all submitted operations are complete, and then the client. The

@@ -248,10 +248,11 @@ impl Task {
                 }
             }
         }
+        // First, so that no guard counts as held while the end of its session is on its way.
+        self.stand();
         if let Some(link) = &self.link {
             link.send(&frames);
         }
-        self.stand();
     }
 
     fn stand(&self) {

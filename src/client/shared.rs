@@ -33,8 +33,9 @@ pub(super) enum Notice {
 #[derive(Debug)]
 struct Listener {
     notices: Sender<Notice>,
-    /// The listener has taken all events up to this index.
-    taken: Arc<AtomicU64>,
+    /// The listener has taken all events up to this index. `None` if acknowledgements do not wait
+    /// for it.
+    taken: Option<Arc<AtomicU64>>,
     /// The size of the events in the channel.
     bytes: Arc<AtomicU64>,
 }
@@ -218,9 +219,8 @@ impl Shared {
         let mut standing = self.lock();
         standing.listeners.retain(|listener| !listener.notices.is_closed());
         let delivered = standing.delivered;
-        let taken =
-            standing.listeners.iter().map(|listener| listener.taken.load(Ordering::Acquire)).min();
-        taken.unwrap_or(delivered)
+        let taken = standing.listeners.iter().filter_map(|listener| listener.taken.as_ref());
+        taken.map(|taken| taken.load(Ordering::Acquire)).min().unwrap_or(delivered)
     }
 
     /// Returns the current state and a channel of all further states. The channel closes when the
@@ -235,8 +235,8 @@ impl Shared {
     }
 
     /// Starts to listen to what is delivered from now on. Nothing is delivered once the client has
-    /// ended.
-    pub(super) fn listen(&self) -> Ear {
+    /// ended. Only if it `holds_back` do acknowledgements wait for this listener.
+    pub(super) fn listen(&self, holds_back: bool) -> Ear {
         // `tell` bounds the channel: it drops a listener that leaves `UNTAKEN` batches.
         let (sender, notices) = async_channel::unbounded();
         let mut standing = self.lock();
@@ -245,7 +245,7 @@ impl Shared {
         if !standing.ended {
             standing.listeners.push(Listener {
                 notices: sender,
-                taken: taken.clone(),
+                taken: holds_back.then(|| taken.clone()),
                 bytes: bytes.clone(),
             });
         }

@@ -2,11 +2,12 @@
 
 use super::events::{Event, Events, Heard};
 use super::keys::checked;
-use super::{Error, Keys, Lost, State};
+use super::{Error, Keys, Lost, Outcome, State};
 use crate::calls::TIMEOUT;
 use crate::engine::{ConfigurationError, Index, SessionId};
 use crate::store::{self, Command, Output, Store, Target};
 use async_std::task;
+use copycat_runtime::timeout;
 use futures_lite::{Stream, StreamExt};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -66,7 +67,7 @@ pub enum Change {
 /// A [`Stream`] of the changes to some keys, in order, each delivered once, until the session is
 /// lost. Dropping it ends the watch.
 ///
-/// The cluster keeps the session's events until the changes are taken from this stream. If there
+/// The client keeps the session's events until the changes are taken from this stream. If there
 /// are too many, [`Change::Resync`] replaces them.
 #[derive(Debug)]
 pub struct Watch {
@@ -98,18 +99,26 @@ impl Keys {
     }
 }
 
+/// Listens without holding acknowledgements back. An unread watch would otherwise fill the
+/// session's queue with the events of its locks, and so end it.
+fn listen(keys: &Keys) -> Events<Store> {
+    Events::new(keys.client.inner.shared.listen(false))
+}
+
 impl Watch {
     /// Subscribes in a task that outlives a cancelled call, and then drops the watch, which ends
     /// it.
     async fn begin(keys: &Keys, target: Target) -> Result<Self, Error> {
-        let keys = keys.clone();
-        task::spawn(async move { Self::subscribe(&keys, target).await }).await
+        let time = keys.client.timeout;
+        let keys = Keys::new(keys.client.clone().with_timeout(time.max(TIMEOUT)));
+        let subscribing = task::spawn(async move { Self::subscribe(&keys, target).await });
+        timeout(time, subscribing).await.unwrap_or(Err(Error::Timeout(Outcome::Unknown)))
     }
 
     async fn subscribe(keys: &Keys, target: Target) -> Result<Self, Error> {
         let mut shared = keys.client.inner.watches.0.lock().await;
         // Listen before the watch begins, so that no event is missed.
-        let events = keys.client.events();
+        let events = listen(keys);
         let (values, limit) = (true, WATCHES);
         let older = Command::Watch { target: target.clone(), values, limit };
         let answer = match keys.command(Command::Subscribe { target, values, limit }).await {
@@ -197,7 +206,7 @@ impl Stream for Watch {
                 None if self.keys.client.state() == State::Closed => self.ended = true,
                 // The listener was dropped, because too many changes were not taken.
                 None => {
-                    self.events = self.keys.client.events();
+                    self.events = listen(&self.keys);
                     self.ended = self.keys.client.session() != Some(self.session);
                     return Poll::Ready(Some(match self.ended {
                         true => Err(Error::SessionLost(Lost::Broken)),

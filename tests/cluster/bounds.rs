@@ -1,6 +1,6 @@
 //! Bounds that one client reaches, and their effect on the others.
 
-use crate::harness::{Cluster, PATIENCE, alone, ask, beside, long, turn};
+use crate::harness::{Cluster, PATIENCE, alone, ask, beside, long, peek, turn, wait_for};
 use crate::insistent::Insistent;
 use async_std::{future, task};
 use copycat::client::{Change, Client, Error, Keys};
@@ -56,6 +56,7 @@ fn a_native_watch_goes_on_after_a_resync() {
     let run = async {
         let (keys, other) = (native(&cluster).await, native(&cluster).await);
         let (mut watch, guard) = (keys.watch("a").await?, keys.lock("l").await?);
+        let _unread = keys.client().events();
         // The client has this event, but has not acknowledged it when it is replaced.
         keys.put("a", "first").await?;
         keys.put("b", "").await?;
@@ -69,6 +70,19 @@ fn a_native_watch_goes_on_after_a_resync() {
         shared.unlock().await
     };
     assert_eq!(task::block_on(future::timeout(PATIENCE, Box::pin(run))).unwrap(), Ok(true));
+}
+
+#[test]
+fn a_native_watch_that_is_not_read_leaves_the_queue_of_its_session_empty() {
+    let _turn = beside();
+    let cluster = Cluster::start_some(1, &[], |_, _, _| {});
+    let keys = task::block_on(native(&cluster));
+    let _unread = task::block_on(keys.watch("a")).unwrap();
+    let index = task::block_on(keys.put("a", "").into_future()).unwrap().version;
+    let path = format!("/v1/sessions/{}", keys.client().session().unwrap());
+    wait_for("the acknowledgement", || {
+        peek(cluster.servers[0].http, &path).filter(|it| it["acknowledged_index"] == index)
+    });
 }
 
 #[test]

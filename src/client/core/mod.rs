@@ -110,6 +110,7 @@ enum About {
     Register { at: Duration },
     KeepAlive { at: Duration, sequence: u64, events: Index },
     Unregister,
+    Abandon(SessionId),
     Operation(Place),
 }
 
@@ -183,6 +184,8 @@ pub(crate) struct Core {
     backoff: Backoff,
     /// The number of sessions registered, part of the key of the next registration.
     registrations: u64,
+    /// Sessions that were given up, and may still be open.
+    abandoned: BTreeSet<SessionId>,
     closing: bool,
     /// The time since which announced events are missing.
     lacking: Option<Duration>,
@@ -210,6 +213,7 @@ impl Core {
             taken_batches: 0,
             backoff: Backoff { until: Duration::ZERO, next: RETRY_FIRST },
             registrations: 0,
+            abandoned: BTreeSet::new(),
             closing: false,
             lacking: None,
             turned: Duration::ZERO,
@@ -233,9 +237,11 @@ impl Core {
     }
 
     /// Returns the time until which the session is certain to live, if clocks drift no more than
-    /// [`DRIFT`] allows.
+    /// [`DRIFT`] allows. There is none once its end may have been requested.
     pub(crate) fn valid_until(&self) -> Option<Duration> {
-        if let Phase::Open(open) = &self.phase {
+        if let Phase::Open(open) = &self.phase
+            && !(self.closing && self.order.is_empty())
+        {
             Some(open.confirmed + open.timeout - open.timeout / DRIFT)
         } else {
             None
@@ -273,6 +279,7 @@ impl Core {
         self.connected = Some(now);
         self.lacking = None;
         self.backoff.until = now;
+        self.end_abandoned();
         self.follow();
     }
 

@@ -94,6 +94,8 @@ impl Core {
                 }
                 if self.closing && self.order.is_empty() && !open.closing {
                     open.closing = true;
+                    // Its locks pass on before the answer arrives.
+                    self.effects.push(Effect::Lost(session, Lost::GivenUp));
                     return self.request(About::Unregister, Request::Unregister { session });
                 }
                 if open.alive_at.is_some() {
@@ -105,6 +107,7 @@ impl Core {
                 self.taken_batches = 0;
                 let request = Request::KeepAlive { session, sequence, event_index: events };
                 self.request(About::KeepAlive { at: now, sequence, events }, request);
+                self.end_abandoned();
             }
             Phase::Lost(_) | Phase::Closed(_) => {}
         }
@@ -196,6 +199,10 @@ impl Core {
                 self.backoff.reset();
                 self.turn_to(State::Connected);
             }
+            (About::Abandon(session), Ok(_) | Err(Refusal::Session(_) | Refusal::Access(_))) => {
+                self.abandoned.remove(&session);
+            }
+            (About::Abandon(_), Err(_)) => {}
             (About::Unregister, Ok(_) | Err(Refusal::Session(_))) => self.end(Error::Closed),
             (About::KeepAlive { .. }, Err(Refusal::Session(error))) => self.lose(error.into()),
             (_, Err(Refusal::Access(error))) if !error.is_passing() => {
@@ -242,7 +249,11 @@ impl Core {
     /// Handles the loss of the session. Commands sent in it have an unknown outcome. Those that
     /// were never sent wait for the next session, if there will be one.
     pub(super) fn lose(&mut self, lost: Lost) {
-        self.leave_session(lost);
+        if lost == Lost::Broken {
+            self.abandon(lost);
+        } else {
+            self.leave_session(lost);
+        }
         if self.settings.recover && !self.closing {
             self.phase = Phase::Absent { asked: false };
             return self.turn_to(State::Suspended);
@@ -250,6 +261,23 @@ impl Core {
         self.fail_all(&Error::SessionLost(lost));
         self.phase = Phase::Lost(lost);
         self.turn_to(State::Closed);
+    }
+
+    /// Leaves a session that is still open, and ends it, so that its locks pass on.
+    fn abandon(&mut self, lost: Lost) {
+        self.abandoned.extend(self.session());
+        self.leave_session(lost);
+        self.end_abandoned();
+    }
+
+    /// Requests the end of the abandoned sessions. That is repeated with each keep-alive and each
+    /// connection until it is answered.
+    pub(super) fn end_abandoned(&mut self) {
+        if self.connected.is_some() {
+            for session in self.abandoned.clone() {
+                self.request(About::Abandon(session), Request::Unregister { session });
+            }
+        }
     }
 
     fn leave_session(&mut self, lost: Lost) {
@@ -286,13 +314,7 @@ impl Core {
     /// Gives up the session and registers a new one.
     pub(crate) fn recover(&mut self) {
         match self.phase {
-            Phase::Open(ref open) => {
-                let session = open.id;
-                if self.connected.is_some() {
-                    self.request(About::Unregister, Request::Unregister { session });
-                }
-                self.leave_session(Lost::GivenUp);
-            }
+            Phase::Open(_) => self.abandon(Lost::GivenUp),
             Phase::Lost(_) => {}
             Phase::Absent { .. } | Phase::Closed(_) => return,
         }
@@ -317,6 +339,7 @@ impl Core {
         }
         self.leave_session(match error {
             Error::Access(error) => Lost::Access(error),
+            Error::SessionLost(lost) => lost,
             _ => Lost::GivenUp,
         });
         self.fail_all(&error);

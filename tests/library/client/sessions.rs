@@ -74,6 +74,43 @@ fn client_closes_after_a_lost_session_and_recovers_on_request() {
 }
 
 #[test]
+fn lock_of_a_session_that_was_given_up_offline_can_be_taken_again() {
+    let cluster = Cluster::start("given-up");
+    block_on(within(60, async {
+        let builder = cluster.client().session_timeout(Duration::from_secs(600));
+        let keys = Keys::new(builder.connect().await.unwrap());
+        let (old, (_, states)) = (keys.lock("l").await.unwrap(), keys.client().states());
+        cluster.cut();
+        assert_eq!(states.recv().await, Ok(State::Suspended));
+        let hasty = keys.client().clone().with_timeout(Duration::from_millis(50));
+        assert_eq!(hasty.recover().await, Err(Error::Timeout(Outcome::Unknown)));
+        old.lost().await;
+        cluster.mend();
+        let new = keys.lock("l").await.unwrap();
+        assert_eq!(old.downgrade().await.err(), Some(Error::TokenStale));
+        assert_eq!(new.unlock().await, Ok(true));
+    }));
+}
+
+#[test]
+fn client_ends_when_another_cluster_has_its_addresses() {
+    let mut cluster = Cluster::start("rebuilt");
+    block_on(within(60, async {
+        let builder = cluster.client().session_timeout(Duration::from_secs(600));
+        // The first client may be greeted before the cluster has an id.
+        cluster.keys().await.put("a", "").await.unwrap();
+        let keys = Keys::new(builder.connect().await.unwrap());
+        let (guard, (_, states)) = (keys.lock("l").await.unwrap(), keys.client().states());
+        (1..=3).for_each(|id| cluster.stop_server(id));
+        std::fs::remove_dir_all(&cluster.directory).unwrap();
+        (1..=3).for_each(|id| cluster.start_server(id));
+        while states.recv().await.is_ok() {}
+        assert!(guard.is_lost());
+        assert_eq!(keys.put("a", "").await, Err(Error::Closed));
+    }));
+}
+
+#[test]
 fn connect_error_names_the_cause() {
     block_on(within(30, async {
         let builder = Client::<Store>::builder(["nowhere", "elsewhere"])

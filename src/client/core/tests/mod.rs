@@ -229,6 +229,15 @@ fn client_without_recovery_fails_operations_with_their_outcome() {
 }
 
 #[test]
+fn session_counts_as_lost_before_its_end_is_requested() {
+    let mut core = Core::new(settings(true));
+    World::default().heal(&mut core, &mut Program::default());
+    core.close();
+    assert!(matches!(core.turn(core.turned)[..], [Effect::Lost(..), Effect::Send(_)]));
+    assert_eq!(core.valid_until(), None);
+}
+
+#[test]
 fn client_leaves_server_that_answers_no_keep_alive() {
     let (mut world, mut core, mut program) = connected();
     let begun = world.now;
