@@ -72,7 +72,11 @@ fn unconnected(e: ureq::Error) -> ureq::Error {
 /// Connects, and marks its errors as [`Unconnected`] to tell them from all others. [`Resolving`]
 /// does the same for name lookups.
 #[derive(Debug)]
-struct Connecting(DefaultConnector, Trust);
+struct Connecting {
+    plain: DefaultConnector,
+    trust: Trust,
+    refusal_of_http: Option<&'static str>,
+}
 
 #[derive(Debug, Default)]
 struct Resolving(DefaultResolver);
@@ -96,8 +100,13 @@ impl Connector for Connecting {
         details: &ConnectionDetails<'_>,
         chained: Option<()>,
     ) -> Result<Option<Self::Out>, ureq::Error> {
-        let plain = self.0.connect(details, chained).map_err(unconnected)?;
-        plain.map(|plain| self.1.secure(details, plain)).transpose().map_err(unconnected)
+        if let Some(why) = self.refusal_of_http
+            && !details.needs_tls()
+        {
+            return Err(unconnected(std::io::Error::other(why).into()));
+        }
+        let plain = self.plain.connect(details, chained).map_err(unconnected)?;
+        plain.map(|plain| self.trust.secure(details, plain)).transpose().map_err(unconnected)
     }
 }
 
@@ -146,7 +155,8 @@ impl Client {
             .timeout_connect(Some(Duration::from_secs(2)))
             .timeout_global(Some(TIMEOUT))
             .build();
-        let connecting = Connecting(DefaultConnector::default(), cluster.trust.clone());
+        let (trust, refusal_of_http) = (cluster.trust.clone(), cluster.refusal_of_http());
+        let connecting = Connecting { plain: DefaultConnector::default(), trust, refusal_of_http };
         let agent = ureq::Agent::with_parts(config, connecting, Resolving::default());
         Self { agent, endpoints: cluster.urls(), at: AtomicUsize::new(0), timeout: TIMEOUT }
     }
@@ -273,7 +283,8 @@ impl Client {
         let _ = self.at.compare_exchange(at, at + 1, Ordering::Relaxed, Ordering::Relaxed);
     }
 
-    /// Repeats an idempotent call until it is answered or the time is over.
+    /// Repeats an idempotent call until it is answered, or the time is over and each server was
+    /// tried. A silent one may take all of the time.
     pub(super) fn insist(
         &self,
         call: &Call<'_>,
@@ -294,7 +305,7 @@ impl Client {
                         told.as_ref().unwrap_or(&failure)
                     };
                     let pause = pauses.next();
-                    if Instant::now() + pause >= until {
+                    if !pause.is_zero() && Instant::now() + pause >= until {
                         return Err(Failure::new(format!(
                             "no server could handle the request: {}",
                             why.text
@@ -469,6 +480,16 @@ pub(super) mod tests {
         let (call, until) = (Call::new("GET", "/v1/changes"), Instant::now() + TIMEOUT);
         assert_eq!(client().insist(&call, TIMEOUT, until).expect("an answer").status, 200);
         assert_eq!(client().call(&call).expect("an answer").status, 200);
+    }
+
+    #[test]
+    fn silent_server_does_not_use_up_the_attempts_of_the_others() {
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+        let first = silent.local_addr().expect("an address").to_string();
+        let endpoints = vec![first, answering("200 OK", "{}")];
+        let client = Client::new(&Endpoints { endpoints, ..Endpoints::default() });
+        let asked = client.insist(&Call::new("GET", "/v1/kv"), PAUSES.1 * 2, Instant::now());
+        assert_eq!(asked.expect("an answer").status, 200);
     }
 
     #[test]

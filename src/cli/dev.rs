@@ -12,7 +12,7 @@ use copycat::Tls;
 use copycat::server::{Server, Storage};
 use copycat::store::Store;
 use kept::{Kept, Moved};
-use std::net::{SocketAddr, TcpListener};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
 /// The distance of the peer ports from the HTTP ports.
@@ -83,8 +83,8 @@ impl Dev {
                 .filter(|_| self.http.port() != 0)
         };
         let place = |id: u64| {
-            let at = |port| SocketAddr::new(self.http.ip(), port);
-            Some(Place { id, http: at(port(id, 0)?), peer: at(port(id, PEER_PORTS)?) })
+            let http = SocketAddr::new(self.http.ip(), port(id, 0)?);
+            Some(Place { id, http, peer: self.dialled(port(id, PEER_PORTS)?) })
         };
         let places: Option<Vec<Place>> = ids.iter().map(|&id| place(id)).collect();
         places.ok_or_else(|| {
@@ -93,18 +93,27 @@ impl Dev {
         })
     }
 
+    /// Returns the address at which a port is reached. Nobody can dial `0.0.0.0`.
+    fn dialled(&self, port: u16) -> SocketAddr {
+        match self.http.ip() {
+            IpAddr::V4(Ipv4Addr::UNSPECIFIED) => (Ipv4Addr::LOCALHOST, port).into(),
+            IpAddr::V6(Ipv6Addr::UNSPECIFIED) => (Ipv6Addr::LOCALHOST, port).into(),
+            host => (host, port).into(),
+        }
+    }
+
     /// Returns the options of the log.
     pub(super) fn logs(&self) -> &Logs {
         &self.logs
     }
 
-    /// Checks the addresses, which all have the same host. Returns the certificates, if any.
+    /// Checks the addresses of the first server. Returns the certificates, if any.
     fn protect(&self) -> Result<Option<Tls>, Failure> {
         if let Some(directory) = self.ports.tls.as_ref().filter(|directory| !directory.exists()) {
-            let hosts = [self.http.ip().to_string(), "localhost".into()];
+            let hosts = [self.dialled(0).ip().to_string(), "localhost".into()];
             cert::init(directory, &hosts, None).map_err(Failure::new)?;
         }
-        let peer = SocketAddr::new(self.http.ip(), self.http.port().saturating_add(PEER_PORTS));
+        let peer = self.dialled(self.http.port().saturating_add(PEER_PORTS));
         self.ports.protect(&self.http.to_string(), &peer.to_string(), None)
     }
 
@@ -137,6 +146,7 @@ impl Dev {
                 .storage(Storage::Mapped(kept::directory(&self.data, *id)))
                 .transport(moved.clone())
                 .http_address(http.to_string())
+                .advertise_http(self.dialled(http.port()).to_string())
                 .peer_address(peer.to_string())
                 .advertise_peer(peer.to_string())
                 // The flags were checked, port by port.
@@ -157,7 +167,8 @@ impl Dev {
             Some(files) => ("https", format!("curl --cacert {}", files.ca.display())),
             None => ("http", "curl".into()),
         };
-        let url = format!("{scheme}://{}", places.first().map_or(self.http, |place| place.http));
+        let first = places.first().map_or(self.http, |place| place.http);
+        let url = format!("{scheme}://{}", self.dialled(first.port()));
         // The servers run whether or not anybody reads this.
         let _ = out::line(format_args!(
             "{} servers, data in {}. Ctrl-C stops them.\nOpen  {url}/\nTry   {curl} -X PUT \

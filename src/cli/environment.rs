@@ -33,28 +33,24 @@ pub(super) fn flags(command: &Command, line: &[OsString]) -> Option<ArgMatches> 
     without(command.clone()).ignore_errors(true).try_get_matches_from(line).ok()
 }
 
-/// Returns whether a flag decides what this option would: `--tls DIR` names all files, and a port
-/// that a flag closes stays closed. As flags, the two may be combined.
-pub(super) fn is_overruled(arg: &Arg, flags: &ArgMatches) -> bool {
-    let is_given = |id: &str| {
-        flags.ids().any(|known| known == id)
-            && flags.value_source(id) == Some(ValueSource::CommandLine)
-    };
-    let is_off = |id: &str| is_given(id) && flags.get_one(id) == Some(&false);
-    let ports = ["insecure_http", "insecure_peers", "insecure_clients"];
+/// Returns whether a higher source decides what this option would: `--tls DIR` names all files, and
+/// `--insecure` is about all ports. `is_given` tells whether that source has an option.
+pub(super) fn is_overruled(arg: &Arg, is_given: impl Fn(&str) -> bool) -> bool {
     match arg.get_id().as_str() {
         "ca" | "tls_ca" | "tls_cert" | "tls_key" => is_given("tls"),
-        "insecure" => ports.into_iter().any(is_off),
-        id => ports.contains(&id) && is_off("insecure"),
+        "insecure_http" | "insecure_peers" | "insecure_clients" => is_given("insecure"),
+        _ => false,
     }
 }
 
 fn beaten(command: Command, matches: &ArgMatches) -> Command {
     let given = |id: &Id| matches.value_source(id.as_str()) == Some(ValueSource::CommandLine);
+    let is_named = |name: &str| matches.ids().any(|id| id == name && given(id));
     let from_environment =
         command.get_arguments().filter(|arg| arg.get_env().is_some() && !given(arg.get_id()));
-    let beaten = from_environment
-        .filter(|arg| contradicting(&command, arg).iter().any(given) || is_overruled(arg, matches));
+    let beaten = from_environment.filter(|arg| {
+        contradicting(&command, arg).iter().any(given) || is_overruled(arg, is_named)
+    });
     let beaten: Vec<Id> = beaten.map(|arg| arg.get_id().clone()).collect();
     beaten.into_iter().fold(command, |command, id| command.mut_arg(id, |arg| arg.env(NONE)))
 }

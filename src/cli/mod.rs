@@ -226,6 +226,12 @@ impl Endpoints {
         [("COPYCAT_ENDPOINT", self.endpoints.join(",")), ("COPYCAT_TOKEN", token)]
     }
 
+    /// Returns the reason why nothing may be sent to an `http://` endpoint, if there is one.
+    fn refusal_of_http(&self) -> Option<&'static str> {
+        let why = "with --ca or --tls, a token is not sent in clear text: use https://";
+        (self.bearer().is_some() && self.trust.scheme() == "https").then_some(why)
+    }
+
     /// Returns the value of the header `Authorization`, if there is a token.
     fn bearer(&self) -> Option<HeaderValue> {
         let secret = self.token.as_ref().filter(|secret| !secret.is_empty())?;
@@ -353,8 +359,13 @@ fn report(failure: Failure) -> ExitCode {
 
 /// Prints the requested help, or the error in the command line. Returns the exit code.
 fn usage(e: &clap::Error) -> ExitCode {
-    let printed = e.print();
-    match printed {
+    // The error quotes the wrong value, which may be a token.
+    let hidden = copycat_protocol::access::without_secrets(e.to_string());
+    if e.use_stderr() && hidden != e.to_string() {
+        out::note(hidden.trim_end());
+        return ExitCode::from(2);
+    }
+    match e.print() {
         Err(failed) if !e.use_stderr() => report(out::failed(&failed)),
         _ => ExitCode::from(u8::try_from(e.exit_code()).unwrap_or(2)),
     }

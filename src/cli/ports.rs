@@ -25,15 +25,15 @@ pub(super) struct Ports {
     #[arg(long)]
     tls_require_client: bool,
     /// Without TLS, allow an HTTP address that other machines can reach
-    #[arg(long)]
-    insecure_http: bool,
+    #[arg(long, value_name = "BOOL")]
+    insecure_http: Option<bool>,
     /// Without TLS, allow a peer address that other machines can reach
-    #[arg(long)]
-    insecure_peers: bool,
+    #[arg(long, value_name = "BOOL")]
+    insecure_peers: Option<bool>,
     /// Without TLS, allow an address for native clients that other machines can reach
-    #[arg(long)]
-    insecure_clients: bool,
-    /// Without TLS, allow all three
+    #[arg(long, value_name = "BOOL")]
+    insecure_clients: Option<bool>,
+    /// Without TLS, allow each of the three that is not set to false
     #[arg(long, env = "COPYCAT_INSECURE")]
     insecure: bool,
 }
@@ -95,7 +95,7 @@ impl Ports {
             if address.to_socket_addrs().into_iter().flatten().all(|a| a.ip().is_loopback()) {
                 continue;
             }
-            if !allowed && !self.insecure {
+            if !allowed.unwrap_or(self.insecure) {
                 return Err(wrong(format!(
                     "{flag} {address} is reachable from other machines: give --tls DIR (`copycat \
                      cert init` makes it), use a loopback address, or say {switch}"

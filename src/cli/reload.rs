@@ -8,7 +8,7 @@ use copycat::Tls;
 /// The options that take effect at once.
 const AT_ONCE: [&str; 2] = ["log", "log-file"];
 
-/// The settings of this process at its start, or as of the last SIGHUP.
+/// The settings of this process at its start.
 pub(super) struct Reload {
     settings: Vec<Setting>,
     tls: Option<Tls>,
@@ -39,7 +39,7 @@ impl Reload {
     }
 
     /// Returns what is to be done at each SIGHUP.
-    pub(super) fn on_hangup(mut self) -> impl FnMut() + Send + 'static {
+    pub(super) fn on_hangup(self) -> impl FnMut() + Send + 'static {
         move || match self.again() {
             Ok(waiting) if waiting.is_empty() => tracing::info!("SIGHUP: the log was reopened"),
             Ok(waiting) => tracing::warn!(
@@ -48,13 +48,16 @@ impl Reload {
                 waiting.join(", ")
             ),
             Err(failure) => {
-                tracing::warn!("SIGHUP: nothing was changed: {}; correct that", failure.text);
+                tracing::warn!(
+                    "SIGHUP: the settings and the log stay as they are: {}; correct that",
+                    failure.text
+                );
             }
         }
     }
 
     /// Applies what can be applied, and returns the names of the other options that have changed.
-    fn again(&mut self) -> Result<Vec<String>, Failure> {
+    fn again(&self) -> Result<Vec<String>, Failure> {
         // The operator waits for the result, even if it is the same as before.
         repeats::flush();
         self.tls.iter().for_each(Tls::reload);
@@ -64,10 +67,7 @@ impl Reload {
             Command::Dev(dev) => dev.logs().reload()?,
             _ => {}
         }
-        let waiting = waiting(&self.settings, &settings);
-        // Each change is reported once.
-        self.settings = settings;
-        Ok(waiting)
+        Ok(waiting(&self.settings, &settings))
     }
 }
 

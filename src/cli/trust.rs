@@ -76,20 +76,25 @@ impl Trust {
             return Ok(plain);
         }
         let name = server_name(details.uri.host().unwrap_or_default())?;
-        let tls = ClientConnection::new(self.tls()?.client_config(), name);
+        let files = self.tls()?.clone();
+        let version = files.version();
+        let tls = ClientConnection::new(files.client_config(), name);
         let socket = TransportAdapter::new(plain, details.current_time.clone());
         let mut stream = StreamOwned::new(tls.map_err(io::Error::other)?, socket);
         stream.sock.set_timeout(details.timeout);
         stream.conn.complete_io(&mut stream.sock).map_err(explain)?;
         let config = details.config;
         let buffers = LazyBuffers::new(config.input_buffer_size(), config.output_buffer_size());
-        Ok(Box::new(Secured { buffers, stream }))
+        Ok(Box::new(Secured { buffers, stream, files, version }))
     }
 }
 
 struct Secured {
     buffers: LazyBuffers,
     stream: StreamOwned<ClientConnection, TransportAdapter>,
+    /// The certificates, and their version at the handshake. Others may not trust this server.
+    files: Tls,
+    version: u64,
 }
 
 impl std::fmt::Debug for Secured {
@@ -126,7 +131,7 @@ impl Transport for Secured {
     }
 
     fn is_open(&mut self) -> bool {
-        self.stream.sock.get_mut().is_open()
+        self.version == self.files.version() && self.stream.sock.get_mut().is_open()
     }
 
     fn is_tls(&self) -> bool {

@@ -7,7 +7,7 @@
 //! clients/NAME/               ca.crt, client.crt, client.key
 //! ```
 
-use crate::certificate::{Certificate, MEMBER};
+use crate::certificate::{Certificate, MEMBER, first_end};
 use crate::error::TlsError;
 use crate::files::{CA, certificates, read};
 use crate::loaded::{Side, Trust, unreadable};
@@ -16,10 +16,10 @@ use rcgen::{
     KeyPair, KeyUsagePurpose,
 };
 use rustls::pki_types::CertificateDer;
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, DirBuilder, File, Permissions};
 use std::io::{self, Write};
 use std::net::IpAddr;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use x509_parser::extensions::GeneralName;
@@ -35,6 +35,8 @@ const SKEW: Duration = Duration::from_secs(3600);
 /// The permissions of certificates and of keys.
 const PUBLIC: u32 = 0o644;
 const SECRET: u32 = 0o600;
+/// The permission that a key keeps when it is replaced.
+const GROUP_READS: u32 = 0o040;
 
 /// The holder of a certificate.
 #[derive(Clone, Debug)]
@@ -86,6 +88,13 @@ fn write(file: &Path, text: &str, mode: u32) -> Result<(), TlsError> {
         // Creating it reports a file that cannot be removed.
         let _ = fs::remove_file(&part);
         let mut new = File::options().write(true).create_new(true).mode(mode).open(&part)?;
+        // A server must still read the key that root has replaced. Others cannot give files away.
+        if let Ok(old) = fs::symlink_metadata(file)
+            && old.is_file()
+            && fchown(&new, Some(old.uid()), Some(old.gid())).is_ok()
+        {
+            new.set_permissions(Permissions::from_mode(mode | old.mode() & GROUP_READS))?;
+        }
         new.write_all(text.as_bytes())?;
         new.sync_all()?;
         fs::rename(&part, file)?;
@@ -101,6 +110,14 @@ fn create(directory: &Path) -> Result<(), TlsError> {
 
 fn text(file: &Path) -> Result<String, TlsError> {
     Ok(String::from_utf8_lossy(&read(file)?).into_owned())
+}
+
+/// Returns whether a directory has the key of a certificate. A link to it does not count.
+fn has_key(place: &Path, certificate: &Certificate) -> Option<bool> {
+    let file = place.join(if certificate.for_server { "server.key" } else { "client.key" });
+    let key = KeyPair::from_pem(&text(&file).ok()?).ok()?;
+    let (_, own) = parse_x509_certificate(&certificate.chain[0]).ok()?;
+    Some(!file.is_symlink() && own.public_key().subject_public_key.data == key.public_key_raw())
 }
 
 fn describe(params: &mut CertificateParams, name: &str, end: SystemTime) {
@@ -166,6 +183,10 @@ impl Authority {
 
     /// Writes a new key, its certificate and the trusted CAs into the directory `to`.
     pub fn issue(&self, holder: &Holder, end: SystemTime, to: &Path) -> Result<(), TlsError> {
+        if first_end(std::slice::from_ref(&self.own.0)).is_some_and(|it| it < SystemTime::now()) {
+            let why = "its CA has ended: run `copycat cert rotate` first";
+            return Err(TlsError::of(&self.directory, why));
+        }
         let file = to.join(if holder.is_server { "server.crt" } else { "client.crt" });
         let failed = |e| TlsError::of(&file, e);
         let mut params = CertificateParams::new(holder.hosts.clone()).map_err(failed)?;
@@ -204,12 +225,24 @@ impl Authority {
     }
 
     /// Replaces all certificates and their keys by new ones with the same names. Returns their
-    /// number.
+    /// number. Changes nothing if one below the directory is not of its CAs, or lacks its
+    /// key: whoever has put it there would get a key for its names.
     pub fn renew(&self, end: SystemTime) -> Result<usize, TlsError> {
-        let all = self.issued()?;
-        for (place, old) in &all {
-            self.issue(&Holder::of(old).ok_or_else(|| unreadable(place))?, end, place)?;
+        let file = self.directory.join(CA);
+        let trust = Trust::new(&file, &certificates(&file, self.bundle.as_bytes())?)?;
+        let mut all = Vec::new();
+        for (place, old) in self.issued()? {
+            let holder = Holder::of(&old).ok_or_else(|| unreadable(&place))?;
+            let was_issued = has_key(&place, &old) == Some(true)
+                && trust.verify_at(&old, Side::Client, old.end).is_ok();
+            if !was_issued && place != self.directory {
+                let why = "its certificate is not of this CA, or lacks its key: delete the \
+                           directory, and make it again";
+                return Err(TlsError::of(&place, why));
+            }
+            all.push((place, holder));
         }
+        all.iter().try_for_each(|(place, holder)| self.issue(holder, end, place))?;
         Ok(all.len())
     }
 
@@ -223,12 +256,18 @@ impl Authority {
     /// Takes all other CAs out of all bundles, unless a certificate still needs one of them.
     pub fn finish_rotation(self) -> Result<(), TlsError> {
         let (all, file, (own, pem)) = (self.issued()?, self.directory.join(CA), self.own);
+        if certificates(&file, self.bundle.as_bytes())?.len() == 1 {
+            let why = "it has no old CA to take out: a rotation begins without --finish";
+            return Err(TlsError::of(&file, why));
+        }
         let trust = Trust::new(&file, &[own])?;
         if let Some((place, _)) = all.iter().find(|(_, c)| trust.verify(c, Side::Client).is_err()) {
             let why = "its certificate would be refused: run `copycat cert renew` first";
             return Err(TlsError::of(place, why));
         }
-        all.iter().try_for_each(|(place, _)| write(&place.join(CA), &pem, PUBLIC))?;
+        // The own bundle is the last, so that this can be repeated after an error.
+        let mut below = all.iter().filter(|(place, _)| *place != self.directory);
+        below.try_for_each(|(place, _)| write(&place.join(CA), &pem, PUBLIC))?;
         write(&file, &pem, PUBLIC)
     }
 }

@@ -15,7 +15,7 @@ use rustls::{
 };
 use std::path::Path;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{SystemTime, UNIX_EPOCH};
 use webpki::KeyUsage;
 
 #[allow(deprecated, reason = "ring has no post-quantum key exchange, as docs/tls.md says")]
@@ -58,13 +58,24 @@ impl Trust {
 
     /// Checks that a certificate is of a trusted CA, valid now, and allowed for this side.
     pub(crate) fn verify(&self, shown: &Certificate, side: Side) -> Result<(), webpki::Error> {
+        self.verify_at(shown, side, SystemTime::now())
+    }
+
+    /// Works like [`verify`](Self::verify), for another time.
+    pub(crate) fn verify_at(
+        &self,
+        shown: &Certificate,
+        side: Side,
+        time: SystemTime,
+    ) -> Result<(), webpki::Error> {
+        let time = UnixTime::since_unix_epoch(time.duration_since(UNIX_EPOCH).unwrap_or_default());
         let usage = match side {
             Side::Client => KeyUsage::client_auth(),
             Side::Server => KeyUsage::server_auth(),
         };
         let (own, others) = (webpki::EndEntityCert::try_from(&shown.chain[0])?, &shown.chain[1..]);
         let (algorithms, roots) = (self.algorithms.all, &self.roots.roots);
-        own.verify_for_usage(algorithms, roots, others, UnixTime::now(), usage, None, None)?;
+        own.verify_for_usage(algorithms, roots, others, time, usage, None, None)?;
         Ok(())
     }
 }

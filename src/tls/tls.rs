@@ -17,6 +17,9 @@ use std::{fmt, io, thread};
 
 /// The interval at which the files are read.
 const LOOK: Duration = Duration::from_secs(10);
+const DAY: Duration = Duration::from_secs(24 * 3600);
+/// The number of days before its end from which a certificate is reported.
+const NOTICE: u64 = 14;
 /// The maximum number of encrypted bytes that an accepted connection keeps for a slow reader.
 const UNSENT: usize = 32 * 1024;
 
@@ -53,6 +56,8 @@ struct Demands {
     members: HashMap<u64, String>,
     /// The error that was logged last.
     failed: Option<TlsError>,
+    /// The notice of an end that was logged last.
+    ending: Option<String>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -125,6 +130,21 @@ impl Tls {
         self.loaded().ends.clone()
     }
 
+    /// Returns a notice if a certificate in force ends within two weeks. It names no file.
+    #[must_use]
+    pub fn ending(&self) -> Option<String> {
+        let ends = self.ends().into_iter().map(|(_, end)| end);
+        let (end, what) = ends.zip(["the certificate of a CA", "the certificate"]).min()?;
+        let Ok(left) = end.duration_since(SystemTime::now()) else {
+            return Some(format!("{what} has ended"));
+        };
+        match left.as_secs() / DAY.as_secs() {
+            0 => Some(format!("{what} ends within a day")),
+            days @ 1..NOTICE => Some(format!("{what} ends within {} days", days + 1)),
+            _ => None,
+        }
+    }
+
     /// Requires the own certificate, and each that replaces it, to be one of this member.
     ///
     /// # Errors
@@ -172,6 +192,12 @@ impl Tls {
             _ => {}
         }
         demands.failed = adopted.err();
+        // A client may trust all CAs of the system, some of which always end soon.
+        let ending = self.ending().filter(|_| matches!(self.0.role, Role::Server { .. }));
+        if let Some(text) = ending.as_ref().filter(|_| ending != demands.ending) {
+            tracing::warn!("TLS: {text}; replace it: see `copycat cert --help`");
+        }
+        demands.ending = ending;
     }
 
     /// Returns whether the files have changed.

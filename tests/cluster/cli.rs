@@ -1,6 +1,8 @@
 //! The command line against a running cluster.
 
-use crate::harness::{Cluster, Said, ask, beside, copycat, get, json, peek, wait_for};
+use crate::harness::{BINARY, Cluster, Said, ask, beside, copycat, get, json, peek, wait_for};
+use crate::program::Program;
+use rustix::process::Signal;
 
 #[test]
 fn put_get_delete_list_and_status() {
@@ -129,8 +131,18 @@ fn bench_reports_rates_and_deletes_its_keys() {
     let at_once = ["bench", "--operations", "sequential", "--clients", "6", "--keys", "8"];
     let said = copycat(&[at_once.as_slice(), &["--duration", "200ms"], &rest].concat());
     assert!(said.status.success(), "{}{}", said.out, said.err);
-    let left = get(cluster.servers[0].http, "/v1/kv?prefix=copycat-bench/");
-    assert_eq!(json(&left)["items"], serde_json::json!([]));
+    let at = cluster.servers[0].http;
+    let has_keys = || json(&get(at, "/v1/kv?prefix=copycat-bench/"))["items"][0].is_object();
+    assert!(!has_keys());
+    let endless =
+        ["bench", "--keys", "1", "--clients", "1", "--operations", "get", "--duration", "1h"];
+    let running = Program::start(BINARY, &[endless.as_slice(), &rest].concat(), &[]);
+    wait_for("its key", || has_keys().then_some(()));
+    running.signal(Signal::TERM);
+    assert_eq!((running.said().status.code(), has_keys()), (Some(143), false));
+    ask(at, "PUT", "/v1/kv/apple", &[], b"mine");
+    let said = copycat(&[arguments.as_slice(), &["--prefix", "app"], &rest].concat());
+    assert_eq!((said.status.code(), get(at, "/v1/kv/apple").status), (Some(2), 200));
     let nobody = copycat(&["bench", "--duration", "200ms", "--endpoint", "http://127.0.0.1:1"]);
     assert!(
         !nobody.status.success()
@@ -139,4 +151,16 @@ fn bench_reports_rates_and_deletes_its_keys() {
         "{}",
         nobody.err
     );
+}
+
+#[test]
+fn script_runs_neither_quoted_lines_nor_those_after_an_interrupt() {
+    let _turn = beside();
+    let cluster = Cluster::start_some(1, &[], |_, _, _| {});
+    let at = cluster.servers[0].http;
+    // The job interrupts the shell, which has taken the place of `sh`.
+    let script = "put a 1\nput b 'x\ndelete a\n'\nlock l -- sh -c 'kill -INT $$'\ndelete a";
+    let line = format!("exec env --default-signal {BINARY} shell --endpoint {at} <<E\n{script}\nE");
+    assert!(!Program::start("sh", &["-c", &line], &[]).said().status.success());
+    assert_eq!(["/v1/kv/a", "/v1/kv/b"].map(|key| get(at, key).text()), ["1", "x\ndelete a\n"]);
 }

@@ -235,3 +235,15 @@ fn idle_dev_uses_little() {
     // The allocator may still settle; a leak per heartbeat would be larger.
     assert!(memory_after <= memory + 512 * 1024, "memory grows: {memory} -> {memory_after}");
 }
+
+#[test]
+fn dev_serves_on_all_addresses_and_keeps_its_peers_on_loopback() {
+    let (_turn, directory, port) = (turn(), Directory::new(), free_ports(3));
+    let (data, all) = (directory.join("data").display().to_string(), format!("0.0.0.0:{port}"));
+    let line = ["dev", "--data", &data, "--http", &all, "--insecure-http"].map(String::from);
+    let mut dev = Process::start(directory.join("dev.log"), &line);
+    wait_for("dev to be ready", || {
+        assert!(dev.has_ended().is_none(), "{}", dev.output());
+        is_ready(local(port)).then_some(())
+    });
+}

@@ -92,7 +92,7 @@ fn service_manager_is_told_and_a_hangup_reloads() {
     assert!(program.has_ended().is_none() && is_ready(http));
     fs::write(&config, "log = 'loud'\n").unwrap();
     program.signal(Signal::HUP);
-    wait_for("a refusal", || text().contains("nothing was changed").then_some(()));
+    wait_for("a refusal", || text().contains("stay as they are").then_some(()));
 
     program.signal(Signal::TERM);
     heard("STOPPING=1");

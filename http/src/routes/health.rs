@@ -20,12 +20,12 @@ pub(super) async fn ready(Acting(app): Acting, uri: Uri) -> Result<String, Probl
     let params = Params::parse(uri.query(), READY)?;
     params.timeout()?;
     let verbose = params.flag("verbose")?;
-    let checks = app.backend.checks();
+    let (checks, mut notes) = (app.backend.checks(), app.backend.notes());
+    notes.extend(app.config.tls.as_ref().and_then(copycat_tls::Tls::ending));
     if let Some((name, why)) =
         checks.0.iter().find_map(|(name, check)| Some((name, check.as_ref().err()?)))
     {
         let problem = Problem::new(Code::NotReady, format!("{name}: {why}")).retryable();
-        let notes = app.backend.notes();
         let problem = problem.with("checks", checks.told());
         return Err(if notes.is_empty() { problem } else { problem.with("notes", notes) });
     }
@@ -33,7 +33,7 @@ pub(super) async fn ready(Acting(app): Acting, uri: Uri) -> Result<String, Probl
     for (name, _) in checks.0.iter().filter(|_| verbose) {
         text.push_str(&format!("{name}: ok\n"));
     }
-    for note in app.backend.notes().iter().filter(|_| verbose) {
+    for note in notes.iter().filter(|_| verbose) {
         text.push_str(&format!("note: {note}\n"));
     }
     Ok(text + "ok\n")

@@ -3,7 +3,7 @@
 mod connection;
 
 use super::client::{Call, encode};
-use super::{Failure, Format, Target, duration, out};
+use super::{Failure, Format, Target, duration, out, signals};
 use clap::{Args, ValueEnum};
 use connection::Connection;
 use copycat_runtime as runtime;
@@ -16,6 +16,9 @@ use std::fmt::Write;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
+
+/// The prefix whose keys are taken to be those of earlier runs.
+const PREFIX: &str = "copycat-bench/";
 
 /// The requests that are measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -65,14 +68,18 @@ pub(super) struct Bench {
     #[arg(long, default_value_t = 256,
         value_parser = clap::value_parser!(u32).range(0..=1024 * 1024))]
     value_size: u32,
-    /// Prefix of the keys; all keys with this prefix are deleted at the end
-    #[arg(long, default_value = "copycat-bench/")]
+    /// Prefix of the keys, which are deleted at the end; another one must have no keys yet
+    #[arg(long, default_value = PREFIX)]
     prefix: String,
     /// Keep the keys at the end
     #[arg(long)]
     keep: bool,
     #[command(flatten)]
     target: Target,
+    #[arg(skip)]
+    is_interrupted: AtomicBool,
+    #[arg(skip)]
+    has_written: AtomicBool,
 }
 
 fn some_time(text: &str) -> Result<Duration, String> {
@@ -179,6 +186,9 @@ impl Bench {
         write: bool,
         n: u64,
     ) -> Result<(), Failure> {
+        if self.is_interrupted.load(Ordering::Relaxed) {
+            return std::future::pending().await;
+        }
         let path = self.path(n);
         let consistency = match operation {
             Operation::Mixed if write => return client.call("PUT", &path, self.value()).await,
@@ -209,6 +219,7 @@ impl Bench {
                     return Ok(());
                 }
                 self.request(&mut client, Operation::Put, true, n).await?;
+                self.has_written.store(true, Ordering::Relaxed);
                 bar.inc(1);
             }
         };
@@ -299,18 +310,70 @@ impl Bench {
         }
     }
 
-    pub(super) fn run(self) -> Result<(), Failure> {
-        runtime::start().map_err(|e| Failure::new(format!("cannot start the clients: {e}")))?;
-        Arc::new(self).measure()
+    /// Fails if the clean-up would delete keys of somebody else.
+    fn check_prefix(&self) -> Result<(), Failure> {
+        let wrong = |why| Err(Failure::with_code(format!("--prefix {why}"), 2));
+        if self.prefix.is_empty() {
+            return wrong("is empty, and its keys are deleted at the end: name one");
+        }
+        if self.prefix == PREFIX || self.keep {
+            return Ok(());
+        }
+        let query = vec![("prefix", self.prefix.clone().into_bytes()), ("limit", b"1".to_vec())];
+        let page = self.target.client().call(&Call { query, ..Call::new("GET", "/v1/kv") })?;
+        match page.expect(&[200])?.json()?["items"].get(0) {
+            Some(_) => wrong("has keys, which would be deleted at the end: name another one"),
+            None => Ok(()),
+        }
     }
 
-    fn measure(self: &Arc<Self>) -> Result<(), Failure> {
-        if self.prefix.is_empty() {
-            return Err(Failure::with_code(
-                "--prefix is empty, and its keys are deleted at the end: name one",
-                2,
-            ));
+    /// Deletes the keys of a run that has ended early, once the puts on their way have arrived.
+    fn abort(&self) {
+        self.is_interrupted.store(true, Ordering::Relaxed);
+        if self.keep {
+            return;
         }
+        std::thread::sleep(WARM_UP);
+        if let Err(failure) = self.clean_up()
+            && self.has_written.load(Ordering::Relaxed)
+        {
+            out::note(format_args!("warning: keys are left in {}: {}", self.prefix, failure.text));
+        }
+    }
+
+    pub(super) fn run(self) -> Result<(), Failure> {
+        runtime::start().map_err(|e| Failure::new(format!("cannot start the clients: {e}")))?;
+        let cluster = &self.target.cluster;
+        if let Some(why) = cluster.refusal_of_http()
+            && cluster.urls().iter().any(|url| url.starts_with("http://"))
+        {
+            return Err(Failure::new(why));
+        }
+        self.check_prefix()?;
+        let this = Arc::new(self);
+        let mut first = Some(this.clone());
+        signals::on_each(&[signals::SIGINT, signals::SIGTERM], move |signal| {
+            // A second signal does not wait for the clean-up.
+            let this = first.take();
+            std::thread::spawn(move || {
+                this.inspect(|this| this.abort());
+                std::process::exit(128 + signal);
+            });
+        })?;
+        let done = this.measure().inspect_err(|_| this.abort())?;
+        if !this.keep {
+            this.clean_up()?;
+        }
+        this.print(&done)?;
+        match done.iter().find_map(|row| row.error.as_ref()) {
+            Some(error) => {
+                Err(Failure::new(format!("some requests failed, the first with: {error}")))
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn measure(self: &Arc<Self>) -> Result<Vec<Row>, Failure> {
         let style = |template: &str| {
             ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar())
         };
@@ -332,16 +395,7 @@ impl Bench {
             }
         }
         bar.finish_and_clear();
-        if !self.keep {
-            self.clean_up()?;
-        }
-        self.print(&done)?;
-        match done.iter().find_map(|row| row.error.as_ref()) {
-            Some(error) => {
-                Err(Failure::new(format!("some requests failed, the first with: {error}")))
-            }
-            None => Ok(()),
-        }
+        Ok(done)
     }
 
     fn print(&self, rows: &[Row]) -> Result<(), Failure> {

@@ -111,10 +111,11 @@ fn settings(
         }
         let entry = file.and_then(|file| {
             let entry = file.entries.iter().find(|entry| entry.key == key)?;
-            let contradicted = environment::contradicting(server, arg).into_iter().any(|id| {
-                server.get_arguments().any(|other| *other.get_id() == id && counts(other))
-            });
-            (!contradicted && !environment::is_overruled(arg, given)).then_some((file, entry))
+            let is_given =
+                |id: &str| server.get_arguments().any(|it| it.get_id() == id && counts(it));
+            let contradicted =
+                environment::contradicting(server, arg).iter().any(|id| is_given(id.as_str()));
+            (!contradicted && !environment::is_overruled(arg, is_given)).then_some((file, entry))
         });
         if let Some((file, entry)) = entry {
             let source = Source::File(file.path.clone(), entry.line);
@@ -206,16 +207,19 @@ mod tests {
     }
 
     #[test]
-    fn flag_beats_options_that_overlap_with_it() {
+    fn source_beats_lower_options_that_overlap_with_it() {
         for (flag, key, variable) in [
             ("--tls certs", "tls-ca", "COPYCAT_TLS_CA"),
-            ("--insecure-http=false", "insecure", "COPYCAT_INSECURE"),
             ("--insecure=false", "insecure-peers", "COPYCAT_INSECURE_PEERS"),
         ] {
             let source =
                 |line| found(line, &[(variable, "true")], &format!("{key} = 'true'"), key).1;
             assert_eq!([source(""), source(flag)], [Source::Variable, Source::Default], "{flag}");
         }
+        assert_eq!(
+            found("", &[("COPYCAT_TLS", "new")], "tls-ca = 'old'", "tls-ca").1,
+            Source::Default
+        );
     }
 
     #[test]

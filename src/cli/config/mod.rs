@@ -69,14 +69,16 @@ fn everywhere(arg: Arg) -> Arg {
         // clap keeps names for as long as the program runs.
         None => arg.env(&*variable.leak()),
     };
-    if !matches!(arg.get_action(), ArgAction::SetTrue) {
-        return arg;
-    }
+    let arg = match arg.get_action() {
+        ArgAction::SetTrue => arg.default_value("false"),
+        // A switch whose default depends on another.
+        _ if arg.get_value_names().is_some_and(|names| names == ["BOOL"]) => arg,
+        _ => return arg,
+    };
     arg.action(ArgAction::Set)
         .num_args(0..=1)
         .require_equals(true)
         .default_missing_value("true")
-        .default_value("false")
         .hide_default_value(true)
         .value_name("BOOL")
         .value_parser(BoolishValueParser::new())
@@ -122,13 +124,15 @@ struct Check {
 }
 
 /// Returns the server that a file describes, or `None` if flags must complete it.
-fn described<S: FromArgMatches>(command: Command, file: &File) -> Option<S> {
+fn described<S: FromArgMatches>(command: &Command, file: &File) -> Option<S> {
     let server = command.find_subcommand("server")?;
     let is_known = |key: &str| options(server).any(|arg| arg.get_long() == Some(key));
     let entries = file.entries.iter().filter(|entry| is_known(&entry.key));
     let mut line = vec!["copycat".to_string(), "server".to_string()];
     line.extend(entries.map(|entry| format!("--{}={}", entry.key, entry.value)));
-    let matches = command.try_get_matches_from(line).ok()?;
+    // Variables may complete the file, but a wrong one must not hide its faults.
+    let alone = || super::environment::without(command.clone()).try_get_matches_from(&line);
+    let matches = command.clone().try_get_matches_from(&line).or_else(|_| alone()).ok()?;
     S::from_arg_matches(matches.subcommand_matches("server")?).ok()
 }
 
@@ -150,7 +154,7 @@ impl Config {
             return Err(Failure::with_code(last, 2));
         }
         layers::contradictions(&command, &file)?;
-        if let Some(server) = described(command, &file) {
+        if let Some(server) = described(&command, &file) {
             let place = file.path.display();
             let named =
                 |wrong: Failure| Failure { text: format!("{place}: {}", wrong.text), ..wrong };

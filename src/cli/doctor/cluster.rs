@@ -132,18 +132,18 @@ fn silent(one: &Seen, all: &[Seen]) -> Option<Finding> {
         ));
     }
     let text = format!("server {id} does not answer: {why}");
-    let remedy = format!(
-        "start it, or if it runs, see that it can be reached from here; if it is gone for good: \
-         copycat cluster remove {id}"
-    );
+    let start = "start it, or if it runs, see that it can be reached from here";
     if answering <= voters().count() / 2 {
+        let remedy = format!("{start}; if a majority is gone for good: copycat recover");
         return Some(Finding::fault("servers", text, remedy));
     }
+    let remedy = format!("{start}; if it is gone for good: copycat cluster remove {id}");
     Some(Finding::advice("servers", text, remedy))
 }
 
 fn voters(seen: &[Seen]) -> Finding {
     let voters = seen.iter().filter(|one| one.votes()).count();
+    let silent = seen.iter().filter(|one| one.votes() && one.server.is_null()).count();
     match voters {
         1 => Finding::advice(
             "voters",
@@ -154,6 +154,11 @@ fn voters(seen: &[Seen]) -> Finding {
             "voters",
             format!("{n} voters can lose {}, as {} could", n / 2 - 1, n - 1),
             "add one, or make one passive: copycat cluster demote",
+        ),
+        n if silent > 0 => Finding::advice(
+            "voters",
+            format!("{n} voters can lose {}, and have lost {silent}", n / 2),
+            "bring them back before another one is stopped",
         ),
         n => Finding::ok("voters", format!("{n} voters can lose {}", n / 2)),
     }
@@ -316,6 +321,8 @@ mod tests {
         assert_eq!(level(&all), Some(Level::Advice));
         fall(&mut all[1]);
         assert_eq!(level(&all), Some(Level::Fault));
+        let remedy = silent(&all[2], &all).and_then(|finding| finding.remedy).expect("a remedy");
+        assert!(remedy.ends_with("copycat recover") && voters(&all).text.ends_with("lost 2"));
         assert_eq!(leader(&json!({ "leader": null }), &all).level, Level::Fault);
     }
 

@@ -1,4 +1,5 @@
-//! The notes of `/readyz?verbose`: copied directories, and members that cannot reach each other.
+//! The notes of `/readyz?verbose`: copied directories, members that cannot reach each other, and
+//! certificates that end.
 
 use super::Finding;
 use crate::cli::answer::Answer;
@@ -25,6 +26,8 @@ pub(super) fn finding(server: u64, note: &str, running: &[u64]) -> Option<Findin
         Some(Finding::fault("copy", text, "stop the one that runs on a copy of the directory"))
     } else if note.contains("was copied") {
         Some(Finding::advice("copy", text, OF_COPY))
+    } else if note.starts_with("the certificate") {
+        Some(Finding::advice("tls", text, "replace it: see copycat cert --help"))
     } else if running.iter().any(is_cut) {
         Some(Finding::advice("address", text, "both run: check the network between them"))
     } else {

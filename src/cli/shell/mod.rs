@@ -97,8 +97,6 @@ impl Shell {
     }
 
     pub(super) fn run(self) -> Result<(), Failure> {
-        // It ends the command that runs, which also gets it. With a handler, the shell stays.
-        signals::on_each(&[signals::SIGINT], |_| {})?;
         let last = if out::is_interactive() { self.prompt()? } else { self.read()? };
         // What failed has said so.
         if last == 0 { Ok(()) } else { Err(Failure::with_code("", last)) }
@@ -106,9 +104,17 @@ impl Shell {
 
     /// Carries out the lines of standard input. Returns the exit code of the last one.
     fn read(&self) -> Result<u8, Failure> {
-        let mut last = 0;
-        for line in stdin().lock().lines() {
-            let line = line.map_err(|e| Failure::new(format!("standard input: {e}")))?;
+        let unread = |e| Failure::new(format!("standard input: {e}"));
+        let (mut last, mut lines) = (0, stdin().lock().lines());
+        while let Some(mut line) = lines.next().transpose().map_err(unread)? {
+            // The lines within a quote are data.
+            while shlex::split(&line).is_none()
+                && let Some(next) = lines.next()
+            {
+                let continued = line.strip_suffix('\\').filter(|it| shlex::split(it).is_some());
+                line = continued.map_or_else(|| format!("{line}\n"), String::from);
+                line += &next.map_err(unread)?;
+            }
             // An empty line does not hide the failure before it.
             if parse(&line) == Line::Nothing {
                 continue;
@@ -123,6 +129,8 @@ impl Shell {
 
     /// Carries out lines that are edited at a prompt. Returns 0, since the user has seen the rest.
     fn prompt(&self) -> Result<u8, Failure> {
+        // It ends the command that runs, which also gets it. With a handler, the shell stays.
+        signals::on_each(&[signals::SIGINT], |_| {})?;
         let settings = Config::builder()
             .history_ignore_space(true)
             .completion_type(CompletionType::List)

@@ -2,10 +2,11 @@
 
 use super::frame::{self, Greeting, Hello, Me, Purpose, Rejection, Welcome, greet};
 use crate::engine::{Configuration, ConfigurationError, Index, MemberType};
-use crate::transport::{Listener, Transport, secured};
+use crate::transport::{Connection, Listener, Transport, secured};
 use copycat_runtime as runtime;
 use copycat_tls::Tls;
 use futures_lite::FutureExt;
+use futures_util::stream::{self, StreamExt};
 use std::io;
 use std::time::{Duration, Instant};
 use tracing::{info, warn};
@@ -19,6 +20,8 @@ const PAUSE: Duration = Duration::from_millis(300);
 const LOOK: Duration = Duration::from_secs(2);
 /// The time after which a server gives up if it reaches no member, or none that finds a leader.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// The maximum number of connections that a joining server reads at once. Strangers may be silent.
+const CONNECTIONS: usize = 256;
 
 pub(super) async fn ask(
     transport: &dyn Transport,
@@ -34,29 +37,28 @@ pub(super) async fn answers(transport: &dyn Transport, joining: &Hello, hello: &
     matches!(answer, Ok(Welcome::Accepted { identity, .. }) if identity == joining.identity)
 }
 
+async fn answer_one(me: &Me, stream: Connection, tls: Option<&Tls>) -> io::Result<()> {
+    let (mut stream, proof) = secured::accept(tls, stream).await?;
+    if let Greeting::Peer(hello) = frame::read_greeting(&mut stream.reader).await?
+        && hello.purpose == Purpose::Look
+        && proof.is_of_member(hello.from, &hello.peer)
+    {
+        let (identity, http) = (me.identity, me.http.clone());
+        frame::write(&mut stream.writer, &Welcome::Accepted { cluster: 0, identity, http }).await?;
+    }
+    Ok(())
+}
+
 /// Answers the members that check whether this server can be reached. Never returns.
 async fn answer(me: &Me, listener: &dyn Listener, tls: Option<&Tls>) -> io::Result<Welcome> {
-    loop {
-        let Ok(stream) = listener.accept().await else {
-            runtime::sleep(PAUSE).await;
-            continue;
-        };
-        let answer = async {
-            let (mut stream, proof) = secured::accept(tls, stream).await?;
-            let greeting = frame::read_greeting(&mut stream.reader).await?;
-            if let Greeting::Peer(hello) = greeting
-                && hello.purpose == Purpose::Look
-                && proof.is_of_member(hello.from, &hello.peer)
-            {
-                let (identity, http) = (me.identity, me.http.clone());
-                let welcome = Welcome::Accepted { cluster: 0, identity, http };
-                frame::write(&mut stream.writer, &welcome).await?;
-            }
-            Ok(())
-        };
+    let accepted = stream::repeat(()).then(|()| listener.accept());
+    let serve = async |accepted| match accepted {
         // Members that already send frames dial again.
-        let _ = runtime::io_timeout(LOOK, answer).await;
-    }
+        Ok(stream) => drop(runtime::io_timeout(LOOK, answer_one(me, stream, tls)).await),
+        Err(_) => runtime::sleep(PAUSE).await,
+    };
+    accepted.for_each_concurrent(CONNECTIONS, serve).await;
+    unreachable!("the stream has no end")
 }
 
 /// Asks these members in turn to admit this server, which must be reachable through `listener`.

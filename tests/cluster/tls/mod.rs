@@ -3,6 +3,7 @@
 mod attacks;
 mod fuzz;
 mod rotation;
+mod upkeep;
 mod usage;
 
 use crate::harness::{BINARY, Cluster, PATIENCE, wait_for};
