@@ -207,6 +207,69 @@ describe("details of the pages", { timeout: 600_000 }, () => {
     assert.deepEqual(faults, []);
   });
 
+  const press = (within, name) => within.getByRole("button", { name }).click();
+  const meta = (key) => cluster.get(1, `/v1/kv/${key}?meta`);
+
+  test("a backup is current, or says that it is not", async () => {
+    await cluster.call(1, "POST", "/v1/snapshots");
+    const { index } = await cluster.put("backed/up", "x");
+    const { page } = await look(1, "#/log");
+    const save = async (text) => {
+      const click = page.getByText(text, { exact: true }).click();
+      const [file] = await Promise.all([page.waitForEvent("download"), click]);
+      return Number(file.suggestedFilename().match(/\d+/));
+    };
+    assert.ok((await save("Backup")) >= index);
+    for (const json of [{ index, caught_up: false }, { index: 1e9, caught_up: true }]) {
+      await page.route(/v1\/snapshots\?/, (route) => route.fulfill({ json }));
+      await press(page, "Backup");
+      await save("Save the old snapshot");
+      await page.getByText("may lack writes").waitFor();
+    }
+  });
+
+  test("a deletion spares a version that came while it asked", async () => {
+    await cluster.put("spared", "seen");
+    const { page } = await look(1, "#/keys?key=spared");
+    await press(page, "Delete");
+    await cluster.put("spared", "newer");
+    await page.locator(".value", { hasText: "newer" }).waitFor();
+    await press(page.getByRole("dialog"), "Delete");
+    await page.getByText(/version_mismatch|is deleted/).waitFor();
+    assert.equal((await meta("spared")).value, "newer");
+  });
+
+  test("an edit keeps the lifetime and session that the key has got since", async () => {
+    await cluster.put("kept", "first");
+    const { page } = await look(1, "#/keys?key=kept");
+    await press(page, "Edit");
+    await cluster.call(1, "POST", "/v1/kv/kept?touch&ttl=1h");
+    const ttl = page.getByLabel("Time to live");
+    await until("the touch", async () => (await ttl.inputValue()) === "3600s");
+    const owner = await cluster.session("owner");
+    await cluster.put("kept", "theirs", `&session=${owner}&ephemeral&ttl=10m`);
+    for (const name of ["Save", "Keep mine", "Save"]) await press(page, name);
+    await page.getByText("Key kept is at version").waitFor();
+    const { value, session, ttl_ms } = await meta("kept");
+    assert.deepEqual([value, session, ttl_ms], ["first", owner, 600000]);
+  });
+
+  test("a lost answer is neither a failure nor somebody else's write", async () => {
+    await cluster.put("lost", "x");
+    const { page } = await look(1, "#/keys?key=lost");
+    await press(page, "Edit");
+    const held = [];
+    await page.route(/key=lost$/, (route) => held.push(route), { times: 1 });
+    await press(page, "Save");
+    await (await until("the write", () => held[0])).fetch();
+    const isEditable = await page.locator("textarea").isEditable();
+    await held[0].abort();
+    assert.match(await page.locator(".detail .trouble").innerText(), /is not known/);
+    assert.ok(!isEditable, "input during a save would be lost");
+    await press(page, "Save");
+    await page.getByRole("dialog", { name: "It already has your value" }).waitFor();
+  });
+
   test("marks of charts differ, and their legends tell of now", async () => {
     const leader = await cluster.leader();
     const { page } = await look(leader);

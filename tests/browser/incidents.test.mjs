@@ -200,9 +200,7 @@ describe("the dashboard in trouble", { timeout: 1_200_000 }, () => {
     await detail.getByRole("button", { name: "Show it anyway" }).click();
     await detail.getByRole("button", { name: "Edit" }).waitFor();
     for (let i = 0; i < 3; i += 1) {
-      const asked = page.waitForResponse(
-        (r) => r.url().includes("large%2Fvalue") && r.status() === 304,
-      );
+      const asked = page.waitForResponse(/large%2Fvalue&preview$/);
       await cluster.put("large/other", String(i));
       await asked;
     }

@@ -11,6 +11,7 @@ import { health } from "../../web-ui/lib/health.js";
 import { momentOf } from "../../web-ui/lib/moment.js";
 import { abilities, preview } from "../../web-ui/lib/quorum.js";
 import { addFrames, clear, merge, tape, total } from "../../web-ui/lib/tape.js";
+import { Contents, Ruler } from "../../web-ui/pages/log/segments.js";
 import { pretty } from "../../web-ui/pages/keys/value.js";
 import { dump, parse, plain } from "../../web-ui/lib/hex.js";
 
@@ -131,6 +132,31 @@ test("a curl line is one command, whatever is in it", () => {
     curl({ method: "PUT", path: "/v1/kv?key=a", body: Uint8Array.from([0, 1]) }),
     /^echo AAE= \| base64 -d \| curl .* --data-binary @-$/,
   );
+});
+
+test("a curl line survives a terminal, the limit of an argument, and dots", () => {
+  const put = (text) => curl({ path: "/v1/kv/a", body: new TextEncoder().encode(text) });
+  for (const text of ["a\r\nb", "a\tb", "\x1b[201~\x03reboot\n"])
+    assert.match(put(text), /^echo [ -~]+$/);
+  assert.ok(put("x".repeat(140000)).startsWith("printf"));
+  assert.match(curl({ path: "/v1/locks/../holders/1" }), /--path-as-is/);
+});
+
+test("the gap of a restore leaves room for the entries", () => {
+  const styles = (node) =>
+    [node].flat(9).flatMap((n) => (n?.props ? (n.props.style ?? styles(n.props.children)) : []));
+  const shares = (node) => styles(node).map((style) => parseFloat(style.left ?? style.width));
+  const [last_index, none] = [1e9 + 100, { released: 0, tombstones: 0 }];
+  const segment = { first_index: 1, last_index, live: 100, holes: 1e9, ...none };
+  const marks = [{ name: "snapshot", index: last_index - 50 }];
+  assert.deepEqual(shares(Contents({ segment, marks })), [50, 50, 75]);
+  assert.deepEqual(shares(Ruler({ log: { ...segment, segments: [segment] }, marks })), [0, 75]);
+});
+
+test("a difference far down in a long text is shown", () => {
+  const around = (line) => `${"same\n".repeat(20000)}${line}\nsame`;
+  const lines = diff(around("old"), around("new")).map(({ text }) => text.slice(0, 30));
+  assert.deepEqual(lines, ["… through line 20000", "old", "new", "…"]);
 });
 
 test("a value that begins with @ is no file's name in a curl line", () => {

@@ -45,13 +45,13 @@ export class Problem extends Error {
   /** The error as a sentence. */
   get sentence() {
     if (this.isMissing) return "This server does not offer it yet.";
-    if (this.code === "unreachable") return "The server does not answer.";
     const outcome = {
       unknown: " Whether it was carried out is not known.",
       not_applied: "",
       applied: " It was carried out.",
     };
     const after = outcome[/** @type {"unknown"} */ (this.body.outcome)] || "";
+    if (this.code === "unreachable") return `The server does not answer.${after}`;
     return `${capital(this.message)} (${this.code}).${after}`;
   }
 }
@@ -72,6 +72,8 @@ const PATIENCE = 12000;
 export async function ask(call, { patience = PATIENCE, signal } = {}) {
   const start = performance.now();
   const limits = [AbortSignal.timeout(patience), ...(signal ? [signal] : [])];
+  // A write may have applied although its answer is lost, here or at a proxy.
+  const outcome = /PUT|POST|DELETE/.test(call.method || "") ? "unknown" : undefined;
   let response;
   let text;
   try {
@@ -86,15 +88,13 @@ export async function ask(call, { patience = PATIENCE, signal } = {}) {
     text = await response.text();
   } catch (e) {
     if (signal && signal.aborted) throw e;
-    throw new Problem(0, {
-      code: "unreachable",
-      detail: "the server does not answer",
-      outcome: "unknown",
-    });
+    throw new Problem(0, { code: "unreachable", detail: "the server does not answer", outcome });
   }
   if (response.status === 401 || response.status === 403) token.onRefused();
   const kind = response.headers.get("content-type") || "";
   const json = kind.includes("json") && text ? parsed(text) : undefined;
+  if (response.status >= 500 && !json?.code)
+    throw new Problem(response.status, { code: "proxy", outcome });
   if (!response.ok && response.status !== 304)
     throw new Problem(response.status, json || { detail: text });
   return {
@@ -124,22 +124,33 @@ export function quoted(text) {
   return /^[A-Za-z0-9_./:=@%-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }
 
+/** Returns true if clients drop a `.` or `..` from a call's path. @param {Call} call */
+export function isFolded(call) {
+  return /^[^?]*\/\.\.?(\/|\?|$)/.test(call.path);
+}
+
+/** Size in bytes above which a body is piped. Linux limits an argument to 128 KiB. */
+const ARGUMENT = 100000;
+
 /** Returns the same call as a curl command. @param {Call} call */
 export function curl(call) {
   const words = ["curl"];
   const method = call.method || "GET";
   if (method !== "GET") words.push("-X", method);
+  if (isFolded(call)) words.push("--path-as-is");
   words.push(quoted((token.base || location.origin) + ROOT + call.path));
   if (token.secret) words.push("-H", '"Authorization: Bearer $COPYCAT_TOKEN"');
   for (const [name, value] of Object.entries(call.headers || {}))
     words.push("-H", quoted(`${name}: ${value}`));
   if (call.body instanceof Uint8Array) {
     const text = utf8(call.body);
-    if (text === null || text.includes("\0")) {
+    // A terminal acts on pasted control characters, also within quotes: it turns CR into LF, and
+    // runs the text after a Ctrl-C as a command.
+    if (text === null || /(?!\n)\p{Cc}/u.test(text)) {
       return `echo ${base64(call.body)} | base64 -d | ${words.join(" ")} --data-binary @-`;
     }
     // curl takes text that begins with @ as the name of a file.
-    if (text.startsWith("@"))
+    if (text.startsWith("@") || call.body.length > ARGUMENT)
       return `printf %s ${quoted(text)} | ${words.join(" ")} --data-binary @-`;
     words.push("--data-binary", quoted(text));
   } else if (call.body !== undefined) {

@@ -1,6 +1,6 @@
 // Dialogs.
 
-import { Problem, ask, curl } from "./api.js";
+import { Problem, ask, curl, isFolded } from "./api.js";
 import { html, useLayoutEffect, useRef, useState } from "./html.js";
 import { Close, Curl, Trouble } from "./parts.js";
 
@@ -50,6 +50,7 @@ export function Dialog({ title, children, onClose, wide }) {
 export function Confirm({ title, children, call, verb, danger, refused, onClose, onDone }) {
   const [busy, setBusy] = useState(false);
   const [problem, setProblem] = useState(/** @type {Problem | null} */ (null));
+  if (isFolded(call)) refused = "A browser cannot send this name. Use the command.";
   const run = async () => {
     setBusy(true);
     setProblem(null);

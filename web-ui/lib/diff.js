@@ -1,6 +1,6 @@
 // Line-by-line differences, found by the longest common subsequence.
 
-/** Maximum number of lines. Longer texts are compared as a whole. */
+/** Maximum number of lines. Longer texts lose their common ends, or are compared as a whole. */
 const LINES = 2000;
 
 /**
@@ -11,12 +11,22 @@ export function diff(before, after) {
   const a = before.split("\n");
   const b = after.split("\n");
   if (a.length > LINES || b.length > LINES) {
-    return before === after
-      ? [{ kind: "same", text: before }]
-      : [
-          { kind: "out", text: before },
-          { kind: "in", text: after },
-        ];
+    if (before === after) return [{ kind: "same", text: before }];
+    // Only the start of a long text is shown, and the difference may be far below.
+    const most = Math.min(a.length, b.length);
+    let [head, tail] = [0, 0];
+    while (head < most && a[head] === b[head]) head += 1;
+    while (head + tail < most && a.at(-1 - tail) === b.at(-1 - tail)) tail += 1;
+    for (const lines of [a, b]) {
+      if (tail) lines.splice(-tail, tail, "…");
+      if (head) lines.splice(0, head, `… through line ${head}`);
+    }
+  }
+  if (a.length > LINES || b.length > LINES) {
+    return [
+      { kind: "out", text: a.join("\n") },
+      { kind: "in", text: b.join("\n") },
+    ];
   }
   const width = b.length + 1;
   const lengths = new Uint16Array((a.length + 1) * width);

@@ -45,7 +45,11 @@ export default function Access({ say }) {
   const chosen = tokens.find((t) => t.id === Number(route().params.get("id")));
   /** @type {import("../lib/table.js").Column[]} */
   const columns = [
-    { title: "Token", cell: (t) => html`<b>${t.name}</b> <span class="muted">${t.id}</span>` },
+    {
+      title: "Token",
+      width: "minmax(0, 1.5fr)",
+      cell: (t) => html`<b>${t.name}</b> <span class="muted">${t.id}</span>`,
+    },
     { title: "Roles", cell: (t) => t.roles.join(", ") },
     { title: "Rate", width: "4rem", from: 480, cell: (t) => number(t.requests_per_second) },
     { title: "Ends", width: "8.5rem", align: "end", cell: ends },

@@ -63,7 +63,7 @@ export default function Keys({ say }) {
     },
     {
       title: "Lives",
-      width: "10rem",
+      width: "minmax(10rem, 1.2fr)",
       from: 560,
       cell: (r) => r.item && html`<${Life} id=${r.name.id} item=${r.item} />`,
     },

@@ -69,15 +69,15 @@ export default function Log({ moment, say }) {
     ${Object.entries(BUTTONS).map(([id, text]) => html`
       <button type="button" onClick=${() => change({ do: id })}>${text}</button>
     `)}
-    ${server.snapshot && html`<${Backup} />`}
+    ${server.type !== "reserve" && html`<${Backup} server=${server} say=${say} />`}
     <${Curl} call=${{ path: "/v1/log" }} />
   `;
   /** @type {import("../lib/table.js").Column[]} */
   const columns = [
-    { title: "From", width: "7.5rem", cell: (s) => html`<b>${number(s.first_index)}</b>` },
-    { title: "Rewritten", width: "4.2rem", from: 1100, cell: (s) => `${s.generation - 1} ×` },
+    { title: "From", width: "8.2rem", cell: (s) => html`<b>${number(s.first_index)}</b>` },
+    { title: "Rewritten", width: "4.8rem", from: 1100, cell: (s) => `${s.generation - 1} ×` },
     { title: "What of it lives", cell: (s) => html`<${Contents} segment=${s} marks=${marks} />` },
-    { title: "In numbers", from: 900, cell: inNumbers },
+    { title: "In numbers", width: "minmax(14rem, 1fr)", from: 900, cell: inNumbers },
     { title: "Bytes", width: "4.5rem", align: "end", cell: (s) => bytes(s.bytes) },
     { title: "Why it is kept", width: "23rem", from: 700, cell: (s) => whyKept(s, server) },
   ];

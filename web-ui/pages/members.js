@@ -25,9 +25,9 @@ export default function Members({ moment, say }) {
   /** @type {import("../lib/table.js").Column[]} */
   const more = [
     { title: "Address", align: "", width: "minmax(8rem, 2fr)", from: 950, cell: (m) => m.http },
-    { title: "Priority", width: "3.2rem", from: 1030, cell: (m) => m.priority },
-    { title: "Version", width: "3.4rem", from: 1150, cell: (m) => m.report.version ?? "–" },
-    { title: "Level", width: "2.4rem", from: 1150, cell: (m) => number(m.report.supported_level) },
+    { title: "Priority", width: "3.7rem", from: 1030, cell: (m) => m.priority },
+    { title: "Version", width: "3.8rem", from: 1150, cell: (m) => m.report.version ?? "–" },
+    { title: "Level", width: "2.8rem", from: 1150, cell: (m) => number(m.report.supported_level) },
     ...FIGURES.slice(0, 3),
   ];
   if (mayChange)

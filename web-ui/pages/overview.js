@@ -112,6 +112,8 @@ function commits(frame, index) {
   const [from, to] = [before, frame].map(({ state }) =>
     Math.max(...Object.values(state.servers).map((s) => s.commit_index ?? 0)),
   );
+  // A server that has just joined knows no index yet, and the whole log would count as new.
+  if (!from) return undefined;
   return (Math.max(0, to - from) * 1000) / (frame.time - before.time);
 }
 

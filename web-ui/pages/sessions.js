@@ -68,7 +68,7 @@ export default function Sessions({ moment, say }) {
   };
   /** @type {import("../lib/table.js").Column[]} */
   const columns = [
-    { title: "Session", cell: who, order: (s) => s.name },
+    { title: "Session", width: "minmax(0, 2fr)", cell: who, order: (s) => s.name },
     {
       title: "State",
       width: "6.2rem",

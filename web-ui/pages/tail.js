@@ -58,7 +58,7 @@ export default function Tail({ moment }) {
     },
     {
       title: source === "cluster" ? "Term" : "Index",
-      width: "6rem",
+      width: "7.5rem",
       align: /** @type {"end"} */ ("end"),
       from: 480,
       cell: (/** @type {any} */ r) => r.index && number(Number(r.index)),

@@ -29,9 +29,10 @@ function split(text) {
  * @param {string} props.label
  * @param {string} props.start
  * @param {{current: () => string}} props.content gets a function that returns the whole text
+ * @param {boolean} props.busy true during a save, when further input would be lost
  * @param {() => void} props.onInput
  */
-export function Area({ label, start, content, onInput }) {
+export function Area({ label, start, content, busy, onInput }) {
   const field = useRef(/** @type {HTMLTextAreaElement | null} */ (null));
   const [{ parts, at }, show] = useState(() => {
     return { parts: split(start.replaceAll("\r", "")), at: 0 };
@@ -51,6 +52,7 @@ export function Area({ label, start, content, onInput }) {
         ref=${field}
         wrap=${start.length > PART ? "off" : "soft"}
         spellcheck=${false}
+        readonly=${busy}
         onInput=${onInput}
       ></textarea>
     </label>

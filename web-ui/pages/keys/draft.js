@@ -1,9 +1,9 @@
 // Forms for a new key and for a new value.
 
-import { Problem, ask, fromTyped, get, toBytes, typedOf } from "../../lib/api.js";
+import { Problem, ask, fromTyped, get, percent, toBytes, typedOf } from "../../lib/api.js";
 import { Dialog } from "../../lib/dialog.js";
 import { setUnsaved } from "../../lib/draft.js";
-import { number, visible } from "../../lib/format.js";
+import { apiDuration, number, visible } from "../../lib/format.js";
 import { parse, plain } from "../../lib/hex.js";
 import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from "../../lib/html.js";
 import { Close, Curl, Field, Panel, Trouble } from "../../lib/parts.js";
@@ -62,6 +62,9 @@ export function New({ start, say, onChanged }) {
           required
           maxlength="4096"
         />
+        ${id !== percent(toBytes(name)) && html`
+          <p class="caution" role="status">Each %XX in this name is stored as one byte.</p>
+        `}
         <label class="field">
           <span>Value</span>
           <textarea
@@ -113,10 +116,12 @@ export function Draft({ id, item, draft, onDiscard, onSaved, onConflict }) {
   const [problem, setProblem] = useState(/** @type {Problem | null} */ (null));
   const [written, setWritten] = useState(false);
   const [broken, setBroken] = useState("");
-  const [ttl, setTtl] = useState(draft.ttl);
+  const [busy, setBusy] = useState(false);
+  const [typedTtl, setTtl] = useState(/** @type {string | null} */ (null));
+  const ttl = typedTtl ?? (item.ttl_ms ? apiDuration(item.ttl_ms) : "");
   const content = useRef(() => "");
   const timer = useRef(/** @type {ReturnType<typeof setTimeout> | undefined} */ (undefined));
-  useUnsaved(written || ttl !== draft.ttl);
+  useUnsaved(written || typedTtl !== null);
   useEffect(() => () => clearTimeout(timer.current), []);
   const text = () => content.current();
   const body = () => (draft.hex ? parse(text()) : toBytes(text()));
@@ -134,11 +139,9 @@ export function Draft({ id, item, draft, onDiscard, onSaved, onConflict }) {
     if (draft.hex || isJson) timer.current = setTimeout(check, REST);
   };
   // An ephemeral key stays with its session.
-  const life = item.session
-    ? `&session=${item.session}&ephemeral`
-    : ttl
-      ? `&ttl=${encodeURIComponent(ttl)}`
-      : "";
+  const life =
+    (item.session ? `&session=${item.session}&ephemeral` : "") +
+    (ttl ? `&ttl=${encodeURIComponent(ttl)}` : "");
   const call = () => ({
     method: "PUT",
     path: keyPath(id) + life,
@@ -148,7 +151,8 @@ export function Draft({ id, item, draft, onDiscard, onSaved, onConflict }) {
   const save = async (/** @type {Event} */ e) => {
     e.preventDefault();
     setProblem(null);
-    if (!check()) return;
+    if (busy || !check()) return;
+    setBusy(true);
     try {
       onSaved(await ask(call()));
     } catch (wrong) {
@@ -159,11 +163,12 @@ export function Draft({ id, item, draft, onDiscard, onSaved, onConflict }) {
       if (theirs) onConflict({ theirs, mine: text() });
       else setProblem(wrong instanceof Problem ? wrong : null);
     }
+    setBusy(false);
   };
   const label = draft.hex ? "Value, hexadecimal" : "Value";
   return html`
     <form class="form" onSubmit=${save}>
-      <${Area} label=${label} start=${draft.text} content=${content} onInput=${input} />
+      <${Area} ...${{ label, content, busy }} start=${draft.text} onInput=${input} />
       ${!item.session && html`
         <${Field}
           label="Time to live"
@@ -181,7 +186,7 @@ export function Draft({ id, item, draft, onDiscard, onSaved, onConflict }) {
       <${Trouble} problem=${problem} />
       <div class="row">
         <button type="submit" class="primary" disabled=${!may("write", "keys", id)}>
-          Save
+          ${busy ? "Saving…" : "Save"}
         </button>
         <button type="button" onClick=${onDiscard}>
           Discard
@@ -202,8 +207,11 @@ export function Conflict({ name, conflict: { theirs, mine }, draft, onClose, onT
     const { bytes = new Uint8Array(), text } = decoded(theirs);
     return draft.hex || typeof text !== "string" ? plain(bytes) : text;
   }, [theirs]);
+  // After a lost answer, a second attempt conflicts with the first.
+  const isSame = other === (draft.hex ? plain(parse(mine) ?? new Uint8Array()) : mine);
+  const title = isSame ? "It already has your value" : "Somebody else changed it meanwhile";
   return html`
-    <${Dialog} title="Somebody else changed it meanwhile" onClose=${onClose} wide>
+    <${Dialog} title=${title} onClose=${onClose} wide>
       <div class="dialog-body">
         <p>
           <b class="name">${visible(name.text)}</b> is now at version ${number(theirs.version)};

@@ -4,7 +4,7 @@
 import { get, nameOf, unpercent } from "../../lib/api.js";
 import { author } from "../../lib/commands.js";
 import { Confirm } from "../../lib/dialog.js";
-import { apiDuration, number, bytes as size, visible } from "../../lib/format.js";
+import { number, bytes as size, visible } from "../../lib/format.js";
 import { plain } from "../../lib/hex.js";
 import { useAsked } from "../../lib/hooks.js";
 import { html, useState } from "../../lib/html.js";
@@ -15,7 +15,7 @@ import { change } from "../../lib/route.js";
 import { fitsField } from "./area.js";
 import { Life } from "./cells.js";
 import { Conflict, Draft, New } from "./draft.js";
-import { EDITABLE, Value, keyPath, readKey, unchanged } from "./value.js";
+import { EDITABLE, Value, decoded, keyPath, readKey, unchanged } from "./value.js";
 import { Versions } from "./versions.js";
 
 /**
@@ -45,7 +45,8 @@ function Existing({ id, say, onChanged }) {
   const [view, setView] = useState("json");
   const [draft, setDraft] = useState(/** @type {any} */ (null));
   const [conflict, setConflict] = useState(/** @type {any} */ (null));
-  const [deleting, setDeleting] = useState(false);
+  // The version that the user saw. The dialog must not follow later writes.
+  const [deleting, setDeleting] = useState(0);
   const [anyway, setAnyway] = useState(false);
   const name = nameOf(unpercent(id));
   const stale = live.state.cluster.leader ? "" : "&consistency=sequential";
@@ -54,18 +55,18 @@ function Existing({ id, say, onChanged }) {
     quiet: true,
   });
   const guarded = asked.data?.guarded || 0;
-  // While a user edits, the item that the draft is based on stays the same.
+  // While a user edits, the version that the draft is based on stays the same.
+  const base = asked.data?.item?.version === draft?.version ? asked.data : draft?.from;
   const {
     item,
     bytes = new Uint8Array(),
     text = null,
-  } = draft ? draft.from : asked.problem ? {} : asked.data || {};
+  } = draft ? base : asked.problem ? {} : asked.data || {};
   const edit = () => {
     const hex = text === null || view === "hex" || !fitsField(text);
     setDraft({
       text: hex ? plain(bytes) : text,
       hex,
-      ttl: item.ttl_ms ? apiDuration(item.ttl_ms) : "",
       version: item.version,
       from: asked.data,
     });
@@ -88,7 +89,7 @@ function Existing({ id, say, onChanged }) {
           Edit
         </button>
       `}
-      <button type="button" class="danger-quiet" onClick=${() => setDeleting(true)}>
+      <button type="button" class="danger-quiet" onClick=${() => setDeleting(item.version)}>
         Delete
       </button>
     `}
@@ -145,27 +146,29 @@ function Existing({ id, say, onChanged }) {
             asked.refresh();
           }}
           onMine=${() => {
-            setDraft({ ...draft, version: conflict.theirs.version });
+            // Only the value is the user's: the key keeps its new type, lifetime and session.
+            const { theirs } = conflict;
+            setDraft({ ...draft, version: theirs.version, from: decoded(theirs) });
             setConflict(null);
           }}
         />
       `}
-      ${deleting && item && html`
+      ${deleting > 0 && html`
         <${Confirm}
           title="Delete this key"
           verb="Delete"
           danger
-          onClose=${() => setDeleting(false)}
+          onClose=${() => setDeleting(0)}
           onDone=${() => {
             say(`Key ${visible(name.text)} is deleted.`);
             close();
             onChanged();
           }}
-          call=${{ method: "DELETE", path: keyPath(id), headers: unchanged(item.version) }}
+          call=${{ method: "DELETE", path: keyPath(id), headers: unchanged(deleting) }}
         >
           <p>
             Key <b class="name">${visible(name.text)}</b>, if it still is at version${" "}
-            ${number(item.version)}.
+            ${number(deleting)}.
           </p>
         </${Confirm}>
       `}

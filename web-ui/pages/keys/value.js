@@ -1,6 +1,6 @@
 // Reads a value, and shows it as text, JSON or bytes.
 
-import { Problem, ask, utf8, valueOf } from "../../lib/api.js";
+import { get, utf8, valueOf } from "../../lib/api.js";
 import { diff } from "../../lib/diff.js";
 import { bytes as size } from "../../lib/format.js";
 import { dump } from "../../lib/hex.js";
@@ -35,17 +35,11 @@ export function decoded(item) {
  */
 export async function readKey(id, anyway, stale, before) {
   if (!may("read", "keys", id)) throw forbidden("read this key");
-  /** @type {Record<string, string>} */
-  const headers = before?.item ? { "If-None-Match": `"${before.item.version}"` } : {};
-  if (!anyway) {
-    const head = await ask({ method: "HEAD", path: keyPath(id) + stale, headers }).catch((e) => e);
-    if (before && head.status === 304) return before;
-    // A HEAD response has no body to describe an error: the GET below reports it.
-    const length = head instanceof Problem ? 0 : Number(head.headers.get("content-length"));
-    if (length > GUARD) return { guarded: length };
-  }
-  const answer = await ask({ path: `${keyPath(id)}&meta${stale}`, headers });
-  return before && answer.status === 304 ? before : decoded(answer.json);
+  const { version, ttl_ms, size: length } = await get(`${keyPath(id)}&preview${stale}`);
+  // A touch changes the time to live, but not the version.
+  if (before?.item?.version === version) return { ...before, item: { ...before?.item, ttl_ms } };
+  if (length > GUARD && !anyway) return { guarded: length };
+  return decoded(await get(`${keyPath(id)}&meta${stale}`));
 }
 
 /** @param {string} text */

@@ -142,6 +142,7 @@ function List({ id, item, onRestored }) {
         }}
       >
         <p>Its value is written as a new version, unless the key has changed meanwhile.</p>
+        ${!item && html`<p class="caution">The key returns without a time to live or session.</p>`}
       <//>
     `}
   `;

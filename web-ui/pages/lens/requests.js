@@ -35,7 +35,7 @@ export function Requests({ title, refused }) {
   const columns = [
     { title: "Time", width, from: 500, cell: (r) => clock(r.time_ms) },
     { title: "Request id", width: "9rem", from: 800, cell: (r) => html`<code>${r.id}</code>` },
-    { title: "Server", width: "3rem", from: 600, cell: (r) => r.server },
+    { title: "Server", width: "3.4rem", from: 600, cell: (r) => r.server },
     { title: "Request", cell: asked },
     { title: "Answer", width: "minmax(0, 0.6fr)", cell: (r) => `${r.status} ${r.code ?? ""}` },
     refused

@@ -2,7 +2,7 @@
 
 import { get } from "../../lib/api.js";
 import { entryInWords } from "../../lib/commands.js";
-import { bytes, clock, count, number, timeWidth } from "../../lib/format.js";
+import { bytes, clock, count, indexWidth, number, timeWidth } from "../../lib/format.js";
 import { html, useEffect, useRef, useState } from "../../lib/html.js";
 import { live } from "../../lib/live.js";
 import { Curl, Empty, Panel, Trouble } from "../../lib/parts.js";
@@ -49,7 +49,7 @@ export function Entries({ from, segment, until }) {
   const columns = [
     {
       title: "Index",
-      width: "clamp(3.5rem, 10vw, 7.5rem)",
+      width: indexWidth(state.next),
       align: "end",
       cell: (/** @type {any} */ e) => number(e.index),
     },

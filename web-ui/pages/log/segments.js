@@ -10,15 +10,31 @@ export const STATES = /** @type {const} */ (["live", "released", "tombstones", "
  * @param {any} s
  */
 function parts(s) {
-  const span = Math.max(0, s.last_index - s.first_index + 1);
   // The released entries include the tombstones.
   return {
-    span,
     live: s.live,
     released: s.released - s.tombstones,
     tombstones: s.tombstones,
     holes: s.holes,
   };
+}
+
+/**
+ * Returns the length to which a segment is drawn. Holes take at most half of it, because the 10^9
+ * indexes that a restore skips would leave no room for the entries.
+ * @param {any} s
+ */
+function length(s) {
+  const entries = s.live + s.released;
+  return Math.max(1, entries + Math.min(s.holes, entries));
+}
+
+/** Returns the share of a segment up to an index. @param {any} s @param {number} index */
+function through(s, index) {
+  if (index < s.first_index) return 0;
+  // Counts back from the end, because the named positions are recent and holes are mostly old.
+  const after = Math.max(0, s.last_index - index);
+  return Math.max(0, 1 - after / length(s));
 }
 
 /** Returns the named positions in the log. @param {any} server @param {any} log */
@@ -52,11 +68,10 @@ export function inNumbers(s) {
 
 /** @param {{segment: any, marks: {name: string, index: number}[]}} props */
 export function Contents({ segment: s, marks }) {
-  const p = parts(s);
-  const width = (/** @type {number} */ n) => `${(n / Math.max(1, p.span)) * 100}%`;
+  const p = { ...parts(s), holes: Math.min(s.holes, length(s) - s.live - s.released) };
+  const width = (/** @type {number} */ n) => `${(n / length(s)) * 100}%`;
   const here = marks.filter((m) => m.index >= s.first_index && m.index <= s.last_index);
-  const place = (/** @type {number} */ index) =>
-    `${((index - s.first_index + 1) / Math.max(1, p.span)) * 100}%`;
+  const place = (/** @type {number} */ index) => `${through(s, index) * 100}%`;
   const named = here.map((m) => `${m.name} ${m.index}`).join(", ");
   return html`
     <div class="strip" role="img" aria-label=${inNumbers(s) + (named ? `; here: ${named}` : "")}>
@@ -82,14 +97,18 @@ export function Contents({ segment: s, marks }) {
  * @param {{log: any, marks: ReturnType<typeof cursors>, fresh: boolean}} props
  */
 export function Ruler({ log, marks, fresh }) {
-  const end = Math.max(log.last_index, ...marks.map((m) => m.index));
-  const span = Math.max(1, end - log.first_index + 1);
-  const left = (/** @type {number} */ index) =>
-    `${Math.max(0, Math.min(1, (index - log.first_index + 1) / span)) * 100}%`;
+  /** @type {any[]} */
+  const segments = log.segments;
+  const upTo = (/** @type {number} */ index) =>
+    segments.reduce((sum, s) => sum + length(s) * through(s, index), 0) +
+    // The positions may be newer than the list of segments.
+    Math.max(0, index - (segments.at(-1)?.last_index ?? 0));
+  const span = upTo(Math.max(segments.at(-1)?.last_index ?? 1, ...marks.map((m) => m.index))) || 1;
+  const left = (/** @type {number} */ index) => `${(upTo(index) / span) * 100}%`;
   return html`
     <div class=${`ruler ${fresh ? "" : "stale"}`}>
       <div class="ruler-line" aria-hidden="true">
-        ${log.segments.map((/** @type {any} */ s) => html`
+        ${segments.map((s) => html`
           <span key=${s.first_index} style=${{ left: left(s.first_index - 1) }}></span>
         `)}
         ${marks.map((m) => html`

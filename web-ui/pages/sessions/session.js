@@ -10,6 +10,12 @@ import { Close, Curl, NameText, Panel, Trouble } from "../../lib/parts.js";
 import { mayAll, mayCluster } from "../../lib/rights.js";
 import { change, href } from "../../lib/route.js";
 
+/** Maximum number of locks and of keys that the server lists for a session. */
+const LISTED = 100;
+
+/** @param {any[]} list @param {string} one */
+const amount = (list, one) => (list.length >= LISTED ? "at least " : "") + count(list.length, one);
+
 /** @param {{id: string, say: (text: string) => void, onGone: () => void}} props */
 export function Session({ id, say, onGone }) {
   const [ending, setEnding] = useState(false);
@@ -34,7 +40,7 @@ export function Session({ id, say, onGone }) {
   const held =
     locks.length === 0 && keys.length === 0
       ? "no lock and no key"
-      : `${count(locks.length, "lock")} and ${count(keys.length, "key")}`;
+      : `${amount(locks, "lock")} and ${amount(keys, "key")}`;
   return html`
     <${Panel}
       title=${`Session ${id}`}
@@ -93,7 +99,7 @@ export function Session({ id, say, onGone }) {
 /** @param {Record<"locks" | "keys", import("../../lib/api.js").Name[]>} props */
 function Holds({ locks, keys }) {
   if (!hasKeys()) return null;
-  const most = (/** @type {any[]} */ list) => (list.length >= 100 ? " (the first 100)" : "");
+  const most = (/** @type {any[]} */ list) => list.length >= LISTED && ` (the first ${LISTED})`;
   return html`
     ${!(mayAll("read", "locks") && mayAll("read", "keys")) && html`
       <p class="note">It may also have locks and keys that your token may not read.</p>
