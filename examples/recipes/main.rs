@@ -22,7 +22,8 @@ async fn items(keys: &Keys, prefix: &str) -> Result<Vec<Item>, Error> {
     Ok(keys.list(prefix).await?.items.into_iter().filter_map(item).collect())
 }
 
-/// Work queue: does the oldest job that nobody has. Returns whether its result counts.
+/// Work queue: does the oldest job that nobody has. Returns whether its result counts. A task
+/// that may take a minute must `touch` its lease. Pause before the next call if there was no job.
 async fn work(keys: &Keys, queue: &str, task: fn(&[u8]) -> Vec<u8>) -> Result<bool, Error> {
     for Item { key, value, content_type, .. } in items(keys, queue).await? {
         let [lease, done] = ["leases/", "done/"].map(|prefix| [prefix.as_bytes(), &key].concat());

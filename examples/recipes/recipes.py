@@ -5,7 +5,9 @@ import os
 import threading
 import time
 import uuid
-from contextlib import contextmanager
+from base64 import b64decode
+from contextlib import contextmanager, suppress
+from urllib.parse import quote
 
 import requests
 
@@ -34,22 +36,36 @@ def call(method, path, data=None, json=None, headers=None, accept=(), keyed=True
     return answer
 
 
+def value_of(item):
+    """Returns a value as text, or as bytes if it is no text."""
+    return b64decode(item["value"]) if item.get("encoding") == "base64" else item["value"]
+
+
 @contextmanager
-def session(healthy=lambda: True):
-    """Yields a session that is kept alive while the program is healthy."""
-    number = call("POST", "sessions", json={"timeout": "30s"}).json()["session"]
+def renewing(renew):
+    """Calls a function every 7 s while the block runs, also after an outage."""
     over = threading.Event()
 
-    def keep_alive():
+    def repeat():
         while not over.wait(7):
-            if healthy():
-                call("POST", f"sessions/{number}/keep-alive", keyed=False)
+            with suppress(TimeoutError):
+                renew()
 
-    threading.Thread(target=keep_alive, daemon=True).start()
+    threading.Thread(target=repeat, daemon=True).start()
     try:
-        yield number
+        yield
     finally:
         over.set()
+
+
+@contextmanager
+def session():
+    """Yields a session that is kept alive."""
+    number = call("POST", "sessions", json={"timeout": "30s"}).json()["session"]
+    try:
+        with renewing(lambda: call("POST", f"sessions/{number}/keep-alive", keyed=False)):
+            yield number
+    finally:
         call("DELETE", f"sessions/{number}", keyed=False, accept=[410])
 
 
@@ -59,8 +75,8 @@ def holding(lock, value=None, **params):
     with session() as number:
         held = {}
         while "token" not in held:
-            held = call("PUT", f"locks/{lock}", value, session=number, wait="10s", queue="",
-                        **params).json()
+            held = call("PUT", "locks/" + quote(lock, safe=""), value, session=number, wait="10s",
+                        queue="", **params).json()
         yield {"lock": lock, "token": held["token"]}
 
 
@@ -70,12 +86,15 @@ def work(queue, do):
         key, lease = job["key"], "leases/" + job["key"]
         claim = call("PUT", "kv", key=lease, ttl="1m", headers={"If-None-Match": "*"}, accept=[412])
         if claim.ok:
-            ours = [{"key": lease, "version": claim.json()["version"]},
-                    {"key": key, "exists": True}]
-            then = [{"delete": {"key": key}},
-                    {"put": {"key": "done/" + key, "value": do(job["value"])}}]
+            version = claim.json()["version"]
+            with renewing(lambda: call("POST", "kv", key=lease, touch="", ttl="1m",
+                                       headers={"If-Match": f'"{version}"'})):
+                result = do(value_of(job))
+            ours = [{"key": lease, "version": version}, {"key": key, "exists": True}]
+            then = [{"delete": {"key": key}}, {"put": {"key": "done/" + key, "value": result}}]
             done = call("POST", "transactions", json={"if": {"all": ours}, "then": then})
             return done.json()["succeeded"]
+    time.sleep(1)  # While others have all jobs, the list does not wait.
     return False
 
 
@@ -91,9 +110,16 @@ def barrier(key):
 @contextmanager
 def registered(key, address, healthy=lambda: True):
     """Service registry: the key exists while this instance runs and is healthy."""
-    with session(healthy) as number:
-        call("PUT", "kv", address, key=key, session=number, ephemeral="")
-        yield
+    def announce():
+        if healthy() and not call("POST", "kv", key=key, touch="", ttl="30s", accept=[404]).ok:
+            call("PUT", "kv", address, key=key, ttl="30s")
+
+    call("PUT", "kv", address, key=key, ttl="30s")
+    try:
+        with renewing(announce):
+            yield
+    finally:
+        call("DELETE", "kv", key=key, accept=[404])
 
 
 def watch(prefix):
@@ -104,7 +130,7 @@ def watch(prefix):
         while page["next"]:
             page = call("GET", "kv", prefix=prefix, cursor=page["next"]).json()
             items += page["items"]
-        values, changed = {item["key"]: item["value"] for item in items}, True
+        values, changed = {item["key"]: value_of(item) for item in items}, True
         while True:
             answer = call("GET", "changes", prefix=prefix, after=after, accept=[410],
                           wait="0s" if changed else "10s")
@@ -114,7 +140,7 @@ def watch(prefix):
             for change in page["changes"]:
                 values.pop(change["key"], None)
                 if change["type"] == "put":
-                    values[change["key"]] = change["value"]
+                    values[change["key"]] = value_of(change)
             after, changed = page["index"], changed or page["changes"]
             if changed and not page["more"]:
                 changed = False
@@ -134,8 +160,8 @@ def main():
             return list(pool.map(lambda _: task(), range(count)))
 
     run = uuid.uuid4().hex
-    with holding(f"{run}-mail", "host-a") as fence:
-        assert call("GET", f"locks/{run}-mail").json()["holders"][0]["value"] == "host-a"
+    with holding(f"{run}#mail", "host-a") as fence:
+        assert call("GET", f"locks/{run}%23mail").json()["holders"][0]["value"] == "host-a"
         call("PUT", f"kv/{run}/cursor", "17", **fence)
     assert not call("PUT", f"kv/{run}/cursor", "18", accept=[412], **fence).ok
 

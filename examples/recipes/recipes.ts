@@ -31,15 +31,29 @@ async function call(method: string, path: string, params: Params = {}, options: 
   throw new Error(`${method} ${path}: no server has answered`);
 }
 
-/** Runs a task with a session that is kept alive while the program is healthy. */
-async function withSession<T>(task: (session: number) => Promise<T>, healthy = () => true) {
-  const { session } = await call("POST", "sessions", {}, { body: '{"timeout":"30s"}' });
-  const keepAlive = () => call("POST", `sessions/${session}/keep-alive`, {}, { keyed: false });
-  const timer = setInterval(() => healthy() && keepAlive().catch(console.error), 7000);
+/** Returns a value. These recipes are for text. */
+function textOf(item: { key: string; value: string; encoding?: string }) {
+  if (item.encoding === "base64") throw new Error(`${item.key}: the value is no text`);
+  return item.value;
+}
+
+/** Calls a function every 7 s while a task runs. */
+async function renewing<T>(renew: () => Promise<unknown>, task: () => Promise<T>) {
+  const timer = setInterval(() => renew().catch(console.error), 7000);
   try {
-    return await task(session);
+    return await task();
   } finally {
     clearInterval(timer);
+  }
+}
+
+/** Runs a task with a session that is kept alive. */
+async function withSession<T>(task: (session: number) => Promise<T>) {
+  const { session } = await call("POST", "sessions", {}, { body: '{"timeout":"30s"}' });
+  const keepAlive = () => call("POST", `sessions/${session}/keep-alive`, {}, { keyed: false });
+  try {
+    return await renewing(keepAlive, () => task(session));
+  } finally {
     await call("DELETE", `sessions/${session}`, {}, { keyed: false, accept: 410 });
   }
 }
@@ -49,7 +63,7 @@ function holding<T>(lock: string, body: string, more: Params, task: (fence: Para
   return withSession(async (session) => {
     for (;;) {
       const params = { session, wait: "10s", queue: "", ...more };
-      const { token } = await call("PUT", `locks/${lock}`, params, { body });
+      const { token } = await call("PUT", `locks/${encodeURIComponent(lock)}`, params, { body });
       if (token) return task({ lock, token });
     }
   });
@@ -57,16 +71,21 @@ function holding<T>(lock: string, body: string, more: Params, task: (fence: Para
 
 /** Work queue: does the oldest job that nobody has. Returns whether its result counts. */
 async function work(prefix: string, task: (job: string) => Promise<string>): Promise<boolean> {
-  for (const { key, value } of (await call("GET", "kv", { prefix, wait: "10s" })).items) {
+  for (const job of (await call("GET", "kv", { prefix, wait: "10s" })).items) {
+    const { key } = job;
     const create = { headers: { "If-None-Match": "*" }, accept: 412 };
     const lease = await call("PUT", "kv", { key: `leases/${key}`, ttl: "1m" }, create);
     if (!lease) continue;
+    const ours = { headers: { "If-Match": `"${lease.version}"` } };
+    const touch = () => call("POST", "kv", { key: lease.key, touch: "", ttl: "1m" }, ours);
+    const value = await renewing(touch, () => task(textOf(job)));
     const body = JSON.stringify({
       if: { all: [{ key: lease.key, version: lease.version }, { key, exists: true }] },
-      then: [{ delete: { key } }, { put: { key: `done/${key}`, value: await task(value) } }],
+      then: [{ delete: { key } }, { put: { key: `done/${key}`, value } }],
     });
     return (await call("POST", "transactions", {}, { body })).succeeded;
   }
+  await sleep(1000); // While others have all jobs, the list does not wait.
   return false;
 }
 
@@ -81,10 +100,11 @@ async function barrier(key: string) {
 
 /** Service registry: the key exists while this instance serves and is healthy. */
 function registered(key: string, body: string, serve: () => Promise<void>, healthy = () => true) {
-  return withSession(async (session) => {
-    await call("PUT", "kv", { key, session, ephemeral: "" }, { body });
-    await serve();
-  }, healthy);
+  const put = () => call("PUT", "kv", { key, ttl: "30s" }, { body });
+  const touch = () => call("POST", "kv", { key, touch: "", ttl: "30s" }, { accept: 404 });
+  return put()
+    .then(() => renewing(async () => healthy() && ((await touch()) ?? put()), serve))
+    .finally(() => call("DELETE", "kv", { key }, { accept: 404 }));
 }
 
 /** Configuration watch: yields the values below a prefix, and again after each change. */
@@ -94,14 +114,14 @@ async function* watch(prefix: string): AsyncGenerator<Map<string, string>, never
     let page = await call("GET", "kv", { prefix });
     let after = page.index;
     for (; page; page = page.next && (await call("GET", "kv", { prefix, cursor: page.next })))
-      for (const { key, value } of page.items) values.set(key, value);
+      for (const item of page.items) values.set(item.key, textOf(item));
     for (let changed = true; ; after = page.index) {
       const wait: string = changed ? "0s" : "10s";
       page = await call("GET", "changes", { prefix, after, wait }, { accept: 410 });
       if (!page) break;
-      for (const { type, key, value } of page.changes) {
-        if (type === "put") values.set(key, value);
-        else values.delete(key);
+      for (const change of page.changes) {
+        if (change.type === "put") values.set(change.key, textOf(change));
+        else values.delete(change.key);
         changed = true;
       }
       if (changed && !page.more) {
@@ -122,8 +142,8 @@ async function main() {
   const next = async (of: ReturnType<typeof watch>) => [...(await of.next()).value.values()];
   const run = randomUUID();
 
-  const stale = await holding(`${run}-mail`, "host-a", {}, async (fence) => {
-    assert.equal((await call("GET", `locks/${run}-mail`)).holders[0].value, "host-a");
+  const stale = await holding(`${run}#mail`, "host-a", {}, async (fence) => {
+    assert.equal((await call("GET", `locks/${run}%23mail`)).holders[0].value, "host-a");
     await call("PUT", `kv/${run}/cursor`, fence, { body: "17" });
     return fence;
   });
