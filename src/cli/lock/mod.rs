@@ -36,7 +36,7 @@ const UNAVAILABLE: u8 = 69;
 /// Exit code: others have the lock.
 const NOT_OBTAINED: u8 = 75;
 
-/// The time limit for telling the servers that the session has ended.
+/// The time limit for telling each server that the session has ended.
 const FAREWELL: Duration = Duration::from_secs(5);
 /// The interval at which the time is checked if nothing happens.
 const LOOK: Duration = Duration::from_millis(100);
