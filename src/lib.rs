@@ -26,7 +26,7 @@
 //!     fn apply(&mut self, commit: Commit<u64>, context: &mut Context<()>) -> u64 {
 //!         // The state is all the entries that were ever applied, so they are kept.
 //!         let _held = context.hold();
-//!         self.0 += commit.operation;
+//!         self.0 = self.0.saturating_add(commit.operation);
 //!         self.0
 //!     }
 //!
@@ -36,7 +36,7 @@
 //! }
 //!
 //! # async fn run() -> Result<(), Box<dyn std::error::Error>> {
-//! let members = [(1, "10.0.0.1:9700"), (2, "10.0.0.2:9700"), (3, "10.0.0.3:9700")];
+//! let members = [(1, "127.0.0.1:9700"), (2, "127.0.0.1:9701"), (3, "127.0.0.1:9702")];
 //! let server = Server::<Sum>::builder(1)
 //!     .storage(Storage::Mapped("data".into()))
 //!     .bootstrap(members)?;

@@ -72,8 +72,8 @@ impl StateMachine for Map {
         match commit.operation {
             Command::Put { key, value, ttl_ms } => {
                 let before = self.take(&key, context);
-                let timer = (ttl_ms > 0)
-                    .then(|| context.schedule(commit.time + ttl_ms, key.clone().into_bytes()));
+                let due = commit.time.saturating_add(ttl_ms);
+                let timer = (ttl_ms > 0).then(|| context.schedule(due, key.clone().into_bytes()));
                 let held = context.hold();
                 self.0.insert(key, Value { value, timer, held });
                 before

@@ -33,7 +33,20 @@ impl de::Error for DecodeError {
 
 /// Decodes a value from the front of `bytes` and returns it with the remaining bytes.
 pub fn take<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<(T, &'a [u8]), DecodeError> {
-    let mut reader = Reader { rest: bytes, depth: 0, room: usize::MAX };
+    take_nested(bytes, DEPTH)
+}
+
+/// Works like [`take`] at any depth, for bytes that a member has written of its own state.
+pub fn take_trusted<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<(T, &'a [u8]), DecodeError> {
+    take_nested(bytes, usize::MAX)
+}
+
+#[inline]
+fn take_nested<'a, T: Deserialize<'a>>(
+    bytes: &'a [u8],
+    levels: usize,
+) -> Result<(T, &'a [u8]), DecodeError> {
+    let mut reader = Reader { rest: bytes, levels, room: usize::MAX };
     let value = T::deserialize(&mut reader)?;
     Ok((value, reader.rest))
 }
@@ -48,14 +61,15 @@ pub fn whole<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, DecodeError> {
 ///
 /// Sizes in memory differ between builds, so this must not decide what a logged entry means.
 pub fn whole_within<T: DeserializeOwned>(bytes: &[u8], room: usize) -> Result<T, DecodeError> {
-    let mut reader = Reader { rest: bytes, depth: 0, room };
+    let mut reader = Reader { rest: bytes, levels: DEPTH, room };
     let value = T::deserialize(&mut reader)?;
     if reader.rest.is_empty() { Ok(value) } else { Err(DecodeError::behind(reader.rest.len())) }
 }
 
 struct Reader<'a> {
     rest: &'a [u8],
-    depth: usize,
+    /// The levels of nesting that are left.
+    levels: usize,
     /// The memory that is left for enums, in bytes.
     room: usize,
 }
@@ -148,17 +162,17 @@ impl<'a> Reader<'a> {
         text.chars().next().ok_or_else(|| DecodeError::new("no character"))
     }
 
-    /// Runs `read` one nesting level deeper. Errors if that exceeds [`DEPTH`].
+    /// Runs `read` one nesting level deeper. Errors if none is left.
     fn within<T>(
         &mut self,
         read: impl FnOnce(&mut Self) -> Result<T, DecodeError>,
     ) -> Result<T, DecodeError> {
-        if self.depth >= DEPTH {
+        if self.levels == 0 {
             return Err(DecodeError::new(format!("nested more than {DEPTH} deep")));
         }
-        self.depth += 1;
+        self.levels -= 1;
         let read = read(self);
-        self.depth -= 1;
+        self.levels += 1;
         read
     }
 

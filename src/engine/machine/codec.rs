@@ -29,6 +29,8 @@ pub trait Codec: Send + 'static {
     /// input justifies, nor recurse as deep as the input goes. Either would crash the server, and
     /// every server with the entry in its log. [`Bincode`] and [`Json`] are bounded in both
     /// respects, for every type.
+    ///
+    /// An output that is too large to be sent arrives as the byte `0xff`, which should not decode.
     fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T>;
 
     /// Returns a human-readable reason why the bytes do not encode a `T`, or `None` if they do.

@@ -132,7 +132,7 @@ pub struct Context<E> {
     listening: bool,
     touched: Vec<Topic>,
     #[cfg(feature = "planted-bugs")]
-    pub(super) bug: Option<crate::options::Bug>,
+    pub(super) bug: Option<crate::Bug>,
 }
 
 impl<E> Context<E> {
@@ -349,7 +349,7 @@ impl<E> Context<E> {
     /// Returns whether a bug is switched on, which the simulator must find.
     #[cfg(feature = "planted-bugs")]
     #[must_use]
-    pub fn planted(&self, bug: crate::options::Bug) -> bool {
+    pub fn planted(&self, bug: crate::Bug) -> bool {
         self.bug == Some(bug)
     }
 

@@ -25,6 +25,7 @@ use copycat_storage::EntryRef;
 use imbl::OrdMap;
 use smallvec::{SmallVec, smallvec};
 use std::collections::VecDeque;
+use std::sync::Arc;
 use thiserror::Error;
 
 /// An error for an entry that this version cannot apply. The server must stop.
@@ -78,6 +79,8 @@ const DIGESTS: usize = 256;
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
 pub struct Executor<M: StateMachine> {
     pub(super) machine: M,
+    /// Creates the replacement for a machine that cannot be cleared.
+    pub(super) make: Option<Arc<dyn Fn() -> M + Send + Sync>>,
     pub(super) applied: Index,
     /// The term of the entry at `applied`.
     pub(super) term: Term,
@@ -116,6 +119,7 @@ impl<M: StateMachine> Executor<M> {
         Self {
             freezes: machine.freeze().is_some(),
             machine,
+            make: None,
             applied: 0,
             term: 0,
             time: 0,
@@ -228,7 +232,7 @@ impl<M: StateMachine> Executor<M> {
 
     /// Switches on a bug that the simulator must find.
     #[cfg(feature = "planted-bugs")]
-    pub fn plant(&mut self, bug: Option<crate::options::Bug>) {
+    pub fn plant(&mut self, bug: Option<crate::Bug>) {
         self.context.bug = bug;
     }
 

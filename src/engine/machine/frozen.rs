@@ -254,7 +254,10 @@ impl<M: StateMachine> Executor<M> {
         } else {
             let origins: OrdMap<Index, Origin> = from.take_all(|origin: (Index, Origin)| origin)?;
             if self.applied > 0 {
-                self.machine.clear()?;
+                match (self.machine.clear(), &self.make) {
+                    (Err(SnapshotError::NotSupported), Some(make)) => self.machine = make(),
+                    (cleared, _) => cleared?,
+                }
             }
             self.apply_again(&origins, resolve)?;
             self.origins = origins;

@@ -294,8 +294,8 @@ pub trait StateMachine: Send + 'static {
     /// [`freeze`](Self::freeze) when a snapshot replaces the entries that it has applied.
     ///
     /// # Errors
-    /// If the machine does not support this. The server then stops, and rebuilds the machine at its
-    /// next start.
+    /// With [`SnapshotError::NotSupported`], the server creates a new machine instead. With any
+    /// other error, it stops.
     fn clear(&mut self) -> Result<(), SnapshotError> {
         Err(SnapshotError::NotSupported)
     }

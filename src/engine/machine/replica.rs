@@ -54,7 +54,7 @@ pub(crate) trait Replica: Any + Send {
     /// Returns the commands of [`StateMachine::upkeep`], with their modes and feature levels.
     fn upkeep(&self, upkeep: &Upkeep<'_>) -> Vec<(Vec<u8>, CompactionMode, u32)>;
     #[cfg(feature = "planted-bugs")]
-    fn plant(&mut self, bug: Option<crate::options::Bug>);
+    fn plant(&mut self, bug: Option<crate::Bug>);
 }
 
 impl<M: StateMachine> Replica for Executor<M> {
@@ -149,7 +149,7 @@ impl<M: StateMachine> Replica for Executor<M> {
         commands.iter().map(|it| (M::Codec::encode(it), M::mode(it), M::level(it))).collect()
     }
     #[cfg(feature = "planted-bugs")]
-    fn plant(&mut self, bug: Option<crate::options::Bug>) {
+    fn plant(&mut self, bug: Option<crate::Bug>) {
         Self::plant(self, bug);
     }
 }
@@ -181,8 +181,13 @@ impl MachineType {
     /// Returns the type of the machines that `make` creates in their initial state, which must be
     /// the same on each server and in each call.
     pub fn new<M: StateMachine>(make: impl Fn() -> M + Send + Sync + 'static) -> Self {
+        let make = Arc::new(make);
         Self {
-            create: Arc::new(move || Box::new(Executor::new(make()))),
+            create: Arc::new(move || {
+                let mut executor = Executor::new(make());
+                executor.make = Some(make.clone());
+                Box::new(executor)
+            }),
             mode: M::accept_encoded,
             frees: |operation| {
                 M::Codec::decode(operation).is_some_and(|command| M::frees(&command))

@@ -96,7 +96,12 @@ impl SnapshotWriter {
         writer.to
     }
 
-    /// Writes a value.
+    /// Writes a value in the format of [`Bincode`](super::Bincode), whatever the machine's codec.
+    ///
+    /// That has no names and no types. It cannot read back a `serde_json::Value`, or a type with
+    /// serde's `tag`, `untagged`, `flatten` or `skip_serializing_if`, and a new field makes old
+    /// snapshots unreadable. Write such a value as the bytes of another codec. Each level of a
+    /// recursive type takes stack, so write a tree of unbounded depth node by node.
     ///
     /// # Panics
     /// If the value's `Serialize` implementation fails.
@@ -177,7 +182,7 @@ impl<'a> SnapshotReader<'a> {
     /// # Errors
     /// If the bytes do not encode a `T`.
     pub fn read<T: Deserialize<'a>>(&mut self) -> Result<T, SnapshotError> {
-        let (value, rest) = limited::take(self.bytes)?;
+        let (value, rest) = limited::take_trusted(self.bytes)?;
         self.bytes = rest;
         Ok(value)
     }

@@ -289,3 +289,71 @@ fn snapshot_rests_all_along_and_lets_the_machine_drop_its_parts() {
     });
     assert!(SnapshotWriter::write_machine(to, machine, &Live::default()).finish().len() > 4 << 20);
 }
+
+#[test]
+fn state_may_nest_deeper_than_a_command() {
+    #[derive(Serialize, Deserialize, PartialEq)]
+    struct Tree(Vec<Tree>);
+    let tree = (0..200).fold(Tree(Vec::new()), |tree, _| Tree(vec![tree]));
+    let mut writer = SnapshotWriter::new();
+    writer.write(&tree);
+    let (bytes, _) = writer.finish();
+    assert!(Bincode::decode::<Tree>(&bytes).is_none());
+    assert!(SnapshotReader::new(&bytes, &|_| None).read() == Ok(tree));
+}
+
+#[test]
+fn json_keeps_each_bit_of_a_float() {
+    for number in (1..1000).map(|n| 1e-9 / f64::from(n)) {
+        assert_eq!(Json::decode(&Json::encode(&number)), Some(number));
+    }
+}
+
+#[test]
+fn machine_that_cannot_be_cleared_is_replaced_for_a_snapshot() {
+    #[derive(Default)]
+    struct Count(u64);
+
+    impl StateMachine for Count {
+        type Codec = Bincode;
+        type Command = ();
+        type Query = ();
+        type Output = ();
+        type Answer = ();
+        type Event = ();
+
+        fn apply(&mut self, _: Commit<()>, context: &mut Context<()>) {
+            let _held = context.hold();
+            self.0 += 1;
+        }
+
+        fn figures(&self) -> Vec<(&'static str, u64)> {
+            vec![("count", self.0)]
+        }
+
+        fn query(&self, (): ()) {}
+    }
+
+    let [mut behind, ahead] = [2, 5].map(|last| {
+        let (mut executor, kind) = (MachineType::new(Count::default).create(), Kind::Command as u8);
+        for index in 1..=last {
+            let entry = EntryRef {
+                index,
+                term: 1,
+                time: 0,
+                session: 0,
+                sequence: 0,
+                kind,
+                mode: 1,
+                data: &[],
+            };
+            executor.apply(entry, None).expect("it is a command");
+        }
+        executor
+    });
+    let installed =
+        behind.install_on(crate::threads::ONE_THREAD, &ahead.freeze().write().0, &|_| {
+            Some(Vec::new())
+        });
+    assert_eq!((installed, behind.figures()), (Ok(()), vec![("count", 5)]));
+}

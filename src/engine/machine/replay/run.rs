@@ -283,7 +283,7 @@ impl<'a, S: Subject> Run<'a, S> {
         for entry in &self.entries[..usize::try_from(behind).unwrap_or(0)] {
             Self::apply(&mut executor, entry);
         }
-        // A server whose machine cannot be cleared stops, and starts anew.
+        // A server whose machine cannot be cleared creates a new one, as in a start.
         let cleared = S::Machine::clear(&mut self.subject.machine());
         let frozen = self.subject.machine().freeze().is_some();
         if behind == 0 || frozen || cleared != Err(SnapshotError::NotSupported) {
