@@ -20,6 +20,8 @@
 //! # Limits
 //! A cluster has at most [`MEMBERS`] members. One snapshot or compaction runs at a time.
 
+#[cfg(feature = "planted-bugs")]
+mod bugs;
 pub mod consensus;
 pub mod machine;
 mod message;
@@ -28,6 +30,8 @@ mod options;
 pub mod sessions;
 mod threads;
 
+#[cfg(feature = "planted-bugs")]
+pub use bugs::Bug;
 pub use consensus::{
     AppliedJob, ApplyJob, Configuration, Engine, Event, Failed, Fatal, FeatureLevel, Input, Member,
     MemberChange, MemberProgress, Output, Query, Status, Traffic, Unserved, Work, Worked,
@@ -38,6 +42,4 @@ pub use copycat_protocol::{
     Reply, RequestId, Role, ServerId, SessionId, Setting, Settings, Term, decode, encode,
 };
 pub use message::{AppendOutcome, Message, SnapshotId, Want, WireEntry};
-#[cfg(feature = "planted-bugs")]
-pub use options::Bug;
 pub use options::Options;

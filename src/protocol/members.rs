@@ -226,9 +226,9 @@ impl std::fmt::Display for ConfigurationError {
             Self::Busy => f.write_str("other changes are under way: try again"),
             Self::LosesQuorum { voters, available } => write!(
                 f,
-                "of the {voters} voters that would be left only {available} can be heard, which is \
-                 no majority: bring servers back first, or say force if the others are gone for \
-                 good"
+                "of the {voters} voters that would be left only {available} can be heard and keep \
+                 up, which is no majority: bring servers back first, or say force if the others \
+                 are gone for good"
             ),
             Self::LastVoter => {
                 f.write_str("the last voter cannot go: nothing would be left of the cluster")

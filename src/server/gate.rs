@@ -43,6 +43,8 @@ struct State {
     was_answered: bool,
     /// Log time minus monotonic time in milliseconds, at least.
     offset: i128,
+    /// The latest log time that the leader has named.
+    told: u64,
     /// True if nobody is let in until tokens are on.
     awaits_tokens: bool,
     connections: usize,
@@ -86,6 +88,7 @@ impl Gate {
             ask_at: Duration::ZERO,
             was_answered: false,
             offset: offset((0, clock::monotonic())),
+            told: 0,
             awaits_tokens,
             connections,
             uses: HashMap::new(),
@@ -113,7 +116,11 @@ impl Gate {
     /// Records the leader's log time, and its table if that is another one.
     pub(crate) fn learn(&self, access: Option<Access>, time: u64) {
         let mut state = self.lock();
-        state.offset = state.offset.max(offset((time, clock::monotonic())));
+        let least = offset((time, clock::monotonic()));
+        // Log time may have stood still while the others were down.
+        let is_news = time > state.told && !state.follows;
+        state.offset = if is_news { least } else { state.offset.max(least) };
+        state.told = state.told.max(time);
         if let Some(access) = access {
             state.learn(&Arc::new(access), true);
         }
@@ -236,6 +243,19 @@ mod tests {
         }
         gate.follow(&Arc::default(), true, (0, Duration::ZERO));
         assert_eq!(due(2000), [false, false]);
+    }
+
+    #[test]
+    fn estimate_of_the_time_goes_back_only_for_a_new_entry() {
+        const DAY: u32 = 86_400_000;
+        let gate = Gate::new(enabled(9), false, 1);
+        gate.learn(None, 5);
+        gate.lock().offset += i128::from(DAY);
+        let days = [5, 6].map(|time| {
+            gate.learn(None, time);
+            gate.table().1 / u64::from(DAY)
+        });
+        assert_eq!(days, [1, 0]);
     }
 
     #[test]

@@ -238,8 +238,8 @@ fn query_of_a_session_returns_its_last_event_index() {
 }
 
 #[test]
-fn idle_leader_drops_many_idempotency_keys_as_they_expire() {
-    for (keys, ticks) in [(100, 0), (8000, 2)] {
+fn idle_leader_drops_idempotency_keys_as_they_expire() {
+    for (keys, ticks) in [(100, 1), (8000, 3)] {
         let mut server = Server::start();
         let delete = Command::Delete { key: b"a".to_vec(), condition: Condition::Always };
         for n in 1..=keys {

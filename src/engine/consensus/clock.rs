@@ -3,6 +3,9 @@
 //! Log time never goes back. A leader advances it by its monotonic clock from the last logged time.
 //! The wall clock sets it only where a log begins, and afterwards corrects it slowly. A leader
 //! whose wall clock is an hour off therefore neither expires everything nor stops expiry.
+//!
+//! Invariant: from one entry of a log to the next, no more log time passes than real time, but for
+//! the drift of clocks and that correction.
 
 use copycat_protocol::Now;
 use std::time::Duration;
@@ -19,7 +22,7 @@ pub(super) struct LogClock {
     micros: u64,
     at: Duration,
     slewed: Duration,
-    /// The highest time of an entry that is or was in the log, in milliseconds.
+    /// The time of the entry that was appended last, in milliseconds.
     logged: u64,
 }
 
@@ -34,7 +37,7 @@ impl LogClock {
         (self.micros / 1000, self.at)
     }
 
-    /// Returns the highest time of an entry that is or was in the log, in milliseconds.
+    /// Returns the time of the entry that was appended last, in milliseconds.
     pub(super) fn logged(&self) -> u64 {
         self.logged
     }
@@ -44,18 +47,16 @@ impl LogClock {
         self.logged = self.logged.max(time);
     }
 
-    /// Records the time, in milliseconds, of an entry in the log.
+    /// Continues from the time, in milliseconds, of a new end of the log. That may be earlier than
+    /// the time here: a leader that was restarted does not know for how long the log was idle.
     pub(super) fn note(&mut self, time: u64, now: Now) {
-        self.logged = self.logged.max(time);
+        self.logged = time;
         self.begin(time, now);
     }
 
     fn begin(&mut self, time: u64, now: Now) {
-        if time.saturating_mul(1000) > self.micros {
-            self.micros = time.saturating_mul(1000);
-            self.at = now.monotonic;
-            self.slewed = now.monotonic;
-        }
+        self.micros = time.saturating_mul(1000);
+        (self.at, self.slewed) = (now.monotonic, now.monotonic);
     }
 
     /// Returns the time, in milliseconds, for an entry that the leader appends now.
@@ -124,6 +125,16 @@ mod tests {
             last = t;
         }
         assert!(last > 9_000 + 1900, "it goes on: {last}");
+    }
+
+    #[test]
+    fn former_leader_continues_from_the_entries_of_its_successor() {
+        let mut c = LogClock::new(at(0, 1000));
+        c.note(1000, at(0, 1000));
+        let truncated = c.leader_time(at(60_000, 61_000));
+        c.note_own(truncated);
+        c.note(1500, at(60_010, 61_010));
+        assert_eq!((c.logged(), c.leader_time(at(60_020, 61_020))), (1500, 1510));
     }
 
     #[test]

@@ -308,8 +308,8 @@ impl<D: Disk> Engine<D> {
         assert!(!self.is_resident(), "an executor came back that was not out");
         let AppliedJob { executor, applied, error, first } = job;
         let was_loading = self.is_loading();
-        if let Some(leader) = self.leading() {
-            leader.expiry.returned = leader.expiry.returned.or(first);
+        if let Some((leader, first)) = self.leading().zip(first) {
+            leader.expiry.note_late(first);
         }
         self.executor_slot = ExecutorSlot::Resident(executor);
         let listening = self.listening;

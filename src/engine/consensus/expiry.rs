@@ -6,21 +6,24 @@
 //! keep-alive that was on its way counts. The entry names the keep-alive that the decision was
 //! based on, and has no effect if a later one is applied before it.
 //!
-//! A keep-alive that waits behind a lent entry is answered late, and its client sends the next one
-//! only then. So its session is spared for as long again, up to its timeout. That leaves the client
-//! at least half of the timeout after the answer.
+//! A keep-alive that waits for disks or behind a lent entry is answered late, and its client sends
+//! the next one only then. So its session is spared for as long again, up to its timeout. That
+//! leaves the client at least half of the timeout after the answer. A leader that was suspended
+//! spares all sessions alike.
 
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use super::planted;
 use super::{CompactionMode, Engine, Kind, RoleState, encode};
 use crate::sessions::{Sessions, Unregister};
 use copycat_protocol::{Index, Now};
-use copycat_storage::Disk;
+use copycat_storage::{Disk, EntryRef};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 /// Maximum number of sessions ended by one entry.
 const ENDED: usize = 1024;
+/// Half of the shortest timeout of a session, in milliseconds. A shorter delay would spare none.
+const LATE_MS: u64 = 500;
 
 /// The leader's progress in ending sessions.
 #[derive(Debug, Default)]
@@ -35,8 +38,8 @@ pub(super) struct Expiry {
     pub(super) at: Option<Duration>,
     /// The time before which no round begins, because the last one found only spared sessions.
     rest: Duration,
-    /// The index and the log time of the first lent entry that has returned since the last check.
-    pub(super) returned: Option<(Index, u64)>,
+    /// The index and the log time from which on entries were late, since the last check.
+    late: Option<(Index, u64)>,
     /// Each is kept for its `length`.
     delays: Vec<Delay>,
 }
@@ -58,10 +61,26 @@ impl Delay {
 }
 
 impl Expiry {
-    /// Records that the entries through `last` have waited for a lent one until this log time. No
+    /// Records that the clients of the entries from an index on have waited since a log time.
+    pub(super) fn note_late(&mut self, (index, since): (Index, u64)) {
+        let (first, earliest) = self.late.unwrap_or((index, since));
+        self.late = Some((first.min(index), earliest.min(since)));
+    }
+
+    /// Records an entry that is applied at this log time.
+    pub(super) fn note_applied(&mut self, entry: &EntryRef<'_>, time: u64) {
+        if time.saturating_sub(entry.time) >= LATE_MS
+            && let Some(Kind::KeepAlive | Kind::Register | Kind::Initialize) =
+                Kind::from_byte(entry.kind)
+        {
+            self.note_late((entry.index, entry.time));
+        }
+    }
+
+    /// Records that the entries through `last` have waited until this log time. No
     /// client of this leader has waited for longer than it has `led`.
     fn note_delays(&mut self, time: u64, last: Index, led: Duration) {
-        if let Some((first, logged)) = self.returned.take() {
+        if let Some((first, logged)) = self.late.take() {
             let led = u64::try_from(led.as_millis()).unwrap_or(u64::MAX);
             let length = time.saturating_sub(logged).min(led);
             self.delays.push(Delay { entries: first..=last, end: time, length });

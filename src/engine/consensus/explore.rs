@@ -69,6 +69,7 @@ where
             drained: self.drained,
             reads: self.reads.clone(),
             flush_since: self.flush_since,
+            hung_at: self.hung_at,
             agreed: self.agreed,
             compared: self.compared,
             diverged: self.diverged,
@@ -101,7 +102,7 @@ impl<D: Disk> Engine<D> {
         write!(to, "{} {} {:?}", self.discard, self.global, self.background)?;
         write!(to, "{:?}{:?}{:?}", self.installing, self.feeding, self.transfer_reply)?;
         write!(to, "{:?}{:?}{:?}{:?}", self.met, self.heard, self.promises, self.pending)?;
-        write!(to, "{:?}{:?}{:?}", self.reads, self.flush_since, self.agreed)?;
+        write!(to, "{:?}{:?}{:?}{:?}", self.reads, self.flush_since, self.hung_at, self.agreed)?;
         write!(
             to,
             "{:?}{} {} {:?}",

@@ -242,7 +242,9 @@ impl<D: Disk> Engine<D> {
                     }
                     Err(e) => return Err(e.into()),
                 }
-                self.clock.note(entry.time, now);
+                if !planted!(self.options, OwnTimeKept) || entry.time > self.clock.last().0 {
+                    self.clock.note(entry.time, now);
+                }
                 if let Some(configuration) = configuration {
                     self.configurations.push(index, configuration);
                 }

@@ -23,6 +23,8 @@ const ROUNDS_KEPT: usize = 64;
 /// The longest time without an entry while something is to end by log time, in milliseconds. A
 /// server that restarts takes up log time at its last entry, and so may lose this much.
 const UNLOGGED_MS: u64 = 60_000;
+/// The same at a transfer of leadership, or an orderly stop.
+const HANDED_OVER_MS: u64 = 1000;
 
 /// The state of a leader.
 ///
@@ -56,8 +58,9 @@ pub(super) struct Leader {
     awake: Duration,
     /// True if a majority has disk space for client writes.
     pub(super) room: bool,
-    /// Configuration changes that wait until the last one is committed, and when they came.
-    pub(super) changes: VecDeque<(RequestId, Change, Duration)>,
+    /// Configuration changes that wait until the last one is committed, with the time and the
+    /// commit index at which they came.
+    pub(super) changes: VecDeque<(RequestId, Change, (Duration, Index))>,
     pub(super) sequencing: Sequencing,
     /// Keep-alives that are not in the log yet.
     pub(super) keep_alives: Vec<(RequestId, KeepAlive)>,
@@ -216,16 +219,20 @@ impl<D: Disk> Engine<D> {
         if !self.quorum_heard(now) && !planted!(self.options, NoCheckQuorum) {
             return self.become_follower(now, "no majority was heard for an election timeout");
         }
-        // Messages that arrived during the sleep, such as keep-alives, are still unprocessed. The
-        // other voters would have deposed a sleeping leader, but a sole voter must step down by
-        // itself.
-        let (alone, t) = (self.is_alone(), self.election_timeout());
-        if let Some(leader) = self.leading() {
-            let slept = alone && now.monotonic > leader.awake + t;
-            leader.awake = now.monotonic;
-            if slept {
+        // Clients could send no keep-alives during a sleep. Other voters mostly depose a sleeping
+        // leader, but not if they slept, too. A sole voter steps down by itself.
+        let Some(leader) = self.leading() else { return };
+        let slept =
+            now.monotonic.saturating_sub(std::mem::replace(&mut leader.awake, now.monotonic));
+        if slept > self.election_timeout() {
+            if self.is_alone() {
                 return self.become_follower(now, "it was suspended for an election timeout");
             }
+            let since = self
+                .leader_time(now)
+                .saturating_sub(u64::try_from(slept.as_millis()).unwrap_or(u64::MAX));
+            let Some(leader) = self.leading() else { return };
+            leader.expiry.note_late((0, since));
         }
         if self.has_hung_disk(now) {
             return self.become_follower(now, "its disk does not finish a flush");
@@ -445,6 +452,25 @@ impl<D: Disk> Engine<D> {
         }
     }
 
+    /// Returns the log time at which the next timer fires or token ends. The state must be here.
+    fn next_end(&self) -> Option<u64> {
+        let state = self.state();
+        state.next_due().into_iter().chain(state.access().next_end(state.time())).min()
+    }
+
+    /// Appends a tick if the log has been idle. The next leader may have been restarted since the
+    /// last entry, and would not count that time.
+    pub(super) fn hand_time_over(&mut self, now: Now) {
+        if self.leading().is_none() || self.has_handed_over() || !self.is_resident() {
+            return;
+        }
+        let most = if self.next_end().is_some() { HANDED_OVER_MS } else { UNLOGGED_MS };
+        if self.leader_time(now) >= self.clock.logged().saturating_add(most) {
+            // On a full disk, things end that much later.
+            let _ = self.append_own(now, Kind::Tick, CompactionMode::Release, Vec::new());
+        }
+    }
+
     /// Appends a tick if a timer of the machine, a sweep of idempotency keys or the end of a token
     /// is due, and no other entry is on its way to advance time.
     pub(super) fn tick_timers(&mut self, now: Now) {
@@ -452,8 +478,7 @@ impl<D: Disk> Engine<D> {
             return;
         }
         let (state, logged) = (self.state(), self.state().time());
-        let end = state.next_due().into_iter().chain(state.access().next_end(logged)).min();
-        let end = end.map(|end| end.min(logged.saturating_add(UNLOGGED_MS)));
+        let end = self.next_end().map(|end| end.min(logged.saturating_add(UNLOGGED_MS)));
         let due = end.into_iter().chain(state.sessions().keys.next_sweep()).min();
         let idle = self.storage.last_index() == self.applied();
         let RoleState::Leader(leader) = &mut self.role else { return };

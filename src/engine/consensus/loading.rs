@@ -84,11 +84,15 @@ impl<D: Disk> Engine<D> {
         }
         let load = Load { index, start, threads: self.options.install_threads };
         // A source opens each segment again. Without descriptors for that, the driver must wait.
-        if lends && let Ok(source) = self.storage.snapshot_source() {
-            self.installing.load = Some(self.lend_for_load(move |executor| {
-                load.run(executor, source.payload()?, |index, hint| source.referred(index, hint))
-            }));
-            return Ok(());
+        match lends.then(|| self.storage.snapshot_source()) {
+            Some(Ok(source)) => {
+                self.installing.load = Some(self.lend_for_load(move |executor| {
+                    load.run(executor, source.payload()?, |at, hint| source.referred(at, hint))
+                }));
+                return Ok(());
+            }
+            Some(Err(e)) => self.complain("it answers nobody while it loads a snapshot", e),
+            None => {}
         }
         let (storage, executor) = (&self.storage, self.executor_slot.resident_mut());
         let executor = executor.expect("a state is replaced when it is here");

@@ -63,6 +63,7 @@ impl<D: Disk> Engine<D> {
         {
             return self.decline(id, Refusal::Configuration(ConfigurationError::NumberTaken));
         }
+        let asked = (now.monotonic, self.commit);
         let Some(leader) = self.leading().filter(|l| l.successor().is_none()) else {
             return self.decline(id, Unserved::NotLeader { leader: self.leader });
         };
@@ -76,7 +77,7 @@ impl<D: Disk> Engine<D> {
         if is_guarded(&change) {
             leader.ask_again(now.monotonic);
         }
-        leader.changes.push_back((id, change, now.monotonic));
+        leader.changes.push_back((id, change, asked));
     }
 
     /// Changes the configuration if there is a reason for it and the last change is committed.
@@ -97,12 +98,18 @@ impl<D: Disk> Engine<D> {
             return;
         }
         while let Some((id, change, asked)) = self.leading().and_then(|l| l.changes.pop_front()) {
-            let decided = self.with_known(now, |current, known| current.after(&change, known));
+            let mut decided = self.with_known(now, |current, known| current.after(&change, known));
             let waits = match &decided {
                 // A new leader may still hear the missing voters, since its first round is on its
                 // way.
                 Err(ConfigurationError::LosesQuorum { .. }) => self.awaits_answers(now),
-                Ok(Some(next)) => is_guarded(&change) && !self.has_quorum_since(next, asked),
+                Ok(Some(next))
+                    if is_guarded(&change)
+                        && let Err(error) = self.check_quorum_since(next, asked) =>
+                {
+                    decided = Err(error);
+                    now.monotonic < asked.0 + self.flush_stall()
+                }
                 _ => false,
             };
             if waits && let Some(leader) = self.leading() {
@@ -136,16 +143,23 @@ impl<D: Disk> Engine<D> {
         }
     }
 
-    /// Returns whether a configuration has the current voters, or a majority of its voters has
-    /// answered since a time. One that was stopped just before counts as heard for another T.
-    fn has_quorum_since(&self, next: &Configuration, time: Duration) -> bool {
-        let RoleState::Leader(leader) = &self.role else { return false };
-        let is_fresh = |p: &Progress| p.answered >= Some(time) && p.lost_until.is_none();
-        let answers =
-            |id: &ServerId| *id == self.id || leader.progress.get(id).is_some_and(is_fresh);
-        next.voters().eq(self.configuration().voters())
-            || next.voters().filter(answers).count() >= majority(next.voters().count())
-            || planted!(self.options, QuorumOfTheRemembered)
+    /// Checks that a configuration has the current voters, or that a majority of its voters has
+    /// answered since a time, and stored what was committed then. One that was stopped just before
+    /// counts as heard for another T, and one with a hung or full disk for ever.
+    fn check_quorum_since(
+        &self,
+        next: &Configuration,
+        (time, commit): (Duration, Index),
+    ) -> Result<(), ConfigurationError> {
+        let RoleState::Leader(leader) = &self.role else { return Err(ConfigurationError::Busy) };
+        let is_fresh = |p: &Progress| p.answered >= Some(time) && p.counted() >= commit.max(1);
+        let works = |id: &ServerId| *id == self.id || leader.progress.get(id).is_some_and(is_fresh);
+        let counts = [next.voters().count(), next.voters().filter(works).count()];
+        let [voters, available] = counts.map(|n| u32::try_from(n).unwrap_or(u32::MAX));
+        let is_safe = next.voters().eq(self.configuration().voters())
+            || counts[1] >= majority(counts[0])
+            || planted!(self.options, QuorumOfTheRemembered);
+        is_safe.then_some(()).ok_or(ConfigurationError::LosesQuorum { voters, available })
     }
 
     /// Returns whether a queued change removes a member whose identity this leader has learned, but

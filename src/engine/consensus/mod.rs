@@ -168,6 +168,8 @@ pub struct Engine<D: Disk> {
     drained: Duration,
     reads: Reads,
     flush_since: Option<Duration>,
+    /// The end of the last flush that hung.
+    hung_at: Option<Duration>,
     /// An index, and the state digest that a majority has there.
     agreed: (Index, u32),
     /// The last index at which this server's state was found to match the majority's.
@@ -268,6 +270,7 @@ impl<D: Disk> Engine<D> {
             drained: Duration::ZERO,
             reads: Reads::default(),
             flush_since: None,
+            hung_at: None,
             agreed: (0, 0),
             compared: 0,
             diverged: 0,

@@ -20,6 +20,8 @@ pub(super) const SETTLE: u32 = 2;
 const AGAIN: u32 = 20;
 /// The number of times that this pause doubles for a member that does not take over.
 const DOUBLINGS: u32 = 8;
+/// Number of election timeouts after a hung flush for which a server makes no use of its priority.
+const WARY: u32 = 40;
 
 /// This server's attempts to hand over to members that have not led since. They outlive its term,
 /// which a member that cannot win ends. Each new term gives all sessions their whole timeout again.
@@ -32,6 +34,11 @@ pub(super) struct Attempts {
 }
 
 impl Attempts {
+    /// Returns whether a member was to take over, and has not led since.
+    pub(super) fn has_failed(&self, member: ServerId) -> bool {
+        self.failed.contains_key(&member)
+    }
+
     pub(super) fn forget(&mut self, member: ServerId) {
         self.failed.remove(&member);
     }
@@ -73,6 +80,14 @@ impl<D: Disk> Engine<D> {
             leader.prefer_at = now.monotonic + pause;
         }
         self.start_transfer(now, Some(id), None);
+    }
+
+    /// Returns whether this server declines a transfer from a leader of lower priority, because its
+    /// disk has hung of late. With it as the leader, each further hang would stop the cluster.
+    pub(super) fn waives_priority(&self, now: Now, leader: ServerId) -> bool {
+        let [own, other] = [self.id, leader].map(|id| self.configuration().priority_of(id));
+        let is_recent = |at| now.monotonic < at + self.election_timeout() * WARY;
+        own > other && self.hung_at.is_some_and(is_recent)
     }
 
     /// Returns false if this leader takes a member to be loading a snapshot: its last digest is

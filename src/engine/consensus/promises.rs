@@ -55,6 +55,9 @@ impl Promises {
 impl<D: Disk> Engine<D> {
     pub(super) fn persisted(&mut self, now: Now, persisted: Persisted<D>) -> Result<(), Fatal> {
         self.storage.persisted(persisted);
+        if self.has_hung_disk(now) {
+            self.hung_at = Some(now.monotonic);
+        }
         self.flush_since = None;
         if let Some((sequence, index)) = self.configuration_written
             && sequence <= self.storage.durable_sequence()

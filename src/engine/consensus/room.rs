@@ -136,7 +136,7 @@ impl<D: Disk> Engine<D> {
         }
         let fit = |p: &&Progress| p.answered.is_some() && now.monotonic < p.heard + t && !p.is_full;
         let with_room = voters.into_iter().filter_map(|v| {
-            Some((self.has_state(v), leader.progress.get(&v).filter(fit)?.counted(), v))
+            Some((self.may_take_over(v), leader.progress.get(&v).filter(fit)?.counted(), v))
         });
         let Some((.., successor)) = with_room.max() else { return false };
         self.room.transfer_at = now.monotonic + t * AGAIN;

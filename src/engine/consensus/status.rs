@@ -7,6 +7,10 @@ use copycat_protocol::{Identity, Index, Role, ServerId, Term};
 use copycat_storage::Disk;
 use std::time::Duration;
 
+/// The time after which operators hear of a flush, as a multiple of that after which a leader steps
+/// down.
+const HUNG: u32 = 3;
+
 /// The leader's view of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemberProgress {
@@ -53,6 +57,8 @@ pub struct Status {
     pub lost_log: bool,
     /// True if the disk has no room left except for the reserve.
     pub is_full: bool,
+    /// True if a flush has been running for many seconds. Only [`Engine::status_at`] sets this.
+    pub is_hung: bool,
     /// The state digest; see [`Executor::digest`](crate::machine::Executor::digest).
     pub digest: u32,
     /// The last index at which the state was found to match that of a majority.
@@ -93,6 +99,7 @@ impl<D: Disk> Engine<D> {
                     || self.reads.learned().is_some_and(|index| applied >= index)),
             lost_log: meta.lost,
             is_full: self.room.is_full,
+            is_hung: false,
             digest,
             compared: self.compared,
             diverged: (self.diverged > self.compared).then_some(self.diverged),
@@ -103,11 +110,17 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Returns the status for operators and probes, which names no leader that has been silent for
-    /// two election timeouts. A member that cannot stand for election would name it for ever.
+    /// two election timeouts. A member that cannot stand for election would name it for ever. A
+    /// member whose disk keeps it from following is not ready.
     pub fn status_at(&self, now: crate::Now) -> Status {
         let mut status = self.status();
         // A reserve member has given its log up, and needs none.
         status.lost_log &= self.is_stateful();
+        status.is_hung =
+            self.flush_since.is_some_and(|at| now.monotonic > at + self.flush_stall() * HUNG);
+        let lacks_entries = self.is_stateful()
+            && matches!(&self.role, RoleState::Follower(f) if f.leader_commit > status.last_index);
+        status.ready &= !(status.is_hung || status.is_full && lacks_entries);
         let is_old = |heard| now.monotonic > heard + self.vote_timeout() * 2;
         if status.role == Role::Follower && self.heard.is_some_and(is_old) {
             return Status { leader: None, ready: false, ..status };

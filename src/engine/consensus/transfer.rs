@@ -33,11 +33,12 @@ impl<D: Disk> Engine<D> {
         target: Option<ServerId>,
         reply: Option<RequestId>,
     ) {
+        self.hand_time_over(now);
         let (id, t) = (self.id, self.election_timeout());
         let voters: Vec<ServerId> = self.configuration().voters().filter(|&v| v != id).collect();
         let is_member =
             target.is_none_or(|target| self.configuration().members.contains_key(&target));
-        let traits = |&v| (v, (self.has_state(v), self.configuration().priority_of(v)));
+        let traits = |&v| (v, (self.may_take_over(v), self.configuration().priority_of(v)));
         let traits: BTreeMap<ServerId, (bool, u8)> = voters.iter().map(traits).collect();
         let Some(leader) = self.leading() else {
             if let Some(reply) = reply {
@@ -49,8 +50,8 @@ impl<D: Disk> Engine<D> {
             |v: &ServerId| leader.progress.get(v).is_some_and(|p| now.monotonic < p.heard + t);
         let closest = || {
             let key = |v: &ServerId| {
-                let (p, (has_state, priority)) = (leader.progress.get(v)?, traits[v]);
-                let fitness = (!p.is_cut_off, p.answered.is_some(), has_state, priority > 0);
+                let (p, (is_able, priority)) = (leader.progress.get(v)?, traits[v]);
+                let fitness = (!p.is_cut_off, p.answered.is_some(), is_able, priority > 0);
                 Some((fitness, p.counted(), priority))
             };
             voters.iter().copied().filter(heard).max_by_key(key)
@@ -83,6 +84,11 @@ impl<D: Disk> Engine<D> {
             // This server stays the leader.
             self.name_leader(reply, id);
         }
+    }
+
+    /// Returns false if a voter is unlikely to take over when it is told to.
+    pub(super) fn may_take_over(&self, voter: ServerId) -> bool {
+        self.has_state(voter) && !self.attempts.has_failed(voter)
     }
 
     /// Handles a broken connection to a member. If that was to take over, it may never hear so, and

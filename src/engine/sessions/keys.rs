@@ -165,8 +165,10 @@ impl Keys {
 
     /// Returns the log time by which an entry should drop expired keys. Otherwise the first entry
     /// after a pause would drop all of them, which can take longer than an election timeout.
+    /// Even few must go in the end, or a restart would bring them back.
     pub(crate) fn next_sweep(&self) -> Option<u64> {
-        let (end, _) = self.by_end.first().filter(|_| self.by_end.len() > FEW)?;
+        let (end, _) =
+            if self.by_end.len() > FEW { self.by_end.first()? } else { self.by_end.last()? };
         Some(end.saturating_add(SWEEP_MS))
     }
 

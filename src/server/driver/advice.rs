@@ -1,7 +1,7 @@
 //! Advice for operators, which the log adds to the warnings of the engine.
 
 /// A part of a warning, and the advice for it. The first match counts.
-const ADVICE: [(&str, &str); 12] = [
+const ADVICE: [(&str, &str); 13] = [
     (
         "cannot be sent what it lacks",
         "its memory may have the only good copy, so do not stop it: save the keys by copycat \
@@ -12,7 +12,11 @@ const ADVICE: [(&str, &str); 12] = [
         "unless one of them stops now, clients get differing answers: look for a clock, a random \
          number or a hash order in the state machine",
     ),
-    ("did not take over", "see that it reaches the other voters, or lower its priority"),
+    (
+        "did not take over",
+        "check its disk and its links to the other voters, or lower its priority",
+    ),
+    ("while it loads", "raise the limit of open files"),
     ("lags too far", "if this repeats, its link or disk is too slow, or the disk here too small"),
     ("beside the old log", "free that space; if the old log takes it, replace this member"),
     (

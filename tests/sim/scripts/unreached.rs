@@ -1,7 +1,7 @@
 //! Changes and transfers that depend on a member which cannot do its part.
 
 use super::Lab;
-use copycat_engine::{Change, Options, Role};
+use copycat_engine::{Change, Input, Options, Role};
 
 /// Lets time pass in steps of 20 ms, without the messages between some pairs of servers.
 fn run(lab: &mut Lab, seconds: u64, is_cut: impl Fn(u64, u64) -> bool) {
@@ -67,4 +67,49 @@ fn preferred_member_that_cannot_win_is_tried_ever_more_rarely() {
     prefer(&mut lab, 1, 9);
     run(&mut lab, 2, |_, _| false);
     assert_eq!(lab.running(1).status().role, Role::Leader);
+}
+
+#[test]
+fn preferred_member_leads_again_only_when_its_disk_has_stopped_hanging() {
+    let mut lab = cluster("1 2 3", Options::default());
+    let configuration = lab.running(3).configuration().index;
+    lab.change(3, Change::Priority { id: 3, priority: 9, configuration });
+    run(&mut lab, 1, |_, _| false);
+    let leader = |lab: &mut Lab| lab.running(1).status().leader.expect("there is one");
+    for _ in 0..4 {
+        let id = leader(&mut lab);
+        lab.order(&format!("put {id} key value"));
+        lab.deliver(None);
+        lab.order("hang 3");
+        run(&mut lab, 4, |_, _| false);
+        lab.order("unhang 3");
+        run(&mut lab, 5, |_, _| false);
+        assert_ne!(leader(&mut lab), 3);
+    }
+    let stopping = leader(&mut lab);
+    lab.step(stopping, Some(Input::Transfer { target: None, reply: None }));
+    run(&mut lab, 1, |_, _| false);
+    assert_eq!(leader(&mut lab), 3 - stopping);
+    run(&mut lab, 60, |_, _| false);
+    assert_eq!(leader(&mut lab), 3);
+}
+
+#[test]
+fn voter_with_a_hung_disk_is_not_ready_and_does_not_count_for_a_removal() {
+    let mut lab = cluster("1 2 3", Options::default());
+    lab.order("put 3 key value");
+    lab.deliver(None);
+    lab.order("hang 1");
+    let remove = |lab: &mut Lab| {
+        run(lab, 4, |_, _| false);
+        let configuration = lab.running(3).configuration().index;
+        lab.change(3, Change::Remove { id: 2, configuration, force: false });
+        run(lab, 3, |_, _| false);
+        let now = lab.now();
+        (lab.running(3).configuration().members.len(), lab.running(1).status_at(now).ready)
+    };
+    assert_eq!(remove(&mut lab), (3, false));
+    assert!(lab.trace.contains("LosesQuorum"));
+    lab.order("unhang 1");
+    assert_eq!(remove(&mut lab), (2, true));
 }

@@ -29,7 +29,7 @@ pub(crate) const UPKEEP: [&str; 3] = ["upkeep: inline", "upkeep: resync", "upkee
 
 /// Maximum difference between the speeds of two clocks in percent, from the simulator's drift and
 /// the slewing of log time.
-const DRIFT: u64 = 4;
+pub(super) const DRIFT: u64 = 4;
 
 #[derive(Debug)]
 struct Session {

@@ -3,7 +3,7 @@
 mod log;
 
 use crate::simulation::changes::History;
-use crate::simulation::model::Model;
+use crate::simulation::model::{DRIFT, Model};
 use crate::simulation::oracles::Oracles;
 use crate::simulation::server::Server;
 use crate::simulation::workload::BRIEF;
@@ -62,6 +62,8 @@ pub(crate) struct Invariants {
     /// The time at which each entry was first seen in a log, by index and term, in simulated
     /// microseconds.
     appended: BTreeMap<(Index, Term), u64>,
+    /// The log time of the last committed entry, and its time in `appended`.
+    last_times: Option<(u64, u64)>,
     pub model: Model,
     history: History,
     /// The term of each committed entry, from index 1.
@@ -102,6 +104,7 @@ impl Invariants {
             broken: None,
             entries: BTreeMap::new(),
             appended: BTreeMap::new(),
+            last_times: None,
             model: Model::default(),
             history: History::default(),
             committed: Vec::new(),
@@ -137,6 +140,22 @@ impl Invariants {
                 "TTL: at {} and {time} there are {there:?}, not {:?}",
                 entry.index, self.brief
             ));
+        }
+        Ok(())
+    }
+
+    /// Checks that log time neither goes back nor outruns real time. All other checks of TTLs,
+    /// delays and windows are in log time, and would not see them end early.
+    fn check_time(&mut self, entry: EntryRef<'_>, appended: u64) -> Result<(), String> {
+        let Some((time, at)) = self.last_times.replace((entry.time, appended)) else {
+            return Ok(());
+        };
+        let real = appended.saturating_sub(at) / 1000;
+        // Both times are rounded, and a correction may be due.
+        let most = if self.model.jumps { u64::MAX } else { time + real * (100 + DRIFT) / 100 + 3 };
+        if !(time..=most).contains(&entry.time) {
+            let EntryRef { index, time: next, .. } = entry;
+            return Err(format!("TIME JUMPS: from {time} to {next} in {real} ms, at {index}"));
         }
         Ok(())
     }
