@@ -26,8 +26,31 @@ pub(super) fn within<'a>(keys: &'a Keys, range: &KeyRange) -> Records<'a> {
 /// Returns a page of keys, and the key at which the next one begins. Transactions contain lists, so
 /// no other bounds than those of `scan` apply here.
 pub(super) fn page(keys: &Keys, scan: &Scan, visible: &Visible) -> (Vec<Listed>, Option<Vec<u8>>) {
+    let mut items = Vec::new();
+    let (_, next) = walk(keys, scan, visible, |record, folded| {
+        items.push(folded.map_or_else(
+            || Listed::Key(record.item(scan.values)),
+            |prefix| Listed::Prefix(prefix.to_vec()),
+        ));
+    });
+    (items, next.map(<[u8]>::to_vec))
+}
+
+/// Returns the size of the keys and values of a page in bytes, without copying them.
+pub(super) fn page_bytes(keys: &Keys, scan: &Scan) -> u64 {
+    walk(keys, scan, &Visible::ALL, |_, _| {}).0
+}
+
+/// Visits the records of a page, each with the prefix into which it is folded. Returns the page's
+/// size in bytes, and the key at which the next one begins.
+fn walk<'a>(
+    keys: &'a Keys,
+    scan: &Scan,
+    visible: &Visible,
+    mut visit: impl FnMut(&Record, Option<&[u8]>),
+) -> (u64, Option<&'a [u8]>) {
     let Scan { range, descending, separator, values, .. } = scan;
-    let (mut items, mut bytes) = (Vec::new(), 0);
+    let (mut count, mut bytes) = (0, 0);
     let mut span = range.span();
     match &scan.from {
         // The next key in the order of bytes. `from` itself belongs to the page.
@@ -55,18 +78,16 @@ pub(super) fn page(keys: &Keys, scan: &Scan, visible: &Visible) -> (Vec<Listed>,
             let found = key[level..].windows(separator.len()).position(|w| w == separator)?;
             Some(&key[..level + found + separator.len()])
         });
-        bytes += match folded {
+        let size = match folded {
             Some(folded) => folded.len(),
             None => key.len() + if *values { record.value().len() } else { 0 },
         } as u64;
-        if items.len() as u64 >= scan.limit || (!items.is_empty() && bytes > scan.max_bytes) {
-            return (items, Some(key.to_vec()));
+        if count >= scan.limit || (count > 0 && bytes + size > scan.max_bytes) {
+            return (bytes, Some(key));
         }
-        let Some(folded) = folded else {
-            items.push(Listed::Key(record.item(*values)));
-            continue;
-        };
-        items.push(Listed::Prefix(folded.to_vec()));
+        (count, bytes) = (count + 1, bytes + size);
+        visit(record, folded);
+        let Some(folded) = folded else { continue };
         match behind(folded) {
             _ if *descending => span.behind = Some(folded.to_vec()),
             Some(next) => span.first = next,
@@ -74,7 +95,7 @@ pub(super) fn page(keys: &Keys, scan: &Scan, visible: &Visible) -> (Vec<Listed>,
         }
         rest = between(keys, &span);
     }
-    (items, None)
+    (bytes, None)
 }
 
 impl Store {

@@ -1,18 +1,8 @@
 //! The rehearsal of a transaction. A transaction that cannot be executed as a whole must have no
 //! effect, and whether it can also depends on the effects of its own operations.
 
-use super::{Context, Event, Keys, Listed, Operation, Output, Record, SessionId, Store};
+use super::{Context, Event, Keys, Operation, Output, Record, SessionId, Store};
 use super::{list, updates};
-use copycat_protocol::access::Visible;
-
-/// Returns how many bytes of keys and values a list contains.
-fn bytes_of(items: &[Listed]) -> u64 {
-    let size = |item: &Listed| match item {
-        Listed::Key(item) => item.key.len() + item.value.len(),
-        Listed::Prefix(prefix) => prefix.len(),
-    };
-    items.iter().map(size).sum::<usize>() as u64
-}
 
 impl Store {
     /// Returns the output of the transaction if these operations cannot be executed: they would
@@ -71,7 +61,7 @@ impl Store {
                 Operation::Get { key } => {
                     keys.get(key.as_slice()).map_or(0, |record| record.value().len() as u64)
                 }
-                Operation::List(scan) => bytes_of(&list::page(&keys, scan, &Visible::ALL).0),
+                Operation::List(scan) => list::page_bytes(&keys, scan),
             };
             left = left.checked_sub(read).ok_or(Output::ResultTooLarge)?;
         }

@@ -85,14 +85,16 @@ impl Store {
                 if is_large {
                     return Output::ResultTooLarge;
                 }
-                there.map(|record| record.item(true))
+                // Not yet copied: `max_bytes` does not bound it if the command fails.
+                there.cloned()
             }
             _ => None,
         };
         match self.command(command, session, &mut { place }, context) {
-            output @ (Output::Put { .. } | Output::Deleted { .. }) => {
-                Output::Returned { output: Box::new(output), items: before.into_iter().collect() }
-            }
+            output @ (Output::Put { .. } | Output::Deleted { .. }) => Output::Returned {
+                output: Box::new(output),
+                items: before.iter().map(|it| it.item(true)).collect(),
+            },
             output => output,
         }
     }
