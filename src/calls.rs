@@ -63,8 +63,8 @@ pub enum Error {
     /// unknown.
     #[error("the request timed out")]
     Timeout(Outcome),
-    /// The state machine returned an output of the wrong kind for this call. Applied.
-    #[error("an unexpected kind of reply")]
+    /// The output is of the wrong kind for this call, or too large for a client (32 MiB). Applied.
+    #[error("the output is of an unexpected kind, or too large")]
     Unexpected,
     /// A key or the name of a lock is empty or too long. Not applied.
     #[error("a key has 1 to 4096 bytes, a lock's name 1 to 255")]

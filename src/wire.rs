@@ -14,7 +14,7 @@ use async_std::io::{self, ReadExt};
 use bincode::de::{Decoder, read::Reader};
 use bincode::enc::Encoder;
 use bincode::{Decode, Encode, error};
-use copycat_protocol::{Refusal, Reply};
+use copycat_protocol::{Outcome, Refusal, Reply};
 
 /// The version of the protocol between clients and servers. A server replies to a client of another
 /// version with its own version.
@@ -162,21 +162,28 @@ pub(crate) fn put<T: Encode>(buffer: &mut Vec<u8>, frame: &T, limit: u32) -> boo
     true
 }
 
-/// Appends the reply to a request as a frame of at most `limit` bytes. A longer reply is replaced
-/// with an error: [`Refusal::TooLarge`] for a query, and a timeout with an unknown outcome for a
-/// command, because the command has already had its effect.
+/// An output that neither bincode nor JSON decodes as a long value.
+const NO_OUTPUT: [u8; 1] = [0xff];
+
+/// Appends the reply to a request as a frame of at most `limit` bytes. A longer reply to a query is
+/// replaced with [`Refusal::TooLarge`]. One to a command only loses its output: the command has had
+/// its effect, and after a refusal, its client would repeat it for ever.
 pub(crate) fn put_answer<T: Encode>(
     buffer: &mut Vec<u8>,
     answer: Answer,
     limit: u32,
     frame: impl Fn(Answer) -> T,
 ) {
-    let query = matches!(&answer, Ok(Reply { consistency: Some(_), .. }));
+    let applied = match &answer {
+        Ok(reply @ Reply { consistency: None, .. }) => {
+            Some(Reply { output: Outcome::Output(Vec::new()), ..*reply })
+        }
+        _ => None,
+    };
     if !put(buffer, &frame(answer), limit) {
-        let refusal =
-            if query { Refusal::TooLarge } else { Refusal::Timeout { maybe_applied: true } };
-        let put = put(buffer, &frame(Err(refusal)), limit);
-        debug_assert!(put, "a refusal is short");
+        let short = applied.map(|it| Reply { output: Outcome::Output(NO_OUTPUT.into()), ..it });
+        let put = put(buffer, &frame(short.ok_or(Refusal::TooLarge)), limit);
+        debug_assert!(put, "it is short");
     }
 }
 

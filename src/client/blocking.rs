@@ -77,6 +77,7 @@ impl<M: StateMachine> Client<M> {
     }
 
     /// Calls `each` for every event from now on, until it returns false or the client is closed.
+    /// For the events of an earlier command, call [`AsyncClient::events`] before it instead.
     pub fn for_each_event(&self, mut each: impl FnMut(super::Event<M::Event>) -> bool) {
         let mut events: Events<M> = self.client.events();
         while let Some(event) = wait(events.next()) {

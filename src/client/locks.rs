@@ -23,6 +23,8 @@ use std::time::Duration;
 const NAME: usize = 255;
 /// The pause before a release that has failed is repeated.
 const RELEASE_AGAIN: Duration = Duration::from_secs(1);
+/// The longest time for which a try waits for the release of a guard that this client has dropped.
+const OWN_RELEASE: Duration = Duration::from_secs(5);
 
 impl Keys {
     /// Waits for a lock and takes it. The returned request can be refined, and takes effect when it
@@ -130,7 +132,8 @@ impl<'a> Lock<'a> {
         self
     }
 
-    /// Does not wait: fails with [`Error::LockHeld`] if the lock is held.
+    /// Does not wait: fails with [`Error::LockHeld`] if the lock is held. Only the release of a
+    /// guard that this client has dropped is awaited, for up to 5 s.
     pub fn try_once(self) -> Self {
         self.wait(Duration::ZERO)
     }
@@ -143,7 +146,11 @@ impl<'a> Lock<'a> {
             || wait.map(|wait| begun.saturating_add(wait).saturating_sub(clock::monotonic()));
         let mutex = keys.client.inner.locks.of(&name);
         let here = match left() {
-            Some(Duration::ZERO) => mutex.try_lock_arc().ok_or(Error::LockHeld)?,
+            Some(Duration::ZERO) => {
+                let release = keys.client.inner.releases.of(&name);
+                drop(future::timeout(OWN_RELEASE, release.lock_arc()).await);
+                mutex.try_lock_arc().ok_or(Error::LockHeld)?
+            }
             Some(left) => {
                 future::timeout(left, mutex.lock_arc()).await.map_err(|_| Error::LockHeld)?
             }
@@ -266,9 +273,10 @@ impl Drop for Place {
     fn drop(&mut self) {
         if let Some(here) = self.here.take() {
             let (client, release) = (self.keys.client.inner.clone(), self.release());
+            let releasing = client.releases.of(&self.name).try_lock_arc();
             task::spawn(async move {
                 until_released(client, release).await;
-                drop(here);
+                drop((here, releasing));
             });
         }
     }

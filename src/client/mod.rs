@@ -193,6 +193,15 @@ impl<M: StateMachine> Builder<M> {
     /// if no server is reachable and the connection strategy allows no further attempt. Returns the
     /// same error at once if the session's name is too long.
     pub async fn connect(self) -> Result<Client<M>, Error> {
+        Ok(self.connect_with_events().await?.0)
+    }
+
+    /// Connects, and returns all events of the session, too. A later call of [`Client::events`] may
+    /// miss the first ones, such as those of [`StateMachine::register`].
+    ///
+    /// # Errors
+    /// See [`connect`](Self::connect).
+    pub async fn connect_with_events(self) -> Result<(Client<M>, Events<M>), Error> {
         let length = self.name.len();
         if length > NAME {
             let why = format!("the session's name has {length} bytes: give at most {NAME}");
@@ -231,12 +240,13 @@ impl<M: StateMachine> Builder<M> {
                 wishes,
                 shared,
                 locks: Locks::default(),
+                releases: Locks::default(),
                 watches: Watches::default(),
             }),
             timeout: self.timeout,
             machine: PhantomData,
         };
-        let (_, states) = client.states();
+        let ((_, states), events) = (client.states(), client.events());
         let running = task::spawn(task.run());
         let connected = async {
             while let Ok(state) = states.recv().await {
@@ -247,7 +257,7 @@ impl<M: StateMachine> Builder<M> {
             false
         };
         match timeout(self.timeout, connected).await {
-            Ok(true) => Ok(client),
+            Ok(true) => Ok((client, events)),
             Ok(false) => Err(running.await),
             // The task ends with its last handle.
             Err(_) => Err(Error::Unreachable(
@@ -262,6 +272,8 @@ struct Inner {
     wishes: Sender<Wish>,
     shared: Arc<Shared>,
     locks: Locks,
+    /// Each is held while a lock of its name is released in the background.
+    releases: Locks,
     watches: Watches,
 }
 

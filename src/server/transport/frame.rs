@@ -529,7 +529,7 @@ mod tests {
     }
 
     #[test]
-    fn oversized_request_is_dropped_and_oversized_reply_becomes_error() {
+    fn oversized_request_is_dropped_and_oversized_reply_loses_its_output() {
         let (mut bytes, long) = (Vec::new(), vec![0; FRAME_LIMIT as usize]);
         let submit = Submit::Command {
             operation: long.clone().into(),
@@ -540,17 +540,22 @@ mod tests {
         };
         let request = Frame::Request { id: 1, request: Request::Submit(submit), timeout_ms: 1 };
         assert!(!put(&mut bytes, request) && bytes.is_empty());
-        let told = [
-            (Some(Consistency::Linearizable), Refusal::TooLarge),
-            (None, Refusal::Timeout { maybe_applied: true }),
-        ];
-        for (consistency, refusal) in told {
-            let output = Outcome::Output(long.clone());
-            let response =
-                Reply { index: 1, term: 1, event_index: None, output, consistency, served_by: 0 };
-            assert!(put(&mut bytes, Frame::Reply { id: 7, result: Ok(response) }));
+        for consistency in [Some(Consistency::Linearizable), None] {
+            let reply = |bytes| {
+                let output = Outcome::Output(bytes);
+                Ok(Reply {
+                    index: 1,
+                    term: 1,
+                    event_index: None,
+                    output,
+                    consistency,
+                    served_by: 0,
+                })
+            };
+            assert!(put(&mut bytes, Frame::Reply { id: 7, result: reply(long.clone()) }));
+            let result = consistency.map_or(reply(vec![0xff]), |_| Err(Refusal::TooLarge));
             let sent = wire::parse::<Frame>(&bytes[wire::LENGTH..]);
-            assert_eq!(sent.expect("a frame"), Frame::Reply { id: 7, result: Err(refusal) });
+            assert_eq!(sent.expect("a frame"), Frame::Reply { id: 7, result });
             bytes.clear();
         }
     }

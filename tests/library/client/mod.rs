@@ -1,6 +1,7 @@
 //! The native client against three servers in this process, on a network whose links can be cut.
 
 mod bell;
+mod machine;
 mod order;
 mod ports;
 mod product;

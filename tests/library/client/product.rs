@@ -221,3 +221,14 @@ fn blocking_client_works_without_a_runtime() {
     drop(cluster);
     assert_eq!(hurried.call(|keys| keys.put("a", "2")).unwrap_err().outcome(), Outcome::Unknown);
 }
+
+#[test]
+fn lock_whose_guard_was_just_dropped_can_be_tried() {
+    let cluster = Cluster::start("try-again");
+    block_on(async {
+        let keys = cluster.keys().await;
+        for _ in 0..5 {
+            drop(keys.lock("l").try_once().await.unwrap());
+        }
+    });
+}
