@@ -168,14 +168,20 @@ impl Export {
                 part.display()
             )));
         }
+        // The keys so far do not tell a wider prefix, whose first keys would be left out.
+        let noted = part.with_added_extension("prefix");
         let (mut file, last) = if self.resume && part.exists() {
             reopen(&part).map_err(failed)?
         } else {
             let mut private = File::options();
             private.write(true).create_new(true).mode(0o600);
+            let _ = fs::remove_file(&noted);
+            private.open(&noted).and_then(|mut it| it.write_all(&pages.prefix)).map_err(failed)?;
             (private.open(&part).map_err(failed)?, None)
         };
-        if last.as_ref().is_some_and(|last| !last.starts_with(&pages.prefix)) {
+        if last.as_ref().is_some_and(|last| !last.starts_with(&pages.prefix))
+            || fs::read(&noted).is_ok_and(|prefix| prefix != pages.prefix)
+        {
             let text =
                 format!("{} is of another --prefix: name that, or delete it", part.display());
             return Err(Failure::with_code(text, 2));
@@ -183,13 +189,14 @@ impl Export {
         let written = write(pages, last.as_deref(), |lines| file.write_all(lines).map_err(failed));
         let (keys, left_out) = written.map_err(|failure| {
             if file.metadata().is_ok_and(|part| part.len() == 0) {
-                let _ = fs::remove_file(&part);
+                let _ = [&part, &noted].map(fs::remove_file);
                 return failure;
             }
             let text = format!("{}; continue it with --resume", failure.text);
             Failure { text, ..failure }
         })?;
         file.sync_all().and_then(|()| fs::rename(&part, &self.file)).map_err(failed)?;
+        let _ = fs::remove_file(&noted);
         destination::sync_name(&self.file).map_err(failed)?;
         let told =
             json!({ "file": self.file.to_string_lossy(), "keys": keys, "left_out": left_out });

@@ -3,19 +3,33 @@
 use super::{Failure, out, service};
 use copycat::server::Stopper;
 pub(super) use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM};
+use signal_hook::flag::register_conditional_shutdown;
 use signal_hook::iterator::Signals;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The hangups that arrive while servers start, which may take minutes.
 pub(super) struct Hangups {
     signals: Signals,
     belongs_to_terminal: bool,
+    is_starting: Arc<AtomicBool>,
 }
 
 impl Hangups {
     /// Keeps hangups from ending the process, until [`serve`] handles them.
     pub(super) fn defer() -> Result<Self, Failure> {
         let belongs_to_terminal = out::is_on_terminal() && !ignores_hangup();
-        Ok(Self { signals: Signals::new([SIGHUP]).map_err(Failure::new)?, belongs_to_terminal })
+        let is_starting = Arc::new(AtomicBool::new(true));
+        // The first process of a container gets only the signals that it handles.
+        for signal in [SIGINT, SIGTERM].into_iter().filter(|_| std::process::id() == 1) {
+            register_conditional_shutdown(signal, 128 + signal, is_starting.clone())
+                .map_err(Failure::new)?;
+        }
+        Ok(Self {
+            signals: Signals::new([SIGHUP]).map_err(Failure::new)?,
+            belongs_to_terminal,
+            is_starting,
+        })
     }
 }
 
@@ -27,8 +41,9 @@ pub(super) fn serve(
     stoppers: Vec<Stopper>,
     mut reload: impl FnMut() + Send + 'static,
 ) -> Result<(), Failure> {
-    let Hangups { mut signals, belongs_to_terminal } = hangups;
+    let Hangups { mut signals, belongs_to_terminal, is_starting } = hangups;
     signals.add_signal(SIGINT).and(signals.add_signal(SIGTERM)).map_err(Failure::new)?;
+    is_starting.store(false, Ordering::SeqCst);
     std::thread::spawn(move || {
         let mut is_stopping = false;
         for signal in signals.forever() {

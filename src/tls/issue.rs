@@ -83,24 +83,38 @@ impl Holder {
 
 /// Replaces a file at once, so that no server reads half of it. It never writes through a link.
 fn write(file: &Path, text: &str, mode: u32) -> Result<(), TlsError> {
-    let (part, directory) = (file.with_added_extension("part"), file.with_file_name("."));
-    let replace = || -> io::Result<()> {
-        // Creating it reports a file that cannot be removed.
-        let _ = fs::remove_file(&part);
-        let mut new = File::options().write(true).create_new(true).mode(mode).open(&part)?;
-        // A server must still read the key that root has replaced. Others cannot give files away.
-        if let Ok(old) = fs::symlink_metadata(file)
-            && old.is_file()
-            && fchown(&new, Some(old.uid()), Some(old.gid())).is_ok()
-        {
-            new.set_permissions(Permissions::from_mode(mode | old.mode() & GROUP_READS))?;
-        }
-        new.write_all(text.as_bytes())?;
-        new.sync_all()?;
-        fs::rename(&part, file)?;
-        File::open(directory)?.sync_all()
-    };
-    replace().map_err(|e| TlsError::of(file, format!("cannot write it: {e}")))
+    write_together(&[(file, text, mode)])
+}
+
+/// Replaces files of one directory, and none of them unless all could be written.
+fn write_together(files: &[(&Path, &str, u32)]) -> Result<(), TlsError> {
+    let failed = |file, e| TlsError::of(file, format!("cannot write it: {e}"));
+    let parts = files
+        .iter()
+        .map(|&(file, text, mode)| write_part(file, text, mode).map_err(|e| failed(file, e)));
+    for (part, &(file, ..)) in parts.collect::<Result<Vec<_>, _>>()?.iter().zip(files) {
+        fs::rename(part, file).map_err(|e| failed(file, e))?;
+    }
+    let directory = files[0].0.with_file_name(".");
+    File::open(&directory).and_then(|it| it.sync_all()).map_err(|e| failed(files[0].0, e))
+}
+
+/// Writes the replacement for a file beside it, and returns its name.
+fn write_part(file: &Path, text: &str, mode: u32) -> io::Result<PathBuf> {
+    let part = file.with_added_extension("part");
+    // Creating it reports a file that cannot be removed.
+    let _ = fs::remove_file(&part);
+    let mut new = File::options().write(true).create_new(true).mode(mode).open(&part)?;
+    // A server must still read the key that root has replaced. Others cannot give files away.
+    if let Ok(old) = fs::symlink_metadata(file)
+        && old.is_file()
+        && fchown(&new, Some(old.uid()), Some(old.gid())).is_ok()
+    {
+        new.set_permissions(Permissions::from_mode(mode | old.mode() & GROUP_READS))?;
+    }
+    new.write_all(text.as_bytes())?;
+    new.sync_all()?;
+    Ok(part)
 }
 
 fn create(directory: &Path) -> Result<(), TlsError> {
@@ -200,8 +214,10 @@ impl Authority {
         let certificate = params.signed_by(&key, &self.issuer).map_err(failed)?;
         create(to)?;
         write(&to.join(CA), &self.bundle, PUBLIC)?;
-        write(&file.with_extension("key"), &key.serialize_pem(), SECRET)?;
-        write(&file, &certificate.pem(), PUBLIC)
+        write_together(&[
+            (&file.with_extension("key"), &key.serialize_pem(), SECRET),
+            (&file, &certificate.pem(), PUBLIC),
+        ])
     }
 
     /// Returns the certificates in and below the directory, each with its own directory.

@@ -92,18 +92,40 @@ fn awkward_values_survive_export_and_import() {
     assert!(all.iter().all(|(path, value)| get(http, path).body == *value));
 }
 
-#[test]
-fn keys_that_were_taken_are_printed_after_a_failure() {
+/// Returns the endpoint of a server that gives one answer, and then ends.
+fn answering_once(body: &'static str) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let endpoint = listener.local_addr().unwrap().to_string();
-    // A server that ends after the first step.
     std::thread::spawn(move || {
         let (mut stream, _) = { listener }.accept().unwrap();
         BufReader::new(&stream).lines().map(Result::unwrap).find(String::is_empty);
-        let body = r#"{"deleted":1,"more":true,"items":[{"key":"q","value":"precious"}]}"#;
         let head = "HTTP/1.1 200 OK\r\nCopycat-Served-By: 1\r\nConnection: close";
         write!(stream, "{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
     });
+    endpoint
+}
+
+#[test]
+fn export_is_not_resumed_with_a_wider_prefix() {
+    let (_turn, directory) = (beside(), Directory::new());
+    let file = directory.join("keys").display().to_string();
+    let endpoint = answering_once(r#"{"items":[{"key":"ab","value":""}],"next":"more"}"#);
+    let words = ["export", &file, "--prefix", "ab", "--endpoint", &endpoint].map(String::from);
+    let first = Process::start(directory.join("log"), &words);
+    wait_for("a page", || fs::read(format!("{file}.part")).ok()?.pop());
+    drop(first);
+    let (_server, http) = server(&directory);
+    let resume = |prefix| {
+        copycat(&["export", &file, "--resume", "--prefix", prefix, "--endpoint", &http.to_string()])
+    };
+    assert!(resume("a").err.contains("another --prefix"));
+    assert!(resume("ab").status.success() && !directory.join("keys.part.prefix").exists());
+}
+
+#[test]
+fn keys_that_were_taken_are_printed_after_a_failure() {
+    let endpoint =
+        answering_once(r#"{"deleted":1,"more":true,"items":[{"key":"q","value":"precious"}]}"#);
     let said = copycat(&["delete", "--prefix", "q", "--return", "--endpoint", &endpoint]);
     assert!(said.out.contains("precious") && said.status.code() == Some(5), "{}", said.err);
 }

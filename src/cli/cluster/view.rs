@@ -3,6 +3,9 @@
 use serde_json::Value;
 use std::fmt;
 
+/// The lag in milliseconds from which a voter cannot stand in for another.
+const STUCK_MS: u64 = 10_000;
+
 /// Formats a JSON value for a table.
 pub(in crate::cli) fn cell(value: &Value) -> String {
     match value {
@@ -65,7 +68,10 @@ impl Tolerance {
             let mut servers = cluster["servers"].as_array().into_iter().flatten();
             servers.any(|one| one["id"] == m["id"] && one["server"]["log_lost"] == true)
         };
-        let available = || voters().filter(|m| m["status"] == "available" && !has_lost(m));
+        // Those with full disks are counted below.
+        let is_stuck = |m: &Value| m["lag_ms"].as_u64() >= Some(STUCK_MS) && m["disk_full"] != true;
+        let available =
+            || voters().filter(|m| m["status"] == "available" && !has_lost(m) && !is_stuck(m));
         Self {
             voters: voters().count(),
             available: available().count(),
@@ -125,6 +131,9 @@ mod tests {
             told(&[up, down]),
             "1 of 2 voters available, which is no majority: nothing is written"
         );
+        let mut stuck = cluster(&[up, up, up]);
+        stuck["members"][0]["lag_ms"] = STUCK_MS.into();
+        assert_eq!(Tolerance::of(&stuck).spare(), Some(0));
         assert_eq!(full(&cluster(&[up])), "");
         let disks =
             json!({ "members": [{ "id": 1, "disk_full": true }, { "id": 3, "disk_full": true }] });

@@ -41,6 +41,17 @@ fn renewal_gives_no_key_for_a_planted_certificate() {
 }
 
 #[test]
+fn renewal_that_cannot_write_a_certificate_can_be_repeated() {
+    let certs = Certs::new();
+    certs.run("client", &["ann"]);
+    let obstacle = certs.join("clients/ann/client.crt.part");
+    fs::create_dir(&obstacle).unwrap();
+    assert!(refused(&format!("cert renew {}", certs.path(""))).contains("cannot write"));
+    fs::remove_dir(obstacle).unwrap();
+    certs.run("renew", &[]);
+}
+
+#[test]
 fn renewed_key_keeps_its_owner_and_group() {
     let certs = Certs::new();
     let key = certs.join("server.key");
