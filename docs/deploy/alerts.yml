@@ -12,12 +12,28 @@ groups:
           runbook_url: "docs/operations.md#copycatserverdown"
 
       - alert: CopycatNoLeader
-        expr: sum by (job) (copycat_raft_is_leader) == 0
+        expr: sum by (job) (copycat_raft_is_leader) == 0 or absent(copycat_raft_is_leader{job="copycat"})
         for: 30s
         labels: { severity: critical }
         annotations:
           summary: "No server leads: nothing is written"
           runbook_url: "docs/operations.md#copycatnoleader"
+
+      - alert: CopycatSeveralLeaders
+        expr: sum by (job) (copycat_raft_is_leader) > 1
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "These servers are not one cluster: a lock may have two holders"
+          runbook_url: "docs/operations.md#copycatseveralleaders"
+
+      - alert: CopycatServerNotReady
+        expr: copycat_ready == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} runs, but cannot serve"
+          runbook_url: "docs/operations.md#copycatservernotready"
 
       - alert: CopycatElections
         expr: max by (job) (increase(copycat_raft_leader_changes_total[15m])) > 3
@@ -27,11 +43,11 @@ groups:
           runbook_url: "docs/operations.md#copycatelections"
 
       - alert: CopycatMemberBehind
-        expr: copycat_peer_lag_entries > 10000
+        expr: copycat_peer_lag_entries > 10000 or copycat_peer_lag_seconds > 30
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "Server {{ $labels.peer }} lacks {{ $value | humanize }} entries"
+          summary: "Server {{ $labels.peer }} does not keep up with the leader"
           runbook_url: "docs/operations.md#copycatmemberbehind"
 
       - alert: CopycatRequestsFail
@@ -43,6 +59,14 @@ groups:
         annotations:
           summary: "{{ $value | humanizePercentage }} of the requests fail"
           runbook_url: "docs/operations.md#copycatrequestsfail"
+
+      - alert: CopycatOverloaded
+        expr: rate(copycat_refused_total{code="overloaded"}[2m]) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} refuses connections or requests"
+          runbook_url: "docs/operations.md#copycatoverloaded"
 
       - alert: CopycatWritesSlow
         expr: |

@@ -230,7 +230,16 @@ impl Scrape {
             "which",
             indexes.map(|(which, index)| (which.into(), index)),
         );
-        let others = cluster.members.iter().filter(|member| member.id != server.id);
+        let others =
+            cluster.members.iter().filter(|it| it.id != server.id && it.member_type != "reserve");
+        self.gauges(
+            "copycat_peer_lag_seconds",
+            "Time for which a member has lacked an entry. Known by the leader only.",
+            "peer",
+            others
+                .clone()
+                .filter_map(|it| Some((it.id.to_string(), Duration::from_millis(it.lag_ms?)))),
+        );
         self.gauges(
             "copycat_peer_lag_entries",
             "Entries that a member lacks. Known by the leader only.",
@@ -379,6 +388,8 @@ pub(crate) fn text(
     let mut scrape = Scrape::default();
     scrape.requests(history);
     scrape.raft(&server, &backend.cluster(), figures);
+    let is_ready = backend.checks().0.iter().all(|(_, check)| check.is_ok());
+    scrape.gauge("copycat_ready", "1 if /readyz answers 200, else 0.", u64::from(is_ready));
     scrape.storage(figures);
     scrape.state(&server, figures, backend.keys().is_some());
     scrape.connections(history.connections(), figures);

@@ -147,6 +147,11 @@ pub struct ServerView {
     pub applied_index: u64,
     /// Log time in milliseconds since the Unix epoch.
     pub time_ms: u64,
+    /// Milliseconds by which log time is behind this server's wall clock, as after an outage. Add
+    /// it to a recent log time, such as `expires_at_ms`, to get a date. Use the leader's: that of a
+    /// member that has just started, or is behind, is too high.
+    #[serde(default)]
+    pub time_lag_ms: i64,
     /// Checksum of everything that was applied, 8 hexadecimal digits. Equal on all servers with the
     /// same applied index.
     pub digest: String,

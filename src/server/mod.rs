@@ -42,6 +42,7 @@ mod transport;
 mod view;
 mod votes;
 mod waiters;
+mod watchdog;
 mod worker;
 
 use crate::clock;

@@ -273,8 +273,18 @@ impl<M: StateMachine> Server<M> {
     pub async fn leave(&self) -> Result<(), Error> {
         let begun = Instant::now();
         loop {
-            let Some(me) = self.cluster().member(self.id()) else { return Ok(()) };
-            let again = match me.remove().await {
+            let has_ended = self.parts.inbox.is_closed();
+            let removed = match self.cluster().member(self.id()) {
+                _ if self.parts.port.view().is_removed => return Ok(()),
+                Some(me) => me.remove().await,
+                // The removal is only logged, and another leader may replace it.
+                None if has_ended || begun.elapsed() >= LEAVING => Err(Error::Unknown),
+                None => {
+                    runtime::sleep(PAUSE).await;
+                    continue;
+                }
+            };
+            let again = match removed {
                 Ok(_) | Err(Error::Configuration(ConfigurationError::NotMember(_))) => {
                     return Ok(());
                 }

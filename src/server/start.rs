@@ -17,9 +17,10 @@ use super::port::Port;
 use super::running::Parts;
 use super::settings::{Flags, differing};
 use super::transport::frame::Me;
-use super::transport::{Door, Hall, Links, join, listen};
+use super::transport::{Door, Hall, Links, check_unclaimed, join, listen};
 use super::view::{View, Views};
 use super::waiters::Waiters;
+use super::watchdog::Watchdog;
 use super::worker::Worker;
 use super::{ServerError, ServerErrorKind};
 use crate::engine::consensus::record_join;
@@ -197,6 +198,12 @@ fn enter(
         }
         return Ok(None);
     }
+    let is_durable = matches!(settings.storage, Some(crate::Storage::Mapped(_)));
+    if is_durable && settings.bootstrap.len() == 1 && storage.last_index() == 0 {
+        // A supervisor must not try again until the members happen to be late.
+        check_unclaimed(me, listener, settings.tls.as_ref())
+            .map_err(|text| ServerError::of_kind(ServerErrorKind::Parameters, text))?;
+    }
     if settings.join.is_empty() || storage.last_index() > 0 {
         return Ok(None);
     }
@@ -372,6 +379,7 @@ pub(super) fn start(
     let name = format!("copycat-{id}");
     let waiters = Waiters::default();
     let feeds = Feeds::new();
+    let watchdog = Watchdog::start(&name, id).map_err(|e| no_thread(&e))?;
     let wiring = Wiring {
         flusher: Flusher::start(&name, inbox.clone(), door.monitor.clone())
             .map_err(|e| no_thread(&e))?,
@@ -423,7 +431,7 @@ pub(super) fn start(
         .map(|((listener, _), serve)| serve(listener, port.clone(), ended.clone()));
     let drive = async move {
         let _running = running;
-        driver::run(driver, events).await
+        driver::run(driver, events, watchdog).await
     };
     let driving = runtime::spawn(drive);
     let timeout = settings.timeout;

@@ -15,6 +15,8 @@ pub(crate) struct View {
     pub(crate) status: Status,
     /// The members of the cluster.
     pub(crate) configuration: Configuration,
+    /// True once the driver knows that this server's removal is committed.
+    pub(crate) is_removed: bool,
     /// The settings that the engine uses.
     pub(crate) settings: Settings,
     /// The index through which each member has the log. Known only to a leader.
@@ -69,6 +71,7 @@ impl View {
         let segments = engine.storage().segments();
         Self {
             full: full.chain(status.is_full.then_some(status.id)).collect(),
+            is_removed: false,
             status,
             matched: known.iter().map(|&(id, progress)| (id, progress.match_index)).collect(),
             contact: known

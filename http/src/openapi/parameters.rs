@@ -267,7 +267,8 @@ fn of_commands(name: &str, operation: &str) -> Option<Meaning> {
         ),
         ("deadlock", _) => (
             "`refuse`: 409 instead of a wait after which sessions would wait for each other in a \
-             circle. Without it, the session waits, and the lock shows the circle as `deadlock`.",
+             circle. Without it, the session waits, and the lock shows the circle as `deadlock`. \
+             A later grant can still close one, if a session waits for several locks at once.",
             json!({ "type": "string", "enum": ["refuse"] }),
         ),
         ("queue", _) => ("Stay in the queue, and be told by an event.", flag()),

@@ -87,6 +87,7 @@ pub(super) async fn changes(Acting(app): Acting, request: Request) -> Result<Res
     let headers = request.headers();
     let params = Params::parse(request.uri().query(), PARAMS)?;
     let (mut follow, read) = (parse(&params)?, params.read(headers)?);
+    app.note_range(&follow.range);
     let asked = params.wait()?.unwrap_or_default();
     let mut response = if accept::names(headers, sse::KIND) {
         app.check_room()?;

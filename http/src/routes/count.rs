@@ -23,6 +23,7 @@ pub(super) async fn count(
     range: KeyRange,
     mut read: Read,
 ) -> Result<Reply<u64>, Problem> {
+    app.note_range(&range);
     let (mut total, mut from) = (0, None);
     loop {
         let query = Query::Count { range: range.clone(), from };

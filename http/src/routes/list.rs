@@ -48,6 +48,7 @@ async fn hold(
     read: Read,
 ) -> Result<Reply<bool>, Problem> {
     let range = scan.range.clone();
+    app.note_range(&range);
     if after.is_none() {
         let found = Listing(Scan { limit: 1, values: false, ..scan }).read(app, read).await?;
         if !found.items.is_empty() {
@@ -76,6 +77,7 @@ async fn at_once(
         return Ok(stamped(json::response(StatusCode::OK, &body), &answer));
     }
     let listing = Listing(Wanted::parse(params)?);
+    app.note_range(&listing.0.range);
     let streamed = accept::names(request.headers, stream::KIND);
     if streamed {
         app.check_room()?;

@@ -28,6 +28,7 @@ pub(super) async fn queries(Acting(app): Acting, request: Request) -> Result<Res
     match query {
         json::Query::Get(name) => {
             let key = decode::key_of(name).map_err(|fault| fault.within("query.get"))?;
+            app.note(|subjects| subjects.add("key", &key));
             let answer = app
                 .keys()?
                 .query(Query::Get { key: key.clone() }, read)
@@ -41,6 +42,7 @@ pub(super) async fn queries(Acting(app): Acting, request: Request) -> Result<Res
         }
         json::Query::List(list) => {
             let scan = decode::list(list).map_err(|fault| fault.within("query.list"))?;
+            app.note_range(&scan.range);
             let listing = Listing(scan);
             let found = listing.read(&app, read).await?;
             let body =

@@ -4,13 +4,13 @@
 //! the backend, for which each connection has a handle that acts with its token.
 
 use super::{App, INDEX, Shared, queries};
-use crate::backend::{Auth, Command, Refusal};
+use crate::backend::{Auth, Command, KeyRange, Refusal};
 use crate::head;
 use crate::problem::{Failure, Problem};
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, Method, header};
 use axum::response::Response;
-use copycat_protocol::access::{ClusterRight, Token};
+use copycat_protocol::access::{ClusterRight, Need, Token};
 use copycat_protocol::audit::{Record, Subjects};
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -41,6 +41,11 @@ impl App {
         if let Some(subjects) = &self.subjects {
             add(&mut lock(subjects));
         }
+    }
+
+    /// Adds a range that is read to the audit record of the current request.
+    pub(super) fn note_range(&self, range: &KeyRange) {
+        self.note(|subjects| subjects.add_need(Need::Part(range)));
     }
 
     /// Adds the keys and locks of a command to the audit record of the current request.

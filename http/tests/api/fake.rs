@@ -480,6 +480,7 @@ impl Backend for Fake {
             level: 2,
             supported_level: 2,
             uptime_ms: 5,
+            time_lag_ms: 0,
             term: 3,
             vote: None,
             leader: Some(2),

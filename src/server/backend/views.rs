@@ -76,6 +76,14 @@ pub(super) fn settings(settings: &Settings, configuration: u64) -> SettingsView 
     }
 }
 
+/// Returns the wall time minus log time, if that is known.
+fn time_lag_ms((time, at): (u64, Duration)) -> Option<i64> {
+    let since = u64::try_from(clock::monotonic().saturating_sub(at).as_millis()).ok()?;
+    let lag = clock::wall_ms().checked_signed_diff(time.checked_add(since)?)?;
+    // Coarse, so that it is not in every patch of the history.
+    (time > 0).then_some(lag / 100 * 100)
+}
+
 pub(super) fn server(view: &View, started: Duration) -> ServerView {
     let s = &view.status;
     ServerView {
@@ -97,6 +105,7 @@ pub(super) fn server(view: &View, started: Duration) -> ServerView {
         commit_index: s.commit,
         applied_index: s.applied,
         time_ms: s.time,
+        time_lag_ms: time_lag_ms(s.clock).unwrap_or(0),
         digest: format!("{:08x}", s.digest),
         compared_index: s.compared,
         diverged_index: s.diverged,
@@ -139,7 +148,7 @@ pub(super) fn checks(view: &View) -> Checks {
     }
     Checks(vec![
         ("leader", check(s.leader.is_some(), &leaderless)),
-        ("log", check(!s.lost_log, LOST)),
+        ("log", check(!s.lost_log, LOST).and(check(!s.is_hung, "a flush hangs: check the disk"))),
         ("caught_up", check(s.ready, "some committed entries are not yet applied on this server")),
     ])
 }

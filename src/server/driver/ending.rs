@@ -93,6 +93,7 @@ impl Driver {
     /// Shuts this server down after it was removed from the cluster. A leader has some time to find
     /// a successor.
     pub(super) fn leave(&mut self, now: Now, how: &str) {
+        self.state.is_removed = true;
         if self.state.shutting_down.is_none() {
             self.desk.close();
             warn!(

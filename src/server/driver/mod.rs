@@ -7,6 +7,7 @@
 
 mod advice;
 mod ending;
+mod flushing;
 mod inspect;
 mod monitoring;
 mod outputs;
@@ -29,11 +30,10 @@ use super::transport::{Door, Links};
 use super::view::{View, Views};
 use super::votes::Ballot;
 use super::waiters::{Due, Waiters};
+use super::watchdog::Watchdog;
 use super::worker::Worker;
 use crate::engine::node::{Desk, Origin};
-use crate::engine::{
-    Engine, Event as EngineEvent, Fatal, Input, MemberType, Now, RequestId, ServerId,
-};
+use crate::engine::{Engine, Fatal, Input, MemberType, Now, RequestId, ServerId};
 use copycat_runtime as runtime;
 use copycat_storage::AnyDisk;
 use futures_lite::FutureExt;
@@ -52,11 +52,6 @@ const BATCH: usize = 1024;
 const INSPECTORS: usize = 1024;
 /// The minimum interval between two releases of the memory of the log's pages.
 const RELEASE: Duration = Duration::from_secs(1);
-/// The time without a new entry after which the log counts as idle. It is then recorded on disk
-/// that the log is durable to its end.
-const IDLE: Duration = Duration::from_secs(1);
-/// The interval at which writing the configuration file is retried.
-const SAVE_AGAIN: Duration = Duration::from_secs(1);
 
 /// The reason why a driver ended.
 #[derive(Debug, Error)]
@@ -112,14 +107,15 @@ fn lock(shared: &Shared) -> MutexGuard<'_, Option<Driver>> {
 pub(crate) async fn run(
     shared: Arc<Shared>,
     inbox: Arriving,
+    watchdog: Watchdog,
 ) -> thread::Result<Result<(), Stopped>> {
-    let result = AssertUnwindSafe(drive(&shared, &inbox)).catch_unwind().await;
+    let result = AssertUnwindSafe(drive(&shared, &inbox, watchdog)).catch_unwind().await;
     // The end waits for disks and threads, so it must not block the threads that serve sockets.
     let end = AssertUnwindSafe(move || end(&shared, inbox, result));
     runtime::spawn_blocking(|| catch_unwind(end).flatten()).await
 }
 
-async fn drive(shared: &Shared, inbox: &Arriving) -> Result<(), Stopped> {
+async fn drive(shared: &Shared, inbox: &Arriving, watchdog: Watchdog) -> Result<(), Stopped> {
     let mut next = Turn::Again;
     loop {
         // Readers run the state machine on their own tasks.
@@ -133,7 +129,8 @@ async fn drive(shared: &Shared, inbox: &Arriving) -> Result<(), Stopped> {
         } else {
             runtime::timeout(time, inbox.next()).await.ok().flatten()
         };
-        match lock(shared).as_mut().map_or(Ok(Turn::End), |driver| driver.turn(first, inbox))? {
+        let turn = |driver: &mut Driver| watchdog.watch(|| driver.turn(first, inbox));
+        match lock(shared).as_mut().map_or(Ok(Turn::End), turn)? {
             Turn::End => return Ok(()),
             turn => next = turn,
         }
@@ -145,10 +142,10 @@ fn end(
     inbox: Arriving,
     result: thread::Result<Result<(), Stopped>>,
 ) -> thread::Result<Result<(), Stopped>> {
-    // A panic leaves the lock poisoned.
-    shared.clear_poison();
-    // Taken first, so that readers find that the driver is gone, not that it is busy.
+    // Taken first, so that readers find that the driver is gone, not that it is busy. After a
+    // panic, only the poison keeps them from its state until then.
     let Some(mut driver) = lock(shared).take() else { return result };
+    shared.clear_poison();
     let result = match result {
         Ok(Ok(())) => Ok(driver.close(&inbox)),
         Ok(Err(stopped)) => {
@@ -212,6 +209,7 @@ struct Progress {
     released_to: u64,
     refused: BTreeSet<ServerId>,
     heard_leader: bool,
+    is_removed: bool,
     shutting_down: Option<Duration>,
     /// The time at which the waiters here were last woken to ask another server.
     sent_away_at: Duration,
@@ -329,7 +327,7 @@ impl Driver {
             until = until.min(at);
         }
         if !self.state.idle_marked {
-            until = until.min(self.state.last_change + IDLE);
+            until = until.min(self.state.last_change + flushing::IDLE);
         }
         until
     }
@@ -478,77 +476,6 @@ impl Driver {
         Ok(self.engine.step(now, input)?)
     }
 
-    /// Starts to make new writes durable. Returns whether the engine was stepped.
-    fn flush(&mut self, now: Now) -> Result<bool, Stopped> {
-        if let Some(stamp) = &mut self.stamp {
-            stamp.look(self.engine.storage());
-        }
-        let mut again = false;
-        let last = self.engine.storage().last_index();
-        if last != self.state.last_index {
-            (self.state.last_index, self.state.last_change, self.state.idle_marked) =
-                (last, now.monotonic, false);
-        } else if !self.state.idle_marked && now.monotonic >= self.state.last_change + IDLE {
-            self.state.idle_marked = true;
-            self.engine.storage_mut().mark_idle();
-        }
-        self.state.rest.look(self.durability, self.state.idle_marked, self.engine.storage_mut());
-        if self.durability == Durability::Always {
-            let commit = self.engine.commit_index();
-            self.state.commit_record.look(now.monotonic, commit, self.engine.storage_mut());
-        }
-        self.save_again(now);
-        let whole = match self.durability {
-            Durability::Always => true,
-            Durability::Interval(interval) => now.monotonic >= self.state.flushed_at + interval,
-            Durability::Never => false,
-        };
-        if whole || self.state.idle_marked {
-            if let Some(job) = self.engine.flush(now) {
-                self.state.flushed_at = now.monotonic;
-                self.flusher.flush(job);
-            }
-        } else if let Some(job) = self.engine.flush_promises(now) {
-            if job.is_instant() {
-                let persisted = job.run().map_err(Stopped::Disk)?;
-                self.engine.step(now, Input::Persisted(persisted))?;
-                again = true;
-            } else {
-                self.flusher.flush(job);
-            }
-        }
-        if let Some(job) = self.engine.storage_mut().prepare() {
-            self.flusher.prepare(job);
-        }
-        Ok(again)
-    }
-
-    /// Retries writing the configuration file until it succeeds. The failure is logged once.
-    fn save_again(&mut self, now: Now) {
-        let (id, storage) = (self.id, self.engine.storage_mut());
-        let due = now.monotonic + SAVE_AGAIN;
-        self.state.save_at = match (storage.unsaved(), self.state.save_at) {
-            (Some(why), None) => {
-                let text = format!(
-                    "the file of the configuration cannot be written ({why}); it goes on, and \
-                     tries again"
-                );
-                advice::warn(id, &text);
-                self.feeds.note(id, storage.meta().term, &EngineEvent::Trouble { text });
-                Some(due)
-            }
-            (Some(_), Some(at)) if now.monotonic >= at => {
-                storage.save_again();
-                Some(due)
-            }
-            (None, Some(_)) => {
-                info!("server {id}: the file of the configuration is written");
-                None
-            }
-            (_, at) => at,
-        };
-    }
-
     /// Passes the applied roles and tokens to the gate, before the executor is lent out again.
     fn publish_access(&self) {
         let status = self.engine.status();
@@ -586,10 +513,10 @@ impl Driver {
             self.waiters.wake_all();
         }
         let is_lent = self.engine.sessions().is_none();
-        let news = news || self.state.lacks_figures && !is_lent;
+        let news = news || self.state.is_removed || self.state.lacks_figures && !is_lent;
         self.views.publish(now.monotonic, status, news, || {
             self.state.lacks_figures = is_lent;
-            View::of(&self.engine)
+            View { is_removed: self.state.is_removed, ..View::of(&self.engine) }
         });
         self.learn_settings()
     }

@@ -23,6 +23,7 @@ pub(super) struct Measured {
     progress: Progress,
     leads: bool,
     durable: Index,
+    is_hung: bool,
     ended: [u64; 3],
     /// True once the server has applied what it had applied before its start.
     is_caught_up: bool,
@@ -76,6 +77,14 @@ impl Driver {
     /// Counts what has happened since the last call.
     pub(super) fn measure(&mut self, status: &Status) {
         let (measured, monitor) = (&mut self.measured, &self.door.monitor);
+        match (std::mem::replace(&mut measured.is_hung, status.is_hung), status.is_hung) {
+            (false, true) => tracing::warn!(
+                "server {}: a flush hangs, so it counts for no write: check the disk",
+                self.id
+            ),
+            (true, false) => tracing::info!("server {}: the flush has ended", self.id),
+            _ => {}
+        }
         // An installed or restored snapshot skips indexes.
         let first = self.engine.storage().contiguous_from().saturating_sub(1);
         let flushed = status.durable_index.saturating_sub(measured.durable.max(first));

@@ -1,13 +1,16 @@
 //! Joining a cluster. Before its engine starts, a new server asks any member to admit it.
 
 use super::frame::{self, Greeting, Hello, Me, Purpose, Rejection, Welcome, greet};
+use super::outbound::BACKOFF_LAST;
 use crate::engine::{Configuration, ConfigurationError, Index, MemberType};
 use crate::transport::{Connection, Listener, Transport, secured};
 use copycat_runtime as runtime;
 use copycat_tls::Tls;
 use futures_lite::FutureExt;
 use futures_util::stream::{self, StreamExt};
+use std::future::ready;
 use std::io;
+use std::pin::pin;
 use std::time::{Duration, Instant};
 use tracing::{info, warn};
 
@@ -22,6 +25,8 @@ const LOOK: Duration = Duration::from_secs(2);
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The maximum number of connections that a joining server reads at once. Strangers may be silent.
 const CONNECTIONS: usize = 256;
+/// The time within which members dial an address at which nobody has listened.
+const REDIALED: Duration = BACKOFF_LAST.saturating_add(Duration::from_millis(200));
 
 pub(super) async fn ask(
     transport: &dyn Transport,
@@ -113,6 +118,42 @@ pub(crate) fn join(
             return Err(format!("cannot join: {said}"));
         }
         runtime::block_on(runtime::sleep(PAUSE));
+    }
+}
+
+/// Listens for a moment before this server begins a cluster alone.
+///
+/// # Errors
+/// Returns one line if a cluster has it as a member. Both clusters would grant the same locks.
+pub(crate) fn check_unclaimed(
+    me: &Me,
+    listener: &dyn Listener,
+    tls: Option<&Tls>,
+) -> Result<(), String> {
+    let claim = async |accepted| {
+        let Ok(stream) = accepted else {
+            runtime::sleep(PAUSE).await;
+            return None;
+        };
+        let (mut stream, proof) = secured::accept(tls, stream).await.ok()?;
+        let Greeting::Peer(hello) = frame::read_greeting(&mut stream.reader).await.ok()? else {
+            return None;
+        };
+        if matches!(hello.purpose, Purpose::Join { .. }) {
+            frame::write(&mut stream.writer, &Welcome::Later).await.ok()?;
+        }
+        let is_claim = hello.cluster != 0 && hello.purpose == Purpose::Peer { to: me.id };
+        (is_claim && proof.is_of_member(hello.from, &hello.peer))
+            .then_some((hello.from, hello.cluster))
+    };
+    let accepted = stream::repeat(()).then(|()| listener.accept());
+    let mut claims = pin!(accepted.map(claim).buffer_unordered(CONNECTIONS).filter_map(ready));
+    match runtime::block_on(runtime::timeout(REDIALED, claims.next())) {
+        Ok(Some((from, cluster))) => Err(format!(
+            "server {from} dials this server as a member of cluster {cluster:032x}, so it begins \
+             no second one: bring its directory back, or change to --join and then remove it there"
+        )),
+        _ => Ok(()),
     }
 }
 

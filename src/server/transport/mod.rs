@@ -29,7 +29,7 @@ use crate::server::monitor::Monitor;
 use addresses::Hints;
 use frame::{Hello, Me, Purpose, Rejection, WIRE_VERSION, Welcome, speaks};
 pub(crate) use inbound::{Hall, listen};
-pub(crate) use join::{has_leader, join};
+pub(crate) use join::{check_unclaimed, has_leader, join};
 pub(crate) use links::Links;
 use outbound::Peer;
 use std::collections::VecDeque;

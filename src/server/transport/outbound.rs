@@ -20,7 +20,7 @@ use std::time::Duration;
 use tracing::{info, warn};
 
 const BACKOFF_FIRST: Duration = Duration::from_millis(20);
-const BACKOFF_LAST: Duration = Duration::from_secs(1);
+pub(super) const BACKOFF_LAST: Duration = Duration::from_secs(1);
 /// The interval at which a pause between two attempts is checked for news of the peer.
 const LOOK: Duration = Duration::from_millis(100);
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);

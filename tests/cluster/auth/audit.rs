@@ -30,6 +30,17 @@ fn mutations_and_refusals_are_recorded_without_values_and_secrets() {
     let index = crate::harness::json(&put)["index"].take();
     user.send("GET /v1/kv/app/unrecorded");
     user.send("GET /v1/kv/other");
+    for read in [
+        "GET /v1/kv?prefix=listed",
+        "GET /v1/kv?prefix=counted&count",
+        "GET /v1/changes?prefix=followed",
+        r#"POST /v1/queries {"query":{"list":{"prefix":"queried"}}}"#,
+    ] {
+        user.send(read);
+    }
+    for prefix in ["listed", "counted", "followed", "queried"] {
+        line(&file, &json!({ "prefix": prefix, "code": "forbidden" }));
+    }
     admin.send(&format!("DELETE /v1/auth/tokens/{}", user.secret));
     Caller::anonymous(admin.at).send("DELETE /v1/cluster/members/1");
     user.done(

@@ -1,6 +1,7 @@
 //! Membership changes through the handles of a running server.
 
 use super::{PATIENCE, Three, at, block, builder, turn, type_of, until};
+use async_std::future::timeout;
 use copycat::engine::{ConfigurationError, Setting};
 use copycat::{Error, LocalNetwork, MemberStatus, MemberType};
 use std::sync::mpsc;
@@ -63,6 +64,8 @@ fn listeners_are_notified_of_membership_changes() {
     fourth.wait().unwrap();
     assert_eq!(three.add(2, 5), Ok(9));
     let third = three.take(3);
+    block(third.leave()).unwrap();
+    until("it has ended", || third.probe().has_ended().then_some(()));
     block(third.leave()).unwrap();
     third.wait().unwrap();
     assert_eq!(next(), Told::Left(3));
@@ -185,4 +188,19 @@ fn a_leader_that_is_removed_through_another_server_answers_that_it_is() {
     let left = block(removed.remove()).unwrap();
     assert_eq!((left.members().count(), left.member(leader).is_none()), (2, true));
     three.take(leader).wait().unwrap();
+}
+
+#[test]
+fn removal_that_is_only_logged_does_not_count_as_leaving() {
+    let _turn = turn();
+    let three = Three::start(None);
+    until("the cluster has an id", || three.server(three.leader()).cluster().id());
+    let id = three.leader();
+    let server = three.server(id);
+    (1..=3).for_each(|other| three.network.cut(&at(id), &at(other)));
+    let (me, moment) =
+        (server.cluster().member(id).unwrap().by_force(), Duration::from_millis(300));
+    assert!(!matches!(block(timeout(moment, me.remove())), Ok(Ok(_))));
+    assert_ne!(block(timeout(moment, server.leave())), Ok(Ok(())));
+    three.shut_down();
 }

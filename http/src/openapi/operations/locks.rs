@@ -22,7 +22,7 @@ pub(super) fn all() -> Vec<Operation> {
                  nobody has the lock, with `Copycat-Index` to go on from as `after`; 304 is the \
                  end of the wait. After the restart of a server, an answer may come although \
                  nothing has changed. Changes of the queue alone end no wait, and leave the \
-                 `ETag` as it is.",
+                 `ETag` as it is, except for a waiter that brings the lock's first value.",
             )
             .takes(locks::READ, &["If-None-Match", "Copycat-Index"])
             .answers(200, "The lock.", vec![(JSON, shape("Lock"))])
