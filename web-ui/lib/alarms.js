@@ -4,7 +4,7 @@ import { quoted } from "./api.js";
 import { count, duration, micros, number, servers, time, who } from "./format.js";
 import { momentOf } from "./moment.js";
 import { quorum } from "./quorum.js";
-import { tape, total } from "./tape.js";
+import { tape, total, wallTime } from "./tape.js";
 
 /** @typedef {import("./moment.js").Moment} Moment */
 /**
@@ -153,7 +153,9 @@ function* ofSessions({ troubles, time: now }) {
     };
   }
   // A full queue is also an event of the kind `trouble`.
-  const expired = troubles.lost.filter((s) => s.reason === "timeout" && now - s.time_ms < NEWS);
+  const expired = troubles.lost
+    .map((s) => ({ ...s, time_ms: wallTime(s.time_ms) }))
+    .filter((s) => s.reason === "timeout" && now - s.time_ms < NEWS);
   if (expired.length) {
     const title = `Expired without a keep-alive: ${some(expired)}.`;
     const next = "Locks and ephemeral keys are gone. Check the client, or use a longer timeout.";

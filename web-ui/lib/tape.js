@@ -122,6 +122,12 @@ function rolledUp(frames) {
   return kept;
 }
 
+/** Converts a recent log time, which stands still during an outage. @param {number} ms */
+export function wallTime(ms) {
+  const state = tape.frames.at(-1)?.state;
+  return ms + (state?.servers[state.source]?.time_lag_ms ?? 0);
+}
+
 /** Names a kind of requests. @param {any} o @returns {string} */
 export function kindOf(o) {
   return o.consistency ? `${o.operation}, ${o.consistency}` : o.operation;

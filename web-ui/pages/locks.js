@@ -10,6 +10,7 @@ import { Curl, Empty, Filter, NameText, Panel, SessionLink, Trouble } from "../l
 import { mayAll, mayCluster } from "../lib/rights.js";
 import { here, href, route } from "../lib/route.js";
 import { Table } from "../lib/table.js";
+import { wallTime } from "../lib/tape.js";
 import { OneLock, Take, Taking, elapsed } from "./locks/lock.js";
 
 /** Maximum number of deadlocks that get a card, and of sessions on one. */
@@ -109,7 +110,7 @@ function Deadlock({ of: circle, onTake }) {
   return html`
     <${Panel}
       title=${`✕ Deadlock of ${circle.length} sessions`}
-      hint=${`since ${time(since)}; revoking one lock ends it`}
+      hint=${`since ${time(wallTime(since))}; revoking one lock ends it`}
       class="deadlock"
     >
       <ul class="holders">

@@ -10,7 +10,7 @@ import { Badge, Bar, Curl, Empty, Filter, Panel, Trouble } from "../lib/parts.js
 import { isOpen, mayCluster } from "../lib/rights.js";
 import { here, route } from "../lib/route.js";
 import { Table } from "../lib/table.js";
-import { HOUR, tape } from "../lib/tape.js";
+import { HOUR, tape, wallTime } from "../lib/tape.js";
 import { Session } from "./sessions/session.js";
 
 /** Number of sessions above which the list is read seldom. */
@@ -99,7 +99,7 @@ export default function Sessions({ moment, say }) {
     many && asked.data && `as of ${time(serverNow() - performance.now() + asked.at)}`,
   ];
   const example = { method: "POST", path: "/v1/sessions", body: '{"name":"worker-1"}' };
-  const lost = moment.troubles.lost.filter((s) => moment.time - s.time_ms < HOUR);
+  const lost = moment.troubles.lost.filter((s) => moment.time - wallTime(s.time_ms) < HOUR);
   return html`
     <h1>Sessions</h1>
     <div class=${`split ${chosen ? "open" : ""}`}>
@@ -134,7 +134,7 @@ export default function Sessions({ moment, say }) {
         <ol class="events">
           ${lost.map((s) => html`
             <li>
-              <time>${time(s.time_ms)}</time>
+              <time>${time(wallTime(s.time_ms))}</time>
               ${who(s)}: ${s.reason === "timeout" ? "no keep-alive" : "too many unread events"}
             </li>
           `)}

@@ -7,6 +7,7 @@ import { html, useEffect, useState } from "../../lib/html.js";
 import { live, serverNow } from "../../lib/live.js";
 import { SessionLink } from "../../lib/parts.js";
 import { mayCluster } from "../../lib/rights.js";
+import { wallTime } from "../../lib/tape.js";
 import { keyPath } from "./value.js";
 
 /** Milliseconds that a row must be in sight, and after which counts and ends are read again. */
@@ -58,7 +59,9 @@ export function Preview(props) {
 /** @param {Listed} props */
 export function Life({ id, item }) {
   const end = useLater(item.ttl_ms ? previewPath({ id, item }) : "", round())?.expires_at_ms;
-  const left = end ? `${duration(end - serverNow())} left` : `TTL ${duration(item.ttl_ms)}`;
+  const left = end
+    ? `${duration(wallTime(end) - serverNow())} left`
+    : `TTL ${duration(item.ttl_ms)}`;
   const owner = item.session && html`<${Owner} session=${item.session} />`;
   if (item.ttl_ms) return html`${left} ${owner}`;
   return owner || html`<span class="muted">until deleted</span>`;

@@ -8,13 +8,19 @@ import { isFresh, serverNow } from "../../lib/live.js";
 import { Close, Curl, Empty, Panel, SessionLink } from "../../lib/parts.js";
 import { may, mayCluster } from "../../lib/rights.js";
 import { change } from "../../lib/route.js";
+import { wallTime } from "../../lib/tape.js";
 
 /** Maximum number of holders and of waiters that are listed. */
 const LISTED = 100;
 
+/** Returns the time at which a lock delay ends. @param {any} delay */
+function end(delay) {
+  return time(wallTime(delay.until_ms));
+}
+
 /** Returns the time since a lock was taken or asked for. @param {number} ms */
 export function elapsed(ms) {
-  return isFresh() ? duration(serverNow() - ms) : "–";
+  return isFresh() ? duration(serverNow() - wallTime(ms)) : "–";
 }
 
 /** @param {{lock: any, place: any, onTake: (plan: any) => void}} props */
@@ -59,7 +65,7 @@ export function OneLock({ id, lock, known, onTake }) {
         <ul class="holders">${items(lock.holders)}</ul>
         ${(lock.delays || []).map((/** @type {any} */ d) => html`
           <p class="note" key=${d.session}>
-            Session ${d.session} has expired. Nobody gets what it had before ${time(d.until_ms)}.
+            Session ${d.session} has expired. Nobody gets what it had before ${end(d)}.
           </p>
         `)}
         <h3>Waiting, first come first</h3>
