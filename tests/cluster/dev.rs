@@ -222,9 +222,13 @@ fn idle_dev_uses_little() {
     let _turn = alone();
     let directory = Directory::new();
     let dev = start(&directory, free_ports(3));
-    thread::sleep(Duration::from_secs(3));
+    // Resident memory dips by a mebibyte now and then, so one sample could fake a growth.
+    let memory = (0..10).fold(0, |most, _| {
+        thread::sleep(Duration::from_secs(1));
+        most.max(dev.usage().1)
+    });
     let time = Duration::from_secs(30);
-    let (begin, (cpu, memory)) = (Instant::now(), dev.usage());
+    let (begin, (cpu, _)) = (Instant::now(), dev.usage());
     thread::sleep(time);
     let (cpu_after, memory_after) = dev.usage();
     let share = 100.0 * (cpu_after - cpu) / begin.elapsed().as_secs_f64();
