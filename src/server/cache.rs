@@ -1,6 +1,7 @@
 //! The identity of the page cache that holds the unflushed writes of a directory. It changes when
 //! the machine restarts, and when the file system is mounted anew.
 
+use copycat_storage::Meta;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
@@ -30,13 +31,10 @@ impl Cache {
         Self { boot, mount: directory.and_then(mount).unwrap_or(0) }
     }
 
-    /// Returns the number for the meta file.
-    pub(super) fn id(self) -> u128 {
-        self.boot ^ u128::from(self.mount)
-    }
-
-    /// Returns whether such a number names this cache. Earlier releases recorded only the boot.
-    pub(super) fn is(self, id: u128) -> bool {
-        self.boot != 0 && (id == self.id() || id == self.boot)
+    /// Returns whether a record names this cache. Earlier releases recorded only the boot, and some
+    /// builds after 0.2.0 both in one number.
+    pub(super) fn is_in(self, meta: &Meta) -> bool {
+        let boots = [self.boot, self.boot ^ u128::from(self.mount)];
+        self.boot != 0 && boots.contains(&meta.boot) && [0, self.mount].contains(&meta.mount)
     }
 }

@@ -53,11 +53,12 @@ pub(crate) fn is_unflushed(meta: &Meta, directory: &Path) -> bool {
 }
 
 fn note(meta: &mut Meta, durability: Durability, cache: Cache, has_failed: bool) -> bool {
-    let is_gone = has_failed || !cache.is(meta.boot);
+    let is_gone = has_failed || !cache.is_in(meta);
     let unflushed = meta.durability != Durability::Always.number() && !meta.clean && is_gone;
     meta.durability = durability.number();
     meta.clean = false;
-    meta.boot = if durability == Durability::Always { 0 } else { cache.id() };
+    (meta.boot, meta.mount) =
+        if durability == Durability::Always { (0, 0) } else { (cache.boot, cache.mount) };
     unflushed
 }
 
@@ -70,13 +71,14 @@ pub(super) fn after_power_loss(meta: &mut Meta, alone: bool, last_index: u64) ->
     if alone {
         return format!(
             "{why}; there is no other server to ask: it goes on with what it has, through entry \
-             {last_index}; check your latest writes"
+             {last_index}; check your latest writes, and if you use fencing tokens, stop it and \
+             run copycat recover: they may go back otherwise"
         );
     }
     meta.lost = true;
     format!(
         "{why}: it counts as one that lost its log, and is not ready, until it has caught up with \
-         a leader; wait for that"
+         a leader; wait for that, or if half of the voters say this, run copycat recover"
     )
 }
 
@@ -166,7 +168,8 @@ mod tests {
         let after =
             |mount, failed| note(&mut weak.clone(), INTERVAL, Cache { boot: 1, mount }, failed);
         assert!(after(16, false) && after(8, true) && !after(8, false));
-        assert!(!run(&Meta { boot: 1, ..weak }, INTERVAL, 1).1, "of the release before");
+        assert_eq!(weak.boot, 1, "the release before compares it with the boot alone");
+        assert!(!run(&Meta { mount: 0, ..weak }, INTERVAL, 1).1, "of the release before");
     }
 
     #[test]

@@ -20,7 +20,8 @@
 //! | 108 | 4 | origin |
 //! | 112 | 8 | promised |
 //! | 120 | 8 | committed |
-//! | 128 | 384 | 0 |
+//! | 128 | 8 | mount |
+//! | 136 | 376 | 0 |
 
 use std::io;
 
@@ -55,8 +56,10 @@ pub struct Meta {
     pub lost: bool,
     /// Durability level that the server ran with; a number defined by the caller.
     pub durability: u8,
-    /// Boot and mount during which a durability level below `always` was in use; 0 = none.
+    /// Boot during which a durability level below `always` was in use; 0 = none.
     pub boot: u128,
+    /// Mount of the file system at that time; 0 = not known.
+    pub mount: u64,
     /// Set if the server was shut down cleanly.
     pub clean: bool,
     /// Number of times a server was started on this directory, as counted by the caller.
@@ -142,6 +145,7 @@ impl Record {
         put(&mut out, 108, &meta.origin.to_le_bytes());
         put(&mut out, 112, &meta.promised.to_le_bytes());
         put(&mut out, 120, &meta.committed.to_le_bytes());
+        put(&mut out, 128, &meta.mount.to_le_bytes());
         let crc = crc32c::crc32c(&out);
         put(&mut out, 12, &crc.to_le_bytes());
         out
@@ -176,6 +180,7 @@ impl Record {
                 term: u64_at(bytes, 56),
                 vote: u64_at(bytes, 64),
                 boot: u128_at(bytes, 72),
+                mount: u64_at(bytes, 128),
                 durability: bytes[88],
                 lost: flags & LOST != 0,
                 clean: flags & CLEAN != 0,
@@ -337,6 +342,7 @@ mod tests {
                 lost: true,
                 durability: 6,
                 boot: 7 << 90,
+                mount: 3 << 40,
                 clean: true,
                 starts: 3,
                 origin: 7,

@@ -149,6 +149,8 @@ pub struct Storage<D: Disk> {
     flushed: u64,
     /// Set while a flush job is outstanding.
     flushing: bool,
+    /// See [`Storage::is_denied`].
+    is_denied: bool,
     failed: Arc<AtomicBool>,
     opened: Opened,
 }
@@ -300,7 +302,7 @@ impl<D: Disk> Storage<D> {
     /// Panics if the entry's index is not the last one plus 1, or if its term is below the last
     /// one. Such an entry would break the log.
     pub fn append<'a>(&mut self, entry: impl Into<EntryRef<'a>>) -> Result<(), AppendError> {
-        self.log.append(entry.into())?;
+        self.log.append(entry.into()).inspect_err(|error| self.note_failure(error))?;
         self.sequence += 1;
         Ok(())
     }
@@ -316,7 +318,7 @@ impl<D: Disk> Storage<D> {
     pub fn truncate(&mut self, last: u64) -> Result<(), AppendError> {
         let floor = self.snapshots.floor();
         assert!(last >= floor, "truncated to {last}, below the snapshot at {floor}");
-        if self.log.truncate(last)? {
+        if self.log.truncate(last).inspect_err(|error| self.note_failure(error))? {
             self.sequence += 1;
         }
         Ok(())
@@ -432,8 +434,9 @@ impl<D: Disk> Storage<D> {
 
     /// Returns a job like [`Storage::flush`], but entries count as durable while they are only in
     /// the system's cache. This trades safety in a power loss for speed. Meta record and
-    /// configuration are flushed all the same, and so is everything if the job deletes files that
-    /// were replaced. Only real flushes change what the log itself records about its durability.
+    /// configuration are flushed all the same, and so is everything if the job writes the latter or
+    /// deletes files that were replaced. Only real flushes change what the log itself records about
+    /// its durability.
     pub fn flush_promises(&mut self) -> Option<FlushJob<D>> {
         if self.durable == self.sequence {
             return None;
@@ -458,6 +461,8 @@ impl<D: Disk> Storage<D> {
         // file may be deleted only after the one that replaces it is. Without a flush, a full disk
         // would keep both.
         let log = log || rename.is_some() || self.log.is_anew() || self.log.has_replaced();
+        // The configuration must not be ahead of the log either.
+        let log = log || self.configuration_dirty;
         let configuration =
             std::mem::take(&mut self.configuration_dirty).then(|| self.configuration.clone());
         self.configuration_out = configuration.is_some();
@@ -508,6 +513,13 @@ impl<D: Disk> Storage<D> {
     /// Takes the result of the outstanding prepare job. An error is not fatal: the next segment is
     /// tried again later, at the latest by the append that needs it.
     pub fn prepared(&mut self, result: io::Result<Prepared<D>>) {
+        match result.as_ref().map_err(io::Error::kind) {
+            Ok(_) => self.is_denied = false,
+            Err(io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded) => {
+                self.note_no_segment();
+            }
+            Err(_) => {}
+        }
         self.log.prepared(result);
     }
 

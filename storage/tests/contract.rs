@@ -380,6 +380,7 @@ fn meta_and_configuration_survive_a_reopen<D: Disk>(disk: &D) {
         lost: false,
         durability: 2,
         boot: 9 << 100,
+        mount: 5 << 40,
         clean: true,
         starts: 77,
         origin: 6,

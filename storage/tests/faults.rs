@@ -238,3 +238,32 @@ fn releasing_memory_loses_no_data() {
     let disk = FileDisk::open(&directory.0).unwrap();
     assert_log(&open(&disk, 4096), &log);
 }
+
+#[test]
+fn configuration_is_never_ahead_of_the_log() {
+    let disk = MemDisk::new();
+    let mut storage = open(&disk, 4096);
+    fill(&mut storage, &mut Vec::new(), 3, 1, 100);
+    storage.set_configuration(vec![3]);
+    let job = storage.flush_promises().unwrap();
+    storage.persisted(job.run().unwrap());
+    let image = disk.fork();
+    image.crash(&mut || 0);
+    assert_eq!(open(&image, 4096).last_index(), 3);
+}
+
+#[test]
+fn segment_is_denied_until_one_is_prepared() {
+    let disk = MemDisk::new();
+    let mut storage = open(&disk, 4096);
+    fill(&mut storage, &mut Vec::new(), 3, 1, 100);
+    disk.fail_small_files(3, u64::MAX);
+    assert!(storage.truncate(2).is_err());
+    for _ in 0..3 {
+        assert!(storage.is_denied() && storage.prepare().is_none());
+        storage.prepare_again();
+        let job = storage.prepare().unwrap();
+        storage.prepared(job.run());
+    }
+    assert!(!storage.is_denied());
+}

@@ -302,3 +302,23 @@ fn snapshot_on_a_full_disk_is_refused() {
     drop(cluster);
     drop(mounts);
 }
+
+#[test]
+fn disk_without_inodes_counts_as_full() {
+    let _turn = turn();
+    let Some((cluster, mounts)) = cluster_of("64m,nr_inodes=100", &[]) else { return };
+    let leader = cluster.leader();
+    let (http, others) = (cluster.servers[leader].http, mounts.0[leader].join("lost+found"));
+    fs::create_dir(&others).unwrap();
+    wait_for("a warning", || {
+        (0..100).for_each(|name| drop(File::create(others.join(name.to_string()))));
+        ask(http, "PUT", "/v1/kv/key", &[], &vec![7; 200_000]);
+        cluster.servers[leader].process().output().contains("check the inodes").then_some(())
+    });
+    wait_for("another leader", || cluster.some_leader().filter(|&at| at != leader));
+    put(http, "key", b"written by the new leader");
+    fs::remove_dir_all(others).unwrap();
+    wait_for("room", || full(http).is_empty().then_some(()));
+    drop(cluster);
+    drop(mounts);
+}

@@ -27,8 +27,10 @@ const AGAIN: u32 = 4;
 #[derive(Debug, Default)]
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
 pub(super) struct Room {
-    /// True if the reserve is not free, or if the next segment would use part of it.
+    /// True if the reserve is not free, or if the next segment would use part of it or is denied.
     pub(super) is_full: bool,
+    /// True if the denial is the only reason.
+    is_denied: bool,
     /// The free space in bytes at the last check.
     free: Option<u64>,
     /// Time of the next check.
@@ -59,10 +61,15 @@ impl<D: Disk> Engine<D> {
         // The disk counts as having room again only when one more segment is free. This prevents
         // constant switching. Work that has only begun has made no room.
         let margin = u64::from(self.storage.options().segment_size) + self.storage.lent();
-        let more = if self.room.is_full { margin } else { 0 };
+        let more = if self.room.is_full && !self.room.is_denied { margin } else { 0 };
         // If the system does not report the free space, appending will show it.
         self.room.free = self.storage.available().ok();
-        let is_full = self.room.free.is_some_and(|free| !self.storage.is_enough(free, more));
+        let lacks_bytes = self.room.free.is_some_and(|free| !self.storage.is_enough(free, more));
+        self.room.is_denied = !lacks_bytes && self.storage.is_denied();
+        if self.room.is_denied {
+            self.storage.prepare_again();
+        }
+        let is_full = lacks_bytes || self.room.is_denied;
         self.set_full(is_full);
         if is_full
             && self.room.frees

@@ -41,6 +41,11 @@ impl Driver {
                 format!("the disk of server {member}")
             };
             tracing::info!("server {id}: {whose} has room again");
+        } else if member == id && storage.is_denied() {
+            tracing::warn!(
+                "server {id}: its disk is full: bytes are free, but no log file can be created: \
+                 check the inodes (df -i), the quota and the limit of open files"
+            );
         } else if member == id {
             tracing::warn!(
                 "server {id}: its disk is full: {} MiB are free, too little for the next log file \

@@ -446,6 +446,14 @@ impl<D: Disk> Log<D> {
         ))
     }
 
+    pub(crate) fn has_spare(&self) -> bool {
+        self.spare.is_some()
+    }
+
+    pub(crate) fn prepare_again(&mut self) {
+        self.prepare_at = 0;
+    }
+
     /// Takes the result of the prepare job. A segment that comes too late is deleted with the next
     /// flush.
     pub(crate) fn prepared(&mut self, result: std::io::Result<Prepared<D>>) {

@@ -129,6 +129,7 @@ impl<D: Disk> Storage<D> {
             durable: 0,
             flushed: 0,
             flushing: false,
+            is_denied: false,
             opened,
         })
     }

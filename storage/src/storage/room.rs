@@ -3,6 +3,7 @@
 use std::io;
 
 use crate::disk::Disk;
+use crate::error::AppendError;
 use crate::log::PrepareJob;
 use crate::snapshot::Work;
 use crate::storage::Storage;
@@ -66,6 +67,29 @@ impl<D: Disk> Storage<D> {
     pub fn fits(&self, bytes: usize, keep: Keep) -> bool {
         let wanted = self.kept(keep).saturating_add(u64::from(self.log.segment_size()));
         !self.log.needs_segment(bytes) || self.disk.available().is_ok_and(|free| free >= wanted)
+    }
+
+    /// Returns whether the system denies the next segment although bytes are free: for a quota, or
+    /// for lack of inodes or descriptors. That lasts until a segment is prepared.
+    pub fn is_denied(&self) -> bool {
+        self.is_denied
+    }
+
+    pub(super) fn note_no_segment(&mut self) {
+        let needed = u64::from(self.log.segment_size()) + self.lent();
+        let has_bytes = self.has_room(needed).unwrap_or(false);
+        self.is_denied |= has_bytes && !self.log.has_spare();
+    }
+
+    pub(super) fn note_failure(&mut self, error: &AppendError) {
+        if let AppendError::Full(_) = error {
+            self.note_no_segment();
+        }
+    }
+
+    /// Lets [`Storage::prepare`] try again, although the log has not grown.
+    pub fn prepare_again(&mut self) {
+        self.log.prepare_again();
     }
 
     /// Returns a job that creates the next segment, if the active one is half full and there is no
