@@ -37,7 +37,7 @@ impl<D: Disk> Engine<D> {
         if let Err(why) = self.judge(now, from, identity, &message)
             && !ignored
         {
-            self.refuse(from, why);
+            self.refuse(from, identity, why);
             return Ok(());
         }
         self.note_voter(now, from, identity, &message);

@@ -126,7 +126,7 @@ impl<D: Disk> Engine<D> {
     /// last entry.
     pub(super) fn agree(&self, index: Index, term: Term) -> Result<(), (Term, Index)> {
         let last = self.storage.last_index();
-        // At or below the commit index, the logs agree by definition.
+        // At or below the commit index, the message was refused if the terms differ.
         if index <= self.commit || index <= last && self.storage.term(index) == Some(term) {
             return Ok(());
         }
@@ -201,6 +201,9 @@ impl<D: Disk> Engine<D> {
         entries: Vec<WireEntry>,
         commit: Index,
     ) -> Result<Index, Fatal> {
+        if previous + entries.len() as u64 >= self.commit {
+            self.voters.disputed = None;
+        }
         let mut through = previous;
         for entry in entries {
             let index = entry.index;

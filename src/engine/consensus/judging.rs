@@ -42,6 +42,8 @@ const SILENT: u32 = 4;
 const ADRIFT: u32 = 10;
 /// Maximum number of senders for which reported rejections are remembered.
 const TOLD: usize = 128;
+/// The reason for refusing a sender whose log differs from the committed part of this one.
+const CONTRADICTS: &str = "it would replace entries that are committed here";
 
 /// Times at which voters were heard, and the senders whose messages were reported as rejected.
 #[derive(Debug)]
@@ -55,11 +57,13 @@ pub(super) struct Voters {
     led: Duration,
     /// The latest term in which a rejected message of this sender was reported.
     told: BTreeMap<ServerId, Term>,
+    /// The commit index at which a voter's log contradicted this one, unless one has matched since.
+    pub(super) disputed: Option<Index>,
 }
 
 impl Voters {
     pub(super) fn new(now: Duration) -> Self {
-        Self { active: now, heard: now, led: now, told: BTreeMap::new() }
+        Self { active: now, heard: now, led: now, told: BTreeMap::new(), disputed: None }
     }
 }
 
@@ -159,6 +163,9 @@ impl<D: Disk> Engine<D> {
             Message::Offer { snapshot } if snapshot.index == 0 || snapshot.index > HIGHEST => {
                 Err("its snapshot has an invalid index")
             }
+            Message::Offer { snapshot } if self.contradicts(snapshot.index, snapshot.term) => {
+                Err(CONTRADICTS)
+            }
             Message::Configure { index, configuration, .. }
                 if *index > HIGHEST || !is_sound(configuration) =>
             {
@@ -166,6 +173,10 @@ impl<D: Disk> Engine<D> {
             }
             _ => Ok(()),
         }
+    }
+
+    fn contradicts(&self, index: Index, term: Term) -> bool {
+        (1..=self.commit).contains(&index) && self.storage.term(index).is_some_and(|it| it != term)
     }
 
     /// Checks that entries are a contiguous run, that their terms never decrease and are at most
@@ -180,6 +191,9 @@ impl<D: Disk> Engine<D> {
             return Err("its entries have invalid indexes");
         }
         let known = self.storage.term(previous_index).unwrap_or(0);
+        if self.contradicts(previous_index, previous_term) {
+            return Err(CONTRADICTS);
+        }
         let mut least = if previous_index <= self.commit { known } else { previous_term };
         for (entry, index) in entries.iter().zip(previous_index + 1..) {
             if entry.index != index {
@@ -188,10 +202,8 @@ impl<D: Disk> Engine<D> {
             if entry.term < least.max(1) || entry.term > most {
                 return Err("its entries have invalid terms");
             }
-            if index <= self.commit
-                && self.storage.term(index).is_some_and(|term| term != entry.term)
-            {
-                return Err("it would replace entries that are committed here");
+            if self.contradicts(index, entry.term) {
+                return Err(CONTRADICTS);
             }
             let read = match Kind::from_byte(entry.kind) {
                 None => false,
@@ -245,8 +257,17 @@ impl<D: Disk> Engine<D> {
         }
     }
 
+    /// Returns whether the state may contain writes that the cluster has lost. It is then not read.
+    /// The server does not stop, since the message that says so may be forged.
+    pub(super) fn is_disputed(&self) -> bool {
+        self.voters.disputed == Some(self.commit) && !matches!(self.role, RoleState::Leader(_))
+    }
+
     /// Reports a rejected message, once per sender and term.
-    pub(super) fn refuse(&mut self, from: ServerId, why: &'static str) {
+    pub(super) fn refuse(&mut self, from: ServerId, identity: Identity, why: &'static str) {
+        if why == CONTRADICTS && self.configurations.have_voter(from, identity) {
+            self.voters.disputed = Some(self.commit);
+        }
         let term = self.term();
         let full = self.voters.told.len() >= TOLD && !self.voters.told.contains_key(&from);
         if full {

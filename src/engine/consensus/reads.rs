@@ -194,10 +194,11 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Returns whether this server is too far behind its leader to answer sequential queries, or
-    /// has no state at all.
+    /// has no state that it trusts.
     pub(super) fn is_behind(&self) -> bool {
         !self.is_stateful()
             || self.is_loading()
+            || self.is_disputed()
             || matches!(&self.role, RoleState::Follower(f)
                 if f.leader_commit > self.applied() + self.options.sequential_lag)
     }

@@ -95,6 +95,7 @@ impl<D: Disk> Engine<D> {
             durable_index: self.storage.durable_index(),
             ready: self.leader.is_some()
                 && !self.is_loading()
+                && !self.is_disputed()
                 && (!self.is_stateful()
                     || self.reads.learned().is_some_and(|index| applied >= index)),
             lost_log: meta.lost,

@@ -21,7 +21,8 @@ const ADVICE: [(&str, &str); 13] = [
     ("beside the old log", "free that space; if the old log takes it, replace this member"),
     (
         "committed here",
-        "if that server runs on an older copy of its directory, stop it and keep this one's",
+        "if that server runs on an older copy of its directory, stop it and keep this one's; if it \
+         lost writes in a power failure, replace this member",
     ),
     ("is not a voter", "this passes after a change of members; if not, see copycat status"),
     ("server leads", "look for a server that runs on a copy of a directory, and stop it"),
@@ -50,6 +51,6 @@ mod tests {
         let reasons = include_str!("../../engine/consensus/judging.rs").split("Err(\"").skip(1);
         let blames = |why: &&str| advice(why).contains("older copy");
         let blamed: Vec<_> = reasons.filter_map(|at| at.split('"').next()).filter(blames).collect();
-        assert_eq!(blamed, ["it would replace entries that are committed here"]);
+        assert!(blamed.is_empty() && blames(&"it would replace entries that are committed here"));
     }
 }

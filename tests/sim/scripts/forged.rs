@@ -490,3 +490,27 @@ fn late_append_takes_the_vote_only_of_a_member_that_lacks_entries() {
     assert!(!is_lost(None, LAST) && is_lost(None, LAST + 1));
     assert!(is_lost(Some(copycat_engine::Bug::LateLossAccepted), LAST));
 }
+
+/// The only voter has such a log after a power failure with a durability below `always`.
+#[test]
+fn log_that_differs_below_the_commit_index_is_neither_continued_nor_trusted() {
+    let entries = vec![entry(LAST + 1, 2)];
+    let led = append(2, (LAST, 2), entries.clone(), LAST + 1);
+    let fed = Message::Feed { previous_index: LAST, previous_term: 2, entries, commit: LAST + 1 };
+    let snapshot = SnapshotId { index: LAST, term: 2, checksum: 1 };
+    for message in [led, fed, Message::Offer { snapshot }] {
+        let mut lab = Lab::serving();
+        let serves = |lab: &mut Lab| {
+            lab.trace.clear();
+            lab.order("get 1 a sequential 0");
+            [lab.running(1).status().ready, lab.trace.contains("(Sequential)")]
+        };
+        lab.forge((77, 777), 1, message.clone());
+        assert_eq!(serves(&mut lab), [true; 2]);
+        assert!(lab.forge((3, 33), 1, message).is_some_and(|why| why.ends_with("committed here")));
+        lab.forge((3, 33), 1, append(1, (LAST - 1, 1), vec![], LAST));
+        assert_eq!((lab.at(1).2, serves(&mut lab)), (LAST, [false; 2]));
+        lab.beat();
+        assert_eq!(serves(&mut lab), [true; 2]);
+    }
+}
