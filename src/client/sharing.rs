@@ -4,10 +4,6 @@ use async_lock::Mutex;
 use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, Weak};
 
-/// The number of lock names above which unused ones are forgotten. A name is in use while a caller
-/// waits for its lock or holds it.
-const NAMES: usize = 1024;
-
 /// Mutexes that let one caller at a time have a lock, because the cluster grants a lock to their
 /// common session only once.
 #[derive(Debug, Default)]
@@ -19,8 +15,11 @@ impl Locks {
         if let Some(mutex) = names.get(name).and_then(Weak::upgrade) {
             return mutex;
         }
-        if names.len() >= NAMES {
+        // Names that nobody holds or waits for are forgotten before the map would grow.
+        if names.len() == names.capacity() {
             names.retain(|_, mutex| mutex.strong_count() > 0);
+            let used = names.len();
+            names.reserve(used);
         }
         let mutex = Arc::default();
         names.insert(name.to_vec(), Arc::downgrade(&mutex));

@@ -5,7 +5,7 @@
 
 use crate::engine::machine::Topic;
 use async_channel::{Receiver, Sender};
-use std::collections::{HashMap, VecDeque};
+use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -97,7 +97,10 @@ impl Due {
     /// some. Returns whether others are left.
     pub(super) fn wake(&mut self, waiters: &Waiters, topics: &[Topic], index: u64) -> bool {
         let by_topic = waiters.lock();
-        for (&id, sender) in topics.iter().filter_map(|topic| by_topic.get(topic)).flatten() {
+        // An entry may touch one topic thousands of times.
+        let mut seen = HashSet::new();
+        let once = topics.iter().filter_map(|it| by_topic.get(it).filter(|_| seen.insert(it)));
+        for (&id, sender) in once.flatten() {
             if self.indexes.insert(id, index).is_none() {
                 self.order.push_back((id, sender.clone()));
             }

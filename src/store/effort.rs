@@ -10,9 +10,9 @@ const LONG: usize = 32 * 1024;
 const GET: u8 = 0;
 /// The number of keys from which a range is taken to have as many as its query allows.
 const FEW: u64 = 32;
-/// The number of keys that are counted in a step.
+/// The number of keys, holders or waiters that are counted in a step.
 const COUNTED: u64 = 64;
-/// The number of holders and waiters that are listed in a step.
+/// The number of holders and waiters that are listed or searched in a step.
 const LISTED: u64 = 8;
 
 /// Returns the effort of copying a record into an answer.
@@ -37,7 +37,10 @@ impl Store {
             }),
             Task::Timer(timer) => match decode_operation(&timer.data) {
                 Some(TimerData::Key(key)) => self.of_delete(&key),
-                _ => 1,
+                Some(TimerData::GiveUp { lock, .. } | TimerData::EndDelay { lock, .. }) => {
+                    self.of_release(&lock)
+                }
+                None => 1,
             },
         }
     }
@@ -57,11 +60,12 @@ impl Store {
                 if is_long { self.keys.len() as u64 / COUNTED } else { 1 }
             }
             Query::Locks { limit, .. } | Query::LockStates { limit, .. } => {
-                limit.min(self.locks.len() as u64) + self.lock_waiters / COUNTED
+                limit.min(self.locks.len() as u64) + self.waiting.len() as u64 / LISTED
             }
-            Query::LockState { lock, most } => {
-                self.locks.get(&lock).map_or(1, |lock| most.min(lock.claims()) / LISTED + 1)
-            }
+            Query::LockState { lock, most } => self.locks.get(&lock).map_or(1, |lock| {
+                let steps = if most > 1 { self.search_steps(lock, false) } else { 0 };
+                (most.min(lock.claims()) + steps) / LISTED + 1
+            }),
             Query::Changes(follow) => follow.after.map_or(1, |after| {
                 let count = self.changes.0.count_after(after);
                 count.min(follow.limit) + count / COUNTED
@@ -74,8 +78,14 @@ impl Store {
         }
     }
 
+    /// Returns the effort of finding a session at a lock.
+    fn of_lock(&self, name: &[u8]) -> u64 {
+        1 + self.locks.get(name).map_or(0, |lock| lock.claims() / COUNTED)
+    }
+
     fn of_release(&self, name: &[u8]) -> u64 {
-        1 + self.locks.get(name).map_or(0, |lock| total_effort(lock.sharing_next().map(|_| 1)))
+        let grants = self.locks.get(name).map(|lock| total_effort(lock.sharing_next().map(|_| 1)));
+        self.of_lock(name) + grants.unwrap_or(0)
     }
 
     fn of_key(&self, key: &[u8]) -> u64 {
@@ -110,7 +120,16 @@ impl Store {
             }
             Command::Unlock { lock, .. }
             | Command::Downgrade { lock, .. }
+            | Command::Dismiss { lock, .. }
             | Command::Revoke { lock, .. } => self.of_release(lock),
+            Command::Claim { lock, refuse_deadlock: true, .. } => {
+                let steps = self.locks.get(lock).map_or(0, |it| self.search_steps(it, true));
+                self.of_lock(lock) + steps / LISTED
+            }
+            Command::Lock { lock, .. }
+            | Command::Acquire { lock, .. }
+            | Command::Claim { lock, .. }
+            | Command::SetLockValue { lock, .. } => self.of_lock(lock),
             Command::Inline { keys } => keys.len() as u64,
             _ => 1,
         }

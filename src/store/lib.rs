@@ -160,10 +160,9 @@ pub struct Store {
     parts: OrdMap<SessionId, Part>,
     last_token: u64,
     last_watch: u64,
-    /// The sizes of the values, and the number of sessions that wait for locks. Both follow from
-    /// the rest, and are kept for monitoring.
+    /// The sizes of the values, and the places in the queues of locks. Both follow from the rest.
     sizes: Sizes,
-    lock_waiters: u64,
+    waiting: OrdSet<(SessionId, Arc<[u8]>)>,
 }
 
 impl Store {
@@ -430,7 +429,7 @@ impl StateMachine for Store {
             ("value_bytes", self.sizes.all),
             (HELD_BYTES, self.sizes.held),
             ("locks", self.locks.len() as u64),
-            ("lock_waiters", self.lock_waiters),
+            ("lock_waiters", self.waiting.len() as u64),
         ]
     }
 

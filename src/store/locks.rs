@@ -16,7 +16,8 @@
 //! - Tokens rise strictly, over all locks. A token is the index of its grant, or the last token
 //!   plus one if that is higher (several grants at one index).
 //! - Holders and waiters are open sessions.
-//! - `part` of a session names exactly the locks that it holds or waits for.
+//! - `part` of a session names exactly the locks that it holds or waits for, and `waiting` those
+//!   that it waits for.
 
 mod circles;
 mod delays;
@@ -203,9 +204,9 @@ impl Lock {
         self.holders.iter().find(|(_, h)| h.session == session).map(|(&token, h)| (token, h.mode))
     }
 
-    /// Returns the number of sessions in the queue.
-    pub(super) fn waiters(&self) -> u64 {
-        self.queue.len() as u64
+    /// Returns the sessions in the queue.
+    pub(super) fn waiters(&self) -> impl Iterator<Item = SessionId> {
+        self.queue.iter().map(|waiter| waiter.session)
     }
 
     /// Returns the waiters that may all get the lock at once.
@@ -229,10 +230,7 @@ impl Lock {
 
     /// Returns the sessions that hold the lock or wait for it.
     pub(super) fn sessions(&self) -> impl Iterator<Item = SessionId> + '_ {
-        self.holders
-            .values()
-            .map(|holder| holder.session)
-            .chain(self.queue.iter().map(|waiter| waiter.session))
+        self.holders.values().map(|holder| holder.session).chain(self.waiters())
     }
 
     /// Returns the holders, at most as many as an answer contains.
@@ -395,13 +393,14 @@ impl Store {
                 last,
                 Waiter { session, mode, since, stays: false, timer: None, wait, claim },
             );
-            self.lock_waiters += 1;
+            self.waiting.insert((session, name.as_slice().into()));
             last
         });
         // From now on, snapshots contain the index of the last change, which must be the same on
         // all servers.
         if wish.value.is_some() && !lock.has_more() {
             lock.changed = Local(context.index());
+            Self::touch_lock(&name, context);
         }
         let waiter = &mut lock.queue[place];
         waiter.stays |= wish.queue;
@@ -426,7 +425,6 @@ impl Store {
             }
         }
         let view = lock.brief(&name);
-        Self::touch_lock(&name, context);
         self.part(session).locks.insert(name.into());
         Output::Queued { position: place as u64 + 1, view }
     }
@@ -481,7 +479,7 @@ impl Store {
             else {
                 break;
             };
-            self.lock_waiters -= 1;
+            self.waiting.remove(&(session, name.into()));
             context.touch(&[&wait_topic(name, session)]);
             if let Some(timer) = timer {
                 context.cancel(timer);
@@ -508,7 +506,10 @@ impl Store {
             self.locks.remove(name);
             self.freed.0.note(name.into(), context.index());
         }
-        Self::touch_lock(name, context);
+        // A change of the queue ends the wait of no observer.
+        if self.locks.get(name).is_none_or(|lock| lock.changed.0 == context.index()) {
+            Self::touch_lock(name, context);
+        }
     }
 
     /// Removes a session from a lock, as a holder and from the queue. Returns whether it held the
@@ -543,7 +544,7 @@ impl Store {
         let Some(lock) = self.locks.get_mut(name) else { return false };
         let Some(place) = lock.position(session) else { return false };
         let Some(Waiter { timer, wait, .. }) = lock.queue.remove(place) else { return false };
-        self.lock_waiters -= 1;
+        self.waiting.remove(&(session, name.into()));
         context.touch(&[&wait_topic(name, session)]);
         if let Some(timer) = timer {
             context.cancel(timer);

@@ -306,7 +306,7 @@ pub(super) fn read(reader: &mut SnapshotReader<'_>) -> Result<Store, SnapshotErr
         for session in lock.sessions() {
             store.part(session).locks.insert(name.as_slice().into());
         }
-        store.lock_waiters += lock.waiters();
+        store.waiting.extend(lock.waiters().map(|session| (session, name.as_slice().into())));
         store.locks.insert(name.into_vec(), lock);
     }
     for _ in 0..reader.read::<u64>()? {

@@ -15,7 +15,7 @@ use std::time::Duration;
 const DESCRIPTION: Duration = Duration::from_secs(1);
 /// Maximum number of holders, and of waiters, that are described: all that an answer to a command
 /// has.
-const DESCRIBED: u64 = 100;
+const DESCRIBED: usize = 100;
 
 /// Returns the lock in an answer with what is known of its sessions: their names, permits and
 /// values. An answer that is kept for repeats stays as it is, because its repeats must be equal
@@ -31,7 +31,7 @@ pub(super) async fn described(app: &App, view: &LockView, index: u64, known: boo
 /// Returns the state of a lock at an index or later, if there is one and it is found in time.
 async fn look(app: &App, lock: &[u8], index: u64) -> Option<LockState> {
     let read = Read { consistency: Consistency::Sequential, index, timeout: DESCRIPTION };
-    let query = Query::LockState { lock: lock.to_vec(), most: DESCRIBED };
+    let query = Query::LockState { lock: lock.to_vec(), most: DESCRIBED as u64 };
     match app.keys().ok()?.query(query, read).await.ok()?.output {
         Answer::LockState { lock, .. } => lock,
         _ => None,
@@ -92,8 +92,9 @@ pub(super) fn limit_mismatch(limit: u64, permits: u64) -> Problem {
     Problem::new(Code::LimitMismatch, detail).with("limit", limit)
 }
 
-/// Returns a 412 with the sessions that hold the lock.
+/// Returns a 412 with the first sessions that hold the lock.
 pub(super) fn stale(holders: &[HolderState]) -> Problem {
+    let holders = holders.get(..DESCRIBED).unwrap_or(holders);
     let problem = Problem::new(Code::LockTokenStale, "the token does not hold the lock");
     problem.with("holders", value(&json::holders(holders)))
 }

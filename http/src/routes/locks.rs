@@ -295,7 +295,8 @@ pub(super) async fn verify(
             return Err(Problem::internal());
         };
         let holders = found.map(|lock| lock.holders).unwrap_or_default();
-        if most > 1 || holders.first().is_none_or(|first| first.token == token) {
+        let shared = holders.first().filter(|first| first.mode == LockMode::Shared);
+        if most > 1 || shared.is_none_or(|first| first.token == token) {
             break (holders, from);
         }
         most = u64::MAX;

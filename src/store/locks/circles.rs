@@ -8,11 +8,14 @@
 use super::{Holder, Lock};
 use crate::{SessionId, Store};
 use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 
 /// Number of holders and waiters that the searches of one request look at. They then find nothing.
 /// Part of the replicated state.
 pub(super) const STEPS: usize = 50_000;
+/// Number of holders from which an estimate assumes that one of them waits.
+const FEW: usize = 32;
 
 impl Lock {
     /// Returns the most permits that a waiter or one ahead of it wants; `None` if it does not wait.
@@ -34,15 +37,16 @@ impl Store {
     /// Returns a search for up to `most` deadlocks, each a circle of sessions from its lowest id
     /// on. The search works on a cheap copy, so it need not hold up the state machine.
     pub fn deadlocks(&self, most: usize) -> impl FnOnce() -> Vec<Vec<SessionId>> + use<> {
-        let copy = (self.lock_waiters > 1).then(|| Self {
+        let copy = (self.waiting.len() > 1).then(|| Self {
             locks: self.locks.clone(),
-            parts: self.parts.clone(),
+            waiting: self.waiting.clone(),
             ..Self::default()
         });
         move || {
             let (mut found, mut left) = (Vec::new(), 4 * STEPS);
             let Some(store) = copy else { return found };
-            for (name, lock) in &store.locks {
+            let awaited: BTreeSet<_> = store.waiting.iter().map(|(_, name)| &**name).collect();
+            for (name, lock) in awaited.into_iter().filter_map(|it| store.locks.get_key_value(it)) {
                 let mut circle = store.circle(name, lock, &mut left);
                 let Some(first) = (0..circle.len()).min_by_key(|&at| circle[at]) else { continue };
                 circle.rotate_left(first);
@@ -54,10 +58,30 @@ impl Store {
         }
     }
 
+    /// Returns the locks that a session waits for.
+    fn awaited_by(&self, session: SessionId) -> impl Iterator<Item = &Arc<[u8]>> {
+        let onward = self.waiting.range((session, Arc::default())..);
+        onward.map_while(move |(waiter, name)| (*waiter == session).then_some(name))
+    }
+
+    /// Returns an estimate of the steps of a search from the holders of a lock, by a command or by
+    /// a query.
+    pub(crate) fn search_steps(&self, lock: &Lock, is_command: bool) -> u64 {
+        if self.waiting.is_empty() || !is_command && lock.queue.is_empty() {
+            return 0;
+        }
+        let waits = |holder: &Holder| self.awaited_by(holder.session).next().is_some();
+        let goes_on = lock.holders.len() >= FEW || lock.holders.values().any(waits);
+        let further = self.waiting.len() + if is_command { self.locks.len() } else { 0 };
+        (lock.holders.len() + if goes_on { further.min(STEPS) } else { 0 }) as u64
+    }
+
     /// Searches the waits from some sessions on, breadth first. Returns the path to the first
-    /// session that waits for `goal`, at the lock `at` if that is given.
-    fn path(
+    /// session that waits for `goal`, at the lock `at` if that is given. `locks_of` must include
+    /// those that a session waits for.
+    fn path<'a, L: Iterator<Item = &'a Arc<[u8]>>>(
         &self,
+        locks_of: impl Fn(SessionId) -> L,
         from: impl Iterator<Item = SessionId>,
         (goal, at): (SessionId, Option<&[u8]>),
         steps: &mut usize,
@@ -65,7 +89,7 @@ impl Store {
         let mut next: VecDeque<SessionId> = from.collect();
         let mut reached_by: BTreeMap<_, _> = next.iter().map(|&first| (first, None)).collect();
         while let Some(session) = next.pop_front() {
-            for name in self.parts.get(&session).into_iter().flat_map(|part| &part.locks) {
+            for name in locks_of(session) {
                 let Some(lock) = self.locks.get(&**name) else { continue };
                 *steps = steps.checked_sub(lock.holders.len() + lock.queue.len())?;
                 let Some(needed) = lock.needed_by(session) else { continue };
@@ -90,7 +114,12 @@ impl Store {
     pub(super) fn would_close_circle(&self, name: &[u8], session: SessionId, permits: u64) -> bool {
         let Some(lock) = self.locks.get(name) else { return false };
         let needed = lock.queue.iter().map(|waiter| waiter.claim.permits).fold(permits, u64::max);
-        self.path(lock.blockers(session, needed), (session, None), &mut { STEPS }).is_some()
+        let (from, goal) = (|| lock.blockers(session, needed), (session, None));
+        // Older releases also spend steps on the locks that a session holds, and all servers must
+        // give up alike. That search finds no circle that the quick one misses.
+        let all = |it| self.parts.get(&it).into_iter().flat_map(|part| &part.locks);
+        self.path(|it| self.awaited_by(it), from(), goal, &mut { STEPS }).is_some()
+            && self.path(all, from(), goal, &mut { STEPS }).is_some()
     }
 
     /// Returns a circle from a holder of a lock to one of its waiters, or nothing.
@@ -98,8 +127,9 @@ impl Store {
         if lock.queue.is_empty() {
             return Vec::new();
         }
-        let around =
-            |h: &Holder| self.path([h.session].into_iter(), (h.session, Some(name)), steps);
+        let around = |&Holder { session, .. }| {
+            self.path(|it| self.awaited_by(it), [session].into_iter(), (session, Some(name)), steps)
+        };
         lock.holders.values().find_map(around).unwrap_or_default()
     }
 }

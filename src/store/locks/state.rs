@@ -16,9 +16,9 @@ fn size(value: &LockValue) -> usize {
 }
 
 impl Lock {
-    /// Returns the number of holders and waiters.
+    /// Returns the number of holders, waiters and delays.
     pub(crate) fn claims(&self) -> u64 {
-        self.holders.len() as u64 + self.waiters()
+        (self.holders.len() + self.queue.len() + self.delayed.len()) as u64
     }
 
     /// Returns the state of the lock, and the total size of the values in it. The names of the

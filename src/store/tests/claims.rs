@@ -320,3 +320,21 @@ fn values_of_a_lock_with_many_holders_are_left_out() {
     let with_value = locks[0].holders.iter().filter(|holder| holder.value.is_some()).count();
     assert_eq!((locks[0].holders.len(), with_value), (300, 255));
 }
+
+#[test]
+fn observers_are_woken_only_if_the_index_of_the_last_change_moves() {
+    let mut m = Machine::new();
+    let [a, b, c] = [(); 3].map(|()| m.session());
+    let join = claim(EXCLUSIVE, None, None, true);
+    let with_value = claim(EXCLUSIVE, None, Some("v"), true);
+    let leave = Command::Unlock { lock: LOCK.to_vec(), token: None };
+    let share = claim(SHARED, None, None, true);
+    m.0.listen(true);
+    let joins = [(a, &share), (c, &share), (b, &join), (b, &leave), (b, &with_value)];
+    for (session, command) in joins.into_iter().chain([a, c, b].map(|it| (it, &leave))) {
+        let before = m.state().1;
+        m.apply_of(session, command);
+        let is_woken = m.0.take_touched().contains(&Topic::Machine([b"l", LOCK].concat()));
+        assert_eq!(is_woken, m.state().1 != before, "{command:?}");
+    }
+}

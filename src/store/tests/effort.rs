@@ -93,3 +93,41 @@ fn reads_count_their_keys_and_bytes_and_a_release_its_grants() {
     let read = Command::Transaction { condition, then, otherwise: vec![], max_bytes: 0 };
     assert_eq!(store.effort(Task::Command(&encode_operation(&read))), 100);
 }
+
+fn claim(lock: &str, mode: LockMode, refuse_deadlock: bool) -> Command {
+    let (lock, permits, value) = (lock.into(), None, None);
+    Command::Claim { lock, mode, wait_ms: 0, queue: true, permits, value, refuse_deadlock }
+}
+
+fn of(m: &Machine, command: &Command) -> u64 {
+    m.0.machine().effort(Task::Command(&encode_operation(command)))
+}
+
+#[test]
+fn commands_count_the_crowd_at_their_lock() {
+    let (mut m, share) = (Machine::new(), claim("l", LockMode::Shared, false));
+    for _ in 0..128 {
+        let session = m.session();
+        m.apply_of(session, &share);
+    }
+    let unlock = Command::Unlock { lock: "l".into(), token: None };
+    assert_eq!([share, unlock].map(|command| of(&m, &command)), [3, 3]);
+}
+
+#[test]
+fn held_locks_cost_a_search_for_deadlocks_only_in_commands() {
+    let (mut m, alone) = (Machine::new(), LockMode::Exclusive);
+    let (hoarder, other, closing) = (m.session(), m.session(), claim("0", alone, true));
+    m.apply_of(hoarder, &closing);
+    m.apply_of(other, &claim("z", alone, false));
+    m.apply_of(hoarder, &claim("z", alone, false));
+    assert!(matches!(m.apply_of(other, &closing), Output::WouldDeadlock { .. }));
+    for n in 1..50_000 {
+        m.apply_of(hoarder, &claim(&n.to_string(), alone, false));
+    }
+    assert!(of(&m, &closing) > GREAT_EFFORT && of(&m, &claim("z", alone, true)) == 1);
+    assert!(matches!(m.apply_of(other, &closing), Output::Queued { .. }), "as in older releases");
+    let found = m.ask(&Query::LockState { lock: "0".into(), most: 2 });
+    assert!(matches!(found, Answer::LockState { lock: Some(it), .. } if it.deadlock.len() == 2));
+    assert_eq!(m.0.machine().deadlocks(9)(), [[hoarder, other]]);
+}
