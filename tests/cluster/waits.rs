@@ -5,7 +5,7 @@ use crate::harness::{Cluster, ask, get, json, turn, wait_for};
 use copycat_testkit::http::Answer;
 use rustix::process::Signal;
 use serde_json::{Value, json as value};
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -250,4 +250,51 @@ fn abandoned_poll_at_a_paused_server_supersedes_no_other() {
     asleep.process().signal(Signal::CONT);
     let live = live.join().unwrap();
     assert_eq!(live.status, 200, "{}", live.text());
+}
+
+/// Opens a stream of a session's events, and waits for the beginning of its response.
+fn events(server: SocketAddr, session: u64, query: &str) -> TcpStream {
+    let mut stream = TcpStream::connect(server).expect("a connection");
+    stream.set_read_timeout(Some(Duration::from_secs(60))).expect("a timeout");
+    let head = format!("Host: {server}\r\nAccept: text/event-stream\r\n\r\n");
+    write!(stream, "GET /v1/sessions/{session}/events?{query} HTTP/1.1\r\n{head}").expect("sent");
+    stream.read_exact(&mut [0]).expect("a response");
+    stream
+}
+
+/// Returns the type of a stream's next message, if that comes before its second comment.
+fn next_message(stream: TcpStream) -> Option<String> {
+    let lines = BufReader::new(stream).lines().map_while(Result::ok);
+    let mut said = lines.filter(|line| line == ":" || line.starts_with("event: ")).take(2);
+    said.find_map(|line| line.strip_prefix("event: ").map(String::from))
+}
+
+#[test]
+fn overtaken_poll_supersedes_no_other() {
+    let _turn = turn();
+    let cluster = Cluster::start();
+    let server = cluster.servers[cluster.leader()].http;
+    let session = register(server);
+    ask(server, "POST", &format!("/v1/sessions/{session}/watches"), &[], br#"{"key":"k"}"#);
+    let after = format!("after={}", json(&put(server, "/v1/kv/k"))["index"]);
+    let live = events(server, session, &after);
+    let late = get(server, &format!("/v1/sessions/{session}/events?after=0"));
+    assert_eq!(code(&late), (409, "events_gap".into()));
+    put(server, "/v1/kv/k");
+    assert_eq!(next_message(live).as_deref(), Some("events"));
+}
+
+#[test]
+fn streams_end_at_a_server_that_is_or_was_cut_off() {
+    let _turn = turn();
+    let cluster = Cluster::start();
+    let server = cluster.servers[0].http;
+    let others = |signal| cluster.servers[1..].iter().for_each(|it| it.process().signal(signal));
+    let [unannounced, silent] = [register(server), register(server)];
+    let silent = events(server, silent, "timeout=2s");
+    others(Signal::STOP);
+    assert_eq!(next_message(silent).as_deref(), Some("error"));
+    let unannounced = events(server, unannounced, "timeout=1s");
+    others(Signal::CONT);
+    assert_eq!(next_message(unannounced).as_deref(), Some("error"));
 }

@@ -50,7 +50,7 @@ pub enum Told<T> {
 /// Result of waiting for a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Watched {
-    /// The key, if it exists.
+    /// The key, if it exists. It may lack its value if the wait timed out.
     pub item: Option<Item>,
     /// True if the awaited change happened, false if the wait timed out.
     pub changed: bool,

@@ -27,10 +27,6 @@ impl Owed {
         self.0.store(FLUSH, Ordering::Relaxed);
     }
 
-    pub(super) fn is_whole(&self) -> bool {
-        self.0.load(Ordering::Relaxed) == FLUSH
-    }
-
     /// Records that hyper's buffer is empty. Returns true if that was the end of a reply.
     pub(super) fn flushed(&self) -> bool {
         self.0.compare_exchange(FLUSH, NOTHING, Ordering::Relaxed, Ordering::Relaxed).is_ok()

@@ -24,6 +24,24 @@ pub(super) fn tracked(response: Response, watched: Arc<Watched>) -> Response {
     response.map(|inner| Body::new(GoingOn { inner, watched }))
 }
 
+/// A piece of a body. It stays in memory, and in the budget, until its last byte is accepted.
+struct Piece {
+    data: Bytes,
+    watched: Arc<Watched>,
+}
+
+impl AsRef<[u8]> for Piece {
+    fn as_ref(&self) -> &[u8] {
+        &self.data
+    }
+}
+
+impl Drop for Piece {
+    fn drop(&mut self) {
+        self.watched.share.give_back(self.data.len());
+    }
+}
+
 struct GoingOn {
     inner: Body,
     watched: Arc<Watched>,
@@ -45,7 +63,8 @@ impl http_body::Body for GoingOn {
         {
             return Poll::Ready(Some(Err(axum::Error::new(NoRoom))));
         }
-        Poll::Ready(frame)
+        let counted = |data| Bytes::from_owner(Piece { data, watched: self.watched.clone() });
+        Poll::Ready(frame.map(|frame| Ok(frame?.map_data(counted))))
     }
 
     fn is_end_stream(&self) -> bool {
@@ -80,5 +99,29 @@ impl Instead {
 
     pub(super) fn advance(&mut self, sent: usize) {
         self.sent = self.bytes.len().min(self.sent + sent);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::budget::Budget;
+    use crate::config::HttpConfig;
+    use crate::serve::watch::Connections;
+    use futures_lite::{StreamExt, future, stream};
+
+    #[test]
+    fn piece_of_a_stream_counts_until_all_of_it_is_sent() {
+        let budget = Arc::new(Budget::new(0, 1000));
+        let connections = Arc::new(Connections::new(&HttpConfig::default(), budget.clone()));
+        let place = connections.begin([127, 0, 0, 1].into());
+        let body = Body::from_stream(stream::once(Ok::<_, NoRoom>(vec![7; 100])));
+        let response = tracked(Response::new(body), place.watched.clone());
+        let mut pieces = response.into_body().into_data_stream();
+        let piece = future::block_on(pieces.next());
+        place.watched.wrote(99);
+        assert_eq!(budget.uses()[1].held, 100);
+        drop(piece);
+        assert_eq!(budget.uses()[1].held, 0);
     }
 }

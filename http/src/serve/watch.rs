@@ -310,10 +310,6 @@ impl Watched {
 
     /// Records that the client has accepted bytes, which extends its deadline.
     pub(super) fn wrote(&self, bytes: usize) {
-        // A response of one piece stays in memory until its last byte is accepted.
-        if !self.owed.is_whole() {
-            self.share.give_back(bytes);
-        }
         if let at @ 1.. = self.write.0.load(Ordering::Relaxed) {
             let earned = u64::try_from(bytes.saturating_mul(1000) / SLOWEST).unwrap_or(u64::MAX);
             self.write.set(at.saturating_add(earned).min(self.now() + self.limits.write));

@@ -5,7 +5,8 @@ use crate::engine::machine::{Topic, decode_operation};
 use crate::engine::{Configuration, ConfigurationError};
 use crate::server::clock;
 use crate::server::port::Typed;
-use crate::store::{Changes, Follow, Store};
+use crate::store::large::without_value;
+use crate::store::{Changes, Follow, Item, Listed, Store};
 use async_trait::async_trait;
 use copycat_http::{
     Answer, Caller, Command, Consistency, Keys, LockOutput, LockRequest, Output, Query, Read,
@@ -17,6 +18,8 @@ use std::time::Duration;
 
 /// The maximum number of locks, and of keys, in the view of a session.
 const SHOWN: u64 = 100;
+/// The size in bytes from which a value costs more than a second query.
+const LONG_VALUE: usize = 4096;
 
 /// The backend for keys and locks.
 pub(super) struct StoreKeys {
@@ -39,6 +42,12 @@ impl StoreKeys {
             self.port.look(&Query::Holdings { session, limit: SHOWN }, read).await?;
         let Answer::Holdings { locks, keys } = holdings else { return Err(Refusal::Internal) };
         Ok((locks, keys))
+    }
+
+    /// Returns whether a key is known to be as it was, without reading its value.
+    async fn is_still(&self, item: &Item, read: Read) -> bool {
+        matches!(self.port.look(&without_value(&item.key), read).await,
+            Ok((_, Answer::Page { items, .. })) if items == [Listed::Key(item.clone())])
     }
 
     /// Returns a session's lock delay in milliseconds. A server of the release before does not know
@@ -149,19 +158,30 @@ impl Keys for StoreKeys {
         let query = Query::Get { key };
         let mut read = read;
         loop {
-            let (seen, Answer::Value { item, changed }) = self.port.look(&query, read).await?
+            let (seen, Answer::Value { mut item, changed }) = self.port.look(&query, read).await?
             else {
                 return Err(Refusal::Internal);
             };
-            let changed = after.map_or(item.is_some(), |after| changed > after);
-            let left = end.saturating_sub(clock::monotonic());
-            if !changed && let Ok(index) = runtime::timeout(left, waiter.woken()).await {
-                // An entry that this server applies late may be older than the state that was seen.
-                let index = index.max(seen.index);
-                read = Read { consistency: Consistency::Sequential, index, ..read };
-                continue;
+            if after.map_or(item.is_some(), |after| changed > after) {
+                return Ok(seen.with(Watched { item, changed: true }));
             }
-            return Ok(seen.with(Watched { item, changed }));
+            // No budget counts the memory of a request that waits.
+            let seen = seen.with(());
+            let bytes = item.as_mut().map_or(0, |item| std::mem::take(&mut item.value).len());
+            loop {
+                let left = end.saturating_sub(clock::monotonic());
+                let Ok(woken) = runtime::timeout(left, waiter.woken()).await else {
+                    return Ok(seen.with(Watched { item, changed: false }));
+                };
+                // An entry that this server applies late may be older than the state that was seen.
+                let index = woken.max(seen.index);
+                read = Read { consistency: Consistency::Sequential, index, ..read };
+                // A reserve member wakes all requests at each heartbeat, without an index.
+                match item.as_ref().filter(|_| woken == 0 && bytes >= LONG_VALUE) {
+                    Some(item) if Box::pin(self.is_still(item, read)).await => {}
+                    _ => break,
+                }
+            }
         }
     }
 }

@@ -49,9 +49,12 @@ impl StoreKeys {
         let mut read = read;
         loop {
             let (seen, answer) = self.look_anywhere(&brief, read).await?;
-            let Answer::LockState { lock, changed: version } = answer else {
+            let Answer::LockState { mut lock, changed: version } = answer else {
                 return Err(Refusal::Internal);
             };
+            // No budget counts the memory of a request that waits.
+            let seen = seen.with(());
+            lock.iter_mut().flat_map(|it| &mut it.holders).for_each(|holder| holder.value = None);
             let is_held = lock.as_ref().is_some_and(|lock| !lock.holders.is_empty());
             let changed = after.map_or(is_held, |after| version > after);
             let left = end.saturating_sub(clock::monotonic());

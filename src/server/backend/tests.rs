@@ -366,3 +366,34 @@ fn stream_gives_up_on_a_silent_leader_before_a_request_does() {
         assert_eq!(request.await.1, Ok(()));
     });
 }
+
+#[test]
+fn wait_neither_keeps_a_long_value_nor_reads_it_again_without_a_change() {
+    let driver = Arc::<Shared>::default();
+    let _busy = driver.lock().expect("nobody has it");
+    let (stage, get) = (Stage::new(&driver), Query::Get { key: b"k".to_vec() });
+    let read = Read { consistency: Consistency::Linearizable, index: 0, timeout: LONG };
+    let item = |version, bytes| {
+        let (key, value, content_type) = (b"k".to_vec(), vec![7; bytes], String::new());
+        Item { key, value, content_type, version, created_index: 1, ttl_ms: 0, session: 0 }
+    };
+    let found = |changed| said(&Answer::Value { item: Some(item(changed, 5000)), changed });
+    let leader = async {
+        for _ in 0..2 {
+            answer(stage.query(&get).await.2, 9, found(5));
+        }
+        for version in [5, 6] {
+            stage.waiters.wake_all();
+            let page = Answer::Page { items: vec![Listed::Key(item(version, 0))], next: None };
+            answer(stage.query(&without_value(b"k")).await.2, 9, said(&page));
+        }
+        answer(stage.query(&get).await.2, 9, found(6));
+    };
+    let client = async {
+        for (wait, expected) in [(Duration::ZERO, item(5, 0)), (LONG, item(6, 5000))] {
+            let seen = stage.keys.watch(b"k".to_vec(), Some(5), wait, read).await;
+            assert_eq!(seen.expect("an answer").output.item, Some(expected));
+        }
+    };
+    block_on(timeout(LONG, zip(client, leader))).expect("it ends");
+}

@@ -18,6 +18,8 @@ use std::time::Duration;
 /// The time for which a poll without a wait is held, if this server has applied less than its
 /// client has seen.
 const LAG: Duration = Duration::from_secs(1);
+/// The time for which the check of a poll's position may hold up its keep-alive.
+const CHECK: Duration = Duration::from_millis(100);
 
 /// The events of a session, and the reply that they came in.
 #[derive(Debug)]
@@ -64,26 +66,43 @@ impl Port {
         self.hand_in(Request::Submit(Submit::KeepAlive(item)), timeout).map(Some)
     }
 
+    /// Checks that a session is open and the caller's.
+    async fn confirm(&self, session: u64, consistency: Consistency, timeout: Duration) -> Answered {
+        let ask = Ask::Events { session, after: Some(Index::MAX), bytes: 0 };
+        self.query(ask, Read { consistency, index: 0, timeout }).await
+    }
+
+    /// Refuses a poll that must not supersede others: that of a stranger, and one that a later poll
+    /// has overtaken, as far as this server knows.
+    async fn admit_poll(&self, poll: &Poll, timeout: Duration) -> Result<(), Refusal> {
+        let (session, consistency) = (poll.session, Consistency::Sequential);
+        if self.token != ANONYMOUS && self.confirm(session, consistency, timeout).await.is_err() {
+            self.confirm(session, Consistency::Linearizable, timeout).await?;
+        }
+        let ask = Ask::Events { session, after: poll.acknowledge, bytes: 0 };
+        if poll.acknowledge.is_some()
+            && let Err(gap @ Refusal::Session(SessionError::EventsGap { .. })) =
+                self.query(ask, Read { consistency, index: 0, timeout: CHECK }).await
+        {
+            return Err(gap);
+        }
+        Ok(())
+    }
+
     /// Returns a session's events as soon as there are any. `timeout` applies to each step.
     ///
     /// # Errors
     /// Returns [`Refusal::Superseded`] as soon as a newer poll of the session has taken over, on
-    /// this or another server. A poll without events fails if its keep-alive does.
+    /// this or another server. A poll without events fails if its keep-alive does, and a step of a
+    /// stream if no leader answers.
     pub(crate) async fn poll(&self, poll: Poll, timeout: Duration) -> Result<Polled, Refusal> {
         let session = poll.session;
-        // A poll supersedes others at once, which only the session's owner may do.
-        if self.token != ANONYMOUS {
-            let ask = Ask::Events { session, after: Some(Index::MAX), bytes: 0 };
-            let read = Read { consistency: Consistency::Sequential, index: 0, timeout };
-            if self.query(ask.clone(), read).await.is_err() {
-                self.query(ask, Read { consistency: Consistency::Linearizable, ..read }).await?;
-            }
-        }
+        self.admit_poll(&poll, timeout).await?;
         let (ticket, waiter, mut announced) = {
             // Polls on two threads must be logged in the order in which they began here.
             static ORDER: Mutex<()> = Mutex::new(());
             let _order = ORDER.lock();
-            let ticket = self.polls.begin(session, poll.stream).ok_or(Refusal::Superseded)?;
+            let ticket = self.polls.begin(session, poll.stream)?;
             let (topic, is_new) = (Topic::Session(session), ticket.new);
             if is_new {
                 self.waiters.wake(std::slice::from_ref(&topic), 0);
@@ -95,14 +114,15 @@ impl Port {
         // supersede the next poll on another server. If no leader accepts it, it will not be
         // logged, and the events found here are returned. A stream continues and must know the
         // entry by which it took over, or no poll on another server would supersede it.
-        let mut failed = None;
-        if let Some(announced) = announced {
-            match announced.recv().await.unwrap_or(Err(Refusal::LeaderLost)) {
-                Ok(reply) => ticket.announced(reply.index),
-                Err(refusal) => failed = Some(refusal),
-            }
-        }
+        let failed = match announced {
+            Some(announced) => record(&ticket, announced.recv().await),
+            None => None,
+        };
         let polled = answer?;
+        if !ticket.new && polled.page.batches.is_empty() {
+            // Silence may mean that this server is cut off, which only the leader can refute.
+            self.confirm(session, Consistency::Linearizable, timeout).await?;
+        }
         require_alive(&poll, &polled.page, failed).map(|()| polled)
     }
 
@@ -180,32 +200,36 @@ impl Port {
     }
 }
 
-/// Handles the result of the announcement. Returns the reason if no leader accepted it, and an
-/// error if the session does not exist or has ended.
+/// Records the result of the announcement. Returns the reason if no leader accepted it.
+fn record(ticket: &Ticket, heard: Heard) -> Option<Refusal> {
+    let entry = match heard.unwrap_or(Err(Refusal::LeaderLost)) {
+        // Timeouts begin anew when the disks have room again.
+        Err(Refusal::StorageFull) => return None,
+        answered => answered.map(|reply| reply.index),
+    };
+    ticket.announced(entry);
+    entry.err()
+}
+
+/// Works like [`record`], and returns an error if the session does not exist or has ended.
 fn settle(
     ticket: &Ticket,
     announced: &mut Option<Announcement>,
     heard: Heard,
 ) -> Result<Option<Refusal>, Refusal> {
     *announced = None;
-    match heard.unwrap_or(Err(Refusal::LeaderLost)) {
-        Ok(reply) => {
-            ticket.announced(reply.index);
-            Ok(None)
-        }
-        Err(refusal @ Refusal::Session(SessionError::NotFound | SessionError::Ended(_))) => {
+    match record(ticket, heard) {
+        Some(refusal @ Refusal::Session(SessionError::NotFound | SessionError::Ended(_))) => {
             Err(refusal)
         }
-        Err(refusal) => Ok(Some(refusal)),
+        failed => Ok(failed),
     }
 }
 
 /// Passes on the failure of a poll's keep-alive, unless there are events. Otherwise, the client of
 /// a server that is cut off would see only successes while it loses its locks.
 fn require_alive(poll: &Poll, page: &EventPage, failed: Option<Refusal>) -> Result<(), Refusal> {
-    let counts = poll.keep_alive && page.batches.is_empty();
-    // Timeouts begin anew when the disks have room again.
-    failed.filter(|&refusal| counts && refusal != Refusal::StorageFull).map_or(Ok(()), Err)
+    failed.filter(|_| poll.keep_alive && page.batches.is_empty()).map_or(Ok(()), Err)
 }
 
 /// Waits for the result of the announcement. Waits forever if there is none.

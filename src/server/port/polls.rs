@@ -3,6 +3,7 @@
 //!
 //! Invariant: of the polls of one session on one server, at most one is not superseded.
 
+use crate::server::requests::Refusal;
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -23,8 +24,9 @@ struct Newest {
     /// The highest stream of this session so far. A stream that is not above it and not the newest
     /// has been superseded.
     stream: u64,
-    /// The index of the entry that announced it, or 0 if not known yet.
-    entry: u64,
+    /// The index of the entry that announced it, or 0 if not known yet. A stream whose
+    /// announcement has failed must end, since no poll on another server would supersede it.
+    entry: Result<u64, Refusal>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -51,8 +53,8 @@ impl Polls {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Starts a poll or continues a stream. Returns `None` if the stream was superseded.
-    pub(super) fn begin(&self, session: u64, stream: Option<u64>) -> Option<Ticket> {
+    /// Starts a poll or continues a stream. Fails if the stream must end.
+    pub(super) fn begin(&self, session: u64, stream: Option<u64>) -> Result<Ticket, Refusal> {
         let mut state = self.lock();
         let known = state.by_session.get(&session).copied();
         let highest = known.map_or(0, |newest| newest.stream);
@@ -63,24 +65,25 @@ impl Polls {
                 Which::Poll(state.next)
             }
         };
-        let goes_on = known.is_some_and(|newest| newest.which == which);
+        let own = known.filter(|newest| newest.which == which);
+        let goes_on = own.map(|newest| newest.entry).transpose()?.is_some();
         if !goes_on {
             if stream.is_some_and(|stream| stream <= highest) {
-                return None;
+                return Err(Refusal::Superseded);
             }
             if state.by_session.len() >= REMEMBERED {
                 state.by_session.clear();
             }
             let stream = stream.map_or(highest, |stream| stream.max(highest));
-            state.by_session.insert(session, Newest { which, stream, entry: 0 });
+            state.by_session.insert(session, Newest { which, stream, entry: Ok(0) });
         }
-        Some(Ticket { polls: self.clone(), session, which, new: !goes_on })
+        Ok(Ticket { polls: self.clone(), session, which, new: !goes_on })
     }
 }
 
 impl Ticket {
-    /// Records the index of the entry that announced the poll.
-    pub(super) fn announced(&self, entry: u64) {
+    /// Records the index of the entry that announced the poll, or why there is none.
+    pub(super) fn announced(&self, entry: Result<u64, Refusal>) {
         if let Some(newest) = self.polls.lock().by_session.get_mut(&self.session)
             && newest.which == self.which
         {
@@ -93,7 +96,7 @@ impl Ticket {
     pub(super) fn is_superseded(&self, announced: u64) -> bool {
         match self.polls.lock().by_session.get(&self.session) {
             Some(newest) if newest.which == self.which => {
-                newest.entry != 0 && announced > newest.entry
+                newest.entry.is_ok_and(|entry| entry != 0 && announced > entry)
             }
             Some(_) => true,
             None => false,
@@ -128,8 +131,8 @@ mod tests {
         assert!(!first.is_superseded(0));
         let second = polls.begin(7, None).expect("a poll");
         assert!(first.is_superseded(0) && !second.is_superseded(0));
-        second.announced(20);
-        first.announced(10);
+        second.announced(Ok(20));
+        first.announced(Ok(10));
         assert!(!second.is_superseded(20) && second.is_superseded(21), "one at another server");
         drop(second);
         assert!(polls.lock().by_session.is_empty());
@@ -143,10 +146,10 @@ mod tests {
         let step = polls.begin(7, Some(3)).expect("it goes on");
         assert!(!step.new && !step.is_superseded(0));
         let other = polls.begin(7, Some(4)).expect("another stream");
-        assert!(polls.begin(7, Some(3)).is_none() && !other.is_superseded(0));
+        assert!(polls.begin(7, Some(3)).is_err() && !other.is_superseded(0));
         let poll = polls.begin(7, None).expect("a poll");
-        assert!(polls.begin(7, Some(4)).is_none());
+        assert!(polls.begin(7, Some(4)).is_err());
         drop(poll);
-        assert!(polls.begin(7, Some(4)).is_none(), "it stays superseded");
+        assert!(polls.begin(7, Some(4)).is_err(), "it stays superseded");
     }
 }
