@@ -1,6 +1,7 @@
 //! The state in a backup.
 
 use crate::engine::machine::{renumber_state, sessions_and_machine};
+use crate::engine::{Configuration, FeatureLevel, Index, decode};
 use crate::store::keys_in_snapshot;
 
 /// The position of the payload length in a snapshot file. The payload is at the end of the file
@@ -23,11 +24,22 @@ pub(super) fn parts(payload: &[u8]) -> Option<(&[u8], &[u8])> {
     rest.split_at_checked(u32::from_le_bytes(*length) as usize)
 }
 
-/// Returns the state in a snapshot file, as an executor writes it.
-fn state(file: &[u8]) -> Option<&[u8]> {
+fn payload(file: &[u8]) -> Option<&[u8]> {
     let length = u64::from_le_bytes(file.get(PAYLOAD)?.try_into().ok()?);
     let start = file.len().checked_sub(usize::try_from(length).ok()?)?;
-    parts(file.get(start..)?).map(|(_, state)| state)
+    file.get(start..)
+}
+
+/// Returns the state in a snapshot file, as an executor writes it.
+fn state(file: &[u8]) -> Option<&[u8]> {
+    parts(payload(file)?).map(|(_, state)| state)
+}
+
+/// Returns the lowest feature level at which the state in a snapshot file may be used.
+pub(super) fn least_level(file: &[u8]) -> Option<FeatureLevel> {
+    let (_, configuration): (Index, Configuration) = decode(parts(payload(file)?)?.0).ok()?;
+    let used = configuration.feature_level.used;
+    Some(FeatureLevel { allowed: used, used, held: false })
 }
 
 /// Returns a snapshot file with the same state at a higher index, if this version reads it.

@@ -192,7 +192,9 @@ impl Survivor {
         }
         let (index, time) = (executor.applied(), executor.time());
         let (state, references) = executor.freeze().write();
-        let configuration = encode(&(index, configuration.clone()));
+        let feature_level = self.configuration.feature_level;
+        let configuration =
+            encode(&(index, Configuration { feature_level, ..configuration.clone() }));
         let length = u32::try_from(configuration.len()).map_err(|e| failed(&e))?;
         let payload = [&length.to_le_bytes()[..], &configuration, &state].concat();
         Ok(Snapshot { index, time, references, payload })

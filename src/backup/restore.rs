@@ -1,6 +1,6 @@
 //! Restoring a backup as the beginning of a new cluster.
 
-use super::contents::renumbered;
+use super::contents::{least_level, renumbered};
 use super::{BackupError, Contents, Part, Reader};
 use crate::clock::wall_ms;
 use crate::engine::{Configuration, ServerId, encode};
@@ -103,7 +103,7 @@ impl Restore {
         &self,
         disk: &FileDisk,
         mut reader: Reader<BufReader<File>>,
-        configuration: Configuration,
+        mut configuration: Configuration,
     ) -> Result<Restored, ServerError> {
         let failed =
             |e: &dyn std::fmt::Display| ServerError::new(format!("{}: {e}", self.data.display()));
@@ -112,7 +112,8 @@ impl Restore {
         let seed = Seed { identity, salt: getrandom::u32().map_err(random)?, now_ms: wall_ms() };
         let options = copycat_storage::Options::default();
         let mut storage = Storage::open(disk.clone(), options, seed).map_err(|e| failed(&e))?;
-        let (header, contents) = (reader.header(), self.fill(&mut reader, &mut storage)?);
+        let (header, file) = (reader.header(), self.fill(&mut reader, &mut storage)?);
+        configuration.feature_level = least_level(&file).unwrap_or_default();
         let info =
             storage.snapshot().ok_or_else(|| failed(&"nothing was restored, which is a bug"))?;
         if (info.index, info.term, info.references)
@@ -142,7 +143,7 @@ impl Restore {
             next_index: info.index + 1,
             term: info.term,
             entries: info.references,
-            contents,
+            contents: Contents::of(&file),
             identity,
         })
     }
@@ -170,12 +171,12 @@ impl Restore {
         Ok(())
     }
 
-    /// Installs the snapshot in memory. Returns counts of its contents.
+    /// Installs the snapshot in memory. Returns its file.
     fn fill<D: Disk>(
         &self,
         reader: &mut Reader<BufReader<File>>,
         storage: &mut Storage<D>,
-    ) -> Result<Option<Contents>, ServerError> {
+    ) -> Result<Vec<u8>, ServerError> {
         let wrong = |e: InstallError| {
             let (backup, place) = (self.backup.display(), self.data.display());
             ServerError::new(format!("{backup} cannot be restored into {place}: {e}"))
@@ -198,7 +199,7 @@ impl Restore {
         let staged =
             storage.received(incoming).and_then(copycat_storage::StageJob::run).map_err(wrong)?;
         storage.install(staged).map_err(|refused| wrong(refused.reason))?;
-        Ok(Contents::of(&file))
+        Ok(file)
     }
 }
 

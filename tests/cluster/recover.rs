@@ -43,6 +43,7 @@ fn cluster_without_a_majority_is_recovered_from_the_best_directory() {
     let lock = json(&ask(http, "PUT", &format!("/v1/locks/job?session={session}"), &[], b""));
     assert_eq!(ask(http, "POST", "/v1/snapshots", &[], b"").status / 100, 2);
     put_many(http, 30..50);
+    assert_eq!(json(&ask(http, "POST", "/v1/kv/counter?add=1", &[], b""))["value"], 1);
     put(http, "large", &[7; 100_000]);
     old.wait_until_caught_up();
     let data: Vec<String> =
@@ -109,6 +110,8 @@ fn cluster_without_a_majority_is_recovered_from_the_best_directory() {
     assert_many(http, 0..50);
     assert_eq!(get(http, "/v1/kv/late").text(), "1");
     assert_eq!(get(http, "/v1/kv/large").body, vec![7; 100_000]);
+    let lowered = ask(http, "PUT", "/v1/cluster/level", &[], br#"{"level":2}"#);
+    assert_eq!(lowered.status, 409, "the counter has used level 3");
     let held = json(&get(http, "/v1/locks/job"));
     assert_eq!(held["holders"][0]["token"], lock["token"], "{held}");
     let index = made["made"][0]["index"].as_u64().unwrap();
