@@ -106,10 +106,16 @@ pub(super) fn findings(
 
 fn leader(cluster: &Value, seen: &[Seen]) -> Finding {
     let voters = seen.iter().filter(|one| one.votes()).count();
+    let lost = seen.iter().filter(|one| one.votes() && one.server["log_lost"] == true).count();
     match cluster["leader"].as_u64() {
         Some(leader) => {
             Finding::ok("leader", format!("server {leader} leads term {}", cluster["term"]))
         }
+        None if lost > 0 && lost * 2 >= voters => Finding::fault(
+            "leader",
+            format!("none can be elected: {lost} of the {voters} voters have lost their logs"),
+            "bring back their latest log files; or stop all servers, and run copycat recover",
+        ),
         None => Finding::fault(
             "leader",
             "there is none, so nothing can be written",
@@ -143,7 +149,10 @@ fn silent(one: &Seen, all: &[Seen]) -> Option<Finding> {
 
 fn voters(seen: &[Seen]) -> Finding {
     let voters = seen.iter().filter(|one| one.votes()).count();
-    let silent = seen.iter().filter(|one| one.votes() && one.server.is_null()).count();
+    // Without a leader, nobody is ready, but those that answer are not lost.
+    let any_is_ready = seen.iter().any(|one| one.trouble.is_none());
+    let is_lost = |one: &Seen| one.server.is_null() || any_is_ready && one.trouble.is_some();
+    let lost = seen.iter().filter(|one| one.votes() && is_lost(one)).count();
     match voters {
         1 => Finding::advice(
             "voters",
@@ -155,9 +164,9 @@ fn voters(seen: &[Seen]) -> Finding {
             format!("{n} voters can lose {}, as {} could", n / 2 - 1, n - 1),
             "add one, or make one passive: copycat cluster demote",
         ),
-        n if silent > 0 => Finding::advice(
+        n if lost > 0 => Finding::advice(
             "voters",
-            format!("{n} voters can lose {}, and have lost {silent}", n / 2),
+            format!("{n} voters can lose {}, and have lost {lost}", n / 2),
             "bring them back before another one is stopped",
         ),
         n => Finding::ok("voters", format!("{n} voters can lose {}", n / 2)),
@@ -309,6 +318,25 @@ mod tests {
     fn differing_states_are_a_fault() {
         let one = Seen { server: json!({ "diverged_index": 64 }), ..seen(1, "a:1") };
         assert_eq!(state(&one).map(|finding| finding.level), Some(Level::Fault));
+    }
+
+    #[test]
+    fn voter_that_is_not_ready_is_lost_unless_none_is_ready() {
+        let mut all = three();
+        all[0].trouble = Some("a flush hangs".into());
+        assert!(voters(&all).text.ends_with("lost 1"));
+        all.iter_mut().for_each(|one| one.trouble = Some("no leader".into()));
+        assert!(voters(&all).text.ends_with("can lose 1"));
+    }
+
+    #[test]
+    fn majority_without_logs_needs_a_recovery() {
+        let mut all = three();
+        let needs = [0, 1].map(|at| {
+            all[at].server["log_lost"] = true.into();
+            leader(&Value::Null, &all).remedy.is_some_and(|it| it.ends_with("copycat recover"))
+        });
+        assert_eq!(needs, [false, true]);
     }
 
     #[test]
