@@ -12,6 +12,7 @@ mod orders;
 mod pace;
 mod pieces;
 mod rounds;
+mod rules;
 mod time;
 mod traffic;
 mod unreached;
