@@ -129,7 +129,7 @@ impl Window {
     }
 
     /// Answers a query.
-    pub(super) fn page(&self, follow: &Follow, visible: &Visible) -> Changes {
+    pub(super) fn page(&self, follow: &Follow, visible: &Visible<'_>) -> Changes {
         let after = follow.after.unwrap_or(u64::MAX);
         if after < self.floor {
             return Changes::Trimmed { oldest: self.floor };

@@ -89,7 +89,7 @@ impl Store {
     }
 
     fn of_key(&self, key: &[u8]) -> u64 {
-        1 + self.watches.count(key)
+        1 + self.watches.effort(key)
     }
 
     fn of_delete(&self, key: &[u8]) -> u64 {

@@ -61,7 +61,6 @@ use serde::{Deserialize, Serialize};
 use sizes::Sizes;
 use snapshot::FrozenStore;
 use std::borrow::Cow;
-use std::ops::Bound;
 use std::sync::Arc;
 use watches::{Change, Watches};
 
@@ -198,11 +197,9 @@ impl Store {
         }
     }
 
-    fn list_locks(&self, after: Option<&[u8]>, limit: u64, visible: &Visible) -> Answer {
-        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+    fn list_locks(&self, after: Option<&[u8]>, limit: u64, visible: &Visible<'_>) -> Answer {
         let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-        let rest = self.locks.range::<_, [u8]>((start, Bound::Unbounded));
-        let mut rest = rest.filter(|(name, _)| visible.has(name));
+        let mut rest = self.visible_locks(after, visible);
         let (mut locks, mut listed) = (Vec::<LockView>::new(), 0);
         while locks.len() < limit
             && listed < LISTED
@@ -473,7 +470,7 @@ impl StateMachine for Store {
 
 impl Store {
     /// Answers a query. Lists contain only the visible names.
-    fn answer(&self, query: Query, visible: &Visible) -> Answer {
+    fn answer(&self, query: Query, visible: &Visible<'_>) -> Answer {
         match query {
             Query::Get { key } => match self.keys.get(key.as_slice()) {
                 Some(record) => {

@@ -25,7 +25,11 @@ pub(super) fn within<'a>(keys: &'a Keys, range: &KeyRange) -> Records<'a> {
 
 /// Returns a page of keys, and the key at which the next one begins. Transactions contain lists, so
 /// no other bounds than those of `scan` apply here.
-pub(super) fn page(keys: &Keys, scan: &Scan, visible: &Visible) -> (Vec<Listed>, Option<Vec<u8>>) {
+pub(super) fn page(
+    keys: &Keys,
+    scan: &Scan,
+    visible: &Visible<'_>,
+) -> (Vec<Listed>, Option<Vec<u8>>) {
     let mut items = Vec::new();
     let (_, next) = walk(keys, scan, visible, |record, folded| {
         items.push(folded.map_or_else(
@@ -46,7 +50,7 @@ pub(super) fn page_bytes(keys: &Keys, scan: &Scan) -> u64 {
 fn walk<'a>(
     keys: &'a Keys,
     scan: &Scan,
-    visible: &Visible,
+    visible: &Visible<'_>,
     mut visit: impl FnMut(&Record, Option<&[u8]>),
 ) -> (u64, Option<&'a [u8]>) {
     let Scan { range, descending, separator, values, .. } = scan;
@@ -65,9 +69,9 @@ fn walk<'a>(
     while let Some(record) = if *descending { rest.next_back() } else { rest.next() } {
         let key = record.key();
         if let Some(hidden) = visible.hides(key) {
-            match &hidden.behind {
-                _ if *descending => span.behind = Some(hidden.first.clone()),
-                Some(next) => span.first.clone_from(next),
+            match hidden.behind {
+                _ if *descending => span.behind = Some(hidden.first.to_vec()),
+                Some(next) => next.clone_into(&mut span.first),
                 None => break,
             }
             rest = between(keys, &span);
@@ -100,7 +104,7 @@ fn walk<'a>(
 
 impl Store {
     /// Answers a query for keys with a prefix.
-    pub(super) fn list(&self, listing: Listing, visible: &Visible) -> Answer {
+    pub(super) fn list(&self, listing: Listing, visible: &Visible<'_>) -> Answer {
         let Listing { prefix, start, limit, max_bytes, separator, values } = listing;
         let range = KeyRange::of_prefix(prefix);
         let scan =
@@ -109,7 +113,7 @@ impl Store {
     }
 
     /// Answers a query for the keys in a range.
-    pub(super) fn scan(&self, mut scan: Scan, visible: &Visible) -> Answer {
+    pub(super) fn scan(&self, mut scan: Scan, visible: &Visible<'_>) -> Answer {
         (scan.limit, scan.max_bytes) = (scan.limit.min(ITEMS), scan.max_bytes.min(PAGE_BYTES));
         let (items, next) = page(&self.keys, &scan, visible);
         Answer::Page { items, next }
@@ -120,31 +124,28 @@ impl Store {
         &self,
         range: &KeyRange,
         from: Option<Vec<u8>>,
-        visible: &Visible,
+        visible: &Visible<'_>,
     ) -> Answer {
-        if *range == KeyRange::default() && from.is_none() && *visible == Visible::ALL {
+        if *range == KeyRange::default() && from.is_none() && visible.is_all() {
             return Answer::Count { count: self.keys.len() as u64, next: None };
         }
         let mut span = range.span();
         span.first = span.first.max(from.unwrap_or_default());
-        let mut rest = between(&self.keys, &span);
         let mut count = 0;
-        if *visible == Visible::ALL {
-            // This reads no record, which would be a cache miss each.
-            count = (0..COUNTED).zip(&mut rest).count() as u64;
-        }
-        while let Some(key) = rest.next().map(Record::key) {
-            match visible.hides(key).map(|hidden| &hidden.behind) {
-                None if count == COUNTED => {
-                    return Answer::Count { count, next: Some(key.to_vec()) };
-                }
-                None => count += 1,
-                Some(None) => break,
-                Some(Some(next)) => {
-                    span.first.clone_from(next);
-                    rest = between(&self.keys, &span);
+        while let Some(key) = between(&self.keys, &span).next().map(Record::key) {
+            let shown = visible.shows(key);
+            let behind = shown.or_else(|| visible.hides(key)).and_then(|names| names.behind);
+            if shown.is_some() {
+                let end = behind.into_iter().chain(span.behind.as_deref()).min();
+                let mut rest = self.keys.between(key, end);
+                // This reads no record, which would be a cache miss each.
+                count += (count..COUNTED).zip(&mut rest).count() as u64;
+                if let Some(next) = rest.next() {
+                    return Answer::Count { count, next: Some(next.key().to_vec()) };
                 }
             }
+            let Some(next) = behind else { break };
+            next.clone_into(&mut span.first);
         }
         Answer::Count { count, next: None }
     }

@@ -7,7 +7,7 @@ use super::resync::{Parts, Resyncs};
 use super::{Event, Output, Target};
 use super::{Record, Store};
 use copycat_engine::SessionId;
-use copycat_engine::machine::Context;
+use copycat_engine::machine::{Context, GREAT_EFFORT};
 use copycat_protocol::access::{Right, Space};
 use std::collections::BTreeMap;
 
@@ -15,6 +15,8 @@ use std::collections::BTreeMap;
 /// session that wants the value gets a copy, so one large value could otherwise take all memory.
 /// Part of the replicated state.
 const VALUE_BYTES: u64 = 64 * 1024 * 1024;
+/// The number of prefixes that are looked up in a step of effort, and at most for an estimate.
+const LOOKUPS: (u64, usize) = (4, 256);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Watcher {
@@ -64,11 +66,16 @@ impl Change<'_> {
 }
 
 impl Watches {
-    /// Returns the number of watches that a change of this key is told to.
-    pub(super) fn count(&self, key: &[u8]) -> u64 {
+    /// Returns the effort of finding the watches of a key, and of telling them of a change.
+    pub(super) fn effort(&self, key: &[u8]) -> u64 {
         let prefixes = self.lengths.keys().map_while(|&length| key.get(..length));
+        let lookups = prefixes.clone().take(LOOKUPS.1).count();
+        if lookups == LOOKUPS.1 {
+            return GREAT_EFFORT;
+        }
         let watchers = prefixes.filter_map(|prefix| self.by_prefix.get(prefix));
-        watchers.chain(self.by_key.get(key)).map(|watchers| watchers.len() as u64).sum()
+        let told: usize = watchers.chain(self.by_key.get(key)).map(Watchers::len).sum();
+        told as u64 + lookups as u64 / LOOKUPS.0
     }
 
     /// Returns whether there are more watches than this.

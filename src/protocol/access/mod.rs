@@ -13,7 +13,7 @@ mod tests;
 
 pub use error::{AccessError, ClusterRight, Right};
 pub use needs::Need;
-pub use rights::{Rights, Role, Rule, Space, Visible};
+pub use rights::{Names, Rights, Role, Rule, Space, Visible};
 pub use secrets::{SECRET_DIGITS, SECRET_PREFIX, without_secrets};
 pub use table::{ADMIN, Access, AccessChange, NewToken, Token, is_name};
 

@@ -65,13 +65,15 @@ impl Role {
         rights.max().map_or(Right::None, |(_, right)| right)
     }
 
-    /// Returns the names at which the right changes, in order, each with the right from there on.
+    /// Returns the empty name and those at which the right changes, in order, each with the right
+    /// from there on.
     fn steps(&self, space: Space) -> Vec<(Vec<u8>, Right)> {
         let bounds = |rule: &Rule| [Some(rule.prefix.clone()), behind(&rule.prefix)];
         let mut names: Vec<_> = self.rules.iter().flat_map(bounds).flatten().collect();
         names.sort();
         let mut steps: Vec<_> =
             names.iter().map(|name| (name.clone(), self.right(space, name))).collect();
+        steps.insert(0, (Vec::new(), self.right(space, &[])));
         steps.dedup_by_key(|(_, right)| *right);
         steps
     }
@@ -89,13 +91,22 @@ impl IndexedRole {
         Arc::new(Self { steps: [Space::Keys, Space::Locks].map(|space| role.steps(space)), role })
     }
 
-    /// Returns the right to a name, and the next name that may have another one.
-    fn at(&self, space: Space, name: &[u8]) -> (Right, Option<&[u8]>) {
+    /// Returns the right to a name, and the names around it that have the same right.
+    fn at(&self, space: Space, name: &[u8]) -> (Right, Names<'_>) {
         let steps = &self.steps[space as usize];
         let next = steps.partition_point(|(from, _)| from.as_slice() <= name);
-        let right = next.checked_sub(1).map_or(Right::None, |at| steps[at].1);
-        (right, steps.get(next).map(|(from, _)| from.as_slice()))
+        let (first, right) = &steps[next - 1];
+        (*right, Names { first, behind: steps.get(next).map(|(from, _)| from.as_slice()) })
     }
+}
+
+/// All names between two bounds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Names<'a> {
+    /// The first name.
+    pub first: &'a [u8],
+    /// The first name behind them, if there is one.
+    pub behind: Option<&'a [u8]>,
 }
 
 /// The rights of one caller.
@@ -119,26 +130,24 @@ impl<'a> Rights<'a> {
         self.0.is_none_or(|roles| roles.iter().any(|one| one.role.sessions))
     }
 
-    /// Returns the right to a name, and the next name that may have another one.
-    fn at(self, space: Space, name: &[u8]) -> (Right, Option<&'a [u8]>) {
-        let Some(roles) = self.0 else { return (Right::Write, None) };
-        roles.iter().map(|one| one.at(space, name)).fold((Right::None, None), |all, one| {
-            (all.0.max(one.0), all.1.into_iter().chain(one.1).min())
-        })
+    /// Returns the names around this one to which a role gives a right, by the role that reaches
+    /// furthest. Returns `None` if the caller lacks the right to this name.
+    fn granted(self, space: Space, name: &[u8], right: Right) -> Option<Names<'a>> {
+        let Some(roles) = self.0.filter(|_| right > Right::None) else {
+            return Some(Names::default());
+        };
+        let giving = roles.iter().map(|one| one.at(space, name)).filter(|&(has, _)| has >= right);
+        giving.map(|(_, names)| names).max_by_key(|names| (names.behind.is_none(), names.behind))
     }
 
-    /// Returns the parts of a span in order, each with its first name and its right.
-    fn parts<'s>(self, space: Space, span: &'s Span) -> impl Iterator<Item = (&'s [u8], Right)>
-    where
-        'a: 's,
-    {
-        let mut next = Some(span.first.as_slice());
-        std::iter::from_fn(move || {
-            let first = next?;
-            let (right, then) = self.at(space, first);
-            next = then.filter(|then| span.contains(then));
-            Some((first, right))
-        })
+    /// Returns whether the caller has a right to all names in a span.
+    fn covers(self, space: Space, span: &Span, right: Right) -> bool {
+        let mut name = span.first.as_slice();
+        while let Some(granted) = self.granted(space, name, right) {
+            let Some(next) = granted.behind.filter(|next| span.contains(next)) else { return true };
+            name = next;
+        }
+        false
     }
 
     /// Checks the right to the cluster.
@@ -154,7 +163,7 @@ impl<'a> Rights<'a> {
     /// # Errors
     /// Returns the missing right.
     pub fn check(self, space: Space, name: &[u8], right: Right) -> Result<(), AccessError> {
-        if self.at(space, name).0 >= right { Ok(()) } else { Err(space.lacks(right)) }
+        self.granted(space, name, right).map(drop).ok_or(space.lacks(right))
     }
 
     /// Checks the right to all possible keys in a range.
@@ -162,7 +171,7 @@ impl<'a> Rights<'a> {
     /// # Errors
     /// Returns the missing right.
     pub fn check_range(self, range: &KeyRange, right: Right) -> Result<(), AccessError> {
-        let has = self.parts(Space::Keys, &range.span()).all(|(_, has)| has >= right);
+        let has = self.covers(Space::Keys, &range.span(), right);
         if has { Ok(()) } else { Err(AccessError::Keys(right)) }
     }
 
@@ -170,39 +179,53 @@ impl<'a> Rights<'a> {
     ///
     /// # Errors
     /// Returns the missing right if there are none.
-    pub fn visible(self, space: Space, range: &KeyRange) -> Result<Visible, AccessError> {
+    pub fn visible(self, space: Space, range: &KeyRange) -> Result<Visible<'a>, AccessError> {
         if self.0.is_none() {
             return Ok(Visible::ALL);
         }
-        let (whole, mut hidden, mut any) = (range.span(), Vec::<Span>::new(), false);
-        for (first, right) in self.parts(space, &whole) {
-            any |= right >= Right::Read;
-            match (hidden.last_mut().filter(|last| last.behind.is_none()), right) {
-                (None, Right::None) => hidden.push(Span { first: first.to_vec(), behind: None }),
-                (Some(last), Right::Read | Right::Write) => last.behind = Some(first.to_vec()),
-                _ => {}
+        let (span, visible) = (range.span(), Visible { rights: self, space });
+        match visible.hides(&span.first) {
+            None if self.covers(space, &span, Right::Read) => Ok(Visible::ALL),
+            Some(hidden) if !hidden.behind.is_some_and(|next| span.contains(next)) => {
+                Err(space.lacks(Right::Read))
             }
+            _ => Ok(visible),
         }
-        if any { Ok(Visible { hidden }) } else { Err(space.lacks(Right::Read)) }
     }
 }
 
-/// The names in a range that a caller may read.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Visible {
-    /// The spans of all other names, in order.
-    hidden: Vec<Span>,
+/// The names in a range that a caller may read. Each question costs one search in each role, so a
+/// short list does not pay for all rules.
+#[derive(Clone, Copy, Debug)]
+pub struct Visible<'a> {
+    rights: Rights<'a>,
+    space: Space,
 }
 
-impl Visible {
+impl<'a> Visible<'a> {
     /// All names.
-    pub const ALL: Self = Self { hidden: Vec::new() };
+    pub const ALL: Self = Self { rights: Rights::ALL, space: Space::Keys };
 
-    /// Returns the hidden span that contains a name, or `None` if the name is visible.
+    /// Returns whether no name in the range is hidden.
     #[must_use]
-    pub fn hides(&self, name: &[u8]) -> Option<&Span> {
-        let next = self.hidden.partition_point(|span| span.first.as_slice() <= name);
-        self.hidden.get(next.checked_sub(1)?).filter(|span| span.contains(name))
+    pub fn is_all(&self) -> bool {
+        self.rights.0.is_none()
+    }
+
+    /// Returns all hidden names around this one, or `None` if it is visible.
+    #[must_use]
+    pub fn hides(&self, name: &[u8]) -> Option<Names<'a>> {
+        self.rights.0?.iter().try_fold(Names::default(), |all, role| {
+            let (right, Names { first, behind }) = role.at(self.space, name);
+            let behind = all.behind.into_iter().chain(behind).min();
+            (right == Right::None).then(|| Names { first: all.first.max(first), behind })
+        })
+    }
+
+    /// Returns visible names around this one, or `None` if it is hidden.
+    #[must_use]
+    pub fn shows(&self, name: &[u8]) -> Option<Names<'a>> {
+        self.rights.granted(self.space, name, Right::Read)
     }
 
     /// Returns whether a name is visible.

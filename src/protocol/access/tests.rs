@@ -62,6 +62,14 @@ fn ranges_and_lists_agree_with_the_longest_prefix_of_each_key() {
                 let writes = rights.check(Space::Keys, key, Right::Write).is_ok();
                 assert_eq!(writes, has == Right::Write);
             }
+            let reads = |key: &&Vec<u8>| expected(key) >= Right::Read;
+            assert!(inside.is_empty() || visible.is_ok() == inside.iter().any(reads));
+            if let (Ok(visible), Some(key)) = (visible, inside.get(draw(inside.len().max(1)))) {
+                let Names { first, behind } = visible.hides(key).xor(visible.shows(key)).unwrap();
+                let is_near = |it: &[u8]| first <= it && behind.is_none_or(|behind| it < behind);
+                assert!(is_near(key));
+                assert!(inside.iter().all(|it| !is_near(it) || reads(it) == reads(key)));
+            }
             for right in [Right::Read, Right::Write].into_iter().filter(|_| !inside.is_empty()) {
                 let all = inside.iter().all(|key| expected(key) >= right);
                 assert_eq!(rights.check_range(&range, right).is_ok(), all, "{range:?} {roles:?}");

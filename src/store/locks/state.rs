@@ -61,6 +61,24 @@ impl Lock {
 }
 
 impl Store {
+    /// Returns the visible locks after a name. Each hidden span costs one search.
+    pub(crate) fn visible_locks<'a>(
+        &'a self,
+        after: Option<&'a [u8]>,
+        visible: &'a Visible<'_>,
+    ) -> impl Iterator<Item = (&'a Vec<u8>, &'a Lock)> {
+        let onward = |start| self.locks.range::<_, [u8]>((start, Bound::Unbounded));
+        let mut rest = onward(after.map_or(Bound::Unbounded, Bound::Excluded));
+        let found = std::iter::from_fn(move || {
+            loop {
+                let next = rest.next()?;
+                let Some(hidden) = visible.hides(next.0) else { return Some(next) };
+                rest = onward(Bound::Included(hidden.behind?));
+            }
+        });
+        found.fuse()
+    }
+
     pub(crate) fn lock_state(&self, name: &[u8], most: u64) -> Answer {
         let most = usize::try_from(most).unwrap_or(usize::MAX);
         match self.locks.get(name) {
@@ -80,12 +98,10 @@ impl Store {
         &self,
         after: Option<&[u8]>,
         limit: u64,
-        visible: &Visible,
+        visible: &Visible<'_>,
     ) -> Answer {
-        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
         let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-        let rest = self.locks.range::<_, [u8]>((start, Bound::Unbounded));
-        let mut rest = rest.filter(|(name, _)| visible.has(name));
+        let mut rest = self.visible_locks(after, visible);
         let (mut locks, mut listed, mut bytes) = (Vec::<LockState>::new(), 0, 0);
         let mut steps = STEPS;
         while locks.len() < limit

@@ -5,7 +5,7 @@ use copycat_engine::encode;
 use copycat_engine::machine::{GREAT_EFFORT, Task};
 use copycat_engine::sessions::{EndReason, Keyed, Unregister};
 
-fn put(key: &str, value: usize) -> Command {
+pub(super) fn put(key: &str, value: usize) -> Command {
     let (key, value, condition) = (key.into(), vec![0; value], Condition::Always);
     Command::Put { key, value, content_type: String::new(), ttl_ms: 50, ephemeral: true, condition }
 }
@@ -130,4 +130,16 @@ fn held_locks_cost_a_search_for_deadlocks_only_in_commands() {
     let found = m.ask(&Query::LockState { lock: "0".into(), most: 2 });
     assert!(matches!(found, Answer::LockState { lock: Some(it), .. } if it.deadlock.len() == 2));
     assert_eq!(m.0.machine().deadlocks(9)(), [[hoarder, other]]);
+}
+
+#[test]
+fn each_length_of_watched_prefixes_counts_although_none_matches() {
+    let mut m = Machine::new();
+    let session = m.session();
+    for length in 1..=256 {
+        let target = Target::Prefix(vec![b'b'; length]);
+        m.apply_of(session, &Command::Subscribe { target, values: false, limit: 999 });
+    }
+    let efforts = [3, 255, 256].map(|length| of(&m, &put(&"a".repeat(length), 0)));
+    assert_eq!(efforts, [1, 64, 1 + GREAT_EFFORT]);
 }

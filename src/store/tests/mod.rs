@@ -6,6 +6,7 @@ mod defrag;
 mod effort;
 mod encoded;
 mod figures;
+mod hidden;
 mod locks;
 mod ranges;
 mod resync;

@@ -1,0 +1,52 @@
+//! Lists and counts for a caller that may read only some names.
+
+use super::*;
+use copycat_protocol::access::{Access, AccessChange, NewToken, Right, Role, Rule};
+
+const VISIBLE: [&str; 5] = ["b", "b1", "c", "e", "e1"];
+
+/// Answers a query of a caller whose two roles give the prefixes `b`, `c` and `e`.
+fn answer(query: Query) -> Answer {
+    let mut m = Machine::new();
+    let session = m.session();
+    for name in VISIBLE.into_iter().chain(["a", "a1", "d", "d1", "f"]) {
+        m.apply_of(
+            session,
+            &Command::Lock { lock: name.into(), mode: LockMode::Shared, wait_ms: 0, queue: false },
+        );
+        m.apply_of(session, &effort::put(name, 0));
+    }
+    let read = Some(Right::Read);
+    let rule = |prefix| Rule { prefix: vec![prefix], keys: read, locks: read };
+    let role = |name: &str| {
+        let role = Role { rules: name.bytes().map(rule).collect(), ..Role::default() };
+        AccessChange::PutRole(name.into(), role)
+    };
+    let token = NewToken { roles: vec!["be".into(), "c".into()], ..NewToken::admin([2; 32]) };
+    let changes =
+        [AccessChange::Enable([1; 32]), role("be"), role("c"), AccessChange::CreateToken(token)];
+    let table = (1..).zip(changes).fold(Access::default(), |table, (index, change)| {
+        table.changed(change, 1, (index, 0)).expect("a change")
+    });
+    m.0.machine().answer_as(query, table.rights(4, 0).expect("a token")).expect("some names")
+}
+
+#[test]
+fn list_of_locks_skips_exactly_the_hidden_ones() {
+    let Answer::Locks { locks, .. } = answer(Query::Locks { after: None, limit: 9 }) else {
+        panic!()
+    };
+    assert!(locks.iter().map(|lock| &lock.lock).eq(VISIBLE.map(str::as_bytes)));
+}
+
+#[test]
+fn count_has_the_visible_keys_within_its_bounds() {
+    for start in ["", "a1", "b", "b1"] {
+        for end in ["b2", "c", "c1", "d1", "e", "e1", "z"] {
+            let range = KeyRange { prefix: vec![], start: start.into(), end: Some(end.into()) };
+            let count = VISIBLE.iter().filter(|key| range.contains(key.as_bytes())).count() as u64;
+            let counted = answer(Query::Count { range, from: None });
+            assert_eq!(counted, Answer::Count { count, next: None }, "{start} to {end}");
+        }
+    }
+}
