@@ -256,7 +256,7 @@ pub enum Ask {
         session: SessionId,
         /// Return only events after this index. `None` stands for the acknowledged index.
         after: Option<Index>,
-        /// Maximum total size in bytes, but at least one batch is returned.
+        /// Maximum total size in bytes. Unless it is 0, at least one batch is returned.
         bytes: u32,
     },
     /// An encoded query of the state machine by a session's client. The reply carries the index of

@@ -174,3 +174,16 @@ fn costly_queries_take_several_polls_and_light_ones_go_first() {
         assert_eq!((more, engine.take_outputs().into_iter().filter_map(id).collect()), expected);
     }
 }
+
+#[test]
+fn long_list_of_sessions_is_costly() {
+    let lab = &mut start();
+    let is_light = |lab: &Lab| {
+        [31, 32]
+            .map(|limit| lab.engine(1).query_now(0, &Ask::Sessions { after: 0, limit }).is_some())
+    };
+    assert_eq!(is_light(lab), [true, true]);
+    let register = Submit::Register { timeout_ms: 9000, name: String::new(), key: None };
+    log(lab, repeat_n(register, 32), 9);
+    assert_eq!(is_light(lab), [true, false]);
+}

@@ -207,7 +207,8 @@ impl<D: Disk> Engine<D> {
     /// have to wait, or is costly. Changes nothing, so it may be called between any two steps.
     #[must_use]
     pub fn query_now(&self, index: Index, ask: &Ask) -> Option<Reply> {
-        let (state, applied) = (self.state_for(index, ask.query())?, self.applied());
+        let state = self.state_for(index, None).filter(|_| self.cost_of(ask).is_none())?;
+        let applied = self.applied();
         let output = state
             .ask(ask)
             .filter(|output| !matches!(output, Outcome::Refused(_) | Outcome::Denied(_)))?;
@@ -240,9 +241,18 @@ impl<D: Disk> Engine<D> {
         self.executor_slot.resident().filter(|_| is_ready && self.cost(query).is_none())
     }
 
-    /// Returns the effort of a query if it is costly. The state must be here.
+    /// Returns the effort of a machine's query if it is costly. The state must be here.
     fn cost(&self, query: Option<&[u8]>) -> Option<u64> {
-        let effort = self.state().effort_of(machine::Task::Query(query?));
+        self.costly(self.state().effort_of(machine::Task::Query(query?)))
+    }
+
+    /// Works like [`cost`](Self::cost) for any query.
+    fn cost_of(&self, ask: &Ask) -> Option<u64> {
+        let Ask::Sessions { limit, .. } = *ask.inner() else { return self.cost(ask.query()) };
+        self.costly(u64::from(limit).min(self.seen().sessions as u64))
+    }
+
+    fn costly(&self, effort: u64) -> Option<u64> {
         (effort >= self.options.costly_effort).then_some(effort.min(GREAT_EFFORT))
     }
 
@@ -327,7 +337,7 @@ impl<D: Disk> Engine<D> {
             }
             let waiting = entry.remove();
             if let Task::Ask(ask) = &waiting.task
-                && let Some(effort) = self.cost(ask.query())
+                && let Some(effort) = self.cost_of(ask)
             {
                 self.reads.costly.push_back((effort, waiting));
                 bytes += STEP;

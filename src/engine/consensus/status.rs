@@ -55,6 +55,8 @@ pub struct Status {
     pub ready: bool,
     /// True if the server lost its log and has not yet recovered it.
     pub lost_log: bool,
+    /// True if a voter's log contradicts entries that are committed here.
+    pub is_disputed: bool,
     /// True if the disk has no room left except for the reserve.
     pub is_full: bool,
     /// True if a flush has been running for many seconds. Only [`Engine::status_at`] sets this.
@@ -99,6 +101,7 @@ impl<D: Disk> Engine<D> {
                 && (!self.is_stateful()
                     || self.reads.learned().is_some_and(|index| applied >= index)),
             lost_log: meta.lost,
+            is_disputed: self.is_disputed(),
             is_full: self.room.is_full,
             is_hung: false,
             digest,

@@ -378,7 +378,7 @@ impl Sessions {
     }
 
     /// Returns the events of a session after an index, or after the acknowledged index if `after`
-    /// is `None`. The page has at most `bytes` of events, but at least one batch.
+    /// is `None`. The page has at most `bytes` of events, but at least one batch unless that is 0.
     ///
     /// # Errors
     /// If the session is not open on this server, or has already acknowledged the requested events.
@@ -396,7 +396,7 @@ impl Sessions {
             return Err(SessionError::EventsGap { acknowledged });
         }
         Ok(EventPage {
-            batches: session.events.behind(after, bytes),
+            batches: if bytes == 0 { Vec::new() } else { session.events.behind(after, bytes) },
             event_index: session.events.last(),
             timeout_ms: session.timeout_ms,
             poll: session.poll,

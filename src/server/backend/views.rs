@@ -137,6 +137,9 @@ pub(super) fn notes(view: &View) -> Vec<String> {
 /// The message of a server that is not ready because its log is lost.
 const LOST: &str = "this server lost its log, or counts as one that did (a power failure under a \
                     durability below always), and has not yet got from its leader what it may lack";
+/// The message of a server that is not ready because its log is disputed.
+const DISPUTED: &str = "the log of a voter lacks entries that are committed here: see the warning \
+                        in this server's output";
 
 pub(super) fn checks(view: &View) -> Checks {
     let s = &view.status;
@@ -146,9 +149,10 @@ pub(super) fn checks(view: &View) -> Checks {
     if !view.unreached.is_empty() {
         leaderless += &format!("; this server cannot reach {}", view.unreached.join("; "));
     }
+    let log = check(!s.lost_log, LOST).and(check(!s.is_disputed, DISPUTED));
     Checks(vec![
         ("leader", check(s.leader.is_some(), &leaderless)),
-        ("log", check(!s.lost_log, LOST).and(check(!s.is_hung, "a flush hangs: check the disk"))),
+        ("log", log.and(check(!s.is_hung, "a flush hangs: check the disk"))),
         ("caught_up", check(s.ready, "some committed entries are not yet applied on this server")),
     ])
 }

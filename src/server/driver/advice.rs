@@ -48,9 +48,8 @@ mod tests {
 
     #[test]
     fn only_a_conflict_with_committed_entries_is_blamed_on_an_older_copy() {
-        let reasons = include_str!("../../engine/consensus/judging.rs").split("Err(\"").skip(1);
-        let blames = |why: &&str| advice(why).contains("older copy");
-        let blamed: Vec<_> = reasons.filter_map(|at| at.split('"').next()).filter(blames).collect();
-        assert!(blamed.is_empty() && blames(&"it would replace entries that are committed here"));
+        let texts = include_str!("../../engine/consensus/judging.rs").split('"').skip(1).step_by(2);
+        let blamed: Vec<_> = texts.filter(|why| advice(why).contains("older copy")).collect();
+        assert_eq!(blamed, ["it would replace entries that are committed here"]);
     }
 }

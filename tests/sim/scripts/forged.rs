@@ -510,6 +510,7 @@ fn log_that_differs_below_the_commit_index_is_neither_continued_nor_trusted() {
         assert!(lab.forge((3, 33), 1, message).is_some_and(|why| why.ends_with("committed here")));
         lab.forge((3, 33), 1, append(1, (LAST - 1, 1), vec![], LAST));
         assert_eq!((lab.at(1).2, serves(&mut lab)), (LAST, [false; 2]));
+        assert!(lab.running(1).status().is_disputed);
         lab.beat();
         assert_eq!(serves(&mut lab), [true; 2]);
     }

@@ -115,13 +115,12 @@ fn told() -> Vec<Operation> {
              text/event-stream`, Server-Sent Events: a message a batch, `id` its index, `event: \
              events`; `Last-Event-ID` resumes, and acknowledges, as `after` does; the larger one \
              counts. What a stream sends is acknowledged by keep-alives, which it needs to live, \
-             too. There is a comment every 15 seconds while nothing happens. \
-             The stream ends instead if no leader answers within `timeout`: connect to another \
-             server. An error is the last \
-             message, `event: session_expired`, `superseded`, `events_gap` or `error`, with a \
-             problem. A stream takes no notice of `wait`. A poll by a browser that does not say \
-             for which page it asks, as over plain HTTP, needs one of the headers \
-             `Copycat-Client`, `Copycat-Session` and `Authorization: Bearer …`: 403 \
+             too. There is a comment every 15 seconds while nothing happens. The stream ends \
+             instead if no leader answers within `timeout`: connect to another server. An error \
+             is the last message, `event: session_expired`, `superseded`, `events_gap` or \
+             `error`, with a problem. A stream takes no notice of `wait`. A poll by a browser \
+             that does not say for which page it asks, as over plain HTTP, needs one of the \
+             headers `Copycat-Client`, `Copycat-Session` and `Authorization: Bearer …`: 403 \
              `foreign_origin` without.",
         )
         .takes(events::PARAMS, &["Copycat-Session", "Copycat-Client", "Last-Event-ID"])
