@@ -36,6 +36,7 @@ impl Auth for ServerBackend {
             port,
             keys,
             sample: self.sample.clone(),
+            picking: self.picking.clone(),
             ..*self
         }))
     }

@@ -45,13 +45,38 @@ struct Table {
 }
 
 impl Table {
-    /// Removes the groups whose range contains a key.
-    fn take(&mut self, key: &[u8], mut taken: impl FnMut(Group)) {
-        for (&length, stems) in self.by_length.range_mut(..=key.len()) {
-            if let Some(ranges) = stems.get_mut(&key[..length]) {
-                ranges.extract_if(|range, _| range.contains(key)).for_each(|(_, all)| taken(all));
+    fn insert(&mut self, range: &KeyRange, id: u64, sender: Sender<Index>) {
+        let stem = stem(range);
+        let ranges = self.by_length.entry(stem.len()).or_default().entry(stem.to_vec());
+        ranges.or_default().entry(range.clone()).or_default().insert(id, sender);
+    }
+
+    /// Removes the groups whose range has one of these changes, which are in the order of the log.
+    /// Returns each with an index up to which nothing has concerned it.
+    ///
+    /// Thousands of ranges may share a stem, so each is looked at once, and not for each key.
+    fn take(&mut self, changes: &[(&[u8], Index)]) -> Vec<(Group, Index)> {
+        let mut due = Vec::new();
+        let longest = changes.iter().map(|(key, _)| key.len()).max().unwrap_or(0);
+        for (&length, stems) in self.by_length.range_mut(..=longest) {
+            let mut by_stem = HashMap::new();
+            for &(key, index) in changes {
+                if let Some(stem) = key.get(..length).filter(|&stem| stems.contains_key(stem)) {
+                    by_stem.entry(stem).or_insert((index - 1, Vec::new())).1.push(key);
+                }
+            }
+            for (stem, (quiet, mut keys)) in by_stem {
+                let Some(ranges) = stems.get_mut(stem) else { continue };
+                keys.sort_unstable();
+                let changed = ranges.extract_if(|range, _| {
+                    let first = (&range.prefix).max(&range.start).as_slice();
+                    let next = keys.get(keys.partition_point(|&key| key < first));
+                    next.is_some_and(|key| range.contains(key))
+                });
+                due.extend(changed.map(|(_, group)| (group, quiet)));
             }
         }
+        due
     }
 
     /// Removes a follower, and the maps that are left empty. Returns `position` if it was there.
@@ -104,9 +129,7 @@ impl Followers {
         table.last_id += 1;
         // A follower is woken once.
         let (id, (sender, woken)) = (table.last_id, async_channel::bounded(1));
-        let stem = stem(&range);
-        let ranges = table.by_length.entry(stem.len()).or_default().entry(stem.to_vec());
-        ranges.or_default().entry(range.clone()).or_default().insert(id, sender);
+        table.insert(&range, id, sender);
         Ok(Follower { followers: self, range, id, since, woken })
     }
 
@@ -124,18 +147,16 @@ impl Followers {
                 break;
             };
             position = through.unwrap_or(seen.index).max(position);
-            let mut due = Vec::new();
-            {
+            let changes: Vec<_> = changes.iter().map(|it| (&it.key[..], it.index)).collect();
+            let due = {
                 let mut table = self.lock();
                 if table.by_length.is_empty() {
                     table.position = None;
                     return;
                 }
-                for change in changes {
-                    table.take(&change.key, |group| due.push((group, change.index - 1)));
-                }
                 table.position = Some(position);
-            }
+                table.take(&changes)
+            };
             wake(due).await;
             match through {
                 Some(_) => runtime::yield_now().await,
@@ -198,5 +219,36 @@ impl Follower<'_> {
 impl Drop for Follower<'_> {
     fn drop(&mut self) {
         self.followers.lock().remove(&self.range, self.id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    fn name() -> impl Strategy<Value = Vec<u8>> {
+        vec(0..3_u8, 0..3)
+    }
+
+    proptest! {
+        #[test]
+        fn exactly_the_changed_ranges_are_taken_and_miss_no_change(
+            bounds in vec((name(), name(), proptest::option::of(name())), 20),
+            keys in vec(name(), 0..8),
+        ) {
+            let changes: Vec<_> = keys.iter().map(Vec::as_slice).zip(1..).collect();
+            let (mut table, mut firsts) = (Table::default(), HashMap::new());
+            for ((prefix, start, end), id) in bounds.into_iter().zip(0..) {
+                let range = KeyRange { prefix, start, end };
+                firsts.extend(changes.iter().find(|it| range.contains(it.0)).map(|it| (id, it.1)));
+                table.insert(&range, id, async_channel::bounded(1).0);
+            }
+            for (group, quiet) in table.take(&changes) {
+                prop_assert!(group.keys().all(|id| firsts.remove(id) > Some(quiet)));
+            }
+            prop_assert!(firsts.is_empty());
+        }
     }
 }

@@ -52,6 +52,8 @@ pub(super) struct ServerBackend {
     keys: Option<StoreKeys>,
     /// The recorder's latest sample as JSON, which is part of this server's report.
     sample: Arc<Mutex<String>>,
+    /// Lets one backup at a time read entries, which no budget counts until they are sent.
+    picking: Arc<async_lock::Mutex<()>>,
     /// Decodes a published event.
     event: fn(&[u8]) -> Option<Told<Published>>,
     /// Decodes a logged command.
@@ -79,6 +81,7 @@ impl ServerBackend {
             started,
             keys: None,
             sample,
+            picking: Arc::default(),
             event: machine::told::<M, M::Event, _>,
             logged: machine::told::<M, M::Command, _>,
         }

@@ -94,7 +94,8 @@ impl ServerBackend {
         let Some(stream) = stream else { return Ok(None) };
         let info = stream.info();
         let (encoder, first) = Encoder::begin(&info);
-        let job = Job { port: self.port.clone(), stream, encoder, at: 0, place: 0 };
+        let (port, picking) = (self.port.clone(), self.picking.clone());
+        let job = Job { port, picking, stream, encoder, at: 0, place: 0 };
         let pieces = stream::unfold(Some(job), |job| async move {
             let job = job?;
             Some(match job.piece().await {
@@ -110,6 +111,7 @@ impl ServerBackend {
 /// A backup in progress. While it exists, the log keeps the entries that it needs.
 struct Job {
     port: Arc<Port>,
+    picking: Arc<async_lock::Mutex<()>>,
     stream: SnapshotStream<MappedFile>,
     encoder: Encoder,
     /// The number of bytes of the snapshot file that are done.
@@ -127,6 +129,7 @@ impl Job {
             let piece = self.encoder.snapshot(chunk);
             return Ok((piece, Some(self)));
         }
+        let _turn = self.picking.lock_arc().await;
         let indexes: Vec<u64> = (self.place..self.place + ENTRIES)
             .map_while(|p| self.stream.reference(p))
             .map(|r| r.index)
