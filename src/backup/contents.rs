@@ -1,7 +1,7 @@
 //! The state in a backup.
 
 use crate::engine::machine::{renumber_state, sessions_and_machine};
-use crate::engine::{Configuration, FeatureLevel, Index, decode};
+use crate::engine::{Configuration, Index, decode};
 use crate::store::keys_in_snapshot;
 
 /// The position of the payload length in a snapshot file. The payload is at the end of the file
@@ -35,11 +35,9 @@ fn state(file: &[u8]) -> Option<&[u8]> {
     parts(payload(file)?).map(|(_, state)| state)
 }
 
-/// Returns the lowest feature level at which the state in a snapshot file may be used.
-pub(super) fn least_level(file: &[u8]) -> Option<FeatureLevel> {
-    let (_, configuration): (Index, Configuration) = decode(parts(payload(file)?)?.0).ok()?;
-    let used = configuration.feature_level.used;
-    Some(FeatureLevel { allowed: used, used, held: false })
+/// Returns the configuration in a snapshot file.
+pub(super) fn configuration_in(file: &[u8]) -> Option<Configuration> {
+    decode::<(Index, _)>(parts(payload(file)?)?.0).ok().map(|(_, configuration)| configuration)
 }
 
 /// Returns a snapshot file with the same state at a higher index, if this version reads it.

@@ -192,9 +192,9 @@ impl Survivor {
         }
         let (index, time) = (executor.applied(), executor.time());
         let (state, references) = executor.freeze().write();
-        let feature_level = self.configuration.feature_level;
+        let Configuration { feature_level, settings, .. } = self.configuration;
         let configuration =
-            encode(&(index, Configuration { feature_level, ..configuration.clone() }));
+            encode(&(index, Configuration { feature_level, settings, ..configuration.clone() }));
         let length = u32::try_from(configuration.len()).map_err(|e| failed(&e))?;
         let payload = [&length.to_le_bytes()[..], &configuration, &state].concat();
         Ok(Snapshot { index, time, references, payload })

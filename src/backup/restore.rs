@@ -1,9 +1,9 @@
 //! Restoring a backup as the beginning of a new cluster.
 
-use super::contents::{least_level, renumbered};
+use super::contents::{configuration_in, renumbered};
 use super::{BackupError, Contents, Part, Reader};
 use crate::clock::wall_ms;
-use crate::engine::{Configuration, ServerId, encode};
+use crate::engine::{Configuration, FeatureLevel, ServerId, Settings, encode};
 use crate::server::ServerError;
 use copycat_storage::{Disk, FileDisk, InstallError, Meta, Seed, Storage, clear_directory};
 use std::fs::File;
@@ -42,6 +42,8 @@ pub struct Restored {
     pub entries: u64,
     /// Counts of the contents, if the backup is one of keys and locks.
     pub contents: Option<Contents>,
+    /// The settings of the old cluster, if it had any. The new one takes those of its flags.
+    pub settings: Option<Settings>,
     /// The new identity of the directory.
     pub identity: u64,
 }
@@ -113,7 +115,11 @@ impl Restore {
         let options = copycat_storage::Options::default();
         let mut storage = Storage::open(disk.clone(), options, seed).map_err(|e| failed(&e))?;
         let (header, file) = (reader.header(), self.fill(&mut reader, &mut storage)?);
-        configuration.feature_level = least_level(&file).unwrap_or_default();
+        let old = configuration_in(&file).ok_or_else(|| {
+            failed(&"this version cannot read the backup: use the version that wrote it")
+        })?;
+        let used = old.feature_level.used;
+        configuration.feature_level = FeatureLevel { allowed: used, used, held: false };
         let info =
             storage.snapshot().ok_or_else(|| failed(&"nothing was restored, which is a bug"))?;
         if (info.index, info.term, info.references)
@@ -144,6 +150,7 @@ impl Restore {
             term: info.term,
             entries: info.references,
             contents: Contents::of(&file),
+            settings: old.settings,
             identity,
         })
     }
@@ -245,7 +252,23 @@ mod tests {
 
     /// Returns a payload that begins like a state at this index.
     fn payload(index: u64) -> Vec<u8> {
-        [vec![0, 0, 0, 0, 1], encode(&index), vec![9; 100_000]].concat()
+        payload_of_level(index, 2)
+    }
+
+    fn payload_of_level(index: u64, used: u32) -> Vec<u8> {
+        let feature_level = FeatureLevel { allowed: used, used, held: false };
+        let head = encode(&(1_u64, Configuration { feature_level, ..Configuration::default() }));
+        let length = u32::try_from(head.len()).expect("it is short").to_le_bytes();
+        [&length[..], &head, &[1], &encode(&index), &vec![9; 100_000]].concat()
+    }
+
+    #[test]
+    fn backup_of_a_later_release_is_refused() {
+        let directory = Directory::new("later");
+        let backup = backup_of(payload_of_level(30, crate::engine::LEVEL + 1));
+        let error = restore(&directory.0, &backup, 1).expect_err("it is too new").to_string();
+        assert!(error.contains("the version that wrote it"), "{error}");
+        assert!(!directory.0.join("server-1").exists());
     }
 
     #[test]
@@ -269,6 +292,10 @@ mod tests {
 
     /// Returns the backup of a log whose snapshot at index 30 refers to every third entry.
     fn backup() -> Vec<u8> {
+        backup_of(payload(30))
+    }
+
+    fn backup_of(payload: Vec<u8>) -> Vec<u8> {
         let seed = Seed { identity: 1, salt: 2, now_ms: 3 };
         let options = copycat_storage::Options { segment_size: 4096 };
         let mut storage = Storage::open(MemDisk::new(), options, seed).expect("it opens");
@@ -277,7 +304,6 @@ mod tests {
         }
         flush(&mut storage);
         let references: Vec<u64> = (1..=30).step_by(3).collect();
-        let payload = payload(30);
         let job = storage
             .take_snapshot(Snapshot { index: 30, time: 30, references, payload })
             .expect("a job");

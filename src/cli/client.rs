@@ -2,7 +2,7 @@
 
 use super::answer::{Answer, SERVED_BY, stranger};
 use super::trust::Trust;
-use super::{Endpoints, Failure};
+use super::{Endpoints, Failure, out};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -17,6 +17,8 @@ use ureq::unversioned::transport::{ConnectionDetails, Connector, DefaultConnecto
 const TIMEOUT: Duration = Duration::from_secs(65);
 /// The time that one of several servers has to answer a read before the next one is asked.
 const SILENCE: Duration = Duration::from_secs(5);
+/// The time after which a call that keeps failing is reported, if it will go on for long.
+const OUTAGE: Duration = Duration::from_secs(10);
 /// The maximum size of an answer in bytes.
 const ANSWER_LIMIT: u64 = 64 * 1024 * 1024;
 /// The number of requests after which a load balancer has all but surely chosen each of its
@@ -295,6 +297,7 @@ impl Client {
         // The reason of a server that does not help is more useful than the error of one that
         // cannot be reached.
         let mut told = None;
+        let (mut failed_at, mut is_reported) = (None, false);
         loop {
             match self.try_next(call, each) {
                 Ok(answer) => return Ok(answer),
@@ -310,6 +313,11 @@ impl Client {
                             "no server could handle the request: {}",
                             why.text
                         )));
+                    }
+                    let since = *failed_at.get_or_insert_with(Instant::now);
+                    if !is_reported && since.elapsed() >= OUTAGE && since + TIMEOUT < until {
+                        is_reported = true;
+                        out::note(format_args!("warning: still trying: {}", why.text));
                     }
                     std::thread::sleep(pause);
                 }

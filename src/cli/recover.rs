@@ -189,6 +189,9 @@ impl Recover {
             }
             let token = add_admin.then(|| remains.add_admin()).transpose()?;
             let made = remains.recover(Path::new(&to), &list.0, self.skip)?;
+            if let Some((.., restored)) = made.first() {
+                super::snapshot::note_settings(restored);
+            }
             found["made"] = made
                 .iter()
                 .map(|(id, data, restored)| {

@@ -4,7 +4,8 @@ use super::answer::Answer;
 use super::client::{Call, Client};
 use super::{Failure, Format, Target, addresses, destination, out};
 use clap::{Args, Subcommand};
-use copycat::backup::{Contents, Header, Reader, Restore as Job};
+use copycat::backup::{Contents, Header, Reader, Restore as Job, Restored};
+use copycat::engine::Settings;
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read, Write};
 use std::os::fd::AsFd;
@@ -285,6 +286,7 @@ impl Restore {
                 .map_err(|e| Failure::new(format!("standard input: {e}")))
         };
         let restored = if is_standard { job.read(standard()?.into())? } else { job.run()? };
+        note_settings(&restored);
         let (place, contents) = (job.data.display(), restored.contents);
         out::of_change(match self.output {
             Format::Json => out::line(serde_json::json!({
@@ -306,6 +308,20 @@ impl Restore {
                 restored.next_index
             )),
         })
+    }
+}
+
+/// Names the settings of the old cluster that a new one does not have by default.
+pub(super) fn note_settings(restored: &Restored) {
+    let (old, default) = (restored.settings.unwrap_or_default().named(), Settings::default());
+    let differing = old.iter().filter(|&(setting, value)| value != default.get(setting));
+    let flags: Vec<_> = differing.flat_map(|(it, value)| [it.flag(), it.text(value)]).collect();
+    if !flags.is_empty() {
+        out::note(format_args!(
+            "the settings of the old cluster are not restored; once the new one runs: copycat \
+             cluster settings {}",
+            flags.join(" ")
+        ));
     }
 }
 

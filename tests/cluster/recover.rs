@@ -43,6 +43,8 @@ fn cluster_without_a_majority_is_recovered_from_the_best_directory() {
     let lock = json(&ask(http, "PUT", &format!("/v1/locks/job?session={session}"), &[], b""));
     assert_eq!(ask(http, "POST", "/v1/snapshots", &[], b"").status / 100, 2);
     put_many(http, 30..50);
+    let set = ["cluster", "settings", "--session-events", "20000"];
+    assert!(copycat(&[&set[..], &["--endpoint", &http.to_string()]].concat()).status.success());
     assert_eq!(json(&ask(http, "POST", "/v1/kv/counter?add=1", &[], b""))["value"], 1);
     put(http, "large", &[7; 100_000]);
     old.wait_until_caught_up();
@@ -90,6 +92,9 @@ fn cluster_without_a_majority_is_recovered_from_the_best_directory() {
     // With a slash, as a shell completes it.
     let name = format!("{}/", to.display());
     let made = recover(&[&data[2], &data[0], "--to", &name, "--bootstrap", &list]);
+    let other = directory.join("other").display().to_string();
+    let told = copycat(&["recover", &data[0], "--to", &other, "--bootstrap", &list]).err;
+    assert!(told.contains(&set[2..].join(" ")), "{told}");
     let none = directory.join("none").display().to_string();
     let refused = copycat(&["recover", &data[0], &none, "--to", &none, "--bootstrap", &list]);
     assert!(
