@@ -14,7 +14,17 @@ const STUBBORN_EVENTS: u64 = 500_000;
 impl World {
     /// Lets time pass until a condition holds. Fails after [`STUBBORN`] or [`STUBBORN_EVENTS`].
     fn until(&mut self, what: &str, holds: impl Fn(&Self) -> bool) -> Result<(), String> {
-        let (end, most) = (self.time + STUBBORN, self.work + STUBBORN_EVENTS);
+        self.within(STUBBORN, what, holds)
+    }
+
+    /// Works like [`until`](Self::until), with another limit in microseconds.
+    fn within(
+        &mut self,
+        time: u64,
+        what: &str,
+        holds: impl Fn(&Self) -> bool,
+    ) -> Result<(), String> {
+        let (end, most) = (self.time + time, self.work + STUBBORN_EVENTS);
         while !holds(self) {
             if self.time > end || self.work > most {
                 let states: Vec<_> = self
@@ -171,7 +181,8 @@ impl World {
         if self.profile.retimed {
             return Ok(());
         }
-        self.until("without the preferred leader", |w| {
+        // A member declines for 20 s after a hung flush, and the pauses between attempts double.
+        self.within(3 * STUBBORN, "without the preferred leader", |w| {
             w.leader().is_some_and(|leader| {
                 let current = w.servers[leader].engine().configuration();
                 let own = current.priority_of(w.servers[leader].id);
