@@ -4,7 +4,7 @@ use super::{Answer, KeyRange, Query, Store};
 use copycat_protocol::access::{AccessError, Right, Rights, Space, Visible};
 
 /// Checks a query, and returns the names that its answer may list.
-fn visible<'a>(query: &Query, rights: Rights<'a>) -> Result<Visible<'a>, AccessError> {
+pub(super) fn visible<'a>(query: &Query, rights: Rights<'a>) -> Result<Visible<'a>, AccessError> {
     let one = |space, name| rights.check(space, name, Right::Read).map(|()| Visible::ALL);
     match query {
         Query::Get { key } | Query::Meta { key } => one(Space::Keys, key),

@@ -1,7 +1,8 @@
 //! Estimates of the keys that a task changes or reads, and of the events that it sends.
 
-use super::{Command, KeyRange, Operation, Query, Record, Store, TimerData, list, puts};
+use super::{Command, KeyRange, Operation, Query, Record, Store, TimerData, access, list, puts};
 use copycat_engine::machine::{GREAT_EFFORT, Task, decode_operation, total_effort};
+use copycat_protocol::access::Rights;
 
 /// The size in bytes from which a command with parts is not decoded for an estimate. It counts
 /// as a great effort for each so many bytes.
@@ -12,7 +13,7 @@ const GET: u8 = 0;
 const FEW: u64 = 32;
 /// The number of keys, holders or waiters that are counted in a step.
 const COUNTED: u64 = 64;
-/// The number of holders and waiters that are listed or searched in a step.
+/// The number of holders, waiters or changes that are listed or searched in a step.
 const LISTED: u64 = 8;
 
 /// Returns the effort of copying a record into an answer.
@@ -28,8 +29,7 @@ impl Store {
                 None if bytes.len() >= LONG => (bytes.len() as u64) * GREAT_EFFORT / LONG as u64,
                 None => decode_operation(bytes).map_or(0, |command| self.of_command(&command)),
             },
-            Task::Query([GET, ..]) => 1,
-            Task::Query(bytes) => decode_operation(bytes).map_or(0, |query| self.of_query(query)),
+            Task::Query(bytes) => self.estimate_as(bytes, Rights::ALL),
             Task::Close(session) => self.parts.get(&session).map_or(0, |part| {
                 let locks = part.locks.iter().map(|name| self.of_release(name));
                 let others = total_effort(locks) + part.watches.len() as u64;
@@ -43,6 +43,22 @@ impl Store {
                 None => 1,
             },
         }
+    }
+
+    pub(super) fn estimate_as(&self, query: &[u8], rights: Rights<'_>) -> u64 {
+        if let [GET, ..] = query {
+            return 1;
+        }
+        let Some(query) = decode_operation(query) else { return 0 };
+        let Ok(visible) = access::visible(&query, rights) else { return 0 };
+        let hidden = match &query {
+            // Each change is looked up among the gaps. Lists seek past each gap.
+            Query::Changes(follow) if visible.gaps() > 0 => {
+                follow.after.map_or(0, |after| self.changes.0.count_after(after) / LISTED)
+            }
+            _ => visible.gaps() as u64,
+        };
+        self.of_query(query).saturating_add(hidden)
     }
 
     fn of_query(&self, query: Query) -> u64 {

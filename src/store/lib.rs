@@ -368,6 +368,10 @@ impl StateMachine for Store {
         self.estimate(task)
     }
 
+    fn effort_as(&self, query: &[u8], rights: Rights<'_>) -> u64 {
+        self.estimate_as(query, rights)
+    }
+
     fn upkeep(&self, upkeep: &Upkeep<'_>) -> Vec<Command> {
         if upkeep.level < copycat_protocol::UPKEEP {
             return Vec::new();

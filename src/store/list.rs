@@ -2,7 +2,7 @@
 
 use super::keys::Records;
 use super::{Answer, KeyRange, Keys, Listed, Listing, Record, Scan, Store};
-use copycat_protocol::access::Visible;
+use copycat_protocol::access::{Names, Visible};
 use copycat_protocol::ranges::{Span, behind};
 
 /// Maximum number of items in the answer to a query, whatever it asks for.
@@ -126,16 +126,15 @@ impl Store {
         from: Option<Vec<u8>>,
         visible: &Visible<'_>,
     ) -> Answer {
-        if *range == KeyRange::default() && from.is_none() && visible.is_all() {
+        if *range == KeyRange::default() && from.is_none() && visible.gaps() == 0 {
             return Answer::Count { count: self.keys.len() as u64, next: None };
         }
         let mut span = range.span();
         span.first = span.first.max(from.unwrap_or_default());
         let mut count = 0;
         while let Some(key) = between(&self.keys, &span).next().map(Record::key) {
-            let shown = visible.shows(key);
-            let behind = shown.or_else(|| visible.hides(key)).and_then(|names| names.behind);
-            if shown.is_some() {
+            let (is_visible, Names { behind, .. }) = visible.around(key);
+            if is_visible {
                 let end = behind.into_iter().chain(span.behind.as_deref()).min();
                 let mut rest = self.keys.between(key, end);
                 // This reads no record, which would be a cache miss each.

@@ -9,6 +9,7 @@ use copycat_engine::machine::{
 use copycat_engine::node::{Caller, Refusal, Request};
 use copycat_engine::sessions::{KeepAlive, Submit};
 use copycat_engine::{Consistency, Input, Options, Output, Query};
+use copycat_protocol::access::{AccessChange, Rights};
 use copycat_sim::{Cluster, News, Node};
 use copycat_storage::MemDisk;
 use std::iter::repeat_n;
@@ -32,6 +33,10 @@ impl StateMachine for Busy {
     fn effort(&self, task: Task<'_>) -> u64 {
         let (Task::Command(bytes) | Task::Query(bytes)) = task else { return 0 };
         decode_operation(bytes).unwrap()
+    }
+
+    fn effort_as(&self, query: &[u8], _: Rights<'_>) -> u64 {
+        self.effort(Task::Query(query)) * 2
     }
 }
 
@@ -186,4 +191,17 @@ fn long_list_of_sessions_is_costly() {
     let register = Submit::Register { timeout_ms: 9000, name: String::new(), key: None };
     log(lab, repeat_n(register, 32), 9);
     assert_eq!(is_light(lab), [true, false]);
+}
+
+#[test]
+fn query_with_a_token_is_rated_with_its_rights() {
+    let lab = &mut start();
+    log(lab, [Submit::Access(Box::new(AccessChange::Enable([1; 32])))], 9);
+    let engine = lab.engine(1);
+    let token = engine.access().unwrap().index();
+    for (effort, is_light) in [(15_u64, true), (16, false)] {
+        let query = encode_operation(&effort);
+        assert_eq!(engine.answer_now::<Busy>(0, token, &query).is_some(), is_light);
+        assert_eq!(engine.query_now(0, &Ask::Machine(query).by(token)).is_some(), is_light);
+    }
 }

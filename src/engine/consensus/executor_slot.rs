@@ -8,7 +8,7 @@
 //! executor waits. Entries count as applied only when it is back.
 
 use super::{Applied, Engine, Fatal, Refusal, RoleState};
-use crate::machine::{Executor, Live, Replica, StateMachine, Task, changed_access};
+use crate::machine::{Executor, Live, Replica, StateMachine, changed_access};
 use crate::message::WireEntry;
 use crate::sessions::{Sessions, Submit};
 use copycat_protocol::access::Access;
@@ -200,7 +200,7 @@ impl<D: Disk> Engine<D> {
     /// its own thread is out too often to wait for it.
     pub(crate) fn effort(&self, command: &[u8]) -> Option<u64> {
         match self.executor_slot.resident() {
-            Some(state) => Some(state.effort_of(Task::Command(command)).min(u32::MAX.into())),
+            Some(state) => Some(state.command_effort(command).min(u32::MAX.into())),
             None => self.options.machine_thread.then_some(0),
         }
     }

@@ -12,7 +12,7 @@
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use super::planted;
 use super::{Engine, Fatal, Output, Query, Refusal, Reply, RoleState, Unserved};
-use crate::machine::{self, Ask, GREAT_EFFORT, Outcome, Replica, StateMachine};
+use crate::machine::{Ask, GREAT_EFFORT, Outcome, Replica, StateMachine};
 use crate::sessions::Submit;
 use copycat_protocol::access::TokenId;
 use copycat_protocol::{Consistency, Index, Now, RequestId};
@@ -207,7 +207,7 @@ impl<D: Disk> Engine<D> {
     /// have to wait, or is costly. Changes nothing, so it may be called between any two steps.
     #[must_use]
     pub fn query_now(&self, index: Index, ask: &Ask) -> Option<Reply> {
-        let state = self.state_for(index, None).filter(|_| self.cost_of(ask).is_none())?;
+        let state = self.state_for(index).filter(|_| self.cost_of(ask).is_none())?;
         let applied = self.applied();
         let output = state
             .ask(ask)
@@ -224,31 +224,33 @@ impl<D: Disk> Engine<D> {
         token: TokenId,
         query: &[u8],
     ) -> Option<(Reply, M::Answer)> {
-        let answer =
-            self.state_for(index, Some(query))?.of::<M>()?.typed_as(token, query).ok()??;
+        let state = self.state_for(index).filter(|_| self.cost(token, query).is_none())?;
+        let answer = state.of::<M>()?.typed_as(token, query).ok()??;
         let reply = self.answer_of(self.applied(), Outcome::Output(Vec::new()));
         Some((Reply { consistency: Some(Consistency::Sequential), ..reply }, answer))
     }
 
     /// Returns the state machine, if it is of this type and may answer a sequential query now.
     pub fn machine_now<M: StateMachine>(&self) -> Option<&M> {
-        Some(self.state_for(0, None)?.of::<M>()?.machine())
+        Some(self.state_for(0)?.of::<M>()?.machine())
     }
 
     /// Returns the state if it may answer a sequential query for this index at once.
-    fn state_for(&self, index: Index, query: Option<&[u8]>) -> Option<&dyn Replica> {
+    fn state_for(&self, index: Index) -> Option<&dyn Replica> {
         let is_ready = !self.is_behind() && self.applied() >= index.max(self.reads.learned()?);
-        self.executor_slot.resident().filter(|_| is_ready && self.cost(query).is_none())
+        self.executor_slot.resident().filter(|_| is_ready)
     }
 
     /// Returns the effort of a machine's query if it is costly. The state must be here.
-    fn cost(&self, query: Option<&[u8]>) -> Option<u64> {
-        self.costly(self.state().effort_of(machine::Task::Query(query?)))
+    fn cost(&self, token: TokenId, query: &[u8]) -> Option<u64> {
+        self.costly(self.state().query_effort(token, query))
     }
 
     /// Works like [`cost`](Self::cost) for any query.
     fn cost_of(&self, ask: &Ask) -> Option<u64> {
-        let Ask::Sessions { limit, .. } = *ask.inner() else { return self.cost(ask.query()) };
+        let Ask::Sessions { limit, .. } = *ask.inner() else {
+            return self.cost(ask.token(), ask.query()?);
+        };
         self.costly(u64::from(limit).min(self.seen().sessions as u64))
     }
 

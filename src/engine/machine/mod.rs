@@ -219,6 +219,11 @@ pub trait StateMachine: Send + 'static {
         0
     }
 
+    /// Works like [`effort`](Self::effort) for an encoded query while tokens are on.
+    fn effort_as(&self, query: &[u8], _rights: Rights<'_>) -> u64 {
+        self.effort(Task::Query(query))
+    }
+
     /// Answers a query from the current state.
     fn query(&self, query: Self::Query) -> Self::Answer;
 

@@ -2,7 +2,7 @@
 //! submit something.
 
 use super::executor::Executor;
-use super::{Codec, StateMachine};
+use super::{Codec, StateMachine, Task};
 use crate::sessions::Session;
 use copycat_protocol::access::{Access, AccessError, ClusterRight, TokenId};
 use copycat_protocol::codec::Encoder;
@@ -111,6 +111,15 @@ impl<M: StateMachine> Executor<M> {
     /// Works like [`query`](Self::query), but does not encode the answer.
     fn typed(&self, operation: &[u8]) -> Option<M::Answer> {
         Some(self.machine.query_with(M::Codec::decode(operation)?, &self.context.sessions))
+    }
+
+    /// Returns the [effort](StateMachine::effort) of a query by the caller with this token.
+    pub(crate) fn query_effort(&self, token: TokenId, operation: &[u8]) -> u64 {
+        if !self.access().is_enabled() {
+            return self.machine.effort(Task::Query(operation));
+        }
+        let rights = self.access().rights(token, self.time);
+        rights.map_or(0, |rights| self.machine.effort_as(operation, rights))
     }
 
     /// Works like [`typed`](Self::typed), with the rights of a token.

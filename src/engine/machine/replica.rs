@@ -6,7 +6,7 @@ use super::{
     SnapshotError, StateMachine, Threads, Topic, Upkeep, is_query,
 };
 use crate::sessions::Sessions;
-use copycat_protocol::access::{Access, AccessError};
+use copycat_protocol::access::{Access, AccessError, TokenId};
 use copycat_protocol::audit::Subjects;
 use copycat_protocol::{Ask, Index, Outcome, Payload, Submit};
 use copycat_storage::EntryRef;
@@ -27,7 +27,8 @@ pub(crate) trait Replica: Any + Send {
     fn digest(&self) -> u32;
     fn digest_at(&self, index: Index) -> Option<u32>;
     fn effort(&self, entry: &EntryRef<'_>) -> u64;
-    fn effort_of(&self, task: super::Task<'_>) -> u64;
+    fn command_effort(&self, command: &[u8]) -> u64;
+    fn query_effort(&self, token: TokenId, query: &[u8]) -> u64;
     fn event_index(&self, ask: &Ask) -> Option<Index>;
     /// See [`StateMachine::figures`].
     fn figures(&self) -> Vec<(&'static str, u64)>;
@@ -91,8 +92,11 @@ impl<M: StateMachine> Replica for Executor<M> {
     fn effort(&self, entry: &EntryRef<'_>) -> u64 {
         Self::effort(self, entry)
     }
-    fn effort_of(&self, task: super::Task<'_>) -> u64 {
-        self.machine().effort(task)
+    fn command_effort(&self, command: &[u8]) -> u64 {
+        self.machine().effort(super::Task::Command(command))
+    }
+    fn query_effort(&self, token: TokenId, query: &[u8]) -> u64 {
+        Self::query_effort(self, token, query)
     }
     fn event_index(&self, ask: &Ask) -> Option<Index> {
         Self::event_index(self, ask)

@@ -4,6 +4,7 @@
 //! logged command alike.
 
 mod error;
+mod names;
 mod needs;
 mod rights;
 mod secrets;
@@ -12,8 +13,9 @@ mod table;
 mod tests;
 
 pub use error::{AccessError, ClusterRight, Right};
+pub use names::Names;
 pub use needs::Need;
-pub use rights::{Names, Rights, Role, Rule, Space, Visible};
+pub use rights::{Rights, Role, Rule, Space, Visible};
 pub use secrets::{SECRET_DIGITS, SECRET_PREFIX, without_secrets};
 pub use table::{ADMIN, Access, AccessChange, NewToken, Token, is_name};
 

@@ -4,9 +4,10 @@
 //! that any of its roles gives.
 
 use super::error::{AccessError, ClusterRight, Right};
-use crate::ranges::{KeyRange, Span, behind};
+use super::names::{NameSet, Names};
+use crate::ranges::{KeyRange, behind};
 use bincode::{Decode, Encode};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// The kind of names that a right applies to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,53 +66,69 @@ impl Role {
         rights.max().map_or(Right::None, |(_, right)| right)
     }
 
-    /// Returns the empty name and those at which the right changes, in order, each with the right
-    /// from there on.
-    fn steps(&self, space: Space) -> Vec<(Vec<u8>, Right)> {
+    /// Returns the names that may be read, and those that may be written.
+    fn names(&self, space: Space) -> [NameSet; 2] {
         let bounds = |rule: &Rule| [Some(rule.prefix.clone()), behind(&rule.prefix)];
-        let mut names: Vec<_> = self.rules.iter().flat_map(bounds).flatten().collect();
+        let mut names: Vec<Arc<[u8]>> =
+            self.rules.iter().flat_map(bounds).flatten().map(Arc::from).collect();
         names.sort();
-        let mut steps: Vec<_> =
-            names.iter().map(|name| (name.clone(), self.right(space, name))).collect();
-        steps.insert(0, (Vec::new(), self.right(space, &[])));
-        steps.dedup_by_key(|(_, right)| *right);
-        steps
+        let steps: Vec<_> = names.iter().map(|name| (name, self.right(space, name))).collect();
+        [Right::Read, Right::Write]
+            .map(|right| NameSet::of_steps(steps.iter().map(|&(name, has)| (name, has >= right))))
     }
 }
 
-/// A role in which a name is found by binary search: one command may have very many names.
+/// For each [`Space`], the names that may be read and those that may be written.
+type Granted = [[NameSet; 2]; 2];
+
+/// A role with the names that it grants.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct IndexedRole {
     pub(super) role: Role,
-    steps: [Vec<(Vec<u8>, Right)>; 2],
+    granted: Granted,
 }
 
 impl IndexedRole {
     pub(super) fn new(role: Role) -> Arc<Self> {
-        Arc::new(Self { steps: [Space::Keys, Space::Locks].map(|space| role.steps(space)), role })
-    }
-
-    /// Returns the right to a name, and the names around it that have the same right.
-    fn at(&self, space: Space, name: &[u8]) -> (Right, Names<'_>) {
-        let steps = &self.steps[space as usize];
-        let next = steps.partition_point(|(from, _)| from.as_slice() <= name);
-        let (first, right) = &steps[next - 1];
-        (*right, Names { first, behind: steps.get(next).map(|(from, _)| from.as_slice()) })
+        Arc::new(Self { granted: [Space::Keys, Space::Locks].map(|it| role.names(it)), role })
     }
 }
 
-/// All names between two bounds.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Names<'a> {
-    /// The first name.
-    pub first: &'a [u8],
-    /// The first name behind them, if there is one.
-    pub behind: Option<&'a [u8]>,
+/// The roles of a token. A name or a range is checked by one binary search, however many roles and
+/// rules there are: one command may have very many of either.
+#[derive(Debug)]
+pub(super) struct RoleSet {
+    roles: Vec<Arc<IndexedRole>>,
+    /// Made at the first use, because a change of one role may concern thousands of sets.
+    granted: OnceLock<Granted>,
+}
+
+impl PartialEq for RoleSet {
+    fn eq(&self, other: &Self) -> bool {
+        self.roles == other.roles
+    }
+}
+
+impl Eq for RoleSet {}
+
+impl RoleSet {
+    pub(super) fn new(roles: Vec<Arc<IndexedRole>>) -> Arc<Self> {
+        Arc::new(Self { roles, granted: OnceLock::new() })
+    }
+
+    fn granted(&self) -> &Granted {
+        self.granted.get_or_init(|| {
+            let union = |space: usize, right: usize| {
+                NameSet::union(self.roles.iter().map(|one| &one.granted[space][right]))
+            };
+            std::array::from_fn(|space| std::array::from_fn(|right| union(space, right)))
+        })
+    }
 }
 
 /// The rights of one caller.
 #[derive(Clone, Copy, Debug)]
-pub struct Rights<'a>(pub(super) Option<&'a [Arc<IndexedRole>]>);
+pub struct Rights<'a>(pub(super) Option<&'a RoleSet>);
 
 impl<'a> Rights<'a> {
     /// All rights, which every caller has while tokens are off.
@@ -120,34 +137,24 @@ impl<'a> Rights<'a> {
     /// Returns the right to the cluster.
     #[must_use]
     pub fn cluster(self) -> ClusterRight {
-        let Some(roles) = self.0 else { return ClusterRight::Admin };
-        roles.iter().map(|one| one.role.cluster).max().unwrap_or_default()
+        let Some(set) = self.0 else { return ClusterRight::Admin };
+        set.roles.iter().map(|one| one.role.cluster).max().unwrap_or_default()
     }
 
     /// Returns whether the caller may have sessions.
     #[must_use]
     pub fn sessions(self) -> bool {
-        self.0.is_none_or(|roles| roles.iter().any(|one| one.role.sessions))
+        self.0.is_none_or(|set| set.roles.iter().any(|one| one.role.sessions))
     }
 
-    /// Returns the names around this one to which a role gives a right, by the role that reaches
-    /// furthest. Returns `None` if the caller lacks the right to this name.
-    fn granted(self, space: Space, name: &[u8], right: Right) -> Option<Names<'a>> {
-        let Some(roles) = self.0.filter(|_| right > Right::None) else {
-            return Some(Names::default());
-        };
-        let giving = roles.iter().map(|one| one.at(space, name)).filter(|&(has, _)| has >= right);
-        giving.map(|(_, names)| names).max_by_key(|names| (names.behind.is_none(), names.behind))
-    }
-
-    /// Returns whether the caller has a right to all names in a span.
-    fn covers(self, space: Space, span: &Span, right: Right) -> bool {
-        let mut name = span.first.as_slice();
-        while let Some(granted) = self.granted(space, name, right) {
-            let Some(next) = granted.behind.filter(|next| span.contains(next)) else { return true };
-            name = next;
+    /// Returns the names to which the caller has a right, or `None` if nothing restricts it.
+    fn granted(self, space: Space, right: Right) -> Option<&'a NameSet> {
+        let [read, write] = &self.0?.granted()[space as usize];
+        match right {
+            Right::None => None,
+            Right::Read => Some(read),
+            Right::Write => Some(write),
         }
-        false
     }
 
     /// Checks the right to the cluster.
@@ -163,7 +170,8 @@ impl<'a> Rights<'a> {
     /// # Errors
     /// Returns the missing right.
     pub fn check(self, space: Space, name: &[u8], right: Right) -> Result<(), AccessError> {
-        self.granted(space, name, right).map(drop).ok_or(space.lacks(right))
+        let has = self.granted(space, right).is_none_or(|names| names.around(name).0);
+        if has { Ok(()) } else { Err(space.lacks(right)) }
     }
 
     /// Checks the right to all possible keys in a range.
@@ -171,7 +179,8 @@ impl<'a> Rights<'a> {
     /// # Errors
     /// Returns the missing right.
     pub fn check_range(self, range: &KeyRange, right: Right) -> Result<(), AccessError> {
-        let has = self.covers(Space::Keys, &range.span(), right);
+        let names = self.granted(Space::Keys, right);
+        let has = names.is_none_or(|names| names.within(&range.span()) == (true, 0));
         if has { Ok(()) } else { Err(AccessError::Keys(right)) }
     }
 
@@ -180,57 +189,51 @@ impl<'a> Rights<'a> {
     /// # Errors
     /// Returns the missing right if there are none.
     pub fn visible(self, space: Space, range: &KeyRange) -> Result<Visible<'a>, AccessError> {
-        if self.0.is_none() {
-            return Ok(Visible::ALL);
-        }
-        let (span, visible) = (range.span(), Visible { rights: self, space });
-        match visible.hides(&span.first) {
-            None if self.covers(space, &span, Right::Read) => Ok(Visible::ALL),
-            Some(hidden) if !hidden.behind.is_some_and(|next| span.contains(next)) => {
-                Err(space.lacks(Right::Read))
+        let Some(names) = self.granted(space, Right::Read) else { return Ok(Visible::ALL) };
+        match names.within(&range.span()) {
+            (true, 0) => Ok(Visible::ALL),
+            (false, 0) => Err(space.lacks(Right::Read)),
+            (has_first, changes) => {
+                let gaps = (changes + usize::from(!has_first)).div_ceil(2);
+                Ok(Visible { names: Some(names), gaps })
             }
-            _ => Ok(visible),
         }
     }
 }
 
-/// The names in a range that a caller may read. Each question costs one search in each role, so a
-/// short list does not pay for all rules.
+/// The names in a range that a caller may read.
 #[derive(Clone, Copy, Debug)]
 pub struct Visible<'a> {
-    rights: Rights<'a>,
-    space: Space,
+    names: Option<&'a NameSet>,
+    gaps: usize,
 }
 
 impl<'a> Visible<'a> {
     /// All names.
-    pub const ALL: Self = Self { rights: Rights::ALL, space: Space::Keys };
+    pub const ALL: Self = Self { names: None, gaps: 0 };
 
-    /// Returns whether no name in the range is hidden.
+    /// Returns the number of hidden spans in the range. A list may have to seek past each.
     #[must_use]
-    pub fn is_all(&self) -> bool {
-        self.rights.0.is_none()
+    pub fn gaps(&self) -> usize {
+        self.gaps
+    }
+
+    /// Returns whether a name is visible, and all names around it of which the same holds.
+    #[must_use]
+    pub fn around(&self, name: &[u8]) -> (bool, Names<'a>) {
+        self.names.map_or((true, Names::default()), |names| names.around(name))
     }
 
     /// Returns all hidden names around this one, or `None` if it is visible.
     #[must_use]
     pub fn hides(&self, name: &[u8]) -> Option<Names<'a>> {
-        self.rights.0?.iter().try_fold(Names::default(), |all, role| {
-            let (right, Names { first, behind }) = role.at(self.space, name);
-            let behind = all.behind.into_iter().chain(behind).min();
-            (right == Right::None).then(|| Names { first: all.first.max(first), behind })
-        })
-    }
-
-    /// Returns visible names around this one, or `None` if it is hidden.
-    #[must_use]
-    pub fn shows(&self, name: &[u8]) -> Option<Names<'a>> {
-        self.rights.granted(self.space, name, Right::Read)
+        let (is_visible, names) = self.around(name);
+        (!is_visible).then_some(names)
     }
 
     /// Returns whether a name is visible.
     #[must_use]
     pub fn has(&self, name: &[u8]) -> bool {
-        self.hides(name).is_none()
+        self.around(name).0
     }
 }

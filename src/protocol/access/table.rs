@@ -1,7 +1,7 @@
 //! The table of roles and tokens, and its changes.
 
 use super::error::{AccessError, ClusterRight};
-use super::rights::{IndexedRole, Rights, Role};
+use super::rights::{IndexedRole, Rights, Role, RoleSet};
 use super::{
     ANONYMOUS, Hash, MEMBER, NAME_BYTES, PREFIX_BYTES, ROLES, ROLES_OF_TOKEN, RULES, TOKENS,
     TokenId,
@@ -108,8 +108,8 @@ impl AccessChange {
     }
 }
 
-/// A token and its roles.
-type Linked = (Arc<Token>, Arc<[Arc<IndexedRole>]>);
+/// A token and its roles. Tokens with the same list of roles share their set.
+type Linked = (Arc<Token>, Arc<RoleSet>);
 
 /// All roles and tokens.
 ///
@@ -215,7 +215,8 @@ impl Access {
             AccessChange::PutRole(name, role) => {
                 let users: Vec<_> = next.tokens().filter(|one| one.has(&name)).cloned().collect();
                 next.roles.insert(name, IndexedRole::new(role));
-                users.into_iter().try_for_each(|token| next.insert(token))?;
+                users.iter().for_each(|token| next.remove(token));
+                next.insert(&users)?;
             }
             AccessChange::DeleteRole(name) => {
                 if let Some(user) = next.tokens().find(|token| token.has(&name)) {
@@ -242,15 +243,22 @@ impl Access {
     fn create(&mut self, new: NewToken, time: u64) -> Result<(), AccessError> {
         let NewToken { name, hash, roles, ttl_ms, requests_per_second } = new;
         let (name, end) = (Arc::new(name), (ttl_ms > 0).then(|| time.saturating_add(ttl_ms)));
-        self.insert(Arc::new(Token { id: self.index, name, roles, end, requests_per_second, hash }))
+        let token = Token { id: self.index, name, roles, end, requests_per_second, hash };
+        self.insert(&[Arc::new(token)])
     }
 
-    fn insert(&mut self, token: Arc<Token>) -> Result<(), AccessError> {
-        let roles = token.roles.iter().map(|name| self.roles.get(name).cloned());
-        let roles = roles.collect::<Option<_>>().ok_or(AccessError::NoSuchRole)?;
-        self.by_end.insert((token.end, token.id));
-        self.by_hash.insert(token.hash, token.id);
-        self.tokens.insert(token.id, (token, roles));
+    fn insert(&mut self, tokens: &[Arc<Token>]) -> Result<(), AccessError> {
+        let known = self.tokens.values().map(|(token, set)| (&token.roles, set.clone()));
+        let (mut sets, mut linked) = (known.collect::<BTreeMap<_, _>>(), Vec::new());
+        for token in tokens {
+            let roles = token.roles.iter().map(|name| self.roles.get(name).cloned());
+            let roles = roles.collect::<Option<_>>().ok_or(AccessError::NoSuchRole)?;
+            let set = sets.entry(&token.roles).or_insert_with(|| RoleSet::new(roles));
+            linked.push((token.id, (token.clone(), set.clone())));
+            self.by_end.insert((token.end, token.id));
+            self.by_hash.insert(token.hash, token.id);
+        }
+        self.tokens.extend(linked);
         Ok(())
     }
 
@@ -275,9 +283,8 @@ impl Access {
         let index = from.take()?;
         let roles = from.take_all(|(name, role): (String, Role)| (name, IndexedRole::new(role)))?;
         let mut table = Self { index, roles, ..Self::default() };
-        for token in from.take_all::<Token, _, Vec<_>>(Arc::new)? {
-            table.insert(token).map_err(DecodeError::of)?;
-        }
+        let tokens = from.take_all::<Token, _, Vec<_>>(Arc::new)?;
+        table.insert(&tokens).map_err(DecodeError::of)?;
         Ok(table)
     }
 }

@@ -65,7 +65,7 @@ fn ranges_and_lists_agree_with_the_longest_prefix_of_each_key() {
             let reads = |key: &&Vec<u8>| expected(key) >= Right::Read;
             assert!(inside.is_empty() || visible.is_ok() == inside.iter().any(reads));
             if let (Ok(visible), Some(key)) = (visible, inside.get(draw(inside.len().max(1)))) {
-                let Names { first, behind } = visible.hides(key).xor(visible.shows(key)).unwrap();
+                let (_, Names { first, behind }) = visible.around(key);
                 let is_near = |it: &[u8]| first <= it && behind.is_none_or(|behind| it < behind);
                 assert!(is_near(key));
                 assert!(inside.iter().all(|it| !is_near(it) || reads(it) == reads(key)));
@@ -75,6 +75,42 @@ fn ranges_and_lists_agree_with_the_longest_prefix_of_each_key() {
                 assert_eq!(rights.check_range(&range, right).is_ok(), all, "{range:?} {roles:?}");
             }
         }
+    }
+}
+
+fn reading(prefixes: &[u8]) -> Role {
+    let rule = |&byte| Rule { prefix: vec![byte], keys: Some(Right::Read), locks: None };
+    Role { rules: prefixes.iter().map(rule).collect(), ..Role::default() }
+}
+
+#[test]
+fn adjacent_prefixes_of_several_roles_are_one_span() {
+    let roles = [PutRole("a".into(), reading(b"bdx")), PutRole("b".into(), reading(b"ce"))];
+    let table = table(roles.into_iter().chain([token(&["a", "b"], 0)])).unwrap();
+    let visible = |start: &str, end: Option<&str>| {
+        let range = KeyRange { prefix: vec![], start: start.into(), end: end.map(Into::into) };
+        table.rights(4, 100).unwrap().visible(Space::Keys, &range).unwrap()
+    };
+    let whole = Names { first: b"b", behind: Some(b"f") };
+    assert_eq!(visible("", None).around(b"c1"), (true, whole));
+    let ranges = [("b", Some("f")), ("b", Some("f1")), ("a", Some("f")), ("b", None), ("", None)];
+    assert_eq!(ranges.map(|(start, end)| visible(start, end).gaps()), [0, 1, 1, 2, 3]);
+}
+
+#[test]
+fn tokens_share_their_roles_and_follow_a_change_of_one() {
+    let changes = [PutRole("a".into(), reading(b"b")), token(&["a"], 0), token(&["a"], 0)];
+    let before = table(changes).unwrap();
+    let reads = |table: &Access, id| {
+        [b"b", b"c"]
+            .map(|key| table.rights(id, 100).unwrap().check(Space::Keys, key, Right::Read).is_ok())
+    };
+    assert_eq!(reads(&before, 3), [true, false]);
+    let after = before.changed(PutRole("a".into(), reading(b"c")), 1, (5, 100)).unwrap();
+    assert_eq!([3, 4].map(|id| reads(&after, id)), [[false, true]; 2]);
+    for table in [before, after] {
+        let [one, other] = [3, 4].map(|id| table.rights(id, 100).unwrap().0.unwrap());
+        assert!(std::ptr::eq(one, other));
     }
 }
 

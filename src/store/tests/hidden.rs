@@ -1,12 +1,12 @@
 //! Lists and counts for a caller that may read only some names.
 
 use super::*;
-use copycat_protocol::access::{Access, AccessChange, NewToken, Right, Role, Rule};
+use copycat_protocol::access::{Access, AccessChange, NewToken, Right, Rights, Role, Rule};
 
 const VISIBLE: [&str; 5] = ["b", "b1", "c", "e", "e1"];
 
-/// Answers a query of a caller whose two roles give the prefixes `b`, `c` and `e`.
-fn answer(query: Query) -> Answer {
+/// Calls `ask` for a caller whose two roles give the prefixes `b`, `c` and `e`.
+fn with<T>(ask: impl FnOnce(&Store, Rights<'_>) -> T) -> T {
     let mut m = Machine::new();
     let session = m.session();
     for name in VISIBLE.into_iter().chain(["a", "a1", "d", "d1", "f"]) {
@@ -28,7 +28,28 @@ fn answer(query: Query) -> Answer {
     let table = (1..).zip(changes).fold(Access::default(), |table, (index, change)| {
         table.changed(change, 1, (index, 0)).expect("a change")
     });
-    m.0.machine().answer_as(query, table.rights(4, 0).expect("a token")).expect("some names")
+    ask(m.0.machine(), table.rights(4, 0).expect("a token"))
+}
+
+fn answer(query: Query) -> Answer {
+    with(|store, rights| store.answer_as(query, rights)).expect("some names")
+}
+
+#[test]
+fn hidden_spans_and_filtered_changes_add_to_the_effort() {
+    let range = KeyRange::default;
+    let all = [
+        Query::Get { key: b"b".into() },
+        Query::Count { range: KeyRange::of_prefix(b"b".into()), from: None },
+        Query::Count { range: range(), from: None },
+        Query::Locks { after: None, limit: 1 },
+        Query::Changes(Follow { range: range(), after: Some(0), limit: 1, values: false }),
+    ];
+    let added = all.map(|query| {
+        let query = encode_operation(&query);
+        with(|it, rights| it.effort_as(&query, rights) - it.effort_as(&query, Rights::ALL))
+    });
+    assert_eq!(added, [0, 0, 3, 3, 1]);
 }
 
 #[test]
