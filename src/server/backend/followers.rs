@@ -51,29 +51,35 @@ impl Table {
         ranges.or_default().entry(range.clone()).or_default().insert(id, sender);
     }
 
-    /// Removes the groups whose range has one of these changes, which are in the order of the log.
-    /// Returns each with an index up to which nothing has concerned it.
+    /// Removes the groups whose range has one of these changes. Returns each with an index up to
+    /// which nothing has concerned it.
     ///
-    /// Thousands of ranges may share a stem, so each is looked at once, and not for each key.
-    fn take(&mut self, changes: &[(&[u8], Index)]) -> Vec<(Group, Index)> {
+    /// There may be thousands of changes, of lengths, and of ranges with one stem. So no stem and
+    /// no range is looked at twice, and each length costs the fewer of its stems and the changes.
+    fn take(&mut self, changes: &mut [(&[u8], Index)]) -> Vec<(Group, Index)> {
+        changes.sort_unstable();
         let mut due = Vec::new();
+        let mut look = |stem: &[u8], ranges: &mut HashMap<KeyRange, Group>| {
+            let rest = &changes[changes.partition_point(|&(key, _)| key < stem)..];
+            let own = &rest[..rest.partition_point(|(key, _)| key.starts_with(stem))];
+            let Some(quiet) = own.iter().map(|(_, index)| index - 1).min() else { return };
+            let changed = ranges.extract_if(|range, _| {
+                let first = (&range.prefix).max(&range.start).as_slice();
+                let next = own.get(own.partition_point(|&(key, _)| key < first));
+                next.is_some_and(|(key, _)| range.contains(key))
+            });
+            due.extend(changed.map(|(_, group)| (group, quiet)));
+        };
         let longest = changes.iter().map(|(key, _)| key.len()).max().unwrap_or(0);
         for (&length, stems) in self.by_length.range_mut(..=longest) {
-            let mut by_stem = HashMap::new();
-            for &(key, index) in changes {
-                if let Some(stem) = key.get(..length).filter(|&stem| stems.contains_key(stem)) {
-                    by_stem.entry(stem).or_insert((index - 1, Vec::new())).1.push(key);
-                }
+            if stems.len() <= changes.len() {
+                stems.iter_mut().for_each(|(stem, ranges)| look(stem, ranges));
+                continue;
             }
-            for (stem, (quiet, mut keys)) in by_stem {
-                let Some(ranges) = stems.get_mut(stem) else { continue };
-                keys.sort_unstable();
-                let changed = ranges.extract_if(|range, _| {
-                    let first = (&range.prefix).max(&range.start).as_slice();
-                    let next = keys.get(keys.partition_point(|&key| key < first));
-                    next.is_some_and(|key| range.contains(key))
-                });
-                due.extend(changed.map(|(_, group)| (group, quiet)));
+            let mut touched: Vec<_> = changes.iter().filter_map(|it| it.0.get(..length)).collect();
+            touched.dedup();
+            for stem in touched {
+                stems.get_mut(stem).into_iter().for_each(|ranges| look(stem, ranges));
             }
         }
         due
@@ -147,7 +153,7 @@ impl Followers {
                 break;
             };
             position = through.unwrap_or(seen.index).max(position);
-            let changes: Vec<_> = changes.iter().map(|it| (&it.key[..], it.index)).collect();
+            let mut changes: Vec<_> = changes.iter().map(|it| (&it.key[..], it.index)).collect();
             let due = {
                 let mut table = self.lock();
                 if table.by_length.is_empty() {
@@ -155,7 +161,7 @@ impl Followers {
                     return;
                 }
                 table.position = Some(position);
-                table.take(&changes)
+                table.take(&mut changes)
             };
             wake(due).await;
             match through {
@@ -238,14 +244,14 @@ mod tests {
             bounds in vec((name(), name(), proptest::option::of(name())), 20),
             keys in vec(name(), 0..8),
         ) {
-            let changes: Vec<_> = keys.iter().map(Vec::as_slice).zip(1..).collect();
+            let mut changes: Vec<_> = keys.iter().map(Vec::as_slice).zip(1..).collect();
             let (mut table, mut firsts) = (Table::default(), HashMap::new());
             for ((prefix, start, end), id) in bounds.into_iter().zip(0..) {
                 let range = KeyRange { prefix, start, end };
                 firsts.extend(changes.iter().find(|it| range.contains(it.0)).map(|it| (id, it.1)));
                 table.insert(&range, id, async_channel::bounded(1).0);
             }
-            for (group, quiet) in table.take(&changes) {
+            for (group, quiet) in table.take(&mut changes) {
                 prop_assert!(group.keys().all(|id| firsts.remove(id) > Some(quiet)));
             }
             prop_assert!(firsts.is_empty());
