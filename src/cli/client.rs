@@ -126,6 +126,15 @@ impl<'a> Call<'a> {
     pub(super) fn new(method: &'a str, path: &'a str) -> Self {
         Self { method, path, query: Vec::new(), headers: Vec::new(), body: None }
     }
+
+    /// Creates a POST with a random idempotency key, so that repeats of it have no effect.
+    pub(super) fn keyed(path: &'a str, body: &serde_json::Value) -> Result<Self, Failure> {
+        let mut random = [0; 16];
+        getrandom::fill(&mut random).map_err(Failure::new)?;
+        // The prefix names a caller of its own, so a long import leaves room for the others' keys.
+        let headers = vec![("Idempotency-Key", format!("cli:{:x}", u128::from_le_bytes(random)))];
+        Ok(Self { headers, body: Some(body.to_string().into_bytes()), ..Self::new("POST", path) })
+    }
 }
 
 /// Encodes bytes for a URL. Slashes are kept.

@@ -68,13 +68,6 @@ pub(super) fn session_timeout(given: &str) -> Result<Duration, String> {
         .and_then(|t| if sane.contains(&t) { Ok(t) } else { Err("give 1s to 24h".into()) })
 }
 
-/// Returns a random key by which servers recognise a repeated request.
-fn idempotency_key() -> Result<String, Failure> {
-    let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes).map_err(Failure::new)?;
-    Ok(bytes.iter().map(|b| format!("{b:02x}")).collect())
-}
-
 /// Returns the request that begins a session. Repeating it does not begin another one.
 pub(super) fn registration(
     timeout: Duration,
@@ -85,9 +78,7 @@ pub(super) fn registration(
     if let Some(delay) = lock_delay {
         body["lock_delay"] = text(delay).into();
     }
-    let body = body.to_string().into_bytes();
-    let headers = vec![("Idempotency-Key", idempotency_key()?)];
-    Ok(Call { headers, body: Some(body), ..Call::new("POST", "/v1/sessions") })
+    Call::keyed("/v1/sessions", &body)
 }
 
 impl Lease {

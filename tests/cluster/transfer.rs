@@ -3,7 +3,7 @@
 use crate::harness::{BINARY, Directory, Process, ask, beside, copycat, free_ports, get, is_ready};
 use crate::harness::{local, server_arguments, wait_for};
 use std::fs;
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener};
 use std::process::{Command, Stdio};
 
@@ -90,6 +90,32 @@ fn awkward_values_survive_export_and_import() {
         assert!(said.status.success(), "{}", said.err);
     }
     assert!(all.iter().all(|(path, value)| get(http, path).body == *value));
+}
+
+#[test]
+fn import_applies_a_batch_once_although_its_answer_is_lost() {
+    let (_turn, directory) = (beside(), Directory::new());
+    let (_server, http) = server(&directory);
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let endpoints = format!("{},{http}", listener.local_addr().unwrap());
+    let relay = std::thread::spawn(move || {
+        let mut from = BufReader::new({ listener }.accept().unwrap().0);
+        let lines = from.by_ref().lines().map(|line| line.unwrap().to_lowercase());
+        let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
+        let header = |name| head.iter().filter_map(|it| it.split_once(": ")).find(|h| h.0 == name);
+        let mut body = vec![0; header("content-length").unwrap().1.parse().unwrap()];
+        from.read_exact(&mut body).unwrap();
+        let headers: Vec<_> =
+            ["content-type", "idempotency-key"].iter().flat_map(|name| header(*name)).collect();
+        assert_eq!(ask(http, "POST", "/v1/commands", &headers, &body).status, 200);
+        assert_eq!(ask(http, "PUT", "/v1/kv/a", &[], b"newer").status, 200);
+    });
+    let file = directory.join("keys").display().to_string();
+    fs::write(&file, r#"{"key":"a","value":"imported"}"#).unwrap();
+    let said = copycat(&["import", &file, "--endpoint", &endpoints]);
+    assert!(said.out.contains("imported keys: 1"), "{}", said.err);
+    relay.join().unwrap();
+    assert_eq!(get(http, "/v1/kv/a").text(), "newer");
 }
 
 /// Returns the endpoint of a server that gives one answer, and then ends.

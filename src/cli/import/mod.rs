@@ -125,9 +125,8 @@ impl Importer {
             return Ok(());
         }
         let commands: Vec<&Value> = batch.iter().map(|(_, command)| command).collect();
-        let body = Some(json!(commands).to_string().into_bytes());
-        let call = Call { body, ..Call::new("POST", "/v1/commands") };
-        // A put may be repeated: the key has the same value afterwards.
+        // A second application would undo what others have written since the first.
+        let call = Call::keyed("/v1/commands", &json!(commands))?;
         let answer = self.client.insist(&call, ATTEMPT * 6, Instant::now() + self.patience)?;
         if answer.status == 413 && batch.len() > 1 {
             let (first, second) = batch.split_at(batch.len() / 2);
