@@ -4,7 +4,7 @@ use super::answer::Answer;
 use super::client::{Call, Client};
 use super::{Failure, Format, Target, addresses, destination, out};
 use clap::{Args, Subcommand};
-use copycat::backup::{Contents, Header, Reader, Restore as Job, Restored};
+use copycat::backup::{BackupError, Contents, Header, Reader, Restore as Job, Restored};
 use copycat::engine::Settings;
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read, Write};
@@ -142,7 +142,13 @@ fn copy(from: impl Read, to: File, part: &Path) -> Result<Saved, Failure> {
     if let Some(e) = copy.failed {
         return Err(failed(e));
     }
-    let (header, contents) = verified.map_err(Failure::new)?;
+    let (header, contents) = verified.map_err(|error| match error {
+        BackupError::Io(e) => Failure::new(format!(
+            "the download broke off: {e}; the server may have stopped, or have used up its \
+             --bytes-out: try again"
+        )),
+        other => Failure::new(other),
+    })?;
     Ok(Saved { header, contents, bytes: copy.bytes })
 }
 
