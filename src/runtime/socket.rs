@@ -18,6 +18,9 @@ const BOTH: Interest = Interest::READABLE.add(Interest::WRITABLE);
 const CALL: usize = 4096;
 /// The size in bytes up to which pieces are joined before they are written.
 const SHORT: usize = 1024;
+/// The number of connections that wait to be accepted, unless the system allows fewer. The kernel
+/// ignores further ones, whose clients try again after a second. The standard library asks for 128.
+const BACKLOG: i32 = 4096;
 
 #[derive(Debug)]
 struct Registered<T: AsRawFd> {
@@ -97,6 +100,7 @@ impl Listener {
     /// Returns an error if the system cannot watch another socket.
     pub fn new(listener: TcpListener) -> io::Result<Self> {
         listener.set_nonblocking(true)?;
+        socket2::SockRef::from(&listener).listen(BACKLOG)?;
         Registered::new(listener).map(Self)
     }
 

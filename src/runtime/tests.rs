@@ -221,3 +221,14 @@ fn computations_take_turns_even_if_they_are_abandoned_or_panic() {
         assert!(!compute(is_on_loop).await);
     });
 }
+
+#[test]
+fn burst_of_connections_waits_for_a_busy_listener() {
+    let most = std::fs::read_to_string("/proc/sys/net/core/somaxconn");
+    let count = most.map_or(128, |most| most.trim().parse().unwrap()).min(300);
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (address, _listener) = (listener.local_addr().unwrap(), Listener::new(listener).unwrap());
+    for _ in 0..count {
+        TcpStream::connect_timeout(&address, Duration::from_secs(10)).expect("room in the backlog");
+    }
+}
