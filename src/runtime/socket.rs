@@ -89,7 +89,8 @@ impl Direction {
     }
 }
 
-/// A listening socket. One task at a time may wait for it.
+/// A listening socket. One task at a time may wait for it. Dropping it frees its address, even if
+/// copies of its descriptor are open.
 #[derive(Debug)]
 pub struct Listener(Registered<TcpListener>);
 
@@ -110,6 +111,13 @@ impl Listener {
     /// Returns the errors of `accept(2)`.
     pub async fn accept(&self) -> io::Result<(TcpStream, SocketAddr)> {
         Ok(poll_fn(|cx| self.0.readiness.read.poll(cx, || self.0.io.accept())).await?.0)
+    }
+}
+
+impl Drop for Listener {
+    fn drop(&mut self) {
+        // A child process that another thread is just starting has such a copy until its `exec`.
+        let _ = socket2::SockRef::from(&self.0.io).shutdown(Shutdown::Both);
     }
 }
 

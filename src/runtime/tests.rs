@@ -30,6 +30,17 @@ async fn pair() -> (TcpStream, TcpStream) {
     (client, Listener::new(listener).unwrap().accept().await.unwrap().0)
 }
 
+/// A child process has copies of all descriptors between its `fork` and its `exec`.
+#[test]
+fn address_is_free_although_a_copy_of_its_listener_is_open() {
+    run(async {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let (address, _copy) = (listener.local_addr().unwrap(), listener.try_clone().unwrap());
+        drop(Listener::new(listener).unwrap());
+        TcpListener::bind(address).unwrap();
+    });
+}
+
 #[test]
 fn timer_is_never_early_and_loses_to_a_ready_future() {
     let check = async || {

@@ -76,9 +76,17 @@ struct Shared {
     path: PathBuf,
     /// Handle of the directory itself, for syncing it.
     directory: File,
-    /// Held but never read: closing it releases the lock. `None` if there is no lock file.
-    _lock: Option<File>,
+    /// The locked file. `None` if there is no lock file.
+    lock: Option<File>,
     writable: bool,
+}
+
+impl Drop for Shared {
+    fn drop(&mut self) {
+        // Closing is not enough: a child process that another thread is just starting has a copy of
+        // the descriptor, and would keep the lock until its `exec`.
+        let _ = self.lock.as_ref().map(File::unlock);
+    }
 }
 
 /// A [`Disk`] in a directory of a file system. The directory stays locked while a clone of the disk
@@ -177,7 +185,7 @@ impl FileDisk {
             shared: Arc::new(Shared {
                 path: path.to_owned(),
                 directory,
-                _lock: Some(lock),
+                lock: Some(lock),
                 writable: true,
             }),
         })
@@ -214,12 +222,7 @@ impl FileDisk {
             return Err(DirectoryError::Unfinished { path: path.to_owned() });
         }
         Ok(FileDisk {
-            shared: Arc::new(Shared {
-                path: path.to_owned(),
-                directory,
-                _lock: lock,
-                writable: false,
-            }),
+            shared: Arc::new(Shared { path: path.to_owned(), directory, lock, writable: false }),
         })
     }
 

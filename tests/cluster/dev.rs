@@ -5,7 +5,7 @@ use crate::harness::{
     server_arguments, turn, wait_for,
 };
 use rustix::process::Signal;
-use std::net::TcpListener;
+use std::net::{Shutdown, TcpListener};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -78,7 +78,8 @@ fn a_used_port_leaves_nothing_behind() {
         let line = refused(&directory, &["--http", &local(port).to_string()]);
         assert!(line.contains(&local(used).to_string()), "{line}");
         assert!(!directory.join("data").exists(), "{line}");
-        drop(taken);
+        // A child process that another test is just starting would keep it listening.
+        socket2::SockRef::from(&taken).shutdown(Shutdown::Both).unwrap();
     }
     assert!(start(&directory, port).stop(Signal::INT).success());
 }

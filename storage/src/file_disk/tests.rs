@@ -86,3 +86,16 @@ fn holes_of_a_sparse_copy_are_allocated_before_it_is_mapped() {
     fs::remove_dir_all(path).expect("it is ours");
     assert!(blocks >= 2048, "{blocks}");
 }
+
+/// A child process has copies of all descriptors between its `fork` and its `exec`.
+#[test]
+fn directory_is_free_although_a_copy_of_its_lock_is_open() {
+    let path = std::env::temp_dir().join(format!("copycat-forked-{}", std::process::id()));
+    let mut copies = Vec::new();
+    for open in [FileDisk::open, FileDisk::open_read_only, FileDisk::open] {
+        let disk = open(&path).expect("nobody uses it");
+        assert!(FileDisk::open(&path).is_err());
+        copies.push(disk.shared.lock.as_ref().expect("a lock").try_clone().expect("a copy"));
+    }
+    fs::remove_dir_all(&path).expect("it is ours");
+}
