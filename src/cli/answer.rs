@@ -5,6 +5,8 @@ use serde_json::Value;
 
 /// A header that every answer of a server's API has.
 pub(super) const SERVED_BY: &str = "copycat-served-by";
+/// The exit code of a command that may or may not have been carried out.
+pub(super) const UNKNOWN: u8 = 5;
 
 pub(super) struct Answer {
     pub(super) status: u16,
@@ -85,7 +87,7 @@ impl Answer {
                 _,
             ) => 3,
             ("version_mismatch" | "lock_token_stale", _) => 4,
-            (_, "unknown") => 5,
+            (_, "unknown") => UNKNOWN,
             _ => 1,
         };
         let detail = if text("detail").is_empty() { text("title") } else { text("detail") };

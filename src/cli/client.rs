@@ -1,6 +1,6 @@
 //! HTTP calls to a cluster. If an endpoint cannot be reached, the next one is tried.
 
-use super::answer::{Answer, SERVED_BY, stranger};
+use super::answer::{Answer, SERVED_BY, UNKNOWN, stranger};
 use super::trust::Trust;
 use super::{Endpoints, Failure, out};
 use std::collections::VecDeque;
@@ -270,17 +270,22 @@ impl Client {
         self.try_next(call, time).map_err(|(failure, _)| failure)
     }
 
-    /// Works like [`attempt`](Self::attempt). The error also tells whether a server answered.
+    /// Works like [`attempt`](Self::attempt). The error also tells whether a server answered. It
+    /// has the code [`UNKNOWN`] if the call may have had an effect.
     fn try_next(&self, call: &Call<'_>, time: Duration) -> Result<Answer, (Failure, bool)> {
         let at = self.position();
         let endpoint = &self.endpoints[at % self.endpoints.len()];
-        let failure = match self.try_one(endpoint, call, time) {
+        let (why, answered, is_unknown) = match self.try_one(endpoint, call, time) {
             Ok(answer) if !answer.is_passing() => return Ok(answer),
-            Ok(answer) => (Failure::new(format!("{endpoint}: {}", answer.failure().text)), true),
-            Err(e) => (Failure::new(format!("{endpoint}: {}", said(&e))), false),
+            Ok(answer) => {
+                let Failure { text, code } = answer.failure();
+                (text, true, code == UNKNOWN || answer.is_of_a_proxy())
+            }
+            Err(e) => (said(&e), false, !never_sent(&e)),
         };
         self.leave(at);
-        Err(failure)
+        let code = if is_unknown && call.method != "GET" { UNKNOWN } else { 1 };
+        Err((Failure::with_code(format!("{endpoint}: {why}"), code), answered))
     }
 
     /// Returns the position of the server that gets the next attempt.
@@ -295,7 +300,8 @@ impl Client {
     }
 
     /// Repeats an idempotent call until it is answered, or the time is over and each server was
-    /// tried. A silent one may take all of the time.
+    /// tried. A silent one may take all of the time. If any attempt may have had an effect, the
+    /// failure says so.
     pub(super) fn insist(
         &self,
         call: &Call<'_>,
@@ -306,11 +312,12 @@ impl Client {
         // The reason of a server that does not help is more useful than the error of one that
         // cannot be reached.
         let mut told = None;
-        let (mut failed_at, mut is_reported) = (None, false);
+        let (mut failed_at, mut is_reported, mut is_unknown) = (None, false, false);
         loop {
             match self.try_next(call, each) {
                 Ok(answer) => return Ok(answer),
                 Err((failure, answered)) => {
+                    is_unknown |= failure.code == UNKNOWN;
                     let why = if answered {
                         &*told.insert(failure)
                     } else {
@@ -318,10 +325,11 @@ impl Client {
                     };
                     let pause = pauses.next();
                     if !pause.is_zero() && Instant::now() + pause >= until {
-                        return Err(Failure::new(format!(
-                            "no server could handle the request: {}",
-                            why.text
-                        )));
+                        let (what, why) = ("no server could handle the request", &why.text);
+                        return Err(match is_unknown {
+                            true => unknown(what, why),
+                            false => Failure::new(format!("{what}: {why}")),
+                        });
                     }
                     let since = *failed_at.get_or_insert_with(Instant::now);
                     if !is_reported && since.elapsed() >= OUTAGE && since + TIMEOUT < until {
@@ -391,11 +399,9 @@ impl Pauses {
     }
 }
 
-fn unknown(endpoint: &str, why: &str) -> Failure {
-    Failure::with_code(
-        format!("{endpoint}: {why}; whether the command was carried out is unknown"),
-        5,
-    )
+fn unknown(place: &str, why: &str) -> Failure {
+    let text = format!("{place}: {why}; whether the command was carried out is unknown");
+    Failure::with_code(text, UNKNOWN)
 }
 
 /// Returns the failure for endpoints that cannot be reached. `last` is the error of the last one.
@@ -527,6 +533,28 @@ pub(super) mod tests {
             "{}",
             failure.text
         );
+    }
+
+    #[test]
+    fn repeated_call_remembers_an_attempt_that_may_have_had_an_effect() {
+        let problem = |outcome| format!(r#"{{"code":"a","retryable":true,"outcome":"{outcome}"}}"#);
+        let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+        for (method, expected) in [("POST", [1, 5, 5, 5]), ("GET", [1; 4])] {
+            let firsts = [
+                answering("503 Service Unavailable", &problem("not_applied")),
+                answering("504 Gateway Timeout", &problem("unknown")),
+                answering("502 Bad Gateway", "<html>"),
+                silent.local_addr().expect("an address").to_string(),
+            ];
+            let codes = firsts.each_ref().map(|first| {
+                let endpoints = vec![first.clone(), "127.0.0.1:1".into()];
+                let client = Client::new(&Endpoints { endpoints, ..Endpoints::default() });
+                let each = if *first == firsts[3] { PAUSES.1 } else { TIMEOUT };
+                let asked = client.insist(&Call::new(method, "/v1/sessions"), each, Instant::now());
+                asked.map(drop).expect_err("nobody helps").code
+            });
+            assert_eq!(codes, expected);
+        }
     }
 
     #[test]

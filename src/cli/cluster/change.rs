@@ -2,6 +2,7 @@
 
 use super::cell;
 use super::view::{Tolerance, type_of};
+use crate::cli::answer::UNKNOWN;
 use crate::cli::client::{Call, Client};
 use crate::cli::server::Type;
 use crate::cli::{Failure, Format, Target, out};
@@ -172,7 +173,7 @@ fn caught_up(
             // later.
             let text =
                 format!("server {id} has not caught up yet: it becomes active as soon as it has");
-            return Err(Failure::with_code(text, 5));
+            return Err(Failure::with_code(text, UNKNOWN));
         }
         thread::sleep(LOOK);
         // The server may be down for a moment, or may not know of the change yet.

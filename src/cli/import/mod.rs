@@ -2,6 +2,7 @@
 
 mod foreign;
 
+use super::answer::UNKNOWN;
 use super::client::{Call, Client};
 use super::lease::{ATTEMPT, PATIENCE};
 use super::{Failure, Target, input};
@@ -245,8 +246,10 @@ impl Import {
             if keys + existing == 0 {
                 return failure;
             }
+            let (why, least) =
+                (&failure.text, if failure.code == UNKNOWN { "at least " } else { "" });
             let text =
-                format!("{}; {lines} lines are done: continue with --skip {lines}", failure.text);
+                format!("{why}; {least}{lines} lines are done: continue with --skip {lines}");
             Failure { text, ..failure }
         })?;
         let told = json!({ "lines": lines, "imported": keys, "existing": existing,
