@@ -25,6 +25,31 @@ pub(super) fn visible<'a>(query: &Query, rights: Rights<'a>) -> Result<Visible<'
     }
 }
 
+/// The visible keys and the visible locks; `None` where there are none.
+pub(super) type Both<'a> = [Option<Visible<'a>>; 2];
+
+pub(super) fn both(rights: Rights<'_>) -> Both<'_> {
+    [Space::Keys, Space::Locks].map(|space| rights.visible(space, &KeyRange::default()).ok())
+}
+
+/// Returns the visible ones of items whose names rise. `onward` returns the items from a name on,
+/// and is called once for each hidden span.
+pub(super) fn only_visible<I: Iterator>(
+    mut rest: I,
+    onward: impl Fn(&[u8]) -> I,
+    name: fn(&I::Item) -> &[u8],
+    visible: Visible<'_>,
+) -> impl Iterator<Item = I::Item> {
+    let found = std::iter::from_fn(move || {
+        loop {
+            let next = rest.next()?;
+            let Some(hidden) = visible.hides(name(&next)) else { return Some(next) };
+            rest = onward(hidden.behind?);
+        }
+    });
+    found.fuse()
+}
+
 impl Store {
     /// Answers a query of a caller with these rights.
     pub(super) fn answer_as(
@@ -32,12 +57,10 @@ impl Store {
         query: Query,
         rights: Rights<'_>,
     ) -> Result<Answer, AccessError> {
-        let visible = visible(&query, rights)?;
-        let mut answer = self.answer(query, &visible);
-        if let Answer::Holdings { locks, keys } = &mut answer {
-            locks.retain(|lock| rights.check(Space::Locks, lock, Right::Read).is_ok());
-            keys.retain(|key| rights.check(Space::Keys, key, Right::Read).is_ok());
+        if let Query::Holdings { session, limit } = query {
+            return Ok(self.holdings(session, limit, both(rights)));
         }
-        Ok(answer)
+        let visible = visible(&query, rights)?;
+        Ok(self.answer(query, &visible))
     }
 }

@@ -56,6 +56,9 @@ impl Store {
             Query::Changes(follow) if visible.gaps() > 0 => {
                 follow.after.map_or(0, |after| self.changes.0.count_after(after) / LISTED)
             }
+            Query::Holdings { .. } => {
+                access::both(rights).iter().flatten().map(|it| it.gaps() as u64).sum()
+            }
             _ => visible.gaps() as u64,
         };
         self.of_query(query).saturating_add(hidden)

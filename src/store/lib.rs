@@ -212,6 +212,25 @@ impl Store {
         let next = rest.next().and_then(|_| locks.last().map(|view| view.lock.clone()));
         Answer::Locks { locks, next }
     }
+
+    /// Returns the first visible keys of a session, and the first visible locks that it holds.
+    fn holdings(&self, session: SessionId, limit: u64, visible: access::Both<'_>) -> Answer {
+        let limit = usize::try_from(limit.min(list::ITEMS)).unwrap_or(usize::MAX);
+        let [keys, locks] = visible.map(|visible| self.parts.get(&session).zip(visible));
+        let keys = keys.map(|(part, visible)| {
+            let onward = |start: &[u8]| part.keys.between(start, None);
+            let keys = access::only_visible(onward(&[]), onward, |record| record.key(), visible);
+            keys.take(limit).map(|record| record.key().to_vec()).collect()
+        });
+        let locks = locks.map(|(part, visible)| {
+            let onward = |start: &[u8]| part.locks.range(Arc::<[u8]>::from(start)..);
+            let names = access::only_visible(onward(&[]), onward, |name| name, visible);
+            let holds =
+                |name: &Vec<u8>| self.locks.get(name).is_some_and(|it| it.token(session).is_some());
+            names.map(|name| name.to_vec()).filter(holds).take(limit).collect()
+        });
+        Answer::Holdings { locks: locks.unwrap_or_default(), keys: keys.unwrap_or_default() }
+    }
 }
 
 impl StateMachine for Store {
@@ -498,18 +517,7 @@ impl Store {
                 self.list_locks(after.as_deref(), limit.min(list::ITEMS), visible)
             }
             Query::Holdings { session, limit } => {
-                let limit = usize::try_from(limit.min(list::ITEMS)).unwrap_or(usize::MAX);
-                let has = |name: &&Arc<[u8]>| {
-                    self.locks.get(&***name).is_some_and(|lock| lock.token(session).is_some())
-                };
-                let name = |name: &Arc<[u8]>| name.to_vec();
-                let Some(Part { keys, locks, .. }) = self.parts.get(&session) else {
-                    return Answer::Holdings { locks: Vec::new(), keys: Vec::new() };
-                };
-                Answer::Holdings {
-                    locks: locks.iter().filter(has).take(limit).map(name).collect(),
-                    keys: keys.iter().take(limit).map(|record| record.key().to_vec()).collect(),
-                }
+                self.holdings(session, limit, [Some(Visible::ALL); 2])
             }
             Query::Stays { lock, session } => Answer::Stays(
                 self.locks.get(&lock).is_some_and(|lock| lock.keeps_place_of(session)),

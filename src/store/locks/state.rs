@@ -2,6 +2,7 @@
 
 use super::circles::STEPS;
 use super::{Holder, Lock, Waiter};
+use crate::access::only_visible;
 use crate::{Answer, HolderState, LISTED, LockState, LockValue, Store, WaiterState};
 use copycat_engine::machine::Sessions;
 use copycat_protocol::access::Visible;
@@ -61,22 +62,15 @@ impl Lock {
 }
 
 impl Store {
-    /// Returns the visible locks after a name. Each hidden span costs one search.
+    /// Returns the visible locks after a name.
     pub(crate) fn visible_locks<'a>(
         &'a self,
         after: Option<&'a [u8]>,
         visible: &'a Visible<'_>,
     ) -> impl Iterator<Item = (&'a Vec<u8>, &'a Lock)> {
-        let onward = |start| self.locks.range::<_, [u8]>((start, Bound::Unbounded));
-        let mut rest = onward(after.map_or(Bound::Unbounded, Bound::Excluded));
-        let found = std::iter::from_fn(move || {
-            loop {
-                let next = rest.next()?;
-                let Some(hidden) = visible.hides(next.0) else { return Some(next) };
-                rest = onward(Bound::Included(hidden.behind?));
-            }
-        });
-        found.fuse()
+        let from = |start: Bound<&[u8]>| self.locks.range::<_, [u8]>((start, Bound::Unbounded));
+        let rest = from(after.map_or(Bound::Unbounded, Bound::Excluded));
+        only_visible(rest, move |start| from(Bound::Included(start)), |(name, _)| name, *visible)
     }
 
     pub(crate) fn lock_state(&self, name: &[u8], most: u64) -> Answer {

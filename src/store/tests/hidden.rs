@@ -14,7 +14,10 @@ fn with<T>(ask: impl FnOnce(&Store, Rights<'_>) -> T) -> T {
             session,
             &Command::Lock { lock: name.into(), mode: LockMode::Shared, wait_ms: 0, queue: false },
         );
-        m.apply_of(session, &effort::put(name, 0));
+        let (key, value, content_type) = (name.into(), Vec::new(), String::new());
+        let condition = Condition::Always;
+        let put = Command::Put { key, value, content_type, ttl_ms: 0, ephemeral: true, condition };
+        m.apply_of(session, &put);
     }
     let read = Some(Right::Read);
     let rule = |prefix| Rule { prefix: vec![prefix], keys: read, locks: read };
@@ -44,12 +47,13 @@ fn hidden_spans_and_filtered_changes_add_to_the_effort() {
         Query::Count { range: range(), from: None },
         Query::Locks { after: None, limit: 1 },
         Query::Changes(Follow { range: range(), after: Some(0), limit: 1, values: false }),
+        Query::Holdings { session: 1, limit: 1 },
     ];
     let added = all.map(|query| {
         let query = encode_operation(&query);
         with(|it, rights| it.effort_as(&query, rights) - it.effort_as(&query, Rights::ALL))
     });
-    assert_eq!(added, [0, 0, 3, 3, 1]);
+    assert_eq!(added, [0, 0, 3, 3, 1, 6]);
 }
 
 #[test]
@@ -58,6 +62,15 @@ fn list_of_locks_skips_exactly_the_hidden_ones() {
         panic!()
     };
     assert!(locks.iter().map(|lock| &lock.lock).eq(VISIBLE.map(str::as_bytes)));
+}
+
+#[test]
+fn hidden_names_do_not_use_up_the_limit_of_holdings() {
+    for limit in 0..7 {
+        let names: Vec<Vec<u8>> = (0..limit).zip(VISIBLE).map(|(_, name)| name.into()).collect();
+        let expected = Answer::Holdings { locks: names.clone(), keys: names };
+        assert_eq!(answer(Query::Holdings { session: 1, limit }), expected);
+    }
 }
 
 #[test]
