@@ -14,9 +14,13 @@ CARGO ?= cargo
 SEEDS ?= 50000
 SEEDS_OF_TWO ?= 10000
 STEPS ?= 4200
-# All tests are built once, with the bugs that some of them plant: switched off, those cost a comparison each.
-# Always of the whole workspace: another choice of packages chooses other features, and builds nearly everything anew.
-TEST = $(CARGO) test --profile quick --workspace --features planted-bugs
+# Tests run the code that ships. Only the simulator and one storage test get `planted-bugs`, which
+# also shrinks tree nodes and snapshot pieces. Both select the whole workspace: another choice of
+# packages chooses other features, and builds nearly everything anew.
+SHIPPED = --workspace --exclude copycat-sim
+TEST = $(CARGO) test --profile quick $(SHIPPED)
+PLANTED = $(CARGO) test --profile quick --workspace --features planted-bugs
+DIST = "$${CARGO_TARGET_DIR:-target}/dist/copycat"
 PROGRAM = "$${CARGO_TARGET_DIR:-target}/quick/copycat"
 
 .PHONY: help run test verify build unit simulate seeds cluster browser screenshots cost fuzz clients upgrade campaign long-seeds long-explorer long-cluster long-fuzz long-browser stranger proxies idle site compare curve restart coordinate strain bench tuned dist fix tools
@@ -69,8 +73,13 @@ verify: ## format, lints, docs, dependencies, imports in circles; writes nothing
 		echo "skipped: cargo-deny not installed (make tools)"
 	fi
 
-build: ## the program and all tests, optimised
-	@$(TEST) --tests --no-run
+build: ## the program and all tests but the simulator's
+	@features=$$($(CARGO) tree $(SHIPPED) --prefix none --format '{p} {f}')
+	if grep planted-bugs <<<"$$features"; then
+		echo "error: these crates would be tested with planted bugs and shrunken sizes" >&2
+		exit 1
+	fi
+	$(TEST) --tests --no-run
 
 unit: build ## unit, contract, golden and crash-image tests
 	@$(TEST) --lib --bins
@@ -78,11 +87,11 @@ unit: build ## unit, contract, golden and crash-image tests
 	$(TEST) $$(find tests */tests tests/kit/tests -mindepth 1 -maxdepth 1 \( -name '*.rs' -o -exec test -f {}/main.rs \; \) -print |
 		sed -E 's|.*/||; s|\.rs$$||' | grep -vxE 'sim|cluster' | sort -u | sed 's/^/--test /') -- --test-threads 6
 
-simulate: build ## the simulator, the request desk, the explorer, golden scripts, the replay checker, and their planted bugs
-	@$(TEST) --test sim
+simulate: ## the simulator, the request desk, the explorer, golden scripts, the replay checker, and their planted bugs
+	@$(PLANTED) --test sim --test missing
 
 seeds: ## searches a seed for each planted bug, and writes them into docs/correctness.md
-	@COPYCAT_UPDATE=1 $(TEST) --test sim -- --ignored --nocapture simulation::planted::search
+	@COPYCAT_UPDATE=1 $(PLANTED) --test sim -- --ignored --nocapture simulation::planted::search
 
 cluster: build ## real processes: kills, pauses, cut connections, members that come and go
 	@.ci/hosts
@@ -96,8 +105,8 @@ screenshots: ## every page of the dashboard, light and dark, in three sizes, int
 	.ci/browser $(PROGRAM) screenshots
 
 cost: ## what an open dashboard costs its server, and what its first page weighs
-	@$(CARGO) build --release
-	.ci/browser "$${CARGO_TARGET_DIR:-target}/release/copycat" cost
+	@$(CARGO) build --profile dist
+	.ci/browser $(DIST) cost
 
 fuzz: build ## all endpoints as /openapi.json has them, and as it has not, on a running cluster
 	@.ci/fuzz $(PROGRAM)
@@ -112,7 +121,7 @@ upgrade: build ## a rolling upgrade from the commit in tests/upgrade/previous, a
 
 campaign: long-seeds long-explorer long-cluster upgrade long-fuzz long-browser stranger proxies idle ## the long versions, some five hours: upgrade and the eight below
 
-SIMULATE = $(CARGO) test --release -p copycat-sim --features planted-bugs -- --nocapture
+SIMULATE = $(CARGO) test --profile dist -p copycat-sim --features planted-bugs -- --nocapture
 
 long-seeds: ## SEEDS=50000 simulated runs, SEEDS_OF_TWO=10000 with two voters, 10,000 of the request desk
 	@export COPYCAT_SIM_STEPS=$(STEPS)
@@ -128,8 +137,8 @@ long-explorer: ## an hour of the explorer
 long-cluster: build ## real processes: more rounds, every damaged directory, and limits of time; needs a quiet machine
 	@.ci/hosts
 	# The limits of time are those of the program that users get.
-	$(CARGO) build --release
-	COPYCAT_TEST_PROGRAM=$$(realpath "$${CARGO_TARGET_DIR:-target}/release/copycat") COPYCAT_TEST_LONG=1 \
+	$(CARGO) build --profile dist
+	COPYCAT_TEST_PROGRAM=$$(realpath $(DIST)) COPYCAT_TEST_LONG=1 \
 		$(TEST) --test cluster -- --nocapture --test-threads 16 --include-ignored --skip upgrade:: --skip fuzz::
 	# As on a machine with six cores.
 	ASYNC_STD_THREAD_COUNT=3 $(TEST) --test cluster -- --nocapture --test-threads 16
@@ -139,60 +148,60 @@ long-fuzz: build ## an hour of changed frames for each protocol, the codec, and 
 	.ci/fuzz $(PROGRAM) 500
 
 long-browser: cost ## the dashboard with limits of time, axe at all sizes, 200,000 keys, and its memory over 30 minutes; needs a quiet machine
-	@COPYCAT_TEST_LONG=1 .ci/browser "$${CARGO_TARGET_DIR:-target}/release/copycat" test
+	@COPYCAT_TEST_LONG=1 .ci/browser $(DIST) test
 
 stranger: ## the .deb in a fresh Debian: the tour, systemd, Prometheus, an alert; needs root
 proxies: ## the snippets of docs/proxies.md, with servers that are killed behind them; needs root
 idle: ## the cost of idle servers and of scrapes; needs root and a quiet machine
 stranger proxies idle:
-	@$(CARGO) build --release
-	tests/system/$@ "$${CARGO_TARGET_DIR:-target}/release/copycat"
+	@$(CARGO) build --profile dist
+	tests/system/$@ $(DIST)
 
 # Where the parts of the comparison are built.
 COMPARE_TARGET ?= $(CURDIR)/target/compare
 
 compare: ## the same load on this, etcd and ZooKeeper; writes docs/benchmarks.md (COMPARE="--rounds 1 --seconds 1" for a look)
 	@benches/compare/peers/install.sh
-	$(CARGO) build --release --target-dir $(COMPARE_TARGET)
+	$(CARGO) build --profile dist --target-dir $(COMPARE_TARGET)
 	cd benches/compare
 	$(CARGO) build --release --workspace --target-dir $(COMPARE_TARGET)
-	$(COMPARE_TARGET)/release/compare peers --copycat $(COMPARE_TARGET)/release/copycat --bare $(COMPARE_TARGET)/release/bare \
+	$(COMPARE_TARGET)/release/compare peers --copycat $(COMPARE_TARGET)/dist/copycat --bare $(COMPARE_TARGET)/release/bare \
 		--data $(COMPARE_TARGET)/data --write ../../docs/benchmarks.md $(COMPARE)
 
 # Their tool, and the program that it measures.
-MEASURE = $(CARGO) build --release --target-dir $(COMPARE_TARGET) && \
+MEASURE = $(CARGO) build --profile dist --target-dir $(COMPARE_TARGET) && \
 	$(CARGO) build --release --manifest-path benches/compare/Cargo.toml --target-dir $(COMPARE_TARGET) && \
 	$(COMPARE_TARGET)/release/compare
 
 curve: ## ten million overwrites while the log is compacted, as a picture, into docs/ (CURVE="--puts 200000 --rounds 2" for a look)
-	@$(MEASURE) curve --copycat $(COMPARE_TARGET)/release/copycat --data $(COMPARE_TARGET)/data \
+	@$(MEASURE) curve --copycat $(COMPARE_TARGET)/dist/copycat --data $(COMPARE_TARGET)/data \
 		--picture docs/images/compaction.svg --write docs/benchmarks.md $(CURVE)
 
 restart: ## a start with a million keys, and out of all that was ever written, into docs/ (RESTART="--keys 20000" for a look)
-	@$(MEASURE) restart --copycat $(COMPARE_TARGET)/release/copycat --data $(COMPARE_TARGET)/data \
+	@$(MEASURE) restart --copycat $(COMPARE_TARGET)/dist/copycat --data $(COMPARE_TARGET)/data \
 		--write docs/benchmarks.md $(RESTART)
 
 coordinate: ## a counter, a lock and many watchers on this, etcd and ZooKeeper, into docs/ (COORDINATE="--rounds 1" for a look)
 	@benches/compare/peers/install.sh
-	$(MEASURE) coordinate --copycat $(COMPARE_TARGET)/release/copycat --data $(COMPARE_TARGET)/data \
+	$(MEASURE) coordinate --copycat $(COMPARE_TARGET)/dist/copycat --data $(COMPARE_TARGET)/data \
 		--write docs/benchmarks.md $(COORDINATE)
 
 strain: ## the tail, large values, many keys, memory, more members, bursts, into docs/ (STRAIN="--only large" for a look)
 	@benches/compare/peers/install.sh
 	ulimit -n hard
-	$(MEASURE) strain --copycat $(COMPARE_TARGET)/release/copycat --data $(COMPARE_TARGET)/data \
+	$(MEASURE) strain --copycat $(COMPARE_TARGET)/dist/copycat --data $(COMPARE_TARGET)/data \
 		--picture docs/images/tail.svg --write docs/benchmarks.md $(STRAIN)
 
 bench: ## benchmarks
-	@$(CARGO) bench --workspace
+	@$(CARGO) bench --profile dist --workspace
 	$(SIMULATE) --ignored --test-threads 1 replay::measure
 
 tuned: ## the program, built with profile-guided optimisation, into target/tuned; needs rustup's llvm-tools
 	@.ci/tune target/tuned
 
-dist: ## a tarball and a .deb with man pages, completions and a systemd unit, into target/dist
-	@$(CARGO) build --release --locked
-	.ci/dist "$${CARGO_TARGET_DIR:-target}/release/copycat" target/dist
+dist: ## a tarball and a .deb with man pages, completions and a systemd unit, into target/packages
+	@$(CARGO) build --profile dist --locked
+	.ci/dist $(DIST) target/packages
 
 site: ## the documentation as a site with a search, into target/site; installs mdBook if needed
 	@.ci/site

@@ -7,7 +7,9 @@ use std::process::Command;
 
 fn main() {
     println!("cargo::rerun-if-env-changed=COPYCAT_COMMIT");
-    let is_release = var("OPT_LEVEL").is_ok_and(|level| level == "3");
+    // `PROFILE` names the profile at the root of the inheritance. Only the path tells `quick`.
+    let is_release = var("PROFILE").is_ok_and(|profile| profile == "release")
+        && !var("OUT_DIR").is_ok_and(|path| path.contains("/quick/build/"));
     // Without `.git`, git might find the repository of a program that has copied this crate.
     if !is_release || var("COPYCAT_COMMIT").is_ok() || !Path::new(".git").exists() {
         return;
