@@ -8,8 +8,10 @@ mod mutator;
 pub mod ports;
 pub mod proxy;
 mod rng;
+mod skip;
 pub mod tls;
 pub mod turn;
 
 pub use mutator::Mutator;
 pub use rng::Rng;
+pub use skip::skip;
