@@ -1,4 +1,4 @@
-//! Known bugs that are switched on, and must be found. `docs/correctness.md` has a table of them,
+//! Known bugs that are switched on, and must be found. `planted.txt` has a table of them,
 //! with the seed that found each one and the invariant that it breaks. The test replays these
 //! seeds. Any change to the engine or to the simulator may invalidate them. `make seeds` searches
 //! the first 1,000 seeds for each bug that its seed no longer finds, and rewrites the table.
@@ -9,25 +9,24 @@ use copycat_engine::Bug;
 
 /// Number of steps in a run.
 const STEPS: u64 = 15_000;
-const TABLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/correctness.md");
+const TABLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/simulation/planted.txt");
 
 pub(crate) fn bug(name: &str) -> Option<Bug> {
     Bug::ALL.iter().chain(Bug::UNFOUND).copied().find(|bug| format!("{bug:?}") == name)
 }
 
-/// Parses a row of the table, ``| `Bug` | from | seed | `VIOLATION` |``. Returns its bug and its
+/// Parses a row of the table, `Bug | origin | seed | VIOLATION`. Returns its bug and its
 /// cells, or `None` for any other line.
 fn row(line: &str) -> Option<(Bug, Vec<&str>)> {
-    let cells: Vec<&str> =
-        line.strip_prefix('|')?.strip_suffix('|')?.split('|').map(str::trim).collect();
-    Some((bug(cells.first()?.trim_matches('`'))?, cells))
+    let cells: Vec<&str> = line.split('|').map(str::trim).collect();
+    Some((bug(cells.first()?)?, cells))
 }
 
 fn table() -> Vec<(Bug, u64, String)> {
     let text = std::fs::read_to_string(TABLE).expect(TABLE);
     let rows = text.lines().filter_map(row).map(|(bug, cells)| {
         let seed = cells[2].parse().unwrap_or_else(|_| panic!("{bug:?}: seed {}", cells[2]));
-        (bug, seed, cells[3].trim_matches('`').to_string())
+        (bug, seed, cells[3].to_string())
     });
     rows.collect()
 }
@@ -102,7 +101,7 @@ fn search_for_planted_bugs() {
         let broken = violation.split(':').next().unwrap_or_default();
         let lines = text.lines().map(|line| match row(line) {
             Some((of, cells)) if of == bug => {
-                format!("| `{bug:?}` | {} | {seed} | `{broken}` |\n", cells[1])
+                format!("{bug:?} | {} | {seed} | {broken}\n", cells[1])
             }
             _ => format!("{line}\n"),
         });
