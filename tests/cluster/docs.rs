@@ -1,4 +1,4 @@
-//! The shell blocks of the README and of `docs/`, taken from the files and run unchanged.
+//! Checks the manual. Its links must resolve, and its shell blocks are run unchanged.
 //!
 //! A comment right above a block controls how it is run. Without one, the block continues in the
 //! shell of the previous block.
@@ -285,12 +285,12 @@ fn shell_blocks_of_the_manual_work_as_shown() {
             shells(blocks).into_iter().map(move |shell| (page.clone(), shell)).collect::<Vec<_>>()
         })
         .collect();
-    for page in ["README.md", "operations.md"] {
+    for page in ["README.md", "operations.md", "backup.md"] {
         assert!(all.iter().any(|(at, _)| at.ends_with(page)), "{page} has blocks that are run");
     }
     let _turn = beside();
     if let Some(why) = missing() {
-        println!("skipped: {why}");
+        copycat_testkit::skip(why);
         return;
     }
     // Run in parallel, because the shells mostly wait.
@@ -324,7 +324,7 @@ fn source(directory: &Path) -> String {
 fn tour_works_with_certificates_and_a_token() {
     let _turn = beside();
     if let Some(why) = missing() {
-        println!("skipped: {why}");
+        copycat_testkit::skip(why);
         return;
     }
     let page = root().join("docs/tour.md");
@@ -348,8 +348,8 @@ fn tour_works_with_certificates_and_a_token() {
 /// Operators search the table for the message that they see.
 #[test]
 fn messages_in_the_manual_are_those_of_the_program() {
-    let page = fs::read_to_string(root().join("docs/operations.md")).unwrap();
-    let (_, section) = page.split_once("\n## When something is wrong\n").expect("the section");
+    let page = fs::read_to_string(root().join("docs/troubleshooting.md")).unwrap();
+    let (_, section) = page.split_once("\n## Messages\n").expect("the section");
     let (section, _) = section.split_once("\n## ").unwrap();
     let program = source(&root().join("src")) + &source(&root().join("storage/src"));
     let rows = section.lines().filter(|line| line.starts_with("| `"));
@@ -415,4 +415,72 @@ not_a_shell();
     assert_eq!(faults(&shells[1], "").len(), 1, "it was not reached");
     assert!(blocks("<!-- sometimes -->\n```sh\ntrue\n```\n").is_err());
     assert!(blocks("<!-- not run: -->\n```sh\ntrue\n```\n").is_err(), "without a reason");
+}
+
+/// Returns the lines of a page that are outside its code blocks.
+fn prose(page: &str) -> impl Iterator<Item = &str> {
+    let mut is_code = false;
+    page.lines().filter(move |line| {
+        let is_fence = line.trim_start().starts_with("```");
+        is_code ^= is_fence;
+        !is_code && !is_fence
+    })
+}
+
+/// Returns whether a heading of the page gets this anchor from GitHub and mdBook.
+fn has_anchor(page: &str, anchor: &str) -> bool {
+    prose(page).filter(|line| line.starts_with('#')).any(|heading| {
+        let mut name = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+        name.retain(|c| c.is_alphanumeric() || matches!(c, '-' | '_'));
+        name == anchor
+    })
+}
+
+/// Returns the targets of a page's links and images, except those on other sites.
+fn links(page: &str) -> impl Iterator<Item = &str> {
+    prose(page)
+        .flat_map(|line| line.split("](").skip(1))
+        .filter_map(|rest| Some(rest.split_once(')')?.0))
+        .filter(|target| !target.contains("://"))
+}
+
+fn broken_links(page: &Path) -> Vec<String> {
+    let resolves = |link: &str| {
+        let (file, anchor) = link.split_once('#').unwrap_or((link, ""));
+        let to = if file.is_empty() { page.into() } else { page.with_file_name(file) };
+        to.exists() && (anchor.is_empty() || has_anchor(&fs::read_to_string(to).unwrap(), anchor))
+    };
+    let text = fs::read_to_string(page).unwrap();
+    links(&text).filter(|link| !resolves(link)).map(String::from).collect()
+}
+
+#[test]
+fn every_page_is_listed_and_its_links_resolve() {
+    let summary = root().join("docs/SUMMARY.md");
+    assert_eq!(broken_links(&summary), [""; 0], "docs/SUMMARY.md");
+    let text = fs::read_to_string(&summary).unwrap();
+    let listed: Vec<PathBuf> = links(&text).map(|link| summary.with_file_name(link)).collect();
+    for page in pages(&root().join("docs")) {
+        assert!(page == summary || listed.contains(&page), "{} is not listed", page.display());
+    }
+    let mut broken: Vec<_> = listed.iter().map(|page| (page, broken_links(page))).collect();
+    broken.retain(|(_, links)| !links.is_empty());
+    assert!(broken.is_empty(), "broken links: {broken:#?}");
+}
+
+#[test]
+fn broken_links_and_anchors_are_found() {
+    let directory = Directory::new();
+    let page = "\
+# Own
+[a](#own) [b](other.md#the-if_match-header) [c](https://example.com/#x) [d](other.md)
+![e](gone.png) [f](other.md#own) [g](#comment)
+```sh
+# comment
+echo '[h](code.md)'
+```
+";
+    fs::write(directory.join("page.md"), page).unwrap();
+    fs::write(directory.join("other.md"), "## The `If_Match` header\n").unwrap();
+    assert_eq!(broken_links(&directory.join("page.md")), ["gone.png", "other.md#own", "#comment"]);
 }

@@ -1,10 +1,11 @@
-//! The table of damaged directories in `docs/operations.md`.
+//! The table of damaged directories in `docs/file-format.md`.
 
 use super::harm::{Damage, all, label};
 use super::{Outcome, SAYINGS};
 use std::fs;
 
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/operations.md");
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/file-format.md");
+const ADVICE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/docs/troubleshooting.md");
 const BEGIN: &str = "<!-- tests/cluster/damage writes this table -->\n\n";
 const END: &str = "\n<!-- end of the table -->\n";
 /// One, two and three directories of three, and that of a single server.
@@ -58,7 +59,7 @@ pub fn compare_all(results: &[(Damage, Vec<Cell>)]) {
     }
     assert!(
         written == table,
-        "docs/operations.md is stale: COPYCAT_TEST_LONG=1 COPYCAT_UPDATE=1 cargo test --test \
+        "docs/file-format.md is stale: COPYCAT_TEST_LONG=1 COPYCAT_UPDATE=1 cargo test --test \
          cluster damage\n{table}"
     );
 }
@@ -84,17 +85,17 @@ pub fn written() -> String {
 
 #[test]
 fn table_has_every_damage_and_the_page_every_message() {
-    let [before, table, after] = page();
+    let table = written();
     for damage in all() {
         let is_listed = table
             .lines()
             .any(|line| line.contains(damage.0.label()) && line.contains(label(damage)));
         assert!(is_listed, "{damage:?}");
     }
-    let rest = before + &after;
-    let (_, wrong) = rest.split_once("\n## When something is wrong\n").expect("the section");
+    let advice = fs::read_to_string(ADVICE).unwrap();
+    let (_, wrong) = advice.split_once("\n## Messages\n").expect("the section");
     let wrong = wrong.split("\n## ").next().unwrap();
     for text in SAYINGS {
-        assert!(wrong.contains(text), "\"When something is wrong\" lacks {text:?}");
+        assert!(wrong.contains(text), "docs/troubleshooting.md lacks {text:?}");
     }
 }
