@@ -1,5 +1,5 @@
 //! Copycat as users run it: processes, sockets and signals. `COPYCAT_TEST_LONG=1` runs the long
-//! versions, with timing assertions that need a quiet machine.
+//! versions, with more rounds and more clients.
 #![cfg(unix)]
 // Clippy's exceptions for tests do not cover the helpers beside them.
 #![allow(clippy::unwrap_used, clippy::print_stdout, missing_docs, unreachable_pub)]
@@ -59,6 +59,7 @@ mod service;
 mod sessions;
 mod settings;
 mod shape;
+mod sizes;
 mod status;
 mod tls;
 mod tour;
@@ -67,3 +68,9 @@ mod ttl;
 mod upgrade;
 mod upkeep;
 mod waits;
+
+#[test]
+#[cfg(not(target_os = "linux"))]
+fn tests_for_linux_are_reported_as_skipped() {
+    copycat_testkit::skip("three tests in `outputs` and `service` need Linux");
+}
