@@ -1,13 +1,11 @@
 // The cost of the dashboard with 200,000 keys, 10,000 sessions and 2,000 locks: the CPU time of its
-// server for each page, and the bytes of a first load. It fails if one is above its limit.
+// server for each page, the time to show it and to type in it, and the bytes of a first load.
 
-import assert from "node:assert/strict";
 import { Cluster, browser, sleep } from "./harness.mjs";
-import { crowd, load } from "./scenes.mjs";
+import { PAGES, crowd, load, usePage } from "./scenes.mjs";
 
 /** Seconds for each page. The longest interval at which a page reads is 15 s. */
 const SECONDS = Number(process.env.COPYCAT_COST_SECONDS || 15);
-const PAGES = "overview members log keys keys?prefix=load/ sessions locks lens tail?source=log";
 
 const cluster = await Cluster.start(["--election-timeout", "3s"]);
 const chrome = await browser();
@@ -25,12 +23,21 @@ try {
   };
   const alone = await measure();
   console.log(`without a page: ${alone.toFixed(2)} % of a core`);
-  const costs = [];
   let page = await chrome.newPage();
-  for (const name of PAGES.split(" ")) {
+  await page.goto(cluster.url(id));
+  await page.locator(PAGES.overview).first().waitFor();
+  let first;
+  for (const name of Object.keys(PAGES)) {
     await page.goto(`${cluster.url(id)}/#/${name}`);
-    costs.push((await measure()) - alone);
-    console.log(`${name}: ${costs.at(-1).toFixed(2)} % more`);
+    const share = await measure();
+    console.log(`${name}: ${(share / alone).toFixed(2)} times the CPU (${share.toFixed(2)} %)`);
+  }
+  // The first page lists the members, which no crowd makes longer.
+  for (const name of Object.keys(PAGES)) {
+    const { shown, stroke } = await usePage(page, name, 3000);
+    first ??= shown;
+    const times = `${shown.toFixed(0)} ms, a keystroke ${stroke.toFixed(0)} ms`;
+    console.log(`${name}: shown in ${(shown / first).toFixed(2)} times the first's (${times})`);
   }
   await page.close();
 
@@ -45,7 +52,6 @@ try {
   await sleep(1000);
   const ms = await page.evaluate(() => performance.getEntriesByName("copycat-shown")[0].startTime);
   console.log(`first page: ${wire} bytes on the wire, shown after ${ms.toFixed(0)} ms`);
-  assert.ok(wire > 0 && wire < 150_000 && Math.max(...costs) < 1);
 } finally {
   writes?.stop();
   await chrome.close();

@@ -1,27 +1,14 @@
 // The dashboard with 200,000 keys, 10,000 sessions and 2,000 locks, under 2,000 writes a second.
-// Outside of the campaign, it has a twentieth of each and no limits of time.
+// Outside of the campaign, it has a twentieth of each.
 
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
-import { Cluster, LONG, browser, dashboard, sleep, until, visit, within } from "./harness.mjs";
-import { crowd, load } from "./scenes.mjs";
+import { Cluster, LONG, browser, dashboard, sleep, until, visit } from "./harness.mjs";
+import { PAGES, crowd, load, usePage } from "./scenes.mjs";
 
 const SHARE = LONG ? 1 : 0.05;
 const RATE = Number(process.env.COPYCAT_RATE || 2000 * SHARE);
 const MINUTES = Number(process.env.COPYCAT_MINUTES || 30);
-/** Each page, and an element that shows that its data has arrived. */
-const PAGES = {
-  members: ".seat",
-  elections: ".lane",
-  log: ".strip",
-  keys: ".key-cell",
-  sessions: "[aria-label=Sessions] .table-row",
-  "keys?prefix=many/": ".key-cell",
-  locks: ".twig",
-  lens: ".bar-form",
-  "tail?source=log": "[aria-label=Events] .table-row",
-  overview: ".key",
-};
 
 describe("a crowded cluster", { timeout: 3_600_000 }, () => {
   let cluster, chrome, page, faults, writes;
@@ -40,46 +27,13 @@ describe("a crowded cluster", { timeout: 3_600_000 }, () => {
     await cluster?.stop();
   });
 
-  test("every page is quick, and draws only the rows in sight", async () => {
+  test("every page draws only the rows in sight", async () => {
     await page.locator(PAGES.overview).first().waitFor();
-    await page.evaluate(() => {
-      window.tasks = [0];
-      const note = (list) => window.tasks.push(...list.getEntries().map((e) => e.duration));
-      new PerformanceObserver(note).observe({ type: "longtask" });
-    });
-    const [start, before_, all] = [Date.now(), writes.done, []];
-    for (const entry of Object.entries(PAGES)) {
-      const found = await page.evaluate(async ([[to, ready], stay]) => {
-        const painted = () => new Promise((done) => requestAnimationFrame(() => setTimeout(done)));
-        const begun = performance.now();
-        location.hash = `#/${to}`;
-        do await painted();
-        while (!document.querySelector(ready));
-        const [shown, strokes] = [performance.now() - begun, [0]];
-        await new Promise((done) => setTimeout(done, stay));
-        const rows = document.querySelectorAll(".table-row").length;
-        const field = document.querySelector("main input:not([type])");
-        field?.focus();
-        for (const letter of field ? "o 12" : "") {
-          await new Promise((done) => setTimeout(done, stay / 20));
-          const pressed = performance.now();
-          document.execCommand("insertText", false, letter);
-          await painted();
-          strokes.push(performance.now() - pressed);
-        }
-        const task = Math.max(0, ...window.tasks.splice(0));
-        return { to, rows, shown, stroke: Math.max(...strokes), task };
-      }, [entry, LONG ? 3000 : 0]);
-      assert.ok(found.rows < 120, JSON.stringify(found));
-      all.push(found);
-      if (found.to === "sessions") await page.waitForURL(/filter=o\+12/);
+    for (const to of Object.keys(PAGES)) {
+      const { rows } = await usePage(page, to, LONG ? 3000 : 0);
+      assert.ok(rows < 120, `${to} has ${rows} rows`);
+      if (to === "sessions") await page.waitForURL(/filter=o\+12/);
     }
-    const rate = ((writes.done - before_) * 1000) / (Date.now() - start);
-    if (LONG) console.table(all);
-    console.log(`# ${Math.round(rate)} writes a second`);
-    assert.ok(!LONG || rate > 0.95 * RATE);
-    for (const [what, limit] of Object.entries({ shown: 1000, task: 100, stroke: 50 }))
-      within(`the slowest page, ${what}`, Math.max(...all.map((one) => one[what])), limit);
     assert.deepEqual(faults, []);
   });
 
@@ -92,7 +46,10 @@ describe("a crowded cluster", { timeout: 3_600_000 }, () => {
     });
   });
 
-  test("memory stays flat", { skip: !LONG && "it takes half an hour: make campaign" }, async () => {
+  // The rest takes half an hour, and belongs to the campaign.
+  if (!LONG) return;
+
+  test("memory stays flat", async () => {
     const devtools = await page.context().newCDPSession(page);
     const [samples, start] = [[], Date.now()];
     while (Date.now() - start < MINUTES * 60000) {

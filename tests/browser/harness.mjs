@@ -10,7 +10,7 @@ import { chromium } from "playwright-core";
 /** How long anything may take that should take no time: on a busy machine, or never. */
 export const PATIENCE = Number(process.env.COPYCAT_PATIENCE || 90_000);
 
-/** True in the campaign, which has a quiet machine and checks limits of time. */
+/** True in the campaign, which runs the long versions on a quiet machine. */
 export const LONG = process.env.COPYCAT_TEST_LONG === "1";
 
 const CHROMIUM = process.env.COPYCAT_CHROMIUM || "/usr/bin/chromium";
@@ -289,10 +289,11 @@ function stay(context) {
 /** Shows an address of the dashboard. */
 export const visit = (page, to) => page.evaluate((hash) => void (location.hash = hash), `#/${to}`);
 
-/** Prints a time. Only the campaign holds it against its limit. */
-export function within(what, took, limit) {
-  console.log(`# ${what}: ${Math.round(took)} ms`);
-  if (LONG && !(took <= limit)) throw new Error(`${what} took ${took} ms, the limit is ${limit}`);
+/** Reports a test that cannot run here, and returns the reason. Throws if CI is set. */
+export function skip(reason) {
+  console.log(`skipped: browser: ${reason}`);
+  if (process.env.CI) throw new Error("CI is set, so nothing may be skipped");
+  return reason;
 }
 
 /** Waits for an alarm in the strip, also behind a worse one, and returns its item. */

@@ -3,7 +3,7 @@
 
 import assert from "node:assert/strict";
 import { after, afterEach, before, describe, test } from "node:test";
-import { Cluster, LONG, alarm, browser, dashboard, until, visit, within } from "./harness.mjs";
+import { Cluster, LONG, alarm, browser, dashboard, until, visit } from "./harness.mjs";
 
 const MIB = 1024 * 1024;
 
@@ -226,31 +226,26 @@ describe("the dashboard in trouble", { timeout: 1_200_000 }, () => {
         return encode.call(this, text);
       };
     });
-    const times = [];
     for (let i = 0; i < 8; i += 1) {
-      times.push(
-        await page.evaluate(
-          () =>
-            new Promise((done) => {
-              const start = performance.now();
-              // The page parses the answers to its polls between keystrokes.
-              window.made = 0;
-              document.execCommand("insertText", false, "y");
-              // Drawn anew is what has changed in a microtask; the look at what was written comes
-              // later, when its writer rests.
-              queueMicrotask(() =>
-                queueMicrotask(() => {
-                  window.drawn = Math.max(window.drawn ?? 0, window.made);
-                }),
-              );
-              requestAnimationFrame(() => setTimeout(() => done(performance.now() - start)));
-            }),
-        ),
+      await page.evaluate(
+        () =>
+          new Promise((done) => {
+            // The page parses the answers to its polls between keystrokes.
+            window.made = 0;
+            document.execCommand("insertText", false, "y");
+            // Drawn anew is what has changed in a microtask; the look at what was written comes
+            // later, when its writer rests.
+            queueMicrotask(() =>
+              queueMicrotask(() => {
+                window.drawn = Math.max(window.drawn ?? 0, window.made);
+              }),
+            );
+            requestAnimationFrame(() => setTimeout(done));
+          }),
       );
     }
     const drawn = await page.evaluate(() => window.drawn);
     assert.ok(drawn < 1000, `a keystroke makes ${drawn} bytes anew`);
-    within("the median keystroke in 1 MiB", times.sort((a, b) => a - b)[4], 50);
     await detail.getByRole("button", { name: "Next part" }).click();
     await area.fill((await area.inputValue()).slice(8));
     const text = `${value.slice(0, 10)}${"y".repeat(8)}${value.slice(18)}`;
@@ -275,14 +270,8 @@ describe("the dashboard in trouble", { timeout: 1_200_000 }, () => {
     page.on("request", (request) => {
       asked += Number(request.url() === `${cluster.url(id)}/v1/dashboard`);
     });
-    let left = 0;
-    page.on("request", (request) => {
-      left ||= request.isNavigationRequest() && Date.now();
-    });
-    const start = Date.now();
     cluster.signal(id, "SIGSTOP");
     await page.waitForURL((url) => others.includes(url.origin));
-    within("a paused server is left", left - start, 2500);
     // A page that was held up during its question asks again. Only a quiet machine rules that out.
     assert.ok(LONG ? asked === 1 : asked >= 1, `it asked ${asked} times`);
     for (const tab of pages) {

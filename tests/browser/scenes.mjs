@@ -82,3 +82,44 @@ export async function crowd(cluster, share) {
   await each(2000, 32, (n) => cluster.lock(`job ${n}`, sessions[n]));
   await each(500, 32, (n) => cluster.lock(`job ${Math.floor(n / 15)}`, sessions[n + 5], "&queue"));
 }
+
+/** Each page, and an element that shows that its data has arrived. */
+export const PAGES = {
+  members: ".seat",
+  elections: ".lane",
+  log: ".strip",
+  keys: ".key-cell",
+  sessions: "[aria-label=Sessions] .table-row",
+  "keys?prefix=many/": ".key-cell",
+  locks: ".twig",
+  lens: ".bar-form",
+  "tail?source=log": "[aria-label=Events] .table-row",
+  overview: ".key",
+};
+
+/**
+ * Opens one of PAGES, stays for some milliseconds, and types into its filter. Returns its number of
+ * rows, and the milliseconds until it was shown and of its slowest keystroke.
+ */
+export function usePage(page, to, stay) {
+  return page.evaluate(async ([to, ready, stay]) => {
+    const painted = () => new Promise((done) => requestAnimationFrame(() => setTimeout(done)));
+    const begun = performance.now();
+    location.hash = `#/${to}`;
+    do await painted();
+    while (!document.querySelector(ready));
+    const [shown, strokes] = [performance.now() - begun, [0]];
+    await new Promise((done) => setTimeout(done, stay));
+    const rows = document.querySelectorAll(".table-row").length;
+    const field = document.querySelector("main input:not([type])");
+    field?.focus();
+    for (const letter of field ? "o 12" : "") {
+      await new Promise((done) => setTimeout(done, stay / 20));
+      const pressed = performance.now();
+      document.execCommand("insertText", false, letter);
+      await painted();
+      strokes.push(performance.now() - pressed);
+    }
+    return { rows, shown, stroke: Math.max(...strokes) };
+  }, [to, PAGES[to], stay]);
+}

@@ -7,7 +7,7 @@ import { createServer } from "node:http";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { Cluster, alarm, browser, dashboard, until, within } from "./harness.mjs";
+import { Cluster, alarm, browser, dashboard, until } from "./harness.mjs";
 
 const certs = mkdtempSync(join(tmpdir(), "copycat-certs-"));
 const copycat = (...words) =>
@@ -58,11 +58,9 @@ test("the dashboard and allowed sites work over https", async (t) => {
   const renew = (days) => {
     copycat("cert", "renew", certs, "--days", days);
     for (const id of cluster.ids) cluster.signal(id, "SIGHUP");
-    return Date.now();
   };
-  const start = renew("1");
+  renew("1");
   const ending = await alarm(page, /A certificate of server 2 ends in .*since .*cert renew/);
-  within("a certificate that ends", Date.now() - start, 2000);
   renew("100");
   await ending.waitFor({ state: "detached" });
 

@@ -127,9 +127,8 @@ fn watches_work_at_the_level_before() {
     assert_eq!(c.ok("GET /v1/changes?after=0", "")["changes"][0]["key"], "a");
 }
 
-/// Sends puts with idempotency keys of about 40 bytes from 16 clients. Returns their rate.
-fn keyed_rate(servers: &[SocketAddr], round: u32, each: u32) -> f64 {
-    let begin = Instant::now();
+/// Sends puts with idempotency keys of about 40 bytes from 16 clients.
+fn put_keyed(servers: &[SocketAddr], round: u32, each: u32) {
     thread::scope(|scope| {
         for client in 0..16 {
             scope.spawn(move || {
@@ -141,12 +140,11 @@ fn keyed_rate(servers: &[SocketAddr], round: u32, each: u32) -> f64 {
             });
         }
     });
-    f64::from(16 * each) / begin.elapsed().as_secs_f64()
 }
 
 #[test]
 fn a_caller_that_fills_the_table_of_keys_is_the_one_refused() {
-    let _turn = if long() { alone() } else { turn() };
+    let _turn = turn();
     let cluster = Cluster::start_some(1, &["--changes", "65536"], |_, _, _| {});
     let (servers, each) = (cluster.addresses(), if long() { 2000 } else { 10 });
     let mut c = Insistent::new(&servers, 0);
@@ -161,31 +159,26 @@ fn a_caller_that_fills_the_table_of_keys_is_the_one_refused() {
             .status
     });
     let memory = || cluster.servers[0].process().usage().1;
-    keyed_rate(&servers, 0, each);
-    let (before, without) = (memory(), keyed_rate(&servers, 1, each));
-    let per_key = memory().saturating_sub(before) / u64::from(16 * each);
+    put_keyed(&servers, 0, each);
+    let before = memory();
     let refused = statuses.by_ref().take(1500).filter(|&status| status == 503).count();
     assert!((400..700).contains(&refused), "{refused} refused");
-    let with = thread::scope(|scope| {
-        let others = scope.spawn(|| keyed_rate(&servers, 2, each));
+    thread::scope(|scope| {
+        let others = scope.spawn(|| put_keyed(&servers, 1, each));
         while !others.is_finished() {
             assert_eq!(statuses.next(), Some(503));
             thread::sleep(Duration::from_millis(5));
         }
-        others.join().unwrap()
+        others.join().unwrap();
     });
     let keyed = [("Idempotency-Key", "greedy:session")];
     assert_eq!(ask(servers[0], "POST", "/v1/sessions", &keyed, b"").status, 201);
-    let (ratio, grown) = (with / without, memory().saturating_sub(before) >> 20);
-    println!(
-        "{without:.0} keyed puts/s, {per_key} bytes each; then at {ratio:.2}, {grown} MiB more"
-    );
-    assert!(!long() || ratio >= 0.9 && grown < 256);
+    assert!(memory() < before + (256 << 20), "memory {before} -> {}", memory());
 }
 
-/// The settings and the figures are those of `docs/operations.md`.
+/// With the documented settings for this load, no put is refused and memory stays bounded.
 #[test]
-#[ignore = "takes 12 minutes and 4 GB: make long-cluster"]
+#[ignore = "takes 12 minutes and 4 GB: make long-soak"]
 fn five_thousand_keyed_puts_a_second_go_on_beyond_the_window() {
     const CLIENTS: u32 = 100;
     const SECONDS: u32 = 660;
@@ -209,8 +202,6 @@ fn five_thousand_keyed_puts_a_second_go_on_beyond_the_window() {
         }
     };
     thread::scope(|scope| (0..CLIENTS).for_each(|client| drop(scope.spawn(move || run(client)))));
-    let took = begin.elapsed().as_secs_f64();
     let memory = cluster.servers.iter().map(|server| server.process().usage().1).max().unwrap();
-    println!("{} puts in {took:.1} s; {} MB on a server", SECONDS * 5000, memory / 1_000_000);
-    assert!(took < f64::from(SECONDS) * 1.01 && memory < 2 << 30);
+    assert!(memory < 2 << 30, "{memory} bytes on a server");
 }

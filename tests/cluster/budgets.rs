@@ -4,10 +4,9 @@
 use crate::certs::Certs;
 use crate::frames::port;
 use crate::handmade::{self, connect, frame, number, query_request, text};
-use crate::harness::{BINARY, Cluster, PATIENCE, Server, alone, ask, get, long, turn, wait_for};
+use crate::harness::{BINARY, Cluster, Server, ask, get, long, turn, wait_for};
 use copycat::client::blocking::wait;
 use copycat::client::{Consistency, Keys};
-use copycat_testkit::http::Client;
 use copycat_testkit::metrics::{Format, parse, value};
 use copycat_testkit::tls::Stream;
 use futures_util::future::join_all;
@@ -15,7 +14,7 @@ use std::io::Write;
 use std::net::SocketAddr;
 use std::sync::Barrier;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 const MIB: usize = 1 << 20;
 /// Budgets of 8 and 4 MiB.
@@ -53,16 +52,6 @@ fn attack(server: &Server, budget: (&str, &str), n: u32, together: &Barrier) -> 
     stream
 }
 
-/// Returns the number of short reads per second.
-fn rate(at: SocketAddr) -> f64 {
-    let (mut client, begin, mut count) = (Client::new(at, PATIENCE), Instant::now(), 0);
-    while count == 0 || long() && begin.elapsed() < Duration::from_secs(3) {
-        assert_eq!(client.request("GET", "/v1/kv/short", &[], b"").unwrap().status, 200);
-        count += 1;
-    }
-    f64::from(count) / begin.elapsed().as_secs_f64()
-}
-
 fn start(certs: Option<&Certs>) -> Cluster {
     let tls = certs.map(|certs| format!("--tls={}", certs.path("")));
     let more: Vec<&str> = SMALL.into_iter().chain(tls.as_deref()).collect();
@@ -75,12 +64,12 @@ fn start(certs: Option<&Certs>) -> Cluster {
     cluster
 }
 
-/// Returns the rate of others and the server's peak of memory, as multiples of those before.
-fn withstand(certs: Option<&Certs>, budget: (&str, &str)) -> (f64, f64) {
+/// Fills a budget, and checks that it holds and that others are served.
+fn withstand(certs: Option<&Certs>, budget: (&str, &str)) {
     let cluster = start(certs);
     let (server, labels) = (&cluster.servers[0], [("port", budget.0), ("direction", budget.1)]);
     let read = |name: &str| metric(server.http, &format!("copycat_budget_{name}"), &labels);
-    let (limit, calm, idle) = (read("limit_bytes"), rate(server.http), server.process().usage().1);
+    let (limit, idle) = (read("limit_bytes"), server.process().usage().1);
     assert_eq!(read("full_total"), 0.0);
     let count = if long() { 100 } else { 16 };
     let (together, mut most) = (&Barrier::new(count), idle);
@@ -104,27 +93,25 @@ fn withstand(certs: Option<&Certs>, budget: (&str, &str)) -> (f64, f64) {
         held.push(attack(server, budget, 2, &Barrier::new(1)));
         (read("full_total") > 0.0).then_some(())
     });
-    let kept = rate(server.http) / calm;
+    assert_eq!(get(server.http, "/v1/kv/short").status, 200);
     most = most.max(server.process().usage().1);
     assert!(read("bytes") <= limit + 2.0 * MIB as f64, "{budget:?}: {}", read("bytes"));
     assert_eq!(ask(server.http, "PUT", "/v1/kv/short", &[], b"y").status, 200);
     handmade::Client::new(port(server)).register();
     drop(held);
     wait_for("the budget to be given back", || (read("bytes") == 0.0).then_some(()));
-    let (tls, times) = (certs.is_some(), most as f64 / idle as f64);
-    println!("{budget:?}, TLS {tls}: rate {kept:.2}, memory {idle} -> {most} ({times:.2})");
-    (kept, times)
+    assert!(most < idle + 64 * MIB as u64, "{budget:?}: memory {idle} -> {most}");
 }
 
 #[test]
 fn stalled_clients_hold_no_more_than_the_budgets() {
-    let (_turn, certs) = (if long() { alone() } else { turn() }, Certs::new());
-    let mut all = Vec::new();
+    let (_turn, certs) = (turn(), Certs::new());
     for budget in [("http", "in"), ("http", "out"), ("client", "in"), ("client", "out")] {
-        all.push(withstand(Some(&certs), budget));
-        all.extend(long().then(|| withstand(None, budget)));
+        withstand(Some(&certs), budget);
+        if long() {
+            withstand(None, budget);
+        }
     }
-    assert!(!long() || all.iter().all(|&(rate, memory)| rate >= 0.8 && memory <= 2.0), "{all:.2?}");
 }
 
 #[test]

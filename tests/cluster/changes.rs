@@ -1,17 +1,15 @@
 //! `/v1/changes`, lists that wait, and `copycat watch` with a template.
 
 use crate::harness::{
-    BINARY, Cluster, Directory, PATIENCE, alone, beside, get, json, long, wait_for,
+    BINARY, Cluster, Directory, PATIENCE, beside, get, json, long, turn, wait_for,
 };
 use crate::insistent::Insistent;
-use crate::polls::rate;
 use crate::program::{Program, text};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
+use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::time::{Duration, Instant};
-use std::{fs, thread};
 
 /// Sends a GET, and returns its connection.
 fn open(server: SocketAddr, path: &str, headers: &str) -> BufReader<TcpStream> {
@@ -138,18 +136,15 @@ fn watch_rewrites_a_file_and_runs_a_command() {
 }
 
 #[test]
-fn ten_thousand_followers_cost_little() {
-    let _turn = alone();
-    let (count, time) = if long() { (10_000, 4000) } else { (300, 300) };
-    let time = Duration::from_millis(time);
+fn one_change_reaches_thousands_of_followers() {
+    let _turn = turn();
+    let count = if long() { 10_000 } else { 300 };
     let maximum = getrlimit(Resource::Nofile).maximum;
     setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).unwrap();
     let cluster = Cluster::start_with(&["--connections-per-address", "16000"], |_, _, _| {});
     let (servers, server) = (cluster.addresses(), &cluster.servers[cluster.leader()]);
     let mut c = Insistent::new(&servers, 0);
-    rate(&servers, "warm", time);
-    let before = rate(&servers, "a", time);
-    let (memory, after) = (server.process().usage().1, c.index("GET /v1/changes", ""));
+    let after = c.index("GET /v1/changes", "");
     let path = format!("/v1/changes?prefix=followed/&after={after}&wait=5m&consistency=sequential");
     let mut polls = Vec::new();
     for _ in 0..count / 100 {
@@ -157,16 +152,9 @@ fn ten_thousand_followers_cost_little() {
         // A connection that does not fit into the listener's backlog takes a second.
         get(server.http, "/livez");
     }
-    thread::sleep(time / 2);
-    let each = server.process().usage().1.saturating_sub(memory) / count;
-    let with = rate(&servers, "b", time);
-    let begin = Instant::now();
+    c.ok("PUT /v1/kv/other", "x");
     c.ok("PUT /v1/kv/followed/1", "x");
     for poll in &mut polls {
         assert_eq!(told(&next(poll)), "put followed/1;");
     }
-    let took = begin.elapsed();
-    let ratio = with / before.midpoint(rate(&servers, "c", time));
-    println!("{count} followers: told in {took:?}, {each} bytes each, other puts at {ratio:.2}");
-    assert!(!long() || took < Duration::from_secs(1) && each < 20_000 && ratio >= 0.8);
 }

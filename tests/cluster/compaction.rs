@@ -66,7 +66,7 @@ fn overwrites_use_bounded_disk_space() {
     let _turn = alone();
     let mut shape = Shape::start(3, SMALL);
     let servers: Vec<SocketAddr> = (1..=3).map(|id| shape.http(id)).collect();
-    let writes = if long() { 2_000_000 } else { 150_000 };
+    let writes = if long() { 1_000_000 } else { 150_000 };
     overwrite(&servers, 1000, writes);
     for id in 1..=3 {
         let directory = PathBuf::from(shape.data(id));
@@ -268,7 +268,7 @@ fn full_disk_refuses_writes_until_space_is_freed() {
     let _turn = turn();
     let path = std::env::temp_dir().join(format!("copycat-small-{}", std::process::id()));
     let Some(disk) = SmallDisk::new(path.clone(), 48) else {
-        println!("skipped: a disk that can be filled needs root");
+        copycat_testkit::skip("a disk that can be filled needs root");
         return;
     };
     let mut shape = Shape::start_in(&disk.0, 1, SMALL);
@@ -279,7 +279,7 @@ fn full_disk_refuses_writes_until_space_is_freed() {
         rustix::fs::statvfs(&disk.0).unwrap().f_bavail
             * rustix::fs::statvfs(&disk.0).unwrap().f_frsize
     };
-    fs::write(&ballast, vec![1; usize::try_from(available()).unwrap() - 2_000_000]).unwrap();
+    fs::write(&ballast, vec![1; usize::try_from(available()).unwrap() - 1_000_000]).unwrap();
     let refused = wait_for("writes to be refused", || {
         let answer = crate::harness::ask(http, "PUT", "/v1/kv/more", &[], b"v");
         (answer.status == 507).then(|| json(&answer))

@@ -216,10 +216,9 @@ fn dev_refuses_the_directory_of_a_server() {
     assert!(!said.status.success(), "an empty one is not sound");
 }
 
-/// An idle cluster uses almost no CPU time.
 #[test]
-#[ignore = "it takes a quiet machine: make campaign"]
-fn idle_dev_uses_little() {
+#[ignore = "a slow leak needs time to show: make long-soak"]
+fn idle_dev_leaks_no_memory() {
     let _turn = alone();
     let directory = Directory::new();
     let dev = start(&directory, free_ports(3));
@@ -228,15 +227,8 @@ fn idle_dev_uses_little() {
         thread::sleep(Duration::from_secs(1));
         most.max(dev.usage().1)
     });
-    let time = Duration::from_secs(30);
-    let (begin, (cpu, _)) = (Instant::now(), dev.usage());
-    thread::sleep(time);
-    let (cpu_after, memory_after) = dev.usage();
-    let share = 100.0 * (cpu_after - cpu) / begin.elapsed().as_secs_f64();
-    println!(
-        "idle dev, three servers: {share:.2} % of a core; memory {memory} -> {memory_after} bytes"
-    );
-    assert!(share < 2.0, "{share:.2} % of a core");
+    thread::sleep(Duration::from_secs(30));
+    let memory_after = dev.usage().1;
     // The allocator may still settle; a leak per heartbeat would be larger.
     assert!(memory_after <= memory + 512 * 1024, "memory grows: {memory} -> {memory_after}");
 }

@@ -23,7 +23,7 @@ fn script(name: &str, arguments: &[&str], environment: &[(&str, &str)]) -> Progr
 fn no_curl() -> bool {
     let missing = Command::new("curl").arg("--version").output().is_err();
     if missing {
-        println!("skipped: no curl");
+        copycat_testkit::skip("no curl");
     }
     missing
 }

@@ -72,7 +72,7 @@ fn unflushed_writes_count_as_lost_when_the_disk_was_mounted_anew() {
     let _turn = beside();
     let (image, mount) = (Image(Directory::new()), "mount -o loop image disk");
     if !image.run(&format!("truncate -s 400M image; mkfs.ext4 -q image; mkdir disk; {mount}")) {
-        return println!("skipped: this needs root and a loop device");
+        return copycat_testkit::skip("this needs root and a loop device");
     }
     let mut shape = Shape::start_in(&image.0.join("disk"), 1, &["--durability", "never"]);
     // On a busy machine, the server may come to rest before it is killed.

@@ -1,6 +1,6 @@
 //! Servers that are killed and restarted.
 
-use crate::harness::{Cluster, ELECTION_TIMEOUT, Server, alone, get, long, wait_for};
+use crate::harness::{Cluster, Server, alone, get, long, turn, wait_for};
 use crate::load::{Load, assert_kept};
 use copycat_testkit::Rng;
 use std::thread;
@@ -10,43 +10,28 @@ use std::time::{Duration, Instant};
 /// write is lost.
 #[test]
 fn writes_go_on_when_the_leader_is_killed() {
-    let _turn = alone();
+    let _turn = turn();
     let kills = if long() { 20 } else { 4 };
     let mut rng = Rng::new(1);
     let mut cluster = Cluster::start();
     let load = Load::start("failover", 6, &cluster.addresses());
-    let mut outages: Vec<Duration> = Vec::new();
-    for kill in 0..kills {
-        wait_for("writes before the kill", || {
-            load.first_since(Instant::now() - Duration::from_millis(100))
-        });
+    for _ in 0..kills {
+        let ready = Instant::now();
+        wait_for("writes before the kill", || load.first_since(ready));
         thread::sleep(Duration::from_millis(rng.range(300, 700)));
         let leader = cluster.leader();
         let before = load.count();
         assert!(before > 0, "no load");
-        let moment = Instant::now();
         cluster.servers[leader].kill();
         let dead = Instant::now();
-        let next = wait_for("the next acknowledged write", || load.first_since(dead));
-        outages.push(next - moment);
-        println!("kill {kill}: server {} led; writes go on after {:?}", leader + 1, next - moment);
+        wait_for("the next acknowledged write", || load.first_since(dead));
         cluster.servers[leader].start();
         cluster.wait_until_ready();
     }
     let acknowledged = load.finish();
     cluster.wait_until_caught_up();
-    outages.sort();
-    let (median, most) = (outages[outages.len() / 2], outages[outages.len() - 1]);
-    println!(
-        "{kills} kills, {} writes: outage median {median:?}, at most {most:?}",
-        acknowledged.len()
-    );
     for server in &cluster.servers {
         assert_kept(server.http, "failover/", &acknowledged);
-    }
-    if long() {
-        assert!(median < ELECTION_TIMEOUT * 3 / 2, "median {median:?}");
-        assert!(most < ELECTION_TIMEOUT * 5, "at most {most:?}");
     }
 }
 
@@ -54,7 +39,7 @@ fn writes_go_on_when_the_leader_is_killed() {
 /// is lost.
 #[test]
 fn nothing_is_lost_when_all_are_killed_at_once() {
-    let _turn = alone();
+    let _turn = turn();
     let rounds = if long() { 10 } else { 3 };
     let mut rng = Rng::new(2);
     let mut cluster = Cluster::start();

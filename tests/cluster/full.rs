@@ -77,7 +77,7 @@ fn free(at: &Path) -> u64 {
 /// Starts a cluster of three servers, each on its own small disk.
 pub(crate) fn cluster_of(size: &str, more: &[&str]) -> Option<(Cluster, Mounts)> {
     let Some(mounts) = Mounts::new() else {
-        println!("skipped: to mount small file systems needs root");
+        copycat_testkit::skip("to mount small file systems needs root");
         return None;
     };
     let mounts = RefCell::new(mounts);

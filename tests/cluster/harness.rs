@@ -22,8 +22,6 @@ pub const BINARY: &str = match option_env!("COPYCAT_TEST_PROGRAM") {
 };
 /// Time limit for anything that should be immediate, even on a busy machine.
 pub const PATIENCE: Duration = Duration::from_secs(30);
-/// The servers' election timeout, which is the default.
-pub const ELECTION_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Returns true if the long versions of the tests are requested.
 pub fn long() -> bool {

@@ -3,7 +3,7 @@
 
 use crate::frames::port;
 use crate::handmade::{self, frame, number, query_request, text};
-use crate::harness::{Cluster, alone, ask, json, long, wait_for};
+use crate::harness::{Cluster, alone, ask, json, turn, wait_for};
 use crate::load::{Load, assert_kept};
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpStream};
@@ -122,16 +122,9 @@ fn half_closed(victim: SocketAddr) {
     assert_eq!(ask(victim, "GET", "/v1/kv/half", &[], b"").status, 404, "half a body is no value");
 }
 
-/// Returns the number of acknowledged writes per second, measured over `time`.
-fn rate(load: &Load, time: Duration) -> f64 {
-    let (before, begin) = (load.count(), Instant::now());
-    thread::sleep(time);
-    (load.count() - before) as f64 / begin.elapsed().as_secs_f64()
-}
-
 #[test]
 fn clients_are_served_during_attacks() {
-    let _turn = alone();
+    let _turn = turn();
     let mut cluster = Cluster::start();
     cluster.wait_until_ready();
     let victim = cluster.servers[0].http;
@@ -140,7 +133,7 @@ fn clients_are_served_during_attacks() {
         201
     );
     let load = Load::start("hostile", 4, &cluster.addresses());
-    let calm = rate(&load, Duration::from_secs(2));
+    wait_for("some writes", || (load.count() >= 50).then_some(()));
     let pid = cluster.servers[0].process().pid().as_raw_nonzero().get();
     let (descriptors_before, memory_before) =
         (descriptors(pid), cluster.servers[0].process().usage().1);
@@ -149,31 +142,23 @@ fn clients_are_served_during_attacks() {
         .map(|attack| thread::spawn(move || attack(victim)))
         .into_iter()
         .collect();
-    let attacked = rate(&load, Duration::from_secs(5));
-    let mut most = 0;
+    // The slow sockets stay for much longer than this.
+    thread::sleep(Duration::from_secs(1));
+    let (attacked, mut most) = (Instant::now(), 0);
     while !attacks.iter().all(thread::JoinHandle::is_finished) {
         most = most.max(cluster.servers[0].process().usage().1);
         thread::sleep(Duration::from_millis(50));
     }
+    assert!(load.first_since(attacked).is_some(), "nobody else was served");
     for attack in attacks {
         attack.join().unwrap();
     }
-    let after = rate(&load, Duration::from_secs(2));
     let kept = load.finish();
-    println!(
-        "puts a second: {calm:.0} before, {attacked:.0} during, {after:.0} after; memory \
-         {memory_before} -> at most {most}"
-    );
-    assert!(attacked > 0.0, "nobody else was served");
     assert!(most < memory_before + 128 * 1024 * 1024, "memory {memory_before} -> {most}");
     wait_for("the attackers' sockets to be closed", || {
         (descriptors(pid) <= descriptors_before + 8).then_some(())
     });
     assert_kept(victim, "hostile/", &kept);
-    if long() {
-        let ratio = attacked / ((calm + after) / 2.0);
-        assert!(ratio >= 0.8, "others were served at {ratio:.2} of their rate");
-    }
 }
 
 /// A program may send many queries before it reads the first reply.

@@ -168,7 +168,7 @@ impl Drop for Hosts {
 fn hosts_join_are_cut_off_and_leave() {
     let _turn = turn();
     let Some(mut hosts) = Hosts::new(5) else {
-        println!("skipped: network namespaces and packet filters need root, ip and nft");
+        copycat_testkit::skip("network namespaces and packet filters need root, ip and nft");
         return;
     };
     let list = (1..=3).map(|id| format!("{id}={}:9700", address(id))).collect::<Vec<_>>().join(",");

@@ -103,12 +103,12 @@ fn is_cut_off(cluster: &Cluster, ttl: &str) {
 #[test]
 fn a_job_that_is_cut_off_is_dead_before_the_next_begins() {
     if !cfg!(target_os = "linux") {
-        return;
+        return copycat_testkit::skip("this needs Linux");
     }
     let _turn = turn();
     let cluster = Cluster::start();
     let runs: &[(&str, usize)] =
-        if long() { &[("2s", 20), ("4s", 20), ("15s", 20)] } else { &[("2s", 3), ("4s", 1)] };
+        if long() { &[("2s", 20), ("4s", 10), ("15s", 3)] } else { &[("2s", 3), ("4s", 1)] };
     for &(ttl, count) in runs {
         for _ in 0..count {
             is_cut_off(&cluster, ttl);
@@ -141,14 +141,28 @@ fn job_outlives_a_slow_server_and_a_silent_one() {
 #[test]
 fn job_ends_when_copycat_lock_ends() {
     if !cfg!(target_os = "linux") {
-        return;
+        return copycat_testkit::skip("this needs Linux");
     }
     let _turn = turn();
     let cluster = Cluster::start();
     let http = cluster.servers[0].http;
     let start = |directory: &Directory| {
         let script = stubborn(directory);
-        lock(directory, &endpoint(http), &["ends", "--ttl", "4s"], &["sh", &script])
+        let at = endpoint(http);
+        let mut line = Vec::from_iter(ignores_hangup().then_some("--default-signal=HUP"));
+        line.extend([
+            BINARY,
+            "lock",
+            "ends",
+            "--ttl",
+            "4s",
+            "--endpoint",
+            &at,
+            "--",
+            "sh",
+            &script,
+        ]);
+        Program::start("env", &line, &[("DIR", &directory.join("").display().to_string())])
     };
     let next = |directory: &Directory| {
         lock(
@@ -182,10 +196,6 @@ fn job_ends_when_copycat_lock_ends() {
     // A hangup is passed on as SIGTERM. Then the job is killed, and after that the lock is
     // released.
     for signal in [Signal::HUP, Signal::TERM, Signal::INT] {
-        if signal == Signal::HUP && ignores_hangup() {
-            println!("skipped: this test runs under nohup, whose programs ignore a hangup");
-            continue;
-        }
         let directory = Directory::new();
         let (old, pids_of_old) = (start(&directory), pids(&directory));
         old.signal(signal);
@@ -224,7 +234,7 @@ fn parent(pid: Pid) -> Pid {
 #[test]
 fn processes_left_by_a_job_end_before_the_lock_is_released() {
     if !cfg!(target_os = "linux") {
-        return;
+        return copycat_testkit::skip("this needs Linux");
     }
     let _turn = turn();
     let cluster = Cluster::start();

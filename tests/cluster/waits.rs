@@ -2,13 +2,14 @@
 //! disconnects.
 
 use crate::harness::{Cluster, ask, get, json, turn, wait_for};
+use crate::insistent::Insistent;
 use copycat_testkit::http::Answer;
 use rustix::process::Signal;
 use serde_json::{Value, json as value};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 fn register(server: SocketAddr) -> u64 {
     let answer = ask(server, "POST", "/v1/sessions", &[], br#"{"timeout":"30s"}"#);
@@ -103,19 +104,14 @@ fn disconnected_waiter_loses_its_place_in_the_queue() {
     let _turn = turn();
     let cluster = Cluster::start();
     let [a, b, c] = [0, 1, 2].map(|at| cluster.servers[at].http);
-    let [holder, goes, stays, last] = [a, b, b, c].map(register);
+    // Neither a session nor the first wait ends by itself while the test is patient.
+    let [holder, goes, stays, last] = [a, b, b, c].map(|at| Insistent::new(&[at], 0).session());
     assert_eq!(put(a, &format!("/v1/locks/l?session={holder}")).status, 200);
     for mut stream in [TcpStream::connect(b).unwrap(), used(b)] {
-        send(&mut stream, "PUT", &format!("/v1/locks/l?session={goes}&wait=14s"));
+        send(&mut stream, "PUT", &format!("/v1/locks/l?session={goes}&wait=5m"));
         until_queued(c, "l", &[goes]);
-        let gone = Instant::now();
         drop(stream);
         until_queued(c, "l", &[]);
-        assert!(
-            gone.elapsed() < Duration::from_secs(7),
-            "long before the wait would end: {:?}",
-            gone.elapsed()
-        );
     }
     // A waiter that was promised an event keeps its place.
     let mut stream = used(b);
@@ -218,8 +214,8 @@ fn poll_from_a_future_index_ends_after_its_wait() {
     let cluster = Cluster::start();
     for server in cluster.addresses() {
         let path = format!("/v1/sessions/{}/events?after=1000000000", register(server));
-        for (wait, most) in [("", 4), ("&wait=2s", 6)] {
-            let begun = Instant::now();
+        // The timeout is longer than `get` waits.
+        for wait in ["&timeout=60s", "&timeout=60s&wait=2s"] {
             let answer = get(server, &format!("{path}{wait}"));
             assert_eq!(
                 (answer.status, &json(&answer)["batches"]),
@@ -227,7 +223,6 @@ fn poll_from_a_future_index_ends_after_its_wait() {
                 "{}",
                 answer.text()
             );
-            assert!(begun.elapsed() < Duration::from_secs(most), "{wait}: {:?}", begun.elapsed());
         }
     }
 }

@@ -23,7 +23,7 @@ def isolate(*packages):
         sh("ip link set lo up; for i in 1 2 3; do ip address add 10.0.0.$i dev lo; done")
         return
     if subprocess.call([f"{ROOT}/tests/system/needs", "iproute2", *packages]):
-        sys.exit(0)
+        sys.exit(1 if os.environ.get("CI") else 0)
     unshare = "unshare --net --pid --fork --kill-child --mount-proc".split()
     again = [sys.executable, "-uB", os.path.realpath(sys.argv[0]), PROGRAM, *sys.argv[2:]]
     with tempfile.TemporaryDirectory() as work:

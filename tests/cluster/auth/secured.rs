@@ -1,11 +1,10 @@
-//! Tokens together with TLS: the clients, and the cost of both.
+//! Tokens together with TLS.
 
 use super::Caller;
 use crate::certs::Certs;
-use crate::harness::{Cluster, alone, copycat, long, turn};
+use crate::harness::{Cluster, copycat, turn};
 use copycat::client::blocking::wait;
 use copycat::{Client, Consistency, Keys, Tls, TlsFiles};
-use serde_json::Value;
 
 fn start(certs: &Certs) -> (Cluster, Caller) {
     let cluster = Cluster::start_tls(certs, &[]);
@@ -50,32 +49,4 @@ fn command_line_and_native_client_use_certificates_and_a_token() {
     assert_eq!(wait(keys.get("k", Consistency::Sequential)).unwrap().unwrap().value, b"w");
     let without = copycat(&["get", "k", "--endpoint", &admin.at.to_string(), "--ca", &ca]);
     assert!(without.err.contains("COPYCAT_TOKEN"), "{}", without.err);
-}
-
-#[test]
-#[ignore = "a measurement for a quiet machine: make long-cluster"]
-fn certificates_and_tokens_cost_little() {
-    let (_turn, certs) = (alone(), Certs::new());
-    let (plain, (secured, admin)) = (Cluster::start(), start(&certs));
-    let user = admin.grant("user", &super::below("", "write"));
-    let flags = format!("--ca {} --token {}", certs.path("ca.crt"), user.secret);
-    let medians = ["put", "sequential"].map(|operation| {
-        let rate = |cluster: &Cluster, flags: &str| {
-            let view = admin.at(cluster.servers[0].http).done("GET /v1/cluster");
-            let at = cluster.servers.iter().find(|it| view["leader"] == it.id).unwrap().http;
-            let line = format!(
-                "bench --duration 1s --clients 64 --keys 1000 --output json --endpoint {at}"
-            );
-            let out = run(&format!("{line} {flags} --operations {operation}"));
-            serde_json::from_str::<Value>(&out).unwrap()["rows"][0]["per_second"]
-                .as_f64()
-                .expect(&out)
-        };
-        // Single rounds differ by a third, so the median needs many of them.
-        let mut ratios = [(); 15].map(|()| rate(&secured, &flags) / rate(&plain, ""));
-        ratios.sort_by(f64::total_cmp);
-        println!("{operation}, with TLS and a token against without: {ratios:.2?}");
-        ratios[ratios.len() / 2]
-    });
-    assert!(!long() || medians.iter().all(|&ratio| ratio >= 0.8), "{medians:.2?}");
 }

@@ -1,5 +1,5 @@
 //! Damaged, old and foreign data directories, in one, two and three servers of three, and in a
-//! single one. The outcomes are a table in `docs/operations.md`.
+//! single one. The outcomes are a table in `docs/file-format.md`.
 //!
 //! The plain run tries some of them and compares them with the table. `COPYCAT_TEST_LONG=1` tries
 //! all, and `COPYCAT_UPDATE=1` then writes the table.
@@ -60,7 +60,7 @@ impl Outcome {
 /// The warning about a copy, after which a server goes on as it would without it.
 const COPIED: &str = "was copied or put back";
 
-/// Parts of the messages that report damage. `docs/operations.md` explains each.
+/// Parts of the messages that report damage. `docs/troubleshooting.md` explains each.
 const SAYINGS: [&str; 18] = [
     "is damaged at offset",
     "is missing (the log file",

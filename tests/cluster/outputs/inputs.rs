@@ -17,7 +17,7 @@ fn commands_work_in_pipelines_with_closed_input() {
     let (_turn, stage) = (beside(), Stage::new());
     let has_jq = Command::new("jq").arg("--version").output().is_ok();
     if !has_jq {
-        println!("skipped: jq is not installed");
+        copycat_testkit::skip("jq is not installed");
     }
     for row in Row::all().iter().filter(|row| !matches!(row.kind, "server" | "inner")) {
         let has_json = row.prints() && !row.kind.starts_with("text");

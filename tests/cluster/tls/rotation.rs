@@ -5,7 +5,7 @@ use crate::budgets::metric;
 use crate::certs::Certs;
 use crate::frames::{office, port};
 use crate::handmade::{client_hello, frame, number, receive};
-use crate::harness::{Cluster, PATIENCE, Server, copycat, long, turn, wait_for};
+use crate::harness::{Cluster, PATIENCE, Server, alone, copycat, long, turn, wait_for};
 use copycat_testkit::http::Client;
 use copycat_testkit::tls::{Stream, Tls};
 use copycat_tls::issue::Holder;
@@ -61,7 +61,7 @@ fn step(cluster: &Cluster, certs: &Certs, command: &str, more: &[&str]) {
 
 #[test]
 fn certificates_and_ca_are_replaced_under_load() {
-    let (_turn, certs) = (turn(), Certs::new());
+    let (_turn, certs) = (if long() { alone() } else { turn() }, Certs::new());
     certs.run("client", &["alice"]);
     let cluster = Cluster::start_tls_by_id(&certs);
     let (at, term) = (cluster.servers[0].http, office(&cluster).1);

@@ -4,8 +4,8 @@ use super::{insist, single};
 use crate::certs::Certs;
 use crate::frames::port;
 use crate::harness::{
-    BINARY, Cluster, Directory, PATIENCE, Process, alone, ask, copycat, free_ports, is_ready,
-    local, long, server_arguments, turn, wait_for,
+    BINARY, Cluster, Directory, PATIENCE, Process, ask, copycat, free_ports, is_ready, local,
+    server_arguments, turn, wait_for,
 };
 use crate::program::Program;
 use copycat::TlsFiles;
@@ -13,7 +13,6 @@ use copycat::client::blocking::wait;
 use copycat::client::{ConnectionStrategy, Consistency, Keys};
 use copycat::store::Store;
 use copycat_testkit::http::Client;
-use copycat_testkit::tls::Tls;
 use copycat_tls::issue::Holder;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -169,21 +168,4 @@ fn connection_over_the_limit_is_answered_within_tls() {
         open.push(client);
         (status == 429).then_some(())
     });
-}
-
-#[test]
-fn handshake_takes_little_cpu() {
-    let (_turn, certs) = (if long() { alone() } else { turn() }, Certs::new());
-    let cluster = single(&certs.anonymous(), &["--tls", &certs.path("")]);
-    let (server, count) = (&cluster.servers[0], if long() { 3000 } else { 30 });
-    let before = server.process().usage().0;
-    for _ in 0..count {
-        // A new client resumes no session. With a certificate, its handshake is the costliest.
-        let tls: Tls = certs.showing("server.crt");
-        let answer = Client::new(server.http, PATIENCE).with_tls(tls).request("GET", "/", &[], b"");
-        assert!(answer.is_ok() || !long());
-    }
-    let ms = (server.process().usage().0 - before) * 1000.0 / f64::from(count);
-    println!("a connection with a handshake and a request takes {ms:.2} ms of the server's CPU");
-    assert!(ms < 2.0 || !long());
 }

@@ -103,7 +103,7 @@ fn a_listener_that_hangs_or_panics_costs_the_server_nothing() {
     }
     assert!(heard.try_recv().is_err());
     drop(release);
-    assert_eq!(heard.recv_timeout(Duration::from_secs(10)), Ok(next));
+    assert_eq!(heard.recv_timeout(PATIENCE), Ok(next));
     three.shut_down();
 }
 
