@@ -1,12 +1,16 @@
-# `make test` checks everything and needs nothing but the Rust toolchain: what a part needs besides (Node, Chromium, Python, ip, nft)
-# it uses if it is there, installs if it may, and else says that it was skipped.
-# Written outside of target/: by `fix`, `seeds`, `compare`, `curve`, `strain` and `restart` the files that they are for; by `run` copycat-data/; by `browser` and its like
-# tests/browser/node_modules/; by `tools` the toolchain's directory; and packages of the system (apt-get), if root runs `cluster`, `browser` or `campaign`.
+# `make test` needs only the Rust toolchain. It installs other tools where it can (see .ci/install),
+# and its last lines list the checks that it had to skip. If CI is set, a skip is a failure.
+#
+# Written outside of target/: the files that `fix`, `seeds` and the benchmarks are for;
+# copycat-data/ by `run`; node_modules/ in tests/browser and tests/clients; Cargo's bin directory by
+# `tools`; and Debian packages, if root runs the tests.
 
 SHELL := /bin/bash
 .SHELLFLAGS := -euo pipefail -c
 .ONESHELL:
 .DEFAULT_GOAL := help
+
+export PATH := $(CURDIR)/target/tools/bin:$(PATH)
 
 CARGO ?= cargo
 # How many simulated runs `campaign` makes, how many more begin with two voters, and how long each is.
@@ -20,10 +24,14 @@ STEPS ?= 4200
 SHIPPED = --workspace --exclude copycat-sim
 TEST = $(CARGO) test --profile quick $(SHIPPED)
 PLANTED = $(CARGO) test --profile quick --workspace --features planted-bugs
+# Most of these threads wait for their share of the machine (tests/kit/src/turn.rs). With fewer,
+# the tests that wait for all of it would occupy every thread, and the others would run one by one.
+CLUSTER = $(TEST) --test cluster -- --nocapture --test-threads 32
 DIST = "$${CARGO_TARGET_DIR:-target}/dist/copycat"
 PROGRAM = "$${CARGO_TARGET_DIR:-target}/quick/copycat"
 
 .PHONY: help run test verify build unit simulate seeds cluster browser screenshots cost fuzz clients upgrade campaign long-seeds long-explorer long-cluster long-fuzz long-browser stranger proxies idle site compare curve restart coordinate strain bench tuned dist fix tools
+.PHONY: check prepare style lint audit compat long-soak dist-cluster overheads
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 15
@@ -32,31 +40,34 @@ run: ## a cluster of three in one process, at http://127.0.0.1:8700
 	@$(CARGO) run --release -- dev
 
 # Tests of real servers mostly wait. The parts that only compute get the time that those leave.
-test: build ## everything: verify, unit tests, simulator, real processes, a browser
-	@mkdir -p target
-	nice -n 19 $(MAKE) --no-print-directory -j 2 --output-sync verify simulate >target/beside.log 2>&1 &
-	status=0
-	$(MAKE) --no-print-directory cluster 2>&1 | tee target/cluster.log || status=$$?
-	$(MAKE) --no-print-directory -j 2 --output-sync fuzz unit browser clients || status=$$?
-	wait $$! || status=$$?
-	cat target/beside.log
-	if [ $$status != 0 ]; then
-		# Whoever sees only the end of the output needs the causes there.
-		grep -A 3 "panicked at" target/cluster.log | cut -c -300 || true
-		echo "make test: failed; the part is named above, after 'make[1]: ***'" >&2
-		exit $$status
-	fi
-	echo "make test: all passed"
+test: ## everything: lints, compatibility, unit tests, simulator, real processes, a browser
+	@.ci/stages test
 
-verify: ## format, lints, docs, dependencies, imports in circles; writes nothing
+check: ## for the inner loop: format, lints, and the tests without processes or simulator
+	@.ci/stages check
+
+prepare: ## installs the tools that the tests use, where it can
+	@.ci/install curl jq ip nft mkfs.ext4 chromium terraform cargo-deny shellcheck ruff mypy biome tsc
+
+style: ## rustfmt and Clippy
 	@$(CARGO) fmt --all -- --check
 	$(CARGO) clippy --workspace --all-targets --features planted-bugs -- -D warnings
+
+lint: ## ShellCheck, Ruff, Biome, mypy and tsc, on the files that .ci/lint-exempt does not list
+	@.ci/lint
+
+verify: style ## style, and docs, dependencies, imports in circles; writes nothing
+	@if grep -rl 'feature = "planted-bugs"' --include='*.rs' tests */tests |
+		grep -vE '^(tests/sim/|storage/tests/missing.rs)'; then
+		echo "error: these tests are never built with planted-bugs" >&2
+		exit 1
+	fi
 	$(CARGO) clippy --lib --no-default-features -- -D warnings
 	if $(CARGO) tree --no-default-features --edges normal --prefix none | grep -E '^(axum|hyper|clap) '; then
 		echo "error: a program that embeds a server without its HTTP API would compile these" >&2
 		exit 1
 	fi
-	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --features planted-bugs --no-deps --quiet
+	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --quiet
 	.ci/no-tokio
 	mkdir -p target && MAKEFLAGS= rustc --edition 2024 .ci/circles.rs -o target/circles && target/circles
 	$(CARGO) fmt --all --manifest-path benches/compare/Cargo.toml -- --check --config-path rustfmt.toml
@@ -67,11 +78,19 @@ verify: ## format, lints, docs, dependencies, imports in circles; writes nothing
 	fi
 	$(CARGO) fmt --manifest-path examples/axum/Cargo.toml -- --check --config-path rustfmt.toml
 	$(CARGO) clippy --locked --manifest-path examples/axum/Cargo.toml --target-dir "$${CARGO_TARGET_DIR:-target}" -- -D warnings
+	.ci/install cargo-deny
 	if $(CARGO) deny --version >/dev/null 2>&1; then
-		$(CARGO) deny --all-features check
+		$(CARGO) deny --all-features check --hide-inclusion-graph bans licenses sources
 	else
-		echo "skipped: cargo-deny not installed (make tools)"
+		.ci/skip "verify: cargo-deny is not installed (make tools)"
 	fi
+
+audit: ## the dependencies against RustSec's advisories; needs cargo-deny and the internet
+	@.ci/install cargo-deny
+	$(CARGO) deny --all-features check advisories
+
+compat: build ## the library, routes, fields and flags against those of the releases
+	@tests/compat/check $(PROGRAM)
 
 build: ## the program and all tests but the simulator's
 	@features=$$($(CARGO) tree $(SHIPPED) --prefix none --format '{p} {f}')
@@ -90,19 +109,18 @@ unit: build ## unit, contract, golden and crash-image tests
 simulate: ## the simulator, the request desk, the explorer, golden scripts, the replay checker, and their planted bugs
 	@$(PLANTED) --test sim --test missing
 
-seeds: ## searches a seed for each planted bug, and writes them into docs/correctness.md
+seeds: ## searches a seed for each planted bug, and writes them into tests/sim/simulation/planted.txt
 	@COPYCAT_UPDATE=1 $(PLANTED) --test sim -- --ignored --nocapture simulation::planted::search
 
 cluster: build ## real processes: kills, pauses, cut connections, members that come and go
-	@.ci/hosts
-	$(TEST) --test cluster -- --nocapture --test-threads 16
+	@.ci/install curl jq ip nft mkfs.ext4
+	$(CLUSTER)
 
 browser: build ## the dashboard in Chromium, against real processes; needs Node, installs Chromium where it may
 	@.ci/browser $(PROGRAM) test
 
-screenshots: ## every page of the dashboard, light and dark, in three sizes, into target/screenshots
-	@$(CARGO) build --profile quick
-	.ci/browser $(PROGRAM) screenshots
+screenshots: build ## every page of the dashboard, light and dark, in three sizes, into target/screenshots
+	@.ci/browser $(PROGRAM) screenshots
 
 cost: ## what an open dashboard costs its server, and what its first page weighs
 	@$(CARGO) build --profile dist
@@ -114,12 +132,14 @@ fuzz: build ## all endpoints as /openapi.json has them, and as it has not, on a 
 clients: build ## the recipes in Python and TypeScript, generated clients, Terraform
 	@.ci/clients $(PROGRAM)
 
-upgrade: build ## a rolling upgrade from the commit in tests/upgrade/previous, and back, under load
+upgrade: build ## rolling upgrades from the commits in tests/upgrade, and back, under load
 	@COPYCAT_PREVIOUS=$$(tests/upgrade/build "$$(<tests/upgrade/previous)")
-	export COPYCAT_PREVIOUS
+	COPYCAT_LATEST=$$(tests/upgrade/build "$$(<tests/upgrade/latest)")
+	export COPYCAT_PREVIOUS COPYCAT_LATEST
 	$(TEST) --test cluster -- --nocapture --ignored upgrade::
 
-campaign: long-seeds long-explorer long-cluster upgrade long-fuzz long-browser stranger proxies idle ## the long versions, some five hours: upgrade and the eight below
+campaign: ## the long versions, some five hours: upgrade and the ten below
+	@.ci/stages campaign
 
 SIMULATE = $(CARGO) test --profile dist -p copycat-sim --features planted-bugs -- --nocapture
 
@@ -134,21 +154,24 @@ long-seeds: ## SEEDS=50000 simulated runs, SEEDS_OF_TWO=10000 with two voters, 1
 long-explorer: ## an hour of the explorer
 	@COPYCAT_TEST_LONG=1 $(SIMULATE) explorer::no_order
 
-long-cluster: build ## real processes: more rounds, every damaged directory, and limits of time; needs a quiet machine
-	@.ci/hosts
-	# The limits of time are those of the program that users get.
+long-cluster: build ## real processes: more rounds, more clients, every damaged directory
+	@.ci/install curl jq ip nft mkfs.ext4
+	COPYCAT_TEST_LONG=1 $(CLUSTER) --skip upgrade:: --skip fuzz::
+
+dist-cluster: ## `cluster` with the program of the packages, and with more threads
+	@.ci/install curl jq ip nft mkfs.ext4
 	$(CARGO) build --profile dist
-	COPYCAT_TEST_PROGRAM=$$(realpath $(DIST)) COPYCAT_TEST_LONG=1 \
-		$(TEST) --test cluster -- --nocapture --test-threads 16 --include-ignored --skip upgrade:: --skip fuzz::
-	# As on a machine with six cores.
-	ASYNC_STD_THREAD_COUNT=3 $(TEST) --test cluster -- --nocapture --test-threads 16
+	COPYCAT_TEST_PROGRAM=$$(realpath $(DIST)) ASYNC_STD_THREAD_COUNT=3 $(CLUSTER)
+
+long-soak: build ## the memory of idle servers, and of 11 minutes of puts with idempotency keys
+	@$(CLUSTER) --ignored --skip upgrade::
 
 long-fuzz: build ## an hour of changed frames for each protocol, the codec, and more calls over HTTP
 	@COPYCAT_TEST_LONG=1 $(TEST) --lib --test cluster -- --nocapture --test-threads 2 fuzz
 	.ci/fuzz $(PROGRAM) 500
 
-long-browser: cost ## the dashboard with limits of time, axe at all sizes, 200,000 keys, and its memory over 30 minutes; needs a quiet machine
-	@COPYCAT_TEST_LONG=1 .ci/browser $(DIST) test
+long-browser: build ## the dashboard with axe at all sizes, 200,000 keys, and its memory over 30 minutes
+	@COPYCAT_TEST_LONG=1 .ci/browser $(PROGRAM) test
 
 stranger: ## the .deb in a fresh Debian: the tour, systemd, Prometheus, an alert; needs root
 proxies: ## the snippets of docs/proxies.md, with servers that are killed behind them; needs root
@@ -192,6 +215,10 @@ strain: ## the tail, large values, many keys, memory, more members, bursts, into
 	$(MEASURE) strain --copycat $(COMPARE_TARGET)/dist/copycat --data $(COMPARE_TARGET)/data \
 		--picture docs/images/tail.svg --write docs/benchmarks.md $(STRAIN)
 
+overheads: ## the cost of TLS, tokens, waiting and stalled clients, as ratios (OVERHEADS="--rounds 1" for a look)
+	@$(CARGO) build --profile dist
+	benches/overheads.py $(DIST) $(OVERHEADS)
+
 bench: ## benchmarks
 	@$(CARGO) bench --profile dist --workspace
 	$(SIMULATE) --ignored --test-threads 1 replay::measure
@@ -212,5 +239,5 @@ fix: ## formats, and mends what the lints can mend
 	$(CARGO) fmt --manifest-path examples/axum/Cargo.toml -- --config-path rustfmt.toml
 	$(CARGO) clippy --workspace --all-targets --features planted-bugs --fix --allow-dirty --allow-staged
 
-tools: ## installs what `verify` uses beyond the toolchain
-	@$(CARGO) install --locked cargo-deny
+tools: ## builds cargo-deny, for a machine without micromamba
+	@$(CARGO) install --locked cargo-deny@0.19.0
