@@ -182,7 +182,7 @@ fn difference(page: &mut String, title: &str, own: &[&str], common: &[&str]) -> 
     }
 }
 
-fn operation(page: &mut String, of: &Value, shared: &Shared) -> std::fmt::Result {
+fn operation(page: &mut String, of: &Value, shared: &Shared<'_>) -> std::fmt::Result {
     let summary = format!("{}. {}", text(of, "summary"), text(of, "description"));
     writeln!(page, "{}\n", summary.trim_end())?;
     let mut labels = Vec::new();
@@ -237,7 +237,7 @@ struct Field {
 }
 
 impl std::fmt::Display for Field {
-    fn fmt(&self, f: &mut std::fmt::Formatter) -> std::fmt::Result {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "`{}` ({}){}", self.name, self.kind, self.about)
     }
 }
