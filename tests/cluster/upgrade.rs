@@ -1,6 +1,9 @@
 //! Earlier releases: directories that version 0.1.0 wrote, and a cluster that is upgraded and
 //! downgraded while it serves. `tests/upgrade/README.md` describes both.
 
+#[path = "../upgrade/formats.rs"]
+mod formats;
+
 use crate::chaos::watched;
 use crate::full::SMALL;
 use crate::full_rounds::leave_behind;
@@ -19,6 +22,8 @@ use std::thread;
 const ARCHIVE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/upgrade/0.1.0.tar.gz");
 /// A command that version 0.1.0 does not know.
 const NEW: &str = "/v1/kv/counter?add=1";
+/// The feature level of the commit in `tests/upgrade/latest`.
+const LATEST_LEVEL: u32 = 4;
 
 fn unpack(id: u64, data: &Path, _: &str) {
     let mut tar = Command::new("tar");
@@ -143,12 +148,8 @@ fn up_down_and_up(cluster: &mut Cluster, previous: &str) {
     assert_eq!(set_level(cluster, LEVEL - 1), 409, "there is no way back now");
 }
 
-#[test]
-#[ignore = "it needs a build of the previous release: make upgrade"]
-fn cluster_is_upgraded_and_downgraded_under_load() {
-    let _turn = alone();
-    let previous = std::env::var("COPYCAT_PREVIOUS").expect("the path of the previous release");
-    let mut cluster = Cluster::start_as(&previous, 3, &SMALL, |_, _, _| {});
+/// Makes changes to a cluster while clients use it, and checks what the clients saw.
+fn under_load(cluster: &mut Cluster, change: impl FnOnce(&mut Cluster)) {
     let (servers, stop, grants) = (cluster.addresses(), AtomicBool::new(false), AtomicU64::new(0));
     let load = Load::start("plain", 1, &servers);
     let (history, (commands, repeats)) = thread::scope(|scope| {
@@ -156,7 +157,7 @@ fn cluster_is_upgraded_and_downgraded_under_load() {
         let counter = scope.spawn(|| count_up(&servers, 0, &stop));
         scope.spawn(|| contend(&servers, 0, &stop, &grants));
         scope.spawn(|| contend(&servers, 1, &stop, &grants));
-        let history = watched(&servers, &servers, || up_down_and_up(&mut cluster, &previous));
+        let history = watched(&servers, &servers, || change(cluster));
         drop(stopped);
         (history, counter.join().unwrap())
     });
@@ -169,6 +170,34 @@ fn cluster_is_upgraded_and_downgraded_under_load() {
         "{kept} writes kept, {commands} numbered, {repeats} repeats, {grants} grants, {stats:?}"
     );
     assert!(kept > 100 && commands > 100 && repeats > 0 && grants > 10, "too little happened");
+}
+
+#[test]
+#[ignore = "it needs a build of the latest release: make upgrade"]
+fn latest_release_is_upgraded_and_returned_to_under_load() {
+    let _turn = alone();
+    let latest = std::env::var("COPYCAT_LATEST").expect("the path of the latest release");
+    let level = LATEST_LEVEL.to_string();
+    let flags = [&SMALL[..], &["--hold-level", &level]].concat();
+    let mut cluster = Cluster::start_as(&latest, 3, &flags, |_, _, _| {});
+    wait_for_level(&cluster, LATEST_LEVEL);
+    under_load(&mut cluster, |cluster| {
+        for program in [BINARY, &latest] {
+            // The leader frees these batches by commands of level 4, which the other release reads.
+            thin_out(&cluster.addresses(), 10);
+            roll(cluster, program);
+        }
+    });
+    assert_eq!(set_level(&cluster, 3), 409, "level 4 was used");
+}
+
+#[test]
+#[ignore = "it needs a build of the previous release: make upgrade"]
+fn cluster_is_upgraded_and_downgraded_under_load() {
+    let _turn = alone();
+    let previous = std::env::var("COPYCAT_PREVIOUS").expect("the path of the previous release");
+    let mut cluster = Cluster::start_as(&previous, 3, &SMALL, |_, _, _| {});
+    under_load(&mut cluster, |cluster| up_down_and_up(cluster, &previous));
 
     // The previous release must not misread what it does not know.
     cluster.wait_until_caught_up();

@@ -1,0 +1,123 @@
+//! The directories and backups of each released format open, and give the answers that the release
+//! gave when `record` wrote them.
+
+use crate::backup::restore;
+use crate::harness::{Cluster, Directory, Server, beside, copycat, json};
+use crate::insistent::Insistent;
+use copycat_testkit::http::Answer;
+use serde::Deserialize;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::fs;
+use std::process::Command;
+
+/// These fields depend on the time or on the server that answers, or are text for people.
+const VOLATILE: [&str; 5] =
+    ["last_keep_alive_ms", "keep_alive_age_ms", "server", "detail", "title"];
+/// The time in milliseconds that a token's lifetime may lose during a test.
+const ELAPSED: u64 = 3_600_000;
+
+#[derive(Deserialize)]
+struct Exchange {
+    request: String,
+    headers: BTreeMap<String, String>,
+    body: String,
+    status: u16,
+    answer: Value,
+}
+
+fn unpack(release: &str) -> (Directory, Vec<Exchange>) {
+    let files = Directory::new();
+    let archive = format!("{}/tests/upgrade/{release}.tar.gz", env!("CARGO_MANIFEST_DIR"));
+    let tar = Command::new("tar").args(["-xzf", &archive, "-C"]).arg(files.join("")).status();
+    assert!(tar.unwrap().success());
+    let recorded = serde_json::from_slice(&fs::read(files.join("answers.json")).unwrap()).unwrap();
+    (files, recorded)
+}
+
+/// Asserts that two values are equal, except that objects may have gained fields.
+fn assert_same(place: &str, old: &Value, new: &Value) {
+    match (old, new) {
+        (Value::Object(old), Value::Object(_)) => {
+            for (field, old) in old.iter().filter(|(field, _)| !VOLATILE.contains(&&***field)) {
+                assert_same(&format!("{place}.{field}"), old, &new[field]);
+            }
+        }
+        (Value::Array(old), Value::Array(new)) => {
+            assert_eq!(new.len(), old.len(), "length of {place}");
+            for (at, (old, new)) in old.iter().zip(new).enumerate() {
+                assert_same(&format!("{place}[{at}]"), old, new);
+            }
+        }
+        (Value::Number(old), Value::Number(new)) if place.ends_with(".expires_in_ms") => {
+            assert!(old.as_u64().unwrap().abs_diff(new.as_u64().unwrap()) < ELAPSED, "{place}");
+        }
+        _ => assert_eq!(new, old, "{place}"),
+    }
+}
+
+fn send(server: &Server, request: &str, headers: &BTreeMap<String, String>, body: &str) -> Answer {
+    let headers: Vec<_> = headers.iter().map(|(name, value)| (&**name, &**value)).collect();
+    Insistent::new(&[server.http], 0).send(request, &headers, body)
+}
+
+fn assert_answers(cluster: &Cluster, recorded: &[Exchange]) {
+    for server in &cluster.servers {
+        for Exchange { request, headers, body, status, answer } in recorded {
+            let place = format!("server {}, {request}: ", server.id);
+            let found = send(server, request, headers, body);
+            assert_eq!(found.status, *status, "{place}{}", found.text());
+            assert_same(&place, answer, &json(&found));
+        }
+    }
+}
+
+/// Checks the answers, then has the servers write their own snapshots, and checks those.
+fn assert_whole(mut cluster: Cluster, recorded: &[Exchange]) {
+    assert_answers(&cluster, recorded);
+    let administrator = &recorded[0].headers;
+    for server in &cluster.servers {
+        for request in ["PUT /v1/kv/new", "DELETE /v1/kv/new", "POST /v1/snapshots"] {
+            let answer = send(server, request, administrator, "");
+            assert!(answer.status < 300, "{request}: {}", answer.text());
+        }
+    }
+    cluster.servers.iter_mut().for_each(Server::kill);
+    cluster.servers.iter_mut().for_each(Server::start);
+    cluster.wait_until_ready();
+    assert_answers(&cluster, recorded);
+}
+
+fn directories_and_backup_open(release: &str) {
+    let _turn = beside();
+    let (files, mut recorded) = unpack(release);
+    let opened = Cluster::start_on(|id, data, _| {
+        fs::rename(files.join(&format!("server-{id}")), data).unwrap();
+        let checked = copycat(&["check", data.to_str().unwrap()]);
+        assert!(checked.status.success(), "{}{}", checked.out, checked.err);
+    });
+    assert_whole(opened, &recorded);
+
+    // A restored cluster has members and settings of its own.
+    recorded.retain(|exchange| !exchange.request.contains("/v1/cluster"));
+    let restored = Cluster::start_some(1, &[], |id, data, members| {
+        let said = restore(files.join("backup").to_str().unwrap(), data, id, members);
+        assert!(said.status.success(), "{}{}", said.out, said.err);
+    });
+    assert_whole(restored, &recorded);
+}
+
+#[test]
+fn data_of_version_0_1_0_opens_whole() {
+    directories_and_backup_open("2868008");
+}
+
+#[test]
+fn data_of_level_3_opens_whole() {
+    directories_and_backup_open("4f97801");
+}
+
+#[test]
+fn data_of_level_4_opens_whole() {
+    directories_and_backup_open("6d7125e");
+}
