@@ -57,6 +57,7 @@ mod budget;
 mod calls;
 pub mod client;
 mod clock;
+mod compat;
 #[cfg(test)]
 mod fuzz;
 pub mod prelude;
@@ -69,6 +70,8 @@ mod wire;
 
 pub use calls::{Error, Outcome, Reply};
 pub use client::{Client, Keys};
+#[allow(deprecated)]
+pub use compat::{Answer, Refusal};
 pub use copycat_engine as engine;
 pub use copycat_protocol::access;
 pub use copycat_store as store;

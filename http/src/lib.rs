@@ -51,6 +51,7 @@
 mod backend;
 mod budget;
 mod caller;
+mod compat;
 mod conditions;
 mod config;
 mod cors;
@@ -91,6 +92,7 @@ pub use backend::{
 };
 pub use backend::{BudgetUse, Inspection, SessionNote, Troubles};
 pub use backend::{ChangeKind, Changes, Follow, KeyChange};
+pub use compat::*;
 pub use config::HttpConfig;
 pub use duration::parse_duration;
 pub use public::PublicUrl;

@@ -46,6 +46,8 @@ mod watchdog;
 mod worker;
 
 use crate::clock;
+#[allow(deprecated)]
+pub use crate::compat::{Answer, Refusal};
 pub use builder::Builder;
 pub use cluster::{Cluster, ClusterMember};
 #[doc(hidden)]

@@ -1,1 +1,4 @@
-//! Programs of earlier releases keep compiling and working.
+//! Programs of earlier releases keep compiling and working. `README.md` describes the other checks.
+
+mod futures;
+mod names;

@@ -55,9 +55,11 @@ mod transfer;
 mod upkeep;
 mod work;
 
+#[allow(deprecated)]
+pub use crate::compat::Response;
 pub use background::Failed;
 pub use configuration::{Configuration, FeatureLevel, Member};
-pub use copycat_protocol::{Change, ConfigurationError, MEMBERS, MemberStatus, MemberType};
+pub use copycat_protocol::{Change, ConfigurationError, MEMBERS, MemberStatus, MemberType, Refusal};
 pub use events::{Event, MemberChange};
 pub use executor_slot::{AppliedJob, ApplyJob};
 pub use io::{Fatal, Input, Output, Query, Unserved};
@@ -76,7 +78,7 @@ use background::Background;
 use clock::LogClock;
 use configuration::Configurations;
 use copycat_protocol::{
-    Index, Kind, Now, Outcome, Refusal, Reply, RequestId, Role, ServerId, Term, decode, encode,
+    Index, Kind, Now, Outcome, Reply, RequestId, Role, ServerId, Term, decode, encode,
 };
 use copycat_storage::{AppendError, Disk, FlushJob, Storage};
 use dispatch::Met;
