@@ -59,7 +59,9 @@ mod work;
 pub use crate::compat::Response;
 pub use background::Failed;
 pub use configuration::{Configuration, FeatureLevel, Member};
-pub use copycat_protocol::{Change, ConfigurationError, MEMBERS, MemberStatus, MemberType, Refusal};
+pub use copycat_protocol::{
+    Change, ConfigurationError, MEMBERS, MemberStatus, MemberType, Refusal,
+};
 pub use events::{Event, MemberChange};
 pub use executor_slot::{AppliedJob, ApplyJob};
 pub use io::{Fatal, Input, Output, Query, Unserved};
