@@ -1,0 +1,73 @@
+"""Lists the subcommands, arguments, variables and configuration keys of the program."""
+
+import re
+import subprocess
+import tempfile
+from pathlib import Path
+
+from facts import Facts
+
+# The help omits these, so the program is asked whether it accepts them.
+HIDDEN = ["put --if-absent", "put --if-match=1", "delete --if-match=1"]
+
+
+def ask(program: Path, words: list[str]) -> str:
+    """Returns what the program prints without any settings, or nothing if it fails."""
+    with tempfile.TemporaryDirectory() as work:
+        Path(work, "copycat.toml").touch()
+        done = subprocess.run(
+            [program, *words], cwd=work, env={}, capture_output=True, text=True, check=False
+        )
+    return "" if done.returncode else done.stdout
+
+
+def argument(place: str, text: str) -> Facts:
+    for kind, value in re.findall(r"\[(env|default): ([^\s\]]+?)=?\]", text):
+        yield place, f"{kind} {value}"
+    for values in re.findall(r"\[possible values: (.*?)\]", text):
+        yield from ((place, f"value {value}") for value in values.split(", "))
+
+
+def command(program: Path, words: list[str]) -> Facts:
+    name, text = " ".join(["copycat", *words]), ask(program, [*words, "-h"])
+    usage = re.findall(r"^Usage: (.*)", text, re.MULTILINE)[0]
+    yield name, "command"
+    # Of a group such as `<--a|--b>`, only one is required.
+    yield from ((name, f"requires {flag}") for flag in re.findall(r" (--\w[\w-]*)", usage))
+    if usage.endswith("<COMMAND>"):
+        yield name, "requires a subcommand"
+    # This includes the variables that the command sets for a job.
+    yield from ((name, f"variable {it}") for it in re.findall(r"(?<!env: )COPYCAT_\w+", text))
+    position = 0
+    for entry in re.split(r"\n(?! {8})", text):
+        if found := re.match(r"  (?:(-\w), |    )(--[\w-]+)( <|\[=| \[)?", entry):
+            for flag in filter(None, found.group(1, 2)):
+                if found[3]:
+                    yield f"{name} {flag}", "with a value"
+                if found[3] != " <":
+                    yield f"{name} {flag}", "alone"
+            yield from argument(f"{name} {found[2]}", entry)
+        elif found := re.match(r"  ([<\[])[A-Z]\S*", entry):
+            position += 1
+            place = f"{name} argument {position}"
+            yield place, "once"
+            if found[0].endswith("..."):
+                yield place, "repeated"
+            if found[1] == "<":
+                yield name, f"requires argument {position}"
+            yield from argument(place, entry)
+    if "--print-config" in re.findall(r"^ +(--\S+)", text, re.MULTILINE):
+        settings = ask(program, [*words, "--print-config"])
+        for key in re.findall(r"^#?([\w-]+) =", settings, re.MULTILINE):
+            yield f"{name} --{key}", "configuration key"
+    listed = text.partition("\nCommands:\n")[2].partition("\n\n")[0]
+    for word in re.findall(r"^  (?!help\b)(\S+)", listed, re.MULTILINE):
+        yield from command(program, [*words, word])
+
+
+def facts(program: Path) -> Facts:
+    yield from command(program, [])
+    for line in HIDDEN:
+        if ask(program, [*line.split(), "-h"]):
+            flag, _, value = line.partition("=")
+            yield f"copycat {flag}", "with a value" if value else "alone"
