@@ -309,6 +309,9 @@ pub(crate) fn run() -> ExitCode {
 }
 
 fn carry_out(command: Command) -> ExitCode {
+    if matches!(command, Command::Dev(_) | Command::Server(_) | Command::Bench(_)) {
+        copycat_runtime::start();
+    }
     let result = match command {
         Command::Dev(c) => logging::end(c.run()),
         Command::Server(c) => logging::end(service::finish(c.run())),

@@ -11,7 +11,6 @@ use crate::store::{self, Command, LockMode, LockValue, Output, Permits, Store};
 use async_lock::MutexGuardArc;
 use async_std::future;
 use async_std::task::{self, JoinHandle};
-use copycat_runtime::queue;
 use futures_lite::future::or;
 use std::future::{Future, IntoFuture};
 use std::pin::Pin;
@@ -289,10 +288,10 @@ async fn until_released(client: Arc<Inner>, release: Command) {
     let repeat = async {
         let mut refused_in = None;
         loop {
-            let (reply, answer) = queue::bounded(1);
+            let (reply, answer) = async_channel::bounded(1);
             // If the client has ended, the reply is dropped.
             let _ = wishes.send(Wish::Operate(Client::<Store>::operation(&release), reply)).await;
-            let Some(Err(error @ (Error::Access(_) | Error::StorageFull))) = answer.recv().await
+            let Ok(Err(error @ (Error::Access(_) | Error::StorageFull))) = answer.recv().await
             else {
                 return;
             };

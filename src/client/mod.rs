@@ -68,7 +68,7 @@ use crate::transport::{Tcp, Transport, secured};
 use crate::wire;
 use async_channel::Sender;
 use async_std::task;
-use copycat_runtime::{queue, timeout};
+use copycat_runtime::timeout;
 use copycat_tls::Tls;
 use link::Search;
 use run::{Task, Wish};
@@ -378,7 +378,7 @@ impl<M: StateMachine> Client<M> {
             return Err(Error::TooLarge);
         }
         let changes = matches!(operation, Operation::Command { .. });
-        let (reply, answer) = queue::bounded(1);
+        let (reply, answer) = async_channel::bounded(1);
         let mut outcome = Outcome::NotApplied;
         let call = async {
             self.inner
@@ -389,7 +389,7 @@ impl<M: StateMachine> Client<M> {
             if changes {
                 outcome = Outcome::Unknown;
             }
-            answer.recv().await.unwrap_or_else(|| Err(self.inner.shared.closed()))
+            answer.recv().await.unwrap_or_else(|_| Err(self.inner.shared.closed()))
         };
         timeout(self.timeout, call).await.unwrap_or(Err(Error::Timeout(outcome)))
     }

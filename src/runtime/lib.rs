@@ -1,24 +1,17 @@
-//! The seam between a server and its runtime.
+//! The facade through which a server uses async-std, so that one crate knows the runtime.
 //!
-//! Clients, name lookups and blocking work run on async-std. A server's own tasks run on the event
-//! loops of this crate. The reactor of async-std needs six system calls for each turn and one more
-//! for each request, and its thread wakes ten times after each event. A loop here needs one call
-//! for each turn, and sleeps until there is something to do.
-//!
-//! All futures of this crate work on any executor, and those of async-std work on a loop.
+//! Tasks, sockets and timers are those of async-std. This crate adds what its executor lacks: a
+//! task that moves many bytes lets the others run.
 
-mod event_loop;
-mod line;
-pub mod queue;
+mod fairness;
 mod socket;
 mod task;
 #[cfg(test)]
 mod tests;
-mod time;
 
-pub use async_std::task::{block_on, spawn_blocking};
-pub use event_loop::{is_on_loop, start};
-pub use futures_lite::future::yield_now;
+pub use async_std::future::timeout;
+pub use async_std::io::timeout as io_timeout;
+pub use async_std::task::{JoinHandle, block_on, sleep, spawn_blocking, yield_now};
+pub use fairness::in_line;
 pub use socket::{Listener, Socket};
-pub use task::{JoinHandle, compute, in_line, spawn, spread};
-pub use time::{TimedOut, io_timeout, sleep, timeout};
+pub use task::{compute, spawn, start, wait_for};

@@ -1,145 +1,65 @@
-//! Tasks on the event loops. A task stays on the loop on which it was spawned.
+//! Tasks, and the threads that run them.
 
-use crate::event_loop::{CURRENT, IS_HELD, Loop, SHARE_LEFT, lock, loops};
-use async_std::sync::Mutex;
-use async_std::task::spawn_blocking;
-use async_task::{Builder, Task};
+use crate::fairness::limited;
+use async_global_executor::GlobalExecutorConfig;
+use async_lock::Mutex;
+use async_std::task::{self, JoinHandle};
+use futures_lite::FutureExt;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::pin::Pin;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::task::{Context, Poll};
+use std::{env, thread};
 
-/// The part of a task's share after which its next run has to wait for a turn: bytes, or sixteen
-/// system calls.
-const MANY: usize = 64 * 1024;
+/// The maximum number of threads that [`start`] chooses. A server's driver uses only one.
+const THREADS: usize = 4;
 
-/// The output of a task, or its panic. Dropping this lets the task run on.
-#[derive(Debug)]
-pub struct JoinHandle<T>(Option<Task<T>>);
-
-impl<T> JoinHandle<T> {
-    /// Ends the task, and waits until its future is dropped.
-    pub async fn cancel(mut self) {
-        if let Some(task) = self.0.take() {
-            task.cancel().await;
-        }
-    }
+/// Returns the name that async-std gives the threads of its executor.
+fn thread_name() -> String {
+    env::var("ASYNC_STD_THREAD_NAME").unwrap_or_else(|_| "async-std/runtime".into())
 }
 
-impl<T> Future for JoinHandle<T> {
-    type Output = T;
-
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<T> {
-        self.0.as_mut().map_or(Poll::Pending, |task| Pin::new(task).poll(cx))
-    }
-}
-
-impl<T> Drop for JoinHandle<T> {
-    fn drop(&mut self) {
-        if let Some(task) = self.0.take() {
-            task.detach();
-        }
-    }
-}
-
-pub(crate) fn spawn_on<T: Send + 'static>(
-    on: &'static Loop,
-    future: impl Future<Output = T> + Send + 'static,
-) -> JoinHandle<T> {
-    // Boxed, so that the code of a task is compiled once for each type of output.
-    fn start<T: Send + 'static>(
-        on: &'static Loop,
-        future: Pin<Box<dyn Future<Output = T> + Send>>,
-    ) -> JoinHandle<T> {
-        let builder = Builder::new().propagate_panic(true);
-        let (runnable, task) = builder.spawn(|()| future, |runnable| on.schedule(runnable));
-        runnable.schedule();
-        JoinHandle(Some(task))
-    }
-    start(on, Box::pin(future))
-}
-
-/// Runs a task on the loop of the calling thread, or on the first loop.
+/// Starts async-std with one thread for every two processors, up to four, unless
+/// `ASYNC_STD_THREAD_COUNT` says otherwise. That leaves processors for the disk and the kernel.
 ///
-/// # Panics
-/// Panics if [`start`](crate::start) fails.
+/// The setting applies to the whole process, so only a binary may call this. It has no effect once
+/// async-std has started.
+pub fn start() {
+    let threads = thread::available_parallelism().map_or(1, |n| (n.get() / 2).clamp(1, THREADS));
+    let config = GlobalExecutorConfig::default()
+        .with_env_var("ASYNC_STD_THREAD_COUNT")
+        .with_min_threads(threads)
+        .with_thread_name_fn(thread_name);
+    async_global_executor::init_with_config(config);
+}
+
+/// Runs a task, whose [sockets](crate::Socket) yield to other tasks now and then.
 pub fn spawn<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
-    spawn_on(Loop::nearest().expect("an event loop"), future)
+    // Boxed, so that the code of a task is compiled once for each type of output.
+    task::spawn(limited(future.boxed()))
 }
 
-/// Runs the task of a client's connection [`in_line`], on one loop after the other. The first loop
-/// has the drivers, and is left to them if there are two others.
-///
-/// # Panics
-/// Panics if [`start`](crate::start) fails.
-pub fn spread(future: impl Future<Output = ()> + Send + 'static) {
-    static NEXT: AtomicUsize = AtomicUsize::new(0);
-    let all = loops().expect("an event loop");
-    let others = &all[usize::from(all.len() > 2)..];
-    spawn_on(others[NEXT.fetch_add(1, Ordering::Relaxed) % others.len()], in_line(future));
+/// Blocks the thread on a future that needs other tasks to run. If the caller is itself a task,
+/// its thread may be the executor's only one, so another stands in for it meanwhile.
+pub fn wait_for<T>(future: impl Future<Output = T>) -> T {
+    let is_replaced = thread::current().name() == Some(&thread_name())
+        && matches!(task::block_on(async_global_executor::spawn_more_threads(1)), Ok(1));
+    let output = task::block_on(future);
+    if is_replaced {
+        async_global_executor::stop_thread().detach();
+    }
+    output
 }
 
-/// Runs a computation that would hold up a loop on another thread. Only one runs at a time, so they
-/// take one processor. One that still waits for its turn is dropped with this future.
+/// Runs a computation that would hold up other tasks on a thread for blocking work. Only one runs
+/// at a time, so they take one processor. One that still waits for its turn is dropped with this
+/// future.
 ///
 /// # Panics
 /// Panics if the computation does.
 pub async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     static TURN: Mutex<()> = Mutex::new(());
     let turn = TURN.lock().await;
-    let done = spawn_blocking(move || {
+    let done = task::spawn_blocking(move || {
         let _turn = turn;
         catch_unwind(AssertUnwindSafe(work))
     });
     done.await.unwrap_or_else(|panic| resume_unwind(panic))
-}
-
-#[derive(Clone, Copy)]
-enum Standing {
-    Free,
-    /// The last run has moved many bytes.
-    Owing,
-    Waiting {
-        ticket: u64,
-    },
-}
-
-pin_project_lite::pin_project! {
-    struct InLine<F> {
-        #[pin]
-        future: F,
-        standing: Standing,
-    }
-}
-
-/// Runs the future of a client's connection. After a run in which it has moved many bytes, its
-/// sockets wait in line with others that have. It must stay in the task that polled it first, and
-/// poll its sockets with that task's waker.
-pub fn in_line<F: Future>(future: F) -> impl Future<Output = F::Output> {
-    InLine { future, standing: Standing::Free }
-}
-
-impl<F: Future> Future for InLine<F> {
-    type Output = F::Output;
-
-    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<F::Output> {
-        let this = self.project();
-        let Some(on) = CURRENT.get() else { return this.future.poll(cx) };
-        if let Standing::Owing = this.standing {
-            *this.standing = Standing::Waiting { ticket: lock(&on.line).enter(cx.waker().clone()) };
-        }
-        let is_held = match *this.standing {
-            Standing::Waiting { ticket } => lock(&on.line).is_waiting(ticket),
-            _ => false,
-        };
-        let before = SHARE_LEFT.get();
-        IS_HELD.set(is_held);
-        let polled = this.future.poll(cx);
-        IS_HELD.set(false);
-        if !is_held {
-            let is_owing = before - SHARE_LEFT.get() >= MANY;
-            *this.standing = if is_owing { Standing::Owing } else { Standing::Free };
-        }
-        polled
-    }
 }

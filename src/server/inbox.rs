@@ -4,11 +4,12 @@ use super::requests::{Refusal, Reply, ReplyTo, Request};
 use super::transport::frame::{Question, Refused};
 use crate::budget::Share;
 use crate::engine::{Engine, Identity, Message, RequestId, ServerId, Traffic, Worked};
-use async_channel::Sender;
-use copycat_runtime::queue::{self, Unsent};
+use async_channel::{Receiver, Sender};
+use async_lock::{Semaphore, SemaphoreGuardArc};
 use copycat_storage::{
     AnyDisk, Entry, MappedFile, Persisted, Prepared, SegmentInfo, SnapshotInfo, SnapshotStream,
 };
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The maximum number of events that wait for the driver. If there are more, messages of peers are
@@ -204,18 +205,24 @@ impl Event {
     }
 }
 
+/// An event, and the one of the [`INBOX`] slots that it takes, if any.
+type Queued = (Event, Option<SemaphoreGuardArc>);
+
 /// The sending side of a driver's queue.
 #[derive(Clone, Debug)]
-pub(crate) struct Inbox(queue::Sender<Event>);
+pub(crate) struct Inbox {
+    events: Sender<Queued>,
+    slots: Arc<Semaphore>,
+}
 
 /// The receiving side of a driver's queue. Dropping it refuses the requests that are queued.
 #[derive(Debug)]
-pub(crate) struct Arriving(queue::Receiver<Event>);
+pub(crate) struct Arriving(Receiver<Queued>);
 
 impl Arriving {
     /// Waits for the next event. Returns `None` if there will be none.
     pub(crate) async fn next(&self) -> Option<Event> {
-        self.0.recv().await
+        Some(self.0.recv().await.ok()?.0)
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -224,48 +231,48 @@ impl Arriving {
 
     /// Returns the next event, if there is one already.
     pub(crate) fn take(&self) -> Option<Event> {
-        self.0.try_recv()
+        Some(self.0.try_recv().ok()?.0)
     }
 }
 
 impl Drop for Arriving {
     fn drop(&mut self) {
-        self.0.close().into_iter().for_each(Event::refuse);
+        self.0.close();
+        std::iter::from_fn(|| self.take()).for_each(Event::refuse);
     }
 }
 
 impl Inbox {
     pub(crate) fn new() -> (Self, Arriving) {
-        let (sender, receiver) = queue::bounded(INBOX);
-        (Self(sender), Arriving(receiver))
+        let (events, receiver) = async_channel::unbounded();
+        (Self { events, slots: Arc::new(Semaphore::new(INBOX)) }, Arriving(receiver))
     }
 
     /// Adds an event if there is room. Returns whether there was.
     pub(crate) fn offer(&self, event: Event) -> bool {
-        self.0.try_send(event).is_ok()
+        self.try_offer(event).is_ok()
     }
 
     /// Returns whether the driver has ended.
     pub(crate) fn is_closed(&self) -> bool {
-        self.0.is_closed()
+        self.events.is_closed()
     }
 
     /// Adds an event that must not be lost, waiting for room. Does nothing if the driver has ended.
     pub(crate) async fn bring(&self, event: Event) {
-        let _ = self.0.send(event).await;
+        let slot = self.slots.acquire_arc().await;
+        let _ = self.events.try_send((event, Some(slot)));
     }
 
     /// Adds an event if there is room. Returns an error if there is none or the driver has ended.
     pub(crate) fn try_offer(&self, event: Event) -> Result<(), Refusal> {
-        self.0.try_send(event).map_err(|e| match e {
-            Unsent::Full => Refusal::Overloaded,
-            Unsent::Closed => Refusal::ShuttingDown,
-        })
+        let slot = self.slots.try_acquire_arc().ok_or(Refusal::Overloaded)?;
+        self.events.try_send((event, Some(slot))).map_err(|_| Refusal::ShuttingDown)
     }
 
     /// Sends a request to the driver and waits for its reply.
     pub(crate) async fn ask(&self, request: Request, timeout: Duration) -> Result<Reply, Refusal> {
-        let (reply, answer) = queue::bounded(1);
+        let (reply, answer) = async_channel::bounded(1);
         self.try_offer(Event::Request { request, timeout, reply: ReplyTo::One(reply) })?;
         // The driver replies in time to every request that it accepts, and refuses the others when
         // it ends.
@@ -276,7 +283,7 @@ impl Inbox {
     /// job at a time, the desk limits its preloads, and a stop comes once. Does nothing if the
     /// driver has ended.
     pub(crate) fn deliver(&self, event: Event) {
-        let _ = self.0.force(event);
+        let _ = self.events.try_send((event, None));
     }
 }
 
@@ -289,7 +296,7 @@ mod tests {
     #[test]
     fn requests_that_an_ended_driver_has_not_seen_are_refused() {
         let (inbox, arriving) = Inbox::new();
-        let (reply, answer) = queue::bounded(1);
+        let (reply, answer) = async_channel::bounded(1);
         let request = || Request::Change(Change::Remove { id: 1, configuration: 0, force: false });
         let timeout = Duration::from_secs(60);
         inbox
@@ -298,7 +305,7 @@ mod tests {
         drop(arriving);
         let heard = future::timeout(Duration::from_secs(20), answer.recv());
         let heard = task::block_on(heard).expect("an end of the waiting");
-        assert_eq!(heard, Some(Err(Refusal::ShuttingDown)), "it is certain that nothing was done");
+        assert_eq!(heard, Ok(Err(Refusal::ShuttingDown)), "it is certain that nothing was done");
         assert_eq!(task::block_on(inbox.ask(request(), timeout)), Err(Refusal::ShuttingDown));
         assert!(!inbox.offer(Event::Shutdown));
         inbox.deliver(Event::Shutdown);

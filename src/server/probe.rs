@@ -49,7 +49,7 @@ impl Probe {
         let (reply, answer) = async_channel::bounded(1);
         // Reading no entries has no effect but the answer.
         let question = Event::Pick { indexes: Vec::new(), bytes: 0, reply };
-        runtime::block_on(runtime::timeout(time, async {
+        runtime::wait_for(runtime::timeout(time, async {
             self.inbox.bring(question).await;
             answer.recv().await.is_ok()
         }))

@@ -1,8 +1,8 @@
 //! The callers of this server.
 
 use crate::engine::node::Caller;
+use async_channel::Sender;
 pub(crate) use copycat_protocol::{Refusal, Reply, Request};
-use copycat_runtime::queue::Sender;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 

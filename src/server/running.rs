@@ -308,8 +308,7 @@ impl<M: StateMachine> Server<M> {
     /// leadership, all callers get their replies, and everything is made durable. The cluster
     /// continues without the server, and takes it back when it is started again.
     ///
-    /// Blocks the thread. Do not call this from an async task, because the server may run on the
-    /// same thread.
+    /// Blocks the thread, so an async task should call this through `spawn_blocking`.
     ///
     /// # Errors
     /// Returns an error if the server had to stop by itself.
@@ -320,15 +319,14 @@ impl<M: StateMachine> Server<M> {
 
     /// Waits until the server has stopped, for whatever reason.
     ///
-    /// Blocks the thread. Do not call this from an async task, because the server may run on the
-    /// same thread.
+    /// Blocks the thread, so an async task should call this through `spawn_blocking`.
     ///
     /// # Errors
     /// Returns an error if the server had to stop by itself.
     pub fn wait(self) -> Result<(), ServerError> {
         let Parts { driving, http_done, tasks, port, .. } = self.parts;
-        let result = runtime::block_on(driving);
-        runtime::block_on(async {
+        let result = runtime::wait_for(async {
+            let result = driving.await;
             // All callers have been answered. The HTTP server sends these replies and ends.
             let closing = async {
                 if let Some(done) = http_done {
@@ -339,6 +337,7 @@ impl<M: StateMachine> Server<M> {
                 }
             };
             let _ = runtime::timeout(CLOSING, closing).await;
+            result
         });
         port.audit.iter().for_each(super::audit::Audit::drain);
         match result {

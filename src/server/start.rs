@@ -325,7 +325,6 @@ pub(super) fn start(
     machine: MachineType,
     serve: Option<Serve>,
 ) -> Result<Parts, ServerError> {
-    runtime::start().map_err(|e| no_thread(&e))?;
     if let Some(setting) = settings.given.out_of_range() {
         return Err(ServerError::new(ConfigurationError::OutOfRange(setting)));
     }

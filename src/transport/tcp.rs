@@ -4,7 +4,6 @@ use super::{Connection, Listener, Transport};
 use async_std::net::{TcpListener, TcpStream};
 use async_trait::async_trait;
 use copycat_runtime::{self as runtime, Socket};
-use futures_lite::{AsyncRead, AsyncWrite};
 use std::io;
 use std::net::SocketAddr;
 
@@ -21,15 +20,12 @@ struct Bound {
     address: String,
 }
 
-fn connection(
-    stream: impl AsyncRead + AsyncWrite + Clone + Send + Unpin + 'static,
-    remote: SocketAddr,
-) -> Connection {
+fn connection(stream: Socket, remote: SocketAddr) -> Connection {
     let (reader, writer) = (Box::new(stream.clone()), Box::new(stream));
     Connection { reader, writer, remote: Some(remote.ip()) }
 }
 
-fn to_peer(stream: std::net::TcpStream) -> io::Result<Socket> {
+fn to_peer(stream: TcpStream) -> Socket {
     // A sandbox may lack this option. The connection is only slower then.
     let _ = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT);
     Socket::new(stream)
@@ -40,18 +36,13 @@ impl Transport for Tcp {
     async fn listen(&self, address: &str) -> io::Result<Box<dyn Listener>> {
         let listener = TcpListener::bind(address).await?;
         let address = listener.local_addr()?.to_string();
-        Ok(Box::new(Bound { listener: runtime::Listener::new(listener.try_into()?)?, address }))
+        Ok(Box::new(Bound { listener: runtime::Listener::new(listener)?, address }))
     }
 
     async fn dial(&self, address: &str) -> io::Result<Connection> {
         let stream = TcpStream::connect(address).await?;
         let remote = stream.peer_addr()?;
-        // The thread that uses a socket waits for it: a server's loop, or async-std's for a client.
-        if runtime::is_on_loop() {
-            return Ok(connection(to_peer(stream.try_into()?)?, remote));
-        }
-        stream.set_nodelay(true)?;
-        Ok(connection(stream, remote))
+        Ok(connection(to_peer(stream), remote))
     }
 }
 
@@ -59,7 +50,7 @@ impl Transport for Tcp {
 impl Listener for Bound {
     async fn accept(&self) -> io::Result<Connection> {
         let (stream, remote) = self.listener.accept().await?;
-        Ok(connection(Socket::new(stream)?, remote))
+        Ok(connection(stream, remote))
     }
 
     fn address(&self) -> &str {
@@ -75,7 +66,7 @@ mod tests {
     fn kernel_takes_few_unsent_bytes_for_a_peer() -> io::Result<()> {
         let listener = std::net::TcpListener::bind("127.0.0.1:0")?;
         let stream = std::net::TcpStream::connect(listener.local_addr()?)?;
-        let _socket = to_peer(stream.try_clone()?)?;
+        let _socket = to_peer(stream.try_clone()?.into());
         // Without the option, there is nothing to check.
         if let Ok(unsent) = socket2::SockRef::from(&stream).tcp_notsent_lowat() {
             assert_eq!(unsent, UNSENT);

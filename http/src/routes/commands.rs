@@ -195,11 +195,12 @@ fn told<'a>(output: &'a Output, names: &Names, index: u64) -> Result<CommandAnsw
 #[cfg(test)]
 mod tests {
     use super::*;
-    use copycat_runtime::{block_on, is_on_loop, spawn};
+    use copycat_runtime::block_on;
 
     #[test]
-    fn only_work_for_long_requests_leaves_the_loop() {
-        let stays = |bytes| block_on(spawn(work(bytes, is_on_loop)));
+    fn only_work_for_long_requests_leaves_the_thread() {
+        let thread = || std::thread::current().id();
+        let stays = |bytes| block_on(work(bytes, thread)) == thread();
         assert_eq!([LONG - 1, LONG].map(stays), [true, false]);
     }
 

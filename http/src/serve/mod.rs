@@ -4,7 +4,6 @@ mod body;
 mod connection;
 mod detach;
 mod owed;
-mod parking;
 mod refusal;
 mod replay;
 mod socket;
@@ -22,12 +21,12 @@ use crate::openapi;
 use crate::routes::Api;
 use async_channel::Receiver;
 use async_std::net::TcpListener;
-use copycat_runtime as runtime;
+use copycat_runtime::{self as runtime, Socket};
 use futures_lite::FutureExt;
 use refusal::{Refusal, Refusals};
 use std::io;
-use std::net::{IpAddr, TcpStream};
-use std::os::fd::AsRawFd;
+use std::net::IpAddr;
+use std::os::fd::{AsFd, AsRawFd};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tracing::{debug, warn};
@@ -57,7 +56,7 @@ pub async fn serve(
     stop: Receiver<()>,
 ) -> io::Result<()> {
     let local = listener.local_addr()?;
-    let listener = runtime::Listener::new(listener.try_into()?)?;
+    let listener = runtime::Listener::new(listener)?;
     let budget = Arc::new(Budget::new(config.bytes_in, config.bytes_out));
     let connections = Arc::new(Connections::new(&config, budget.clone()));
     let (limit, per_address, drain) =
@@ -78,7 +77,8 @@ pub async fn serve(
         })
     };
     while let Some((stream, address)) = next(&listener, &stop).await {
-        let above = u64::try_from(stream.as_raw_fd()).unwrap_or(u64::MAX).checked_sub(descriptors);
+        let above =
+            u64::try_from(stream.as_fd().as_raw_fd()).unwrap_or(u64::MAX).checked_sub(descriptors);
         if above.is_some_and(|above| above >= REFUSED_ABOVE) {
             continue;
         }
@@ -90,12 +90,13 @@ pub async fn serve(
             refusals.refuse(stream, Refusal::Address);
             continue;
         }
-        runtime::spread(connection::run(
+        let place = connections.begin(address);
+        runtime::spawn(runtime::in_line(connection::run(
             stream,
             api.clone(),
             shared.clone(),
-            connections.begin(address),
-        ));
+            place,
+        )));
     }
     drop(listener);
     connections.finish();
@@ -108,9 +109,11 @@ pub async fn serve(
 }
 
 /// Returns the next connection, or `None` once the server must stop.
-async fn next(listener: &runtime::Listener, stop: &Receiver<()>) -> Option<(TcpStream, IpAddr)> {
+async fn next(listener: &runtime::Listener, stop: &Receiver<()>) -> Option<(Socket, IpAddr)> {
     let [longest, mut wait] = BACK_OFF;
     let mut said = false;
+    // A flood of connections must not keep other tasks from running.
+    runtime::yield_now().await;
     loop {
         match unless(stop, listener.accept()).await? {
             Ok((stream, address)) => return Some((stream, address.ip())),

@@ -14,11 +14,6 @@ const FLUSH: u8 = 2;
 pub(super) struct Owed(AtomicU8);
 
 impl Owed {
-    /// Returns whether all replies were flushed.
-    pub(super) fn is_nothing(&self) -> bool {
-        self.0.load(Ordering::Relaxed) == NOTHING
-    }
-
     pub(super) fn begin(&self) {
         self.0.store(ANSWER, Ordering::Relaxed);
     }

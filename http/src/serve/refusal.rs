@@ -7,7 +7,6 @@ use copycat_runtime as runtime;
 use copycat_tls::Tls;
 use futures_lite::{AsyncReadExt, AsyncWriteExt};
 use std::io;
-use std::net::TcpStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -38,7 +37,7 @@ impl Refusals {
     }
 
     /// Sends a refusal and closes the connection, whatever the request is.
-    pub(super) fn refuse(&self, stream: TcpStream, why: Refusal) {
+    pub(super) fn refuse(&self, stream: runtime::Socket, why: Refusal) {
         let running = self.running.clone();
         if running.fetch_add(1, Ordering::Relaxed) >= REFUSALS {
             running.fetch_sub(1, Ordering::Relaxed);
@@ -53,7 +52,6 @@ impl Refusals {
         let tls = self.tls.clone();
         runtime::spawn(async move {
             let said = async {
-                let stream = runtime::Socket::new(stream)?;
                 match tls {
                     Some(tls) if speaks_tls(&stream).await? => {
                         let mut secured = tls.accept(stream.clone()).await?;

@@ -4,7 +4,6 @@ use super::socket::Duplex;
 use super::unread::Instead;
 use super::watch::Watched;
 use crate::routes::Api;
-use bytes::{Buf, Bytes};
 use futures_lite::io::{AsyncRead, AsyncWrite};
 use hyper::rt::ReadBufCursor;
 use std::cell::RefCell;
@@ -31,13 +30,13 @@ pub(super) struct WatchedStream {
     api: Api,
     /// A problem document that is being sent instead of hyper's reply to an unreadable request.
     instead: Option<Instead>,
-    /// Bytes that are read before those of the socket.
-    pub(super) ahead: Bytes,
+    /// True while the end of the client's stream is hidden from hyper.
+    hides_end: bool,
 }
 
 impl WatchedStream {
     pub(super) fn new(inner: Box<dyn Duplex>, watched: Arc<Watched>, api: Api) -> Self {
-        Self { inner, watched, closing: None, api, instead: None, ahead: Bytes::new() }
+        Self { inner, watched, closing: None, api, instead: None, hides_end: false }
     }
 }
 
@@ -47,13 +46,16 @@ impl AsyncRead for WatchedStream {
         cx: &mut Context<'_>,
         buffer: &mut [u8],
     ) -> Poll<io::Result<usize>> {
-        let polled = match self.ahead.len().min(buffer.len()) {
-            0 => Pin::new(&mut self.inner).poll_read(cx, buffer),
-            length => {
-                self.ahead.copy_to_slice(&mut buffer[..length]);
-                Poll::Ready(Ok(length))
+        let polled = Pin::new(&mut self.inner).poll_read(cx, buffer);
+        // hyper drops the request of a client that has closed its side. But tools such as `nc` do
+        // that and still expect the response, so a plain read gets a moment to finish.
+        if matches!(polled, Poll::Ready(Ok(0))) && self.watched.reading.load(Ordering::Relaxed) {
+            self.watched.await_end();
+            self.hides_end = !self.watched.passed(&self.watched.linger);
+            if self.hides_end {
+                return Poll::Pending;
             }
-        };
+        }
         if polled.is_ready() {
             self.watched.received();
         }
@@ -160,6 +162,10 @@ impl hyper::rt::Write for WatchedStream {
             return self.stalled();
         }
         self.watched.flushed();
+        if self.hides_end && !self.watched.reading.load(Ordering::Relaxed) {
+            self.hides_end = false;
+            cx.waker().wake_by_ref();
+        }
         polled
     }
 

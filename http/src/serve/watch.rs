@@ -116,7 +116,7 @@ impl Connections {
             idle: AtomicBool::new(false),
             fresh: AtomicBool::new(true),
             unread: AtomicBool::new(false),
-            doubted: AtomicBool::new(false),
+            reading: AtomicBool::new(false),
             owed: Owed::default(),
             share: Share::new(self.budget.clone()),
             arrival: Arrival::default(),
@@ -242,8 +242,8 @@ pub(super) struct Watched {
     fresh: AtomicBool,
     /// True if the last request was not read to its end.
     pub(super) unread: AtomicBool,
-    /// True if it must be checked that the client is still there.
-    pub(super) doubted: AtomicBool,
+    /// True while the handler of a request runs that neither changes anything nor waits.
+    pub(super) reading: AtomicBool,
     /// Tracks whether a handler's reply is outstanding.
     pub(super) owed: Owed,
     /// The memory of the request, then of its response.

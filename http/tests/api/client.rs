@@ -96,6 +96,10 @@ impl Client {
         Self(BufReader::new(TcpStream::from(socket)))
     }
 
+    pub(crate) fn close_own_side(&self) {
+        self.0.get_ref().shutdown(std::net::Shutdown::Write).expect("it is connected");
+    }
+
     pub(crate) fn send(&mut self, bytes: &[u8]) {
         self.0.get_mut().write_all(bytes).expect("the server reads");
     }

@@ -253,6 +253,18 @@ fn value_that_looks_like_http_response_is_unchanged() {
 }
 
 #[test]
+fn read_is_answered_after_its_client_has_closed_its_side() {
+    let server = server();
+    for _ in 0..50 {
+        let mut client = Client::connect(&server);
+        client.send(&request("GET", "/livez", &[], b""));
+        client.close_own_side();
+        assert_eq!(client.answer("GET").status, 200);
+        assert!(client.closed());
+    }
+}
+
+#[test]
 fn disconnect_cancels_running_request() {
     let server = server();
     let mut client = Client::connect(&server);

@@ -58,7 +58,7 @@ impl Connection {
     async fn sender(&mut self) -> Result<&mut SendRequest<Full<Bytes>>, Failure> {
         if self.sender.as_ref().is_none_or(SendRequest::is_closed) {
             let stream = TcpStream::connect(&self.address).await.map_err(|e| self.failure(e))?;
-            let stream = stream.try_into().and_then(Socket::new).map_err(|e| self.failure(e))?;
+            let stream = Socket::new(stream);
             let sender = match &self.trust {
                 Some(trust) => {
                     let tls = trust.tls().map_err(Failure::new)?;

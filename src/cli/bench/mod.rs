@@ -278,16 +278,9 @@ impl Bench {
             phase.over.store(true, Ordering::Relaxed);
             Ok(begin.elapsed())
         };
-        // Each client runs on the thread that waits for its socket. A request that changes threads
-        // costs this program more than it costs a server.
-        let all = try_join_all((0..usize::from(clients)).map(async |number| {
+        let all = try_join_all((0..usize::from(clients)).map(|number| {
             let (this, phase) = (self.clone(), phase.clone());
-            let (sender, times) = async_channel::bounded(1);
-            runtime::spread(async move {
-                // Nobody waits any more if another client has failed.
-                let _ = sender.try_send(this.client(number, operation, &phase).await);
-            });
-            times.recv().await.map_err(|_| Failure::new("a client panicked; please report it"))?
+            runtime::spawn(async move { this.client(number, operation, &phase).await })
         }));
         let (took, all) = runtime::block_on(try_join(clock, all))?;
         let mut row = Row { operation, clients, took, times: histogram()?, errors: 0, error: None };
@@ -342,7 +335,6 @@ impl Bench {
     }
 
     pub(super) fn run(self) -> Result<(), Failure> {
-        runtime::start().map_err(|e| Failure::new(format!("cannot start the clients: {e}")))?;
         let cluster = &self.target.cluster;
         if let Some(why) = cluster.refusal_of_http()
             && cluster.urls().iter().any(|url| url.starts_with("http://"))

@@ -4,8 +4,8 @@ use crate::clock;
 use crate::server::port::{Caller, Typed};
 use crate::server::requests::{Refusal, Reply};
 use crate::store::{Command, Store};
+use async_channel::Receiver;
 use copycat_runtime as runtime;
-use copycat_runtime::queue::Receiver;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -86,7 +86,9 @@ impl Drop for Wait {
 /// not released.
 async fn give_up(port: Typed<Store>, lock: Vec<u8>, session: u64, asked: Asked, until: Duration) {
     let wait = match asked {
-        Asked::For(answer) => answer.recv().await.and_then(Result::ok).map(|reply| reply.index),
+        Asked::For(answer) => {
+            answer.recv().await.ok().and_then(Result::ok).map(|reply| reply.index)
+        }
         Asked::By(index) => Some(index),
         Asked::Over => None,
     };

@@ -123,11 +123,13 @@ async fn drive(shared: &Shared, inbox: &Arriving, watchdog: Watchdog) -> Result<
         let until = lock(shared).as_ref().map_or(Duration::ZERO, Driver::deadline);
         let time = until.saturating_sub(clock::monotonic());
         // Other threads may keep the inbox full. Heartbeats leave only if other tasks run, too.
-        let first = if matches!(next, Turn::Again) || time.is_zero() || !inbox.is_empty() {
+        // And after a pause of the process, they read what has arrived before a deadline counts.
+        let is_idle = matches!(next, Turn::Wait) && !time.is_zero() && inbox.is_empty();
+        let first = if is_idle && let Ok(event) = runtime::timeout(time, inbox.next()).await {
+            event
+        } else {
             runtime::yield_now().await;
             inbox.take()
-        } else {
-            runtime::timeout(time, inbox.next()).await.ok().flatten()
         };
         let turn = |driver: &mut Driver| watchdog.watch(|| driver.turn(first, inbox));
         match lock(shared).as_mut().map_or(Ok(Turn::End), turn)? {

@@ -25,7 +25,7 @@ use async_channel::{Receiver, Sender};
 use async_lock::Mutex;
 use async_std::io::{self, Read, Write, WriteExt};
 use copycat_protocol::access::ClusterRight;
-use copycat_runtime::{self as runtime, queue};
+use copycat_runtime as runtime;
 use futures_lite::future::or;
 use gauge::Gauge;
 use pace::Pace;
@@ -138,12 +138,12 @@ impl Clients {
         runtime::io_timeout(WRITE_TIMEOUT, writer.write_all(&bytes)).await?;
         let Welcome::Accepted { cluster, .. } = welcome else { return Ok(()) };
         // The gauge bounds both.
-        let (answers, arrived) = queue::bounded(usize::MAX);
-        let (admitted, answered) = queue::bounded(usize::MAX);
+        let (answers, arrived) = async_channel::unbounded();
+        let (admitted, answered) = async_channel::unbounded();
         let unsent = Unsent::new(&self.port.monitor().budgets);
         // Replies are counted as they arrive, also while the writer waits for the client.
         let admit = async {
-            while let Some((number, result)) = arrived.recv().await {
+            while let Ok((number, result)) = arrived.recv().await {
                 let _ = admitted.try_send((number, unsent.admit(number, result)));
             }
             Ok(())
@@ -274,7 +274,7 @@ struct Client<'a> {
     budget: &'a Budget,
     unsent: &'a Unsent<'a>,
     gauge: Gauge,
-    answers: queue::Sender<Answered>,
+    answers: Sender<Answered>,
     pushes: Sender<ToClient>,
     follow: Sender<(SessionId, u64)>,
 }
@@ -397,13 +397,14 @@ impl Client<'_> {
     async fn write(
         &self,
         writer: &mut (impl Write + Unpin),
-        answered: queue::Receiver<Answered>,
+        answered: Receiver<Answered>,
         pushed: Receiver<ToClient>,
     ) -> io::Result<()> {
         let mut buffer = Vec::new();
         loop {
-            let answer =
-                async { answered.recv().await.map(|(number, result)| self.reply(number, result)) };
+            let answer = async {
+                answered.recv().await.ok().map(|(number, result)| self.reply(number, result))
+            };
             let push = async { pushed.recv().await.ok() };
             // Both channels live as long as this connection.
             let Some(first) = or(answer, push).await else { return Ok(()) };
@@ -411,8 +412,8 @@ impl Client<'_> {
             put(&mut buffer, first)?;
             while buffer.len() < WRITE_BYTES {
                 let next = match answered.try_recv() {
-                    Some((number, result)) => self.reply(number, result),
-                    None => match pushed.try_recv() {
+                    Ok((number, result)) => self.reply(number, result),
+                    Err(_) => match pushed.try_recv() {
                         Ok(push) => push,
                         Err(_) => break,
                     },

@@ -32,7 +32,7 @@ use crate::engine::{Consistency, Index, ServerId, SessionId};
 use access::Asker;
 use async_channel::{Receiver, Sender};
 use copycat_protocol::access::{ANONYMOUS, ClusterRight, TokenId};
-use copycat_runtime::{self as runtime, queue};
+use copycat_runtime as runtime;
 use polls::Polls;
 use std::sync::Arc;
 use std::time::Duration;
@@ -126,8 +126,8 @@ impl Port {
         &self,
         request: Request,
         timeout: Duration,
-    ) -> Result<queue::Receiver<Answered>, Refusal> {
-        let (reply, answer) = queue::bounded(1);
+    ) -> Result<async_channel::Receiver<Answered>, Refusal> {
+        let (reply, answer) = async_channel::bounded(1);
         self.hand_in_for(request, timeout, ReplyTo::One(reply))?;
         Ok(answer)
     }

@@ -8,9 +8,9 @@ use crate::engine::sessions::{EventPage, KeepAlive, SessionError, Submit};
 use crate::engine::{Consistency, Index};
 use crate::server::requests::{Refusal, Reply, Request};
 use crate::server::waiters::Waiter;
+use async_channel::Receiver;
 use copycat_protocol::access::ANONYMOUS;
 use copycat_runtime as runtime;
-use copycat_runtime::queue::Receiver;
 use futures_lite::future::or;
 use std::sync::Mutex;
 use std::time::Duration;
@@ -115,7 +115,7 @@ impl Port {
         // logged, and the events found here are returned. A stream continues and must know the
         // entry by which it took over, or no poll on another server would supersede it.
         let failed = match announced {
-            Some(announced) => record(&ticket, announced.recv().await),
+            Some(announced) => record(&ticket, announced.recv().await.ok()),
             None => None,
         };
         let polled = answer?;
@@ -235,7 +235,7 @@ fn require_alive(poll: &Poll, page: &EventPage, failed: Option<Refusal>) -> Resu
 /// Waits for the result of the announcement. Waits forever if there is none.
 async fn heard(announced: Option<&Announcement>) -> Heard {
     match announced {
-        Some(receiver) => receiver.recv().await,
+        Some(receiver) => receiver.recv().await.ok(),
         None => std::future::pending().await,
     }
 }

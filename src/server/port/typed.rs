@@ -7,8 +7,8 @@ use crate::engine::machine::{
 };
 use crate::engine::sessions::Submit;
 use crate::server::requests::{Refusal, Reply, ReplyTo, Request};
+use async_channel::Receiver;
 use copycat_protocol::Consistency;
-use copycat_runtime::queue::{self, Receiver};
 use std::marker::PhantomData;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -69,7 +69,7 @@ impl<M: StateMachine> Typed<M> {
         timeout: Duration,
         left: Arc<AtomicBool>,
     ) -> Result<Receiver<Answered>, Refusal> {
-        let (reply, answer) = queue::bounded(1);
+        let (reply, answer) = async_channel::bounded(1);
         let request = Request::Submit(Self::submission(command, caller));
         self.hand_in_for(request, timeout, ReplyTo::Leaving(reply, left))?;
         Ok(answer)

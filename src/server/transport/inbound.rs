@@ -355,17 +355,17 @@ impl Hall {
 async fn introduce(hello: Hello, member_type: MemberType, inbox: &Inbox) -> Welcome {
     let Hello { from: id, identity, http, peer, .. } = hello;
     let request = Request::Change(Change::Join { id, identity, peer, http, member_type });
-    let (reply, answer) = runtime::queue::bounded(1);
+    let (reply, answer) = async_channel::bounded(1);
     let reply = ReplyTo::One(reply);
     if inbox.try_offer(Event::Request { request, timeout: JOIN_TIMEOUT, reply }).is_err() {
         return Welcome::Later;
     }
     match answer.recv().await {
-        Some(Ok(Reply { index, output: Outcome::Output(bytes), .. })) => match decode(&bytes) {
+        Ok(Ok(Reply { index, output: Outcome::Output(bytes), .. })) => match decode(&bytes) {
             Ok(configuration) => Welcome::Joined { index, configuration: Box::new(configuration) },
             Err(_) => Welcome::Later,
         },
-        Some(Err(Refusal::Configuration(error))) => Welcome::Rejected(Rejection::MayNotJoin(error)),
+        Ok(Err(Refusal::Configuration(error))) => Welcome::Rejected(Rejection::MayNotJoin(error)),
         _ => Welcome::Later,
     }
 }

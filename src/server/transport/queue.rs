@@ -9,8 +9,8 @@
 
 use super::frame::Frame;
 use crate::engine::node::Preload;
+use async_channel::{Receiver, Sender, unbounded};
 use copycat_protocol::{Request, Submit};
-use copycat_runtime::queue::{Receiver, Sender, bounded};
 use futures_lite::FutureExt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -25,8 +25,8 @@ const LONG: u64 = 64 * 1024;
 
 /// Creates the two ends of the queues.
 pub(super) fn queue() -> (Waiting, Leaving) {
-    let (urgent, bulk, long) = (bounded(FRAMES), bounded(FRAMES), bounded(FRAMES));
-    let (preloads, bytes) = (bounded(FRAMES), Arc::new(AtomicU64::new(0)));
+    let (urgent, bulk, long) = (unbounded(), unbounded(), unbounded());
+    let (preloads, bytes) = (unbounded(), Arc::new(AtomicU64::new(0)));
     let waiting = Waiting {
         urgent: urgent.0,
         bulk: bulk.0,
@@ -94,13 +94,19 @@ fn is_long(frame: &Frame) -> bool {
             if matches!(submit.inner(), Submit::Command { sequence: 1.., .. }))
 }
 
+/// Adds an item unless the queue has [`FRAMES`]. A bounded channel would allocate all of its slots
+/// at once, which is megabytes for each peer.
+fn offer<T>(queue: &Sender<T>, item: T) -> bool {
+    queue.len() < FRAMES && queue.try_send(item).is_ok()
+}
+
 impl Waiting {
     /// Returns whether there is room for this request, or for a reply if there is none.
     pub(super) fn has_room(&self, request: Option<&Request>) -> bool {
         if request.is_some_and(is_keep_alive) {
-            return !self.urgent.is_full();
+            return self.urgent.len() < FRAMES;
         }
-        !self.bulk.is_full() && self.bytes.load(Ordering::Relaxed) < BYTES
+        self.bulk.len() < FRAMES && self.bytes.load(Ordering::Relaxed) < BYTES
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -110,11 +116,11 @@ impl Waiting {
     /// Queues a frame. Returns false, and drops it, if there is no room.
     pub(super) fn push(&self, frame: Frame) -> bool {
         if is_urgent(&frame) {
-            return self.urgent.try_send(frame).is_ok();
+            return offer(&self.urgent, frame);
         }
         let size = size(&frame);
         self.bytes.fetch_add(size, Ordering::Relaxed);
-        let queued = if is_long(&frame) { &self.long } else { &self.bulk }.try_send(frame).is_ok();
+        let queued = offer(if is_long(&frame) { &self.long } else { &self.bulk }, frame);
         if !queued {
             self.bytes.fetch_sub(size, Ordering::Relaxed);
         }
@@ -123,36 +129,36 @@ impl Waiting {
 
     /// Queues a preload. Returns false if there is no room.
     pub(super) fn preload(&self, preload: Preload) -> bool {
-        self.preloads.try_send(preload).is_ok()
+        offer(&self.preloads, preload)
     }
 }
 
 impl Leaving {
     /// Waits for the next item. Returns `None` once the other end is gone and no frame is left.
     pub(super) async fn next(&self) -> Option<Item> {
-        let urgent = async { self.urgent.recv().await.map(Item::Urgent) };
-        let short = async { Some(Item::Short(self.took(self.bulk.recv().await?))) };
-        let long = async { Some(Item::Long(self.took(self.long.recv().await?))) };
-        let preload = async { self.preloads.recv().await.map(Item::Preload) };
+        let urgent = async { self.urgent.recv().await.ok().map(Item::Urgent) };
+        let short = async { Some(Item::Short(self.took(self.bulk.recv().await.ok()?))) };
+        let long = async { Some(Item::Long(self.took(self.long.recv().await.ok()?))) };
+        let preload = async { self.preloads.recv().await.ok().map(Item::Preload) };
         // One queue may have ended before the others.
         urgent.or(short).or(long).or(preload).await.or_else(|| self.any())
     }
 
     /// Takes a frame that goes before the others, if there is one.
     pub(super) fn urgent(&self) -> Option<Item> {
-        self.urgent.try_recv().map(Item::Urgent)
+        self.urgent.try_recv().ok().map(Item::Urgent)
     }
 
     pub(super) fn short(&self) -> Option<Item> {
-        Some(Item::Short(self.took(self.bulk.try_recv()?)))
+        Some(Item::Short(self.took(self.bulk.try_recv().ok()?)))
     }
 
     pub(super) fn long(&self) -> Option<Item> {
-        Some(Item::Long(self.took(self.long.try_recv()?)))
+        Some(Item::Long(self.took(self.long.try_recv().ok()?)))
     }
 
     pub(super) fn preload(&self) -> Option<Item> {
-        self.preloads.try_recv().map(Item::Preload)
+        self.preloads.try_recv().ok().map(Item::Preload)
     }
 
     fn any(&self) -> Option<Item> {
@@ -175,7 +181,7 @@ impl Leaving {
 
     /// Returns whether the other end is gone.
     pub(super) fn is_closed(&self) -> bool {
-        self.urgent.is_abandoned()
+        self.urgent.is_closed()
     }
 }
 
