@@ -79,16 +79,11 @@ impl Window {
         Self { floor, capacity: self.capacity, ..Self::default() }
     }
 
-    /// Records a change by the current entry. Returns the last record that had to make room.
-    pub(super) fn note(
-        &mut self,
-        key: &[u8],
-        change: &Change<'_>,
-        context: &mut Context<Event>,
-    ) -> Option<Record> {
+    /// Records a change by the current entry.
+    pub(super) fn note(&mut self, key: &[u8], change: &Change<'_>, context: &mut Context<Event>) {
         let index = context.index();
         if index <= self.floor {
-            return None;
+            return;
         }
         if self.kept.back().is_none_or(|last| last.index < index) {
             context.touch(&[ANY_KEY]);
@@ -100,7 +95,7 @@ impl Window {
             Change::Expire { version } => (ChangeKind::Expired, version, None),
         };
         if planted_here!(context, ExpiryNotInChanges) && kind == ChangeKind::Expired {
-            return None;
+            return;
         }
         if planted_here!(context, ChangesOverSnapshot) && self.kept.is_empty() {
             self.floor = 0;
@@ -110,7 +105,6 @@ impl Window {
         let kept = Kept { index, kind, version, record };
         self.bytes += kept.bytes(true);
         self.kept.push_back(kept);
-        let mut dropped = None;
         while let Some(first) = self.kept.front()
             && (self.bytes > self.capacity || first.index <= self.floor)
         {
@@ -118,14 +112,8 @@ impl Window {
                 self.floor = first.index;
             }
             self.bytes -= first.bytes(true);
-            dropped = self.kept.pop_front();
+            self.kept.pop_front();
         }
-        dropped.map(|kept| kept.record)
-    }
-
-    /// Reads the records that this number of changes will push out of a full window.
-    pub(super) fn prefetch(&self, changes: usize) {
-        Record::prefetch(self.kept.iter().take(changes).map(|kept| &kept.record));
     }
 
     /// Answers a query.

@@ -6,7 +6,7 @@
 //!
 //! Servers do this at different times, so it must not change the state.
 
-use super::{Record, Store};
+use super::Store;
 use copycat_engine::machine::GREAT_EFFORT;
 
 /// The number of short records that a delete copies.
@@ -66,7 +66,6 @@ impl Store {
             self.defrag.0.owed -= STEP;
             // While this clone exists, the nodes that change are copied, too.
             let before = self.keys.clone();
-            Record::prefetch(before.between(&first, None).take(STEP));
             let (mut rest, mut copied) = (before.between(&first, None), 0);
             while copied < STEP
                 && let Some(record) = rest.next()

@@ -148,9 +148,6 @@ pub struct Store {
     batches: Batches,
     removed: Removed,
     changes: Local<changes::Window>,
-    /// A record that the last put has replaced, or pushed out of the window of changes. The next
-    /// one may take its memory.
-    spare: Local<Option<Record>>,
     defrag: Local<defrag::Defrag>,
     locks: OrdMap<Vec<u8>, Lock>,
     /// The locks that nobody has any more.
@@ -376,11 +373,6 @@ impl StateMachine for Store {
         }
         need(Need::Key(put.key, Right::Write));
         true
-    }
-
-    fn prefetch(&self, commands: &[&[u8]]) {
-        self.keys.prefetch(commands.iter().filter_map(|command| Some(puts::single(command)?.0)));
-        self.changes.0.prefetch(commands.len());
     }
 
     fn effort(&self, task: Task<'_>) -> u64 {

@@ -16,8 +16,6 @@ const COMMON: [&str; 4] =
 const LARGE: usize = 4096;
 /// Size in bytes up to which a record is put together on the stack.
 const SHORT: usize = 512;
-/// The size of a record is a multiple of this, so that records with other numbers can be recycled.
-const ALIGN: usize = 8;
 
 /// The value for a new record.
 pub(super) enum Contents<'a> {
@@ -101,9 +99,8 @@ impl Authors {
 /// A key's record. The map of keys, snapshots and the window of changes share it, and it never
 /// changes while any of them has it.
 ///
-/// Its bytes are the position of the key in one byte, numbers in LEB128, zeros up to that position,
-/// the key, the media type unless it is common, and the value unless it is large. Numbers that are
-/// missing at the end are 0.
+/// Its bytes are the position of the key in one byte, numbers in LEB128, the key, the media type
+/// unless it is common, and the value unless it is large. Missing numbers at the end are 0.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Record(ThinArc<Option<Arc<Outside>>, u8>);
 
@@ -113,10 +110,7 @@ fn narrow<T: TryFrom<u64>>(number: u64) -> T {
 }
 
 impl Record {
-    /// Creates a record, in the memory of an old one if that has the right size and is not shared.
-    /// Among many keys, freeing and allocating take a fifth of the time of a put.
     pub(super) fn new(
-        old: Option<Self>,
         key: &[u8],
         value: Contents<'_>,
         content_type: &str,
@@ -130,22 +124,21 @@ impl Record {
                 (Cow::default(), Some(Arc::new(Outside { author, large: Some(value) })))
             }
         };
-        Self::packed(old, key, &small, content_type, meta, outside)
+        Self::packed(key, &small, content_type, meta, outside)
     }
 
     /// Creates a record with a value and nothing else.
     pub(super) fn bare(key: &[u8], value: &[u8]) -> Self {
-        Self::packed(None, key, value, "", Meta::default(), None)
+        Self::packed(key, value, "", Meta::default(), None)
     }
 
     /// Returns a copy with other numbers.
     pub(super) fn with(&self, meta: Meta) -> Self {
         let outside = self.outside().cloned();
-        Self::packed(None, self.key(), self.behind_key().1, self.content_type(), meta, outside)
+        Self::packed(self.key(), self.behind_key().1, self.content_type(), meta, outside)
     }
 
     fn packed(
-        old: Option<Self>,
         key: &[u8],
         small: &[u8],
         content_type: &str,
@@ -160,31 +153,10 @@ impl Record {
         let (length, kind) = (key.len() as u64, kind as u64 * 2 + u64::from(in_log));
         let numbers = [length, kind, version, created_index, place.into(), session, ttl_ms, timer];
         let count = numbers.iter().rposition(|&number| number > 0).map_or(0, |last| last + 1);
-        let mut head = [0; 8 * 10 + ALIGN];
+        let mut head = [0; 1 + 8 * 10];
         let end = numbers[..count].iter().fold(1, |at, n| at + n.encode_var(&mut head[at..]));
-        let rest = key.len() + own.len() + small.len();
-        let size = (end + rest).next_multiple_of(ALIGN);
-        head[0] = u8::try_from(size - rest).expect("a head is short");
-        let parts = [&head[..size - rest], key, own.as_bytes(), small];
-        match old {
-            Some(old) if old.size() == size => old.overwritten(outside, parts),
-            _ => Self::joined(outside, parts),
-        }
-    }
-
-    /// The parts must have as many bytes as this record.
-    fn overwritten(mut self, outside: Option<Arc<Outside>>, parts: [&[u8]; 4]) -> Self {
-        let unused = self.0.with_arc_mut(|shared| {
-            let Some(own) = triomphe::Arc::get_mut(shared) else { return Some(outside) };
-            *own.header_mut() = outside;
-            parts.into_iter().fold(own.slice_mut(), |rest, part| {
-                let (room, rest) = rest.split_at_mut(part.len());
-                room.copy_from_slice(part);
-                rest
-            });
-            None
-        });
-        unused.map_or(self, |outside| Self::joined(outside, parts))
+        head[0] = u8::try_from(end).expect("a head is short");
+        Self::joined(outside, [&head[..end], key, own.as_bytes(), small])
     }
 
     /// Joins the parts on the stack if they are short. Free memory of a record's size lies between
@@ -202,6 +174,7 @@ impl Record {
     }
 
     /// Returns whether nobody else has this record.
+    #[cfg(test)]
     pub(super) fn is_unshared(&self) -> bool {
         self.0.with_arc(triomphe::Arc::is_unique)
     }
@@ -214,13 +187,6 @@ impl Record {
     /// Returns the bytes that a copy takes, which shares a large value.
     pub(super) fn size(&self) -> usize {
         self.0.slice.len()
-    }
-
-    /// Brings the heads and the keys of records into the processor's cache, all at once.
-    pub(super) fn prefetch<'a>(records: impl Iterator<Item = &'a Self>) {
-        // A cache line behind the start, since looking for the end of the key would wait.
-        let touch = |it: &Self| it.0.slice[40.min(it.size() - 1)];
-        std::hint::black_box(records.fold(0, |all, record| all ^ touch(record)));
     }
 
     fn outside(&self) -> Option<&Arc<Outside>> {
@@ -328,9 +294,8 @@ mod tests {
             let (key, value) = (vec![200; key], vec![7; value]);
             let contents = Contents::new(value.clone().into(), Payload::copied);
             let author = name.map(|name| Authors::default().named(name));
-            let made = Record::new(None, &key, contents, kind, first, author);
+            let made = Record::new(&key, contents, kind, first, author);
             for (it, meta) in [(made.with(second), second), (made, first)] {
-                Record::prefetch([&it].into_iter());
                 prop_assert!(it.key() == key && it.value() == value);
                 prop_assert_eq!((it.content_type(), it.author(), it.meta()), (kind, name, meta));
                 prop_assert_eq!((it.version(), it.is_in_log()), (meta.version, meta.in_log));
@@ -344,23 +309,5 @@ mod tests {
         let ann = authors.named("ann");
         (0..100).for_each(|number| drop(authors.named(&number.to_string())));
         assert!(Arc::ptr_eq(&ann.0, &authors.named("ann").0) && authors.by_name.len() <= 3);
-    }
-
-    #[test]
-    fn only_a_record_of_the_same_size_that_is_not_shared_is_recycled() {
-        let meta = Meta { version: 5, session: 9, ..Meta::default() };
-        let (value, author) = (|| Contents::Small(b"new".into()), Authors::default().named("ann"));
-        let new = |old| Record::new(old, b"k", value(), "a/b", meta, Some(author.clone()));
-        let is_recycled = |old: Record| {
-            let (address, made) = (old.0.as_ptr(), new(Some(old)));
-            assert_eq!(made, new(None));
-            made.0.as_ptr() == address
-        };
-        let shared = Record::bare(b"key", b"1234");
-        assert!(!is_recycled(shared.clone()) && shared == Record::bare(b"key", b"1234"));
-        assert!(is_recycled(shared));
-        for other in [&b"123"[..], b"123456789012"] {
-            assert_eq!(new(Some(Record::bare(b"key", other))), new(None));
-        }
     }
 }

@@ -191,7 +191,7 @@ impl<'a> Stored<'a> {
     fn restore(&mut self, value: Cow<'_, [u8]>, tally: &mut Tally) -> Record {
         let Self { key, content_type, meta, ref mut author } = *self;
         let value = Contents::new(value, Payload::copied);
-        let record = Record::new(None, key, value, content_type, meta, author.take());
+        let record = Record::new(key, value, content_type, meta, author.take());
         if meta.session != 0 {
             tally.bound.push(record.clone());
         }

@@ -24,19 +24,14 @@ impl Store {
         let meta = Meta { version, created_index, in_log, place, session, expiry };
         let author = context.author().map(|name| self.authors.0.named(name));
         let value = Contents::new(value, |bytes| context.share(bytes));
-        let record = Record::new(self.spare.0.take(), key, value, content_type, meta, author);
+        let record = Record::new(key, value, content_type, meta, author);
         let change = Change::Put { record: &record, created: there.is_none() };
         self.watches.tell(key, &change, &self.parts, context);
-        self.spare.0 = self.changes.0.note(key, &change, context);
+        self.changes.0.note(key, &change, context);
         self.sizes.add(&record);
         self.batches.add(&record);
         match self.insert(record, session) {
-            Some(before) => {
-                self.forget(&before, meta, context);
-                if before.is_unshared() {
-                    self.spare.0 = Some(before);
-                }
-            }
+            Some(before) => self.forget(&before, meta, context),
             None => self.removed.forget(key),
         }
         there.is_none()

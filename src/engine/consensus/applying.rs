@@ -1,9 +1,9 @@
 //! Applying committed entries, and replying to the requests that wait for them.
 
 use super::executor_slot::{shared, weight};
-use super::{Applied, Engine, Event, Fatal, Kind, Output, RoleState, Unserved};
+use super::{Applied, Engine, Event, Fatal, Output, RoleState, Unserved};
 use crate::machine::GREAT_EFFORT;
-use copycat_protocol::{Index, RequestId, Term};
+use copycat_protocol::{RequestId, Term};
 use copycat_storage::Disk;
 
 /// Maximum age of a reported event, in milliseconds of log time. Older events are not reported
@@ -14,11 +14,6 @@ const TOLD_AGAIN: u64 = 60_000;
 /// effort of the state machine count, too.
 const BYTES: u64 = 2 << 20;
 
-/// The maximum number of entries whose memory is prefetched together.
-const GROUP: u64 = 32;
-/// The size in bytes of an entry that ends a group. It would push the others out of the cache.
-const LARGE: usize = 4096;
-
 impl<D: Disk> Engine<D> {
     /// Applies a bounded number of committed entries. Returns whether there are more.
     pub(super) fn apply(&mut self) -> Result<bool, Fatal> {
@@ -27,13 +22,9 @@ impl<D: Disk> Engine<D> {
             return Ok(false);
         }
         let until = self.commit.min(self.applied() + self.options.apply_batch);
-        let (mut left, mut prefetched) = (BYTES, 0);
+        let mut left = BYTES;
         while self.applied() < until && left > 0 {
             let index = self.applied() + 1;
-            if index > prefetched {
-                prefetched = until.min(index + GROUP - 1);
-                self.prefetch(index, prefetched);
-            }
             let Some(executor) = self.executor_slot.resident_mut() else { break };
             let recent = self.recent.get(index);
             let entry = match recent {
@@ -53,18 +44,6 @@ impl<D: Disk> Engine<D> {
             self.answer_commands(applied);
         }
         Ok(self.applied() < self.commit)
-    }
-
-    /// Shows the state machine the commands in some entries, if these are recent. Older ones would
-    /// have to be read and checked twice.
-    fn prefetch(&self, first: Index, last: Index) {
-        if first == last {
-            return;
-        }
-        let entries = (first..=last).map_while(|index| self.recent.get(index));
-        let small = entries.take_while(|entry| entry.data.len() < LARGE);
-        let commands = small.filter(|entry| entry.kind == Kind::Command as u8);
-        self.state().prefetch(&commands.map(|entry| &entry.data[..]).collect::<Vec<_>>());
     }
 
     /// Replies to the requests that wait for this index. A request whose own entry was replaced had
@@ -148,16 +127,14 @@ mod tests {
     use crate::{Configuration, Input, Now, Options};
     use copycat_protocol::CompactionMode;
     use copycat_storage::{MemDisk, Seed, Storage};
-    use std::sync::mpsc::{Sender, channel};
     use std::time::Duration;
 
-    /// Reports the commands that it is shown ahead, and how many it has applied by then.
-    struct Shown {
+    /// Counts its commands, and checks that it can share the large ones.
+    struct Sharing {
         applied: usize,
-        to: Sender<(usize, Vec<Vec<u8>>)>,
     }
 
-    impl StateMachine for Shown {
+    impl StateMachine for Sharing {
         type Codec = Bincode;
         type Command = Vec<u8>;
         type Query = ();
@@ -179,18 +156,11 @@ mod tests {
             None
         }
 
-        fn prefetch(&self, commands: &[&[u8]]) {
-            let commands = commands.iter().map(|command| command.to_vec()).collect();
-            self.to.send((self.applied, commands)).expect("the test listens");
-        }
-
         fn query(&self, (): ()) {}
     }
 
-    /// Applies commands, and returns those that the machine was shown ahead.
-    fn shown(options: Options, commands: &[Vec<u8>]) -> Vec<(usize, Vec<Vec<u8>>)> {
-        let (to, shown) = channel();
-        let machine = MachineType::new(move || Shown { applied: 0, to: to.clone() });
+    fn apply(options: Options, commands: &[Vec<u8>]) {
+        let machine = MachineType::new(|| Sharing { applied: 0 });
         let (sizes, seed) = (Default::default(), Seed { identity: 1, salt: 1, now_ms: 1 });
         let storage = Storage::open(MemDisk::new(), sizes, seed).expect("it opens");
         let members = Configuration::bootstrap([(1, "s1:1".into())]);
@@ -213,27 +183,21 @@ mod tests {
                     engine.step(now, Input::Persisted(persisted)).expect("it goes on");
                 }
             }
-            shown.try_iter().collect::<Vec<_>>()
         };
         // The election.
         commit(&[]);
-        let shown = commit(commands);
-        assert_eq!(engine.executor::<Shown>().map(|it| it.machine().applied), Some(commands.len()));
-        shown
+        commit(commands);
+        assert_eq!(
+            engine.executor::<Sharing>().map(|it| it.machine().applied),
+            Some(commands.len())
+        );
     }
 
     #[test]
-    fn machine_on_its_own_thread_may_share_large_commands() {
-        let commands = [LARGE, SHARED].map(|bytes| encode_operation(&vec![7_u8; bytes]));
-        shown(Options { machine_thread: true, ..Options::default() }, &commands);
-    }
-
-    #[test]
-    fn machine_is_shown_small_commands_ahead_and_may_share_large_ones() {
-        let mut commands: Vec<_> = (0..40_u8).map(|n| encode_operation(&vec![n])).collect();
-        commands[36] = encode_operation(&vec![7_u8; LARGE]);
-        commands[38] = encode_operation(&vec![7_u8; SHARED]);
-        let groups = [(0, commands[..32].to_vec()), (32, commands[32..36].to_vec())];
-        assert_eq!(shown(Options::default(), &commands), groups);
+    fn machine_may_share_large_commands_on_any_thread() {
+        let commands = [4096, SHARED].map(|bytes| encode_operation(&vec![7_u8; bytes]));
+        for machine_thread in [false, true] {
+            apply(Options { machine_thread, ..Options::default() }, &commands);
+        }
     }
 }

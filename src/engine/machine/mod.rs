@@ -205,10 +205,8 @@ pub trait StateMachine: Send + 'static {
         false
     }
 
-    /// Called with some encoded commands that may be applied next. A machine with a large state can
-    /// read the memory that they will need, so that their cache misses overlap. This must have no
-    /// other effect: servers call it at different times or not at all, and the bytes may be
-    /// malformed.
+    /// A hint about the commands that may be applied next. Servers do not call it.
+    #[deprecated(since = "0.3.0", note = "servers do not call it; remove the implementation")]
     fn prefetch(&self, _commands: &[&[u8]]) {}
 
     /// Estimates the effort of a task in steps of a microsecond or two, such as changed keys and

@@ -45,8 +45,6 @@ pub(crate) trait Replica: Any + Send {
     fn last_digest(&self) -> (Index, u32);
     fn listen(&mut self, listening: bool);
     fn next_due(&self) -> Option<u64>;
-    /// See [`StateMachine::prefetch`].
-    fn prefetch(&self, commands: &[&[u8]]);
     fn sessions(&self) -> &Sessions;
     /// See [`StateMachine::snapshot_size`].
     fn snapshot_size(&self) -> u64;
@@ -132,9 +130,6 @@ impl<M: StateMachine> Replica for Executor<M> {
     }
     fn next_due(&self) -> Option<u64> {
         Self::next_due(self)
-    }
-    fn prefetch(&self, commands: &[&[u8]]) {
-        self.machine().prefetch(commands);
     }
     fn sessions(&self) -> &Sessions {
         Self::sessions(self)

@@ -9,7 +9,6 @@ mod sorted;
 use super::record::Record;
 use copycat_engine::machine::SnapshotReader;
 use sorted::{Keyed, Sorted};
-use std::hint::black_box;
 // Unlike that of the standard library, its `make_mut` needs no atomic write.
 use triomphe::Arc;
 
@@ -105,13 +104,6 @@ impl Node {
         }
     }
 
-    fn touch(&self) -> u64 {
-        match self {
-            Self::Leaf(records) => records.touch(),
-            Self::Branch(children) => children.touch(),
-        }
-    }
-
     fn get(&self, key: &[u8]) -> Option<&Record> {
         match self {
             Self::Leaf(records) => records.find(key).ok().map(|at| records.at(at)),
@@ -160,7 +152,6 @@ impl Node {
     fn consume(node: Arc<Self>, visit: &mut impl FnMut(&Record)) {
         let children: Vec<_> = match &*node {
             Self::Leaf(records) => {
-                Record::prefetch(records.range(0, records.len()));
                 return records.range(0, records.len()).for_each(visit);
             }
             Self::Branch(all) => all.range(0, all.len()).map(|one| one.node.clone()).collect(),
@@ -213,10 +204,7 @@ impl Keys {
     pub(super) fn of_sorted(records: Vec<Record>, reader: &SnapshotReader<'_>) -> Self {
         let (len, mut rest) = (records.len(), records.into_iter());
         let runs = (0..len.div_ceil(RUN)).map(|_| rest.by_ref().take(RUN).collect());
-        let leaves = reader.in_parallel(runs, |run: Vec<_>| {
-            Record::prefetch(run.iter());
-            packed(run, Node::Leaf)
-        });
+        let leaves = reader.in_parallel(runs, |run: Vec<_>| packed(run, Node::Leaf));
         let mut level: Vec<Child> = leaves.into_iter().flatten().collect();
         while level.len() > 1 {
             level = packed(level, Node::Branch);
@@ -230,26 +218,6 @@ impl Keys {
 
     pub(super) fn get(&self, key: &[u8]) -> Option<&Record> {
         self.root.get(key)
-    }
-
-    /// Reads the memory that searches for these keys will need. Each step of a search waits for a
-    /// cache miss. Here all searches take a step together, so that their misses overlap (Chen et
-    /// al., "Improving Hash Join Performance through Prefetching", 4: group prefetching).
-    pub(super) fn prefetch<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) {
-        let mut searches: Vec<(&[u8], &Node)> = keys.map(|key| (key, &*self.root)).collect();
-        let mut found = Vec::with_capacity(searches.len());
-        while !searches.is_empty() {
-            black_box(searches.iter().fold(0, |all, (_, node)| all ^ node.len()));
-            black_box(searches.iter().fold(0, |all, (_, node)| all ^ node.touch()));
-            searches.retain_mut(|(key, node)| match node {
-                Node::Branch(children) => children.guess(key).map(|it| *node = &it.node).is_some(),
-                Node::Leaf(records) => {
-                    found.extend(records.guess(key));
-                    false
-                }
-            });
-        }
-        Record::prefetch(found.into_iter());
     }
 
     pub(super) fn contains_key(&self, key: &[u8]) -> bool {
@@ -355,7 +323,6 @@ mod tests {
             let (mut keys, mut plain) = (Keys::default(), BTreeMap::<_, Record>::new());
             let mut frozen = (keys.clone(), plain.clone());
             for (step, key, behind) in steps {
-                keys.prefetch([&key].into_iter().chain(&behind).map(Vec::as_slice));
                 prop_assert_eq!(keys.get(&key), plain.get(&key));
                 let within = plain.range(key.clone()..).map(|(_, record)| record);
                 let within = within.filter(|r| behind.as_deref().is_none_or(|end| r.key() < end));

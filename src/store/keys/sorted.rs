@@ -8,8 +8,6 @@ use std::cmp::Ordering;
 
 /// The maximum length in bytes of the prefix that a node keeps.
 const PREFIX: usize = 47;
-/// The size of a cache line in bytes.
-const LINE: usize = 64;
 /// The number of items by which the room of a node grows.
 const STEP: usize = 3;
 
@@ -78,20 +76,6 @@ impl<T: Keyed> Sorted<T> {
 
     pub(super) fn range(&self, from: usize, to: usize) -> impl DoubleEndedIterator<Item = &T> {
         self.items[from..to].iter().map(|(_, item)| item)
-    }
-
-    /// Reads from each cache line of the items, and returns a number without a meaning.
-    pub(super) fn touch(&self) -> u64 {
-        let heads = self.items.iter().step_by(LINE / size_of::<(u64, T)>());
-        heads.chain(self.items.last()).fold(self.prefix[0].into(), |all, (head, _)| all ^ head)
-    }
-
-    /// Returns the last item whose head is not above that of a key, or else the first. That is
-    /// where [`find`](Self::find) mostly ends, and no item's key is read for it.
-    pub(super) fn guess(&self, key: &[u8]) -> Option<&T> {
-        let wanted = head(key, self.prefix().len());
-        let later = self.items.iter().skip(1).filter(|(head, _)| *head <= wanted).count();
-        self.items.get(later).map(|(_, item)| item)
     }
 
     /// Returns the position of a key, or that at which it would be inserted.

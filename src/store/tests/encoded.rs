@@ -147,16 +147,6 @@ fn encoded_put_is_applied_like_a_decoded_one() {
 }
 
 #[test]
-fn put_takes_the_memory_of_a_record_that_has_left_the_window() {
-    let mut machine = Machine(Executor::new(Store::with_changes(1000)), 1000);
-    (0..10).for_each(|_| drop(machine.put("k", "old", Condition::Always)));
-    let address = |record: &Record| record.key().as_ptr();
-    let spare = machine.0.machine().spare.0.as_ref().map(address);
-    machine.put("k", "new", Condition::Always);
-    assert_eq!(machine.0.machine().keys.get(b"k").map(address), spare);
-}
-
-#[test]
 fn large_value_stays_in_the_buffer_of_its_entry() {
     for has_tokens in [false, true] {
         let [mut sharing, mut copying] = [(); 2].map(|()| prepared(Store::default(), has_tokens));
