@@ -97,7 +97,7 @@ impl Options {
             append_pace: Duration::ZERO,
             feed_pace: Duration::ZERO,
             piece_bytes: 256 * 1024,
-            large_command: 64 * 1024,
+            large_command: copycat_protocol::payload::LARGE,
             uncommitted_entries: 16 * 1024,
             waiting_queries: 16 * 1024,
             apply_batch: 1024,

@@ -7,6 +7,7 @@
 use async_lock::Semaphore;
 use async_std::future::timeout;
 use async_std::task::{self, JoinHandle};
+use copycat_protocol::payload::LARGE;
 use futures_lite::FutureExt;
 use std::cell::Cell;
 use std::future::poll_fn;
@@ -18,8 +19,6 @@ use std::time::Duration;
 const ALLOWANCE: usize = 256 * 1024;
 /// The number of bytes that a system call counts as.
 const CALL: usize = 4096;
-/// The number of bytes in one poll after which a client connection waits for a turn.
-const LARGE: usize = 64 * 1024;
 /// The number of turns that begin in one pass of the executor over its ready tasks.
 const TURNS: usize = 2;
 /// The longest wait for a turn. The connection then goes on without one.

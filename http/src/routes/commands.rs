@@ -15,18 +15,16 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
 use copycat_protocol::Code;
+use copycat_protocol::payload::LARGE;
 use serde::de::DeserializeOwned;
 use std::time::{Duration, Instant};
 
 pub(crate) const PARAMS: &[&str] = &["session", "lock", "token", "timeout"];
 
-/// The size in bytes from which the JSON of a request takes milliseconds.
-const LONG: usize = 128 * 1024;
-
 /// Does the work for a request of this many bytes. That for a long one would hold up the driver,
 /// which may share this thread.
 async fn work<T: Send + 'static>(bytes: usize, work: impl FnOnce() -> T + Send + 'static) -> T {
-    if bytes < LONG { work() } else { copycat_runtime::compute(work).await }
+    if bytes < LARGE { work() } else { copycat_runtime::compute(work).await }
 }
 
 /// Does the [`work`] before a command is submitted, and takes its time out of the `timeout`. A long
@@ -36,7 +34,7 @@ async fn prepare<T: Send + 'static>(
     timeout: &mut Duration,
     prepare: impl FnOnce() -> Result<T, Problem> + Send + 'static,
 ) -> Result<T, Problem> {
-    if bytes < LONG {
+    if bytes < LARGE {
         return prepare();
     }
     let start = Instant::now();
@@ -201,7 +199,7 @@ mod tests {
     fn only_work_for_long_requests_leaves_the_thread() {
         let thread = || std::thread::current().id();
         let stays = |bytes| block_on(work(bytes, thread)) == thread();
-        assert_eq!([LONG - 1, LONG].map(stays), [true, false]);
+        assert_eq!([LARGE - 1, LARGE].map(stays), [true, false]);
     }
 
     #[test]
@@ -212,11 +210,11 @@ mod tests {
             std::thread::sleep(moment);
             Ok(())
         };
-        assert!(block_on(prepare(LONG, &mut left, pause)).is_ok());
+        assert!(block_on(prepare(LARGE, &mut left, pause)).is_ok());
         assert!(left + moment <= whole);
 
         let (_release, released) = std::sync::mpsc::channel::<()>();
-        let late = block_on(prepare(LONG, &mut { moment }, move || Ok(released.recv())));
+        let late = block_on(prepare(LARGE, &mut { moment }, move || Ok(released.recv())));
         assert_eq!(late.unwrap_err().code(), Code::Timeout);
     }
 }

@@ -14,25 +14,20 @@
 //!   ends as "unknown" within an election timeout.
 //! - A request is not submitted after its caller has disconnected.
 
-mod ahead;
-mod costly;
-mod large;
-mod pacing;
+mod admission;
 mod returns;
 mod table;
 
+pub use admission::Preload;
 pub use copycat_protocol::{Refusal, Reply, Request};
-pub use large::Preload;
 pub use returns::Return;
 pub use table::Origin;
 
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use super::options::planted;
 use super::{Engine, Fatal, Input, Now, Query, RequestId, Role, ServerId, Unserved};
-use crate::machine::GREAT_EFFORT;
+use admission::{Admission, Cost};
 use copycat_storage::Disk;
-use costly::Costly;
-use large::Large;
 use returns::Returns;
 use std::time::Duration;
 use table::{Pending, Place, Table};
@@ -83,8 +78,7 @@ pub enum Effect<C> {
 pub struct Desk<C> {
     id: ServerId,
     table: Table<C>,
-    large: Large,
-    costly: Costly,
+    admission: Admission,
     retry_at: Option<Duration>,
     /// Replies for servers that could not take them.
     unreturned: Returns,
@@ -111,8 +105,7 @@ impl<C: Caller> Desk<C> {
         Self {
             id,
             table: Table::new(first),
-            large: Large::default(),
-            costly: Costly::default(),
+            admission: Admission::default(),
             retry_at: None,
             unreturned: Returns::default(),
             leader: None,
@@ -186,25 +179,8 @@ impl<C: Caller> Desk<C> {
             return Ok(());
         }
         let leads = engine.role() == Role::Leader;
-        let may_wait = leads && pending.place != Place::Costly;
-        if may_wait
-            && pending.place != Place::Unrated
-            && self.large.takes(now.monotonic, &pending.request, engine.large_command())
-        {
-            if pending.place != Place::Queued {
-                self.table.hand_to(id, Place::Queued);
-                self.large.waiting.push_back(id);
-                return self.submit_large(engine, now);
-            }
-            self.large.submitted.push((id, pending.request.command().map_or(0, <[u8]>::len)));
-        }
-        let command = pending.request.command().filter(|_| leads);
-        let (effort, least) =
-            (command.map_or(Some(0), |it| engine.effort(it)), engine.costly_effort());
-        if may_wait && let Some(place) = self.costly.takes(id, &pending.request, effort, least) {
-            self.table.hand_to(id, place);
-            return Ok(());
-        }
+        let cost = if leads { self.admit_to_log(engine, now, id)? } else { Some(Cost::default()) };
+        let (Some(cost), Some(pending)) = (cost, self.table.get(id)) else { return Ok(()) };
         let sequential = matches!(
             pending.request,
             Request::Query { consistency: super::Consistency::Sequential, .. }
@@ -227,11 +203,7 @@ impl<C: Caller> Desk<C> {
             self.stepped = true;
             let before = engine.storage().last_index();
             engine.step(now, input)?;
-            // It may be like the entry that the state is lent for.
-            let effort = effort.unwrap_or(GREAT_EFFORT);
-            if effort >= least.max(1) {
-                self.costly.count(before, engine.storage().last_index(), effort);
-            }
+            self.admission.charge(engine, before, cost);
             return Ok(());
         }
         if matches!(pending.origin, Origin::Remote { .. }) {
@@ -304,11 +276,7 @@ impl<C: Caller> Desk<C> {
         if self.retry_at.is_some_and(|at| now.monotonic >= at) {
             self.retry(engine, now)?;
         }
-        self.submit_costly(engine, now)?;
-        if planted!(self, LargeForgotten) {
-            return Ok(());
-        }
-        self.submit_large(engine, now)
+        self.submit_queued(engine, now)
     }
 
     fn retry<D: Disk>(&mut self, engine: &mut Engine<D>, now: Now) -> Result<(), Fatal> {
@@ -399,7 +367,7 @@ impl<C: Caller> Desk<C> {
     /// Requests or replies on the old connection may be lost.
     pub fn disconnected<D: Disk>(&mut self, engine: &Engine<D>, now: Now, server: ServerId) {
         if !planted!(self, LostPreloadAwaited) {
-            self.large.disconnected(server);
+            self.admission.disconnected(server);
         }
         if planted!(self, ForwardedForgotten) {
             return;
@@ -529,7 +497,7 @@ impl<C: Caller> Desk<C> {
     #[must_use]
     pub fn deadline(&self) -> Option<Duration> {
         let finished = self.idle_since.map(|since| since + LINGER);
-        let all = [self.table.next_due(), self.retry_at, self.large.deadline(), finished];
+        let all = [self.table.next_due(), self.retry_at, self.admission.deadline(), finished];
         all.into_iter().flatten().min()
     }
 

@@ -7,10 +7,8 @@ use crate::wire::LENGTH;
 use bincode::enc::write::Writer;
 use bincode::error::EncodeError;
 use copycat_protocol::codec::config;
+use copycat_protocol::payload::LARGE;
 use copycat_protocol::{Outcome, Reply};
-
-/// The size in bytes from which a payload is not copied. It then costs two more system calls.
-const LARGE: usize = 64 * 1024;
 
 /// The bytes of frames that are not written yet.
 #[derive(Debug, Default)]

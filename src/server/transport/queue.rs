@@ -10,6 +10,7 @@
 use super::frame::Frame;
 use crate::engine::node::Preload;
 use async_channel::{Receiver, Sender, unbounded};
+use copycat_protocol::payload::LARGE;
 use copycat_protocol::{Request, Submit};
 use futures_lite::FutureExt;
 use std::sync::Arc;
@@ -20,8 +21,6 @@ const FRAMES: usize = 4096;
 /// The maximum size of the requests and replies in their queues in bytes, give or take one of them.
 /// The request desk keeps further ones and tries again later.
 const BYTES: u64 = 64 * 1024 * 1024;
-/// The size in bytes from which a request or a reply is long.
-const LONG: u64 = 64 * 1024;
 
 /// Creates the two ends of the queues.
 pub(super) fn queue() -> (Waiting, Leaving) {
@@ -89,7 +88,7 @@ fn size(frame: &Frame) -> u64 {
 }
 
 fn is_long(frame: &Frame) -> bool {
-    size(frame) >= LONG
+    size(frame) >= LARGE as u64
         && !matches!(frame, Frame::Request { request: Request::Submit(submit), .. }
             if matches!(submit.inner(), Submit::Command { sequence: 1.., .. }))
 }

@@ -4,11 +4,10 @@
 //! effort at a time. Further costly commands wait here, where all other requests overtake them,
 //! but for the later numbers and the ends of their sessions.
 
-use super::table::Place;
-use super::{Caller, Desk, Request};
+use crate::node::table::Place;
 use crate::sessions::Submit;
-use crate::{Engine, Fatal, Index, Now, RequestId, Role, SessionId};
-use copycat_storage::Disk;
+use crate::{Index, RequestId, SessionId};
+use copycat_protocol::Request;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The effort in the log above which commands wait, as a multiple of the least costly one.
@@ -21,7 +20,7 @@ const REPEAT: u64 = 16;
 pub(super) struct Costly {
     /// Requests that arrived after those in `waiting`, while the state was lent. Their efforts are
     /// not known yet.
-    unrated: VecDeque<RequestId>,
+    pub(super) unrated: VecDeque<RequestId>,
     /// The requests, some of which may have ended, and their sessions.
     waiting: VecDeque<(RequestId, SessionId)>,
     /// The last waiting request of each of those sessions.
@@ -32,7 +31,7 @@ pub(super) struct Costly {
 }
 
 impl Costly {
-    fn has_room(&self, least: u64) -> bool {
+    pub(super) fn has_room(&self, least: u64) -> bool {
         self.effort <= least.saturating_mul(BACKLOG)
     }
 
@@ -73,56 +72,17 @@ impl Costly {
         self.effort += effort;
     }
 
-    fn applied(&mut self, index: Index) {
+    pub(super) fn applied(&mut self, index: Index) {
         while let Some((_, effort)) = self.logged.pop_front_if(|&mut (at, _)| at <= index) {
             self.effort -= effort;
         }
     }
 
-    fn pop(&mut self) -> Option<RequestId> {
+    pub(super) fn pop(&mut self) -> Option<RequestId> {
         let (id, session) = self.waiting.pop_front()?;
         if self.last.get(&session) == Some(&id) {
             self.last.remove(&session);
         }
         Some(id)
-    }
-}
-
-impl<C: Caller> Desk<C> {
-    /// Hands over the costly commands that there is room for, or all if this server no longer
-    /// leads.
-    pub(super) fn submit_costly<D: Disk>(
-        &mut self,
-        engine: &mut Engine<D>,
-        now: Now,
-    ) -> Result<(), Fatal> {
-        let leads = engine.role() == Role::Leader;
-        self.costly.applied(if leads { engine.applied() } else { Index::MAX });
-        while self.costly.has_room(engine.costly_effort())
-            && let Some(id) = self.costly.pop()
-        {
-            self.resume(engine, now, id, Place::Costly)?;
-        }
-        if !leads || engine.sessions().is_some() {
-            for id in std::mem::take(&mut self.costly.unrated) {
-                self.resume(engine, now, id, Place::Unrated)?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Hands over a request if it still waits at this place.
-    pub(super) fn resume<D: Disk>(
-        &mut self,
-        engine: &mut Engine<D>,
-        now: Now,
-        id: RequestId,
-        place: Place,
-    ) -> Result<(), Fatal> {
-        if self.table.get(id).is_some_and(|pending| pending.place == place) {
-            self.restart_wait(now, id);
-            self.hand_over(engine, now, id)?;
-        }
-        Ok(())
     }
 }

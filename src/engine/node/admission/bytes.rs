@@ -7,9 +7,9 @@
 //! The next few are *preloaded*: their bytes travel to the voters while they still wait here, so
 //! that their appends are short. That only saves time. No entry depends on a preload.
 
-use super::Request;
 use crate::sessions::Submit;
 use crate::{Payload, RequestId, ServerId};
+use copycat_protocol::Request;
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::{Arc, Weak};

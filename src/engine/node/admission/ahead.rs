@@ -4,7 +4,7 @@
 //! until their deadlines, even if their callers leave. So they get only a part of the desk, and the
 //! highest indexes give way when it is full.
 
-use super::{REQUESTS, Request};
+use crate::node::{REQUESTS, Request};
 use crate::{Consistency, Index, RequestId};
 use std::collections::BTreeMap;
 
@@ -15,14 +15,14 @@ const LEAST: usize = BYTES / (REQUESTS / 2);
 
 /// Invariant: `bytes` is the sum of `sizes`.
 #[derive(Debug, Default)]
-pub(super) struct Ahead {
+pub(in crate::node) struct Ahead {
     sizes: BTreeMap<(Index, RequestId), usize>,
     bytes: usize,
 }
 
 impl Ahead {
     /// Adds a request, if it is such a query.
-    pub(super) fn add(&mut self, id: RequestId, request: &Request, commit: Index) {
+    pub(in crate::node) fn add(&mut self, id: RequestId, request: &Request, commit: Index) {
         if let Request::Query { consistency: Consistency::Sequential, index, ask } = request
             && *index > commit
         {
@@ -32,14 +32,14 @@ impl Ahead {
         }
     }
 
-    pub(super) fn remove(&mut self, id: RequestId, request: &Request) {
+    pub(in crate::node) fn remove(&mut self, id: RequestId, request: &Request) {
         if let Request::Query { index, .. } = *request {
             self.bytes -= self.sizes.remove(&(index, id)).unwrap_or(0);
         }
     }
 
     /// Returns the query that must give way, if there are too many.
-    pub(super) fn excess(&self) -> Option<RequestId> {
+    pub(in crate::node) fn excess(&self) -> Option<RequestId> {
         self.sizes.last_key_value().filter(|_| self.bytes > BYTES).map(|(&(_, id), _)| id)
     }
 }

@@ -1,0 +1,193 @@
+//! Admission control: the bounds that keep small requests and keep-alives fast.
+//!
+//! Entries are replicated and applied in order, so every request waits for all that is in the log
+//! before it. A leader therefore gives each command a [`Cost`], and limits the cost that is in the
+//! log at a time. A command first waits for its [`bytes`] to fit, and then for its [`work`]. Cheap
+//! requests overtake it in both queues. Queries for an index that may never come have a bound of
+//! their own: see [`ahead`].
+
+mod ahead;
+mod bytes;
+mod work;
+
+pub(super) use ahead::Ahead;
+pub use bytes::Preload;
+
+use super::table::{Place, Table};
+use super::{Caller, Desk, Effect, Origin};
+use crate::machine::GREAT_EFFORT;
+#[allow(unused_imports)] // without planted bugs the macro expands to `false`
+use crate::options::planted;
+use crate::{Engine, Fatal, Index, Now, RequestId, Role, ServerId};
+use copycat_storage::Disk;
+use std::time::Duration;
+
+/// The cost of a request for the requests behind it in the log.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Cost {
+    /// The bytes to replicate.
+    bytes: usize,
+    /// The [effort](crate::machine::StateMachine::effort) to apply it.
+    work: u64,
+}
+
+/// The commands that wait at a leader, and the cost of those in its log.
+#[derive(Debug, Default)]
+pub(super) struct Admission {
+    large: bytes::Large,
+    costly: work::Costly,
+}
+
+impl Admission {
+    /// Charges a request that the engine has just received. `before` was the last index until then.
+    pub(super) fn charge<D: Disk>(&mut self, engine: &Engine<D>, before: Index, cost: Cost) {
+        if cost.work >= engine.costly_effort().max(1) {
+            self.costly.count(before, engine.storage().last_index(), cost.work);
+        }
+    }
+
+    /// Stops waiting for the preloads to a voter.
+    pub(super) fn disconnected(&mut self, server: ServerId) {
+        self.large.disconnected(server);
+    }
+
+    /// Returns the time at which a command may be admitted without any other event.
+    pub(super) fn deadline(&self) -> Option<Duration> {
+        self.large.deadline()
+    }
+}
+
+fn is_at<C>(table: &Table<C>, id: RequestId, place: Place) -> bool {
+    table.get(id).is_some_and(|pending| pending.place == place)
+}
+
+impl<C: Caller> Desk<C> {
+    /// Returns the cost of a request that may enter this leader's log now. Queues any other.
+    pub(super) fn admit_to_log<D: Disk>(
+        &mut self,
+        engine: &mut Engine<D>,
+        now: Now,
+        id: RequestId,
+    ) -> Result<Option<Cost>, Fatal> {
+        let Some(pending) = self.table.get(id) else { return Ok(None) };
+        let (request, place) = (&pending.request, pending.place);
+        let Admission { large, costly } = &mut self.admission;
+        let is_large = !matches!(place, Place::Unrated | Place::Costly)
+            && large.takes(now.monotonic, request, engine.large_command());
+        if is_large && place != Place::Queued {
+            self.table.hand_to(id, Place::Queued);
+            large.waiting.push_back(id);
+            return self.submit_large(engine, now).map(|()| None);
+        }
+        let effort = request.command().map_or(Some(0), |command| engine.effort(command));
+        // While the state is lent, the command may be like the entry that it is lent for.
+        let cost = Cost {
+            bytes: request.command().map_or(0, <[u8]>::len),
+            work: effort.unwrap_or(GREAT_EFFORT),
+        };
+        if is_large {
+            large.submitted.push((id, cost.bytes));
+        }
+        if place != Place::Costly
+            && let Some(queue) = costly.takes(id, request, effort, engine.costly_effort())
+        {
+            self.table.hand_to(id, queue);
+            return Ok(None);
+        }
+        Ok(Some(cost))
+    }
+
+    /// Hands over the queued commands that fit now, or all if this server no longer leads.
+    pub(super) fn submit_queued<D: Disk>(
+        &mut self,
+        engine: &mut Engine<D>,
+        now: Now,
+    ) -> Result<(), Fatal> {
+        self.submit_costly(engine, now)?;
+        if planted!(self, LargeForgotten) {
+            return Ok(());
+        }
+        self.submit_large(engine, now)
+    }
+
+    /// Reports the end of an [`Effect::Preload`]. `is_ready` means that the bytes are on their way,
+    /// or need not be.
+    pub fn preloaded(&mut self, now: Now, server: ServerId, id: RequestId, is_ready: bool) {
+        self.admission.large.loaded(now.monotonic, id, server, is_ready);
+        // The command may be ready, so the driver must not rest.
+        self.stepped = true;
+    }
+
+    /// Hands over the large commands whose turn it is, or all if this server no longer leads.
+    fn submit_large<D: Disk>(&mut self, engine: &mut Engine<D>, now: Now) -> Result<(), Fatal> {
+        let least = engine.large_command();
+        let has_passed = |id| {
+            [Place::Unrated, Place::Costly, Place::Engine]
+                .iter()
+                .any(|&at| is_at(&self.table, id, at))
+        };
+        self.admission.large.submitted.retain(|&(id, _)| has_passed(id));
+        self.admission.large.retain(|id| is_at(&self.table, id, Place::Queued));
+        while engine.role() == Role::Leader {
+            self.admission.large.review(|| engine.voters_in_step());
+            if let Some(id) = self.admission.large.next_to_submit(now.monotonic, least) {
+                self.hand_over(engine, now, id)?;
+            } else if let Some(id) = self.admission.large.next_to_load(least) {
+                self.preload(engine, now, id);
+            } else {
+                return Ok(());
+            }
+        }
+        while let Some(id) = self.admission.large.pop() {
+            self.resume(engine, now, id, Place::Queued)?;
+        }
+        Ok(())
+    }
+
+    fn preload<D: Disk>(&mut self, engine: &Engine<D>, now: Now, id: RequestId) {
+        let Some(pending) = self.table.get_mut(id).filter(|it| it.place == Place::Queued) else {
+            return;
+        };
+        let Some(operation) = pending.request.command_mut().cloned() else { return };
+        let (mut voters, lacking) = engine.voters_in_step();
+        if matches!(&pending.origin, Origin::Local(caller) if caller.has_left()) {
+            voters.clear();
+        }
+        let time = now.monotonic..pending.deadline;
+        let preload = self.admission.large.load(time, (id, operation), (voters.clone(), lacking));
+        self.effects.extend(voters.into_iter().map(|to| Effect::Preload(to, preload.clone())));
+    }
+
+    /// Hands over the costly commands that there is room for, or all if this server no longer
+    /// leads.
+    fn submit_costly<D: Disk>(&mut self, engine: &mut Engine<D>, now: Now) -> Result<(), Fatal> {
+        let leads = engine.role() == Role::Leader;
+        self.admission.costly.applied(if leads { engine.applied() } else { Index::MAX });
+        while self.admission.costly.has_room(engine.costly_effort())
+            && let Some(id) = self.admission.costly.pop()
+        {
+            self.resume(engine, now, id, Place::Costly)?;
+        }
+        if !leads || engine.sessions().is_some() {
+            for id in std::mem::take(&mut self.admission.costly.unrated) {
+                self.resume(engine, now, id, Place::Unrated)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Hands over a request if it still waits at this place.
+    fn resume<D: Disk>(
+        &mut self,
+        engine: &mut Engine<D>,
+        now: Now,
+        id: RequestId,
+        place: Place,
+    ) -> Result<(), Fatal> {
+        if self.table.get(id).is_some_and(|pending| pending.place == place) {
+            self.restart_wait(now, id);
+            self.hand_over(engine, now, id)?;
+        }
+        Ok(())
+    }
+}
