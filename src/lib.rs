@@ -53,7 +53,6 @@
 #![cfg_attr(not(feature = "http"), allow(dead_code))]
 
 pub mod backup;
-mod budget;
 mod calls;
 pub mod client;
 mod clock;

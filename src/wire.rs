@@ -6,7 +6,6 @@
 //! frames at any time. The client numbers its requests, uniquely on its connection. The replies
 //! carry these numbers and arrive in any order.
 
-use crate::budget::{Budget, Share};
 use crate::engine::sessions::{Batch, SessionError};
 use crate::engine::{Consistency, DecodeError, Index, ServerId, SessionId, decode, encode};
 use crate::secret::Secret;
@@ -15,6 +14,7 @@ use bincode::de::{Decoder, read::Reader};
 use bincode::enc::Encoder;
 use bincode::{Decode, Encode, error};
 use copycat_protocol::{Outcome, Refusal, Reply};
+use copycat_runtime::budget::{Budget, Share};
 
 /// The version of the protocol between clients and servers. A server replies to a client of another
 /// version with its own version.

@@ -1,8 +1,9 @@
 //! The facade through which a server uses async-std, so that one crate knows the runtime.
 //!
 //! Tasks, sockets and timers are those of async-std. This crate adds what its executor lacks: a
-//! task that moves many bytes lets the others run.
+//! task that moves many bytes lets the others run, and connections share a [`budget`] of memory.
 
+pub mod budget;
 mod fairness;
 mod socket;
 mod task;

@@ -2,10 +2,10 @@
 
 use super::requests::{Refusal, Reply, ReplyTo, Request};
 use super::transport::frame::{Question, Refused};
-use crate::budget::Share;
 use crate::engine::{Engine, Identity, Message, RequestId, ServerId, Traffic, Worked};
 use async_channel::{Receiver, Sender};
 use async_lock::{Semaphore, SemaphoreGuardArc};
+use copycat_runtime::budget::Share;
 use copycat_storage::{
     AnyDisk, Entry, MappedFile, Persisted, Prepared, SegmentInfo, SnapshotInfo, SnapshotStream,
 };

@@ -9,6 +9,7 @@
 mod audit;
 #[cfg(feature = "http")]
 mod backend;
+mod budgets;
 mod builder;
 mod cache;
 mod cluster;

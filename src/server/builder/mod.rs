@@ -3,6 +3,7 @@
 #[cfg(feature = "http")]
 mod web;
 
+use super::budgets;
 use super::durability::Durability;
 use super::plan::{Settings, Storage};
 use super::start;
@@ -11,7 +12,7 @@ use crate::calls::TIMEOUT;
 use crate::engine::machine::{MachineType, StateMachine};
 use crate::engine::{LEVEL, MemberType, NamedSettings, ServerId, Setting};
 use crate::transport::{Tcp, Transport};
-use crate::{budget, wire};
+use crate::wire;
 use copycat_tls::Tls;
 use std::marker::PhantomData;
 use std::path::PathBuf;
@@ -73,8 +74,8 @@ impl<M: StateMachine> Builder<M> {
             peer: None,
             advertise_peer: None,
             client: None,
-            client_bytes_in: budget::BYTES,
-            client_bytes_out: budget::BYTES,
+            client_bytes_in: budgets::BYTES,
+            client_bytes_out: budgets::BYTES,
             http: None,
             advertise_http: None,
             given: NamedSettings::default(),

@@ -6,7 +6,7 @@
 mod copies;
 pub(crate) mod timeline;
 
-use crate::budget::Budgets;
+use super::budgets::Budgets;
 use crate::engine::ServerId;
 use crate::engine::sessions::EndReason;
 use std::collections::BTreeMap;

@@ -3,7 +3,7 @@
 //! Requests are counted under numbers that are assigned here, because a client may use the same id
 //! for several.
 
-use crate::budget::Share;
+use copycat_runtime::budget::Share;
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -94,9 +94,9 @@ impl Gauge {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::budget::Budget;
     use async_std::future::timeout;
     use async_std::task::block_on;
+    use copycat_runtime::budget::Budget;
     use std::time::Duration;
 
     #[test]

@@ -4,17 +4,16 @@
 //! asks again. Events wait. A reply to a command is kept, unless the connection holds many: each
 //! repeat gets its own copy. Its outcome is then unknown until the client repeats it once more.
 
-use crate::budget::{Budgets, LOOK, Share};
+use crate::server::budgets::Budgets;
 use crate::server::requests::{Refusal, Reply};
 use crate::wire::ToClient;
 use async_channel::{Receiver, Sender};
 use copycat_runtime as runtime;
+use copycat_runtime::budget::{FREE, LOOK, Share};
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// The number of bytes that a connection may hold even if the budget is used up.
-const FREE: usize = 16 * 1024;
-/// The same with the replies to commands.
+/// The bytes of replies to commands that a connection may hold even if the budget is used up.
 const ANSWERS: usize = 16 * 1024 * 1024;
 
 pub(super) struct Unsent<'a> {

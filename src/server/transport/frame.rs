@@ -4,7 +4,6 @@
 //! direction carries the welcome and then one byte for each ping, so that a dead connection is
 //! noticed, and others while frames arrive slowly.
 
-use crate::budget::{Budget, Share};
 use crate::engine::{
     Configuration, ConfigurationError, Identity, Index, LEVEL, MemberType, Message, NamedSettings,
     RequestId, ServerId, Setting, Settings,
@@ -16,6 +15,7 @@ use crate::wire;
 use async_std::io::{self, WriteExt};
 use bincode::{Decode, Encode};
 use copycat_protocol::{Payload, Request};
+use copycat_runtime::budget::{Budget, Share};
 
 /// The version of this protocol. It rises with [`LEVEL`], and shows which features a server
 /// supports.
@@ -519,7 +519,7 @@ mod tests {
         let request = Request::Submit(Submit::command(vec![7; 100_000], Default::default()));
         let mut bytes = Vec::new();
         assert!(put(&mut bytes, Frame::Request { id: 1, request, timeout_ms: 1 }));
-        let (mut stream, mut share) = (Noting(&bytes, 0), Budget::default().share());
+        let (mut stream, mut share) = (Noting(&bytes, 0), Budget::new(64 << 20).share());
         let frame = async_std::task::block_on(read(&mut stream, &mut share));
         let Ok(Frame::Request { request: Request::Submit(submit), .. }) = frame else {
             panic!("another frame")

@@ -2,10 +2,10 @@
 //! since pings and heartbeats wait behind them.
 
 use super::frame::{self, Frame};
-use crate::budget::Share;
 use crate::{clock, wire};
 use async_std::io::BufReader;
 use copycat_runtime as runtime;
+use copycat_runtime::budget::Share;
 use futures_lite::{AsyncBufReadExt, AsyncRead};
 use std::future::poll_fn;
 use std::io;
@@ -101,8 +101,8 @@ impl AsyncRead for Counted<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::budget::Budget;
     use crate::transport::{LocalNetwork, Transport};
+    use copycat_runtime::budget::Budget;
     use futures_lite::AsyncWriteExt;
     use futures_lite::future::zip;
 

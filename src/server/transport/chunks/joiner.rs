@@ -1,10 +1,10 @@
 //! The receiving side.
 
 use super::{PAYLOADS, replace};
-use crate::budget::Share;
 use crate::server::transport::frame::{FRAME_LIMIT, Frame, Splice};
 use crate::wire::invalid;
 use copycat_protocol::Payload;
+use copycat_runtime::budget::Share;
 use std::collections::BTreeMap;
 use std::io;
 

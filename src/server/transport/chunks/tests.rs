@@ -1,10 +1,10 @@
 use super::*;
-use crate::budget::Budget;
 use crate::engine::node::Preload;
 use crate::engine::{decode, encode};
 use crate::server::transport::frame::{FRAME_LIMIT, Splice};
 use copycat_protocol::entries::Keyed;
 use copycat_protocol::{CompactionMode, Kind, Request, Submit};
+use copycat_runtime::budget::Budget;
 use copycat_storage::Entry;
 use copycat_testkit::Rng;
 use std::io;
@@ -49,7 +49,7 @@ fn preload(splitter: &mut Splitter, id: u64, bytes: Vec<u8>) -> Arc<Payload> {
 
 /// Returns the whole frames that a receiver gets, and the bytes that it still holds then.
 fn join(wire: &[Frame]) -> io::Result<(Vec<Frame>, usize)> {
-    let budget = Budget::default();
+    let budget = Budget::new(64 << 20);
     let (mut joiner, mut whole) = (Joiner::default(), Vec::new());
     for frame in wire {
         let frame = decode(&encode(frame)).expect("a frame");

@@ -1,7 +1,6 @@
-//! A memory budget for long frames, shared by all connections of a port. Memory is taken as bytes
-//! arrive, not by the announced length.
+//! A memory budget for long requests or replies, shared by all connections of a port. Memory is
+//! taken as bytes arrive, not by the announced length.
 
-use copycat_runtime as runtime;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -12,50 +11,15 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// for the others.
 const CLOSING: Duration = Duration::from_millis(250);
 /// The interval at which a waiting connection tries again.
-pub(crate) const LOOK: Duration = Duration::from_millis(20);
+pub const LOOK: Duration = Duration::from_millis(20);
 
-/// The default size of each budget of a server in bytes.
-pub(crate) const BYTES: usize = 64 * 1024 * 1024;
-/// The number of bytes that are allocated for a member's frame before they arrive. A buffer that
-/// grows is copied each time.
-const TRUSTED: usize = 2 * 1024 * 1024;
-
-/// The budgets of the ports for peers and native clients. They are separate, so that neither
-/// clients nor strangers can hold up the members.
-#[derive(Debug)]
-pub(crate) struct Budgets {
-    /// The frames of members that are arriving or wait for the driver.
-    pub(crate) members: Budget,
-    /// Those of other servers.
-    pub(crate) strangers: Budget,
-    /// The requests of clients, until they are answered.
-    pub(crate) requests: Budget,
-    /// The replies and events that clients have not accepted yet.
-    pub(crate) replies: Budget,
-    /// The estimated sizes of the replies to queries in progress. Many can arrive at once.
-    pub(crate) expected: Budget,
-}
-
-impl Default for Budgets {
-    fn default() -> Self {
-        let [mut members, strangers, requests, replies, expected]: [Budget; _] = Default::default();
-        members.trusted = TRUSTED;
-        Self { members, strangers, requests, replies, expected }
-    }
-}
-
-impl Budgets {
-    /// Sets the sizes of the budgets of clients.
-    pub(crate) fn limit_clients(&self, bytes_in: usize, bytes_out: usize) {
-        self.requests.lock().limit = bytes_in;
-        self.replies.lock().limit = bytes_out;
-        self.expected.lock().limit = bytes_out;
-    }
-}
+/// The number of bytes that a connection may hold even if its budget is used up. Short requests are
+/// thus always served, and the number of connections bounds their memory.
+pub const FREE: usize = 16 * 1024;
 
 /// A number of bytes shared by all connections. A clone refers to the same budget.
 #[derive(Clone, Debug)]
-pub(crate) struct Budget {
+pub struct Budget {
     state: Arc<Mutex<State>>,
     /// See [`Share::trusted`].
     trusted: usize,
@@ -70,42 +34,49 @@ struct State {
     closed_at: Option<Instant>,
 }
 
-impl Default for Budget {
-    fn default() -> Self {
-        Self::new(BYTES)
-    }
-}
-
 impl Budget {
-    pub(crate) fn new(bytes: usize) -> Self {
+    /// Creates a budget of this size.
+    pub fn new(bytes: usize) -> Self {
         let state = State { limit: bytes, held: 0, full: 0, closed_at: None };
         Self { state: Arc::new(Mutex::new(state)), trusted: 0 }
     }
 
+    /// Sets [`Share::trusted`].
+    #[must_use]
+    pub fn trusting(self, trusted: usize) -> Self {
+        Self { trusted, ..self }
+    }
+
+    /// Changes the size.
+    pub fn set_limit(&self, bytes: usize) {
+        self.lock().limit = bytes;
+    }
+
     /// Returns an empty share.
-    pub(crate) fn share(&self) -> Share {
+    pub fn share(&self) -> Share {
         Share { budget: self.clone(), bytes: 0 }
     }
 
     /// Returns the bytes that are held, the limit, and the number of frames that found no room.
-    pub(crate) fn figures(&self) -> (usize, usize, u64) {
+    pub fn figures(&self) -> (usize, usize, u64) {
         let state = self.lock();
         (state.held, state.limit, state.full)
     }
 
-    pub(crate) fn is_full(&self) -> bool {
+    /// Returns whether nothing more fits.
+    pub fn is_full(&self) -> bool {
         !self.has_room(1)
     }
 
     /// Returns whether a frame of this size fits. One that is longer than half of the budget needs
     /// that half, so that none is too long to be sent.
-    pub(crate) fn has_room(&self, bytes: usize) -> bool {
+    pub fn has_room(&self, bytes: usize) -> bool {
         let state = self.lock();
         state.held + bytes.min(state.limit.div_ceil(2)) <= state.limit
     }
 
     /// Works like [`has_room`](Self::has_room), and counts a frame that does not fit.
-    pub(crate) fn admits(&self, bytes: usize) -> bool {
+    pub fn admits(&self, bytes: usize) -> bool {
         let has_room = self.has_room(bytes);
         self.lock().full += u64::from(!has_room);
         has_room
@@ -116,31 +87,54 @@ impl Budget {
     }
 }
 
-/// The part of a budget taken by one frame, given back on drop.
+/// The part of a budget taken by one frame or connection, given back on drop.
 #[derive(Debug)]
-pub(crate) struct Share {
+pub struct Share {
     budget: Budget,
     bytes: usize,
 }
 
 impl Share {
     /// Returns the number of bytes that may be allocated by the announced length of a frame.
-    pub(crate) fn trusted(&self) -> usize {
+    pub fn trusted(&self) -> usize {
         self.budget.trusted
     }
 
-    pub(crate) fn bytes(&self) -> usize {
+    /// Returns the bytes that this share holds.
+    pub fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// Adds bytes, even beyond the limit.
-    pub(crate) fn add(&mut self, bytes: usize) {
+    pub fn add(&mut self, bytes: usize) {
         self.bytes += bytes;
         self.budget.lock().held += bytes;
     }
 
+    /// Adds bytes of a request. Returns false, and counts that, if the share is now longer than
+    /// [`FREE`] and does not fit. The caller then drops the request, and gives the bytes back.
+    pub fn add_request(&mut self, bytes: usize) -> bool {
+        self.add_checked(bytes, |_| usize::MAX)
+    }
+
+    /// Works like [`add_request`](Self::add_request) for a reply. One that is longer than half of
+    /// the budget needs that half, so that none is too long to be sent.
+    pub fn add_reply(&mut self, bytes: usize) -> bool {
+        self.add_checked(bytes, |limit| limit / 2)
+    }
+
+    fn add_checked(&mut self, bytes: usize, most: fn(usize) -> usize) -> bool {
+        let mut state = self.budget.lock();
+        let others = state.held - self.bytes;
+        self.bytes += bytes;
+        state.held += bytes;
+        let fits = self.bytes <= FREE || others + self.bytes.min(most(state.limit)) <= state.limit;
+        state.full += u64::from(!fits);
+        fits
+    }
+
     /// Gives back this many bytes, or all if there are fewer.
-    pub(crate) fn give_back(&mut self, bytes: usize) {
+    pub fn give_back(&mut self, bytes: usize) {
         let bytes = bytes.min(self.bytes);
         self.bytes -= bytes;
         self.budget.lock().held -= bytes;
@@ -151,7 +145,7 @@ impl Share {
     /// # Errors
     /// Returns an error if there is no room for too long. The caller must then close the
     /// connection.
-    pub(crate) async fn grow(&mut self, bytes: usize) -> io::Result<()> {
+    pub async fn grow(&mut self, bytes: usize) -> io::Result<()> {
         if self.try_grow(bytes) {
             return Ok(());
         }
@@ -164,7 +158,7 @@ impl Share {
                     "too many long frames are under way",
                 ));
             }
-            runtime::sleep(LOOK).await;
+            crate::sleep(LOOK).await;
         }
         Ok(())
     }
@@ -203,14 +197,21 @@ mod tests {
     use async_std::future::timeout;
 
     #[test]
-    fn only_members_are_trusted_with_a_length() {
-        let Budgets { members, strangers, requests, .. } = Budgets::default();
-        assert_eq!([members, strangers, requests].map(|it| it.share().trusted()), [2 << 20, 0, 0]);
+    fn long_replies_share_the_budget_and_short_ones_always_fit() {
+        let budget = Budget::new(10 * FREE);
+        let [mut first, mut second, mut third] = [0; 3].map(|_| budget.share());
+        assert!(first.add_reply(8 * FREE) && second.add_reply(2 * FREE) && budget.is_full());
+        assert!(third.add_reply(FREE) && !third.add_reply(1));
+        drop((first, third));
+        assert!(second.add_reply(20 * FREE), "it needs only half of the budget");
+        assert!(!second.add_request(1));
+        second.give_back(usize::MAX);
+        assert_eq!(budget.figures(), (0, 10 * FREE, 2));
     }
 
     #[test]
     fn budget_is_limited_until_shares_are_dropped() {
-        runtime::block_on(async {
+        crate::block_on(async {
             let budget = Budget::new(100);
             let (mut first, mut second) = (budget.share(), budget.share());
             first.grow(60).await.expect("room");
@@ -226,11 +227,11 @@ mod tests {
 
     #[test]
     fn starved_share_is_refused_so_that_others_can_grow() {
-        runtime::block_on(async {
+        crate::block_on(async {
             let budget = Budget::new(100);
             let shares: Vec<Share> = (0..3).map(|_| budget.share()).collect();
             let waiting = shares.into_iter().map(|mut share| {
-                runtime::spawn(async move {
+                crate::spawn(async move {
                     share.grow(30).await.expect("room");
                     share.grow(60).await
                 })
