@@ -1,14 +1,13 @@
 //! ETags and conditional requests (RFC 9110, sections 8.8.3 and 13.1) over the versions of keys.
 
 use crate::backend::Condition;
-use crate::head;
 use crate::problem::Problem;
 use axum::http::{HeaderMap, HeaderValue, header};
 use copycat_protocol::Code;
 
 /// Returns the ETag of a version.
 pub(crate) fn etag(version: u64) -> HeaderValue {
-    crate::digits::quoted(version)
+    format!("\"{version}\"").try_into().expect("it is ASCII")
 }
 
 /// The value of `If-Match` or `If-None-Match`.
@@ -27,7 +26,7 @@ fn tags(
     name: &header::HeaderName,
     field: &str,
 ) -> Result<Option<Tags>, Problem> {
-    let Some(first) = head::first(headers, name) else { return Ok(None) };
+    let Some(first) = headers.get(name) else { return Ok(None) };
     let mut list = first.as_bytes().to_vec();
     for value in headers.get_all(name).iter().skip(1) {
         list.push(b',');
@@ -105,7 +104,7 @@ pub(crate) fn of_write(headers: &HeaderMap) -> Result<Condition, Problem> {
 pub(crate) fn refuse(headers: &HeaderMap, detail: &str) -> Result<(), Problem> {
     for (name, field) in [(header::IF_MATCH, "If-Match"), (header::IF_NONE_MATCH, "If-None-Match")]
     {
-        if head::first(headers, &name).is_some() {
+        if headers.get(&name).is_some() {
             return Err(Problem::bad_request(field, detail));
         }
     }

@@ -3,8 +3,8 @@
 //! A request costs one histogram update. The figures of a second are computed once, at its end.
 
 use crate::backend::{Consistency, Distribution};
-use crate::head;
 use crate::json::OperationRate;
+use crate::params;
 use crate::problem::Failure;
 use axum::http::{Method, StatusCode, Uri};
 use axum::response::Response;
@@ -50,10 +50,10 @@ impl Kind {
     /// Returns the kind of a request, from its method and URL. `None` if it is not counted.
     pub(crate) fn of(method: &Method, uri: &Uri) -> Option<Self> {
         let path = uri.path().strip_prefix("/v1/")?;
-        let (first, rest) = head::split(path, b'/');
+        let (first, rest) = path.split_once('/').unwrap_or((path, ""));
         let read = method.is_safe();
         Some(match first {
-            "kv" | "locks" if head::waits(uri) => Self::Wait,
+            "kv" | "locks" if params::waits(uri) => Self::Wait,
             "changes" => Self::Wait,
             "sessions" if rest.ends_with("/events") => Self::Wait,
             "kv" | "locks" | "sessions" if read => Self::Read(asked(uri)),
@@ -108,7 +108,8 @@ const CONSISTENCIES: [Consistency; 3] =
 /// Returns the requested consistency. It is used for reads that fail: their responses do not name
 /// one.
 fn asked(uri: &Uri) -> Consistency {
-    let given = head::pairs(uri.query()).find_map(|pair| pair.strip_prefix("consistency="));
+    let given = params::pairs(uri.query())
+        .find_map(|(name, value)| (name == "consistency").then_some(value));
     CONSISTENCIES.into_iter().find(|c| given == Some(c.name())).unwrap_or(Consistency::Linearizable)
 }
 

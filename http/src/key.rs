@@ -37,7 +37,7 @@ pub(crate) fn checked(key: Vec<u8>) -> Result<Vec<u8>, Problem> {
 /// which means that the caller forgot to encode.
 pub(crate) fn decoded(field: &str, text: &[u8]) -> Result<Vec<u8>, Problem> {
     let mut rest = text;
-    while let Some(at) = memchr::memchr(b'%', rest) {
+    while let Some(at) = rest.iter().position(|&b| b == b'%') {
         match rest[at + 1..] {
             [a, b, ..] if a.is_ascii_hexdigit() && b.is_ascii_hexdigit() => rest = &rest[at + 3..],
             _ => {

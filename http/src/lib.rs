@@ -48,23 +48,21 @@
 //!   given together, because a browser that reconnects sends both; the larger one counts. `wait`
 //!   has no effect on a stream.
 
+mod app;
 mod backend;
 mod budget;
 mod caller;
 mod compat;
 mod conditions;
 mod config;
-mod cors;
 mod cursor;
-mod digits;
 mod duration;
 mod fence;
-mod guard;
-mod head;
 mod history;
 mod json;
 mod key;
 mod metrics;
+mod middleware;
 mod name;
 mod openapi;
 mod params;

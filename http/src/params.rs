@@ -2,12 +2,11 @@
 
 use crate::backend::{Consistency, Read};
 use crate::duration::{parse_duration, parse_ttl};
-use crate::head;
 use crate::key;
 use crate::problem::Problem;
-use axum::http::HeaderMap;
+use axum::http::{HeaderMap, Uri};
 use copycat_protocol::Code;
-use smallvec::SmallVec;
+use percent_encoding::percent_decode_str;
 use std::time::Duration;
 
 /// Default timeout of a request.
@@ -17,27 +16,33 @@ const LONGEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Longest time that a caller may ask to wait for a change.
 pub(crate) const LONGEST_WAIT: Duration = Duration::from_secs(300);
 
-/// A decoded value. Most are short, and then need no allocation.
-type Value = SmallVec<[u8; 40]>;
+/// Returns the names and values of a query, which are not decoded.
+pub(crate) fn pairs(query: Option<&str>) -> impl Iterator<Item = (&str, &str)> {
+    let pairs = query.unwrap_or_default().split('&').filter(|pair| !pair.is_empty());
+    pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")))
+}
+
+/// Returns whether a request asks to wait.
+pub(crate) fn waits(uri: &Uri) -> bool {
+    pairs(uri.query()).any(|(name, _)| percent_decode_str(name).eq(*b"wait"))
+}
 
 /// The query parameters of a request.
 #[derive(Debug)]
-pub(crate) struct Params(SmallVec<[(&'static str, Value); 2]>);
+pub(crate) struct Params(Vec<(&'static str, Vec<u8>)>);
 
 impl Params {
     /// Parses a query string in which only these names are allowed.
     pub(crate) fn parse(query: Option<&str>, allowed: &[&'static str]) -> Result<Self, Problem> {
-        let mut found = SmallVec::new();
-        for pair in head::pairs(query) {
-            let (name, value) = head::split(pair, b'=');
+        let mut found = Vec::new();
+        for (name, value) in pairs(query) {
             let find = |name: &str| allowed.iter().copied().find(|known| *known == name);
             let known = match find(name) {
                 Some(known) => known,
                 None => {
-                    let name =
-                        String::from_utf8(decode("query", name)?.into_vec()).map_err(|_| {
-                            Problem::bad_request("query", "a parameter's name is not UTF-8")
-                        })?;
+                    let name = String::from_utf8(decode("query", name)?).map_err(|_| {
+                        Problem::bad_request("query", "a parameter's name is not UTF-8")
+                    })?;
                     find(&name).ok_or_else(|| unknown(&name, allowed))?
                 }
             };
@@ -160,9 +165,7 @@ fn unknown(name: &str, allowed: &[&str]) -> Problem {
 
 /// Returns the value of a header, which must be given only once.
 pub(crate) fn header<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>, Problem> {
-    // A request has few headers. Comparing their names costs less than parsing and hashing this.
-    let named = headers.iter().filter(|(own, _)| own.as_str().eq_ignore_ascii_case(name));
-    let mut values = named.map(|(_, value)| value);
+    let mut values = headers.get_all(name).iter();
     match (values.next(), values.next()) {
         (_, Some(_)) => Err(Problem::bad_request(name, "given twice")),
         (None, None) => Ok(None),
@@ -190,12 +193,9 @@ pub(crate) fn bad_duration(field: &str, detail: &str) -> Problem {
 }
 
 /// Percent-decodes text. A plus sign is a space, as in forms.
-fn decode(field: &str, text: &str) -> Result<Value, Problem> {
-    if memchr::memchr2(b'%', b'+', text.as_bytes()).is_none() {
-        return Ok(Value::from_slice(text.as_bytes()));
-    }
+fn decode(field: &str, text: &str) -> Result<Vec<u8>, Problem> {
     let spaced: Vec<u8> = text.bytes().map(|b| if b == b'+' { b' ' } else { b }).collect();
-    key::decoded(field, &spaced).map(Value::from_vec)
+    key::decoded(field, &spaced)
 }
 
 #[cfg(test)]
@@ -215,6 +215,16 @@ mod tests {
         for bad in ["key=a&key=b", "kee=a", "lock=a", "wait=1s", "key=%", "key=%zz", "%ff=a", "=a"]
         {
             assert!(params(bad, &["key"]).is_err(), "{bad}");
+        }
+    }
+
+    #[test]
+    fn only_the_parameter_itself_asks_to_wait() {
+        for uri in ["/?wait=1s", "/?a&&wait=1s", "/?w%61it=1s", "/?%77ait=1s"] {
+            assert!(waits(&Uri::from_static(uri)), "{uri}");
+        }
+        for uri in ["/?key=wait=1s", "/wait=1s", "/?waits=1s", "/?wait%3D1s"] {
+            assert!(!waits(&Uri::from_static(uri)), "{uri}");
         }
     }
 

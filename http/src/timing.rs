@@ -1,9 +1,8 @@
 //! The times of a request's stages, as the header `Server-Timing` has them.
 
 use crate::backend::{FollowerStages, Stages};
-use crate::digits::{self, Backwards};
 use axum::http::HeaderValue;
-use smallvec::SmallVec;
+use std::fmt::{Display, Write};
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -56,10 +55,10 @@ impl Timing {
 
     /// Returns the value of the header `Server-Timing`, in milliseconds.
     pub(crate) fn header(&self) -> HeaderValue {
-        let mut text = SmallVec::<[u8; 160]>::new();
-        let mut put = |name, member, time: Option<Duration>| {
-            if let Some(time) = time {
-                text.extend_from_slice(metric(name, member, time).written());
+        let mut text = String::new();
+        let mut put = |name: &dyn Display, time: Option<Duration>| {
+            if let Some(us) = time.map(micros) {
+                let _ = write!(text, ", {name};dur={}.{:03}", us / 1000, us % 1000);
             }
         };
         let stages = [
@@ -71,28 +70,14 @@ impl Timing {
             ("apply", self.apply),
         ];
         for (name, time) in stages {
-            put(name, None, time);
+            put(&name, time);
         }
         for one in &self.followers {
-            put("append", Some(one.member), one.append);
-            put("flush", Some(one.member), one.flush);
+            put(&format_args!("append-{}", one.member), one.append);
+            put(&format_args!("flush-{}", one.member), one.flush);
         }
-        digits::header(&text[SEPARATOR.len()..])
+        text.trim_start_matches(", ").try_into().expect("it is ASCII")
     }
-}
-
-const SEPARATOR: &[u8] = b", ";
-
-/// Returns a metric such as `, flush-2;dur=0.301`. Every response has some, so this does without
-/// the machinery of `write!`.
-fn metric(name: &str, member: Option<u64>, time: Duration) -> Backwards {
-    let (mut text, us) = (Backwards::new(), micros(time));
-    text.digits::<10>(us % 1000, 3).byte(b'.').digits::<10>(us / 1000, 1).text(b";dur=");
-    if let Some(member) = member {
-        text.digits::<10>(member, 1).byte(b'-');
-    }
-    text.text(name.as_bytes()).text(SEPARATOR);
-    text
 }
 
 #[cfg(test)]
@@ -111,15 +96,6 @@ mod tests {
         let told = "recv;dur=0.007, append;dur=0.050, flush;dur=0.000, replicate;dur=1.020, \
                     apply;dur=10000.300, append-12;dur=0.003, flush-12;dur=0.900";
         assert_eq!(timing.header(), told);
-    }
-
-    #[test]
-    fn longest_metric_fits() {
-        let longest = metric("replicate", Some(u64::MAX), Duration::MAX);
-        assert_eq!(
-            longest.written(),
-            b", replicate-18446744073709551615;dur=18446744073709551.615"
-        );
     }
 
     #[test]

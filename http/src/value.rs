@@ -3,7 +3,6 @@
 use crate::backend::LockValue;
 use crate::budget::NoRoom;
 use crate::config::{HttpConfig, TooSlow};
-use crate::head;
 use crate::problem::Problem;
 use axum::body::Body;
 use axum::http::{HeaderMap, header};
@@ -99,10 +98,10 @@ async fn read(
 
 /// Refuses ranges and encodings: they would change the meaning of the bytes, and are not stored.
 fn refuse_encodings(headers: &HeaderMap) -> Result<(), Problem> {
-    if head::first(headers, &header::CONTENT_RANGE).is_some() {
+    if headers.get(header::CONTENT_RANGE).is_some() {
         return Err(Problem::bad_request("Content-Range", "a body is sent as a whole").closing());
     }
-    match head::first(headers, &header::CONTENT_ENCODING) {
+    match headers.get(header::CONTENT_ENCODING) {
         Some(coding) if coding != "identity" => {
             let detail = "not supported: send the body as it is; a value, under a Content-Type \
                           that says what it is";

@@ -60,26 +60,19 @@ use serde::Serialize;
 
 /// Creates a JSON response. It ends with a newline, for readers in a terminal.
 pub(crate) fn response(status: StatusCode, body: &impl Serialize) -> Response {
-    typed(status, MEDIA_TYPE, line(body), HeaderMap::new())
+    typed(status, MEDIA_TYPE, line(body))
 }
 
 /// The media type of JSON.
 pub(crate) const MEDIA_TYPE: HeaderValue = HeaderValue::from_static("application/json");
 
-/// Creates a response with a body of any media type. Its headers take the memory of `spare`, which
-/// may be those of the request.
-pub(crate) fn typed(
-    status: StatusCode,
-    kind: HeaderValue,
-    body: Vec<u8>,
-    mut spare: HeaderMap,
-) -> Response {
-    spare.clear();
-    // Room for the headers that follow, and those that hyper adds.
-    spare.reserve(16);
-    spare.insert(header::CONTENT_TYPE, kind);
+/// Creates a response with a body of any media type.
+pub(crate) fn typed(status: StatusCode, kind: HeaderValue, body: Vec<u8>) -> Response {
+    // The layers and hyper add a dozen headers.
+    let mut headers = HeaderMap::with_capacity(16);
+    headers.insert(header::CONTENT_TYPE, kind);
     let mut response = Response::new(Body::from(body));
-    (*response.status_mut(), *response.headers_mut()) = (status, spare);
+    (*response.status_mut(), *response.headers_mut()) = (status, headers);
     response
 }
 

@@ -9,7 +9,7 @@ mod operations;
 mod parameters;
 mod shapes;
 
-use crate::routes::observe::{TRACE, takes_trace};
+use crate::middleware::observe::{TRACE, takes_trace};
 use copycat_protocol::Code;
 use operations::Operation;
 use serde_json::{Map, Value, json};

@@ -35,7 +35,7 @@ async fn answer(
     // The history is a large part of the dashboard's first load.
     let level = flate2::Compression::default();
     // One at a time, even if its client leaves: each takes a thread, and memory outside the budget.
-    static TURN: async_std::sync::Mutex<()> = async_std::sync::Mutex::new(());
+    static TURN: async_lock::Mutex<()> = async_lock::Mutex::new(());
     let turn = TURN.lock().await;
     let build = move || {
         let _turn = turn;

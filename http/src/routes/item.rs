@@ -6,7 +6,7 @@ use crate::backend::{Item, Reply};
 use crate::conditions::etag;
 use crate::json;
 use crate::problem::Problem;
-use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
+use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use copycat_protocol::Code;
 
@@ -24,30 +24,28 @@ pub(super) fn not_modified(version: Option<u64>, from: &Reply<()>) -> Response {
     stamped(response, from)
 }
 
-/// Returns a key's value or, with `meta`, everything about the key. For `spare`, see
-/// [`json::typed`].
+/// Returns a key's value or, with `meta`, everything about the key.
 pub(super) fn found(
     item: Item,
     meta: bool,
     changed_by: Option<String>,
     from: &Reply<()>,
-    spare: HeaderMap,
 ) -> Response {
     let version = item.version;
     let mut response = if meta {
         json::response(StatusCode::OK, &json::Key::from(&item).by(changed_by))
     } else {
-        raw(item, spare)
+        raw(item)
     };
     response.headers_mut().insert(header::ETAG, etag(version));
     stamped(response, from)
 }
 
 /// Returns the bytes of a value, with headers that prevent browsers from running it.
-fn raw(item: Item, spare: HeaderMap) -> Response {
+fn raw(item: Item) -> Response {
     let kind = HeaderValue::try_from(item.content_type);
     let kind = kind.unwrap_or_else(|_| HeaderValue::from_static("application/octet-stream"));
-    let mut response = json::typed(StatusCode::OK, kind, item.value, spare);
+    let mut response = json::typed(StatusCode::OK, kind, item.value);
     response.headers_mut().insert(
         header::CONTENT_SECURITY_POLICY,
         HeaderValue::from_static("sandbox; default-src 'none'"),

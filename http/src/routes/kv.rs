@@ -1,7 +1,7 @@
 //! `/v1/kv/{key}`, and `/v1/kv?key=…` for keys whose path a client would normalise: single keys.
 
 use super::submit::{at, internal, mismatch, returned, submit};
-use super::{App, InFlight, Shared, item, list, locate, post, remove, stamped, wait};
+use super::{Acting, App, item, list, locate, post, remove, stamped, wait};
 use crate::backend::{Answer, Command, Output, Query};
 use crate::caller::Claims;
 use crate::conditions::{self, Found, ReadConditions, etag};
@@ -15,7 +15,6 @@ use crate::value::{content_type, read_value};
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use std::mem::take;
 
 /// The parameters of `/v1/kv/{key}`.
 pub(crate) const PUT: &[&str] =
@@ -67,27 +66,23 @@ const OF_MANY: &[&str] = &[
     "all",
 ];
 
-/// Handles `/v1/kv/{key}`, `/v1/kv?key=…` and `/v1/kv?prefix=…`. The futures of all but a plain
-/// read are boxed, because a read would have to move their state around.
-pub(super) async fn handle(
-    app: &Shared,
-    request: &mut Request,
-    place: Option<&InFlight>,
-) -> Result<Response, Problem> {
-    let (key, params) = parse(request)?;
+/// Handles `/v1/kv/{key}`, `/v1/kv?key=…` and `/v1/kv?prefix=…`.
+pub(super) async fn handle(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
+    let (app, (key, params)) = (&app, parse(&request)?);
     let (params, headers) = (&params, request.headers());
     match (request.method(), key) {
-        (&Method::PUT, Some(key)) => Box::pin(put(app, key, params, request)).await,
-        (&Method::DELETE, Some(key)) => Box::pin(delete(app, key, params, headers)).await,
-        (&Method::POST, Some(key)) => Box::pin(post::change(app, key, params, take(request))).await,
-        (_, Some(key)) => get(app, key, params, request.headers_mut()).await,
+        (&Method::PUT, Some(key)) => put(app, key, params, request).await,
+        (&Method::DELETE, Some(key)) => delete(app, key, params, headers).await,
+        (&Method::POST, Some(key)) => post::change(app, key, params, request).await,
+        (_, Some(key)) => get(app, key, params, headers).await,
         (&Method::PUT, None) => {
             Err(Problem::bad_request("key", "missing: write /v1/kv/{key} or /v1/kv?key=…"))
         }
-        (&Method::DELETE, None) => Box::pin(remove::remove(app, params, headers)).await,
-        (&Method::POST, None) => Box::pin(post::create(app, params, take(request))).await,
+        (&Method::DELETE, None) => remove::remove(app, params, headers).await,
+        (&Method::POST, None) => post::create(app, params, request).await,
         (_, None) => {
-            Box::pin(list::list(app, params, &list::Asked { headers, place: place.cloned() })).await
+            let place = request.extensions().get().cloned();
+            list::list(app, params, &list::Asked { headers, place }).await
         }
     }
 }
@@ -131,7 +126,7 @@ async fn put(
     app: &App,
     key: Vec<u8>,
     params: &Params,
-    request: &mut Request,
+    request: Request,
 ) -> Result<Response, Problem> {
     let (timeout, ttl_ms, ephemeral) =
         (params.timeout()?, params.ttl()?, params.flag("ephemeral")?);
@@ -141,7 +136,8 @@ async fn put(
         return Err(Problem::bad_request("ephemeral", "needs a session that the key belongs to"));
     }
     let condition = conditions::of_write(request.headers())?;
-    let (body, headers) = (take(request.body_mut()), request.headers_mut());
+    let (parts, body) = request.into_parts();
+    let headers = &parts.headers;
     let value = read_value(&app.config, headers, body).await?;
     let content_type = content_type(headers, &value)?;
     let command =
@@ -153,7 +149,7 @@ async fn put(
     let Output::Put { created } = *output else { return Err(internal()) };
     let status = if created { StatusCode::CREATED } else { StatusCode::OK };
     let body = json::Written::new(&key, created, before, answer.index);
-    let mut response = json::typed(status, json::MEDIA_TYPE, json::line(&body), take(headers));
+    let mut response = json::response(status, &body);
     response.headers_mut().insert(header::ETAG, etag(answer.index));
     if created {
         locate(&mut response, &key::location(&key));
@@ -184,7 +180,7 @@ async fn get(
     app: &App,
     key: Vec<u8>,
     params: &Params,
-    headers: &mut HeaderMap,
+    headers: &HeaderMap,
 ) -> Result<Response, Problem> {
     let read = params.read(headers)?;
     let preview = params.flag("preview")?;
@@ -193,7 +189,7 @@ async fn get(
         return Err(Problem::bad_request("preview", "not together with wait"));
     }
     if let Some(wait) = params.wait()? {
-        return Box::pin(wait::wait(app, key, wait, params, read, headers)).await;
+        return wait::wait(app, key, wait, params, read, headers).await;
     }
     if params.bytes("after").is_some() {
         return Err(Problem::bad_request("after", "needs wait"));
@@ -213,7 +209,7 @@ async fn get(
             at(conditions::explained(mismatch(Some(item.version)), headers), &from).into_response()
         }
         Found::NotModified => item::not_modified(Some(item.version), &from),
-        Found::Send if preview => Box::pin(item::preview(app, item, changed_by, &from)).await,
-        Found::Send => item::found(item, meta, changed_by, &from, take(headers)),
+        Found::Send if preview => item::preview(app, item, changed_by, &from).await,
+        Found::Send => item::found(item, meta, changed_by, &from),
     })
 }

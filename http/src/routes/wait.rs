@@ -27,7 +27,7 @@ pub(super) async fn wait(
     let answer = app.keys()?.watch(key, after, used, read).await.map_err(Problem::of_query)?;
     let (output, from) = answer.split();
     let mut response = match output.item {
-        Some(found) if output.changed => item::found(found, meta, None, &from, HeaderMap::new()),
+        Some(found) if output.changed => item::found(found, meta, None, &from),
         Some(found) => item::not_modified(Some(found.version), &from),
         // The caller knew that the key does not exist. A deletion would count as a change.
         None if after.is_some() && !output.changed => item::not_modified(None, &from),

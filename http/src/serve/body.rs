@@ -38,7 +38,7 @@ impl Body for TimedBody {
         self.ended = frame.is_none();
         if let Some(Ok(frame)) = &frame
             && let Some(data) = frame.data_ref()
-            && !self.watched.share.add_body(data.len())
+            && !self.watched.visitor.memory().body.add_request(data.len())
         {
             return Poll::Ready(Some(Err(Box::new(NoRoom))));
         }
@@ -57,7 +57,7 @@ impl Body for TimedBody {
 impl Drop for TimedBody {
     fn drop(&mut self) {
         self.watched.body.clear();
-        self.watched.arrival.note();
+        self.watched.visitor.arrival.note();
         if !self.ended && !self.inner.is_end_stream() {
             self.watched.unread.store(true, Ordering::Relaxed);
         }

@@ -1,6 +1,7 @@
 //! One connection: hyper over a watched stream.
 
 use super::body::TimedBody;
+use super::detach::detached;
 use super::refusal;
 use super::socket::{self, Duplex};
 use super::stream::{READ_BUFFER, WatchedStream};
@@ -8,11 +9,10 @@ use super::timer::HeadTimer;
 use super::unread;
 use super::watch::{Order, Place, Watched};
 use crate::config::HttpConfig;
-use crate::cors;
-use crate::head;
+use crate::middleware::visit::Visit;
+use crate::middleware::{Api, Stack};
+use crate::params;
 use crate::problem::Problem;
-use crate::routes::Api;
-use crate::routes::visit::Visitor;
 use axum::body::Body;
 use axum::http::{HeaderValue, Version, header};
 use axum::response::Response;
@@ -32,13 +32,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Duration;
+use tower::ServiceExt;
 use tracing::debug;
 
 /// Returns true if it matters that the client is still there before a request is carried out: the
 /// request may change something, or wait.
 fn matters(request: &Request<Incoming>) -> bool {
     let uri = request.uri();
-    !request.method().is_safe() || uri.path().ends_with("/events") || head::waits(uri)
+    !request.method().is_safe() || uri.path().ends_with("/events") || params::waits(uri)
 }
 
 /// Makes the handshake, if the server uses TLS. It has as much time as a header block.
@@ -69,17 +70,16 @@ async fn open(
     runtime::io_timeout(config.header_timeout, opened.or(stopped)).await
 }
 
-/// The state of a connection.
-struct Connection<'a> {
-    api: &'a Api,
-    config: &'a HttpConfig,
-    watched: &'a Arc<Watched>,
-    visitor: Visitor,
-}
-
-impl Connection<'_> {
-    async fn answer(&self, request: Request<Incoming>) -> Response {
-        let (watched, origins) = (self.watched, &self.config.allow_origins);
+/// Passes a request to the stack, and keeps track of its body and of that of its response.
+fn answer(
+    request: Request<Incoming>,
+    (api, stack): (&Arc<Api>, &Stack),
+    watched: &Arc<Watched>,
+) -> impl Future<Output = Result<Response, Infallible>> {
+    // Set before hyper reads on, which it does before it first polls the future.
+    watched.reading.store(!matters(&request), Ordering::Relaxed);
+    let request = detached(request);
+    async move {
         watched.unread.store(false, Ordering::Relaxed);
         watched.owed.begin();
         let version = request.version();
@@ -87,26 +87,9 @@ impl Connection<'_> {
             true => Body::empty(),
             false => Body::new(TimedBody { inner, watched: watched.clone(), ended: false }),
         });
-        let origin = cors::allowed(origins, request.headers()).cloned();
-        let origin = origin.or_else(|| self.api.sibling(request.headers()));
-        let public = self.config.public_url.as_ref();
-        let redirect = public.and_then(|url| url.strip(request.uri_mut()));
-        let permission = origin.as_ref().and_then(|_| cors::preflight(&request));
-        let mut response = match permission.or(redirect) {
-            Some(response) => {
-                drop(request);
-                response
-            }
-            None => {
-                self.api.handle(&mut request, &watched.share, &watched.arrival, &self.visitor).await
-            }
-        };
-        if let Some(url) = public {
-            url.prefix(response.headers_mut());
-        }
-        if !origins.is_empty() || origin.is_some() {
-            cors::grant(response.headers_mut(), origin);
-        }
+        Visit::begin(api.clone(), watched.visitor.clone(), &mut request);
+        let mut response = stack.clone().oneshot(request).await?;
+        watched.reading.store(false, Ordering::Relaxed);
         // The client may still be sending the body, so the next request cannot be found.
         if watched.unread.load(Ordering::Relaxed) {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
@@ -115,56 +98,41 @@ impl Connection<'_> {
         if version == Version::HTTP_10 && response.headers().contains_key(header::CONNECTION) {
             *response.version_mut() = version;
         }
-        response
-    }
-
-    /// Lets hyper serve the stream until the connection ends.
-    async fn serve(&self, stream: WatchedStream) {
-        let service = service_fn(|request: Request<Incoming>| {
-            // Set before hyper reads on, which it does before it first polls the future.
-            self.watched.reading.store(!matters(&request), Ordering::Relaxed);
-            let request = super::detach::detached(request);
-            async {
-                let response = self.answer(request).await;
-                self.watched.reading.store(false, Ordering::Relaxed);
-                Ok::<_, Infallible>(unread::tracked(response, self.watched.clone()))
-            }
-        });
-        let mut connection = http1::Builder::new()
-            .timer(HeadTimer(self.watched.clone()))
-            // The timer has the limits; this only switches it on.
-            .header_read_timeout(Duration::from_secs(1))
-            .max_buf_size(READ_BUFFER)
-            // Otherwise hyper copies responses into a buffer, which stays as long as the longest
-            // one for as long as the connection is open.
-            .writev(true)
-            .serve_connection(stream, service);
-        let mut finishing = false;
-        let served = poll_fn(|cx| {
-            self.watched.waker.register(cx.waker());
-            match self.watched.ordered() {
-                Order::Cut => return Poll::Ready(Ok(())),
-                Order::Finish if !finishing => {
-                    finishing = true;
-                    Pin::new(&mut connection).graceful_shutdown();
-                }
-                Order::Finish | Order::Serve => {}
-            }
-            Pin::new(&mut connection).poll(cx)
-        });
-        if let Err(e) = served.await {
-            debug!("a connection ended: {e}");
-        }
+        Ok(unread::tracked(response, watched.clone()))
     }
 }
 
 /// Serves a connection until the client or the server ends it.
-pub(super) async fn run(stream: Socket, api: Api, config: Arc<HttpConfig>, place: Place) {
-    let (watched, _connected) = (&place.watched, api.history.connect());
-    let stream = match open(stream, &api, &config, watched).await {
+pub(super) async fn run(stream: Socket, api: Arc<Api>, stack: Stack, place: Place) {
+    let (watched, _connected) = (&place.watched, api.app.history.connect());
+    let stream = match open(stream, &api, &api.app.config, watched).await {
         Ok(stream) => WatchedStream::new(stream, watched.clone(), api.clone()),
         Err(e) => return debug!("a connection ended before it began: {e}"),
     };
-    let visitor = Visitor::new(place.address);
-    Connection { api: &api, config: &config, watched, visitor }.serve(stream).await;
+    let service = service_fn(|request| answer(request, (&api, &stack), watched));
+    let mut connection = http1::Builder::new()
+        .timer(HeadTimer(watched.clone()))
+        // The timer has the limits; this only switches it on.
+        .header_read_timeout(Duration::from_secs(1))
+        .max_buf_size(READ_BUFFER)
+        // Otherwise hyper copies responses into a buffer, which stays as long as the longest
+        // one for as long as the connection is open.
+        .writev(true)
+        .serve_connection(stream, service);
+    let mut finishing = false;
+    let served = poll_fn(|cx| {
+        watched.waker.register(cx.waker());
+        match watched.ordered() {
+            Order::Cut => return Poll::Ready(Ok(())),
+            Order::Finish if !finishing => {
+                finishing = true;
+                Pin::new(&mut connection).graceful_shutdown();
+            }
+            Order::Finish | Order::Serve => {}
+        }
+        Pin::new(&mut connection).poll(cx)
+    });
+    if let Err(e) = served.await {
+        debug!("a connection ended: {e}");
+    }
 }

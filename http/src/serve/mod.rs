@@ -14,11 +14,11 @@ mod watch;
 
 pub use replay::Incident;
 
+use crate::app::App;
 use crate::backend::Backend;
-use crate::budget::Budget;
 use crate::config::HttpConfig;
+use crate::middleware::Api;
 use crate::openapi;
-use crate::routes::Api;
 use async_channel::Receiver;
 use async_std::net::TcpListener;
 use copycat_runtime::{self as runtime, Socket};
@@ -57,15 +57,18 @@ pub async fn serve(
 ) -> io::Result<()> {
     let local = listener.local_addr()?;
     let listener = runtime::Listener::new(listener)?;
-    let budget = Arc::new(Budget::new(config.bytes_in, config.bytes_out));
-    let connections = Arc::new(Connections::new(&config, budget.clone()));
-    let (limit, per_address, drain) =
-        (config.connections, config.connections_per_address, config.drain);
-    let descriptors = config.descriptors;
-    let shared = Arc::new(config.clone());
-    let api = Api::new(backend, config, local, budget, openapi::text);
-    let refusals = Refusals::new(api.clone(), shared.tls.clone());
-    let recording = runtime::spawn(api.recorder().run());
+    let app = Arc::new(App::new(backend, config, openapi::text));
+    let connections = Arc::new(Connections::new(&app.config, app.budget.clone()));
+    let HttpConfig {
+        connections: limit,
+        connections_per_address: per_address,
+        drain,
+        descriptors,
+        ..
+    } = *app.config;
+    let api = Arc::new(Api::new(app.clone(), local));
+    let (stack, refusals) = (api.stack(), Refusals::new(api.clone(), app.config.tls.clone()));
+    let recording = runtime::spawn(app.recorder().run());
     let ticking = {
         let connections = connections.clone();
         runtime::spawn(async move {
@@ -94,7 +97,7 @@ pub async fn serve(
         runtime::spawn(runtime::in_line(connection::run(
             stream,
             api.clone(),
-            shared.clone(),
+            stack.clone(),
             place,
         )));
     }

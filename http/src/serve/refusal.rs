@@ -1,8 +1,8 @@
 //! Refusals of connections over the limits, a few at a time.
 
 use super::socket::speaks_tls;
+use crate::middleware::Api;
 use crate::problem::Problem;
-use crate::routes::Api;
 use copycat_runtime as runtime;
 use copycat_tls::Tls;
 use futures_lite::{AsyncReadExt, AsyncWriteExt};
@@ -26,13 +26,13 @@ pub(super) enum Refusal {
 }
 
 pub(super) struct Refusals {
-    api: Api,
+    api: Arc<Api>,
     tls: Option<Tls>,
     running: Arc<AtomicUsize>,
 }
 
 impl Refusals {
-    pub(super) fn new(api: Api, tls: Option<Tls>) -> Self {
+    pub(super) fn new(api: Arc<Api>, tls: Option<Tls>) -> Self {
         Self { api, tls, running: Arc::default() }
     }
 

@@ -1,25 +1,27 @@
 //! The dashboard without a cluster, for an incident that another dashboard has saved.
 
 use crate::config::HttpConfig;
-use crate::guard::Guard;
 use crate::json;
+use crate::middleware::guard::Guard;
 use crate::problem::Problem;
 use crate::routes::page;
 use async_std::net::TcpListener;
-use async_std::task;
-use axum::http::{Request, StatusCode};
-use axum::response::{IntoResponse, Response};
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, StatusCode, Uri};
+use axum::middleware::map_request_with_state;
+use axum::routing::get;
 use bytes::Bytes;
 use flate2::read::GzDecoder;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use serde_json::{Value, json};
 use smol_hyper::rt::FuturesIo;
-use std::convert::Infallible;
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 use std::sync::Arc;
+use tower::ServiceExt;
 
 /// Maximum size of an unpacked incident in bytes.
 const LARGEST: u64 = 64 * 1024 * 1024;
@@ -59,28 +61,28 @@ impl Incident {
     /// # Errors
     /// Returns only if connections cannot be accepted.
     pub async fn serve(self, listener: TcpListener) -> io::Result<()> {
-        let shared = Arc::new((self, Guard::new(listener.local_addr()?, &HttpConfig::default())));
-        loop {
-            let ((stream, _), shared) = (listener.accept().await?, shared.clone());
-            let service = service_fn(move |request| {
-                let response = shared.0.answer(&shared.1, &request).into_response();
-                async { Ok::<_, Infallible>(response) }
-            });
-            task::spawn(http1::Builder::new().serve_connection(FuturesIo::new(stream), service));
-        }
-    }
-
-    fn answer<B>(&self, guard: &Guard, request: &Request<B>) -> Result<Response, Problem> {
-        let (uri, headers) = (request.uri(), request.headers());
-        guard.check(request.method(), uri, request.version(), headers, Vec::new)?;
-        match uri.path() {
-            _ if !request.method().is_safe() => Err(Problem::method_not_allowed()),
+        let guard = Arc::new(Guard::new(listener.local_addr()?, &HttpConfig::default()));
+        let caller = json!({ "enabled": false, "replay": PATH });
+        let router = Router::new()
             // The first request of every dashboard.
-            "/v1/auth/self" => {
-                Ok(json::response(StatusCode::OK, &json!({ "enabled": false, "replay": PATH })))
-            }
-            PATH => Ok(([("content-type", "application/json")], self.0.clone()).into_response()),
-            path => page::alone(path, headers).ok_or_else(Problem::no_such_endpoint),
+            .route("/v1/auth/self", get(async move || json::response(StatusCode::OK, &caller)))
+            .route(PATH, get(([("content-type", "application/json")], self.0)))
+            .fallback(async |uri: Uri, headers: HeaderMap| {
+                page::alone(uri.path(), &headers).ok_or_else(Problem::no_such_endpoint)
+            })
+            .layer(map_request_with_state(guard, check));
+        loop {
+            let ((stream, _), router) = (listener.accept().await?, router.clone());
+            let service = service_fn(move |request| router.clone().oneshot(request));
+            let connection =
+                http1::Builder::new().serve_connection(FuturesIo::new(stream), service);
+            copycat_runtime::spawn(connection);
         }
     }
+}
+
+/// Lets only reads from the dashboard's own site pass.
+async fn check(State(guard): State<Arc<Guard>>, request: Request) -> Result<Request, Problem> {
+    guard.check(request.method(), request.uri(), request.version(), request.headers(), Vec::new)?;
+    if request.method().is_safe() { Ok(request) } else { Err(Problem::method_not_allowed()) }
 }

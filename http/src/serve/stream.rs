@@ -1,9 +1,9 @@
 //! The byte stream of a connection, with its deadlines.
 
 use super::socket::Duplex;
-use super::unread::Instead;
+use super::unread::{Instead, unreadable};
 use super::watch::Watched;
-use crate::routes::Api;
+use crate::middleware::Api;
 use futures_lite::io::{AsyncRead, AsyncWrite};
 use hyper::rt::ReadBufCursor;
 use std::cell::RefCell;
@@ -27,7 +27,7 @@ pub(super) struct WatchedStream {
     watched: Arc<Watched>,
     /// Set once our side is closed: the number of pieces that may still be discarded.
     closing: Option<usize>,
-    api: Api,
+    api: Arc<Api>,
     /// A problem document that is being sent instead of hyper's reply to an unreadable request.
     instead: Option<Instead>,
     /// True while the end of the client's stream is hidden from hyper.
@@ -35,7 +35,7 @@ pub(super) struct WatchedStream {
 }
 
 impl WatchedStream {
-    pub(super) fn new(inner: Box<dyn Duplex>, watched: Arc<Watched>, api: Api) -> Self {
+    pub(super) fn new(inner: Box<dyn Duplex>, watched: Arc<Watched>, api: Arc<Api>) -> Self {
         Self { inner, watched, closing: None, api, instead: None, hides_end: false }
     }
 }
@@ -111,7 +111,7 @@ impl WatchedStream {
     ) -> Option<Poll<io::Result<usize>>> {
         if self.instead.is_none() {
             let status = self.watched.owed.status(bytes)?;
-            self.instead = Some(Instead::new(self.api.unreadable(status)));
+            self.instead = Some(Instead::new(self.api.whole(unreadable(status))));
             // More bytes of that request may still arrive.
             self.watched.unread.store(true, Ordering::Relaxed);
         }

@@ -6,13 +6,30 @@
 
 use super::watch::Watched;
 use crate::budget::NoRoom;
+use crate::problem::Problem;
 use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
+use copycat_protocol::Code;
 use http_body::{Body as _, Frame, SizeHint};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+
+/// Returns the error for a request that hyper would refuse with this status.
+pub(super) fn unreadable(status: u16) -> Problem {
+    match status {
+        414 | 431 => Problem::new(
+            Code::HeadersTooLarge,
+            "the request line and the headers are too large, or too many",
+        ),
+        _ => Problem::new(
+            Code::BadRequest,
+            "this is no HTTP/1.1 request: its first line, a header or its length cannot be read; \
+             Content-Length may stand there once",
+        ),
+    }
+}
 
 /// Tracks when a reply is complete. hyper takes a body of one piece, whose length is known,
 /// together with the head; any other body is complete when it is dropped.
@@ -38,7 +55,7 @@ impl AsRef<[u8]> for Piece {
 
 impl Drop for Piece {
     fn drop(&mut self) {
-        self.watched.share.give_back(self.data.len());
+        self.watched.visitor.memory().answer.give_back(self.data.len());
     }
 }
 
@@ -59,7 +76,7 @@ impl http_body::Body for GoingOn {
         // hyper asks for more only once the client has accepted most of what there was.
         if let Some(Ok(frame)) = &frame
             && let Some(data) = frame.data_ref()
-            && !self.watched.share.add(data.len())
+            && !self.watched.visitor.memory().answer.add_reply(data.len())
         {
             return Poll::Ready(Some(Err(axum::Error::new(NoRoom))));
         }
@@ -105,14 +122,14 @@ impl Instead {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::budget::Budget;
+    use crate::budget::Budgets;
     use crate::config::HttpConfig;
     use crate::serve::watch::Connections;
     use futures_lite::{StreamExt, future, stream};
 
     #[test]
     fn piece_of_a_stream_counts_until_all_of_it_is_sent() {
-        let budget = Arc::new(Budget::new(0, 1000));
+        let budget = Budgets::new(0, 1000);
         let connections = Arc::new(Connections::new(&HttpConfig::default(), budget.clone()));
         let place = connections.begin([127, 0, 0, 1].into());
         let body = Body::from_stream(stream::once(Ok::<_, NoRoom>(vec![7; 100])));

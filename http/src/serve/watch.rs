@@ -3,9 +3,9 @@
 //! most [`LONGEST_TICK`] late.
 
 use super::owed::Owed;
-use crate::budget::{Budget, Share};
+use crate::budget::Budgets;
 use crate::config::HttpConfig;
-use crate::timing::Arrival;
+use crate::middleware::visit::Visitor;
 use atomic_waker::AtomicWaker;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -43,18 +43,17 @@ impl Clock {
 }
 
 /// The connections of a server.
-#[derive(Debug)]
 pub(super) struct Connections {
     clock: Arc<Clock>,
     limits: Limits,
     tick: Duration,
-    budget: Arc<Budget>,
+    budget: Budgets,
     all: Mutex<All>,
     /// Wakes the ticker, which rests while there is no connection.
     ticker: AtomicWaker,
 }
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct All {
     next: u64,
     open: BTreeMap<u64, Arc<Watched>>,
@@ -74,7 +73,7 @@ struct Limits {
 }
 
 impl Connections {
-    pub(super) fn new(config: &HttpConfig, budget: Arc<Budget>) -> Self {
+    pub(super) fn new(config: &HttpConfig, budget: Budgets) -> Self {
         let tick = (config.header_timeout / 4).clamp(SHORTEST_TICK, LONGEST_TICK);
         let ms = |limit: Duration| u64::try_from(limit.as_millis() + 1).unwrap_or(u64::MAX / 2);
         let limits = Limits {
@@ -118,8 +117,7 @@ impl Connections {
             unread: AtomicBool::new(false),
             reading: AtomicBool::new(false),
             owed: Owed::default(),
-            share: Share::new(self.budget.clone()),
-            arrival: Arrival::default(),
+            visitor: Arc::new(Visitor::new(address, self.budget.shares())),
             head: Deadline::default(),
             body: Deadline::default(),
             write: Deadline::default(),
@@ -176,10 +174,9 @@ impl Connections {
 }
 
 /// The registration of a connection. Dropping it removes the connection.
-#[derive(Debug)]
 pub(super) struct Place {
     id: u64,
-    pub(super) address: IpAddr,
+    address: IpAddr,
     connections: Arc<Connections>,
     pub(super) watched: Arc<Watched>,
 }
@@ -230,7 +227,6 @@ impl Deadline {
 }
 
 /// The deadlines of a connection. Only its own task sets them; the ticker reads them.
-#[derive(Debug)]
 pub(super) struct Watched {
     clock: Arc<Clock>,
     limits: Limits,
@@ -246,9 +242,7 @@ pub(super) struct Watched {
     pub(super) reading: AtomicBool,
     /// Tracks whether a handler's reply is outstanding.
     pub(super) owed: Owed,
-    /// The memory of the request, then of its response.
-    pub(super) share: Share,
-    pub(super) arrival: Arrival,
+    pub(super) visitor: Arc<Visitor>,
     pub(super) head: Deadline,
     pub(super) body: Deadline,
     pub(super) write: Deadline,
@@ -320,7 +314,7 @@ impl Watched {
     pub(super) fn flushed(&self) {
         self.write.clear();
         if self.owed.flushed() {
-            self.share.clear();
+            self.visitor.memory().clear();
         }
     }
 
@@ -342,7 +336,7 @@ mod tests {
         // Of the true time, so that only the ticks count.
         const AHEAD: u64 = 3_600_000;
         let config = HttpConfig { write_timeout: Duration::from_secs(30), ..HttpConfig::default() };
-        let connections = Arc::new(Connections::new(&config, Arc::new(Budget::new(0, 0))));
+        let connections = Arc::new(Connections::new(&config, Budgets::new(0, 0)));
         // Returns the second in which a client that accepts so much per second is cut off.
         let cut_off = |bytes: usize| {
             let place = connections.begin(Ipv4Addr::LOCALHOST.into());

@@ -57,7 +57,7 @@ impl Operation {
         summary: &'static str,
     ) -> Self {
         let mut codes = vec![PLAIN];
-        if crate::guard::is_api(path) {
+        if crate::routes::is_api(path) {
             codes.push(API);
         }
         Self {

@@ -1,21 +1,22 @@
 //! Accounts for each request: it is counted, the times of its stages go into its response, and it
 //! is listed if it was slow or failed.
 
-use super::{Api, CONSISTENCY, INDEX, SERVED_BY, TRACE_PARENT, queries, trace_id};
+use super::visit::{TRACE_PARENT, Visit, trace_id};
+use crate::app::App;
 use crate::backend::Consistency;
-use crate::head;
 use crate::history::{Kind, is_failure};
 use crate::json::{SlowRequest, StageTimes};
 use crate::key::{self, decoded};
 use crate::name;
 use crate::problem::{Failure, Problem};
+use crate::routes::{CONSISTENCY, INDEX, SERVED_BY, queries};
 use crate::slow::is_refusal;
-use crate::timing::{Arrival, Timing, micros};
+use crate::timing::{Timing, micros};
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
-use axum::response::Response;
-use copycat_protocol::access::{Token, without_secrets};
-use std::sync::Arc;
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use copycat_protocol::access::without_secrets;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 const SERVER_TIMING: HeaderName = HeaderName::from_static("server-timing");
@@ -34,8 +35,19 @@ pub(crate) fn takes_trace(method: &Method, uri: &Uri) -> bool {
     !method.is_safe() && uri.path() != queries::PATH && Kind::of(method, uri).is_some()
 }
 
+/// Accounts for a request.
+pub(super) async fn account(mut request: Request, next: Next) -> Response {
+    let (visit, mut observed) = (Visit::of(&request), Observed::new(&request));
+    let mut response = match observed.take_trace(&mut request) {
+        Ok(()) => next.run(request).await,
+        Err(problem) => problem.into_response(),
+    };
+    visit.api.app.account(observed, &visit, &mut response).await;
+    response
+}
+
 /// A request while it is processed.
-pub(super) struct Observed {
+struct Observed {
     method: Method,
     uri: Uri,
     kind: Option<Kind>,
@@ -43,21 +55,19 @@ pub(super) struct Observed {
     is_traced: bool,
     /// The header `traceparent`.
     parent: Option<HeaderValue>,
-    /// The caller's token, once it is known.
-    pub(super) token: Option<Arc<Token>>,
 }
 
 impl Observed {
-    pub(super) fn new(request: &Request) -> Self {
+    fn new(request: &Request) -> Self {
         // These clones share the bytes.
         let (method, uri) = (request.method().clone(), request.uri().clone());
         let kind = Kind::of(&method, &uri);
-        let parent = head::first(request.headers(), &TRACE_PARENT).cloned();
-        Self { method, uri, kind, start: Instant::now(), is_traced: false, parent, token: None }
+        let parent = request.headers().get(TRACE_PARENT).cloned();
+        Self { method, uri, kind, start: Instant::now(), is_traced: false, parent }
     }
 
     /// Reads `?trace` of a command and removes it, so that no route has to know it.
-    pub(super) fn take_trace(&mut self, request: &mut Request) -> Result<(), Problem> {
+    fn take_trace(&mut self, request: &mut Request) -> Result<(), Problem> {
         let query = self.uri.query().unwrap_or_default();
         let is_trace = |pair: &&str| pair.split('=').next() == Some(TRACE);
         // Most requests end here.
@@ -84,38 +94,31 @@ impl Observed {
     fn path(&self) -> String {
         without_secrets(self.uri.path().into()).chars().take(PATH).collect()
     }
+}
 
-    /// Returns the key or the lock that the URL names.
-    pub(super) fn key(&self) -> Option<Vec<u8>> {
-        let path = self.uri.path();
-        if path.starts_with(key::PATH) {
-            return key::from_path(path).ok();
-        }
-        if path.starts_with(name::PATH) {
-            return name::from_path(path).ok();
-        }
-        let mut pairs = self.uri.query()?.split('&');
-        let named =
-            pairs.find_map(|pair| pair.strip_prefix("key=")).filter(|_| path == "/v1/kv")?;
-        decoded("key", named.replace('+', " ").as_bytes()).and_then(key::checked).ok()
+/// Returns the key or the lock that the URL names.
+pub(super) fn subject(uri: &Uri) -> Option<Vec<u8>> {
+    let path = uri.path();
+    if path.starts_with(key::PATH) {
+        return key::from_path(path).ok();
     }
+    if path.starts_with(name::PATH) {
+        return name::from_path(path).ok();
+    }
+    let mut pairs = uri.query()?.split('&');
+    let named = pairs.find_map(|pair| pair.strip_prefix("key=")).filter(|_| path == "/v1/kv")?;
+    decoded("key", named.replace('+', " ").as_bytes()).and_then(key::checked).ok()
 }
 
 fn number(headers: &HeaderMap, name: &HeaderName) -> Option<u64> {
     headers.get(name)?.to_str().ok()?.parse().ok()
 }
 
-impl Api {
+impl App {
     /// Accounts for a request that is answered with `response`.
-    pub(super) async fn account(
-        &self,
-        request: Observed,
-        arrival: &Arrival,
-        id: &HeaderValue,
-        response: &mut Response,
-    ) {
+    async fn account(&self, request: Observed, visit: &Visit, response: &mut Response) {
         let took = request.start.elapsed();
-        let recv = arrival.after(request.start).min(took);
+        let recv = visit.visitor.arrival.after(request.start).min(took);
         let timing = self.timing(&request, recv, took - recv, response.headers()).await;
         response.headers_mut().insert(SERVER_TIMING, timing.header());
         if let Some(parent) = &request.parent {
@@ -139,7 +142,7 @@ impl Api {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let (operation, consistency) = kind.map(Kind::names).unzip();
         let listed = SlowRequest {
-            id: without_secrets(String::from_utf8_lossy(id.as_bytes()).into()),
+            id: without_secrets(visit.id.clone()),
             time_ms: micros(now) / 1000,
             method: request.method.to_string(),
             path: request.path(),
@@ -150,12 +153,12 @@ impl Api {
             status: response.status().as_u16(),
             code: failure.map(|failure| failure.code.name().into()),
             server: self.backend.id(),
-            principal: request.token.as_ref().map(|token| token.name.to_string()),
+            principal: visit.token.get().map(|token| token.name.to_string()),
             served_by: number(response.headers(), &SERVED_BY),
             took_us: micros(took),
             stages: StageTimes::from(&timing),
         };
-        self.slow.add(listed.about(request.key().as_deref()));
+        self.slow.add(listed.about(subject(&request.uri).as_deref()));
     }
 
     /// Logs a request with a valid `traceparent`. If its trace is sampled, so does the member that
@@ -166,8 +169,8 @@ impl Api {
         parent: &HeaderValue,
         response: &Response,
     ) -> Option<()> {
-        let (id, headers) = (trace_id(parent)?, response.headers());
-        let (trace_id, index) = (id.to_str().ok()?, number(headers, &INDEX));
+        let (trace_id, headers) = (trace_id(parent)?, response.headers());
+        let index = number(headers, &INDEX);
         let (me, status) = (self.backend.id(), response.status().as_u16());
         let (method, path) = (&request.method, request.path());
         let times = headers.get(SERVER_TIMING)?.to_str().ok()?;
@@ -194,8 +197,8 @@ impl Api {
         headers: &HeaderMap,
     ) -> Timing {
         let mut timing = Timing { recv, ..Timing::default() };
-        let served_by = headers.get(SERVED_BY);
-        let is_forwarded = served_by.is_some_and(|server| *server != self.served_by);
+        let served_by = number(headers, &SERVED_BY);
+        let is_forwarded = served_by.is_some_and(|server| server != self.backend.id());
         if let Some(consistency) = headers.get(CONSISTENCY) {
             // The time of a wait is up to the caller.
             if request.kind == Some(Kind::Wait) {

@@ -8,21 +8,17 @@
 //! other page can read the answers (`Cross-Origin-Resource-Policy`), and polls, which change their
 //! session, need more than a plain GET.
 
+use super::visit::Visit;
+use crate::app::App;
 use crate::config::HttpConfig;
-use crate::cors;
-use crate::head;
 use crate::problem::Problem;
+use crate::routes::is_api;
+use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, Method, Uri, Version, header};
+use axum::middleware::Next;
+use axum::response::Response;
 use copycat_protocol::Code;
 use std::net::{IpAddr, SocketAddr};
-
-/// The path of the measurements. Like the paths below `/v1`, it is not for pages of other sites.
-pub(crate) const METRICS: &str = "/metrics";
-
-/// Returns true if pages of other sites have no access to this path.
-pub(crate) fn is_api(path: &str) -> bool {
-    path.starts_with("/v1") || path == METRICS
-}
 
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 
@@ -34,6 +30,42 @@ static SINGLE: [(HeaderName, &str); 4] = [
     (header::USER_AGENT, "User-Agent"),
     (FETCH_SITE, "Sec-Fetch-Site"),
 ];
+
+/// Refuses a request that fails these checks.
+pub(super) async fn check(request: Request, next: Next) -> Result<Response, Problem> {
+    let visit = Visit::of(&request);
+    let (app, headers) = (&visit.api.app, request.headers());
+    let members = || app.backend.cluster().members.into_iter().filter_map(|m| m.http).collect();
+    match visit.api.guard.check(
+        request.method(),
+        request.uri(),
+        request.version(),
+        headers,
+        members,
+    ) {
+        Err(e) if e.code() == Code::ForeignOrigin && is_sibling(app, headers) => {}
+        checked => checked?,
+    }
+    Ok(next.run(request).await)
+}
+
+/// Returns whether the origin of a request is one of these.
+pub(super) fn is_listed(origins: &[String], headers: &HeaderMap) -> bool {
+    let Some(origin) = headers.get(header::ORIGIN) else { return false };
+    origins.iter().any(|listed| origin.as_bytes().eq_ignore_ascii_case(listed.as_bytes()))
+}
+
+/// Returns whether a request comes from another member's dashboard, while tokens are on. Such a
+/// page cannot take its token to another address, so it calls this server when its own is gone. It
+/// gains nothing without a token.
+pub(super) fn is_sibling(app: &App, headers: &HeaderMap) -> bool {
+    let origin = headers.get(header::ORIGIN).and_then(|it| it.to_str().ok()?.split_once("://"));
+    origin.is_some_and(|(scheme, host)| {
+        scheme == app.config.scheme()
+            && app.backend.auth().table().0.is_enabled()
+            && app.backend.cluster().members.iter().any(|m| m.http.as_deref() == Some(host))
+    })
+}
 
 #[derive(Debug)]
 pub(crate) struct Guard {
@@ -106,7 +138,7 @@ impl Guard {
             );
             return Err(Problem::new(Code::ForeignHost, detail));
         }
-        if cors::allowed(&self.origins, headers).is_some() {
+        if is_listed(&self.origins, headers) {
             return Ok(());
         }
         // The pages and the probes hold no secrets, and other sites may link to them.
@@ -217,7 +249,7 @@ fn bare(host: &str) -> &str {
 
 fn is_foreign(host: &str, headers: &HeaderMap) -> bool {
     // `same-site` means another port or subdomain, which is foreign. `none` means the address bar.
-    let site = head::first(headers, &FETCH_SITE).map(|v| v.to_str().unwrap_or("?"));
+    let site = headers.get(FETCH_SITE).map(|v| v.to_str().unwrap_or("?"));
     if site.is_some_and(|site| !matches!(site, "same-origin" | "none")) {
         return true;
     }

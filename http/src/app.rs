@@ -1,0 +1,144 @@
+//! The state that the middleware and the handlers share.
+
+use crate::backend::{Backend, Command, KeyRange, Keys};
+use crate::budget::{Budgets, NoRoom};
+use crate::config::HttpConfig;
+use crate::history::History;
+use crate::problem::Problem;
+use crate::recorder::{Recorder, Tape};
+use crate::slow::Slow;
+use async_lock::SemaphoreGuardArc;
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use copycat_protocol::Code;
+use copycat_protocol::access::{Need, Token};
+use copycat_protocol::audit::Subjects;
+use std::convert::Infallible;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+/// The state that handlers share. A connection with a token or an audit log has its own copy.
+#[derive(Clone)]
+pub(crate) struct App {
+    pub(crate) backend: Arc<dyn Backend>,
+    /// The token with which the backend acts.
+    pub(crate) token: Option<Arc<Token>>,
+    /// The subjects of the current request, if there is an audit log.
+    pub(crate) subjects: Option<Arc<Mutex<Subjects>>>,
+    pub(crate) config: Arc<HttpConfig>,
+    /// Generates the numbers of event streams.
+    pub(crate) streams: Arc<Numbers>,
+    pub(crate) history: Arc<History>,
+    pub(crate) tape: Arc<Tape>,
+    pub(crate) slow: Arc<Slow>,
+    pub(crate) budget: Budgets,
+    /// Held while a page of the log is made.
+    pub(crate) log_turn: Arc<async_lock::Mutex<()>>,
+    /// Returns the OpenAPI document of a server with or without keys and locks, below a path.
+    pub(crate) openapi: fn(bool, &str) -> String,
+}
+
+impl App {
+    /// Creates the state for callers without a token.
+    pub(crate) fn new(
+        backend: Arc<dyn Backend>,
+        config: HttpConfig,
+        openapi: fn(bool, &str) -> String,
+    ) -> Self {
+        Self {
+            token: None,
+            subjects: None,
+            streams: Arc::default(),
+            history: Arc::default(),
+            slow: Arc::new(Slow::new(config.slow, backend.id())),
+            tape: Arc::default(),
+            log_turn: Arc::default(),
+            budget: Budgets::new(config.bytes_in, config.bytes_out),
+            config: Arc::new(config),
+            backend,
+            openapi,
+        }
+    }
+
+    /// Returns the recorder of the last hour, with the history of an earlier run.
+    pub(crate) fn recorder(&self) -> Recorder {
+        let Self { backend, config, history, slow, tape, .. } = self.clone();
+        Recorder::new(backend, config, history, slow, tape)
+    }
+
+    /// Adds subjects to the audit record of the current request.
+    pub(crate) fn note(&self, add: impl FnOnce(&mut Subjects)) {
+        if let Some(subjects) = &self.subjects {
+            add(&mut subjects.lock().unwrap_or_else(PoisonError::into_inner));
+        }
+    }
+
+    /// Adds a range that is read to the audit record of the current request.
+    pub(crate) fn note_range(&self, range: &KeyRange) {
+        self.note(|subjects| subjects.add_need(Need::Part(range)));
+    }
+
+    /// Adds the keys and locks of a command to the audit record of the current request.
+    pub(crate) fn note_command(&self, command: &Command) {
+        self.note(|subjects| command.needs(&mut |need| subjects.add_need(need)));
+    }
+
+    /// Returns the interface to keys and locks, or an error if there are none.
+    pub(crate) fn keys(&self) -> Result<&dyn Keys, Problem> {
+        let none = "this server runs another state machine, without keys and locks: POST \
+                    /v1/commands and /v1/queries";
+        self.backend.keys().ok_or_else(|| Problem::new(Code::NoSuchEndpoint, none))
+    }
+
+    /// Refuses a request whose response may be long and cannot be refused later, if there is no
+    /// memory for it.
+    pub(crate) fn check_room(&self) -> Result<(), Problem> {
+        if !self.budget.answers.admits(1) {
+            return Err(Problem::overloaded(NoRoom.to_string()));
+        }
+        Ok(())
+    }
+}
+
+pub(crate) type Shared = Arc<App>;
+
+/// The state of a handler, whose backend acts with the caller's token.
+#[derive(Clone)]
+pub(crate) struct Acting(pub(crate) Shared);
+
+impl FromRequestParts<Shared> for Acting {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, anonymous: &Shared) -> Result<Self, Infallible> {
+        Ok(parts.extensions.remove().unwrap_or_else(|| Self(anonymous.clone())))
+    }
+}
+
+/// The slot of a running request, in its extensions. A response that continues after its handler
+/// has returned keeps a clone.
+pub(crate) type InFlight = Arc<SemaphoreGuardArc>;
+
+/// A generator of numbers. It starts at a random number, so that two servers, or two runs of the
+/// same server, do not generate the same ones.
+pub(crate) struct Numbers {
+    life: u64,
+    next: AtomicU64,
+}
+
+impl Default for Numbers {
+    fn default() -> Self {
+        Self { life: RandomState::new().hash_one(0), next: AtomicU64::new(1) }
+    }
+}
+
+impl Numbers {
+    pub(crate) fn next(&self) -> u64 {
+        self.life.wrapping_add(self.next.fetch_add(1, Ordering::Relaxed))
+    }
+
+    /// Returns a new request id: the upper half of the random number, and a count.
+    pub(crate) fn next_id(&self) -> String {
+        format!("{:08x}-{:x}", self.life >> 32, self.next.fetch_add(1, Ordering::Relaxed))
+    }
+}

@@ -1,0 +1,71 @@
+//! The caller of a request: its token, and the right that the path needs.
+//!
+//! Only rights to the cluster are checked here. Rights to keys, locks and sessions are checked by
+//! the backend, for which each connection has a handle that acts with its token.
+
+use super::visit::Visit;
+use crate::app::{Acting, App, Shared};
+use crate::backend::Refusal;
+use crate::problem::Problem;
+use crate::routes::is_api;
+use axum::extract::Request;
+use axum::http::{HeaderMap, Method, header};
+use axum::middleware::Next;
+use axum::response::Response;
+use copycat_protocol::access::{ClusterRight, Token};
+use std::sync::Arc;
+
+/// Returns the right to the cluster that a request to the API needs. A path that is not listed here
+/// is for administrators.
+fn need(method: &Method, path: &str) -> ClusterRight {
+    let path = path.strip_prefix("/v1/").unwrap_or(path);
+    match (path.split('/').next().unwrap_or_default(), path) {
+        ("kv" | "changes" | "transactions" | "commands" | "queries" | "sessions" | "locks", _)
+        | (_, "auth/self") => ClusterRight::None,
+        ("cluster", _) | (_, "server" | "server/history" | "dashboard" | "/metrics")
+            if method.is_safe() =>
+        {
+            ClusterRight::Read
+        }
+        _ => ClusterRight::Admin,
+    }
+}
+
+/// Returns the secret of a request. Other schemes than `Bearer` are meant for a proxy.
+fn secret(headers: &HeaderMap) -> Option<&str> {
+    let given = headers.get(header::AUTHORIZATION)?;
+    let (scheme, secret) = given.to_str().ok()?.split_once(' ')?;
+    scheme.eq_ignore_ascii_case("bearer").then(|| secret.trim())
+}
+
+/// Checks the caller of a request to the API, and gives its handler the state for its token.
+pub(super) async fn authorize(mut request: Request, next: Next) -> Result<Response, Problem> {
+    let visit = Visit::of(&request);
+    let (auth, secret) = (visit.api.app.backend.auth(), secret(request.headers()));
+    let is_anonymous = secret.is_none() && !auth.is_audited() && auth.is_open();
+    if is_api(request.uri().path()) && !is_anonymous {
+        let need = need(request.method(), request.uri().path());
+        let (token, verdict) = auth.admit(secret, need).await;
+        if let Some(token) = &token {
+            visit.token.get_or_init(|| token.clone());
+        }
+        let app = verdict.and_then(|()| acting(&visit, token)).map_err(Problem::of_query)?;
+        request.extensions_mut().insert(Acting(app));
+    }
+    Ok(next.run(request).await)
+}
+
+fn acting(visit: &Visit, token: Option<Arc<Token>>) -> Result<Shared, Refusal> {
+    let (anonymous, mut last) = (&*visit.api.app, visit.visitor.app());
+    if let Some(app) = last.as_ref().filter(|app| app.token == token) {
+        return Ok(app.clone());
+    }
+    let auth = anonymous.backend.auth();
+    let backend = match &token {
+        Some(token) => auth.acting(token.id)?,
+        None => anonymous.backend.clone(),
+    };
+    let subjects = auth.is_audited().then(Arc::default);
+    let app = App { backend, token, subjects, ..anonymous.clone() };
+    Ok(last.insert(Arc::new(app)).clone())
+}

@@ -1,0 +1,87 @@
+//! The state of one connection and of one request, which the layers share.
+
+use super::Api;
+use crate::app::Shared;
+use crate::budget::Shares;
+use crate::timing::Arrival;
+use axum::extract::Request;
+use axum::http::{HeaderName, HeaderValue};
+use copycat_protocol::access::Token;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+
+pub(super) const REQUEST_ID: HeaderName = HeaderName::from_static("request-id");
+pub(super) const TRACE_PARENT: HeaderName = HeaderName::from_static("traceparent");
+
+/// Maximum length of a request id that is accepted from a client, in bytes.
+const REQUEST_ID_BYTES: usize = 128;
+
+/// The client at the other end of a connection.
+pub(crate) struct Visitor {
+    pub(super) address: IpAddr,
+    pub(crate) arrival: Arrival,
+    memory: Mutex<Shares>,
+    app: Mutex<Option<Shared>>,
+}
+
+impl Visitor {
+    pub(crate) fn new(address: IpAddr, memory: Shares) -> Self {
+        Self { address, arrival: Arrival::default(), memory: memory.into(), app: Mutex::default() }
+    }
+
+    /// Returns the memory of the current request, or later of its response.
+    pub(crate) fn memory(&self) -> MutexGuard<'_, Shares> {
+        self.memory.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the state for the token of the last request. It counts as a connection of the token.
+    pub(super) fn app(&self) -> MutexGuard<'_, Option<Shared>> {
+        self.app.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// One request of a visitor.
+pub(crate) struct Visit {
+    pub(super) api: Arc<Api>,
+    pub(super) visitor: Arc<Visitor>,
+    /// The request's own id, that of the trace that it belongs to, or a generated one.
+    pub(super) id: String,
+    /// The caller's token, once it is known.
+    pub(super) token: OnceLock<Arc<Token>>,
+}
+
+impl Visit {
+    /// Adds a visit to the extensions of a request.
+    pub(crate) fn begin(api: Arc<Api>, visitor: Arc<Visitor>, request: &mut Request) {
+        let headers = request.headers();
+        let given = headers.get(REQUEST_ID).and_then(|id| id.to_str().ok());
+        let given = given.filter(|id| is_sane(id.as_bytes()));
+        let given = given.or_else(|| trace_id(headers.get(TRACE_PARENT)?));
+        let id = given.map_or_else(|| api.ids.next_id(), str::to_string);
+        request.extensions_mut().insert(Arc::new(Self {
+            api,
+            visitor,
+            id,
+            token: OnceLock::new(),
+        }));
+    }
+
+    pub(super) fn of(request: &Request) -> Arc<Self> {
+        request.extensions().get().cloned().expect("the connection has begun a visit")
+    }
+}
+
+/// Returns the id of a trace from a `traceparent` (W3C Trace Context): version, trace, parent and
+/// flags in hexadecimal digits.
+pub(super) fn trace_id(parent: &HeaderValue) -> Option<&str> {
+    let parts: Vec<&[u8]> = parent.as_bytes().split(|&b| b == b'-').collect();
+    let is_hex = |part: &&[u8]| part.iter().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
+    let lengths = parts.iter().map(|part| part.len()).take(4);
+    let id = parts.get(1).filter(|id| id.iter().any(|&b| b != b'0'))?;
+    let is_valid = lengths.eq([2, 32, 16, 2]) && parts.iter().take(4).all(is_hex);
+    str::from_utf8(id).ok().filter(|_| is_valid && parts[0] != b"ff")
+}
+
+fn is_sane(id: &[u8]) -> bool {
+    (1..=REQUEST_ID_BYTES).contains(&id.len()) && id.iter().all(u8::is_ascii_graphic)
+}
