@@ -57,13 +57,11 @@ mod calls;
 pub mod client;
 mod clock;
 mod compat;
-#[cfg(test)]
-mod fuzz;
 pub mod prelude;
-#[cfg(test)]
-mod scenarios;
 mod secret;
 pub mod server;
+#[cfg(test)]
+mod tests;
 pub mod transport;
 mod wire;
 

@@ -3,8 +3,8 @@
 //! A request costs one histogram update. The figures of a second are computed once, at its end.
 
 use crate::backend::{Consistency, Distribution};
+use crate::extract::params;
 use crate::json::OperationRate;
-use crate::params;
 use crate::problem::Failure;
 use axum::http::{Method, StatusCode, Uri};
 use axum::response::Response;

@@ -51,32 +51,23 @@
 mod app;
 mod backend;
 mod budget;
-mod caller;
 mod compat;
-mod conditions;
 mod config;
-mod cursor;
-mod duration;
-mod fence;
+mod extract;
 mod history;
 mod json;
-mod key;
 mod metrics;
 mod middleware;
-mod name;
 mod openapi;
-mod params;
 mod patch;
 mod problem;
 mod public;
 mod recorder;
 mod routes;
-mod scan;
 mod serve;
 mod slow;
 mod status;
 mod timing;
-mod value;
 
 pub use backend::{
     Answer, Auth, Backend, Backup, Batch, Caller, Change, ClusterEvent, Command, Compaction,
@@ -92,7 +83,7 @@ pub use backend::{BudgetUse, Inspection, SessionNote, Troubles};
 pub use backend::{ChangeKind, Changes, Follow, KeyChange};
 pub use compat::*;
 pub use config::HttpConfig;
-pub use duration::parse_duration;
+pub use extract::duration::parse_duration;
 pub use public::PublicUrl;
 pub use serve::{Incident, serve};
 pub use status::{

@@ -65,7 +65,7 @@ pub struct SettingsView {
 #[allow(clippy::trivially_copy_pass_by_ref)] // as serde calls it
 fn as_text<S: Serializer>(time: &Duration, to: S) -> Result<S::Ok, S::Error> {
     let ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-    to.serialize_str(&crate::duration::long_text(ms))
+    to.serialize_str(&crate::extract::duration::long_text(ms))
 }
 
 /// A member of the cluster.

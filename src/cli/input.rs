@@ -1,6 +1,7 @@
 //! Input that is sent to a server as a whole.
 
-use super::{Failure, progress};
+use super::Failure;
+use super::output::progress;
 use std::fs::File;
 use std::io::{Read, Stdin, stdin};
 

@@ -1,57 +1,20 @@
 //! The command line, with one file for each subcommand.
 
-mod addresses;
 mod allocator;
-mod answer;
-mod auth;
-mod bench;
-mod cert;
-mod check;
-mod client;
-mod cluster;
-mod completions;
+mod commands;
 mod config;
-mod destination;
-mod dev;
-mod doctor;
-mod elect;
-mod environment;
-mod export;
-mod follow;
-mod guarded;
-mod import;
+mod http;
 mod input;
-mod keys;
-mod lease;
-mod limits;
-mod list;
-mod lock;
-mod log;
-mod logging;
-mod man;
-mod out;
-mod ports;
-mod progress;
-mod recover;
+mod output;
 mod reload;
-mod repeats;
-mod semaphore;
-mod server;
 mod service;
-mod sessions;
-mod shell;
 mod signals;
-mod snapshot;
-mod template;
-mod tokens;
-mod trust;
-mod txn;
-mod update;
-mod watch;
 
 use clap::error::ErrorKind;
 use clap::{Args, FromArgMatches, Parser, Subcommand, ValueEnum};
 use copycat::server::{ServerError, ServerErrorKind};
+use http::client;
+use output::{logging, out, progress};
 use serde_json::Value;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -76,69 +39,69 @@ struct Cli {
 #[derive(Subcommand)]
 enum Command {
     /// Runs a whole cluster in one process, for trying things out
-    Dev(dev::Dev),
+    Dev(commands::dev::Dev),
     /// Runs one server
-    Server(server::Server),
+    Server(commands::server::Server),
     /// Prints a key's value
-    Get(keys::Get),
+    Get(commands::keys::Get),
     /// Sets a key
-    Put(keys::Put),
+    Put(commands::keys::Put),
     /// Deletes a key, or all keys with a prefix or in a range
-    Delete(keys::Delete),
+    Delete(commands::keys::Delete),
     /// Adds to a number
-    Add(update::Add),
+    Add(commands::update::Add),
     /// Gives a key a new lifetime
-    Touch(update::Touch),
+    Touch(commands::update::Touch),
     /// Lists keys
-    List(list::List),
+    List(commands::list::List),
     /// Changes several keys at once, on a condition
-    Txn(txn::Txn),
+    Txn(commands::txn::Txn),
     /// Writes keys to a file
-    Export(export::Export),
+    Export(commands::export::Export),
     /// Sets the keys of a file
-    Import(import::Import),
+    Import(commands::import::Import),
     /// Prints changes of keys as they happen
-    Watch(watch::Watch),
+    Watch(commands::watch::Watch),
     /// Runs a command while holding a lock
-    Lock(lock::Lock),
+    Lock(commands::lock::Lock),
     /// Runs a command while leading an election
-    Elect(elect::Elect),
+    Elect(commands::elect::Elect),
     /// Runs a command while holding permits of a semaphore
-    Semaphore(semaphore::Semaphore),
+    Semaphore(commands::semaphore::Semaphore),
     #[command(hide = true)]
-    Guarded(guarded::Guarded),
+    Guarded(commands::guarded::Guarded),
     #[command(hide = true)]
-    LockSupervise(lock::Supervise),
+    LockSupervise(commands::lock::Supervise),
     /// Shows, begins and ends sessions
-    Session(sessions::Session),
+    Session(commands::sessions::Session),
     /// Prints the members, the leader and the progress of each member, as `cluster status` does
-    Status(cluster::Status),
+    Status(commands::cluster::Status),
     /// Shows the cluster and changes its members
-    Cluster(cluster::Cluster),
+    Cluster(commands::cluster::Cluster),
     /// Turns tokens on, and manages them and their roles
-    Auth(auth::Auth),
+    Auth(commands::auth::Auth),
     /// Takes snapshots, saves them to files, and makes new clusters from these
-    Snapshot(snapshot::Snapshot),
+    Snapshot(commands::snapshot::Snapshot),
     /// Compacts a server's log
-    Log(log::Log),
+    Log(commands::log::Log),
     /// Puts load on a running cluster and measures rates and latencies
-    Bench(bench::Bench),
+    Bench(commands::bench::Bench),
     /// Carries out these commands at a prompt, with completion and history
-    Shell(shell::Shell),
+    Shell(commands::shell::Shell),
     /// Makes and replaces certificates for TLS
-    Cert(cert::Cert),
+    Cert(commands::cert::Cert),
     /// Checks the configuration file of a server
     Config(config::Config),
     /// Looks at a running cluster and at this machine, and says what to change
-    Doctor(doctor::Doctor),
+    Doctor(commands::doctor::Doctor),
     /// Verifies a data directory that no server is using, without changing it
-    Check(check::Check),
+    Check(commands::check::Check),
     /// Makes a new cluster from the best remaining data directory when a majority is lost for good
-    Recover(recover::Recover),
+    Recover(commands::recover::Recover),
     /// Prints a script with which a shell completes these commands
-    Completions(completions::Completions),
+    Completions(commands::completions::Completions),
     /// Prints the manual page of a command
-    Man(man::Man),
+    Man(commands::man::Man),
 }
 
 impl Command {
@@ -197,10 +160,10 @@ struct Endpoints {
           value_parser = client::checked)]
     endpoints: Vec<String>,
     #[command(flatten)]
-    trust: trust::Trust,
+    trust: http::trust::Trust,
     /// Token, if the cluster needs one; other users can read a flag, so prefer the variable
     #[arg(long, env = "COPYCAT_TOKEN", hide_env_values = true, value_name = "SECRET",
-        value_parser = tokens::secret)]
+        value_parser = config::tokens::secret)]
     token: Option<String>,
 }
 
@@ -271,7 +234,7 @@ impl From<ServerError> for Failure {
         let code = match e.kind() {
             ServerErrorKind::Removed => 0,
             ServerErrorKind::Parameters => 2,
-            ServerErrorKind::InUse => check::IN_USE,
+            ServerErrorKind::InUse => commands::check::IN_USE,
             _ => 1,
         };
         Self::with_code(e, code)
@@ -279,7 +242,7 @@ impl From<ServerError> for Failure {
 }
 
 pub(crate) fn run() -> ExitCode {
-    let given = tokens::sort_out(std::env::args_os().collect());
+    let given = config::tokens::sort_out(std::env::args_os().collect());
     let line = match config::complete(config::command(), given) {
         Ok(line) => line,
         Err(failure) => return report(failure),
@@ -339,7 +302,7 @@ fn carry_out(command: Command) -> ExitCode {
         Command::Bench(c) => c.run(),
         Command::Shell(c) => c.run(),
         Command::Cert(c) => c.run(),
-        Command::Config(c) => c.run(server::Server::check),
+        Command::Config(c) => c.run(commands::server::Server::check),
         Command::Doctor(c) => c.run(),
         Command::Check(c) => c.run(),
         Command::Recover(c) => c.run(false),

@@ -1,7 +1,8 @@
 //! SIGHUP: applies what a server can change while it runs, and names what has to wait.
 
 use super::config::{self, Setting};
-use super::{Cli, Command, Failure, repeats};
+use super::output::repeats;
+use super::{Cli, Command, Failure};
 use clap::FromArgMatches;
 use copycat::Tls;
 

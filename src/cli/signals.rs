@@ -1,6 +1,7 @@
 //! Handling of signals such as Ctrl-C and SIGTERM.
 
-use super::{Failure, out, service};
+use super::output::out;
+use super::{Failure, service};
 use copycat::server::Stopper;
 pub(super) use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM};
 use signal_hook::flag::register_conditional_shutdown;

@@ -4,7 +4,7 @@
 //! carries the leader's current *round*. The reply echoes it, which confirms reads and extends the
 //! lease.
 
-use super::consensus::configuration::Configuration;
+use crate::consensus::membership::configuration::Configuration;
 use bincode::{Decode, Encode};
 use copycat_protocol::{Index, Payload, Term};
 use copycat_storage::{Entry, EntryRef};

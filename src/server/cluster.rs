@@ -1,8 +1,8 @@
 //! The members of a cluster, and operations on them.
 
 use super::inbox::Inbox;
+use super::monitor::view::View;
 use super::requests::Request;
-use super::view::View;
 use crate::Error;
 use crate::engine::machine::Outcome;
 use crate::engine::{

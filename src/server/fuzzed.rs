@@ -1,6 +1,6 @@
 //! Sample frames of peers, for the mutation tests.
 
-use super::transport::frame::{Frame, Hello, Me, Purpose, Rejection, Splice, Welcome};
+use super::peer::frame::{Frame, Hello, Me, Purpose, Rejection, Splice, Welcome};
 use crate::engine::machine::Ask;
 use crate::engine::sessions::Submit;
 use crate::engine::{

@@ -1,7 +1,7 @@
 //! The event queue of a driver. Everything that happens to a server goes through it.
 
+use super::peer::frame::{Question, Refused};
 use super::requests::{Refusal, Reply, ReplyTo, Request};
-use super::transport::frame::{Question, Refused};
 use crate::engine::{Engine, Identity, Message, RequestId, ServerId, Traffic, Worked};
 use async_channel::{Receiver, Sender};
 use async_lock::{Semaphore, SemaphoreGuardArc};

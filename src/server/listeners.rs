@@ -1,6 +1,6 @@
 //! Event listeners of the embedding program. They run on one thread, separate from the driver's.
 
-use super::feed::Feeds;
+use super::monitor::feed::Feeds;
 use crate::engine::{Event, MemberChange, ServerId};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};

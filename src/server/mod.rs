@@ -7,61 +7,45 @@
 //! ```
 
 mod audit;
-#[cfg(feature = "http")]
-mod backend;
 mod budgets;
 mod builder;
-mod cache;
 mod cluster;
-mod cores;
 mod descriptors;
-mod disks;
+mod disk;
 mod driver;
-mod durability;
 mod error;
-mod feed;
-mod flusher;
 #[cfg(test)]
 pub(crate) mod fuzzed;
 mod gate;
+#[cfg(feature = "http")]
+mod http;
 mod inbox;
-mod lag;
 mod listeners;
-mod machine;
-mod maintenance;
 mod monitor;
 mod native;
-mod plan;
+mod peer;
 mod port;
 mod probe;
 mod requests;
 mod running;
-mod settings;
-mod stamp;
-mod start;
-mod transport;
-mod view;
-mod votes;
 mod waiters;
-mod watchdog;
-mod worker;
 
 use crate::clock;
 #[allow(deprecated)]
 pub use crate::compat::{Answer, Refusal};
 pub use builder::Builder;
+pub use builder::plan::Storage;
 pub use cluster::{Cluster, ClusterMember};
+pub use disk::durability::Durability;
+pub(crate) use disk::durability::is_unflushed;
 #[doc(hidden)]
-pub use disks::remedy;
-pub use durability::Durability;
-pub(crate) use durability::is_unflushed;
+pub use disk::open::remedy;
+#[doc(hidden)]
+pub use disk::stamp::is_copy;
 pub use error::{ServerError, ServerErrorKind};
 #[cfg(test)]
 pub(crate) use native::understood;
-pub use plan::Storage;
 pub use probe::Probe;
 #[cfg(test)]
 pub(crate) use requests::Request;
 pub use running::{Server, Stopper};
-#[doc(hidden)]
-pub use stamp::is_copy;

@@ -1,7 +1,7 @@
 //! A handle by which a supervisor watches over a server.
 
 use super::inbox::{Event, Inbox};
-use super::view::Views;
+use super::monitor::view::Views;
 use crate::engine::Status;
 use copycat_runtime as runtime;
 use std::time::Duration;

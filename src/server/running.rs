@@ -3,9 +3,9 @@
 use super::ServerError;
 use super::cluster::Cluster;
 use super::driver::Stopped;
-use super::feed::Feeds;
 use super::inbox::{Event, Inbox};
 use super::listeners::Listeners;
+use super::monitor::feed::Feeds;
 use super::port::{Caller, Port, Read, Typed};
 use super::probe::Probe;
 use super::requests::Reply as Answered;

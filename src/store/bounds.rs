@@ -4,7 +4,8 @@
 //! They are checked before a command is logged, and never when it is applied: an entry in the log
 //! keeps its effect. The HTTP API has bounds of its own, which are tighter.
 
-use super::{Command, LockValue, Operation, Permits, Target, puts};
+use super::{Command, LockValue, Operation, Permits, Target};
+use crate::keys::puts;
 use copycat_protocol::limited;
 use copycat_protocol::locks::{LOCK_PERMITS, LOCK_VALUE_BYTES};
 

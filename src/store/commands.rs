@@ -1,11 +1,12 @@
 //! The execution of commands, and of the operations of transactions.
 
+use crate::keys::puts::Put;
+use crate::keys::updates::{self, is_between, number};
+use crate::keys::{list, puts};
 use crate::locks::{Lock, Wish};
-use crate::puts::Put;
-use crate::updates::{self, is_between, number};
 use crate::{
     Command, Condition, Context, Event, KeyRange, Life, Operation, OperationOutput, Output,
-    Predicate, SessionId, Store, Value, list, puts,
+    Predicate, SessionId, Store, Value,
 };
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use copycat_engine::planted_here;

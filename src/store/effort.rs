@@ -1,6 +1,7 @@
 //! Estimates of the keys that a task changes or reads, and of the events that it sends.
 
-use super::{Command, KeyRange, Operation, Query, Record, Store, TimerData, access, list, puts};
+use super::{Command, KeyRange, Operation, Query, Record, Store, TimerData, access};
+use crate::keys::{list, puts};
 use copycat_engine::machine::{GREAT_EFFORT, Task, decode_operation, total_effort};
 use copycat_protocol::access::Rights;
 

@@ -3,7 +3,8 @@
 //! The answer is the leader's, with the leader's consistency: a key has the same value on all
 //! servers that have it at the same version.
 
-use super::{Answer, Item, Listed, Listing, Query, Store, sizes};
+use super::{Answer, Item, Listed, Listing, Query, Store};
+use crate::keys::sizes;
 
 /// Returns a query whose page has the key without its value, if it exists. Leaders of all releases
 /// know it.

@@ -9,29 +9,17 @@
 //! - A session without keys, watches, locks and a lock delay has no part, unless it has subscribed.
 
 mod access;
-mod batches;
 mod bounds;
-mod changes;
 mod commands;
-mod defrag;
 mod effort;
+mod history;
 mod keys;
 pub mod large;
-mod list;
 mod locks;
-mod puts;
-mod record;
 mod rehearsal;
-mod removed;
-mod resync;
-mod returning;
-mod sizes;
 mod snapshot;
-mod updates;
 mod watches;
-mod writes;
 
-pub use changes::{ANY_KEY, CHANGES_BYTES};
 pub use copycat_protocol::changes::{ChangeKind, Changes, Follow, KeyChange};
 pub use copycat_protocol::keys::{
     Answer, Command, Condition, Event, Item, Listed, Listing, Operation, OperationOutput, Output,
@@ -42,23 +30,25 @@ pub use copycat_protocol::locks::{
     LockWaiter, Permits, WaiterState,
 };
 pub use copycat_protocol::ranges::{KeyRange, Scan};
+pub use history::changes::{ANY_KEY, CHANGES_BYTES};
 pub use locks::wait_topic;
 pub use snapshot::keys as keys_in_snapshot;
 
-use batches::Batches;
 use copycat_engine::SessionId;
 use copycat_engine::machine::{
     Bincode, Commit, CompactionMode, Context, Frozen, HELD_BYTES, Sessions, SnapshotError,
     SnapshotReader, StateMachine, Task, Timer, TimerId, Upkeep, decode_operation, encode_operation,
 };
 use copycat_protocol::access::{AccessError, Need, Right, Rights, Visible};
+use history::removed::{Local, Removed};
 use imbl::{OrdMap, OrdSet};
-use keys::Keys;
+use keys::batches::Batches;
+use keys::puts;
+use keys::record::{Authors, Expiry, Meta, Record};
+use keys::sizes::Sizes;
+use keys::tree::Keys;
 use locks::Lock;
-use record::{Authors, Expiry, Meta, Record};
-use removed::{Local, Removed};
 use serde::{Deserialize, Serialize};
-use sizes::Sizes;
 use snapshot::FrozenStore;
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -147,8 +137,8 @@ pub struct Store {
     authors: Local<Authors>,
     batches: Batches,
     removed: Removed,
-    changes: Local<changes::Window>,
-    defrag: Local<defrag::Defrag>,
+    changes: Local<history::changes::Window>,
+    defrag: Local<keys::defrag::Defrag>,
     locks: OrdMap<Vec<u8>, Lock>,
     /// The locks that nobody has any more.
     freed: Local<Removed>,
@@ -212,7 +202,7 @@ impl Store {
 
     /// Returns the first visible keys of a session, and the first visible locks that it holds.
     fn holdings(&self, session: SessionId, limit: u64, visible: access::Both<'_>) -> Answer {
-        let limit = usize::try_from(limit.min(list::ITEMS)).unwrap_or(usize::MAX);
+        let limit = usize::try_from(limit.min(keys::list::ITEMS)).unwrap_or(usize::MAX);
         let [keys, locks] = visible.map(|visible| self.parts.get(&session).zip(visible));
         let keys = keys.map(|(part, visible)| {
             let onward = |start: &[u8]| part.keys.between(start, None);
@@ -506,7 +496,7 @@ impl Store {
                 Answer::Lock(self.locks.get(&lock).map(|found| found.view(&lock)))
             }
             Query::Locks { after, limit } => {
-                self.list_locks(after.as_deref(), limit.min(list::ITEMS), visible)
+                self.list_locks(after.as_deref(), limit.min(keys::list::ITEMS), visible)
             }
             Query::Holdings { session, limit } => {
                 self.holdings(session, limit, [Some(Visible::ALL); 2])
@@ -519,7 +509,7 @@ impl Store {
             }
             Query::LockState { lock, most } => self.lock_state(&lock, most),
             Query::LockStates { after, limit } => {
-                self.list_lock_states(after.as_deref(), limit.min(list::ITEMS), visible)
+                self.list_lock_states(after.as_deref(), limit.min(keys::list::ITEMS), visible)
             }
             Query::LockDelay { session } => {
                 Answer::LockDelay(self.parts.get(&session).map_or(0, |part| part.lock_delay_ms))

@@ -2,7 +2,7 @@
 //! effect, and whether it can also depends on the effects of its own operations.
 
 use super::{Context, Event, Keys, Operation, Output, Record, SessionId, Store};
-use super::{list, updates};
+use crate::keys::{list, updates};
 
 impl Store {
     /// Returns the output of the transaction if these operations cannot be executed: they would

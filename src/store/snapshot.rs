@@ -12,10 +12,10 @@
 
 use super::Target;
 use super::locks::{Lock, More, Wait};
-use super::puts::{single, values};
-use super::record::{Author, Contents};
-use super::removed::{FrozenRemoved, Local, Removed};
 use super::{Authors, Batches, Expiry, Keys, Meta, Part, Record, Sizes, Store};
+use crate::history::removed::{FrozenRemoved, Local, Removed};
+use crate::keys::puts::{single, values};
+use crate::keys::record::{Author, Contents};
 use copycat_engine::machine::{
     Frozen, Held, SnapshotError, SnapshotReader, SnapshotWriter, TimerId, decode_operation,
 };

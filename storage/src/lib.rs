@@ -20,31 +20,28 @@ mod disk;
 mod entries;
 mod entry;
 mod error;
-mod file_disk;
 mod job;
 mod log;
 mod mapping;
-mod mem_disk;
 mod meta;
 mod names;
-mod ram_disk;
 mod snapshot;
 mod storage;
 
 pub use archive::Archive;
 pub use check::{Report, SegmentReport, check};
+pub use disk::file::{
+    DirectoryError, FileDisk, FileFlush, HISTORY, MappedFile, clear_directory, create_directory,
+};
+pub use disk::ram::{AnyDisk, RamDisk};
+pub use disk::simulated::{MemDisk, MemFile, MemFlush};
 pub use disk::{Disk, DiskFile, Flush};
 pub use entries::each_entry;
 pub use entry::{Entry, EntryRef};
 pub use error::{AppendError, Corrupt, OpenError, WorkError};
-pub use file_disk::{
-    DirectoryError, FileDisk, FileFlush, HISTORY, MappedFile, clear_directory, create_directory,
-};
 pub use job::{FlushJob, Persisted};
 pub use log::{Bounds, Compacted, CompactionJob, Lookup, PrepareJob, Prepared, SegmentInfo};
-pub use mem_disk::{MemDisk, MemFile, MemFlush};
 pub use meta::Meta;
-pub use ram_disk::{AnyDisk, RamDisk};
 pub use snapshot::{
     Incoming, InstallError, Reference, Refused, Snapshot, SnapshotInfo, SnapshotJob,
     SnapshotSource, SnapshotStream, StageJob, Staged, Written, renumber_snapshot,

@@ -4,7 +4,7 @@ use super::keys::{Key, ListItem, keys, previous};
 use super::locks::Mode;
 use super::text::{Encoding, owned};
 use crate::backend::{self, Item, LockMode, LockOutput, Operation, OperationOutput};
-use crate::cursor;
+use crate::extract::cursor;
 use copycat_protocol::Code;
 use serde::Serialize;
 use utoipa::ToSchema;

@@ -2,8 +2,8 @@
 
 use super::object::Object;
 use super::text::{self, Encoding};
-use crate::duration::parse_duration;
-use crate::params::bad_duration;
+use crate::extract::duration::parse_duration;
+use crate::extract::params::bad_duration;
 use crate::problem::Problem;
 use copycat_protocol::access::{
     self, ANONYMOUS, Access, AccessError, Hash, NAME_BYTES, PREFIX_BYTES, ROLES_OF_TOKEN, RULES,

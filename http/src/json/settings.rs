@@ -1,7 +1,7 @@
 //! Changes of the cluster's settings.
 
 use crate::backend::{NamedSettings, Setting};
-use crate::duration::parse_duration;
+use crate::extract::duration::parse_duration;
 use crate::problem::Problem;
 use serde::Deserialize;
 use utoipa::ToSchema;

@@ -4,10 +4,10 @@
 use super::visit::{TRACE_PARENT, Visit, trace_id};
 use crate::app::App;
 use crate::backend::Consistency;
+use crate::extract::key::{self, decoded};
+use crate::extract::name;
 use crate::history::{Kind, is_failure};
 use crate::json::{SlowRequest, StageTimes};
-use crate::key::{self, decoded};
-use crate::name;
 use crate::problem::{Failure, Problem};
 use crate::routes::{CONSISTENCY, INDEX, SERVED_BY, queries};
 use crate::slow::is_refusal;

@@ -3,9 +3,9 @@
 use super::cluster::{CHANGE, READ, read};
 use super::{Acting, App, locate, number_in_path, of_server, stamped};
 use crate::backend::{Refusal, Reply};
+use crate::extract::key;
+use crate::extract::params::Params;
 use crate::json::{self, Object, auth as shapes};
-use crate::key;
-use crate::params::Params;
 use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::{StatusCode, Uri};

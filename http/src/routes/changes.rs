@@ -3,11 +3,11 @@
 use super::sse::{self, Said};
 use super::{Acting, App, accept, stamped, wait};
 use crate::backend::{Changes, Consistency, Follow, KeyChange, KeyRange, Read, Reply};
+use crate::extract::key;
+use crate::extract::params::Params;
+use crate::extract::scan::{LARGEST_PAGE, Wanted};
 use crate::json::{self, ChangePage};
-use crate::key;
-use crate::params::Params;
 use crate::problem::Problem;
-use crate::scan::{LARGEST_PAGE, Wanted};
 use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;

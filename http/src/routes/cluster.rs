@@ -3,10 +3,10 @@
 
 use super::{Acting, App, number_in_path, of_server, stamped};
 use crate::backend::Change;
+use crate::extract::params::Params;
+use crate::extract::value::read_json;
 use crate::json;
-use crate::params::Params;
 use crate::problem::Problem;
-use crate::value::read_json;
 use axum::extract::Request;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;

@@ -2,7 +2,7 @@
 
 use super::App;
 use crate::backend::{Answer, Consistency, KeyRange, Query, Read, Reply};
-use crate::params::Params;
+use crate::extract::params::Params;
 use crate::problem::Problem;
 
 /// Parameters of a list that a count does not take.

@@ -7,8 +7,8 @@
 use super::sse::{self, Said};
 use super::{Acting, Shared, accept, cluster, of_server};
 use crate::backend::{Feed, Refusal};
+use crate::extract::params::Params;
 use crate::json::{self, Dashboard, DashboardDelta, DashboardState, FeedEvent};
-use crate::params::Params;
 use crate::patch::patch;
 use crate::problem::Problem;
 use axum::extract::Request;

@@ -3,9 +3,9 @@
 use super::sse::{self, Said};
 use super::{Acting, App, InFlight, Shared, accept, sessions, stamped, wait};
 use crate::backend::{Batch, Event, EventPage, Poll, Told};
-use crate::caller::Claims;
+use crate::extract::caller::Claims;
+use crate::extract::params::Params;
 use crate::json;
-use crate::params::Params;
 use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, header};

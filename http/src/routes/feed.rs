@@ -3,8 +3,8 @@
 use super::sse::{self, Said};
 use super::{Acting, accept, of_server, wait};
 use crate::backend::{ClusterEvent, Feed, Refusal};
+use crate::extract::params::Params;
 use crate::json;
-use crate::params::Params;
 use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, header};

@@ -1,7 +1,7 @@
 //! `/livez`, `/readyz`, `/openapi.json`, and the home page.
 
 use super::{Acting, page};
-use crate::params::Params;
+use crate::extract::params::Params;
 use crate::problem::Problem;
 use axum::http::{HeaderMap, HeaderName, Uri, header};
 use axum::response::{IntoResponse, Response};

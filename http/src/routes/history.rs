@@ -1,8 +1,8 @@
 //! `GET /v1/server/history` and `GET /v1/cluster/history`: the last hour.
 
 use super::{Acting, Shared, compress, of_server};
+use crate::extract::params::Params;
 use crate::json;
-use crate::params::Params;
 use crate::problem::Problem;
 use crate::recorder::Tape;
 use axum::http::{HeaderMap, StatusCode, Uri};

@@ -3,7 +3,7 @@
 use super::submit::at;
 use super::{App, empty, stamped};
 use crate::backend::{Item, Reply};
-use crate::conditions::etag;
+use crate::extract::conditions::etag;
 use crate::json;
 use crate::problem::Problem;
 use axum::http::{HeaderValue, StatusCode, header};

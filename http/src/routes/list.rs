@@ -3,10 +3,10 @@
 use super::listing::Listing;
 use super::{App, InFlight, Shared, accept, count, item, stamped, stream, wait};
 use crate::backend::{Changes, Consistency, Follow, Read, Reply, Scan};
+use crate::extract::params::Params;
+use crate::extract::scan::{self, Wanted};
 use crate::json;
-use crate::params::Params;
 use crate::problem::Problem;
-use crate::scan::{self, Wanted};
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use std::time::Duration;

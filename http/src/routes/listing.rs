@@ -3,11 +3,11 @@
 use super::App;
 use super::paging::read_again;
 use crate::backend::{Answer, Listed, Query, Read, Reply, Scan};
-use crate::cursor;
+use crate::extract::cursor;
+use crate::extract::params::Params;
+use crate::extract::scan::PAGE_BYTES;
 use crate::json;
-use crate::params::Params;
 use crate::problem::Problem;
-use crate::scan::PAGE_BYTES;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 
 /// A list of keys.

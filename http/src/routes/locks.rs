@@ -8,14 +8,14 @@ use crate::backend::{
     Answer, Caller, Command, LockMode, LockOutput, LockRequest, LockState, Output, Permits, Query,
     Read, Reply, WatchedLock,
 };
-use crate::caller::{Claims, is_known};
-use crate::conditions::etag;
-use crate::cursor;
+use crate::extract::caller::{Claims, is_known};
+use crate::extract::conditions::etag;
+use crate::extract::cursor;
+use crate::extract::name;
+use crate::extract::params::Params;
+use crate::extract::value::read_lock_value;
 use crate::json;
-use crate::name;
-use crate::params::Params;
 use crate::problem::Problem;
-use crate::value::read_lock_value;
 use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};

@@ -3,9 +3,9 @@
 use super::paging::limit;
 use super::{Acting, App, cluster, of_server};
 use crate::backend::{EntryView, Refusal, Told};
+use crate::extract::key;
+use crate::extract::params::Params;
 use crate::json;
-use crate::key;
-use crate::params::Params;
 use crate::problem::Problem;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;

@@ -3,11 +3,11 @@
 
 use super::{App, stamped};
 use crate::backend::{Refusal, Unanswered};
-use crate::caller::{Claims, is_known};
+use crate::extract::caller::{Claims, is_known};
+use crate::extract::params::Params;
+use crate::extract::value::read_json;
 use crate::json::{self, MachineAnswer, MachineCommand, MachineQuery, Object};
-use crate::params::Params;
 use crate::problem::Problem;
-use crate::value::read_json;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;

@@ -36,9 +36,9 @@ pub(crate) mod watches;
 
 use crate::app::{Acting, App, InFlight, Shared};
 use crate::backend::Reply;
-use crate::key;
-use crate::name;
-use crate::params;
+use crate::extract::key;
+use crate::extract::name;
+use crate::extract::params;
 use crate::problem::Problem;
 use crate::status::ServerView;
 use axum::Router;
@@ -217,7 +217,7 @@ mod tests {
     fn document_lists_exactly_the_served_paths() {
         let mut served: Vec<_> =
             routes().into_iter().map(|(path, _)| path.replace('*', "")).collect();
-        served.retain(|path| path != crate::key::PATH);
+        served.retain(|path| path != crate::extract::key::PATH);
         served.sort();
         let mut told = crate::openapi::paths(true);
         told.sort();

@@ -2,9 +2,9 @@
 
 use super::{Acting, App, accept, compress, of_server};
 use crate::backend::{Refusal, Report};
+use crate::extract::params::Params;
 use crate::json::{self, ClusterReport, ServerReport};
 use crate::metrics::{self, Format};
-use crate::params::Params;
 use crate::problem::Problem;
 use crate::slow::KEPT;
 use crate::timing::micros;

@@ -1,10 +1,10 @@
 //! Pages of sessions and of locks.
 
 use crate::backend::{Consistency, Read};
-use crate::cursor;
-use crate::params::Params;
+use crate::extract::cursor;
+use crate::extract::params::Params;
+use crate::extract::scan::{LARGEST_PAGE, PAGE};
 use crate::problem::Problem;
-use crate::scan::{LARGEST_PAGE, PAGE};
 use axum::http::{HeaderMap, HeaderValue, header};
 use axum::response::Response;
 

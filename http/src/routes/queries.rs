@@ -3,11 +3,11 @@
 use super::listing::Listing;
 use super::{Acting, count, machine, stamped};
 use crate::backend::{Answer, Query};
+use crate::extract::params::Params;
+use crate::extract::value::read_json;
 use crate::json::decode;
 use crate::json::{self, Object, QueryAnswer, QueryRequest};
-use crate::params::Params;
 use crate::problem::Problem;
-use crate::value::read_json;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;

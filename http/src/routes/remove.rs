@@ -3,13 +3,13 @@
 use super::submit::{internal, returned, submit};
 use super::{App, stamped};
 use crate::backend::Output;
-use crate::caller::Claims;
-use crate::conditions;
-use crate::fence::Fence;
+use crate::extract::caller::Claims;
+use crate::extract::conditions;
+use crate::extract::fence::Fence;
+use crate::extract::params::Params;
+use crate::extract::scan;
 use crate::json::{self, decode};
-use crate::params::Params;
 use crate::problem::Problem;
-use crate::scan;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::Response;
 

@@ -3,13 +3,13 @@
 use super::paging::{self, Page};
 use super::{Acting, locate, number_in_path, stamped};
 use crate::backend::SessionView;
-use crate::caller::{Claims, real};
-use crate::cursor;
-use crate::duration::parse_duration;
+use crate::extract::caller::{Claims, real};
+use crate::extract::cursor;
+use crate::extract::duration::parse_duration;
+use crate::extract::params::{Params, bad_duration};
+use crate::extract::value::read_json;
 use crate::json;
-use crate::params::{Params, bad_duration};
 use crate::problem::Problem;
-use crate::value::read_json;
 use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;

@@ -2,8 +2,8 @@
 
 use super::{Acting, INDEX, InFlight, TERM, cluster, locate, of_server};
 use crate::backend::Refusal;
+use crate::extract::params::Params;
 use crate::json;
-use crate::params::Params;
 use crate::problem::Problem;
 use axum::body::Body;
 use axum::extract::Request;

@@ -1,7 +1,7 @@
 //! Server-Sent Events (HTML Standard, section 9.2): a response that continues message by message.
 
 use super::InFlight;
-use crate::params;
+use crate::extract::params;
 use crate::problem::Problem;
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};

@@ -3,8 +3,8 @@
 use super::holders::{held, limit_mismatch, lock_not_found, named, stale, would_deadlock};
 use super::{App, stamp};
 use crate::backend::{Caller, Command, Item, LockState, Operation, Output, Refusal, Reply};
-use crate::caller::is_known;
-use crate::conditions::etag;
+use crate::extract::caller::is_known;
+use crate::extract::conditions::etag;
 use crate::json::decode::{KEYED_READ_BYTES, READ_BYTES};
 use crate::problem::Problem;
 use axum::http::header;

@@ -2,9 +2,9 @@
 
 use super::{App, item};
 use crate::backend::Read;
-use crate::conditions;
-use crate::duration;
-use crate::params::Params;
+use crate::extract::conditions;
+use crate::extract::duration;
+use crate::extract::params::Params;
 use crate::problem::Problem;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use axum::response::Response;

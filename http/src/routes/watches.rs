@@ -3,12 +3,12 @@
 use super::submit::{internal, submit};
 use super::{Acting, locate, number_in_path, sessions, stamped};
 use crate::backend::{Command, Output};
-use crate::caller::Claims;
+use crate::extract::caller::Claims;
+use crate::extract::params::Params;
+use crate::extract::value::read_json;
 use crate::json::decode;
 use crate::json::{self, Object};
-use crate::params::Params;
 use crate::problem::Problem;
-use crate::value::read_json;
 use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;

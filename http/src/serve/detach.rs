@@ -1,6 +1,6 @@
 //! Requests that do not keep their connection's read buffer.
 
-use crate::params;
+use crate::extract::params;
 use axum::http::{HeaderValue, Request, Uri};
 
 /// Copies the target and the headers of a request that waits. They refer to hyper's read buffer, so

@@ -4,9 +4,10 @@
 //! `--join`, neither `COPYCAT_BOOTSTRAP` nor the file's `bootstrap` counts. The file's settings
 //! that are left are put into the command line, so that clap treats them like all others.
 
+use super::environment;
 use super::file::File;
 use super::{FILE, PRINT, SERVERS, options};
-use crate::cli::{Failure, environment};
+use crate::cli::Failure;
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};

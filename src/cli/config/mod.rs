@@ -4,11 +4,17 @@
 //! clap's definitions are the only list of these options. A flag `--segment-size` is also the
 //! variable `COPYCAT_SEGMENT_SIZE` and the key `segment-size` of the file, without further code.
 
+pub(super) mod addresses;
+pub(super) mod environment;
 mod file;
 mod layers;
+pub(super) mod limits;
+pub(super) mod ports;
 mod print;
+pub(super) mod tokens;
 
-use super::{Cli, Failure, out};
+use super::output::out;
+use super::{Cli, Failure};
 use clap::builder::BoolishValueParser;
 use clap::{
     Arg, ArgAction, Args, Command, CommandFactory, FromArgMatches, Subcommand, value_parser,
@@ -131,7 +137,7 @@ fn described<S: FromArgMatches>(command: &Command, file: &File) -> Option<S> {
     let mut line = vec!["copycat".to_string(), "server".to_string()];
     line.extend(entries.map(|entry| format!("--{}={}", entry.key, entry.value)));
     // Variables may complete the file, but a wrong one must not hide its faults.
-    let alone = || super::environment::without(command.clone()).try_get_matches_from(&line);
+    let alone = || environment::without(command.clone()).try_get_matches_from(&line);
     let matches = command.clone().try_get_matches_from(&line).or_else(|_| alone()).ok()?;
     S::from_arg_matches(matches.subcommand_matches("server")?).ok()
 }
@@ -169,7 +175,7 @@ impl Config {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::server::Server;
+    use crate::cli::commands::server::Server;
     use clap::FromArgMatches;
 
     #[test]

@@ -1,7 +1,8 @@
 //! `--print-config`
 
 use super::layers::{Setting, Source};
-use crate::cli::{Failure, out};
+use crate::cli::Failure;
+use crate::cli::output::out;
 
 /// Prints the settings as a file that sets them. Defaults are comments.
 pub(in crate::cli) fn print(settings: &[Setting]) -> Result<(), Failure> {

@@ -1,7 +1,7 @@
 //! The inputs and outputs of an engine.
 
 use super::events::Event;
-use super::work::Worked;
+use super::snapshot::work::Worked;
 use super::{Change, Traffic};
 use crate::machine::{ApplyError, Ask};
 use crate::message::Message;

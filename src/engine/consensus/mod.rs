@@ -13,62 +13,37 @@
 //! - A linearizable query reads a state at or above its read index: the commit index at a moment,
 //!   after the query arrived, at which this server was provably the leader.
 
-mod applying;
-mod background;
-mod change;
+mod apply;
 mod clock;
-pub(crate) mod configuration;
-mod damage;
-mod digests;
 mod dispatch;
 mod election;
 mod events;
-mod executor_slot;
-mod expiry;
 #[cfg(feature = "planted-bugs")]
 mod explore;
-mod feeding;
-mod follower;
-mod installing;
 mod io;
-mod joining;
 mod judging;
-mod laggards;
-mod leader;
-mod level;
-mod loading;
-mod membership;
-mod preference;
-mod progress;
-mod promises;
-mod quorum;
-mod reads;
-mod recent;
+pub(crate) mod membership;
 mod replication;
 mod room;
+mod snapshot;
 mod status;
 mod submit;
-mod terms;
 mod timing;
-mod traffic;
-mod transfer;
-mod upkeep;
-mod work;
 
 #[allow(deprecated)]
 pub use crate::compat::Response;
-pub use background::Failed;
-pub use configuration::{Configuration, FeatureLevel, Member};
+pub use apply::executor_slot::{AppliedJob, ApplyJob};
 pub use copycat_protocol::{
     Change, ConfigurationError, MEMBERS, MemberStatus, MemberType, Refusal,
 };
 pub use events::{Event, MemberChange};
-pub use executor_slot::{AppliedJob, ApplyJob};
 pub use io::{Fatal, Input, Output, Query, Unserved};
-pub use joining::record_join;
+pub use membership::configuration::{Configuration, FeatureLevel, Member};
+pub use membership::joining::record_join;
+pub use replication::traffic::Traffic;
+pub use snapshot::background::Failed;
+pub use snapshot::work::{Work, Worked};
 pub use status::{MemberProgress, Status};
-pub use traffic::Traffic;
-pub use work::{Work, Worked};
 
 use super::machine::{Applied, CompactionMode, MachineType, Replica, Topic};
 use super::message::{Message, WireEntry};
@@ -76,25 +51,25 @@ use super::options::Options;
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use super::options::planted;
 use super::sessions::Submit;
-use background::Background;
+use apply::executor_slot::ExecutorSlot;
+use apply::reads::Reads;
 use clock::LogClock;
-use configuration::Configurations;
 use copycat_protocol::{
     Index, Kind, Now, Outcome, Reply, RequestId, Role, ServerId, Term, decode, encode,
 };
 use copycat_storage::{AppendError, Disk, FlushJob, Storage};
 use dispatch::Met;
 use election::Candidate;
-use executor_slot::ExecutorSlot;
-use feeding::Feeding;
-use follower::Follower;
-use installing::Installing;
 use judging::Voters;
-use leader::Leader;
-use promises::Promises;
-use reads::Reads;
-use recent::Recent;
+use membership::configuration::Configurations;
+use replication::feeding::Feeding;
+use replication::follower::Follower;
+use replication::leader::Leader;
+use replication::promises::Promises;
+use replication::recent::Recent;
 use room::Room;
+use snapshot::background::Background;
+use snapshot::installing::Installing;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -144,7 +119,7 @@ pub struct Engine<D: Disk> {
     feeding: Feeding,
     /// The request that waits until another member leads.
     transfer_reply: Option<RequestId>,
-    attempts: preference::Attempts,
+    attempts: election::preference::Attempts,
     met: BTreeMap<ServerId, Met>,
     clock: LogClock,
     /// Time at which a leader of any term was last heard. A restarted server acts as if it had just
@@ -259,7 +234,7 @@ impl<D: Disk> Engine<D> {
             global: 0,
             feeding: Feeding::default(),
             transfer_reply: None,
-            attempts: preference::Attempts::default(),
+            attempts: election::preference::Attempts::default(),
             met: BTreeMap::new(),
             clock,
             heard: (!fresh && !led && !at_once).then_some(now.monotonic),
@@ -524,7 +499,7 @@ impl<D: Disk> Engine<D> {
 
     /// Returns the number of voters that a commit needs.
     pub fn quorum(&self) -> usize {
-        quorum::majority(self.configuration().voters().count())
+        replication::quorum::majority(self.configuration().voters().count())
     }
 
     fn send(&mut self, to: ServerId, message: Message) {

@@ -10,7 +10,7 @@
 
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use super::planted;
-use super::progress::Progress;
+use super::replication::progress::Progress;
 use super::{AppendError, CompactionMode, Engine, Event, Kind, Output, RoleState};
 use crate::message::WireEntry;
 use crate::sessions::Submit;

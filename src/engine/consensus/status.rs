@@ -1,7 +1,7 @@
 //! The status of an engine, for operators.
 
-use super::executor_slot::Seen;
-use super::progress::Progress;
+use super::apply::executor_slot::Seen;
+use super::replication::progress::Progress;
 use super::{Engine, MemberType, RoleState};
 use copycat_protocol::{Identity, Index, Role, ServerId, Term};
 use copycat_storage::Disk;

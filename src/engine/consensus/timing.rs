@@ -36,7 +36,7 @@
 
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use super::planted;
-use super::progress::Progress;
+use super::replication::progress::Progress;
 use super::{Configuration, Engine};
 use crate::message::WireEntry;
 use copycat_protocol::{LARGEST_ENTRY, Settings};

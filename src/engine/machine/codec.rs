@@ -1,7 +1,7 @@
 //! Encodings for the operations of a state machine in the log, on the wire and in snapshots.
 
 use super::StateMachine;
-use crate::consensus::configuration::Configuration;
+use crate::consensus::membership::configuration::Configuration;
 use crate::sessions::{KeepAlive, Keyed, Register, Unregister};
 use bincode::enc::write::SizeWriter;
 use copycat_protocol::access::AccessChange;

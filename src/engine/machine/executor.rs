@@ -14,7 +14,7 @@ use super::live::{Live, Origin};
 use super::principals::{Principal, changed_access};
 use super::timers::Timers;
 use super::{Codec, CompactionMode, StateMachine};
-use crate::consensus::configuration::Configuration;
+use crate::consensus::membership::configuration::Configuration;
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use crate::planted_here;
 use crate::sessions::{Answer, Keyed, Outcome, Register, Session, Sessions, Tails};

@@ -1,7 +1,7 @@
 //! The executor, with a machine that reports what its context offers.
 
 use super::*;
-use crate::consensus::configuration::Configuration;
+use crate::consensus::membership::configuration::Configuration;
 use crate::sessions::{DEFAULT_WINDOW_MS, Keyed, Limits, Register};
 use copycat_protocol::{Kind, Settings, encode};
 use copycat_storage::EntryRef;

@@ -1,12 +1,13 @@
 //! The builder of a server: its storage, its addresses and its limits.
 
+pub(super) mod cores;
+pub(super) mod plan;
+pub(super) mod start;
 #[cfg(feature = "http")]
 mod web;
 
 use super::budgets;
-use super::durability::Durability;
-use super::plan::{Settings, Storage};
-use super::start;
+use super::disk::durability::Durability;
 use super::{Server, ServerError};
 use crate::calls::TIMEOUT;
 use crate::engine::machine::{MachineType, StateMachine};
@@ -14,6 +15,7 @@ use crate::engine::{LEVEL, MemberType, NamedSettings, ServerId, Setting};
 use crate::transport::{Tcp, Transport};
 use crate::wire;
 use copycat_tls::Tls;
+use plan::{Settings, Storage};
 use std::marker::PhantomData;
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,10 +1,10 @@
 //! The HTTP API of a server: its settings in the builder, and its start.
 
 use super::Builder;
+use super::plan::{Serve, Settings, Storage};
 use crate::engine::machine::{MachineType, StateMachine};
-use crate::server::backend::ServerBackend;
 use crate::server::descriptors::Descriptors;
-use crate::server::plan::{Serve, Settings, Storage};
+use crate::server::http::ServerBackend;
 use crate::server::port::Port;
 use crate::store::Store;
 use async_channel::Receiver;

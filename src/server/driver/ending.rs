@@ -1,11 +1,11 @@
 //! The end of a server: by request, by removal, by refusal of its peers, or by an error.
 
+use super::settings::Learned;
 use super::{Driver, Stopped};
 use crate::clock;
 use crate::engine::{Configuration, Now, Role, ServerId};
 use crate::server::inbox::{Arriving, Event};
-use crate::server::settings::Learned;
-use crate::server::transport::frame::{Refused, Rejection};
+use crate::server::peer::frame::{Refused, Rejection};
 use copycat_runtime as runtime;
 use copycat_storage::{Corrupt, Disk};
 use std::collections::BTreeSet;

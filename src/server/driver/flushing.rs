@@ -2,7 +2,7 @@
 
 use super::{Driver, Stopped, advice};
 use crate::engine::{Event as EngineEvent, Input, Now};
-use crate::server::durability::Durability;
+use crate::server::disk::durability::Durability;
 use std::time::Duration;
 use tracing::info;
 

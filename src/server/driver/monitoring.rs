@@ -7,7 +7,7 @@ use crate::engine::{
 };
 use crate::server::monitor::END_REASONS;
 use crate::server::monitor::timeline::{Progress, Step};
-use crate::server::transport::frame::{Frame, Question};
+use crate::server::peer::frame::{Frame, Question};
 use async_channel::Sender;
 use copycat_storage::{AnyDisk, Disk};
 use std::collections::BTreeMap;

@@ -3,8 +3,8 @@
 use super::{Driver, Stopped, advice};
 use crate::engine::{Event as EngineEvent, Now, Output, Role};
 use crate::server::clock;
-use crate::server::transport::frame::Frame;
-use crate::server::votes::Ballot;
+use crate::server::monitor::votes::Ballot;
+use crate::server::peer::frame::Frame;
 use std::sync::atomic::Ordering;
 use tracing::{debug, info, warn};
 

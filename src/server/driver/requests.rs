@@ -3,7 +3,7 @@
 use super::{Driver, Stopped};
 use crate::engine::Now;
 use crate::engine::node::{Effect, Return};
-use crate::server::transport::frame::Frame;
+use crate::server::peer::frame::Frame;
 
 impl Driver {
     /// Sends the requests and replies that the desk has decided on.

@@ -4,7 +4,12 @@
 //! Only a reader adds anything up. Without the HTTP API there is no reader.
 
 mod copies;
+pub(super) mod feed;
+pub(super) mod lag;
 pub(crate) mod timeline;
+pub(super) mod view;
+pub(super) mod votes;
+pub(super) mod watchdog;
 
 use super::budgets::Budgets;
 use crate::engine::ServerId;

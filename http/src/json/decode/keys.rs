@@ -5,12 +5,12 @@ use super::{
     Bounds, DELETED_KEYS, Fault, NO_SESSION, Parts, condition, key, parts, returning, ttl,
 };
 use crate::backend::{self, KeyRange, Operation, Predicate, Scan};
+use crate::extract::key::KEY_BYTES;
+use crate::extract::scan::{self, Wanted};
 use crate::json::command::{AddCommand, AddOp, CreateCommand, Put, TouchCommand};
 use crate::json::cond::{Bound, ValueBetween};
 use crate::json::ranges::{DeleteOp, DeletePrefix, ListQuery, Order, RangeFields};
 use crate::json::text;
-use crate::key::KEY_BYTES;
-use crate::scan::{self, Wanted};
 
 /// Maximum number of items in all lists of a transaction or a batch together.
 pub(super) const LISTED_KEYS: u64 = 10_000;

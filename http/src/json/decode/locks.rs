@@ -5,8 +5,8 @@ use super::super::locks::Mode;
 use super::super::text::{self, Encoding};
 use super::{Bounds, Fault, command, content_type, lock};
 use crate::backend::{self, LockMode, LockRequest, LockValue, Permits};
-use crate::duration::parse_duration;
-use crate::params::LONGEST_WAIT;
+use crate::extract::duration::parse_duration;
+use crate::extract::params::LONGEST_WAIT;
 use copycat_protocol::Code;
 use copycat_protocol::locks::{LOCK_PERMITS, LOCK_VALUE_BYTES};
 

@@ -1,8 +1,8 @@
 //! Conversion of ranges, lists and comparisons back into JSON shapes.
 
 use crate::backend::{self, KeyRange, Scan};
-use crate::cursor;
-use crate::duration;
+use crate::extract::cursor;
+use crate::extract::duration;
 use crate::json::command::{AddCommand, Command, CreateCommand, Op, TouchCommand};
 use crate::json::cond::{Bound, Cond, ValueBetween, ValueBounds, VersionBetween, VersionBounds};
 use crate::json::ranges::{DeleteOp, DeletePrefix, EmptyIs, ListQuery, Order, RangeFields, Values};

@@ -1,0 +1,462 @@
+//! Conversion of the port's commands back into JSON shapes: the log shows them as they were sent.
+
+mod keys;
+
+use super::command::{
+    AddOp, Command, DeleteCommand, Guarded, KeyCondition, KeyName, LockCommand, OnDeadlock, Op,
+    Put, PutCommand, Revoke, SetLockValue, Transaction, Unlock, Unwatch, Watch,
+};
+use super::cond::{AllOf, AnyOf, Cond, ExistsIs, LockIs, NotOf, ValueIs, VersionIs};
+use super::ranges::DeleteOp;
+use super::text::{self, owned};
+use crate::backend::{
+    self, Condition, KeyRange, LockMode, Operation, Permits, Predicate, Target, Told,
+};
+use crate::extract::duration;
+use serde::Serialize;
+use serde_json::Value;
+use utoipa::ToSchema;
+
+/// The content of a log entry.
+#[derive(Serialize, ToSchema)]
+#[serde(untagged)]
+pub(crate) enum Said {
+    One(Box<Command>),
+    /// A batch.
+    Several(Vec<Command>),
+}
+
+/// The content of a log entry of any state machine.
+#[derive(Serialize)]
+#[serde(untagged)]
+pub(crate) enum Shown {
+    Said(Said),
+    /// A command of a state machine other than the built-in one.
+    Other(Value),
+}
+
+pub(super) fn shown(logged: &Told<backend::Command>) -> Option<Shown> {
+    match logged {
+        Told::Keys(command) => said(command).map(Shown::Said),
+        Told::Other(command) => Some(Shown::Other(command.clone())),
+    }
+}
+
+fn said(command: &backend::Command) -> Option<Said> {
+    match command {
+        backend::Command::Batch(commands) => {
+            Some(Said::Several(commands.iter().filter_map(one).collect()))
+        }
+        other => Some(Said::One(Box::new(one(other)?))),
+    }
+}
+
+/// Converts a command that can be part of another. Batches cannot.
+fn one(command: &backend::Command) -> Option<Command> {
+    match command {
+        backend::Command::Put { key, value, content_type, ttl_ms, ephemeral, condition } => {
+            let ephemeral = *ephemeral;
+            let Put { key, key_encoding, value, encoding, content_type, ttl, .. } =
+                put(key, value, content_type, *ttl_ms);
+            let condition = when(condition);
+            Some(Command::Put(PutCommand {
+                key,
+                key_encoding,
+                value,
+                encoding,
+                content_type,
+                ttl,
+                ephemeral,
+                condition,
+                returns: false,
+            }))
+        }
+        backend::Command::Delete { key, condition } => {
+            let KeyName { key, key_encoding } = name(key);
+            let (condition, returns) = (when(condition), false);
+            Some(Command::Delete(DeleteCommand { key, key_encoding, condition, returns }))
+        }
+        backend::Command::DeletePrefix { prefix, limit } => {
+            Some(keys::delete_range(&KeyRange::of_prefix(prefix.clone()), *limit))
+        }
+        backend::Command::DeleteRange { range, limit } => Some(keys::delete_range(range, *limit)),
+        backend::Command::Returning { command, .. } => one(command).map(keys::returning),
+        backend::Command::Add { .. }
+        | backend::Command::Create { .. }
+        | backend::Command::Touch { .. } => keys::update(command),
+        backend::Command::Transaction { condition, then, otherwise, .. } => {
+            Some(Command::Transaction(Transaction {
+                condition: (*condition != Predicate::All(Vec::new())).then(|| cond(condition)),
+                then: then.iter().map(op).collect(),
+                otherwise: otherwise.iter().map(op).collect(),
+            }))
+        }
+        backend::Command::Guarded { lock, token, command } => {
+            let ((lock, lock_encoding), token) = (owned(lock), *token);
+            Some(Command::Guarded(Guarded {
+                lock,
+                lock_encoding,
+                token,
+                command: Box::new(one(command)?),
+            }))
+        }
+        backend::Command::Watch { target, values, .. }
+        | backend::Command::Subscribe { target, values, .. } => {
+            Some(Command::Watch(watch(target, *values)))
+        }
+        backend::Command::Unwatch { watch } => Some(Command::Unwatch(Unwatch { watch: *watch })),
+        backend::Command::Unlock { lock, token } => {
+            let (lock, lock_encoding) = owned(lock);
+            Some(Command::Unlock(Unlock { lock, lock_encoding, token: *token }))
+        }
+        backend::Command::Revoke { lock, session } => {
+            let (lock, lock_encoding) = owned(lock);
+            Some(Command::Revoke(Revoke { lock, lock_encoding, session: *session }))
+        }
+        backend::Command::Dismiss { lock, session, .. } => {
+            let (lock, lock_encoding) = owned(lock);
+            Some(Command::Dismiss(Revoke { lock, lock_encoding, session: *session }))
+        }
+        backend::Command::Lock { lock, mode, wait_ms, queue }
+        | backend::Command::Acquire { lock, mode, wait_ms, queue } => {
+            Some(Command::Lock(lock_command(lock, *mode, *wait_ms, *queue)))
+        }
+        backend::Command::Claim { lock, mode, wait_ms, queue, permits, value, refuse_deadlock } => {
+            let (text, encoding) = value.as_ref().map(|value| text::text(&value.bytes)).unzip();
+            let plain = lock_command(lock, *mode, *wait_ms, *queue);
+            let (limit, permits) = permits.map(|Permits { limit, count }| (limit, count)).unzip();
+            Some(Command::Lock(LockCommand {
+                mode: plain.mode.filter(|_| limit.is_none()),
+                limit,
+                permits,
+                value: text.map(Into::into),
+                encoding,
+                content_type: value.as_ref().map(|value| value.content_type.clone()),
+                deadlock: refuse_deadlock.then_some(OnDeadlock::Refuse),
+                ..plain
+            }))
+        }
+        backend::Command::SetLockValue { lock, token, value } => {
+            let ((lock, lock_encoding), (text, encoding)) = (owned(lock), text::text(&value.bytes));
+            Some(Command::SetLockValue(SetLockValue {
+                lock,
+                lock_encoding,
+                token: *token,
+                value: text.into(),
+                encoding: Some(encoding),
+                content_type: Some(value.content_type.clone()),
+            }))
+        }
+        backend::Command::Downgrade { lock, token } => {
+            let (lock, lock_encoding) = owned(lock);
+            Some(Command::Downgrade(Unlock { lock, lock_encoding, token: *token }))
+        }
+        // No client can send these.
+        backend::Command::Inline { .. }
+        | backend::Command::Resync { .. }
+        | backend::Command::BoundEvents { .. } => None,
+        backend::Command::Batch(_) => None,
+    }
+}
+
+fn lock_command(lock: &[u8], mode: LockMode, wait_ms: u64, queue: bool) -> LockCommand {
+    let (lock, lock_encoding) = owned(lock);
+    let wait = (wait_ms > 0).then(|| duration::text(wait_ms));
+    let mode = Some(mode.into());
+    LockCommand { lock, lock_encoding, mode, wait, queue, ..LockCommand::default() }
+}
+
+fn watch(target: &Target, values: bool) -> Watch {
+    match target {
+        Target::Key(key) => {
+            let (key, key_encoding) = owned(key);
+            Watch { key: Some(key), key_encoding, values, ..Watch::default() }
+        }
+        Target::Prefix(prefix) => {
+            let (all, (prefix, prefix_encoding)) = (prefix.is_empty(), owned(prefix));
+            Watch { prefix: Some(prefix), prefix_encoding, all, values, ..Watch::default() }
+        }
+    }
+}
+
+fn name(key: &[u8]) -> KeyName {
+    let (key, key_encoding) = owned(key);
+    KeyName { key, key_encoding }
+}
+
+fn put(key: &[u8], value: &[u8], content_type: &str, ttl_ms: u64) -> Put {
+    let (key, key_encoding) = owned(key);
+    let (value, encoding) = text::text(value);
+    let content_type = Some(content_type.into());
+    let ttl = (ttl_ms > 0).then(|| duration::text(ttl_ms));
+    Put {
+        key,
+        key_encoding,
+        value: value.into_owned(),
+        encoding: Some(encoding),
+        content_type,
+        ttl,
+        ephemeral: false,
+        session: None,
+    }
+}
+
+fn when(condition: &Condition) -> Option<KeyCondition> {
+    match condition {
+        Condition::Always => None,
+        Condition::Absent => Some(KeyCondition::Exists(false)),
+        Condition::Exists => Some(KeyCondition::Exists(true)),
+        Condition::Versions(versions) => match versions.as_slice() {
+            [version] => Some(KeyCondition::Version(*version)),
+            many => Some(KeyCondition::Versions(many.to_vec())),
+        },
+    }
+}
+
+fn cond(predicate: &Predicate) -> Cond {
+    match predicate {
+        Predicate::All(all) => Cond::All(AllOf { all: all.iter().map(cond).collect() }),
+        Predicate::Any(any) => Cond::Any(AnyOf { any: any.iter().map(cond).collect() }),
+        Predicate::Not(not) => Cond::Not(NotOf { not: Box::new(cond(not)) }),
+        Predicate::Version { key, version } => {
+            let (key, key_encoding) = owned(key);
+            Cond::Version(Box::new(VersionIs { key, key_encoding, version: *version }))
+        }
+        Predicate::Exists { key, exists } => {
+            let (key, key_encoding) = owned(key);
+            Cond::Exists(Box::new(ExistsIs { key, key_encoding, exists: *exists }))
+        }
+        Predicate::Value { key, value } => {
+            let (key, key_encoding) = owned(key);
+            let (value, encoding) = text::text(value);
+            let (value, encoding) = (value.into_owned(), Some(encoding));
+            Cond::Value(Box::new(ValueIs { key, key_encoding, value, encoding }))
+        }
+        Predicate::Lock { lock, token } => {
+            let (lock, lock_encoding) = owned(lock);
+            Cond::Lock(Box::new(LockIs { lock, lock_encoding, token: *token }))
+        }
+        Predicate::VersionBetween { key, above, below } => {
+            keys::version_between(key, *above, *below)
+        }
+        Predicate::ValueBetween { key, above, below } => {
+            keys::value_between(key, above.as_deref(), below.as_deref())
+        }
+        Predicate::NumberBetween { key, above, below } => keys::number_between(key, *above, *below),
+        Predicate::Empty { range, empty } => keys::empty(range, *empty),
+    }
+}
+
+fn op(operation: &Operation) -> Op {
+    match operation {
+        Operation::Put { key, value, content_type, ttl_ms } => {
+            Op::Put(put(key, value, content_type, *ttl_ms))
+        }
+        Operation::PutEphemeral { key, value, content_type, ttl_ms, session } => {
+            let session = Some(*session).filter(|&session| session != 0);
+            Op::Put(Put { ephemeral: true, session, ..put(key, value, content_type, *ttl_ms) })
+        }
+        Operation::Delete { key } => {
+            let KeyName { key, key_encoding } = name(key);
+            Op::Delete(DeleteOp { key: Some(key), key_encoding, ..DeleteOp::default() })
+        }
+        Operation::DeleteRange { range, limit } => keys::delete_op(range, *limit),
+        Operation::Get { key } => Op::Get(name(key)),
+        Operation::List(scan) => keys::list(scan),
+        Operation::Add { key, by } => {
+            let KeyName { key, key_encoding } = name(key);
+            Op::Add(AddOp { key, key_encoding, by: *by })
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::backend::{LockValue, Scan};
+    use crate::config::HttpConfig;
+    use crate::json::decode::{self, WATCHES};
+
+    /// Returns a batch with one command of every kind, with bytes that are not text.
+    fn everything() -> backend::Command {
+        let (key, value, content_type) =
+            (b"\xff/k".to_vec(), b"\0\xfe".to_vec(), "a/b".to_string());
+        let put = |condition| backend::Command::Put {
+            key: key.clone(),
+            value: value.clone(),
+            content_type: content_type.clone(),
+            ttl_ms: if condition == Condition::Always { 1500 } else { 0 },
+            ephemeral: condition == Condition::Exists,
+            condition,
+        };
+        let (start, end) = (b"\xff".to_vec(), Some(b"\xff/z".to_vec()));
+        let range = KeyRange { prefix: b"\xff".to_vec(), start, end };
+        let scan = |descending| Scan {
+            range: range.clone(),
+            from: Some(key.clone()),
+            descending,
+            limit: 7,
+            max_bytes: 8,
+            separator: Some(b"/".to_vec()),
+            values: !descending,
+        };
+        let leaves = vec![
+            Predicate::Version { key: key.clone(), version: 0 },
+            Predicate::Exists { key: b"a".to_vec(), exists: false },
+            Predicate::Value { key: key.clone(), value: value.clone() },
+            Predicate::Value { key: b"a".to_vec(), value: Vec::new() },
+            Predicate::Lock { lock: key.clone(), token: 7 },
+            Predicate::Lock { lock: b"l".to_vec(), token: 8 },
+            Predicate::VersionBetween { key: key.clone(), above: Some(3), below: None },
+            Predicate::ValueBetween { key: key.clone(), above: None, below: Some(value.clone()) },
+            Predicate::ValueBetween { key: key.clone(), above: Some(vec![]), below: Some(vec![1]) },
+            Predicate::NumberBetween { key: key.clone(), above: Some(-3), below: Some(3) },
+            Predicate::Empty { range: range.clone(), empty: true },
+            Predicate::Empty { range: KeyRange::default(), empty: false },
+        ];
+        let lock_value =
+            LockValue { bytes: value.clone(), content_type: "application/octet-stream".into() };
+        let claim = |permits, value| backend::Command::Claim {
+            refuse_deadlock: true,
+            lock: key.clone(),
+            mode: LockMode::Exclusive,
+            wait_ms: 0,
+            queue: false,
+            permits,
+            value,
+        };
+        let any = Predicate::Any(vec![Predicate::Not(Box::new(Predicate::All(leaves)))]);
+        let operations = vec![
+            Operation::Put {
+                key: key.clone(),
+                value: value.clone(),
+                content_type: content_type.clone(),
+                ttl_ms: 60_000,
+            },
+            Operation::Delete { key: key.clone() },
+            Operation::Get { key: b"a".to_vec() },
+            Operation::PutEphemeral {
+                key: key.clone(),
+                value: value.clone(),
+                content_type: content_type.clone(),
+                ttl_ms: 0,
+                session: 5,
+            },
+            Operation::Add { key: key.clone(), by: i64::MIN },
+            Operation::DeleteRange { range: range.clone(), limit: 3 },
+            Operation::DeleteRange { range: KeyRange::default(), limit: 3 },
+            Operation::List(scan(true)),
+            Operation::List(scan(false)),
+        ];
+        let transaction = |condition| backend::Command::Transaction {
+            condition,
+            then: operations.clone(),
+            otherwise: operations[1..].to_vec(),
+            max_bytes: decode::READ_BYTES / 4,
+        };
+        let returning = |command| backend::Command::Returning {
+            command: Box::new(command),
+            max_bytes: decode::READ_BYTES / 4,
+        };
+        backend::Command::Batch(vec![
+            put(Condition::Always),
+            put(Condition::Absent),
+            put(Condition::Exists),
+            put(Condition::Versions(vec![7])),
+            put(Condition::Versions(vec![])),
+            backend::Command::Delete {
+                key: key.clone(),
+                condition: Condition::Versions(vec![7, 8]),
+            },
+            backend::Command::DeletePrefix { prefix: key.clone(), limit: 3 },
+            backend::Command::DeletePrefix { prefix: Vec::new(), limit: 4 },
+            backend::Command::DeleteRange { range: range.clone(), limit: 5 },
+            returning(put(Condition::Absent)),
+            returning(backend::Command::DeleteRange { range: range.clone(), limit: 5 }),
+            backend::Command::Add {
+                key: key.clone(),
+                by: -5,
+                ttl_ms: 1500,
+                condition: Condition::Exists,
+            },
+            backend::Command::Create {
+                prefix: key.clone(),
+                value: value.clone(),
+                content_type: content_type.clone(),
+                ttl_ms: 1500,
+                ephemeral: true,
+            },
+            backend::Command::Touch {
+                key: key.clone(),
+                ttl_ms: 1500,
+                condition: Condition::Versions(vec![7]),
+            },
+            transaction(any),
+            transaction(Predicate::All(Vec::new())),
+            backend::Command::Guarded {
+                lock: key.clone(),
+                token: 9,
+                command: Box::new(put(Condition::Always)),
+            },
+            backend::Command::Watch {
+                target: Target::Key(key.clone()),
+                values: true,
+                limit: WATCHES,
+            },
+            backend::Command::Unwatch { watch: 3 },
+            backend::Command::Downgrade { lock: key.clone(), token: Some(9) },
+            backend::Command::Acquire {
+                lock: key.clone(),
+                mode: LockMode::Shared,
+                wait_ms: 0,
+                queue: true,
+            },
+            claim(Some(Permits { limit: 5, count: 2 }), None),
+            claim(None, Some(lock_value.clone())),
+            backend::Command::SetLockValue { lock: key.clone(), token: None, value: lock_value },
+            backend::Command::Unlock { lock: key.clone(), token: None },
+            backend::Command::Unlock { lock: b"l".to_vec(), token: Some(9) },
+            backend::Command::Revoke { lock: key.clone(), session: 4 },
+            backend::Command::Dismiss { lock: key.clone(), session: 5, wait: None },
+        ])
+    }
+
+    #[test]
+    fn shown_commands_can_be_sent_again() {
+        let command = everything();
+        let Some(Said::Several(shown)) = said(&command) else { panic!("a batch is several") };
+        let sent: Vec<_> = shown.iter().map(|c| serde_json::json!({ "command": c })).collect();
+        let text = serde_json::to_vec(&sent).expect("JSON");
+        let read = crate::json::parse(&text, 32).expect("the same shapes");
+        let (config, read_bytes) = (HttpConfig::default(), decode::READ_BYTES);
+        let bounds = decode::Bounds { config: &config, session: true, read_bytes };
+        assert_eq!(decode::batch(read, bounds).expect("within the limits"), command);
+    }
+
+    #[test]
+    fn watches_are_shown_as_they_were_sent() {
+        for target in [b"\xff".as_slice(), b"a", b""].map(|prefix| Target::Prefix(prefix.to_vec()))
+        {
+            let command = backend::Command::Watch { target, values: false, limit: WATCHES };
+            let Some(Said::One(shown)) = said(&command) else { panic!("it is one") };
+            let Command::Watch(shape) = *shown else { panic!("it is a watch") };
+            assert_eq!(decode::watch(shape).expect("the same shape"), command);
+        }
+    }
+
+    #[test]
+    fn a_lock_is_shown_as_it_was_asked_for() {
+        let shown = |lock: &[u8], wait_ms| {
+            let (lock, mode) = (lock.to_vec(), backend::LockMode::Shared);
+            let said = said(&backend::Command::Lock { lock, mode, wait_ms, queue: true });
+            serde_json::to_value(said).expect("JSON")
+        };
+        let expected = serde_json::json!({"lock": {"lock": "l", "mode": "shared", "wait": "1500ms",
+            "queue": true}});
+        assert_eq!(shown(b"l", 1500), expected);
+        assert_eq!(
+            (&shown(b"\xff", 0)["lock"]["wait"], &shown(b"\xff", 0)["lock"]["lock"]),
+            (&None::<u8>.into(), &"/w==".into())
+        );
+    }
+}

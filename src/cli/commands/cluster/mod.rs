@@ -1,0 +1,53 @@
+//! `copycat cluster`
+
+mod change;
+mod settings;
+mod status;
+mod view;
+
+use crate::cli::Failure;
+use clap::{Args, Subcommand};
+pub(in crate::cli) use status::Status;
+pub(in crate::cli) use view::cell;
+
+#[derive(Args)]
+#[command(after_help = "Examples:\n  copycat cluster status\n  copycat cluster transfer 2")]
+pub(in crate::cli) struct Cluster {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Prints the members, the leader and the progress of each member
+    Status(Status),
+    /// Makes a member active or passive; an active member votes as soon as it has caught up
+    Promote(change::Promote),
+    /// Makes a member passive or reserve, so that it no longer votes
+    Demote(change::Demote),
+    /// Removes a member, dead or alive; a running one stops
+    Remove(change::Remove),
+    /// Removes the server at the endpoint, which then stops
+    Leave(change::Leave),
+    /// Transfers leadership to another member
+    Transfer(change::Transfer),
+    /// Sets the priority of a member as a leader
+    Priority(change::Priority),
+    /// Prints or changes the settings that all members share, such as the election timeout
+    Settings(settings::Settings),
+}
+
+impl Cluster {
+    pub(in crate::cli) fn run(self) -> Result<(), Failure> {
+        match self.command {
+            Command::Status(c) => c.run(),
+            Command::Promote(c) => c.run(),
+            Command::Demote(c) => c.run(),
+            Command::Remove(c) => c.run(),
+            Command::Leave(c) => c.run(),
+            Command::Transfer(c) => c.run(),
+            Command::Priority(c) => c.run(),
+            Command::Settings(c) => c.run(),
+        }
+    }
+}

@@ -1,0 +1,130 @@
+//! The data of earlier runs: the cluster that it belongs to, and the addresses of its servers.
+
+use crate::cli::Failure;
+use crate::cli::commands::check::is_of_one_server;
+use async_std::io;
+use async_trait::async_trait;
+use copycat::engine::{Configuration, Index, Kind, decode};
+use copycat::transport::{Connection, Listener, Tcp, Transport};
+use copycat_storage::{FileDisk, each_entry, stored_configuration};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// Returns the data directory of one server.
+pub(super) fn directory(data: &Path, id: u64) -> PathBuf {
+    data.join(format!("server-{id}"))
+}
+
+/// The contents of the directories: the newest configuration of all, if there is one. Without a
+/// configuration nothing was promised yet, so an interrupted first start simply begins again.
+#[derive(Default)]
+pub(super) struct Kept {
+    newest: Option<Configuration>,
+    /// The servers whose directories exist.
+    there: Vec<u64>,
+}
+
+/// Returns the newest configuration in one directory.
+fn configuration(disk: &FileDisk) -> Option<(Index, Configuration)> {
+    let stored =
+        stored_configuration(disk).and_then(|bytes| decode::<(Index, Configuration)>(&bytes).ok());
+    stored.or_else(|| {
+        // The configuration's file only repeats the log, and may not have been written yet.
+        let mut logged = None;
+        each_entry(disk, |entry| {
+            if entry.kind == Kind::Configuration as u8
+                && let Ok(configuration) = decode::<Configuration>(entry.data)
+            {
+                logged = Some((entry.index, configuration));
+            }
+        });
+        logged
+    })
+}
+
+impl Kept {
+    /// Reads the directories of all servers.
+    ///
+    /// # Errors
+    /// Fails if a directory cannot be read or is in use by a server, or if `data` is the directory
+    /// of a single server.
+    pub(super) fn read(data: &Path) -> Result<Self, Failure> {
+        if is_of_one_server(data) {
+            let text = format!(
+                "{} is the data directory of one server: name another with --data",
+                data.display()
+            );
+            return Err(Failure::with_code(text, 2));
+        }
+        let (mut newest, mut there): (Option<(Index, Configuration)>, _) = (None, Vec::new());
+        for id in 1..=u64::from(super::MOST) {
+            let path = directory(data, id);
+            if !path.exists() {
+                continue;
+            }
+            there.push(id);
+            let disk = FileDisk::open_read_only(&path).map_err(Failure::new)?;
+            let found = configuration(&disk).filter(|(index, found)| {
+                !found.members.is_empty() && newest.as_ref().is_none_or(|(other, _)| other < index)
+            });
+            newest = found.or(newest);
+        }
+        Ok(Self { newest: newest.map(|(_, configuration)| configuration), there })
+    }
+
+    /// Returns the servers of the cluster that have a directory here or never had one. A member
+    /// without a directory that others have already met runs elsewhere.
+    pub(super) fn own(&self) -> Option<Vec<u64>> {
+        let members = &self.newest.as_ref()?.members;
+        let own = members.iter().filter(|&(id, member)| {
+            self.there.contains(id)
+                || member.identity.is_none() && (1..=u64::from(super::MOST)).contains(id)
+        });
+        Some(own.map(|(&id, _)| id).collect())
+    }
+
+    /// Deletes the directories of the servers, and nothing else in `data`.
+    pub(super) fn delete(self, data: &Path) -> Result<(), Failure> {
+        let paths: Vec<_> = self.there.iter().map(|&id| directory(data, id)).collect();
+        let has_files = |path: &Path| path.read_dir().is_ok_and(|mut all| all.next().is_some());
+        if let Some(path) = paths.iter().find(|path| has_files(path) && !is_of_one_server(path)) {
+            let text = format!("{} is no data directory: nothing was deleted", path.display());
+            return Err(Failure::with_code(text, 2));
+        }
+        paths.iter().try_for_each(|path| {
+            let failed = |e| Failure::new(format!("cannot delete {}: {e}", path.display()));
+            std::fs::remove_dir_all(path).map_err(failed)
+        })
+    }
+
+    /// Returns all members with their former peer addresses.
+    pub(super) fn members(&self) -> Option<Vec<(u64, String)>> {
+        let members = &self.newest.as_ref()?.members;
+        Some(members.iter().map(|(&id, member)| (id, member.peer.clone())).collect())
+    }
+}
+
+/// A TCP transport that dials the servers of this process at their current ports, whatever ports
+/// they had when the cluster began.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Moved(Arc<BTreeMap<String, String>>);
+
+impl Moved {
+    pub(super) fn new(kept: &Kept, now: &[(u64, String)]) -> Self {
+        let then: BTreeMap<u64, String> = kept.members().unwrap_or_default().into_iter().collect();
+        let moved = now.iter().filter_map(|(id, at)| Some((then.get(id)?.clone(), at.clone())));
+        Self(Arc::new(moved.collect()))
+    }
+}
+
+#[async_trait]
+impl Transport for Moved {
+    async fn listen(&self, address: &str) -> io::Result<Box<dyn Listener>> {
+        Tcp.listen(address).await
+    }
+
+    async fn dial(&self, address: &str) -> io::Result<Connection> {
+        Tcp.dial(self.0.get(address).map_or(address, String::as_str)).await
+    }
+}

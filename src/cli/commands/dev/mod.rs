@@ -1,0 +1,223 @@
+//! `copycat dev`
+
+mod kept;
+
+use super::cert;
+use super::server::Tuning;
+use crate::cli::config::limits;
+use crate::cli::config::ports::Ports;
+use crate::cli::output::logging::Logs;
+use crate::cli::output::out;
+use crate::cli::reload::Reload;
+use crate::cli::{Failure, allocator, signals};
+use clap::Args;
+use copycat::Tls;
+use copycat::server::{Server, Storage};
+use copycat::store::Store;
+use kept::{Kept, Moved};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
+
+/// The distance of the peer ports from the HTTP ports.
+const PEER_PORTS: u16 = 1000;
+/// The maximum number of servers in one process.
+const MOST: u16 = 9;
+
+#[derive(Args)]
+#[command(
+    after_help = "Example:\n  copycat dev\n  curl -X PUT http://127.0.0.1:8700/v1/kv/hello -d world"
+)]
+#[command(mut_arg("tls", |arg| arg.num_args(0..=1).default_missing_value("copycat-certs").help(
+    "Use TLS on all ports, with the certificates of this directory, which are made if it does not \
+     exist [without DIR: copycat-certs]"
+)))]
+pub(in crate::cli) struct Dev {
+    /// Number of servers [default: that of the existing data, else 3]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=i64::from(MOST)))]
+    servers: Option<u16>,
+    /// Directory in which the data is kept between runs
+    #[arg(long, env = "COPYCAT_DATA", default_value = "./copycat-data")]
+    data: PathBuf,
+    /// HTTP address of the first server; the others use the next ports, and peers listen 1,000
+    /// ports above
+    #[arg(long, env = "COPYCAT_HTTP", default_value = "127.0.0.1:8700", value_name = "ADDR")]
+    http: SocketAddr,
+    /// Delete the data of earlier runs, and begin with an empty cluster
+    #[arg(long)]
+    reset: bool,
+    /// Start no servers, and show an incident that a dashboard has saved
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["servers", "reset", "tls"])]
+    replay: Option<PathBuf>,
+    #[command(flatten)]
+    tuning: Tuning,
+    #[command(flatten)]
+    ports: Ports,
+    #[command(flatten)]
+    logs: Logs,
+}
+
+/// The number and the addresses of one of the servers.
+struct Place {
+    id: u64,
+    http: SocketAddr,
+    peer: SocketAddr,
+}
+
+impl Dev {
+    /// Returns the servers of the existing cluster, or of a new one.
+    fn places(&self, kept: &Kept) -> Result<Vec<Place>, Failure> {
+        let ids: Vec<u64> =
+            kept.own().unwrap_or_else(|| (1..=u64::from(self.servers.unwrap_or(3))).collect());
+        if self.servers.is_some_and(|servers| usize::from(servers) != ids.len()) {
+            return Err(Failure::with_code(
+                format!(
+                    "{} holds a cluster of {} servers: leave --servers out, or choose another \
+                     --data, or delete it with --reset",
+                    self.data.display(),
+                    ids.len()
+                ),
+                2,
+            ));
+        }
+        let port = |id: u64, above: u16| {
+            let offset = u16::try_from(id - 1).ok().and_then(|offset| offset.checked_add(above));
+            offset
+                .and_then(|offset| self.http.port().checked_add(offset))
+                .filter(|_| self.http.port() != 0)
+        };
+        let place = |id: u64| {
+            let http = SocketAddr::new(self.http.ip(), port(id, 0)?);
+            Some(Place { id, http, peer: self.dialled(port(id, PEER_PORTS)?) })
+        };
+        let places: Option<Vec<Place>> = ids.iter().map(|&id| place(id)).collect();
+        places.ok_or_else(|| {
+            let most = u64::from(u16::MAX - PEER_PORTS) - ids.iter().max().unwrap_or(&1) + 1;
+            Failure::with_code(format!("--http {}: choose a port from 1 to {most}", self.http), 2)
+        })
+    }
+
+    /// Returns the address at which a port is reached. Nobody can dial `0.0.0.0`.
+    fn dialled(&self, port: u16) -> SocketAddr {
+        match self.http.ip() {
+            IpAddr::V4(Ipv4Addr::UNSPECIFIED) => (Ipv4Addr::LOCALHOST, port).into(),
+            IpAddr::V6(Ipv6Addr::UNSPECIFIED) => (Ipv6Addr::LOCALHOST, port).into(),
+            host => (host, port).into(),
+        }
+    }
+
+    /// Returns the options of the log.
+    pub(in crate::cli) fn logs(&self) -> &Logs {
+        &self.logs
+    }
+
+    /// Checks the addresses of the first server. Returns the certificates, if any.
+    fn protect(&self) -> Result<Option<Tls>, Failure> {
+        if let Some(directory) = self.ports.tls.as_ref().filter(|directory| !directory.exists()) {
+            let hosts = [self.dialled(0).ip().to_string(), "localhost".into()];
+            cert::init(directory, &hosts, None).map_err(Failure::new)?;
+        }
+        let peer = self.dialled(self.http.port().saturating_add(PEER_PORTS));
+        self.ports.protect(&self.http.to_string(), &peer.to_string(), None)
+    }
+
+    pub(in crate::cli) fn run(self) -> Result<(), Failure> {
+        if let Some(file) = &self.replay {
+            return replay(file, self.http);
+        }
+        let hangups = signals::Hangups::defer()?;
+        self.logs.start()?;
+        limits::raise_open_files();
+        let kept = Kept::read(&self.data)?;
+        let (kept, old) = if self.reset { (Kept::default(), Some(kept)) } else { (kept, None) };
+        let places = self.places(&kept)?;
+        let tls = self.protect()?;
+        // All ports are checked before a directory is created, so that a port in use leaves nothing
+        // half-made.
+        are_free(&places)?;
+        if let Some(old) = old {
+            old.delete(&self.data)?;
+        }
+        let now: Vec<(u64, String)> =
+            places.iter().map(|place| (place.id, place.peer.to_string())).collect();
+        let (members, moved) =
+            (kept.members().unwrap_or_else(|| now.clone()), Moved::new(&kept, &now));
+        // Made first, so that signals are handled as soon as a server runs.
+        let reload = Reload::new(tls.clone());
+        let mut servers = Vec::new();
+        for Place { id, http, peer } in &places {
+            let mut server = Server::<Store>::builder(*id)
+                .storage(Storage::Mapped(kept::directory(&self.data, *id)))
+                .transport(moved.clone())
+                .http_address(http.to_string())
+                .advertise_http(self.dialled(http.port()).to_string())
+                .peer_address(peer.to_string())
+                .advertise_peer(peer.to_string())
+                // The flags were checked, port by port.
+                .insecure()
+                .keys_and_locks();
+            if let Some(tls) = &tls {
+                server = server.tls(tls.clone());
+            }
+            servers.push(self.tuning.apply(server).bootstrap(members.clone())?);
+        }
+        let stoppers = servers.iter().map(Server::stopper).collect();
+        allocator::purge_now_and_then();
+        signals::serve(hangups, stoppers, reload.on_hangup())?;
+        if let Some(Place { http, peer, .. }) = places.first() {
+            self.ports.warn(&http.to_string(), &peer.to_string(), None);
+        }
+        let (scheme, curl) = match self.ports.files()? {
+            Some(files) => ("https", format!("curl --cacert {}", files.ca.display())),
+            None => ("http", "curl".into()),
+        };
+        let first = places.first().map_or(self.http, |place| place.http);
+        let url = format!("{scheme}://{}", self.dialled(first.port()));
+        // The servers run whether or not anybody reads this.
+        let _ = out::line(format_args!(
+            "{} servers, data in {}. Ctrl-C stops them.\nOpen  {url}/\nTry   {curl} -X PUT \
+             {url}/v1/kv/hello -d world\n      {curl} {url}/v1/kv/hello",
+            places.len(),
+            self.data.display()
+        ));
+        servers.iter().take(1).for_each(|server| self.tuning.tokens.enable(server));
+        let mut result = Ok(());
+        for server in servers {
+            result = result.and(server.wait().map_err(Failure::from));
+        }
+        result
+    }
+}
+
+/// Serves the dashboard with a saved incident until the process is ended.
+fn replay(file: &Path, http: SocketAddr) -> Result<(), Failure> {
+    if !http.ip().is_loopback() {
+        let text = format!("--http {http}: a replay has no TLS, so choose a loopback address");
+        return Err(Failure::with_code(text, 2));
+    }
+    let incident = copycat_http::Incident::read(file)
+        .map_err(|e| Failure::new(format!("{}: {e}", file.display())))?;
+    let listener = TcpListener::bind(http).map_err(|e| {
+        Failure::new(format!("cannot listen on {http}: {e}; choose another --http"))
+    })?;
+    let at = listener.local_addr().map_err(Failure::new)?;
+    let name = file.display();
+    let _ = out::line(format_args!("Replaying {name}. Ctrl-C stops it.\nOpen  http://{at}/"));
+    async_std::task::block_on(incident.serve(listener.into())).map_err(Failure::new)
+}
+
+fn are_free(places: &[Place]) -> Result<(), Failure> {
+    // Kept open until all addresses were tried.
+    let mut bound = Vec::new();
+    for place in places {
+        for (what, at) in [("HTTP", place.http), ("peer", place.peer)] {
+            bound.push(TcpListener::bind(at).map_err(|e| {
+                Failure::new(format!(
+                    "cannot listen on the {what} address {at} of server {}: {e}; stop what listens \
+                     there, or choose another --http",
+                    place.id
+                ))
+            })?);
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,377 @@
+//! The cluster: its members, as each of them answers itself.
+
+use super::{Finding, notes};
+use crate::cli::http::answer::Answer;
+use crate::cli::http::client::{Call, Client};
+use crate::cli::{Endpoints, Failure};
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant, SystemTime};
+
+/// The time that a server has to answer.
+const TIME: Duration = Duration::from_secs(3);
+/// The difference of two clocks that counts. Servers tell their time in whole seconds.
+const APART: Duration = Duration::from_secs(2);
+/// The time for which a member may lack an entry.
+const BEHIND: u64 = 10_000;
+
+/// A member, and what it says of itself.
+#[derive(Clone, Debug, Default)]
+struct Seen {
+    /// The member in `/v1/cluster`.
+    member: Value,
+    /// Its own `/v1/server`; null if it does not answer.
+    server: Value,
+    /// The reason why it does not answer, or why it is not ready.
+    trouble: Option<String>,
+    notes: Vec<String>,
+    round_trip: Duration,
+    /// The difference between its clock and that of this machine.
+    apart: Duration,
+}
+
+impl Seen {
+    fn id(&self) -> u64 {
+        self.member["id"].as_u64().unwrap_or(0)
+    }
+
+    fn votes(&self) -> bool {
+        self.member["type"] == "active"
+    }
+}
+
+/// Returns the difference between the time of an answer and now.
+fn apart(answer: &Answer) -> Duration {
+    let (now, told) = (SystemTime::now(), answer.header("date"));
+    let told = told.and_then(|date| httpdate::parse_http_date(date).ok()).unwrap_or(now);
+    told.duration_since(now).unwrap_or_else(|earlier| earlier.duration())
+}
+
+/// Asks a member about itself.
+fn ask(cluster: &Endpoints, member: &Value) -> Seen {
+    let mut seen = Seen { member: member.clone(), ..Seen::default() };
+    let at = member["http"].as_str().ok_or_else(|| "its HTTP address is not known".to_string());
+    let client = at.and_then(|at| cluster.member(at)).map(|at| Client::new(&at));
+    let client = match client {
+        Ok(client) => client,
+        Err(why) => return Seen { trouble: Some(why), ..seen },
+    };
+    let server = client.attempt(&Call::new("GET", "/v1/server"), TIME);
+    match server.and_then(|answer| answer.expect(&[200])).and_then(|a| Ok((a.json()?, a))) {
+        Ok((server, answer)) => (seen.server, seen.apart) = (server, apart(&answer)),
+        Err(failure) => return Seen { trouble: Some(failure.text), ..seen },
+    }
+    // On a connection that is open already.
+    let begun = Instant::now();
+    if let Err(failure) = client.attempt(&Call::new("GET", "/livez"), TIME) {
+        return Seen { trouble: Some(failure.text), ..seen };
+    }
+    seen.round_trip = begun.elapsed();
+    let verbose = vec![("verbose", b"true".to_vec())];
+    let ready =
+        client.with_timeout(TIME).call(&Call { query: verbose, ..Call::new("GET", "/readyz") });
+    seen.notes = ready.as_ref().map(notes::read).unwrap_or_default();
+    seen.trouble = ready.and_then(|ready| ready.expect(&[200])).err().map(|failure| failure.text);
+    seen
+}
+
+pub(super) fn findings(
+    endpoints: &Endpoints,
+    slowest_flush: Option<Duration>,
+) -> Result<Vec<Finding>, Failure> {
+    let client = Client::new(endpoints).with_timeout(TIME * 2);
+    let get = |path| client.call(&Call::new("GET", path))?.expect(&[200])?.json();
+    let settings = get("/v1/cluster/settings")?;
+    // Only the leader knows which members are full or behind.
+    let cluster = get("/v1/cluster/view").or_else(|_| get("/v1/cluster"))?;
+    let members = cluster["members"].as_array().cloned().unwrap_or_default();
+    let seen: Vec<Seen> = std::thread::scope(|scope| {
+        let asked: Vec<_> =
+            members.iter().map(|member| scope.spawn(|| ask(endpoints, member))).collect();
+        asked.into_iter().map(|one| one.join().unwrap_or_default()).collect()
+    });
+    let timeout = settings["election_timeout"].as_str().and_then(copycat_http::parse_duration);
+    let mut all = vec![leader(&cluster, &seen)];
+    all.extend(seen.iter().filter_map(|one| silent(one, &seen)));
+    all.extend([voters(&seen), versions(&cluster, &seen), clocks(&seen)]);
+    all.extend(addresses(&seen));
+    all.extend(seen.iter().filter_map(state));
+    let running: Vec<u64> = seen.iter().filter(|one| !one.server.is_null()).map(Seen::id).collect();
+    for one in &seen {
+        all.extend(one.notes.iter().filter_map(|note| notes::finding(one.id(), note, &running)));
+    }
+    all.extend(timeout.map(|timeout| pace(timeout, &seen, slowest_flush)));
+    Ok(all)
+}
+
+fn leader(cluster: &Value, seen: &[Seen]) -> Finding {
+    let voters = seen.iter().filter(|one| one.votes()).count();
+    let lost = seen.iter().filter(|one| one.votes() && one.server["log_lost"] == true).count();
+    match cluster["leader"].as_u64() {
+        Some(leader) => {
+            Finding::ok("leader", format!("server {leader} leads term {}", cluster["term"]))
+        }
+        None if lost > 0 && lost * 2 >= voters => Finding::fault(
+            "leader",
+            format!("none can be elected: {lost} of the {voters} voters have lost their logs"),
+            "bring back their latest log files; or stop all servers, and run copycat recover",
+        ),
+        None => Finding::fault(
+            "leader",
+            "there is none, so nothing can be written",
+            format!("{} of the {voters} voters must run and reach each other", voters / 2 + 1),
+        ),
+    }
+}
+
+/// Returns a finding about a member that does not answer, or is not ready.
+fn silent(one: &Seen, all: &[Seen]) -> Option<Finding> {
+    let (id, why) = (one.id(), one.trouble.as_ref()?);
+    let voters = || all.iter().filter(|one| one.votes());
+    let answering = voters().filter(|one| !one.server.is_null()).count();
+    if !one.server.is_null() {
+        let remedy = "its log says why; if it has just started, look again in a minute";
+        return Some(Finding::advice(
+            "servers",
+            format!("server {id} is not ready: {why}"),
+            remedy,
+        ));
+    }
+    let text = format!("server {id} does not answer: {why}");
+    let start = "start it, or if it runs, see that it can be reached from here";
+    if answering <= voters().count() / 2 {
+        let remedy = format!("{start}; if a majority is gone for good: copycat recover");
+        return Some(Finding::fault("servers", text, remedy));
+    }
+    let remedy = format!("{start}; if it is gone for good: copycat cluster remove {id}");
+    Some(Finding::advice("servers", text, remedy))
+}
+
+fn voters(seen: &[Seen]) -> Finding {
+    let voters = seen.iter().filter(|one| one.votes()).count();
+    // Without a leader, nobody is ready, but those that answer are not lost.
+    let any_is_ready = seen.iter().any(|one| one.trouble.is_none());
+    let is_lost = |one: &Seen| one.server.is_null() || any_is_ready && one.trouble.is_some();
+    let lost = seen.iter().filter(|one| one.votes() && is_lost(one)).count();
+    match voters {
+        1 => Finding::advice(
+            "voters",
+            "one server has everything, and nothing works without it",
+            "add two: copycat server --join",
+        ),
+        n if n % 2 == 0 => Finding::advice(
+            "voters",
+            format!("{n} voters can lose {}, as {} could", n / 2 - 1, n - 1),
+            "add one, or make one passive: copycat cluster demote",
+        ),
+        n if lost > 0 => Finding::advice(
+            "voters",
+            format!("{n} voters can lose {}, and have lost {lost}", n / 2),
+            "bring them back before another one is stopped",
+        ),
+        n => Finding::ok("voters", format!("{n} voters can lose {}", n / 2)),
+    }
+}
+
+fn versions(cluster: &Value, seen: &[Seen]) -> Finding {
+    let answering = || seen.iter().filter(|one| !one.server.is_null());
+    let versions: BTreeSet<&str> =
+        answering().filter_map(|one| one.server["version"].as_str()).collect();
+    let own = env!("CARGO_PKG_VERSION");
+    let text = versions.iter().copied().collect::<Vec<_>>().join(" and ");
+    if versions.len() > 1 {
+        let remedy = "finish the upgrade: new features wait for the oldest server";
+        return Finding::advice("version", format!("the servers run {text}"), remedy);
+    }
+    let supported = answering().filter_map(|one| one.server["supported_level"].as_u64()).min();
+    if supported > cluster["level"].as_u64() {
+        return Finding::advice(
+            "version",
+            format!("the feature level is held at {}", cluster["level"]),
+            "when no server has to go back to the release before: PUT /v1/cluster/level",
+        );
+    }
+    if !versions.contains(own) && !versions.is_empty() {
+        let remedy = "use the same release here";
+        return Finding::advice(
+            "version",
+            format!("the servers run {text}, this is {own}"),
+            remedy,
+        );
+    }
+    Finding::ok("version", format!("all servers run {own}"))
+}
+
+fn clocks(seen: &[Seen]) -> Finding {
+    let off: Vec<String> = seen
+        .iter()
+        .filter(|one| one.apart > APART)
+        .map(|one| format!("that of server {} by {} s", one.id(), one.apart.as_secs()))
+        .collect();
+    if off.is_empty() {
+        return Finding::ok("clock", "the servers' clocks are that of this machine");
+    }
+    let text = format!("clocks differ from that of this machine: {}", off.join(", "));
+    let remedy = "synchronise them (chrony, systemd-timesyncd): times in logs are compared";
+    Finding::advice("clock", text, remedy)
+}
+
+/// Returns findings about addresses that clients on other machines cannot use, and about voters
+/// that fail together.
+fn addresses(seen: &[Seen]) -> Option<Finding> {
+    let host = |one: &Seen| {
+        let at = one.member["http"].as_str()?;
+        Some(at.rsplit_once(':').map_or(at, |(host, _)| host).to_string())
+    };
+    let is_local =
+        |host: &String| host == "localhost" || host == "[::1]" || host.starts_with("127.");
+    let hosts: BTreeSet<String> = seen.iter().filter_map(host).collect();
+    if hosts.iter().any(is_local) && !hosts.iter().all(is_local) {
+        let local = seen.iter().filter(|one| host(one).as_ref().is_some_and(is_local));
+        let ids: Vec<String> = local.map(|one| one.id().to_string()).collect();
+        return Some(Finding::fault(
+            "address",
+            format!("other machines are told a loopback address of server {}", ids.join(", ")),
+            "start it with --advertise-http HOST:PORT",
+        ));
+    }
+    let voters: Vec<String> = seen.iter().filter(|one| one.votes()).filter_map(host).collect();
+    let machines: BTreeSet<&String> = voters.iter().collect();
+    (voters.len() > 1 && machines.len() == 1).then(|| {
+        let text = format!("all voters are on {}, and fail with it", voters[0]);
+        Finding::advice("address", text, "for more than a trial, give each a machine of its own")
+    })
+}
+
+/// Returns a finding about the state of a member.
+fn state(one: &Seen) -> Option<Finding> {
+    let id = one.id();
+    if let Some(index) = one.server["diverged_index"].as_u64() {
+        let text = format!("server {id} has another state than a member at entry {index}");
+        return Some(Finding::fault("state", text, "stop writes, and read the log of that server"));
+    }
+    if one.server["log_lost"] == true {
+        let text = format!("server {id} has lost its log, and gets it back from the leader");
+        return Some(Finding::advice("log", text, "wait; then look at its disk"));
+    }
+    if one.member["disk_full"] == true {
+        let text = format!("the disk of server {id} is full");
+        return Some(Finding::fault("disk", text, "make room there, or delete keys"));
+    }
+    let behind = one.member["lag_ms"].as_u64().filter(|&ms| ms > BEHIND);
+    behind.filter(|_| !one.server.is_null() && one.member["type"] != "reserve").map(|ms| {
+        let text = format!("server {id} is {} s behind", ms / 1000);
+        Finding::advice("log", text, "look at its disk, its processor and its network")
+    })
+}
+
+/// Compares the election timeout with what can delay heartbeats.
+fn pace(timeout: Duration, seen: &[Seen], slowest_flush: Option<Duration>) -> Finding {
+    let ms = |time: Duration| time.as_secs_f64() * 1000.0;
+    let round_trip = seen.iter().map(|one| one.round_trip).max().unwrap_or_default();
+    let flush = slowest_flush.map_or_else(String::new, |t| format!(", a flush {:.1} ms", ms(t)));
+    let text = format!(
+        "the election timeout is {:.0} ms; a round trip from here took up to {:.1} ms{flush}",
+        ms(timeout),
+        ms(round_trip)
+    );
+    let needed = (round_trip * 10).max(slowest_flush.unwrap_or_default() * 2);
+    if needed <= timeout {
+        return Finding::ok("timeout", text);
+    }
+    let wanted = ms(needed).ceil().min(60_000.0);
+    let remedy = format!(
+        "if leaders change without a reason: copycat cluster settings --election-timeout {wanted}ms"
+    );
+    Finding::advice("timeout", text, remedy)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Level;
+    use super::*;
+    use serde_json::json;
+
+    fn seen(id: u64, http: &str) -> Seen {
+        Seen {
+            member: json!({ "id": id, "type": "active", "http": http, "lag_ms": 0 }),
+            server: json!({ "version": env!("CARGO_PKG_VERSION"), "supported_level": 2 }),
+            ..Seen::default()
+        }
+    }
+
+    fn three() -> Vec<Seen> {
+        vec![seen(1, "a:1"), seen(2, "b:1"), seen(3, "c:1")]
+    }
+
+    #[test]
+    fn a_healthy_cluster_has_no_findings() {
+        let (cluster, all) = (json!({ "leader": 1, "term": 3, "level": 2 }), three());
+        let found = [leader(&cluster, &all), voters(&all), versions(&cluster, &all), clocks(&all)];
+        assert!(found.iter().all(|finding| finding.level == Level::Ok), "{found:?}");
+        assert_eq!(addresses(&all), None);
+        assert!(all.iter().all(|one| silent(one, &all).is_none() && state(one).is_none()));
+        assert_eq!(pace(Duration::from_millis(500), &all, None).level, Level::Ok);
+    }
+
+    #[test]
+    fn differing_states_are_a_fault() {
+        let one = Seen { server: json!({ "diverged_index": 64 }), ..seen(1, "a:1") };
+        assert_eq!(state(&one).map(|finding| finding.level), Some(Level::Fault));
+    }
+
+    #[test]
+    fn voter_that_is_not_ready_is_lost_unless_none_is_ready() {
+        let mut all = three();
+        all[0].trouble = Some("a flush hangs".into());
+        assert!(voters(&all).text.ends_with("lost 1"));
+        all.iter_mut().for_each(|one| one.trouble = Some("no leader".into()));
+        assert!(voters(&all).text.ends_with("can lose 1"));
+    }
+
+    #[test]
+    fn majority_without_logs_needs_a_recovery() {
+        let mut all = three();
+        let needs = [0, 1].map(|at| {
+            all[at].server["log_lost"] = true.into();
+            leader(&Value::Null, &all).remedy.is_some_and(|it| it.ends_with("copycat recover"))
+        });
+        assert_eq!(needs, [false, true]);
+    }
+
+    #[test]
+    fn silence_of_a_majority_is_a_fault() {
+        let mut all = three();
+        let fall =
+            |one: &mut Seen| (one.server, one.trouble) = (Value::Null, Some("refused".into()));
+        fall(&mut all[2]);
+        let level = |all: &[Seen]| silent(&all[2], all).map(|finding| finding.level);
+        assert_eq!(level(&all), Some(Level::Advice));
+        fall(&mut all[1]);
+        assert_eq!(level(&all), Some(Level::Fault));
+        let remedy = silent(&all[2], &all).and_then(|finding| finding.remedy).expect("a remedy");
+        assert!(remedy.ends_with("copycat recover") && voters(&all).text.ends_with("lost 2"));
+        assert_eq!(leader(&json!({ "leader": null }), &all).level, Level::Fault);
+    }
+
+    #[test]
+    fn what_would_be_better_is_named() {
+        let told =
+            |finding: Finding| format!("{} → {}", finding.text, finding.remedy.unwrap_or_default());
+        assert!(told(voters(&three()[..2])).starts_with("2 voters can lose 0, as 1 could → "));
+        let mut all = three();
+        all[1].server["version"] = "0.0.1".into();
+        assert!(told(versions(&json!({ "level": 2 }), &all)).contains("0.0.1 and"));
+        all[2].apart = Duration::from_secs(60);
+        assert!(told(clocks(&all)).contains("server 3 by 60 s"));
+        let hosts = |hosts: [&str; 2]| addresses(&hosts.map(|host| seen(1, host))).map(told);
+        assert!(hosts(["127.0.0.1:1", "b:1"]).expect("a fault").contains("--advertise-http"));
+        assert!(hosts(["a:1", "a:2"]).expect("advice").contains("fail with it"));
+        all[0].round_trip = Duration::from_millis(120);
+        let slow = told(pace(Duration::from_millis(500), &all, None));
+        assert!(slow.ends_with("--election-timeout 1200ms"), "{slow}");
+        let flush = Some(Duration::from_millis(700));
+        let slow = told(pace(Duration::from_millis(500), &three(), flush));
+        assert!(slow.contains("a flush 700.0 ms") && slow.ends_with("1400ms"), "{slow}");
+    }
+}

@@ -1,0 +1,347 @@
+//! `copycat get`, `put`, `delete`
+
+use crate::cli::http::client::Call;
+use crate::cli::http::lease;
+use crate::cli::output::out;
+use crate::cli::{Failure, Format, Target, duration, input};
+use clap::{ArgGroup, Args, ValueEnum};
+use serde_json::Value;
+use std::ffi::OsString;
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::time::Duration;
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Consistency {
+    Linearizable,
+    Lease,
+    Sequential,
+}
+
+impl Consistency {
+    fn parameter(self) -> (&'static str, Vec<u8>) {
+        let name: &[u8] = match self {
+            Self::Linearizable => b"linearizable",
+            Self::Lease => b"lease",
+            Self::Sequential => b"sequential",
+        };
+        ("consistency", name.to_vec())
+    }
+}
+
+#[derive(Args)]
+#[command(after_help = "Example:\n  copycat get greeting")]
+pub(in crate::cli) struct Get {
+    key: OsString,
+    /// Required consistency of the read
+    #[arg(long, value_enum, default_value = "linearizable")]
+    consistency: Consistency,
+    /// Print version and type as JSON instead of the bare value
+    #[arg(long)]
+    meta: bool,
+    #[command(flatten)]
+    target: Target,
+}
+
+#[derive(Args)]
+#[command(
+    after_help = "Examples:\n  copycat put greeting hello\n  copycat put config < config.json\n  \
+copycat put greeting hi --if-version 17\n  copycat put services/web 10.0.0.7:80 --session 42 \
+--ephemeral\n\nA queue: each item gets a key of its own, which is printed, and is taken once:\n  \
+copycat put --prefix jobs/ 'the work'\n  copycat delete --prefix jobs/ --limit 1 --return\n\n\
+In a job of `copycat lock NAME`, which must not write once it has lost the lock:\n  \
+copycat put state done --lock NAME --lock-token $COPYCAT_LOCK_TOKEN"
+)]
+pub(in crate::cli) struct Put {
+    #[arg(required_unless_present = "prefix")]
+    key: Option<OsString>,
+    /// Value to set; read from standard input if left out
+    #[arg(allow_negative_numbers = true)]
+    value: Option<OsString>,
+    /// Create a key of its own below this prefix; only the value is given then
+    #[arg(long, conflicts_with_all = ["if_version", "create", "returns", "value"])]
+    prefix: Option<OsString>,
+    /// Media type of the value
+    #[arg(long)]
+    content_type: Option<String>,
+    /// Time after which the key is deleted unless it is set again, such as 30s
+    #[arg(long, value_parser = duration)]
+    ttl: Option<Duration>,
+    /// Delete the key when the session ends
+    #[arg(long, requires = "session")]
+    ephemeral: bool,
+    #[command(flatten)]
+    condition: Condition,
+    /// Set the key only if it does not exist
+    #[arg(long, alias = "if-absent", conflicts_with = "if_version")]
+    create: bool,
+    /// Also print the key's previous value
+    #[arg(long = "return")]
+    returns: bool,
+    #[command(flatten)]
+    writer: Writer,
+    #[command(flatten)]
+    target: Target,
+}
+
+#[derive(Args)]
+#[command(group(
+    ArgGroup::new("what")
+        .required(true)
+        .multiple(true)
+        .args(["key", "prefix", "start", "end", "all"])
+))]
+#[command(
+    after_help = "Examples:\n  copycat delete greeting\n  copycat delete greeting --if-version \
+                  17\n  copycat delete --prefix config/\n  copycat delete --prefix jobs/ --limit 1 \
+                  --return\n\nMany keys are deleted in steps of up to 10,000, each of which is \
+                  atomic."
+)]
+pub(in crate::cli) struct Delete {
+    /// Key to delete
+    #[arg(conflicts_with_all = ["prefix", "start", "end", "all", "limit"])]
+    key: Option<OsString>,
+    /// Delete all keys with this prefix
+    #[arg(long, conflicts_with = "if_version")]
+    prefix: Option<OsString>,
+    /// Delete only this key and those after it
+    #[arg(long, conflicts_with = "if_version", value_name = "KEY")]
+    start: Option<OsString>,
+    /// Delete only keys before this one
+    #[arg(long, conflicts_with = "if_version", value_name = "KEY")]
+    end: Option<OsString>,
+    /// Delete every key
+    #[arg(long, conflicts_with_all = ["if_version", "prefix", "start", "end"])]
+    all: bool,
+    /// Delete at most this many keys, the first ones
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    limit: Option<u64>,
+    /// Print the deleted keys with their values
+    #[arg(long = "return")]
+    returns: bool,
+    #[command(flatten)]
+    condition: Condition,
+    #[command(flatten)]
+    writer: Writer,
+    #[command(flatten)]
+    target: Target,
+}
+
+#[derive(Args)]
+pub(in crate::cli) struct Condition {
+    /// Change the key only if it has this version
+    #[arg(long, alias = "if-match", value_name = "VERSION")]
+    if_version: Option<u64>,
+}
+
+impl Condition {
+    pub(in crate::cli) fn header(&self) -> Option<(&'static str, String)> {
+        self.if_version.map(|version| ("If-Match", format!("\"{version}\"")))
+    }
+}
+
+/// The session and the lock that a change depends on.
+#[derive(Args)]
+pub(in crate::cli) struct Writer {
+    /// Session that makes the change; if it has ended, nothing is changed
+    #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u64).range(1..))]
+    session: Option<u64>,
+    /// Change something only while --lock-token holds this lock
+    #[arg(long, value_name = "NAME", requires = "lock_token")]
+    lock: Option<OsString>,
+    /// Token of the --lock; --token with a number means the same
+    #[arg(long, value_name = "NUMBER", requires = "lock")]
+    lock_token: Option<u64>,
+}
+
+impl Writer {
+    /// Returns the query parameters.
+    pub(in crate::cli) fn parameters(&self) -> Vec<(&'static str, Vec<u8>)> {
+        let number = |number: u64| number.to_string().into_bytes();
+        let lock = self.lock.as_ref().map(|lock| ("lock", lock.as_bytes().to_vec()));
+        let session = self.session.map(|session| ("session", number(session)));
+        let token = self.lock_token.map(|token| ("token", number(token)));
+        session.into_iter().chain(lock).chain(token).collect()
+    }
+}
+
+pub(in crate::cli) const PATH: &str = "/v1/kv";
+/// The maximum number of keys that one call deletes.
+const STEP: u64 = 10_000;
+/// The maximum size of a value in bytes, which no server can raise.
+const VALUE_BYTES: u64 = 1024 * 1024;
+
+pub(in crate::cli) fn key(key: OsString) -> (&'static str, Vec<u8>) {
+    ("key", key.into_vec())
+}
+
+/// Formats what a key was before a change, which the answer has if that was asked for.
+fn before(answer: &Value) -> String {
+    match answer.get("previous") {
+        None => String::new(),
+        Some(item) => match value(item) {
+            Some(value) => format!("\nbefore: {value}"),
+            None => "\nthere was no such key before".into(),
+        },
+    }
+}
+
+impl Get {
+    pub(in crate::cli) fn run(self) -> Result<(), Failure> {
+        let mut query = vec![key(self.key), self.consistency.parameter()];
+        if self.meta || self.target.output == Format::Json {
+            query.push(("meta", b"true".to_vec()));
+        }
+        let call = Call { query, ..Call::new("GET", PATH) };
+        out::value(&self.target.client().call(&call)?.expect(&[200])?.body)
+    }
+}
+
+impl Put {
+    pub(in crate::cli) fn run(self) -> Result<(), Failure> {
+        let (name, value) = match self.prefix {
+            Some(prefix) => (("prefix", prefix.into_vec()), self.key),
+            None => (key(self.key.unwrap_or_default()), self.value),
+        };
+        let body = match value {
+            Some(value) => value.into_vec(),
+            None => input::read_standard(VALUE_BYTES, "a value")?,
+        };
+        let mut headers: Vec<_> = self.condition.header().into_iter().collect();
+        if self.create {
+            headers.push(("If-None-Match", "*".into()));
+        }
+        headers.extend(self.content_type.map(|t| ("Content-Type", t)));
+        let mut query = self.writer.parameters();
+        let (creates, flag) = (name.0 == "prefix", |name| (name, b"true".to_vec()));
+        query.push(name);
+        query.extend(self.ttl.map(|ttl| ("ttl", lease::text(ttl).into_bytes())));
+        query.extend(self.ephemeral.then(|| flag("ephemeral")));
+        query.extend(self.returns.then(|| flag("return")));
+        let method = if creates { "POST" } else { "PUT" };
+        let call = Call { query, headers, body: Some(body), ..Call::new(method, PATH) };
+        let answer = self.target.client().call(&call)?.expect(&[200, 201])?.json()?;
+        self.target.print_done(&answer, |json| match creates {
+            true => self::name(json),
+            false => format!("version {}{}", json["version"], before(json)),
+        })
+    }
+}
+
+impl Delete {
+    pub(in crate::cli) fn run(self) -> Result<(), Failure> {
+        let Some(name) = self.key else { return self.many() };
+        let headers = self.condition.header().into_iter().collect();
+        let mut query = self.writer.parameters();
+        query.push(key(name));
+        query.extend(self.returns.then(|| ("return", b"true".to_vec())));
+        let call = Call { query, headers, ..Call::new("DELETE", PATH) };
+        let answer = self.target.client().call(&call)?.expect(&[200])?.json()?;
+        self.target.print_done(&answer, |json| match json["deleted"] == true {
+            true => format!("deleted{}", before(json)),
+            false => "there was no such key".into(),
+        })
+    }
+
+    /// Deletes the keys with a prefix or in a range, or all.
+    fn many(self) -> Result<(), Failure> {
+        let mut query = self.writer.parameters();
+        // It may come from a variable that is not set.
+        if self.prefix.as_ref().is_some_and(|prefix| prefix.is_empty()) {
+            let text = "--prefix is empty: say --all to delete every key; nothing was sent";
+            return Err(Failure::with_code(text, 2));
+        }
+        let bounds = [("prefix", self.prefix), ("start", self.start), ("end", self.end)];
+        let given = bounds.into_iter().filter_map(|(name, key)| Some((name, key?.into_vec())));
+        query.extend(given);
+        query.extend(self.all.then(|| ("all", b"true".to_vec())));
+        query.extend(self.returns.then(|| ("return", b"true".to_vec())));
+        let client = self.target.client();
+        let step = |left: u64| {
+            let mut query = query.clone();
+            query.push(("limit", left.min(STEP).to_string().into_bytes()));
+            client.call(&Call { query, ..Call::new("DELETE", PATH) })?.expect(&[200])?.json()
+        };
+        let (mut deleted, mut items) = (0, Vec::new());
+        let most = self.limit.unwrap_or(u64::MAX);
+        let (mut answer, ended) = loop {
+            let answer: Value = match step(most - deleted) {
+                Ok(answer) => answer,
+                Err(failure) if deleted == 0 => return Err(failure),
+                Err(Failure { text, code }) => {
+                    let text = format!("{text}; {deleted} keys were deleted before");
+                    // The code 1 promises that nothing was done.
+                    let failure = Failure::with_code(text, if code == 1 { 5 } else { code });
+                    break (serde_json::json!({ "more": true }), Err(failure));
+                }
+            };
+            let step = answer["deleted"].as_u64().unwrap_or(0);
+            deleted += step;
+            items.extend(answer["items"].as_array().into_iter().flatten().cloned());
+            if answer["more"] != true || deleted >= most || step == 0 {
+                break (answer, Ok(()));
+            }
+        };
+        answer["deleted"] = deleted.into();
+        if !self.returns {
+            ended?;
+            return self.target.print_done(&answer, |_| format!("deleted keys: {deleted}"));
+        }
+        // A shell then gets nothing, not an empty line.
+        if items.is_empty() && self.target.output == Format::Text {
+            return ended;
+        }
+        // These are printed after a failure, too: there is no other copy.
+        answer["items"] = Value::Array(items);
+        let lines = |answer: &Value| -> Vec<String> {
+            answer["items"].as_array().into_iter().flatten().map(line).collect()
+        };
+        self.target.print_done(&answer, |answer| lines(answer).join("\n")).and(ended)
+    }
+}
+
+/// Formats a key from its fields `key` and `key_encoding`. A prefix marks a key that is not text.
+pub(in crate::cli) fn name(item: &Value) -> String {
+    marked(&item["key"], &item["key_encoding"])
+}
+
+/// Formats the value of a key like its name, if there is one.
+pub(in crate::cli) fn value(item: &Value) -> Option<String> {
+    item["value"].is_string().then(|| marked(&item["value"], &item["encoding"]))
+}
+
+/// Formats a key, and its value if the item has one. Neither contains a tab of its own, since
+/// control characters are escaped.
+pub(in crate::cli) fn line(item: &Value) -> String {
+    match value(item) {
+        Some(value) => format!("{}\t{value}", name(item)),
+        None => name(item),
+    }
+}
+
+fn marked(text: &Value, encoding: &Value) -> String {
+    let base64 = if encoding == "base64" { "base64:" } else { "" };
+    format!("{base64}{}", shown(text))
+}
+
+/// Formats a key for a terminal, with control characters escaped.
+pub(in crate::cli) fn shown(key: &Value) -> String {
+    let key = key.as_str().unwrap_or_default();
+    key.chars()
+        .flat_map(|c| if c.is_control() { c.escape_default().collect::<Vec<_>>() } else { vec![c] })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_key_that_is_no_text_is_marked() {
+        assert_eq!(name(&serde_json::json!({ "key": "AP8=" })), "AP8=");
+        assert_eq!(
+            name(&serde_json::json!({ "key": "AP8=", "key_encoding": "base64" })),
+            "base64:AP8="
+        );
+        assert_eq!(name(&serde_json::json!({ "key": "a\u{1b}[1m" })), "a\\u{1b}[1m");
+    }
+}

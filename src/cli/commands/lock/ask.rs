@@ -1,0 +1,208 @@
+//! Requests for a lock, repeated until it is granted or the time is over.
+
+use super::timing::Timing;
+use super::{Happening, NOT_OBTAINED, UNAVAILABLE, listen};
+use crate::cli::Failure;
+use crate::cli::http::answer::Answer;
+use crate::cli::http::client::{Call, Client, segment};
+use crate::cli::http::lease::{self, Lease, PATIENCE};
+use serde_json::Value;
+use std::sync::mpsc::Sender;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// The time after the end of a wait within which its answer must come.
+const GRACE: Duration = Duration::from_secs(5);
+
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// A time that is never reached, for waits without an end.
+const FOREVER: Duration = Duration::from_secs(365 * 24 * 3600);
+
+/// What is requested of a lock.
+#[derive(Clone)]
+pub(in crate::cli) struct Terms {
+    /// The subcommand, by which people recognise the session.
+    pub(in crate::cli) what: &'static str,
+    pub(in crate::cli) shared: bool,
+    /// The limit of a semaphore, and the number of permits.
+    pub(in crate::cli) permits: Option<(u64, u64)>,
+    pub(in crate::cli) value: Option<Vec<u8>>,
+}
+
+/// How long to wait for a lock.
+#[derive(Clone, Copy)]
+pub(in crate::cli) enum Patience {
+    /// The first refusal is final.
+    Try,
+    Until(Instant),
+    /// Without an end. Only the first contact with the cluster must succeed soon.
+    Forever,
+}
+
+impl Patience {
+    pub(in crate::cli) fn of(wait: Option<Duration>) -> Self {
+        wait.map_or(Self::Try, |wait| Self::Until(Instant::now() + wait))
+    }
+}
+
+pub(super) struct Seeker {
+    pub(super) client: Arc<Client>,
+    pub(super) name: Vec<u8>,
+    pub(super) ttl: Duration,
+    pub(super) patience: Patience,
+    pub(super) terms: Terms,
+    /// The current session, shared with the main thread so that it can end it.
+    pub(super) session: Arc<Mutex<Option<Arc<Lease>>>>,
+    pub(super) teller: Sender<Happening>,
+}
+
+/// A lock, and the session that holds it.
+pub(super) struct Held {
+    pub(super) lease: Arc<Lease>,
+    pub(super) token: u64,
+}
+
+fn unavailable(failure: Failure) -> Failure {
+    Failure { code: UNAVAILABLE, ..failure }
+}
+
+impl Seeker {
+    pub(super) fn obtain(&self) -> Result<Held, Failure> {
+        let mut until = match self.patience {
+            Patience::Forever => Instant::now() + PATIENCE,
+            _ => self.patient(),
+        };
+        loop {
+            let lease = Lease::begin(&self.client, self.ttl, &self.own_name(), until)
+                .map_err(unavailable)?;
+            until = self.patient();
+            *self.session.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&lease));
+            let (teller, session) = (self.teller.clone(), lease.session);
+            let to_main = teller.clone();
+            let alive = move || drop(to_main.send(Happening::Alive));
+            lease.keep(Timing::of(self.ttl).interval(), alive, move |why| {
+                let _ = teller.send(Happening::Lost(session, why));
+            });
+            match self.ask(&lease)? {
+                Ok(token) => {
+                    let held = Held { lease, token };
+                    listen(&self.name, &held, &self.teller);
+                    return Ok(held);
+                }
+                // Without contact for too long, the place in the queue is lost. There is still time
+                // for another request.
+                Err(answer)
+                    if answer.status == 410 && !lease.has_ended() && !self.left().is_zero() => {}
+                Err(answer) if matches!(answer.status, 202 | 409) => {
+                    return Err(self.held_by_others(&answer));
+                }
+                // The lock has another limit.
+                Err(answer) if answer.status == 422 => {
+                    return Err(Failure { code: NOT_OBTAINED, ..answer.failure() });
+                }
+                Err(answer) => return Err(unavailable(answer.failure())),
+            }
+        }
+    }
+
+    fn left(&self) -> Duration {
+        match self.patience {
+            Patience::Try => Duration::ZERO,
+            Patience::Until(until) => until.saturating_duration_since(Instant::now()),
+            Patience::Forever => FOREVER,
+        }
+    }
+
+    /// Returns the deadline of a call, which leaves time for an election: that alone must not fail
+    /// the command.
+    fn patient(&self) -> Instant {
+        let least = Instant::now() + PATIENCE;
+        match self.patience {
+            Patience::Try => least,
+            Patience::Until(until) => until.max(least),
+            Patience::Forever => least + FOREVER,
+        }
+    }
+
+    /// Requests the lock. Returns its token, or the last answer.
+    ///
+    /// A server holds a request for at most half the session's timeout, and a request that ends
+    /// without the lock gives up its place in the queue. With `queue`, the place is kept until the
+    /// next request, and at most until the end of the session.
+    fn ask(&self, lease: &Lease) -> Result<Result<u64, Answer>, Failure> {
+        let path = format!("/v1/locks/{}", segment(&self.name));
+        loop {
+            let wait = self.left().min(lease.longest_wait());
+            let mut query = vec![("session", lease.session.to_string().into_bytes())];
+            if self.terms.shared {
+                query.push(("mode", b"shared".to_vec()));
+            }
+            if let Some((limit, permits)) = self.terms.permits {
+                query.push(("limit", limit.to_string().into_bytes()));
+                query.push(("permits", permits.to_string().into_bytes()));
+            }
+            if wait.as_millis() > 0 {
+                query.extend([
+                    ("wait", lease::text(wait).into_bytes()),
+                    ("queue", b"true".to_vec()),
+                ]);
+            }
+            let body = self.terms.value.clone();
+            let call = Call { query, body, ..Call::new("PUT", &path) };
+            let answer =
+                self.client.insist(&call, wait + GRACE, self.patient()).map_err(unavailable)?;
+            match answer.status {
+                200 => {
+                    let token = answer.json().map_err(unavailable)?["token"].as_u64();
+                    return token.map(Ok).ok_or_else(|| {
+                        unavailable(Failure::new("the server's answer has no token"))
+                    });
+                }
+                202 if !self.left().is_zero() => {}
+                // The session has ended in the meantime, as the next answer will tell.
+                409 if wait.as_millis() > 0 && !self.left().is_zero() => thread::sleep(PAUSE),
+                _ => return Ok(Err(answer)),
+            }
+        }
+    }
+
+    fn held_by_others(&self, answer: &Answer) -> Failure {
+        let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+        let holders: Vec<String> =
+            body["holders"].as_array().into_iter().flatten().map(holder).collect();
+        let name = String::from_utf8_lossy(&self.name).into_owned();
+        let text = match holders.as_slice() {
+            [] if body["delays"].is_array() => format!(
+                "the lock {name} was not obtained: a session that held it has expired, and its \
+                 lock delay is not over"
+            ),
+            [] => format!(
+                "the lock {name} was not obtained: others came first, or a lock delay is not over"
+            ),
+            _ => format!("the lock {name} was not obtained: it is held by {}", holders.join(", ")),
+        };
+        Failure::with_code(text, NOT_OBTAINED)
+    }
+
+    /// Returns the name under which people find this session in the list of sessions.
+    fn own_name(&self) -> String {
+        let (what, process) = (self.terms.what, std::process::id());
+        format!("copycat {what}, process {process} on {}", host())
+    }
+}
+
+/// Describes a holder, with the name of its session if it has one.
+fn holder(holder: &Value) -> String {
+    let (session, token) = (&holder["session"], &holder["token"]);
+    match holder["name"].as_str() {
+        Some(name) => format!("session {session} ({name}), token {token}"),
+        None => format!("session {session}, token {token}"),
+    }
+}
+
+/// Returns the name of this machine.
+pub(in crate::cli) fn host() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
+}

@@ -1,0 +1,307 @@
+//! `copycat lock`, and what `copycat elect` and `copycat semaphore` share with it.
+//!
+//! The main thread has the command started and stopped, and handles all events. Other threads ask
+//! for the lock, keep the session alive, and listen to its events and to signals. A supervisor runs
+//! between this process and the command: another process that ends the command when this one is
+//! gone, or when the session may be over.
+
+mod ask;
+mod control;
+mod job;
+mod processes;
+mod supervise;
+mod timing;
+
+use crate::cli::http::client::{Call, Client, Pauses, segment};
+use crate::cli::http::lease::{self, ATTEMPT, Lease, Polled};
+use crate::cli::output::out;
+use crate::cli::{Endpoints, Failure, duration, signals};
+use ask::{Held, Seeker};
+pub(in crate::cli) use ask::{Patience, Terms, host};
+use clap::Args;
+use control::Said;
+use job::Job;
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt;
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+pub(in crate::cli) use supervise::Supervise;
+use timing::Timing;
+
+/// Exit code: the lock was lost while the command ran.
+const LOST: u8 = 70;
+/// Exit code: no server could be asked.
+const UNAVAILABLE: u8 = 69;
+/// Exit code: others have the lock.
+const NOT_OBTAINED: u8 = 75;
+
+/// The time limit for telling each server that the session has ended.
+const FAREWELL: Duration = Duration::from_secs(5);
+/// The interval at which the time is checked if nothing happens.
+const LOOK: Duration = Duration::from_millis(100);
+
+#[derive(Args)]
+#[command(
+    after_help = "CMD finds COPYCAT_LOCK_NAME, COPYCAT_LOCK_TOKEN and COPYCAT_SESSION in its \
+                  environment. The token is higher than all before it: hand it on with what CMD \
+                  writes, so that others can refuse the writes of an earlier holder.\n\nCMD, and \
+                  all that it started, is dead before others can get the lock. If no server takes \
+                  a keep-alive in time, it gets SIGTERM, and SIGKILL before the ttl is over: the \
+                  grace between them is a quarter of the ttl, at most 5 s. SIGTERM, SIGINT and \
+                  SIGHUP end it in the same way, and so does the end of this process, also by kill \
+                  -9; Ctrl-C at a terminal is left to CMD. What it leaves running when it ends is \
+                  ended, too, before the lock is released. A lock that is revoked may be \
+                  another\'s at once.\n\nExit codes: CMD's own (128 + N if signal N ended it), 69 \
+                  no server could be asked, 70 the lock was lost, 75 the lock was not obtained, \
+                  126 CMD cannot be run, 127 there is no CMD, 2 wrong usage; 128 + N if signal N \
+                  came before CMD ran.\n\nExamples:\n  copycat lock backup -- ./backup.sh\n  \
+                  copycat lock deploy --wait 5m --ttl 30s -- make deploy\n  copycat lock report \
+                  --shared -- sh -c 'echo \"token $COPYCAT_LOCK_TOKEN\"'"
+)]
+pub(in crate::cli) struct Lock {
+    /// Name of the lock
+    name: OsString,
+    /// Wait at most this long, behind earlier requests; without it, fail at once if the lock is not
+    /// free
+    #[arg(long, value_parser = duration)]
+    wait: Option<Duration>,
+    /// Share the lock with others that use this flag
+    #[arg(long)]
+    shared: bool,
+    #[command(flatten)]
+    work: Work,
+}
+
+/// The command that runs while a lock is held, and the options of all that run one.
+#[derive(Args)]
+pub(in crate::cli) struct Work {
+    /// Time that others must wait if this process or its machine suddenly dies: 1s to 24h
+    #[arg(long, default_value = "15s", value_parser = lease::session_timeout)]
+    ttl: Duration,
+    #[command(flatten)]
+    cluster: Endpoints,
+    /// Command to run while the lock is held
+    #[arg(last = true, required = true, value_name = "CMD")]
+    command: Vec<OsString>,
+}
+
+/// A lock, and the command to run while it is held.
+pub(in crate::cli) struct Task {
+    pub(in crate::cli) name: OsString,
+    pub(in crate::cli) terms: Terms,
+    pub(in crate::cli) patience: Patience,
+    pub(in crate::cli) work: Work,
+}
+
+/// An event for the main thread.
+enum Happening {
+    Signal(i32),
+    Asked(Result<Held, Failure>),
+    /// The session was kept alive.
+    Alive,
+    Job(Said),
+    /// This session no longer holds the lock, for this reason.
+    Lost(u64, String),
+}
+
+impl Lock {
+    pub(in crate::cli) fn run(self) -> Result<u8, Failure> {
+        let terms = Terms { what: "lock", shared: self.shared, permits: None, value: None };
+        let patience = Patience::of(self.wait);
+        Task { name: self.name, terms, patience, work: self.work }.run()
+    }
+}
+
+impl Task {
+    /// Runs the command. Returns its exit code.
+    pub(in crate::cli) fn run(self) -> Result<u8, Failure> {
+        if !(1..=255).contains(&self.name.len()) {
+            return Err(Failure::with_code(
+                format!("a lock's name has 1 to 255 bytes, not {}", self.name.len()),
+                2,
+            ));
+        }
+        let (teller, happenings) = channel();
+        let to_main = teller.clone();
+        let mut heeded = vec![signals::SIGTERM, signals::SIGINT];
+        if !signals::ignores_hangup() {
+            heeded.push(signals::SIGHUP);
+        }
+        signals::on_each(&heeded, move |signal| {
+            let _ = to_main.send(Happening::Signal(signal));
+        })?;
+        let session = Arc::new(Mutex::new(None));
+        let seeker = Seeker {
+            client: Arc::new(Client::new(&self.work.cluster)),
+            name: self.name.as_bytes().to_vec(),
+            ttl: self.work.ttl,
+            patience: self.patience,
+            terms: self.terms.clone(),
+            session: Arc::clone(&session),
+            teller: teller.clone(),
+        };
+        let to_main = teller.clone();
+        thread::spawn(move || {
+            let _ = teller.send(Happening::Asked(seeker.obtain()));
+        });
+        let result = Self::obtained(&happenings).and_then(|got| match got {
+            Ok(held) => self.hold(&held, to_main, &happenings),
+            Err(signal) => Ok(job::signal_code(signal)),
+        });
+        let lease: Option<Arc<Lease>> =
+            session.lock().unwrap_or_else(PoisonError::into_inner).take();
+        // The session is ended in any case, so that nothing stays behind.
+        let farewell = lease.map_or(Ok(()), |lease| lease.end(FAREWELL.min(self.work.ttl)));
+        if let (Ok(_), Err(failure)) = (&result, farewell) {
+            let ttl = self.work.ttl.as_secs_f64();
+            out::note(format_args!(
+                "warning: others get the lock only in up to {ttl} s, since its session was not \
+                 ended: {}",
+                failure.text
+            ));
+        }
+        result
+    }
+
+    /// Waits for the lock. Returns the lock, or a signal that came first.
+    fn obtained(happenings: &Receiver<Happening>) -> Result<Result<Held, i32>, Failure> {
+        loop {
+            match happenings.recv().map_err(Failure::new)? {
+                Happening::Asked(Ok(held)) => return Ok(Ok(held)),
+                Happening::Asked(Err(failure)) => return Err(failure),
+                Happening::Signal(signal) => return Ok(Err(signal)),
+                // The thread that asks for the lock learns this from its own answers.
+                Happening::Lost(..) | Happening::Alive | Happening::Job(_) => {}
+            }
+        }
+    }
+
+    /// Runs the command. Returns its exit code.
+    fn hold(
+        &self,
+        held: &Held,
+        teller: Sender<Happening>,
+        happenings: &Receiver<Happening>,
+    ) -> Result<u8, Failure> {
+        let (lease, timing) = (&held.lease, Timing::of(self.work.ttl));
+        let environment = [
+            ("COPYCAT_LOCK_NAME", self.name.clone()),
+            ("COPYCAT_LOCK_TOKEN", held.token.to_string().into()),
+            ("COPYCAT_SESSION", lease.session.to_string().into()),
+        ];
+        crate::cli::output::progress::end();
+        let mut job = Job::start(
+            &self.work.command,
+            &environment,
+            (self.work.ttl, lease.alive_until()),
+            teller,
+        )?;
+        let mut lost = None;
+        let ended = loop {
+            match happenings.recv_timeout(LOOK) {
+                Ok(Happening::Signal(signal)) => job.pass_on(signal),
+                Ok(Happening::Lost(session, why)) if session == lease.session => {
+                    lost.get_or_insert(why);
+                    job.stop();
+                }
+                Ok(Happening::Alive) => job.alive(lease.alive_until()),
+                Ok(Happening::Job(Said::Stopping)) => {
+                    lost.get_or_insert_with(|| self.unheard());
+                }
+                Ok(Happening::Job(Said::Ended(code))) => break Some(code),
+                Ok(Happening::Job(Said::Gone)) => break None,
+                Ok(Happening::Lost(..) | Happening::Asked(_)) | Err(_) => {}
+            }
+            if job::is_overdue(timing, lease.left()) {
+                lost.get_or_insert_with(|| self.unheard());
+                job.kill();
+                break None;
+            }
+        };
+        match (ended, lost) {
+            (Some(code), None) => {
+                job.end();
+                self.release(held).map(|()| code)
+            }
+            (Some(_), Some(why)) => Err(self.lost(&why, "the command was stopped")),
+            (None, why) => {
+                job.kill();
+                let why = why.unwrap_or_else(|| "the supervisor of its command was killed".into());
+                Err(self.lost(&why, "the command was killed"))
+            }
+        }
+    }
+
+    fn unheard(&self) -> String {
+        format!(
+            "no server took a keep-alive in time for a ttl of {} s",
+            self.work.ttl.as_secs_f64()
+        )
+    }
+
+    fn lost(&self, why: &str, so: &str) -> Failure {
+        Failure::with_code(format!("the lock {} was lost: {why}; {so}", self.name.display()), LOST)
+    }
+
+    /// Releases the lock, which shows whether it was held to the end.
+    fn release(&self, held: &Held) -> Result<(), Failure> {
+        let path = format!("/v1/locks/{}", segment(self.name.as_bytes()));
+        let session = held.lease.session.to_string().into_bytes();
+        let query = vec![("session", session), ("token", held.token.to_string().into_bytes())];
+        // This is the session's only numbered command, so a repeat gets the first answer.
+        let headers = vec![("Copycat-Sequence", "1".to_string())];
+        let call = Call { method: "DELETE", path: &path, query, headers, body: None };
+        let time = FAREWELL.min(self.work.ttl);
+        match held.lease.client.insist(&call, time, Instant::now() + time) {
+            Ok(answer) if matches!(answer.status, 404 | 410 | 412) => {
+                let why = answer.failure().text;
+                Err(self
+                    .lost(&why, "the command had just ended, and may have run too long without it"))
+            }
+            // Without an answer, the lock is released by the end or the timeout of the session.
+            Ok(_) | Err(_) => Ok(()),
+        }
+    }
+}
+
+/// Notifies the main thread when the lock is lost.
+fn listen(name: &[u8], held: &Held, teller: &Sender<Happening>) {
+    let (lease, token) = (Arc::clone(&held.lease), held.token);
+    let (teller, path) = (teller.clone(), format!("/v1/locks/{}/verify", segment(name)));
+    thread::spawn(move || {
+        let query = vec![("token", token.to_string().into_bytes())];
+        let verify = Call { query, ..Call::new("GET", &path) };
+        let mut pauses = Pauses::new(&lease.client);
+        let mut after = None;
+        let why = loop {
+            match lease.poll(after) {
+                Polled::Batches(batches) => {
+                    pauses = Pauses::new(&lease.client);
+                    after = batches.last().and_then(|batch| batch["index"].as_u64()).or(after);
+                    let mut events =
+                        batches.iter().filter_map(|batch| batch["events"].as_array()).flatten();
+                    // A token belongs to a single lock.
+                    if events.any(|event| event["type"] == "lock_lost" && event["token"] == token) {
+                        break format!(
+                            "it was revoked from session {}, token {token}",
+                            lease.session
+                        );
+                    }
+                }
+                Polled::Gap => after = None,
+                Polled::Over(why) => break why,
+                Polled::Nothing => {
+                    thread::sleep(pauses.next());
+                    continue;
+                }
+            }
+            // The job knows the session, and may have acknowledged the event first.
+            if lease.client.attempt(&verify, ATTEMPT).is_ok_and(|answer| answer.status == 412) {
+                break format!("it was revoked or released: token {token} no longer holds it");
+            }
+        };
+        let _ = teller.send(Happening::Lost(lease.session, why));
+    });
+}

@@ -1,0 +1,345 @@
+//! `copycat server`
+
+use crate::cli::config::addresses::{self, Addresses, Members, bootstrap};
+use crate::cli::config::limits;
+use crate::cli::config::ports::{self, Ports};
+use crate::cli::config::tokens::Tokens;
+use crate::cli::output::logging::Logs;
+use crate::cli::reload::Reload;
+use crate::cli::{Failure, allocator, duration, service, signals};
+use clap::{Args, ValueEnum};
+use copycat::Tls;
+use copycat::engine::{MemberType, Setting};
+use copycat::server::{Builder, Durability, Storage};
+use copycat::store::Store;
+use copycat_http::{HttpConfig, PublicUrl};
+use std::path::PathBuf;
+use std::time::Duration;
+
+#[derive(Args)]
+#[command(after_help = "Example, the first of three servers:\n  copycat server --id 1 --data \
+                        /var/lib/copycat \\\n    --http 127.0.0.1:8700 --peer 127.0.0.1:9700 \
+                        \\\n    --bootstrap \
+                        1=127.0.0.1:9700,2=127.0.0.1:9701,3=127.0.0.1:9702\n\nA fourth, which \
+                        joins them:\n  copycat server --id 4 --data /var/lib/copycat \\\n    \
+                        --http 127.0.0.1:8703 --peer 127.0.0.1:9703 --join \
+                        127.0.0.1:9700,127.0.0.1:9701")]
+pub(in crate::cli) struct Server {
+    /// Number of this server in the cluster, from 1; another may have it once this one is removed
+    #[arg(long, env = "COPYCAT_ID", value_parser = clap::value_parser!(u64).range(1..))]
+    id: u64,
+    /// Data directory of this server
+    #[arg(long, env = "COPYCAT_DATA")]
+    data: PathBuf,
+    /// Address to listen on for HTTP
+    #[arg(long, env = "COPYCAT_HTTP", value_name = "ADDR")]
+    http: String,
+    /// Address to listen on for the other servers
+    #[arg(long, env = "COPYCAT_PEER", value_name = "ADDR")]
+    peer: String,
+    /// Address to listen on for native clients [default: that of --peer]
+    #[arg(long, env = "COPYCAT_CLIENT", value_name = "ADDR")]
+    client: Option<String>,
+    /// All initial members and their peer addresses; the same list on each server
+    #[arg(long, env = "COPYCAT_BOOTSTRAP", value_name = "1=ADDR,2=ADDR,…", value_parser = bootstrap,
+          required_unless_present = "join", conflicts_with = "join")]
+    bootstrap: Option<Members>,
+    /// Join a running cluster: peer addresses of members, tried in turn
+    #[arg(long, env = "COPYCAT_JOIN", value_name = "ADDR,ADDR,…", value_delimiter = ',',
+        value_parser = addresses::reachable)]
+    join: Vec<String>,
+    /// Type of a server that joins; an active one votes as soon as it has caught up
+    #[arg(
+        long = "type",
+        env = "COPYCAT_TYPE",
+        value_enum,
+        default_value = "active",
+        requires = "join",
+        conflicts_with = "bootstrap"
+    )]
+    member_type: Type,
+    /// HTTP address that other servers tell clients [default: that of --http]
+    #[arg(long, env = "COPYCAT_ADVERTISE_HTTP", value_name = "ADDR",
+        value_parser = addresses::reachable)]
+    advertise_http: Option<String>,
+    /// Peer address that other servers are given [default: that of --peer]
+    #[arg(long, env = "COPYCAT_ADVERTISE_PEER", value_name = "ADDR",
+        value_parser = addresses::reachable)]
+    advertise_peer: Option<String>,
+    #[command(flatten)]
+    tuning: Tuning,
+    #[command(flatten)]
+    ports: Ports,
+    #[command(flatten)]
+    logs: Logs,
+}
+
+/// The options that `server` and `dev` share.
+#[derive(Args)]
+pub(in crate::cli) struct Tuning {
+    /// Flushing of writes to disk: always (before they are acknowledged), interval=100ms, never
+    #[arg(long, env = "COPYCAT_DURABILITY", default_value = "always", value_parser = durability)]
+    durability: Durability,
+    #[command(flatten)]
+    cluster: OfCluster,
+    #[command(flatten)]
+    pub(in crate::cli) tokens: Tokens,
+    /// Size of a log file in bytes; larger if the largest entry would not fit
+    #[arg(long, env = "COPYCAT_SEGMENT_SIZE",
+        default_value_t = copycat_storage::Options::default().segment_size,
+          value_parser = clap::value_parser!(u32).range(2 * 1024 * 1024..=1024 * 1024 * 1024))]
+    segment_size: u32,
+    /// Memory for the latest changes of keys in bytes, from which clients can follow them
+    #[arg(long, env = "COPYCAT_CHANGES", value_name = "BYTES",
+        default_value_t = copycat::store::CHANGES_BYTES,
+        value_parser = clap::value_parser!(u64).range(64 * 1024..))]
+    changes: u64,
+    /// Host name that HTTP requests may use, in addition to this server's addresses
+    #[arg(long, env = "COPYCAT_ALLOW_HOST", value_delimiter = ',',
+        value_parser = addresses::host_name)]
+    allow_host: Vec<String>,
+    /// Site whose pages may use the API from a browser (CORS), such as `https://app.example.com`
+    #[arg(long, value_name = "ORIGIN", value_delimiter = ',', value_parser = ports::origin)]
+    allow_origin: Vec<String>,
+    /// URL at which a proxy offers the cluster, such as `https://example.com/copycat`
+    #[arg(long, value_name = "URL")]
+    public_url: Option<PublicUrl>,
+    /// Longest time that a client may wait for a change; longer waits are shortened to this
+    #[arg(long, env = "COPYCAT_LONGEST_WAIT", default_value = "5m", value_parser = longest_wait)]
+    longest_wait: Duration,
+    #[command(flatten)]
+    requests: limits::Requests,
+    /// Bytes of log entries after which a snapshot is taken and the log that it covers is compacted
+    /// [default: half a segment]; after a snapshot of 16 MiB or more, at least its size, or an
+    /// eighth of that while the server is quiet. Above 16 MiB a second, it may be a second late
+    #[arg(long, env = "COPYCAT_SNAPSHOT_BYTES",
+        value_parser = clap::value_parser!(u64).range(64 * 1024..))]
+    snapshot_bytes: Option<u64>,
+    /// While this server leads, replace members that it cannot reach with available passive and
+    /// reserve ones
+    #[arg(long, env = "COPYCAT_AUTO_REPLACE")]
+    auto_replace: bool,
+    /// Feature level above which this server, while it leads, does not raise that of the cluster
+    /// [default: the highest that all members support]
+    #[arg(long, env = "COPYCAT_HOLD_LEVEL", value_name = "N",
+        value_parser = clap::value_parser!(u32).range(1..))]
+    hold_level: Option<u32>,
+}
+
+/// The settings that all members share. They are given for a cluster's first start only, on all of
+/// its servers, and changed later with `copycat cluster settings`. A server refuses to start with a
+/// value that differs from the one in force. An option that is left out means the value in force.
+#[derive(Args)]
+#[command(next_help_heading = "Settings of the cluster, for its first start")]
+struct OfCluster {
+    /// Time that a follower waits for its leader before it asks for votes: one to two times this
+    /// value [default: 500ms]
+    #[arg(long, env = "COPYCAT_ELECTION_TIMEOUT", value_name = "TIME",
+        value_parser = election_timeout)]
+    election_timeout: Option<Duration>,
+    /// Maximum size of a log entry in bytes [default: 8 MiB]
+    #[arg(long, env = "COPYCAT_LARGEST_ENTRY", value_name = "BYTES",
+          value_parser = clap::value_parser!(u64).range(Setting::LargestEntry.range()))]
+    largest_entry: Option<u64>,
+    /// Maximum number of unacknowledged answers of a session; beyond it, new commands are refused
+    /// [default: 1024]
+    #[arg(long, env = "COPYCAT_SESSION_ANSWERS", value_name = "N",
+          value_parser = clap::value_parser!(u32).range(1..=1_000_000))]
+    session_answers: Option<u32>,
+    /// Maximum number of unacknowledged events of a session; beyond it, its watches get `resync`
+    /// [default: 16384]
+    #[arg(long, env = "COPYCAT_SESSION_EVENTS", value_name = "N",
+          value_parser = clap::value_parser!(u64).range(Setting::SessionEvents.range()))]
+    session_events: Option<u64>,
+    /// Maximum size of the unacknowledged events of a session in bytes [default: 8 MiB]
+    #[arg(long, env = "COPYCAT_SESSION_EVENT_BYTES", value_name = "BYTES",
+          value_parser = clap::value_parser!(u64).range(Setting::SessionEventBytes.range()))]
+    session_event_bytes: Option<u64>,
+    /// Time for which a repeated request is recognised by its Idempotency-Key [default: 10m]
+    #[arg(long, env = "COPYCAT_IDEMPOTENCY_WINDOW", value_name = "TIME",
+        value_parser = idempotency_window)]
+    idempotency_window: Option<Duration>,
+}
+
+impl OfCluster {
+    /// Applies the settings that were given, and no others.
+    fn apply(&self, mut server: Builder<Store>) -> Builder<Store> {
+        if let Some(timeout) = self.election_timeout {
+            server = server.election_timeout(timeout);
+        }
+        if let Some(bytes) = self.largest_entry {
+            server = server.largest_entry(bytes);
+        }
+        if let Some(most) = self.session_answers {
+            server = server.session_answers(usize::try_from(most).unwrap_or(usize::MAX));
+        }
+        if let Some(most) = self.session_events {
+            server = server.session_events(most);
+        }
+        if let Some(bytes) = self.session_event_bytes {
+            server = server.session_event_bytes(bytes);
+        }
+        if let Some(window) = self.idempotency_window {
+            server = server.idempotency_window(window);
+        }
+        server
+    }
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+pub(in crate::cli) enum Type {
+    /// Votes
+    Active,
+    /// Keeps the state, but does not vote
+    Passive,
+    /// Knows only the configuration
+    Reserve,
+}
+
+impl From<Type> for MemberType {
+    fn from(given: Type) -> Self {
+        match given {
+            Type::Active => Self::Active,
+            Type::Passive => Self::Passive,
+            Type::Reserve => Self::Reserve,
+        }
+    }
+}
+
+fn durability(text: &str) -> Result<Durability, String> {
+    match text.split_once('=') {
+        None if text == "always" => Ok(Durability::Always),
+        None if text == "never" => Ok(Durability::Never),
+        Some(("interval", interval)) => duration(interval).map(Durability::Interval),
+        _ => Err("write always, interval=100ms or never".into()),
+    }
+}
+
+fn longest_wait(text: &str) -> Result<Duration, String> {
+    duration(text).and_then(|t| {
+        if t <= Duration::from_secs(300) { Ok(t) } else { Err("give at most 5m".into()) }
+    })
+}
+
+fn idempotency_window(text: &str) -> Result<Duration, String> {
+    let sane = Duration::from_secs(1)..=Duration::from_secs(24 * 3600);
+    duration(text)
+        .and_then(|t| if sane.contains(&t) { Ok(t) } else { Err("give 1s to 24h".into()) })
+}
+
+fn election_timeout(text: &str) -> Result<Duration, String> {
+    duration(text).and_then(|t| {
+        let sane = Duration::from_millis(50)..=Duration::from_secs(60);
+        if sane.contains(&t) { Ok(t) } else { Err("give 50ms to 60s".into()) }
+    })
+}
+
+impl Tuning {
+    /// Applies these options.
+    pub(in crate::cli) fn apply(&self, server: Builder<Store>) -> Builder<Store> {
+        let allow_hosts = self.allow_host.clone();
+        let mut limits =
+            HttpConfig { allow_hosts, wait: self.longest_wait, ..HttpConfig::default() };
+        self.requests.apply(&mut limits);
+        limits.public_url.clone_from(&self.public_url);
+        limits.allow_origins.clone_from(&self.allow_origin);
+        let server = self
+            .cluster
+            .apply(self.requests.apply_native(self.tokens.apply(server)))
+            .durability(self.durability)
+            .segment_size(self.segment_size)
+            .changes(self.changes)
+            .auto_replace(self.auto_replace)
+            .http_limits(limits);
+        let server = match self.hold_level {
+            Some(level) => server.hold_level(level),
+            None => server,
+        };
+        match self.snapshot_bytes {
+            Some(bytes) => server.snapshot_bytes(bytes),
+            None => server,
+        }
+    }
+}
+
+impl Server {
+    /// Returns the options of the log.
+    pub(in crate::cli) fn logs(&self) -> &Logs {
+        &self.logs
+    }
+
+    /// Checks the addresses and the certificates. Returns the peer address that other servers are
+    /// given, and the certificates.
+    pub(in crate::cli) fn check(&self) -> Result<(String, Option<Tls>), Failure> {
+        let tls = self.ports.protect(&self.http, &self.peer, self.client.as_deref())?;
+        let advertised = Addresses {
+            id: self.id,
+            http: &self.http,
+            peer: &self.peer,
+            client: self.client.as_deref(),
+            advertise_http: self.advertise_http.as_deref(),
+            advertise_peer: self.advertise_peer.as_deref(),
+            bootstrap: self.bootstrap.as_ref(),
+            join: &self.join,
+        }
+        .advertised()?;
+        if let Some(tls) = &tls {
+            tls.require_member(self.id, &advertised).map_err(|e| Failure::with_code(e, 2))?;
+        }
+        Ok((advertised, tls))
+    }
+
+    pub(in crate::cli) fn run(self) -> Result<(), Failure> {
+        let hangups = signals::Hangups::defer()?;
+        self.logs.start()?;
+        limits::raise_open_files();
+        let (advertised, tls) = self.check()?;
+        // Made first, so that signals are handled as soon as a server runs.
+        let reload = Reload::new(tls.clone());
+        let server = copycat::server::Server::<Store>::builder(self.id)
+            .storage(Storage::Mapped(self.data))
+            .http_address(&self.http)
+            // The flags were checked, port by port.
+            .insecure()
+            .keys_and_locks()
+            .peer_address(&self.peer)
+            .advertise_peer(advertised)
+            .member_type(self.member_type.into());
+        let mut server = self.tuning.apply(server);
+        if let Some(tls) = &tls {
+            server = server.tls(tls.clone());
+        }
+        if let Some(client) = &self.client {
+            server = server.client_address(client);
+        }
+        if let Some(advertised) = self.advertise_http {
+            server = server.advertise_http(advertised);
+        }
+        let server = match self.bootstrap {
+            Some(Members(members)) => server.bootstrap(members)?,
+            None => server.join(self.join)?,
+        };
+        allocator::purge_now_and_then();
+        signals::serve(hangups, vec![server.stopper()], reload.on_hangup())?;
+        self.ports.warn(&self.http, &self.peer, self.client.as_deref());
+        self.tuning.tokens.enable(&server);
+        service::attend(&server);
+        Ok(server.wait()?)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durability_is_spelled_as_documented() {
+        assert_eq!(durability("always"), Ok(Durability::Always));
+        assert_eq!(
+            durability("interval=100ms"),
+            Ok(Durability::Interval(Duration::from_millis(100)))
+        );
+        assert_eq!(durability("never"), Ok(Durability::Never));
+        assert!(durability("sometimes").is_err() && durability("interval").is_err());
+    }
+}

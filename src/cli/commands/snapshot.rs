@@ -1,0 +1,365 @@
+//! `copycat snapshot`
+
+use crate::cli::config::addresses;
+use crate::cli::http::answer::Answer;
+use crate::cli::http::client::{Call, Client};
+use crate::cli::output::{destination, out};
+use crate::cli::{Failure, Format, Target};
+use clap::{Args, Subcommand};
+use copycat::backup::{BackupError, Contents, Header, Reader, Restore as Job, Restored};
+use copycat::engine::Settings;
+use std::fs::{self, File};
+use std::io::{self, BufReader, Read, Write};
+use std::os::fd::AsFd;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+#[derive(Args)]
+#[command(after_help = "Example:\n  copycat snapshot save ./copycat.backup")]
+pub(in crate::cli) struct Snapshot {
+    #[command(subcommand)]
+    command: Command,
+}
+
+#[derive(Subcommand)]
+enum Command {
+    /// Takes a snapshot of the state of the server at the endpoint
+    Take(Take),
+    /// Takes a snapshot at the endpoint and saves it to a file, complete and verified
+    Save(Save),
+    /// Makes the data directory for one server of a new cluster from a saved snapshot
+    Restore(Restore),
+}
+
+impl Snapshot {
+    pub(in crate::cli) fn run(self) -> Result<(), Failure> {
+        match self.command {
+            Command::Take(c) => c.run(),
+            Command::Save(c) => c.run(),
+            Command::Restore(c) => c.run(),
+        }
+    }
+}
+
+#[derive(Args)]
+#[command(after_help = "Example:\n  copycat snapshot take --endpoint http://127.0.0.1:8701")]
+struct Take {
+    #[command(flatten)]
+    target: Target,
+}
+
+fn take(client: &Client) -> Result<Answer, Failure> {
+    let query = vec![("timeout", b"60s".to_vec())];
+    client.call(&Call { query, ..Call::new("POST", "/v1/snapshots") })
+}
+
+impl Take {
+    fn run(self) -> Result<(), Failure> {
+        let answer = take(&self.target.client())?.expect(&[200, 201])?;
+        let what = if answer.status == 201 {
+            "snapshot taken"
+        } else {
+            "the latest snapshot is up to date"
+        };
+        self.target.print_done(&answer.json()?, |taken| {
+            format!(
+                "{what}: index {}, {} bytes, {} entries",
+                taken["index"], taken["bytes"], taken["references"]
+            )
+        })
+    }
+}
+
+#[derive(Args)]
+#[command(after_help = "Example:\n  copycat snapshot save ./copycat.backup")]
+struct Save {
+    /// File to write, first under the name FILE.part; `-` is standard output
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// Replace the file if it exists
+    #[arg(long)]
+    force: bool,
+    /// Take no snapshot, but save the server's latest one, however old it is
+    #[arg(long)]
+    latest: bool,
+    #[command(flatten)]
+    target: Target,
+}
+
+/// A reader that also writes everything it reads to a file.
+struct Copying<R> {
+    from: R,
+    to: File,
+    bytes: u64,
+    /// The error of the file. To the consumer of this reader, it looks like any other error.
+    failed: Option<io::Error>,
+}
+
+impl<R: Read> Read for Copying<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let read = self.from.read(buffer)?;
+        if let Err(e) = self.to.write_all(&buffer[..read]) {
+            let kind = e.kind();
+            self.failed = Some(e);
+            return Err(kind.into());
+        }
+        self.bytes += read as u64;
+        Ok(read)
+    }
+}
+
+/// Creates a new file that only its owner can access, because it will contain all keys and values.
+/// A file that an earlier attempt or somebody else has left there is removed, and never written to
+/// or through.
+fn create(part: &Path) -> io::Result<File> {
+    match fs::symlink_metadata(part).map(|found| found.file_type()) {
+        Ok(kind) if kind.is_file() || kind.is_symlink() => fs::remove_file(part)?,
+        Ok(_) => {
+            return Err(io::Error::new(
+                io::ErrorKind::AlreadyExists,
+                "it is no regular file, and is left alone",
+            ));
+        }
+        Err(e) if e.kind() == io::ErrorKind::NotFound => {}
+        Err(e) => return Err(e),
+    }
+    File::options().write(true).create_new(true).mode(0o600).open(part)
+}
+
+/// The number of attempts at a current snapshot. Each waits a second for a leader.
+const ATTEMPTS: u32 = 4;
+
+/// The file name for standard input and output.
+const STANDARD: &str = "-";
+
+/// Writes a backup to a file, and verifies it at the same time.
+fn copy(from: impl Read, to: File, part: &Path) -> Result<Saved, Failure> {
+    let failed = |e: io::Error| match part == Path::new(STANDARD) {
+        true => out::failed(&e),
+        false => Failure::new(format!("{}: {e}", part.display())),
+    };
+    let mut copy = Copying { from, to, bytes: 0, failed: None };
+    let reader = Reader::new(BufReader::with_capacity(1 << 20, &mut copy));
+    let verified = reader.and_then(Reader::count);
+    if let Some(e) = copy.failed {
+        return Err(failed(e));
+    }
+    let (header, contents) = verified.map_err(|error| match error {
+        BackupError::Io(e) => Failure::new(format!(
+            "the download broke off: {e}; the server may have stopped, or have used up its \
+             --bytes-out: try again"
+        )),
+        other => Failure::new(other),
+    })?;
+    Ok(Saved { header, contents, bytes: copy.bytes })
+}
+
+/// A backup that was written to a file.
+struct Saved {
+    header: Header,
+    contents: Option<Contents>,
+    bytes: u64,
+}
+
+/// Describes the contents of a backup for people.
+fn counted(contents: Option<Contents>) -> String {
+    let many =
+        |count: u64, one: &str| format!("{count} {one}{}", if count == 1 { "" } else { "s" });
+    contents.map_or_else(String::new, |c| {
+        format!("{}, {}, ", many(c.keys, "key"), many(c.sessions, "session"))
+    })
+}
+
+impl Save {
+    fn run(self) -> Result<(), Failure> {
+        if self.file == Path::new(STANDARD) {
+            let Saved { header, contents, bytes } = self.fetch(out::file()?, &self.file)?;
+            let counted = counted(contents);
+            out::note(format_args!(
+                "index {}, {counted}{} entries, {bytes} bytes",
+                header.index, header.entries
+            ));
+            return Ok(());
+        }
+        let place = self.file.display();
+        let part = destination::part_of(&self.file, self.force)?;
+        let done = self.download(&part);
+        if done.is_err() {
+            let _ = fs::remove_file(&part);
+        }
+        let Saved { header, contents, bytes } = done?;
+        let told = serde_json::json!({
+            "file": self.file.to_string_lossy(),
+            "index": header.index,
+            "term": header.term,
+            "keys": contents.map(|contents| contents.keys),
+            "sessions": contents.map(|contents| contents.sessions),
+            "entries": header.entries,
+            "bytes": bytes,
+        });
+        self.target.print_done(&told, |_| {
+            let counted = counted(contents);
+            format!(
+                "{place}: index {}, {counted}{} entries, {bytes} bytes",
+                header.index, header.entries
+            )
+        })
+    }
+
+    /// Takes a snapshot that has all acknowledged writes, and returns its index.
+    fn take_current(client: &mut Client) -> Result<u64, Failure> {
+        let failed =
+            |why| Failure::new(format!("{why}; --latest saves an older snapshot, if there is one"));
+        for _ in 0..ATTEMPTS {
+            let answer = take(client)?;
+            if answer.status >= 500 {
+                return Err(failed(answer.failure().text));
+            }
+            let taken = answer.expect(&[200, 201])?.json()?;
+            if taken["caught_up"] != false {
+                return Ok(taken["index"].as_u64().unwrap_or(0));
+            }
+            client.rotate();
+        }
+        Err(failed("the server cannot catch up with a leader, and may lack writes".into()))
+    }
+
+    fn fetch(&self, to: File, name: &Path) -> Result<Saved, Failure> {
+        let mut client = self.target.client();
+        let least = if self.latest { 0 } else { Self::take_current(&mut client)? };
+        copy(client.download("/v1/snapshots/latest", least)?, to, name)
+    }
+
+    fn download(&self, part: &Path) -> Result<Saved, Failure> {
+        let failed = |e: io::Error| Failure::new(format!("{}: {e}", part.display()));
+        let to = create(part).map_err(|e| Failure::new(format!("{}: {e}", part.display())))?;
+        let copied = self.fetch(to.try_clone().map_err(failed)?, part)?;
+        to.sync_all().map_err(failed)?;
+        if self.force {
+            fs::rename(part, &self.file).map_err(failed)?;
+        } else {
+            // Unlike a rename, this never replaces a file that was created in the meantime.
+            fs::hard_link(part, &self.file).and_then(|()| fs::remove_file(part)).map_err(failed)?;
+        }
+        destination::sync_name(&self.file).map_err(failed)?;
+        Ok(copied)
+    }
+}
+
+#[derive(Args)]
+#[command(
+    after_help = "Example, for each server of the new cluster, with the same list, before any is \
+                  started:\n  copycat snapshot restore ./copycat.backup --data ./new-1 --id 1 \
+                  \\\n    --bootstrap 1=127.0.0.1:9700,2=127.0.0.1:9701,3=127.0.0.1:9702\nThen \
+                  each is started with that directory, number and list."
+)]
+struct Restore {
+    /// File that `snapshot save` has written; `-` is standard input
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+    /// Data directory of the server: empty, or not yet there
+    #[arg(long)]
+    data: PathBuf,
+    /// Number of the server in the new cluster
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+    id: u64,
+    /// All members of the new cluster and their peer addresses; the same list for each server
+    #[arg(long, value_name = "1=ADDR,2=ADDR,…", value_parser = addresses::bootstrap)]
+    bootstrap: addresses::Members,
+    /// Indexes to leave out, so that tokens from after the backup are not issued again; the same
+    /// for each server
+    #[arg(long, value_name = "N", default_value_t = Job::SKIP)]
+    skip: u64,
+    /// Output format
+    #[arg(long, value_enum, default_value = "text")]
+    output: Format,
+}
+
+impl Restore {
+    fn run(self) -> Result<(), Failure> {
+        let is_standard = self.file == Path::new(STANDARD);
+        let backup = if is_standard { "standard input".into() } else { self.file };
+        let job = Job {
+            backup,
+            data: self.data,
+            id: self.id,
+            bootstrap: self.bootstrap.0,
+            skip: self.skip,
+        };
+        // Not opened by a name such as /dev/stdin, because that fails if it is a socket.
+        let standard = || {
+            io::stdin()
+                .as_fd()
+                .try_clone_to_owned()
+                .map_err(|e| Failure::new(format!("standard input: {e}")))
+        };
+        let restored = if is_standard { job.read(standard()?.into())? } else { job.run()? };
+        note_settings(&restored);
+        let (place, contents) = (job.data.display(), restored.contents);
+        out::of_change(match self.output {
+            Format::Json => out::line(serde_json::json!({
+                "data": job.data.to_string_lossy(),
+                "index": restored.index,
+                "next_index": restored.next_index,
+                "term": restored.term,
+                "keys": contents.map(|contents| contents.keys),
+                "sessions": contents.map(|contents| contents.sessions),
+                "entries": restored.entries,
+                "identity": format!("{:016x}", restored.identity),
+            })),
+            Format::Text => out::line(format_args!(
+                "{place}: index {}, {}{} entries, next index {}; start the server when all of its \
+                 cluster are restored",
+                restored.index,
+                counted(contents),
+                restored.entries,
+                restored.next_index
+            )),
+        })
+    }
+}
+
+/// Names the settings of the old cluster that a new one does not have by default.
+pub(in crate::cli) fn note_settings(restored: &Restored) {
+    let (old, default) = (restored.settings.unwrap_or_default().named(), Settings::default());
+    let differing = old.iter().filter(|&(setting, value)| value != default.get(setting));
+    let flags: Vec<_> = differing.flat_map(|(it, value)| [it.flag(), it.text(value)]).collect();
+    if !flags.is_empty() {
+        out::note(format_args!(
+            "the settings of the old cluster are not restored; once the new one runs: copycat \
+             cluster settings {}",
+            flags.join(" ")
+        ));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_full_disk_is_told_with_the_file() {
+        let to = |device: &str| File::options().write(true).open(device).expect("the device opens");
+        let from = &[7; 2_000_000][..];
+        let failure =
+            copy(from, to("/dev/full"), Path::new("/dev/full")).err().expect("it takes nothing");
+        assert!(failure.text.starts_with("/dev/full: No space left"), "{}", failure.text);
+        let failure =
+            copy(from, to("/dev/null"), Path::new("/dev/null")).err().expect("it is no backup");
+        assert!(!failure.text.contains("/dev/null"), "{}", failure.text);
+    }
+
+    #[test]
+    fn only_a_regular_file_or_a_link_is_replaced() {
+        let directory = std::env::temp_dir().join(format!("copycat-part-{}", std::process::id()));
+        fs::create_dir_all(directory.join("part")).expect("a directory is made");
+        let refused = create(&directory.join("part")).expect_err("a directory is left alone");
+        assert_eq!(refused.kind(), io::ErrorKind::AlreadyExists);
+        let part = directory.join("file");
+        fs::write(&part, "an earlier try").expect("a file is written");
+        drop(create(&part).expect("it is replaced"));
+        assert_eq!(fs::read(&part).expect("it is read"), b"");
+        fs::remove_dir_all(&directory).expect("the directory goes");
+    }
+}

@@ -1,0 +1,161 @@
+//! The limits that a server sets its clients, and the limit that the operating system sets a
+//! server.
+
+use clap::Args;
+use copycat::server::Builder;
+use copycat::store::Store;
+use copycat_http::HttpConfig;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use std::time::Duration;
+
+/// The limits of HTTP requests. The maximum sizes are the largest that the log and the servers'
+/// messages are designed for.
+#[derive(Args)]
+#[command(next_help_heading = "Limits of requests")]
+pub(in crate::cli) struct Requests {
+    /// Maximum size of a value in bytes
+    #[arg(long, env = "COPYCAT_VALUE_BYTES", value_name = "BYTES", default_value_t = 1024 * 1024,
+          value_parser = clap::value_parser!(u32).range(1..=1024 * 1024))]
+    value_bytes: u32,
+    /// Maximum size of a JSON body in bytes, also of a batch
+    #[arg(long, env = "COPYCAT_JSON_BYTES", value_name = "BYTES", default_value_t = 4 * 1024 * 1024,
+          value_parser = clap::value_parser!(u32).range(1024..=4 * 1024 * 1024))]
+    json_bytes: u32,
+    /// Maximum nesting depth of JSON
+    #[arg(long, env = "COPYCAT_JSON_DEPTH", value_name = "N", default_value_t = 32,
+          value_parser = clap::value_parser!(u32).range(8..=64))]
+    json_depth: u32,
+    /// Maximum number of operations in a transaction, and of parts in its condition
+    #[arg(long, env = "COPYCAT_OPERATIONS", value_name = "N", default_value_t = 128,
+          value_parser = clap::value_parser!(u32).range(1..=1000))]
+    operations: u32,
+    /// Maximum number of commands in a batch
+    #[arg(long, env = "COPYCAT_COMMANDS", value_name = "N", default_value_t = 1000,
+          value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    commands: u32,
+    /// Maximum size of a header block in bytes
+    #[arg(long, env = "COPYCAT_HEADER_BYTES", value_name = "BYTES", default_value_t = 16 * 1024,
+          value_parser = clap::value_parser!(u32).range(1024..=32 * 1024))]
+    header_bytes: u32,
+    /// Time limit for a header block
+    #[arg(long, env = "COPYCAT_HEADER_TIMEOUT", default_value = "5s", value_parser = patience)]
+    header_timeout: Duration,
+    /// Time limit for a body
+    #[arg(long, env = "COPYCAT_BODY_TIMEOUT", default_value = "30s", value_parser = patience)]
+    body_timeout: Duration,
+    /// Maximum number of connections
+    #[arg(long, env = "COPYCAT_CONNECTIONS", value_name = "N", default_value_t = 16 * 1024,
+          value_parser = clap::value_parser!(u32).range(1..))]
+    connections: u32,
+    /// Maximum number of connections from one address
+    #[arg(long, env = "COPYCAT_CONNECTIONS_PER_ADDRESS", value_name = "N", default_value_t = 4096,
+          value_parser = clap::value_parser!(u32).range(1..))]
+    connections_per_address: u32,
+    /// Memory for the long requests of all clients of a port [default: 128 MiB for HTTP, 64 MiB for
+    /// native clients]
+    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u32).range(8 << 20..))]
+    bytes_in: Option<u32>,
+    /// Memory for the answers that the clients of a port have not accepted yet [default: 128 MiB
+    /// for HTTP, 64 MiB for native clients]
+    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u32).range(1 << 20..))]
+    bytes_out: Option<u32>,
+}
+
+/// Parses a time limit for clients.
+fn patience(text: &str) -> Result<Duration, String> {
+    let sane = Duration::from_millis(100)..=Duration::from_secs(600);
+    crate::cli::duration(text)
+        .and_then(|t| if sane.contains(&t) { Ok(t) } else { Err("give 100ms to 10m".into()) })
+}
+
+impl Requests {
+    pub(in crate::cli) fn apply(&self, config: &mut HttpConfig) {
+        let size = |n: u32| usize::try_from(n).unwrap_or(usize::MAX);
+        config.value_bytes = size(self.value_bytes);
+        config.json_bytes = size(self.json_bytes);
+        config.json_depth = size(self.json_depth);
+        config.operations = size(self.operations);
+        config.commands = size(self.commands);
+        config.header_bytes = size(self.header_bytes);
+        config.header_timeout = self.header_timeout;
+        config.body_timeout = self.body_timeout;
+        config.connections = size(self.connections);
+        config.connections_per_address = size(self.connections_per_address);
+        config.bytes_in = self.bytes_in.map_or(config.bytes_in, size);
+        config.bytes_out = self.bytes_out.map_or(config.bytes_out, size);
+    }
+
+    /// Applies the limits that also hold for native clients.
+    pub(in crate::cli) fn apply_native(&self, mut server: Builder<Store>) -> Builder<Store> {
+        if let Some(bytes) = self.bytes_in {
+            server = server.client_bytes_in(bytes as usize);
+        }
+        if let Some(bytes) = self.bytes_out {
+            server = server.client_bytes_out(bytes as usize);
+        }
+        server
+    }
+}
+
+/// Raises the limit of open files as far as the system allows. Each waiting client is an open
+/// connection, and many systems allow a process only 1,024 files unless it asks for more.
+pub(in crate::cli) fn raise_open_files() {
+    let limit = getrlimit(Resource::Nofile);
+    if limit.current != limit.maximum
+        && let Err(e) =
+            setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, maximum: limit.maximum })
+    {
+        let most =
+            limit.current.map_or_else(|| "any number of".to_string(), |most| most.to_string());
+        tracing::warn!("cannot raise the limit of open files above {most}: {e}; set ulimit -n");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Parser;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        requests: Requests,
+    }
+
+    #[test]
+    fn without_flags_the_limits_are_the_usual_ones() {
+        let mut config = HttpConfig { value_bytes: 0, connections: 0, ..HttpConfig::default() };
+        Line::parse_from(["copycat"]).requests.apply(&mut config);
+        assert_eq!(format!("{config:?}"), format!("{:?}", HttpConfig::default()));
+    }
+
+    #[test]
+    fn each_flag_sets_its_limit() {
+        let mut config = HttpConfig::default();
+        let line = "copycat --value-bytes 1 --json-bytes 1025 --json-depth 9 --operations 2 \
+                    --commands 3 --header-bytes 1026 --header-timeout 1s --body-timeout 2s \
+                    --connections 4 --connections-per-address 5";
+        Line::parse_from(line.split_whitespace()).requests.apply(&mut config);
+        let sizes = [
+            config.value_bytes,
+            config.json_bytes,
+            config.json_depth,
+            config.operations,
+            config.commands,
+        ];
+        assert_eq!(sizes, [1, 1025, 9, 2, 3]);
+        assert_eq!(
+            [config.header_bytes, config.connections, config.connections_per_address],
+            [1026, 4, 5]
+        );
+        assert_eq!([config.header_timeout, config.body_timeout].map(|t| t.as_secs()), [1, 2]);
+        for bad in
+            ["--value-bytes 1048577", "--header-timeout 1", "--connections 0", "--json-depth 65"]
+        {
+            assert!(
+                Line::try_parse_from(["copycat"].into_iter().chain(bad.split(' '))).is_err(),
+                "{bad}"
+            );
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! The answer to an HTTP call, and the failure that it means for a command.
+
+use crate::cli::Failure;
+use serde_json::Value;
+
+/// A header that every answer of a server's API has.
+pub(in crate::cli) const SERVED_BY: &str = "copycat-served-by";
+/// The exit code of a command that may or may not have been carried out.
+pub(in crate::cli) const UNKNOWN: u8 = 5;
+
+pub(in crate::cli) struct Answer {
+    pub(in crate::cli) status: u16,
+    pub(in crate::cli) headers: ureq::http::HeaderMap,
+    pub(in crate::cli) body: Vec<u8>,
+}
+
+impl Answer {
+    /// Returns this answer if it comes from a Copycat server and has one of the expected statuses.
+    pub(in crate::cli) fn expect(self, statuses: &[u16]) -> Result<Self, Failure> {
+        if !statuses.contains(&self.status) {
+            return Err(self.failure());
+        }
+        if self.header(SERVED_BY).is_some() { Ok(self) } else { Err(stranger(self.status)) }
+    }
+
+    pub(in crate::cli) fn json(&self) -> Result<Value, Failure> {
+        serde_json::from_slice(&self.body)
+            .map_err(|e| Failure::new(format!("the server's answer is no JSON: {e}")))
+    }
+
+    pub(in crate::cli) fn header(&self, name: &str) -> Option<&str> {
+        self.headers.get(name).and_then(|v| v.to_str().ok())
+    }
+
+    /// Returns the problem in this answer, or null if there is none or it is not JSON.
+    fn problem(&self) -> Value {
+        if self.status < 400 {
+            Value::Null
+        } else {
+            serde_json::from_slice(&self.body).unwrap_or_default()
+        }
+    }
+
+    /// Returns the problem's code, or an empty text if there is none.
+    pub(in crate::cli) fn code(&self) -> String {
+        self.problem()["code"].as_str().unwrap_or_default().to_string()
+    }
+
+    /// Returns whether this says that the session was closed before.
+    pub(in crate::cli) fn is_closed_session(&self) -> bool {
+        let problem = self.problem();
+        problem["code"] == "session_expired" && problem["reason"] == "closed"
+    }
+
+    /// Returns whether the same call may succeed later.
+    pub(in crate::cli) fn is_passing(&self) -> bool {
+        self.is_of_a_proxy()
+            || (self.status == 429 || self.status >= 500) && self.problem()["retryable"] == true
+    }
+
+    /// Returns whether a proxy could not forward the request or the answer.
+    pub(in crate::cli) fn is_of_a_proxy(&self) -> bool {
+        self.status >= 500 && self.problem().get("code").is_none()
+    }
+
+    /// Returns whether this server has done nothing and another one may be able to help.
+    pub(in crate::cli) fn is_for_another(&self) -> bool {
+        if self.status != 503 {
+            return false;
+        }
+        let problem = self.problem();
+        problem["retryable"] == true && problem["outcome"] == "not_applied"
+    }
+
+    /// Converts the problem in this answer into a failure, with the exit code that the help
+    /// documents.
+    pub(in crate::cli) fn failure(&self) -> Failure {
+        let problem = self.problem();
+        if problem.get("code").is_none() {
+            return stranger(self.status);
+        }
+        let text = |field: &str| problem.get(field).and_then(Value::as_str).unwrap_or_default();
+        let code = match (text("code"), text("outcome")) {
+            (
+                "key_not_found" | "session_not_found" | "session_expired" | "member_not_found"
+                | "lock_not_found",
+                _,
+            ) => 3,
+            ("version_mismatch" | "lock_token_stale", _) => 4,
+            (_, "unknown") => UNKNOWN,
+            _ => 1,
+        };
+        let detail = if text("detail").is_empty() { text("title") } else { text("detail") };
+        let detail = match detail.split_once(": send the header") {
+            Some((why, _)) => &format!("{why}: set COPYCAT_TOKEN, or give --token"),
+            None => detail,
+        };
+        Failure::with_code(format!("{} {}: {detail}", self.status, text("code")), code)
+    }
+}
+
+/// Returns the failure for an answer that does not come from a Copycat server.
+pub(in crate::cli) fn stranger(status: u16) -> Failure {
+    if (502..=504).contains(&status) {
+        return Failure::new(format!(
+            "a proxy answers HTTP {status}: do the servers behind it run?"
+        ));
+    }
+    Failure::new(format!(
+        "the answer (HTTP {status}) does not come from a Copycat server: is --endpoint right?"
+    ))
+}

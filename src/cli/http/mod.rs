@@ -1,0 +1,7 @@
+//! Calls to a cluster over HTTP.
+
+pub(super) mod answer;
+pub(super) mod client;
+pub(super) mod follow;
+pub(super) mod lease;
+pub(super) mod trust;

@@ -1,0 +1,282 @@
+//! The log of a server: lines on standard error or in a file, for people or for programs.
+
+use super::out;
+use super::repeats::{self, Repeats};
+use crate::cli::Failure;
+use clap::{Args, ValueEnum};
+use serde_json::{Map, Value};
+use std::fmt;
+use std::fs::File;
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::sync::{Mutex, OnceLock, PoisonError};
+use tracing::field::{Field, Visit};
+use tracing::{Event, Level, Subscriber};
+use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
+use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::registry::{LookupSpan, Registry};
+use tracing_subscriber::reload;
+use tracing_subscriber::util::SubscriberInitExt;
+
+/// The file that the log goes to, if it does not go to standard error.
+static FILE: Mutex<Option<File>> = Mutex::new(None);
+/// The lowest level that is logged. It can change while a server runs.
+static LEVEL: OnceLock<reload::Handle<LevelFilter, Registry>> = OnceLock::new();
+/// The format of the log, once it has started.
+static FORM: OnceLock<Form> = OnceLock::new();
+
+/// The log options of `server` and `dev`.
+#[derive(Args)]
+#[command(next_help_heading = "Log")]
+pub(in crate::cli) struct Logs {
+    /// Lowest level that is logged; changed by SIGHUP if it is in the configuration file
+    #[arg(
+        long = "log",
+        env = "COPYCAT_LOG",
+        value_name = "LEVEL",
+        value_enum,
+        ignore_case = true,
+        default_value = "info"
+    )]
+    level: Verbosity,
+    /// Format of the log; text has colours on a terminal, unless NO_COLOR is set
+    #[arg(
+        long,
+        env = "COPYCAT_LOG_FORMAT",
+        value_name = "FORMAT",
+        value_enum,
+        default_value = "text"
+    )]
+    log_format: Form,
+    /// File to which the log is appended, opened anew at SIGHUP [default: standard error]
+    #[arg(long, env = "COPYCAT_LOG_FILE", value_name = "FILE")]
+    log_file: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Verbosity {
+    Error,
+    Warn,
+    Info,
+    Debug,
+    Trace,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Form {
+    /// Text for people
+    Text,
+    /// One object per line: time, level, message
+    Json,
+}
+
+impl From<Verbosity> for Level {
+    fn from(given: Verbosity) -> Self {
+        match given {
+            Verbosity::Error => Self::ERROR,
+            Verbosity::Warn => Self::WARN,
+            Verbosity::Info => Self::INFO,
+            Verbosity::Debug => Self::DEBUG,
+            Verbosity::Trace => Self::TRACE,
+        }
+    }
+}
+
+impl Logs {
+    /// Starts the log. To be called once, before anything is logged.
+    pub(in crate::cli) fn start(&self) -> Result<(), Failure> {
+        self.open()?;
+        let has_colours =
+            self.log_format == Form::Text && self.log_file.is_none() && out::has_colours();
+        let lines = tracing_subscriber::fmt::layer()
+            .with_writer(|| Sink)
+            .with_target(false)
+            .with_ansi(has_colours);
+        let (filter, level) = reload::Layer::new(self.filter());
+        let registry = tracing_subscriber::registry().with(filter).with(Repeats);
+        // A second call in the same process has no effect.
+        let begun = match self.log_format {
+            Form::Text => registry.with(lines).try_init(),
+            Form::Json => registry.with(lines.event_format(Json)).try_init(),
+        };
+        if begun.is_ok() {
+            let _ = LEVEL.set(level);
+            let _ = FORM.set(self.log_format);
+        }
+        Ok(())
+    }
+
+    /// Applies the level and opens the file anew, which may have been renamed. If that fails, the
+    /// log stays as it is.
+    pub(in crate::cli) fn reload(&self) -> Result<(), Failure> {
+        self.open()?;
+        match LEVEL.get().map(|level| level.reload(self.filter())) {
+            Some(Err(e)) => Err(Failure::new(e)),
+            _ => Ok(()),
+        }
+    }
+
+    fn filter(&self) -> LevelFilter {
+        LevelFilter::from_level(self.level.into())
+    }
+
+    fn open(&self) -> Result<(), Failure> {
+        let open = |path: &PathBuf| {
+            let file = File::options().append(true).create(true).open(path);
+            file.map_err(|e| Failure::with_code(format!("--log-file {}: {e}", path.display()), 2))
+        };
+        let file = self.log_file.as_ref().map(open).transpose()?;
+        *FILE.lock().unwrap_or_else(PoisonError::into_inner) = file;
+        Ok(())
+    }
+}
+
+/// Ends the log with the reason for which a server has ended, if a line of text on standard error
+/// is not part of it. Returns the result that is left to report there.
+pub(in crate::cli) fn end(result: Result<(), Failure>) -> Result<(), Failure> {
+    repeats::flush();
+    let Err(failure) = result else { return result };
+    let has_file = FILE.lock().unwrap_or_else(PoisonError::into_inner).is_some();
+    if !has_file && FORM.get() != Some(&Form::Json) {
+        return Err(failure);
+    }
+    tracing::error!("{}", failure.text);
+    Err(if has_file { failure } else { Failure::with_code("", failure.code) })
+}
+
+/// The destination of the log. Errors are ignored, because a server must not end when its log
+/// cannot be written.
+struct Sink;
+
+impl Write for Sink {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match &mut *FILE.lock().unwrap_or_else(PoisonError::into_inner) {
+            Some(file) => {
+                let _ = file.write_all(bytes);
+                Ok(bytes.len())
+            }
+            None => out::Log.write(bytes),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Formats an event as `{"time":…,"level":…,"message":…}`, with any other fields that it has.
+struct Json;
+
+#[derive(Default)]
+struct Fields(Map<String, Value>);
+
+impl Visit for Fields {
+    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        self.0.insert(field.name().into(), format!("{value:?}").into());
+    }
+
+    fn record_str(&mut self, field: &Field, value: &str) {
+        self.0.insert(field.name().into(), value.into());
+    }
+
+    fn record_u64(&mut self, field: &Field, value: u64) {
+        self.0.insert(field.name().into(), value.into());
+    }
+
+    fn record_i64(&mut self, field: &Field, value: i64) {
+        self.0.insert(field.name().into(), value.into());
+    }
+
+    fn record_bool(&mut self, field: &Field, value: bool) {
+        self.0.insert(field.name().into(), value.into());
+    }
+}
+
+impl<S, N> FormatEvent<S, N> for Json
+where
+    S: Subscriber + for<'a> LookupSpan<'a>,
+    N: for<'a> FormatFields<'a> + 'static,
+{
+    fn format_event(
+        &self,
+        _: &FmtContext<'_, S, N>,
+        mut to: Writer<'_>,
+        event: &Event<'_>,
+    ) -> fmt::Result {
+        let mut time = String::new();
+        SystemTime.format_time(&mut Writer::new(&mut time))?;
+        let mut line = Fields::default();
+        line.0.insert("time".into(), time.into());
+        line.0.insert("level".into(), event.metadata().level().as_str().to_lowercase().into());
+        event.record(&mut line);
+        writeln!(to, "{}", Value::Object(line.0))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use clap::Parser;
+    use std::sync::Arc;
+    use tracing_subscriber::fmt::MakeWriter;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        logs: Logs,
+    }
+
+    #[derive(Clone, Default)]
+    struct Kept(Arc<Mutex<Vec<u8>>>);
+
+    impl Write for Kept {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            self.0.lock().expect("nobody panicked").write(bytes)
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    impl<'a> MakeWriter<'a> for Kept {
+        type Writer = Self;
+
+        fn make_writer(&'a self) -> Self {
+            self.clone()
+        }
+    }
+
+    #[test]
+    fn a_level_is_one_of_five() {
+        let level = |text: &str| {
+            Line::try_parse_from(["copycat", "--log", text]).map(|line| line.logs.level)
+        };
+        assert_eq!(level("WARN").expect("a level"), Verbosity::Warn);
+        let refused = level("loud").expect_err("no level").to_string();
+        assert!(
+            ["error", "warn", "info", "debug", "trace"].iter().all(|level| refused.contains(level)),
+            "{refused}"
+        );
+    }
+
+    #[test]
+    fn a_line_of_json_is_one_object() {
+        let kept = Kept::default();
+        let subscriber =
+            tracing_subscriber::fmt().with_writer(kept.clone()).event_format(Json).finish();
+        tracing::subscriber::with_default(subscriber, || {
+            tracing::warn!(peer = 2, "two\nlines of \"{}\"", 7);
+        });
+        let text =
+            String::from_utf8(kept.0.lock().expect("nobody panicked").clone()).expect("text");
+        assert_eq!(text.lines().count(), 1, "{text}");
+        let line: Value = serde_json::from_str(&text).expect("JSON");
+        assert_eq!((&line["level"], &line["peer"]), (&"warn".into(), &2.into()));
+        assert_eq!(line["message"], "two\nlines of \"7\"");
+        assert!(line["time"].as_str().is_some_and(|time| time.ends_with('Z')), "{line}");
+    }
+}

@@ -1,0 +1,7 @@
+//! Output to terminals, logs and files.
+
+pub(super) mod destination;
+pub(super) mod logging;
+pub(super) mod out;
+pub(super) mod progress;
+pub(super) mod repeats;

@@ -1,0 +1,155 @@
+//! Standard output and standard error. Everything that the command line writes goes through this
+//! module, and nothing here panics if the other end is gone or full.
+
+use super::progress;
+use crate::cli::Failure;
+use std::fmt::Display;
+use std::fs::File;
+use std::io::{self, ErrorKind, IsTerminal, Write};
+use std::os::fd::AsFd;
+
+/// Exit code: the output cannot be written, for example because a disk is full (`EX_IOERR` of
+/// `sysexits.h`).
+pub(in crate::cli) const UNWRITABLE: u8 = 74;
+/// Exit code: nobody reads the output any more. It is 128 plus the number of SIGPIPE, as in a
+/// shell.
+pub(in crate::cli) const UNREAD: u8 = 141;
+
+/// Returns the failure for an error of standard output. A reader that has read enough is no error,
+/// so its failure has no text.
+pub(in crate::cli) fn failed(e: &io::Error) -> Failure {
+    match e.kind() {
+        ErrorKind::BrokenPipe => Failure::with_code("", UNREAD),
+        _ => Failure::with_code(format!("standard output: {e}"), UNWRITABLE),
+    }
+}
+
+/// Writes bytes unchanged.
+pub(in crate::cli) fn raw(bytes: &[u8]) -> Result<(), Failure> {
+    // A reader such as a pager may use the terminal from now on.
+    if !io::stdout().is_terminal() || !bytes.ends_with(b"\n") {
+        progress::end();
+    }
+    let mut out = io::stdout().lock();
+    progress::aside(|| out.write_all(bytes).and_then(|()| out.flush())).map_err(|e| failed(&e))
+}
+
+/// Returns standard output for the bytes of a file. Fails on a terminal, where nobody wants them.
+pub(in crate::cli) fn file() -> Result<File, Failure> {
+    let out = io::stdout();
+    if out.is_terminal() {
+        return Err(Failure::with_code(
+            "the file's bytes would go to the terminal: redirect them, or name a file",
+            2,
+        ));
+    }
+    out.as_fd().try_clone_to_owned().map(File::from).map_err(|e| failed(&e))
+}
+
+/// Writes bytes unchanged, and ends the line on a terminal.
+pub(in crate::cli) fn value(bytes: &[u8]) -> Result<(), Failure> {
+    raw(bytes)?;
+    if io::stdout().is_terminal() && !bytes.ends_with(b"\n") { raw(b"\n") } else { Ok(()) }
+}
+
+/// Writes one or more lines.
+pub(in crate::cli) fn line(text: impl Display) -> Result<(), Failure> {
+    raw(format!("{text}\n").as_bytes())
+}
+
+/// Writes one or more lines. On a terminal, they replace what was there.
+pub(in crate::cli) fn screen(text: impl Display) -> Result<(), Failure> {
+    // Cursor to the top left, and erase from there.
+    let clear = if io::stdout().is_terminal() { "\x1b[H\x1b[J" } else { "" };
+    raw(format!("{clear}{text}\n").as_bytes())
+}
+
+/// Handles the result of printing what a change has done. If that cannot be written, the failure
+/// says that the command was carried out.
+pub(in crate::cli) fn of_change(written: Result<(), Failure>) -> Result<(), Failure> {
+    written.map_err(|failure| match failure.code {
+        UNWRITABLE => {
+            Failure::with_code(format!("{}; the command was carried out", failure.text), UNWRITABLE)
+        }
+        _ => failure,
+    })
+}
+
+/// Writes a line to standard error, if possible.
+pub(in crate::cli) fn note(text: impl Display) {
+    let _ = progress::aside(|| io::stderr().lock().write_all(format!("{text}\n").as_bytes()));
+}
+
+/// Standard error for the log. Errors are ignored, because a server must not end when nobody reads
+/// its log.
+pub(in crate::cli) struct Log;
+
+impl Write for Log {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let _ = io::stderr().lock().write_all(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Returns whether somebody types commands and reads what they print.
+pub(in crate::cli) fn is_interactive() -> bool {
+    io::stdin().is_terminal() && io::stdout().is_terminal()
+}
+
+/// Returns whether standard error is a terminal. It is not any more when the terminal was closed.
+pub(in crate::cli) fn is_on_terminal() -> bool {
+    io::stderr().is_terminal()
+}
+
+/// Returns whether standard error is a terminal in whose foreground this process runs.
+pub(in crate::cli) fn is_in_foreground() -> bool {
+    rustix::termios::tcgetpgrp(io::stderr()).is_ok_and(|group| group == rustix::process::getpgrp())
+}
+
+/// Returns whether standard error is a terminal that shows colours (<https://no-color.org>).
+pub(in crate::cli) fn has_colours() -> bool {
+    io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs;
+    use std::path::{Path, PathBuf};
+
+    fn sources(directory: &Path, to: &mut Vec<PathBuf>) {
+        for entry in fs::read_dir(directory).expect("a directory") {
+            let path = entry.expect("an entry").path();
+            if path.is_dir() { sources(&path, to) } else { to.push(path) }
+        }
+    }
+
+    /// The lints `print_stdout` and `print_stderr` forbid the macros. This test forbids the
+    /// streams.
+    #[test]
+    fn nothing_else_writes_to_the_standard_streams() {
+        let mut files = Vec::new();
+        sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src/cli"), &mut files);
+        assert!(files.len() > 20, "{files:?}");
+        for file in files.iter().filter(|file| !file.ends_with("out.rs")) {
+            let text = fs::read_to_string(file).expect("a source");
+            for word in ["io::stdout", "io::stderr", "println!", "print!", "clippy::print"] {
+                assert!(!text.contains(word), "{}: {word}", file.display());
+            }
+        }
+    }
+
+    #[test]
+    fn broken_pipe_is_silent_and_write_error_mentions_completed_change() {
+        let gone = of_change(Err(failed(&ErrorKind::BrokenPipe.into()))).expect_err("an error");
+        assert_eq!((gone.text.as_str(), gone.code), ("", 141));
+        let full = failed(&ErrorKind::StorageFull.into());
+        assert!(full.text.starts_with("standard output: ") && full.code == 74, "{}", full.text);
+        let full = of_change(Err(full)).expect_err("an error");
+        assert!(full.text.ends_with("; the command was carried out"), "{}", full.text);
+    }
+}

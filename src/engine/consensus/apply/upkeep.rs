@@ -1,0 +1,65 @@
+//! The commands that a leader logs by itself, so that its state machine frees space.
+
+use crate::consensus::submit::Draft;
+use crate::consensus::{Engine, Fatal, Kind};
+use crate::machine::{Upkeep, operation};
+use copycat_protocol::access::{ANONYMOUS, MEMBER};
+use copycat_protocol::{Index, Now};
+use copycat_storage::Disk;
+use std::time::Duration;
+
+/// Dead parts of held entries may take this fraction of the bytes between two snapshots.
+const DEAD_SHARE: u64 = 4;
+
+/// The conditions for a leader's next upkeep.
+#[derive(Clone, Copy, Debug, Default)]
+pub(in crate::consensus) struct NextUpkeep {
+    at: Duration,
+    /// The entry that must be applied first. Until then, the state still asks for it.
+    after: Index,
+}
+
+impl<D: Disk> Engine<D> {
+    /// Logs the commands that the state machine asks for. Heartbeats make sure that an idle leader
+    /// gets here, too.
+    pub(in crate::consensus) fn keep_up(&mut self, now: Now) -> Result<(), Fatal> {
+        let (applied, interval) = (self.applied(), self.heartbeat_interval());
+        let is_ready = self.can_check_sessions();
+        let Some(leader) = self.leading() else { return Ok(()) };
+        let NextUpkeep { at, after } = leader.upkeep;
+        if !is_ready || leader.successor().is_some() || now.monotonic < at || applied < after {
+            return Ok(());
+        }
+        leader.upkeep.at = now.monotonic + interval;
+        // Released entries free space only after a snapshot, which they may make larger.
+        let is_full = leader.progress.values().any(|member| member.is_full) || self.room.is_full;
+        // Damage is left to the snapshots, which read the held entries in turn.
+        let resolve = |index| operation(&self.storage.get(index).ok()??);
+        let commands = self.state().upkeep(&Upkeep {
+            level: self.configuration().feature_level.allowed,
+            largest_command: self.largest_entry(),
+            dead_bytes: if is_full { u64::MAX } else { self.options.snapshot_bytes / DEAD_SHARE },
+            event_bytes: self.options.event_bytes,
+            sessions: self.state().sessions(),
+            resolve: &resolve,
+        });
+        let sequence = if self.state().access().is_enabled() { MEMBER } else { ANONYMOUS };
+        for (data, mode, level) in commands {
+            let draft = Draft {
+                kind: Kind::Command,
+                mode: mode as u8,
+                session: 0,
+                sequence,
+                data: data.into(),
+            };
+            if self.lacks_level(level).is_some() || !self.append_for(now, &[], draft)? {
+                break;
+            }
+            let last = self.storage.last_index();
+            if let Some(leader) = self.leading() {
+                leader.upkeep.after = last;
+            }
+        }
+        Ok(())
+    }
+}

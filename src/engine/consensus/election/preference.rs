@@ -1,0 +1,126 @@
+//! Preferences for a leader: the priorities of members, and servers that are behind.
+//!
+//! No preference stands in the way of a leader. A server that should not lead lets the others stand
+//! for election first, once, and a leader hands over only to a voter that is in step.
+
+#[allow(unused_imports)] // without planted bugs the macro expands to `false`
+use crate::consensus::planted;
+use crate::consensus::{Engine, RoleState};
+use crate::machine::DIGEST_EVERY;
+use copycat_protocol::{Index, Now, ServerId};
+use copycat_storage::Disk;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// Number of election timeouts for which a new leader leads at least. A preferred server that is
+/// asked to stop, and has handed over, is gone by then.
+pub(in crate::consensus) const SETTLE: u32 = 2;
+/// Number of election timeouts between two attempts to hand over. A failed one holds clients up for
+/// one election timeout.
+const AGAIN: u32 = 20;
+/// The number of times that this pause doubles for a member that does not take over.
+const DOUBLINGS: u32 = 8;
+/// Number of election timeouts after a hung flush for which a server makes no use of its priority.
+const WARY: u32 = 40;
+
+/// This server's attempts to hand over to members that have not led since. They outlive its term,
+/// which a member that cannot win ends. Each new term gives all sessions their whole timeout again.
+#[derive(Clone, Debug, Default)]
+pub(in crate::consensus) struct Attempts {
+    /// The configuration in which they were made. An operator's change begins anew.
+    configuration: Index,
+    /// For each member, their number and the earliest time of the next one.
+    failed: BTreeMap<ServerId, (u32, Duration)>,
+}
+
+impl Attempts {
+    /// Returns whether a member was to take over, and has not led since.
+    pub(in crate::consensus) fn has_failed(&self, member: ServerId) -> bool {
+        self.failed.contains_key(&member)
+    }
+
+    pub(in crate::consensus) fn forget(&mut self, member: ServerId) {
+        self.failed.remove(&member);
+    }
+}
+
+impl<D: Disk> Engine<D> {
+    /// On the leader, hands leadership to the voter with the highest priority, if that is above the
+    /// leader's own. The voter must be heard, be in step and have disk space.
+    pub(in crate::consensus) fn prefer(&mut self, now: Now) {
+        let RoleState::Leader(leader) = &self.role else { return };
+        if self.configuration().priorities.is_empty()
+            || now.monotonic < leader.prefer_at
+            || leader.successor().is_some()
+            || !self.serves_reads()
+            || planted!(self.options, PriorityIgnored)
+        {
+            return;
+        }
+        if self.attempts.configuration != self.configuration().index {
+            self.attempts =
+                Attempts { configuration: self.configuration().index, ..Attempts::default() };
+        }
+        let is_due = |id| self.attempts.failed.get(&id).is_none_or(|&(_, at)| now.monotonic >= at);
+        let has_room = |id| leader.progress.get(&id).is_some_and(|p| !p.is_full);
+        let preferred = self.with_known(now, |configuration, known| {
+            let own = configuration.priority_of(known.me);
+            let fit = |id| (known.heard)(id) && (known.caught_up)(id) && has_room(id) && is_due(id);
+            let voters = configuration.voters().map(|id| (configuration.priority_of(id), id));
+            voters.filter(|&(priority, id)| priority > own && fit(id)).max()
+        });
+        let Some((_, id)) = preferred else { return };
+        let pause = self.election_timeout() * AGAIN;
+        let (count, next) = self.attempts.failed.entry(id).or_default();
+        (*count, *next) = (DOUBLINGS.min(*count + 1), now.monotonic + pause * (1 << *count));
+        if *count == 2 {
+            self.complain("a preferred member did not take over", format!("server {id}"));
+        }
+        if let Some(leader) = self.leading() {
+            leader.prefer_at = now.monotonic + pause;
+        }
+        self.start_transfer(now, Some(id), None);
+    }
+
+    /// Returns whether this server declines a transfer from a leader of lower priority, because its
+    /// disk has hung of late. With it as the leader, each further hang would stop the cluster.
+    pub(in crate::consensus) fn waives_priority(&self, now: Now, leader: ServerId) -> bool {
+        let [own, other] = [self.id, leader].map(|id| self.configuration().priority_of(id));
+        let is_recent = |at| now.monotonic < at + self.election_timeout() * WARY;
+        own > other && self.hung_at.is_some_and(is_recent)
+    }
+
+    /// Returns false if this leader takes a member to be loading a snapshot: its last digest is
+    /// from before entries that are dropped here. It may have the whole log, but would not take
+    /// over.
+    pub(in crate::consensus) fn has_state(&self, member: ServerId) -> bool {
+        let RoleState::Leader(leader) = &self.role else { return true };
+        let told = leader.progress.get(&member).map_or(0, |p| p.digested);
+        told >= self.seen().last_digest.0 || told + DIGEST_EVERY > self.storage.highest_hole()
+    }
+
+    /// Stands for election, since no leader was heard.
+    pub(in crate::consensus) fn stand(&mut self, now: Now) {
+        if !self.gives_way(now) {
+            self.start_poll(now, "no leader was heard");
+        }
+    }
+
+    /// Returns whether this follower, whose election timeout has expired, waits for another one, so
+    /// that others can be elected before it. This is the case if its priority is 0, or if it is far
+    /// behind and could not serve for some time.
+    fn gives_way(&mut self, now: Now) -> bool {
+        let configuration = self.configuration();
+        let has_others = configuration.is_voter(self.id) && configuration.voters().count() > 1;
+        let is_unwanted = self.is_behind() || configuration.priority_of(self.id) == 0;
+        let RoleState::Follower(f) = &self.role else { return false };
+        if f.gave_way || !is_unwanted || !has_others {
+            return false;
+        }
+        let deadline = now.monotonic + self.election_delay();
+        if let RoleState::Follower(f) = &mut self.role {
+            (f.deadline, f.gave_way) = (deadline, true);
+        }
+        true
+    }
+}

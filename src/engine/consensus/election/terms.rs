@@ -1,0 +1,81 @@
+//! Changes of term and vote, and the return to the role of a follower.
+
+#[allow(unused_imports)] // without planted bugs the macro expands to `false`
+use crate::consensus::planted;
+use crate::consensus::replication::follower::Follower;
+use crate::consensus::{Engine, Event, Output, RoleState, Unserved};
+use copycat_protocol::{Now, Role, ServerId, Term};
+use copycat_storage::Disk;
+
+impl<D: Disk> Engine<D> {
+    /// Adopts a higher term that was seen, as a follower that has not voted in it.
+    pub(in crate::consensus) fn adopt_term(&mut self, now: Now, term: Term) {
+        assert!(term > self.term(), "term {} -> {term}", self.term());
+        self.set_vote(term, 0);
+        self.become_follower(now, "a higher term was seen");
+    }
+
+    /// Adopts the term of incoming entries if it is higher than the current one; see
+    /// [`adopt_term`](Self::adopt_term).
+    pub(in crate::consensus) fn raise_term(&mut self, now: Now, term: Term) {
+        if term > self.term() && !planted!(self.options, TermBehindLog) {
+            self.adopt_term(now, term);
+        }
+    }
+
+    pub(in crate::consensus) fn set_vote(&mut self, term: Term, vote: ServerId) {
+        let mut meta = self.storage.meta().clone();
+        assert!(term >= meta.term, "term regression {} -> {term}", meta.term);
+        assert!(
+            term > meta.term
+                || meta.vote == 0
+                || meta.vote == vote
+                || self.is_planted_vote_change(),
+            "second vote in term {term}: {} and {vote}",
+            meta.vote
+        );
+        (meta.term, meta.vote) = (term, vote);
+        self.storage.set_meta(meta);
+        self.term_sequence = self.storage.write_sequence();
+    }
+
+    fn is_planted_vote_change(&self) -> bool {
+        planted!(self.options, StepDownClearsVote)
+    }
+
+    /// Becomes a follower. This is the only place where a server does so.
+    pub(in crate::consensus) fn become_follower(&mut self, now: Now, reason: &'static str) {
+        let was = self.role();
+        let deadline = now.monotonic + self.standing_delay(now);
+        let office =
+            std::mem::replace(&mut self.role, RoleState::Follower(Follower::new(deadline)));
+        self.leader = None;
+        let mut waiting = self.reads.leave_office();
+        if planted!(self.options, ReadsForgotten) {
+            waiting.clear();
+        }
+        if let RoleState::Leader(mut leader) = office {
+            let early = leader.sequencing.leave_office();
+            if !planted!(self.options, ForgetsWaiting) {
+                waiting.extend(early);
+            }
+            waiting.extend(leader.keep_alives.iter().map(|&(id, _)| id));
+            waiting.extend(leader.changes.iter().map(|&(id, ..)| id));
+            waiting.extend(std::mem::take(&mut self.deferred).into_iter().map(|(id, _)| id));
+        }
+        for id in waiting {
+            self.decline(id, Unserved::NotLeader { leader: None });
+        }
+        if planted!(self.options, StepDownClearsVote) && was != Role::Follower {
+            self.set_vote(self.term(), 0);
+        }
+        if was != Role::Follower {
+            self.tell_role(reason);
+        }
+    }
+
+    pub(in crate::consensus) fn tell_role(&mut self, reason: &'static str) {
+        let event = Event::Role { role: self.role(), term: self.term(), reason };
+        self.outputs.push(Output::Event(event));
+    }
+}

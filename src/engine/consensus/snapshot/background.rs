@@ -1,0 +1,450 @@
+//! Snapshots and compaction: the decisions made here, and the work that runs on another thread.
+//!
+//! Invariant: holes exist only at or below the durable snapshot, and every entry that it refers to
+//! is in the log. Compaction never looks above the snapshot, and the storage keeps its references.
+
+#[allow(unused_imports)] // without planted bugs the macro expands to `false`
+use crate::consensus::planted;
+use crate::consensus::{Configuration, MemberStatus, MemberType};
+use crate::consensus::{Engine, Fatal, RoleState, Work, Worked, encode};
+use copycat_protocol::{Index, ServerId};
+use copycat_storage::{AppendError, Bounds, Disk, Snapshot, WorkError};
+use std::time::Duration;
+
+/// Least number of snapshots from one major compaction to the next. A major compaction searches the
+/// whole log for entries that undo earlier ones.
+const MAJOR_EVERY: u64 = 8;
+
+/// Size in bytes from which a snapshot delays the next one.
+const LARGE: u64 = 16 << 20;
+
+/// The number of applied bytes below which a second is quiet.
+const QUIET_BYTES: u64 = 256 << 10;
+/// The least number of quiet seconds after which a server is quiet. An election takes fewer.
+const QUIET_SECONDS: u64 = 3;
+
+/// Returns the number of bytes by which the log must grow before the next snapshot, given the
+/// configured number and the size of the last snapshot. Large snapshots thus write no more than the
+/// log does (Ongaro's dissertation, 5.1.2), and members drift apart in when they take them. A quiet
+/// server can afford eight times as many, which spare its next start most of the entries.
+fn growth(least: u64, last: u64, server: ServerId, quiet_seconds: u64) -> u64 {
+    let is_quiet = quiet_seconds >= QUIET_SECONDS + server % 4;
+    let bytes = (last + last / 16 * (server % 8)) / if is_quiet { 8 } else { 1 };
+    if last < LARGE { least } else { least.max(bytes) }
+}
+
+/// Returns the bytes to reserve for a snapshot, given the size of the last one and the machine's
+/// estimates then and now. Too many cost only addresses. An estimate lacks timers and sessions.
+fn capacity(last: u64, then: u64, now: u64) -> usize {
+    let added = now.saturating_sub(then).saturating_mul(2).min(last.max(LARGE) * 2);
+    usize::try_from(last + last / 8 + added).unwrap_or_default()
+}
+
+/// The least time between two snapshots of a log that grows fast.
+const PAUSE: Duration = Duration::from_secs(1);
+/// The number of segments by which the log may grow in that time.
+const PAUSE_SEGMENTS: u64 = 8;
+
+/// Returns whether a snapshot that is due is put off. `grown` bytes were applied or released in the
+/// `age` of the last one, and the disk has `free` bytes. Writers of large values would otherwise
+/// cause a snapshot every few values, each of which goes through all keys and reads those values.
+fn is_put_off(grown: u64, age: Duration, segment_size: u32, free: u64) -> bool {
+    let most = (PAUSE_SEGMENTS * u64::from(segment_size)).min(free / 8);
+    age < PAUSE && (LARGE..most).contains(&grown)
+}
+
+/// The rate at which entries are applied.
+#[derive(Clone, Copy, Debug, Default)]
+struct Load {
+    /// The start of the current second, and the bytes applied since then.
+    since: Duration,
+    bytes: u64,
+    /// The number of quiet seconds just before it. A time in which the server did not run is one.
+    quiet_seconds: u64,
+}
+
+impl Load {
+    fn add(&mut self, bytes: u64) {
+        self.bytes += bytes;
+        if self.bytes >= QUIET_BYTES {
+            self.quiet_seconds = 0;
+        }
+    }
+
+    fn pass_time(&mut self, now: Duration) {
+        if now >= self.since + Duration::from_secs(1) {
+            self.quiet_seconds += u64::from(self.bytes < QUIET_BYTES);
+            (self.since, self.bytes) = (now, 0);
+        }
+    }
+}
+
+/// The failure of a snapshot or a compaction.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Failed {
+    /// True if the disk was full.
+    pub is_full: bool,
+}
+
+/// The state of background work: the running job and the pending requests.
+#[derive(Debug, Default)]
+#[cfg_attr(feature = "planted-bugs", derive(Clone))]
+pub(in crate::consensus) struct Background {
+    /// True while a job is running.
+    busy: bool,
+    /// Bytes of entries applied since the state was last frozen.
+    applied: u64,
+    load: Load,
+    /// The time of the last poll, and that at which the state was last frozen.
+    now: Duration,
+    frozen_at: Duration,
+    /// Bytes of held entries released since then. A few small deletes may free much of the log.
+    pub(in crate::consensus) released: u64,
+    /// The machine's estimate of its snapshot's size at that time, in bytes.
+    frozen_size: u64,
+    /// Snapshot contents that wait to be written.
+    contents: Option<Snapshot>,
+    /// Index of the last durable snapshot that was noticed.
+    seen: Index,
+    /// Number of snapshots since a major compaction was last due, or since this server started.
+    /// It includes those that a late one has taken the place of.
+    snapshots: u64,
+    /// Bytes that must be applied or released before another major compaction is due: as many as
+    /// the earlier ones copied. They rewrite a segment for a single dead entry, so with many live
+    /// values they would otherwise write far more than the clients do.
+    copied: u64,
+    /// True if a compaction is wanted; `major` asks for a major one.
+    compact: bool,
+    pub(in crate::consensus) major: bool,
+    /// True if entries were kept only for another member at the last look.
+    pinned: bool,
+    /// True if a snapshot was requested.
+    wanted: bool,
+    /// True if the running job belongs to a state that was discarded.
+    void: bool,
+    /// The failure of the last snapshot or compaction, if it failed.
+    failed: Option<Failed>,
+    /// On a full disk, the next compaction waits until this write is durable, because its flush
+    /// deletes the files that the last compaction replaced.
+    compact_after: u64,
+}
+
+impl Background {
+    pub(in crate::consensus) fn note_applied(&mut self, bytes: u64) {
+        self.applied += bytes;
+        self.load.add(bytes);
+    }
+
+    /// Records that the state is that of the snapshot, with the machine's estimate of its bytes.
+    pub(in crate::consensus) fn note_loaded(&mut self, size: u64) {
+        (self.applied, self.released, self.frozen_size) = (0, 0, size);
+    }
+
+    pub(in crate::consensus) fn pass_time(&mut self, now: Duration) {
+        self.now = now;
+        self.load.pass_time(now);
+    }
+
+    /// Resets everything after the state was discarded. A running job ends by itself.
+    pub(in crate::consensus) fn forget(&mut self) {
+        *self = Self { busy: self.busy, void: self.busy, ..Self::default() };
+    }
+}
+
+impl<D: Disk> Engine<D> {
+    /// Returns the next job for another thread, or `None` if there is nothing to do or a job is
+    /// still running.
+    pub fn work(&mut self) -> Option<Work<D>> {
+        if self.background.busy || self.discard {
+            return None;
+        }
+        let work = self.staging().or_else(|| self.snapshotting()).or_else(|| self.compacting());
+        self.background.busy = work.is_some();
+        work
+    }
+
+    /// Requests a snapshot as soon as possible. Returns whether one will be taken: not if the last
+    /// snapshot already covers everything that is applied.
+    pub fn request_snapshot(&mut self) -> bool {
+        let newer = self.applied() > self.storage.snapshot().map_or(0, |s| s.index);
+        self.background.failed = None;
+        self.background.wanted = newer && self.is_stateful();
+        self.background.wanted
+    }
+
+    /// Requests a compaction as soon as possible. Returns whether one is possible: not before there
+    /// is a snapshot.
+    pub fn request_compaction(&mut self, major: bool) -> bool {
+        self.background.failed = None;
+        self.background.compact = true;
+        self.background.major |= major;
+        self.storage.snapshot().is_some()
+    }
+
+    /// Returns whether a snapshot or a compaction is running or wanted.
+    #[must_use]
+    pub fn is_working(&self) -> bool {
+        let b = &self.background;
+        b.busy
+            || b.wanted
+            || b.compact
+            || b.contents.is_some()
+            || self.storage.is_snapshot_pending()
+    }
+
+    /// Returns the failure of the last snapshot or compaction, if it failed.
+    pub fn work_failed(&self) -> Option<Failed> {
+        self.background.failed
+    }
+
+    fn snapshotting(&mut self) -> Option<Work<D>> {
+        if self.storage.is_snapshot_pending() {
+            return None;
+        }
+        if let Some(contents) = self.background.contents.take() {
+            return self.storage.take_snapshot(contents).map(Work::Snapshot);
+        }
+        let last = self.storage.snapshot().map_or(0, |s| s.size);
+        let Background { released, wanted, load, now, frozen_at, .. } = self.background;
+        let estimate = self.executor_slot.resident()?.snapshot_size();
+        // Twice, because the next snapshot frees these bytes, and need not write them.
+        let shrunk = self.background.frozen_size.saturating_sub(estimate).min(last) * 2;
+        let (grown, age) =
+            (self.background.applied.max(released + shrunk), now.saturating_sub(frozen_at));
+        let enough = growth(self.options.snapshot_bytes, last, self.id, load.quiet_seconds);
+        let (segment, free) = (self.storage.options().segment_size, self.free_space().unwrap_or(0));
+        let due = wanted || grown >= enough && !is_put_off(grown, age, segment, free);
+        let (entry, configuration) = self.configurations.committed();
+        let applied = self.applied();
+        let news = applied > self.storage.snapshot().map_or(0, |s| s.index);
+        if !due || !news || entry > applied || !self.is_stateful() || self.is_receiving() {
+            self.background.wanted &= news;
+            return None;
+        }
+        let configuration = if planted!(self.options, SnapshotWithoutConfiguration) {
+            encode(&(entry, Configuration::default()))
+        } else {
+            encode(&(entry, configuration.clone()))
+        };
+        (self.background.applied, self.background.released) = (0, 0);
+        let size = capacity(last, self.background.frozen_size, estimate);
+        self.background.frozen_size = estimate;
+        self.background.copied = self.background.copied.saturating_sub(grown);
+        // Values with a TTL go only with a major compaction, which must not be put off, too.
+        self.background.snapshots += (grown / enough.max(LARGE)).saturating_sub(1);
+        (self.background.wanted, self.background.frozen_at) = (false, now);
+        let (frozen, time) = (Box::new(self.state().freeze()), self.state().time());
+        Some(Work::Write { frozen, configuration, time, size })
+    }
+
+    fn compacting(&mut self) -> Option<Work<D>> {
+        let durable = self.storage.snapshot().map_or(0, |s| s.index);
+        if durable != self.background.seen {
+            self.background.seen = durable;
+            self.outputs.push(crate::consensus::Output::Event(crate::consensus::Event::Snapshot {
+                index: durable,
+            }));
+            self.background.snapshots += 1;
+            self.background.compact = true;
+            let is_paid = self.background.copied == 0 || self.room.is_full;
+            if self.background.snapshots >= MAJOR_EVERY && is_paid {
+                (self.background.snapshots, self.background.major) = (0, true);
+            }
+        }
+        // When a stream ends or a member has caught up, there is something to drop without a new
+        // snapshot.
+        let pinned = self.storage.is_pinned() || self.laggards().next().is_some();
+        if std::mem::replace(&mut self.background.pinned, pinned) && !pinned {
+            self.background.compact = true;
+            self.background.major |= self.room.is_full;
+        }
+        if !self.background.compact || durable == 0 || self.storage.is_snapshot_pending() {
+            return None;
+        }
+        if self.room.is_full && self.storage.durable_sequence() < self.background.compact_after {
+            return None;
+        }
+        let machine_snapshots = self.seen().freezes;
+        let through = if planted!(self.options, ReleasedDroppedAtOnce) {
+            self.applied()
+        } else {
+            self.compaction_bound()
+        };
+        let bounds = Bounds { through, global: self.global.min(through), machine_snapshots };
+        if std::mem::take(&mut self.background.major)
+            && let Some(job) = self.storage.plan_major(bounds)
+        {
+            return Some(Work::Compact(job));
+        }
+        let job = self.storage.plan_minor(bounds);
+        self.background.compact = job.is_some();
+        job.map(Work::Compact)
+    }
+
+    /// Handles the result of a finished job.
+    pub(in crate::consensus) fn worked(
+        &mut self,
+        now: crate::Now,
+        worked: Worked<D>,
+    ) -> Result<(), Fatal> {
+        self.background.busy = false;
+        let void = std::mem::take(&mut self.background.void);
+        match worked {
+            Worked::Written(contents) => {
+                // A snapshot that was installed in the meantime is newer.
+                let newer = contents.index > self.storage.snapshot().map_or(0, |s| s.index);
+                self.background.contents =
+                    Some(contents).filter(|_| newer && !void && self.is_stateful());
+            }
+            Worked::Snapshot(result) => {
+                if let Err(e) = self.storage.snapshotted(result) {
+                    self.work_has_failed("a snapshot was not written", e)?;
+                }
+            }
+            Worked::Compacted(compacted) => {
+                let (is_cut, segments) = (compacted.is_cut(), compacted.segments());
+                if compacted.is_major() {
+                    self.background.copied += compacted.bytes();
+                }
+                let laggards = self.laggards().collect();
+                let ended = self.storage.compacted(compacted);
+                self.report_left_behind(laggards);
+                self.background.compact_after = self.storage.write_sequence();
+                match ended {
+                    Ok(()) => {
+                        self.background.major |= is_cut;
+                        self.outputs.push(crate::consensus::Output::Event(
+                            crate::consensus::Event::Compacted,
+                        ));
+                    }
+                    // The segments that it has rewritten make room for the rest.
+                    Err(e) if e.is_full() && segments > 0 => self.background.major = true,
+                    Err(e) => {
+                        self.background.compact = false;
+                        self.work_has_failed("a compaction failed", e)?;
+                    }
+                }
+            }
+            Worked::Staged(result) => self.staged(now, result)?,
+        }
+        Ok(())
+    }
+
+    /// Handles the failure of a snapshot or a compaction. It is tried again when there is a new
+    /// reason, unless that is of no use: a damaged entry makes all later ones fail, and the log
+    /// would grow until the disk is full. This server then stops, and its next start gets the log
+    /// back from the others. But if they are no majority without it, it goes on: they could not
+    /// give the log back, and the only good copy of that entry may be in its memory.
+    fn work_has_failed(&mut self, what: &'static str, error: WorkError) -> Result<(), Fatal> {
+        if self.storage.has_failed() {
+            return Err(AppendError::Failed.into());
+        }
+        self.background.failed = Some(Failed { is_full: error.is_full() });
+        match error {
+            WorkError::Corrupt(damage) if self.is_dispensable() => Err(damage.into()),
+            error => {
+                self.complain(what, error);
+                Ok(())
+            }
+        }
+    }
+
+    /// Returns whether the other voters are a majority, counting those that are available.
+    pub(in crate::consensus) fn is_dispensable(&self) -> bool {
+        let members = &self.configuration().members;
+        let others = self
+            .configuration()
+            .voters()
+            .filter(|&voter| voter != self.id && members[&voter].status == MemberStatus::Available);
+        others.count() >= self.quorum()
+    }
+
+    pub(in crate::consensus) fn complain(
+        &mut self,
+        what: &'static str,
+        error: impl std::fmt::Display,
+    ) {
+        let text = format!("{what}: {error}");
+        self.outputs
+            .push(crate::consensus::Output::Event(crate::consensus::Event::Trouble { text }));
+    }
+
+    /// Raises the global index to the lowest durable index of all available stateful members, as
+    /// far as this leader knows.
+    pub(in crate::consensus) fn learn_global(&mut self) {
+        let RoleState::Leader(leader) = &self.role else { return };
+        let counts = |id: &ServerId| {
+            let m = &self.configuration().members[id];
+            m.member_type != MemberType::Reserve && m.status == MemberStatus::Available
+        };
+        let held = |id: ServerId| match leader.progress.get(&id) {
+            Some(p) => p.counted(),
+            None => self.storage.durable_index(),
+        };
+        let global = self
+            .configuration()
+            .members
+            .keys()
+            .copied()
+            .filter(counts)
+            .map(held)
+            .min()
+            .unwrap_or(0);
+        self.global = self.global.max(global.min(self.commit));
+    }
+
+    /// Returns the lowest durable index of all available stateful members, as last reported.
+    pub fn global_index(&self) -> Index {
+        self.global
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn large_snapshots_are_rare_and_differ_between_members() {
+        let busy = |least, last, id| growth(least, last, id, 0);
+        assert_eq!(busy(4096, LARGE - 1, 1), 4096);
+        assert_eq!([1, 2, 8].map(|id| busy(LARGE, 16 * LARGE, id) / LARGE), [17, 18, 16]);
+        assert_eq!(busy(u64::MAX, LARGE, 1), u64::MAX);
+    }
+
+    #[test]
+    fn quiet_members_take_large_snapshots_sooner_and_at_different_times() {
+        let after = |seconds| [1, 2, 8].map(|id| growth(LARGE, 128 * LARGE, id, seconds) / LARGE);
+        let sizes = [[136, 144, 128], [136, 144, 16], [17, 144, 16], [17, 18, 16]];
+        assert_eq!([2, 3, 4, 5].map(after), sizes);
+        assert_eq!((growth(LARGE, LARGE, 1, 9), growth(4096, LARGE - 1, 1, 9)), (LARGE, 4096));
+    }
+
+    #[test]
+    fn snapshot_is_put_off_only_briefly_and_only_with_room() {
+        let (soon, plenty) = (PAUSE - Duration::from_millis(1), u64::MAX);
+        let waits = |grown, age, free| is_put_off(grown, age, 4 << 20, free);
+        let sizes = [LARGE - 1, LARGE, (32 << 20) - 1, 32 << 20];
+        assert_eq!(sizes.map(|grown| waits(grown, soon, plenty)), [false, true, true, false]);
+        assert!(!waits(LARGE, PAUSE, plenty));
+        assert!(waits(LARGE, soon, 8 * LARGE + 8) && !waits(LARGE, soon, 8 * LARGE));
+    }
+
+    #[test]
+    fn buffer_of_a_snapshot_has_room_for_growth_but_not_for_any_estimate() {
+        assert_eq!([0, 500, 600].map(|now| capacity(800, 500, now)), [900, 900, 1100]);
+        assert_eq!(capacity(0, 0, u64::MAX) as u64, 2 * LARGE);
+    }
+
+    #[test]
+    fn busy_second_ends_the_quiet_at_once() {
+        let mut load = Load::default();
+        let steps =
+            [(0, 999), (QUIET_BYTES - 1, 1000), (1, 9000), (QUIET_BYTES, 9001), (0, 10_000)];
+        let seen = steps.map(|(bytes, ms)| {
+            load.add(bytes);
+            load.pass_time(Duration::from_millis(ms));
+            load.quiet_seconds
+        });
+        assert_eq!(seen, [0, 1, 2, 0, 0]);
+    }
+}

@@ -1,0 +1,8 @@
+//! Snapshots and compaction: taking, sending, installing and loading them.
+
+pub(super) mod background;
+pub(super) mod damage;
+pub(super) mod installing;
+pub(super) mod laggards;
+pub(super) mod loading;
+pub(super) mod work;

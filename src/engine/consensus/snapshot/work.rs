@@ -1,0 +1,105 @@
+//! Jobs that an engine has run on another thread.
+
+use crate::machine::FrozenExecutor;
+use copycat_protocol::codec::Encoder;
+use copycat_storage::{
+    Compacted, CompactionJob, Disk, InstallError, Snapshot, SnapshotJob, StageJob, Staged,
+    WorkError, Written,
+};
+
+/// A job for another thread. Only one runs at a time, and its result is returned as
+/// [`Input::Worked`](crate::consensus::Input::Worked).
+#[allow(clippy::large_enum_variant)] // there is only one at a time
+pub enum Work<D: Disk> {
+    /// Encode the frozen state, after the encoded configuration.
+    Write {
+        /// The frozen state.
+        frozen: Box<FrozenExecutor>,
+        /// The encoded configuration.
+        configuration: Vec<u8>,
+        /// Log time of the state, in milliseconds.
+        time: u64,
+        /// The expected size in bytes. A buffer that grows would be copied without a rest.
+        size: usize,
+    },
+    /// Write a snapshot.
+    Snapshot(SnapshotJob<D>),
+    /// Rewrite segments without the entries that are no longer needed.
+    Compact(CompactionJob<D>),
+    /// Make a snapshot from another server durable.
+    Stage(StageJob<D>),
+}
+
+/// The result of a [`Work`] job.
+pub enum Worked<D: Disk> {
+    /// The contents of a snapshot.
+    Written(Snapshot),
+    /// A snapshot was written, or writing it failed.
+    Snapshot(Result<Written<D>, WorkError>),
+    /// A compaction has ended.
+    Compacted(Compacted<D>),
+    /// A snapshot from another server was made durable, or this failed.
+    Staged(Result<Staged<D>, InstallError>),
+}
+
+impl<D: Disk> std::fmt::Debug for Work<D> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Write { .. } => "Write",
+            Self::Snapshot(_) => "Snapshot",
+            Self::Compact(_) => "Compact",
+            Self::Stage(_) => "Stage",
+        })
+    }
+}
+
+impl<D: Disk> std::fmt::Debug for Worked<D> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Written(_) => "Written",
+            Self::Snapshot(_) => "Snapshot",
+            Self::Compacted(_) => "Compacted",
+            Self::Staged(_) => "Staged",
+        })
+    }
+}
+
+impl<D: Disk> Work<D> {
+    /// Runs the job and blocks until it is done. Calls `rest` after each slice of `slice` bytes.
+    /// `rest` may sleep, to leave the disk to flushes. If it returns false, the job is dropped and
+    /// `None` is returned, and the engine cannot be used any further. (Encoding the state is never
+    /// dropped.)
+    pub fn run(
+        self,
+        slice: usize,
+        rest: impl Fn() -> bool + Send + Sync + 'static,
+    ) -> Option<Worked<D>> {
+        Some(match self {
+            Self::Write { frozen, configuration, time, size } => {
+                let (index, mut front) = (frozen.index(), Vec::with_capacity(size));
+                let length = u32::try_from(configuration.len()).unwrap_or(u32::MAX).to_le_bytes();
+                front.extend(length.into_iter().chain(configuration));
+                let (payload, references) =
+                    frozen.write_with(Encoder::resting(front, move || _ = rest()));
+                Worked::Written(Snapshot { index, time, references, payload })
+            }
+            Self::Snapshot(mut job) => loop {
+                match job.step(slice) {
+                    Ok(None) if rest() => {}
+                    Ok(None) => return None,
+                    Ok(Some(written)) => break Worked::Snapshot(Ok(written)),
+                    Err(e) => break Worked::Snapshot(Err(e)),
+                }
+            },
+            Self::Compact(mut job) => loop {
+                match job.step(slice) {
+                    Ok(false) if rest() => {}
+                    Ok(false) => return None,
+                    Ok(true) => break Worked::Compacted(job.finish()),
+                    Err(e) => break Worked::Compacted(job.fail(e)),
+                }
+            },
+            Self::Stage(job) => Worked::Staged(job.run()),
+        })
+    }
+}

@@ -1,0 +1,574 @@
+//! Client submissions. Each one is recognised as a repeat, held until its turn, refused, or
+//! appended.
+//!
+//! Nothing is appended that this server's state machine cannot decode, because an entry is
+//! permanent and reaches every server.
+//!
+//! A new leader knows everything that earlier leaders logged only once it has applied it. Until
+//! then, submissions with a sequence number, a key or a session wait. (Searching the log instead
+//! takes time in proportion to its length. That may be longer than other servers wait before they
+//! stand for election against a silent leader.)
+//!
+//! A session that this leader does not know may have been registered by an entry that it has not
+//! applied yet, and the leader may have been deposed. It therefore reports that a session has ended
+//! or never existed only after the same check as for a linearizable read.
+
+use super::apply::reads::Task;
+#[allow(unused_imports)] // without planted bugs the macro expands to `false`
+use super::planted;
+use super::{AppendError, Engine, Fatal, Kind, Refusal, Reply, RoleState, Unserved, encode};
+use crate::machine::CompactionMode;
+use crate::message::WireEntry;
+use crate::sessions::sequencing::Logged;
+use crate::sessions::{
+    Admission, Answer, KeepAlive, Keyed, Outcome, Pool, Register, Session, SessionError, Submit,
+    hash, hash_of,
+};
+use copycat_protocol::access::{self, TokenId};
+use copycat_protocol::{Index, LOCK_DELAYS, Now, Payload, RequestId, SessionId, Setting, Settings};
+use copycat_storage::Disk;
+
+/// Maximum number of keep-alives in one entry.
+const KEEP_ALIVES: usize = 1024;
+
+/// Maximum advance of log time, in milliseconds, over entries that this leader has not applied.
+/// They may have set timers that it does not know of.
+const UNSEEN_MS: u64 = 50;
+/// More than the size of the key and the answer of a registration, in bytes.
+const REGISTRATION: u64 = 512;
+/// The largest answer that is expected for a keyed command, in KiB. Up to that, each step of its
+/// effort after the first is taken to copy a KiB.
+const ANSWER_KIB: u64 = 64;
+
+/// The content of an entry that is to be appended.
+pub(super) struct Draft {
+    pub(super) kind: Kind,
+    pub(super) mode: u8,
+    pub(super) session: SessionId,
+    pub(super) sequence: u64,
+    pub(super) data: Payload,
+}
+
+impl<D: Disk> Engine<D> {
+    /// Returns whether a submission with a number or a key repeats one that is in the log, so that
+    /// it takes no room there. The same goes for a number of a session that has ended.
+    fn is_repeat(&self, submit: &Submit, time: u64) -> bool {
+        let RoleState::Leader(leader) = &self.role else { return false };
+        if planted!(self.options, RepeatsNeedRoom) {
+            return false;
+        }
+        match submit {
+            Submit::Command { session, sequence, .. } if *sequence > 0 => {
+                *sequence < self.expected(*session) || !self.state().sessions().is_open(*session)
+            }
+            Submit::Command { key: Some(key), .. }
+            | Submit::Register { key: Some(key), .. }
+            | Submit::RegisterWithLockDelay { key: Some(key), .. } => {
+                self.state().sessions().keys.has(key, time)
+                    || leader.sequencing.key(key).is_some_and(|logged| logged.end > time)
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns the reason why this server does not accept a submission now, if there is one.
+    fn refusal(&mut self, now: Now, submit: &Submit, time: u64) -> Option<Unserved> {
+        let is_repeat = self.is_repeat(submit, time);
+        let lacks_room = !is_repeat && self.lacks_room(now, submit);
+        let RoleState::Leader(office) = &self.role else {
+            return Some(Unserved::NotLeader { leader: self.leader });
+        };
+        if let Some(successor) = office.successor() {
+            return Some(Unserved::NotLeader { leader: successor });
+        }
+        if lacks_room {
+            return Some(Refusal::StorageFull.into());
+        }
+        // After a restart, all entries above the snapshot look uncommitted until one of this term
+        // is committed. They are no load.
+        let uncommitted = self.storage.last_index() - self.commit.max(office.initialize - 1);
+        // Many keep-alives share one entry, so the limit for other entries does not apply: load
+        // must not end sessions.
+        let full = match submit {
+            Submit::KeepAlive(_) => office.keep_alives.len() >= self.options.waiting_queries,
+            _ if is_repeat => false,
+            Submit::Register { .. } | Submit::RegisterWithLockDelay { .. }
+                if self.state().sessions().len() as u64 >= self.settings().sessions =>
+            {
+                true
+            }
+            _ => uncommitted >= self.options.uncommitted_entries,
+        };
+        full.then_some(Refusal::Overloaded.into())
+    }
+
+    /// Checks that all members can read a submission. Returns the compaction mode of its entry.
+    fn mode_of(&mut self, submit: &Submit) -> Result<u8, Unserved> {
+        let (mode, level) = match submit {
+            // The server that accepted the command has checked it, too, but it may run another
+            // version, or not be a server at all. The mode follows from the operation, whatever the
+            // sender claims.
+            Submit::Command { operation, mode, .. } => match self.machine.mode(operation) {
+                Some((mode, level)) => (mode as u8, level),
+                None if planted!(self.options, MalformedApplied) => return Ok(*mode),
+                None => return Err(Refusal::Malformed.into()),
+            },
+            Submit::RegisterWithLockDelay { .. } => (MODE, LOCK_DELAYS),
+            Submit::Access(change) if change.is_valid() => (MODE, access::LEVEL),
+            Submit::Access(_) | Submit::By(..) => return Err(Refusal::Malformed.into()),
+            Submit::Register { .. } | Submit::KeepAlive(_) | Submit::Unregister { .. } => {
+                return Ok(MODE);
+            }
+        };
+        self.lacks_level(level).map_or(Ok(mode), Err)
+    }
+
+    /// Handles a submission. `looked` is true if a check has confirmed that this server leads,
+    /// so that it may report an unknown session or a missing right.
+    pub(super) fn submit(
+        &mut self,
+        now: Now,
+        id: RequestId,
+        submit: Submit,
+        looked: bool,
+    ) -> Result<(), Fatal> {
+        if submit.lacks_session() {
+            self.decline(id, Refusal::Session(SessionError::NotFound));
+            return Ok(());
+        }
+        let Some(submit) = self.defer(id, submit) else { return Ok(()) };
+        let time = self.key_time(now);
+        if let Some(refusal) = self.refusal(now, submit.inner(), time) {
+            self.decline(id, refusal);
+            return Ok(());
+        }
+        // A plain command does not wait for the state. It is judged when it is applied.
+        if self.can_check_sessions()
+            && self.state().access().is_enabled()
+            && let Err(error) =
+                self.state().authorize(&submit, self.is_repeat(submit.inner(), time), time)
+        {
+            match looked {
+                true => self.decline(id, Refusal::Access(error)),
+                false => self.look(id, Task::Submit(submit)),
+            }
+            return Ok(());
+        }
+        let mode = match self.mode_of(submit.inner()) {
+            Ok(mode) => mode,
+            Err(why) => {
+                self.decline(id, why);
+                return Ok(());
+            }
+        };
+        let session = submit.session();
+        if session != 0 && !self.state().sessions().is_open(session) {
+            if looked {
+                let error = self.state().sessions().missing(session, self.applied());
+                self.decline(id, Refusal::Session(error));
+            } else {
+                self.look(id, Task::Submit(submit));
+            }
+            return Ok(());
+        }
+        self.accept(now, id, submit, mode)
+    }
+
+    /// Appends a submission that has passed all checks, unless it is a repeat or must wait.
+    fn accept(&mut self, now: Now, id: RequestId, submit: Submit, mode: u8) -> Result<(), Fatal> {
+        // An entry without a session has its token in the place of the sequence number.
+        let token = if submit.session() == 0 { submit.token() } else { 0 };
+        match submit.into_inner() {
+            Submit::Command { operation, session, sequence: 0, key: None, .. } => {
+                let draft =
+                    Draft { kind: Kind::Command, mode, session, sequence: token, data: operation };
+                self.append_for(now, &[id], draft).map(drop)
+            }
+            Submit::Command { operation, session, sequence: 0, key: Some(key), .. } => {
+                let hash = hash(session, &operation);
+                let steps = self.effort(&operation).unwrap_or(0).saturating_sub(1);
+                let (operation, window_ms) = (operation.into(), self.window_ms());
+                let data = Keyed { key: key.clone(), operation, window_ms }.encode().into();
+                self.keyed(
+                    now,
+                    id,
+                    (key, hash, steps.min(ANSWER_KIB) * 1024),
+                    Draft { kind: Kind::KeyedCommand, mode, session, sequence: token, data },
+                )
+            }
+            Submit::Command { operation, session, sequence, key, .. } => {
+                self.numbered(now, id, Submit::Command { operation, mode, session, sequence, key })
+            }
+            Submit::Access(change) => {
+                let draft = Draft {
+                    kind: Kind::Access,
+                    mode,
+                    session: 0,
+                    sequence: token,
+                    data: encode(&change).into(),
+                };
+                self.append_for(now, &[id], draft).map(drop)
+            }
+            Submit::By(..) => unreachable!("`mode_of` refuses a token inside of another"),
+            Submit::Register { timeout_ms, name, key } => {
+                self.register(now, id, (timeout_ms, name, key), 0, token)
+            }
+            Submit::RegisterWithLockDelay { timeout_ms, name, key, lock_delay_ms } => {
+                self.register(now, id, (timeout_ms, name, key), lock_delay_ms, token)
+            }
+            Submit::KeepAlive(item) => {
+                if let Some(leader) = self.leading() {
+                    leader.keep_alives.push((id, item));
+                }
+                Ok(())
+            }
+            Submit::Unregister { session } => {
+                use crate::sessions::{EndReason, Unregister};
+                let data =
+                    encode(&vec![Unregister { session, reason: EndReason::Closed, judged_by: 0 }])
+                        .into();
+                let draft =
+                    Draft { kind: Kind::Unregister, mode: MODE, session, sequence: 0, data };
+                self.append_for(now, &[id], draft).map(drop)
+            }
+        }
+    }
+
+    /// Appends the registration of a session with this timeout, name and idempotency key.
+    fn register(
+        &mut self,
+        now: Now,
+        id: RequestId,
+        (timeout_ms, name, key): (u64, String, Option<String>),
+        lock_delay_ms: u64,
+        token: TokenId,
+    ) -> Result<(), Fatal> {
+        let register = Register {
+            timeout_ms,
+            name,
+            key: key.clone(),
+            limits: self.settings().session_limits,
+            window_ms: self.window_ms(),
+            lock_delay_ms,
+        };
+        let (hash, data) = (hash_of(&register), register.encode().into());
+        let draft = Draft { kind: Kind::Register, mode: MODE, session: 0, sequence: token, data };
+        match key {
+            Some(key) => self.keyed(now, id, (key, hash, 0), draft),
+            None => self.append_for(now, &[id], draft).map(drop),
+        }
+    }
+
+    /// Returns the log time by which this leader judges keys, which is the time of an entry
+    /// appended now. On other servers, the value has no meaning.
+    fn key_time(&mut self, now: Now) -> u64 {
+        if planted!(self.options, KeysEndOnApplyOnly) || self.leading().is_none() {
+            0
+        } else {
+            self.leader_time(now)
+        }
+    }
+
+    /// Returns how long the key of an entry appended now is remembered, in milliseconds.
+    fn window_ms(&self) -> u64 {
+        self.settings().get(Setting::IdempotencyWindow)
+    }
+
+    /// Appends a tick if the next entry's time is past something that runs against log time, so
+    /// that this expires first. Otherwise, the entry would be judged by a key whose TTL is over, or
+    /// would give a lock to a waiter whose wait is over, because due timers fire after an entry's
+    /// own operation.
+    ///
+    /// Timers set by entries that are not applied here are unknown. There is also a tick if such
+    /// timers may have been due for long.
+    pub(super) fn end_what_is_over(&mut self, now: Now) {
+        if planted!(self.options, JudgedByOverdue) {
+            return;
+        }
+        let (logged, time) = (self.clock.logged(), self.leader_time(now));
+        if time <= logged || planted!(self.options, TimeOnCommandsOnly) {
+            return;
+        }
+        let known = match self.executor_slot.resident() {
+            Some(executor) => executor.is_due(logged, time),
+            None => self.seen().next_due.is_some_and(|due| due <= time),
+        };
+        let unseen = self.storage.last_index() > self.applied() && time - logged >= UNSEEN_MS;
+        if known || unseen {
+            // If the tick does not fit, neither does the entry after it.
+            let _ = self.append_own(now, Kind::Tick, CompactionMode::Release, Vec::new());
+        }
+    }
+
+    /// Appends an entry that these requests wait for. Returns whether it is in the log. If not, the
+    /// requests have been declined.
+    pub(super) fn append_for(
+        &mut self,
+        now: Now,
+        requests: &[RequestId],
+        draft: Draft,
+    ) -> Result<bool, Fatal> {
+        let Draft { kind, mode, session, sequence, data } = draft;
+        self.end_what_is_over(now);
+        let (index, term) = (self.storage.last_index() + 1, self.term());
+        let time = self.leader_time(now);
+        let (bytes, most) =
+            (data.len(), usize::try_from(self.largest_entry()).unwrap_or(usize::MAX));
+        let entry =
+            WireEntry { index, term, time, session, sequence, kind: kind as u8, mode, data };
+        let appended = if bytes > most {
+            Err(AppendError::TooLarge { bytes, most })
+        } else {
+            self.append_entry(&entry)
+        };
+        let refusal = match appended {
+            Ok(()) => {
+                self.clock.note_own(time);
+                self.pending.extend(requests.iter().map(|&id| (index, term, 0, id)));
+                return Ok(true);
+            }
+            Err(AppendError::TooLarge { .. }) => Refusal::TooLarge,
+            Err(AppendError::Full(_)) => Refusal::StorageFull,
+            Err(e) => return Err(e.into()),
+        };
+        for &id in requests {
+            self.decline(id, refusal);
+        }
+        Ok(false)
+    }
+
+    /// Lets a repeated request wait for the entry of the first one.
+    fn join(&mut self, id: RequestId, index: Index) {
+        let term = self.storage.term(index).unwrap_or(0);
+        self.pending.insert((index, term, 0, id));
+    }
+
+    /// Answers a request with the result of its entry. A command that was refused when it was
+    /// applied, for example because its session had ended, is declined.
+    pub(super) fn tell(&mut self, id: RequestId, answer: Answer) {
+        let Answer { index, term, event_index, outcome } = answer;
+        match outcome {
+            Outcome::Refused(error) => self.decline(id, Refusal::Session(error)),
+            Outcome::Denied(error) => self.decline(id, Refusal::Access(error)),
+            Outcome::Overloaded => self.decline(id, Refusal::Overloaded),
+            output => self.reply(id, Reply { term, event_index, ..self.answer_of(index, output) }),
+        }
+    }
+
+    fn keyed(
+        &mut self,
+        now: Now,
+        id: RequestId,
+        (key, hash, answer_bytes): (String, u64, u64),
+        draft: Draft,
+    ) -> Result<(), Fatal> {
+        let time = self.key_time(now);
+        match self.state().sessions().keys.admit(&key, hash, time) {
+            Admission::Repeat(answer) => self.tell(id, answer),
+            Admission::Refused(error) => self.decline(id, Refusal::Session(error)),
+            Admission::New => {
+                let Settings { keys, key_bytes, sessions, .. } = *self.settings();
+                let (pool, most) = if draft.kind == Kind::Register {
+                    // The share of one caller is enough for all sessions.
+                    let bytes = sessions.saturating_mul(REGISTRATION).max(key_bytes / 2);
+                    (Pool::Registrations, (sessions.saturating_mul(2).max(keys), bytes))
+                } else {
+                    // When a command is applied, the bytes of both pools count.
+                    let taken = self.state().sessions().keys.bytes_of(Pool::Registrations);
+                    (Pool::Commands, (keys, key_bytes.saturating_sub(taken)))
+                };
+                let RoleState::Leader(leader) = &self.role else { return Ok(()) };
+                let coming = leader.sequencing.coming(&key);
+                // A key that expires before its entry is applied is new again, both here and when
+                // it is applied.
+                match leader.sequencing.key(&key).filter(|logged| logged.end > time) {
+                    Some(logged) if logged.hash == hash => self.join(id, logged.index),
+                    Some(_) => {
+                        self.decline(id, Refusal::Session(SessionError::IdempotencyMismatch));
+                    }
+                    None if !self
+                        .state()
+                        .sessions()
+                        .keys
+                        .has_room(pool, &key, coming, time, most) =>
+                    {
+                        self.decline(id, Refusal::Overloaded);
+                    }
+                    None => {
+                        // Servers of version 0.1.0 drop expired keys only after an entry was
+                        // applied. This tick is that entry.
+                        if self.state().sessions().keys.is_stale(&key, time) {
+                            let _ = self.append_own(
+                                now,
+                                Kind::Tick,
+                                CompactionMode::Release,
+                                Vec::new(),
+                            );
+                        }
+                        let end = self.leader_time(now).saturating_add(self.window_ms());
+                        if self.append_for(now, &[id], draft)? {
+                            let logged = Logged { index: self.storage.last_index(), hash, end };
+                            if let Some(leader) = self.leading() {
+                                leader.sequencing.log_key(key, logged, answer_bytes);
+                            }
+                        }
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn numbered(&mut self, now: Now, id: RequestId, submit: Submit) -> Result<(), Fatal> {
+        let Submit::Command { session, sequence, ref operation, .. } = submit else {
+            return Ok(());
+        };
+        let hash = self.hash(session, operation);
+        if planted!(self.options, ApplyRepeats) && sequence < self.expected(session) {
+            return self.append_numbers(now, vec![id], submit);
+        }
+        let until = now.monotonic + self.hold();
+        let Some(open) = self.state().sessions().get(session) else { return Ok(()) };
+        match open.admit(sequence, hash) {
+            Admission::Repeat(answer) => {
+                self.tell(id, answer);
+                return Ok(());
+            }
+            Admission::Refused(SessionError::SequenceGap { .. }) | Admission::New => {}
+            Admission::Refused(error) => {
+                self.decline(id, Refusal::Session(error));
+                return Ok(());
+            }
+        }
+        let expected = self.expected(session);
+        let Some(leader) = self.leading() else { return Ok(()) };
+        if let Some(logged) = leader.sequencing.number(session, sequence) {
+            if logged.hash == hash {
+                self.join(id, logged.index);
+            } else {
+                self.decline(id, Refusal::Session(SessionError::SequenceMismatch));
+            }
+            return Ok(());
+        }
+        if sequence > expected {
+            match leader.sequencing.hold((session, sequence), id, hash, submit, until) {
+                None => {}
+                Some(true) => self.decline(id, Refusal::Session(SessionError::SequenceMismatch)),
+                Some(false) => {
+                    self.decline(id, Refusal::Session(SessionError::SequenceGap { expected }));
+                }
+            }
+            return Ok(());
+        }
+        self.append_numbers(now, vec![id], submit)
+    }
+
+    /// Returns the hash that shows whether a command with a repeated number is the same command.
+    fn hash(&self, session: SessionId, operation: &[u8]) -> u64 {
+        if planted!(self.options, MismatchAccepted) { 0 } else { hash(session, operation) }
+    }
+
+    /// Returns the number that a session's next command must have: one above the last one in the
+    /// log.
+    fn expected(&self, session: SessionId) -> u64 {
+        let applied = self.state().sessions().get(session).map_or(0, Session::sequence);
+        let RoleState::Leader(leader) = &self.role else { return applied + 1 };
+        leader.sequencing.last_number(session).map_or(applied, |(last, _)| last.max(applied)) + 1
+    }
+
+    /// Returns whether a session has left so many answers unacknowledged that it may not submit new
+    /// commands.
+    fn is_busy(&self, session: SessionId) -> bool {
+        let (kept, bytes) = self.state().sessions().get(session).map_or((0, 0), Session::kept);
+        let RoleState::Leader(leader) = &self.role else { return false };
+        let coming = leader.sequencing.last_number(session).map_or(0, |(_, count)| count);
+        let Settings { session_answers: most, session_answer_bytes: most_bytes, .. } =
+            *self.settings();
+        (kept + coming) as u64 >= most || bytes >= most_bytes
+    }
+
+    /// Appends the command whose turn it is, and the held commands that follow it.
+    fn append_numbers(
+        &mut self,
+        now: Now,
+        requests: Vec<RequestId>,
+        submit: Submit,
+    ) -> Result<(), Fatal> {
+        let mut next = Some((requests, submit));
+        while let Some((requests, submit)) = next.take() {
+            let Submit::Command { operation, mode, session, sequence, .. } = submit else {
+                return Ok(());
+            };
+            if self.is_busy(session) {
+                for id in requests {
+                    self.decline(id, Refusal::SessionBusy);
+                }
+                return Ok(());
+            }
+            let hash = self.hash(session, &operation);
+            let draft = Draft { kind: Kind::Command, mode, session, sequence, data: operation };
+            if !self.append_for(now, &requests, draft)? {
+                return Ok(());
+            }
+            let logged = Logged { index: self.storage.last_index(), hash, end: u64::MAX };
+            let Some(leader) = self.leading() else { return Ok(()) };
+            leader.sequencing.log_number(session, sequence, logged);
+            next = leader.sequencing.take(session, sequence + 1);
+        }
+        Ok(())
+    }
+
+    /// Declines the held commands whose turn did not come in time. They have no effect.
+    pub(super) fn refuse_overdue(&mut self, now: Now) {
+        if !self.is_resident() {
+            return;
+        }
+        let Some(leader) = self.leading() else { return };
+        for (session, id) in leader.sequencing.overdue(now.monotonic) {
+            let sessions = self.state().sessions();
+            // The session may have ended in the meantime.
+            let error = match sessions.is_open(session) {
+                true => SessionError::SequenceGap { expected: self.expected(session) },
+                false => sessions.missing(session, self.applied()),
+            };
+            self.decline(id, Refusal::Session(error));
+        }
+    }
+
+    /// Appends the keep-alives that arrived since the last ones were committed, in one entry. This
+    /// avoids one entry per poll.
+    pub(super) fn append_keep_alives(&mut self, now: Now) -> Result<(), Fatal> {
+        let (commit, handed_over) = (self.commit, self.has_handed_over());
+        let Some(leader) = self.leading() else { return Ok(()) };
+        if leader.keep_alives.is_empty() || leader.keep_alive_at > commit || handed_over {
+            return Ok(());
+        }
+        let some = leader.keep_alives.len().min(KEEP_ALIVES);
+        let (requests, items): (Vec<RequestId>, Vec<KeepAlive>) =
+            leader.keep_alives.drain(..some).unzip();
+        match self.append_own(now, Kind::KeepAlive, CompactionMode::Release, encode(&items)) {
+            Ok(index) => {
+                let term = self.term();
+                let items = requests.into_iter().zip(0..);
+                self.pending.extend(items.map(|(id, item)| (index, term, item, id)));
+                if let Some(leader) = self.leading() {
+                    leader.keep_alive_at = index;
+                }
+            }
+            Err(AppendError::Full(_)) => {
+                for id in requests {
+                    self.decline(id, Refusal::StorageFull);
+                }
+            }
+            Err(e) => return Err(e.into()),
+        }
+        Ok(())
+    }
+}
+
+/// Compaction mode of entries about sessions. Once they are applied, they contain nothing that the
+/// session table does not.
+const MODE: u8 = CompactionMode::Release as u8;
+
+#[cfg(test)]
+mod tests;

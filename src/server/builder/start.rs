@@ -1,0 +1,438 @@
+//! The start of a server: its storage, its addresses, its cluster and its threads.
+
+use super::plan::{Serve, Settings};
+use crate::engine::consensus::record_join;
+use crate::engine::machine::MachineType;
+use crate::engine::{
+    Configuration, ConfigurationError, Engine, Fatal, Index, LARGEST_ENTRY, LEVEL, decode,
+};
+use crate::server::audit::Audit;
+use crate::server::clock;
+use crate::server::descriptors::Descriptors;
+use crate::server::disk::durability;
+use crate::server::disk::flusher::Flusher;
+use crate::server::disk::open::{self as disks, Kept, Traces, place, random};
+use crate::server::disk::worker::Worker;
+use crate::server::driver::machine::MachineThread;
+use crate::server::driver::settings::{Flags, differing};
+use crate::server::driver::{self, Driver, Wiring};
+use crate::server::gate::Gate;
+use crate::server::inbox::{Event, Inbox};
+use crate::server::monitor::feed::Feeds;
+use crate::server::monitor::view::{View, Views};
+use crate::server::monitor::watchdog::Watchdog;
+use crate::server::native::Clients;
+use crate::server::peer::frame::Me;
+use crate::server::peer::{Door, Hall, Links, check_unclaimed, join, listen};
+use crate::server::port::Port;
+use crate::server::running::Parts;
+use crate::server::waiters::Waiters;
+use crate::server::{ServerError, ServerErrorKind};
+use crate::transport::{Listener, secured};
+use async_std::net::TcpListener;
+use copycat_runtime as runtime;
+use copycat_storage::{AnyDisk, Storage};
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+fn no_thread(error: &io::Error) -> ServerError {
+    ServerError::new(format!("cannot start a thread: {error}"))
+}
+
+/// The maximum size of an entry that the engine writes by itself, in bytes: keep-alives of many
+/// sessions.
+const OWN_ENTRY: u64 = 48 * 1024;
+
+/// The listeners at the addresses of a server.
+struct Doors {
+    http: Option<(TcpListener, SocketAddr)>,
+    peer: Box<dyn Listener>,
+    client: Option<Box<dyn Listener>>,
+}
+
+impl Doors {
+    fn open(settings: &Settings, peer: &str) -> Result<Self, ServerError> {
+        let http = settings.http.as_ref().map(|at| {
+            let bound = runtime::block_on(TcpListener::bind(at));
+            listening(
+                "the HTTP address",
+                at,
+                bound.and_then(|l| l.local_addr().map(|local| (l, local))),
+            )
+        });
+        let bind = |what, at| listening(what, at, runtime::block_on(settings.transport.listen(at)));
+        let client = settings.client.as_ref().map(|at| bind("the client address", at)).transpose();
+        Ok(Self { http: http.transpose()?, peer: bind("the peer address", peer)?, client: client? })
+    }
+
+    /// Fails if other machines can reach one of the addresses.
+    fn require_loopback(&self) -> Result<(), ServerError> {
+        let native = self.client.iter().chain([&self.peer]).flat_map(|it| it.address().parse());
+        let mut all = native.chain(self.http.as_ref().map(|&(_, at)| at));
+        let Some(open) = all.find(|at| !at.ip().is_loopback()) else { return Ok(()) };
+        let text = format!(
+            "{open} is reachable from other machines: give the builder `tls`, use a loopback \
+             address, or call `insecure`"
+        );
+        Err(ServerError::of_kind(ServerErrorKind::Parameters, text))
+    }
+}
+
+/// Converts a failure to listen into a message that says what to do.
+fn listening<T>(what: &str, address: &str, result: io::Result<T>) -> Result<T, ServerError> {
+    result.map_err(|e| {
+        let hint = match e.kind() {
+            io::ErrorKind::AddrInUse => {
+                "another process listens there: stop it, or choose another port"
+            }
+            io::ErrorKind::InvalidInput => "give HOST:PORT, such as 127.0.0.1:8700",
+            _ => "choose an address of this machine",
+        };
+        ServerError::new(format!("cannot listen on {what} {address}: {e}; {hint}"))
+    })
+}
+
+/// Returns the address at which peers reach this server: the one that is set, or the one in the
+/// bootstrap list.
+fn peer_address(settings: &Settings) -> Result<String, ServerError> {
+    let id = settings.id;
+    let listed =
+        settings.bootstrap.iter().find(|(listed, _)| *listed == id).map(|(_, at)| at.clone());
+    if settings.join.is_empty() && listed.is_none() {
+        return Err(ServerError::new(format!(
+            "--bootstrap does not list server {id} itself: add it"
+        )));
+    }
+    let address = settings.peer.clone().or(listed);
+    address.ok_or_else(|| {
+        ServerError::new(format!("server {id} has no peer address: a server that joins needs one"))
+    })
+}
+
+/// Returns the peer address that other servers are given.
+fn told_address(settings: &Settings, peer: &str) -> Result<String, ServerError> {
+    let listed = settings.bootstrap.iter().find(|(id, _)| *id == settings.id).map(|(_, at)| at);
+    let told = settings.advertise_peer.as_ref().or(listed).map_or(peer, String::as_str);
+    if told.parse::<SocketAddr>().is_ok_and(|at| at.ip().is_unspecified()) {
+        return Err(ServerError::new(format!(
+            "other servers would be given the peer address {told}, where nobody can be reached: \
+             advertise another one"
+        )));
+    }
+    Ok(told.to_string())
+}
+
+/// Returns the HTTP address for clients. A wildcard is replaced by the host at which peers reach
+/// this server.
+fn told_http(bound: SocketAddr, peer: &str) -> String {
+    match peer.rsplit_once(':') {
+        Some((host, _)) if bound.ip().is_unspecified() => format!("{host}:{}", bound.port()),
+        _ => bound.to_string(),
+    }
+}
+
+/// Makes the server dial with TLS if it has certificates. `told` is its peer address for others.
+fn secure(settings: &mut Settings, told: &str) -> Result<(), ServerError> {
+    if let Some(tls) = &settings.tls {
+        let named = tls.require_member(settings.id, told);
+        named.map_err(|e| ServerError::of_kind(ServerErrorKind::Parameters, e))?;
+    }
+    settings.transport = secured::dialing(settings.transport.clone(), settings.tls.clone());
+    Ok(())
+}
+
+/// Logs the server, its version, its cluster, its data and its addresses. The end of the log shows
+/// an older copy of a whole directory, which nothing in it can tell from the original.
+fn introduce(settings: &Settings, me: &Me, http: Option<SocketAddr>, storage: &Storage<AnyDisk>) {
+    let (cluster, last) = (storage.meta().cluster, storage.last_index());
+    let cluster = if cluster == 0 {
+        "of no cluster yet".to_string()
+    } else {
+        format!("of cluster {cluster:032x}")
+    };
+    let others = |here: &str, told: &str| {
+        if here == told { String::new() } else { format!(" (for others {told})") }
+    };
+    let peer = settings.peer.as_deref().unwrap_or_default();
+    let http = http.map(|at| at.to_string());
+    let scheme = if settings.tls.is_some() { "https" } else { "http" };
+    let http = http.map_or_else(String::new, |at| {
+        format!(", HTTP at {scheme}://{at}{}", others(&at, &me.http))
+    });
+    let client = settings.client.as_deref().unwrap_or(peer);
+    tracing::info!(
+        "copycat {} (commit {}), server {}, {cluster}: data in {} through entry {last}{http}, \
+         peers at {peer}{}, native clients at {client}, durability {}",
+        env!("CARGO_PKG_VERSION"),
+        option_env!("COPYCAT_COMMIT").unwrap_or("unknown"),
+        settings.id,
+        place(settings),
+        others(peer, &me.peer),
+        settings.durability
+    );
+    disks::look_at_rights(settings, storage);
+}
+
+/// Joins a cluster, if the server is to and its storage knows none. What the storage knows takes
+/// precedence over the start parameters. Returns the configuration that has just admitted the
+/// server, and the index of its entry.
+fn enter(
+    settings: &Settings,
+    me: &Me,
+    listener: &dyn Listener,
+    storage: &Storage<AnyDisk>,
+) -> Result<Option<(Index, Configuration)>, ServerError> {
+    if !storage.configuration().is_empty() {
+        let known = decode::<(Index, Configuration)>(storage.configuration());
+        let (_, known) = known
+            .map_err(|e| ServerError::new(format!("{}: configuration: {e}", place(settings))))?;
+        if known.has_removed(me.identity) {
+            let text = format!(
+                "{} was removed from its cluster: start with an empty directory and --join to take \
+                 the server back",
+                place(settings)
+            );
+            return Err(ServerError::of_kind(ServerErrorKind::Removed, text));
+        }
+        return Ok(None);
+    }
+    let is_durable = matches!(settings.storage, Some(crate::Storage::Mapped(_)));
+    if is_durable && settings.bootstrap.len() == 1 && storage.last_index() == 0 {
+        // A supervisor must not try again until the members happen to be late.
+        check_unclaimed(me, listener, settings.tls.as_ref())
+            .map_err(|text| ServerError::of_kind(ServerErrorKind::Parameters, text))?;
+    }
+    if settings.join.is_empty() || storage.last_index() > 0 {
+        return Ok(None);
+    }
+    let way = (&*settings.transport, listener, settings.tls.as_ref());
+    join(me, way, &settings.join, settings.member_type).map(Some).map_err(ServerError::new)
+}
+
+/// Makes the log's files large enough for the largest entry. Its size comes from the cluster
+/// settings that the storage knows, or from this server's own.
+fn fit_segments(
+    settings: &Settings,
+    own: &crate::engine::Settings,
+    storage: &mut Storage<AnyDisk>,
+) {
+    let known = decode::<(Index, Configuration)>(storage.configuration())
+        .ok()
+        .and_then(|(_, known)| known.settings);
+    let largest = known
+        .map_or(own.largest_entry, |known| known.largest_entry)
+        .clamp(OWN_ENTRY, LARGEST_ENTRY);
+    let asked = storage.options().segment_size;
+    if storage.fit(usize::try_from(largest).unwrap_or(usize::MAX))
+        && storage.options().segment_size > asked
+    {
+        tracing::warn!(
+            "server {}: new log files have {} bytes, not the {asked} of --segment-size: an entry \
+             may have {largest} bytes; raise --segment-size",
+            settings.id,
+            storage.options().segment_size
+        );
+    }
+}
+
+/// Handles and logs the possible loss of acknowledged writes. The engine knows by now whether this
+/// server is alone.
+fn lose_unflushed(settings: &Settings, engine: &mut Engine<AnyDisk>) {
+    let is_alone = |c: &Configuration| c.voters().eq([settings.id]);
+    let alone = is_alone(engine.configuration()) && is_alone(engine.committed_configuration());
+    let mut meta = engine.storage().meta().clone();
+    let said = durability::after_power_loss(&mut meta, alone, engine.storage().last_index());
+    engine.storage_mut().set_meta(meta);
+    tracing::warn!("server {}: {}: {said}", settings.id, place(settings));
+}
+
+/// The interval at which voters get entries that no commit waits for. A stall of another member's
+/// disk delays writes by up to this time.
+const APPEND_PACE: Duration = Duration::from_millis(4);
+/// The interval at which passive members get entries that no request waits for. Sequential reads
+/// there may be that much older.
+const FEED_PACE: Duration = Duration::from_millis(20);
+
+/// Creates the engine on this storage, and the gate for the tokens in it.
+fn engine(
+    settings: &Settings,
+    initial: &Configuration,
+    kept: Kept,
+    machine: &MachineType,
+) -> Result<(Engine<AnyDisk>, Gate), ServerError> {
+    let own = crate::engine::Settings::default().with(&settings.given);
+    let mut options = crate::engine::Options::with_settings(own);
+    (options.append_pace, options.feed_pace) = (APPEND_PACE, FEED_PACE);
+    options.auto_replace = settings.auto_replace;
+    options.hold_level = settings.hold_level;
+    options.install_threads = super::cores::on_each;
+    options.lent_effort = crate::engine::machine::GREAT_EFFORT;
+    options.machine_thread = settings.machine_thread;
+    options.snapshot_bytes =
+        settings.snapshot_bytes.unwrap_or(u64::from(settings.segment_size) / 2);
+    let (seed, disk) = (random()?, kept.storage.disk().clone());
+    let start = |mut storage: Storage<AnyDisk>| {
+        fit_segments(settings, &own, &mut storage);
+        let (options, now, machine) = (options.clone(), clock::now(), machine.clone());
+        let engine =
+            Engine::new(settings.id, options, seed, now, storage, machine, initial.clone())?;
+        Ok((engine.logged_access()?, engine))
+    };
+    let Kept { storage, mut unflushed, .. } = kept;
+    let engine = match start(storage) {
+        // Found only now, when the start reads the entries that it needs.
+        Err(Fatal::Corrupt(damage)) => {
+            let again = disks::reopen(settings, disk, &damage)?;
+            unflushed = again.unflushed;
+            start(again.storage)
+        }
+        started => started,
+    };
+    let (access, mut engine) =
+        engine.map_err(|e| ServerError::new(format!("{}: {e}", place(settings))))?;
+    let (committed, current) = (engine.committed_configuration(), engine.configuration());
+    if let Some(line) = differing(&settings.given, committed, current) {
+        let text = format!("server {}: {line}", settings.id);
+        return Err(ServerError::of_kind(ServerErrorKind::Parameters, text));
+    }
+    if unflushed {
+        lose_unflushed(settings, &mut engine);
+    }
+    if !initial.members.is_empty() && !engine.configuration().same_members(initial) {
+        tracing::warn!(
+            "server {}: {} knows other members or addresses than --bootstrap lists: the members \
+             that it knows are in force, and it looks for them at both addresses; correct the list \
+             if the change is intended",
+            settings.id,
+            place(settings)
+        );
+    }
+    Ok((engine, Gate::new(access, settings.await_tokens, settings.token_connections)))
+}
+
+/// Opens the audit log, if there is one.
+fn audit(settings: &Settings) -> Result<Option<Audit>, ServerError> {
+    let Some(path) = &settings.audit else { return Ok(None) };
+    let failed = |e| ServerError::new(format!("cannot open the audit log {}: {e}", path.display()));
+    Audit::start(settings.id, path.clone()).map(Some).map_err(failed)
+}
+
+/// Starts a server: opens its storage, binds its addresses, joins its cluster.
+pub(in crate::server) fn start(
+    mut settings: Settings,
+    machine: MachineType,
+    serve: Option<Serve>,
+) -> Result<Parts, ServerError> {
+    if let Some(setting) = settings.given.out_of_range() {
+        return Err(ServerError::new(ConfigurationError::OutOfRange(setting)));
+    }
+    // A vote for server 0 is recorded as none, so it could be given twice.
+    if settings.id == 0 || settings.bootstrap.iter().any(|(id, _)| *id == 0) {
+        return Err(ServerError::new("0 is no server's id: the first is 1"));
+    }
+    let peer = peer_address(&settings)?;
+    let told = told_address(&settings, &peer)?;
+    settings.peer = Some(peer.clone());
+    secure(&mut settings, &told)?;
+    let initial = Configuration::bootstrap(settings.bootstrap.iter().cloned());
+    // Before anything is created, so that a start at a port in use leaves no trace.
+    let doors = Doors::open(&settings, &peer)?;
+    if settings.tls.is_none() && !settings.insecure {
+        doors.require_loopback()?;
+    }
+    let audit = audit(&settings)?;
+    let mut traces = Traces::of(&settings);
+    let mut kept = disks::open(&settings, &mut traces)?;
+    let http = doors.http.as_ref().map(|&(_, at)| at);
+    let reachable = http.map(|at| told_http(at, &told));
+    let advertised = settings.advertise_http.clone().or(reachable).unwrap_or_default();
+    let (id, identity, given) = (settings.id, kept.storage.meta().identity, settings.given.clone());
+    // Restored servers must not form a cluster with others, or with servers restored from another
+    // backup.
+    let digest = initial.digest() ^ kept.storage.meta().origin;
+    let me = Me { id, identity, digest, http: advertised.clone(), peer: told, given };
+    introduce(&settings, &me, http, &kept.storage);
+    let joined = enter(&settings, &me, &*doors.peer, &kept.storage)?;
+    // From here on, other servers may know this directory.
+    traces.stay();
+    if let Some((index, configuration)) = joined {
+        record_join(&mut kept.storage, index, &configuration).map_err(|e| {
+            ServerError::new(format!("{}: cannot store the configuration: {e}", place(&settings)))
+        })?;
+    }
+    let (cluster, stamp) = (kept.storage.meta().cluster, kept.stamp.take());
+    let (engine, gate) = engine(&settings, &initial, kept, &machine)?;
+    let mut door = Door::new(me, cluster, engine.configuration().clone());
+    door.tls.clone_from(&settings.tls);
+    door.monitor.budgets.limit_clients(settings.client_bytes_in, settings.client_bytes_out);
+    door.monitor.copies.set_own(stamp.as_ref().is_some_and(|stamp| stamp.is_of_copy));
+    door.list(settings.bootstrap.iter().cloned());
+    let (inbox, events) = Inbox::new();
+    inbox.offer(Event::Met { id, identity, cluster, http: advertised, level: LEVEL });
+    let silence = (engine.election_timeout() * 2).max(Duration::from_secs(1));
+    let known = engine.committed_configuration().settings;
+    let flags = Flags::new(settings.given.clone(), known, cluster != 0);
+    let views = Views::new(View::of(&engine), door.unreached.clone());
+    let name = format!("copycat-{id}");
+    let waiters = Waiters::default();
+    let feeds = Feeds::new();
+    let watchdog = Watchdog::start(&name, id).map_err(|e| no_thread(&e))?;
+    let wiring = Wiring {
+        flusher: Flusher::start(&name, inbox.clone(), door.monitor.clone())
+            .map_err(|e| no_thread(&e))?,
+        worker: Worker::start_thread(&name, inbox.clone()).map_err(|e| no_thread(&e))?,
+        machine: MachineThread::start(&name, inbox.clone()).map_err(|e| no_thread(&e))?,
+        links: Links::new(door.clone(), inbox.clone(), settings.transport.clone(), silence),
+        door: door.clone(),
+        views: views.clone(),
+        waiters: waiters.clone(),
+        feeds: feeds.clone(),
+        flags,
+        stamp,
+        gate: gate.clone(),
+    };
+    let driver =
+        Arc::new(Mutex::new(Some(Driver::new(engine, wiring, settings.durability, random()?))));
+    let woken = (waiters, feeds.clone());
+    let monitor = door.monitor.clone();
+    let port = Arc::new(Port::new(
+        (id, machine),
+        inbox.clone(),
+        driver.clone(),
+        views,
+        woken,
+        monitor,
+        (gate, audit),
+    ));
+    // Open as long as the driver runs. The tasks that serve sockets end when it is closed.
+    let (running, ended) = async_channel::bounded::<()>(1);
+    let descriptors = Descriptors::of_process();
+    let clients = Clients::new(port.clone(), descriptors);
+    let hall = |clients, peers| {
+        let (door, inbox, transport) = (door.clone(), inbox.clone(), settings.transport.clone());
+        Hall::new(door, inbox, transport, clients, peers, silence)
+    };
+    // Clients have their own address, or share that of the peers.
+    let at_peers =
+        doors.client.as_ref().map_or_else(|| clients.clone(), |own| clients.send_to(own.address()));
+    let mut tasks = vec![
+        runtime::spawn(port.clone().ask_for_tokens(ended.clone())),
+        runtime::spawn(listen(doors.peer, hall(at_peers, true), ended.clone())),
+    ];
+    tasks.extend(
+        doors.client.map(|own| runtime::spawn(listen(own, hall(clients, false), ended.clone()))),
+    );
+    let http_done = doors
+        .http
+        .zip(serve)
+        .map(|((listener, _), serve)| serve(listener, port.clone(), ended.clone()));
+    let drive = async move {
+        let _running = running;
+        driver::run(driver, events, watchdog).await
+    };
+    let driving = runtime::spawn(drive);
+    let timeout = settings.timeout;
+    Ok(Parts { port, inbox, http, http_done, feeds, timeout, driving, tasks })
+}

@@ -1,0 +1,75 @@
+//! The thread that waits for the disk, so that the driver never does.
+
+use crate::server::clock;
+use crate::server::inbox::{Event, Inbox};
+use crate::server::monitor::Monitor;
+use copycat_storage::{AnyDisk, FlushJob, PrepareJob};
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::thread::{self, JoinHandle};
+
+/// A handle to the flush thread.
+#[derive(Debug)]
+pub(in crate::server) struct Flusher {
+    jobs: SyncSender<FlushJob<AnyDisk>>,
+    inbox: Inbox,
+    thread: JoinHandle<()>,
+    /// The thread of the latest preparation. The storage requests one at a time.
+    preparing: Option<JoinHandle<()>>,
+}
+
+impl Flusher {
+    pub(in crate::server) fn start(
+        name: &str,
+        inbox: Inbox,
+        monitor: Arc<Monitor>,
+    ) -> std::io::Result<Self> {
+        // The storage hands out one job at a time.
+        let (jobs, queue) = sync_channel(1);
+        let back = inbox.clone();
+        let thread = thread::Builder::new()
+            .name(format!("{name}-flush"))
+            .spawn(move || run(&queue, &back, &monitor))?;
+        Ok(Self { jobs, inbox, thread, preparing: None })
+    }
+
+    /// Runs a flush job. Its result arrives in the inbox.
+    pub(in crate::server) fn flush(&self, job: FlushJob<AnyDisk>) {
+        // The thread lives as long as this handle. If it were gone, no write would ever be
+        // acknowledged.
+        let _ = self.jobs.send(job);
+    }
+
+    /// Creates the next segment on a thread of its own, because allocating it must not delay a
+    /// flush.
+    pub(in crate::server) fn prepare(&mut self, job: PrepareJob<AnyDisk>) {
+        let inbox = self.inbox.clone();
+        let spawned = thread::Builder::new().name("copycat-prepare".into()).spawn(move || {
+            inbox.deliver(Event::Prepared(job.run()));
+        });
+        match spawned {
+            Ok(thread) => self.preparing = Some(thread),
+            Err(e) => {
+                self.inbox.offer(Event::Prepared(Err(e)));
+            }
+        }
+    }
+
+    /// Waits for the current jobs and ends the threads. After that nothing here uses the disk any
+    /// more.
+    pub(in crate::server) fn stop(self) {
+        drop(self.jobs);
+        for thread in [Some(self.thread), self.preparing].into_iter().flatten() {
+            let _ = thread.join();
+        }
+    }
+}
+
+fn run(queue: &Receiver<FlushJob<AnyDisk>>, inbox: &Inbox, monitor: &Monitor) {
+    while let Ok(job) = queue.recv() {
+        let begun = clock::monotonic();
+        let persisted = job.run();
+        monitor.flushes.add(clock::monotonic().saturating_sub(begun));
+        inbox.deliver(Event::Persisted(persisted));
+    }
+}

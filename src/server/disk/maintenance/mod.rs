@@ -1,0 +1,131 @@
+//! Snapshots and compactions that a caller has requested and waits for.
+
+use crate::engine::{Engine, Index};
+use crate::server::inbox::{ChoreRefusal, Compacted, Taken};
+use async_channel::Sender;
+use copycat_storage::{Disk, SegmentInfo};
+use std::collections::BTreeSet;
+
+/// The maximum number of callers that wait for a snapshot.
+const MOST: usize = 64;
+
+type Answer<T> = Sender<Result<T, ChoreRefusal>>;
+
+/// The callers that wait for a snapshot or a compaction.
+#[derive(Debug, Default)]
+pub(in crate::server) struct Maintenance {
+    /// The callers that wait for a snapshot at or above an index.
+    snapshots: Vec<(Index, Answer<Taken>)>,
+    compaction: Option<Compaction>,
+}
+
+/// A requested compaction and its caller.
+#[derive(Debug)]
+struct Compaction {
+    /// The log files before the compaction, by id and version.
+    files: BTreeSet<(u32, u32)>,
+    /// The size of these files in bytes.
+    bytes: u64,
+    reply: Answer<Compacted>,
+}
+
+fn bytes(segments: &[SegmentInfo]) -> u64 {
+    segments.iter().map(|segment| u64::from(segment.bytes)).sum()
+}
+
+/// Returns the reason why the requested work was not done.
+fn failure<D: Disk>(engine: &Engine<D>) -> ChoreRefusal {
+    if engine.work_failed().is_some_and(|failed| failed.is_full) {
+        ChoreRefusal::Full
+    } else {
+        ChoreRefusal::Failed
+    }
+}
+
+impl Maintenance {
+    /// Takes a snapshot, unless the latest one is current.
+    pub(in crate::server) fn take_snapshot<D: Disk>(
+        &mut self,
+        engine: &mut Engine<D>,
+        reply: Answer<Taken>,
+    ) {
+        let applied = engine.applied();
+        if let Some(info) = engine.storage().snapshot().filter(|info| info.index >= applied) {
+            let _ = reply.try_send(Ok(Taken { new: false, info }));
+        } else if self.snapshots.len() >= MOST {
+            let _ = reply.try_send(Err(ChoreRefusal::Busy));
+        } else if engine.request_snapshot() {
+            self.snapshots.push((applied, reply));
+        } else {
+            let _ = reply.try_send(Err(ChoreRefusal::Stateless));
+        }
+    }
+
+    /// Compacts the log, unless a compaction or a snapshot is in progress.
+    pub(in crate::server) fn compact<D: Disk>(
+        &mut self,
+        engine: &mut Engine<D>,
+        major: bool,
+        reply: Answer<Compacted>,
+    ) {
+        if self.compaction.is_some() || engine.is_working() {
+            let _ = reply.try_send(Err(ChoreRefusal::Busy));
+            return;
+        }
+        let segments = engine.storage().segments();
+        if engine.storage().snapshot().is_some() && engine.request_compaction(major) {
+            let files = segments.iter().map(|segment| (segment.id, segment.version)).collect();
+            self.compaction = Some(Compaction { files, bytes: bytes(&segments), reply });
+        } else {
+            let (count, bytes) = (segments.len() as u64, bytes(&segments));
+            let nothing = Compacted {
+                compacted: false,
+                segments: count,
+                bytes_before: bytes,
+                bytes_after: bytes,
+            };
+            let _ = reply.try_send(Ok(nothing));
+        }
+    }
+
+    /// Replies to the callers whose request is done or has failed. Must be called after the engine
+    /// was asked for its work.
+    pub(in crate::server) fn look<D: Disk>(&mut self, engine: &Engine<D>) {
+        if self.snapshots.is_empty() && self.compaction.is_none() {
+            return;
+        }
+        let (working, snapshot) = (engine.is_working(), engine.storage().snapshot());
+        self.snapshots.retain(|(index, reply)| {
+            let answer = match snapshot.filter(|info| info.index >= *index) {
+                Some(info) => Ok(Taken { new: true, info }),
+                None if working => return !reply.is_closed(),
+                None => Err(failure(engine)),
+            };
+            let _ = reply.try_send(answer);
+            false
+        });
+        if working {
+            return;
+        }
+        if let Some(Compaction { files, bytes: bytes_before, reply }) = self.compaction.take() {
+            if engine.work_failed().is_some() {
+                let _ = reply.try_send(Err(failure(engine)));
+                return;
+            }
+            let segments = engine.storage().segments();
+            let rewritten = |segment: &SegmentInfo| {
+                segment.version > 1 && !files.contains(&(segment.id, segment.version))
+            };
+            let compacted = Compacted {
+                compacted: segments.iter().any(rewritten),
+                segments: segments.len() as u64,
+                bytes_before,
+                bytes_after: bytes(&segments),
+            };
+            let _ = reply.try_send(Ok(compacted));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,385 @@
+//! Opening a server's storage, and repairing it if it is damaged.
+
+use super::durability::prepare;
+use super::stamp::Stamp;
+use crate::engine::{Configuration, Index, ServerId, decode};
+use crate::server::builder::plan::{Settings, Storage as Place};
+use crate::server::clock;
+use crate::server::peer::frame::Me;
+use crate::server::peer::has_leader;
+use crate::server::{ServerError, ServerErrorKind};
+use copycat_storage::{
+    AnyDisk, Corrupt, DirectoryError, Disk, FileDisk, Meta, OpenError, RamDisk, Seed, Storage,
+    stored_configuration,
+};
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::thread;
+use std::time::{Duration, Instant};
+
+/// The time for which a server with a damaged log looks for a leader before it gives up.
+const REPAIR_PATIENCE: Duration = Duration::from_secs(30);
+
+/// Returns the location of the storage for messages.
+pub(in crate::server) fn place(settings: &Settings) -> String {
+    match &settings.storage {
+        Some(Place::Mapped(directory)) => directory.display().to_string(),
+        Some(Place::Memory) | None => "memory".to_owned(),
+    }
+}
+
+/// Returns a random number from the operating system. It is used for the identity and the salt of
+/// new files, and as the seed of election timeouts.
+pub(in crate::server) fn random() -> Result<u64, ServerError> {
+    let mut bytes = [0; 8];
+    getrandom::fill(&mut bytes).map_err(|e| ServerError::new(format!("no random numbers: {e}")))?;
+    Ok(u64::from_le_bytes(bytes))
+}
+
+/// Returns the advice for a server whose log is damaged or missing. `others` tells whether there
+/// are other members, if known.
+#[doc(hidden)]
+#[must_use]
+pub fn remedy(others: Option<bool>) -> &'static str {
+    match others {
+        Some(true) => {
+            "start the other servers first: while they have a leader, a start here gets the log \
+             back from them; or bring back what was here (is the right disk mounted?)"
+        }
+        Some(false) => {
+            "no other server has its data: bring back what was here (is the right disk mounted?), \
+             or restore a backup into another directory"
+        }
+        None => {
+            "bring back what was here (is the right disk mounted?); or, if it has peers, start it \
+             while they have a leader: then it gets the log back from them"
+        }
+    }
+}
+
+/// The directories that a start creates. They are deleted again if the start fails.
+pub(in crate::server) struct Traces {
+    data: Option<PathBuf>,
+    /// The number of directories that did not exist: the data directory and its parents.
+    made: usize,
+    /// True if the directory was empty when this start locked it, so that all of its files are from
+    /// this start.
+    filled: bool,
+    /// True if a server had locked the directory before this start.
+    used: bool,
+}
+
+impl Traces {
+    pub(in crate::server) fn of(settings: &Settings) -> Self {
+        let data = if let Some(Place::Mapped(data)) = &settings.storage {
+            Some(data.clone())
+        } else {
+            None
+        };
+        let ancestors = data.iter().flat_map(|data| data.ancestors());
+        let made =
+            ancestors.take_while(|path| !path.as_os_str().is_empty() && !path.exists()).count();
+        let used = data.as_ref().is_some_and(|data| data.join("LOCK").exists());
+        Self { data, made, filled: false, used }
+    }
+
+    /// Records whether the directory is empty. Must be called when this start has exclusive use of
+    /// it.
+    fn begin(&mut self, disk: &FileDisk) {
+        self.filled = disk.list().is_ok_and(|names| names.is_empty());
+    }
+
+    /// Keeps the directories, because the start has come so far that they are needed.
+    pub(in crate::server) fn stay(mut self) {
+        self.data = None;
+    }
+}
+
+impl Drop for Traces {
+    fn drop(&mut self) {
+        let Some(data) = &self.data else { return };
+        if self.filled {
+            let _ = copycat_storage::clear_directory(data);
+        }
+        for directory in data.ancestors().take(self.made) {
+            // This fails if others have put something into the directory, and the directory stays.
+            let _ = std::fs::remove_dir(directory);
+        }
+    }
+}
+
+/// The opened storage of a server.
+pub(in crate::server) struct Kept {
+    pub(in crate::server) storage: Storage<AnyDisk>,
+    /// True if the server ran with a durability below `always`, and a power failure may have lost
+    /// the writes that it acknowledged last.
+    pub(in crate::server) unflushed: bool,
+    pub(in crate::server) stamp: Option<Stamp>,
+}
+
+/// Warns if other users may read the directory.
+pub(in crate::server) fn look_at_rights(settings: &Settings, storage: &Storage<AnyDisk>) {
+    if let AnyDisk::File(disk) = storage.disk()
+        && let Some(mode) = disk.others_may()
+    {
+        let (id, place) = (settings.id, place(settings));
+        tracing::warn!(
+            "server {id}: others than its owner may look into {place} ({mode:04o}), where all keys \
+             and values are: chmod -R go= {place}"
+        );
+    }
+}
+
+/// Opens the disk and the storage on it.
+pub(in crate::server) fn open(
+    settings: &Settings,
+    traces: &mut Traces,
+) -> Result<Kept, ServerError> {
+    let disk = match &settings.storage {
+        Some(Place::Mapped(directory)) => {
+            let disk = FileDisk::open(directory).map_err(|e| {
+                let kind = match e {
+                    DirectoryError::InUse { .. } => ServerErrorKind::InUse,
+                    _ => ServerErrorKind::Failed,
+                };
+                ServerError::of_kind(kind, format!("{}: {e}", place(settings)))
+            })?;
+            traces.begin(&disk);
+            if traces.filled && traces.used {
+                tracing::warn!(
+                    "server {}: {} holds nothing but LOCK: the files of an earlier start are gone \
+                     (is the right disk mounted?); this server begins anew: if that is wrong, \
+                     stop it",
+                    settings.id,
+                    place(settings)
+                );
+            }
+            AnyDisk::File(disk)
+        }
+        Some(Place::Memory) => AnyDisk::Ram(RamDisk::new(settings.memory)),
+        None => return Err(ServerError::new("no storage is given: name a directory, or memory")),
+    };
+    match Storage::open(disk.clone(), log_options(settings), seed()?) {
+        Err(OpenError::Corrupt(damage)) => repair(settings, disk, &damage),
+        opened => opened.map_err(|e| ServerError::new(format!("{}: {e}", place(settings)))),
+    }
+    .and_then(|storage| prepared(settings, storage))
+}
+
+/// Logs which copy of the meta file was written anew. Checks whether the configuration file can be
+/// read. If not, it is rebuilt from the log, or without a log requested from other members.
+fn look_at_small_files(settings: &Settings, storage: &Storage<AnyDisk>) -> Result<(), ServerError> {
+    let (id, place) = (settings.id, place(settings));
+    if let Some(name) = storage.opened().meta_lost {
+        tracing::warn!(
+            "server {id}: {place}: {name} was missing or damaged; it is made anew from its copy; \
+             check the disk"
+        );
+    }
+    let missing = storage.configuration().is_empty()
+        && storage.last_index() > 0
+        && storage.meta().cluster != 0;
+    let missing = missing.then(|| "configuration is missing".to_owned());
+    let Some(damage) = storage.opened().configuration_lost.clone().or(missing) else {
+        return Ok(());
+    };
+    if storage.last_index() > 0 {
+        tracing::warn!(
+            "server {id}: {place}: {damage}; it is made anew from the log; check the disk"
+        );
+    } else if !settings.join.is_empty() {
+        tracing::warn!(
+            "server {id}: {place}: {damage}; the members of --join are asked for it; check the disk"
+        );
+    } else if storage.meta().cluster != 0 {
+        return Err(ServerError::new(format!(
+            "{place}: {damage}, and without a log only other members know it: start the server \
+             with --join and the peer address of one of them instead of --bootstrap"
+        )));
+    }
+    Ok(())
+}
+
+/// Refuses a directory with files of two clusters. A server on it would belong to neither, and
+/// would wait for a leader in vain.
+fn look_for_mixed_files(
+    settings: &Settings,
+    storage: &Storage<AnyDisk>,
+) -> Result<(), ServerError> {
+    let own = storage.meta().cluster;
+    let known = decode::<(Index, Configuration)>(storage.configuration())
+        .map_or(0, |(_, known)| known.cluster);
+    if own == 0 || known == 0 || own == known {
+        return Ok(());
+    }
+    Err(ServerError::new(format!(
+        "{}: meta-0 and meta-1 are of cluster {own:032x}, and configuration is of cluster \
+         {known:032x}; nothing was changed: bring back the files of this server; if only \
+         configuration is another's, delete it: a start rebuilds it from the log",
+        place(settings)
+    )))
+}
+
+fn log_options(settings: &Settings) -> copycat_storage::Options {
+    copycat_storage::Options { segment_size: settings.segment_size }
+}
+
+fn seed() -> Result<Seed, ServerError> {
+    Ok(Seed { identity: random()? | 1, salt: (random()? >> 32) as u32, now_ms: clock::wall_ms() })
+}
+
+/// Treats the log as lost if it is an older copy. After an orderly stop, the server knows its last
+/// entry, so the log counts again when its files of then are put back.
+fn look_for_older_log(
+    settings: &Settings,
+    storage: &Storage<AnyDisk>,
+    meta: &mut Meta,
+) -> Result<(), ServerError> {
+    let last = storage.last_index();
+    let (place, id) = (place(settings), settings.id);
+    let Some(what) = meta.older_copy(last) else {
+        if meta.lost && meta.promised > 0 {
+            let promised = meta.promised;
+            tracing::info!("server {id}: {place}: the log is back through entry {promised}");
+            meta.lost = false;
+        }
+        meta.promised = 0;
+        return Ok(());
+    };
+    let known = decode::<(Index, Configuration)>(storage.configuration())
+        .map(|(_, known)| known)
+        .unwrap_or_default();
+    let alone = if known.members.is_empty() {
+        settings.bootstrap.len() == 1
+    } else {
+        known.voters().eq([id])
+    };
+    if alone {
+        return Err(ServerError::new(format!(
+            "{place}: {what}; nothing was changed; bring back the files of then, or make a new \
+             cluster of what is here: copycat recover {place} --to DIR --bootstrap {id}=ADDR"
+        )));
+    }
+    tracing::warn!(
+        "server {id}: {place}: {what}; it counts for nothing until it has all of the log again \
+         from its leader; wait for that"
+    );
+    meta.lost = true;
+    Ok(())
+}
+
+/// Reads the stamp of the directory, and warns if that is a copy.
+fn look_for_copy(settings: &Settings, storage: &Storage<AnyDisk>) -> Option<Stamp> {
+    let Some(Place::Mapped(directory)) = &settings.storage else { return None };
+    let (mut stamp, is_copy) = Stamp::read(directory, storage.meta_counter());
+    let (id, place, last) = (settings.id, place(settings), storage.last_index());
+    if is_copy && last > 0 {
+        stamp.is_of_copy = true;
+        tracing::warn!(
+            "server {id}: {place} was copied or put back, and ends at entry {last}: that is safe \
+             only if the original has not run since; if it has, stop this server, and bring back \
+             the original or replace the member"
+        );
+    }
+    Some(stamp)
+}
+
+/// Checks the opened storage, and records this start on the disk.
+fn prepared(settings: &Settings, mut storage: Storage<AnyDisk>) -> Result<Kept, ServerError> {
+    let mut meta = storage.meta().clone();
+    if meta.server != 0 && meta.server != settings.id {
+        return Err(ServerError::new(format!(
+            "{} belongs to server {}, not to server {}: give the right --id or another --data",
+            place(settings),
+            meta.server,
+            settings.id
+        )));
+    }
+    meta.server = settings.id;
+    look_for_mixed_files(settings, &storage)?;
+    look_at_small_files(settings, &storage)?;
+    look_for_older_log(settings, &storage, &mut meta)?;
+    let stamp = look_for_copy(settings, &storage);
+    let directory = match &settings.storage {
+        Some(Place::Mapped(directory)) => Some(directory.as_path()),
+        Some(Place::Memory) | None => None,
+    };
+    let unflushed = prepare(&mut meta, settings.durability, directory) && !meta.lost;
+    storage.set_meta(meta);
+    Ok(Kept { storage, unflushed, stamp })
+}
+
+/// Opens the storage again after damage was found while reading it.
+pub(in crate::server) fn reopen(
+    settings: &Settings,
+    disk: AnyDisk,
+    damage: &Corrupt,
+) -> Result<Kept, ServerError> {
+    prepared(settings, repair(settings, disk, damage)?)
+}
+
+/// Returns the peer addresses of the other members, from the start parameters and from the stored
+/// configuration.
+fn peers(settings: &Settings, stored: Configuration) -> Vec<String> {
+    let listed = settings.bootstrap.iter().map(|(id, at)| (*id, at.clone()));
+    let members = listed.chain(stored.members.into_iter().map(|(id, member)| (id, member.peer)));
+    let others =
+        members.filter(|(id, _): &(ServerId, String)| *id != settings.id).map(|(_, at)| at);
+    let others: BTreeSet<String> = others.chain(settings.join.iter().cloned()).collect();
+    others.into_iter().collect()
+}
+
+/// Repairs a directory with damage. The log is given up, term and vote are kept, and the rest comes
+/// from the peers. This is done only if they continue without this server, because otherwise its
+/// files may be the only copy.
+///
+/// # Errors
+/// Returns an error that describes the damage if no peer knows a leader. Nothing was changed then.
+fn repair(
+    settings: &Settings,
+    disk: AnyDisk,
+    damage: &Corrupt,
+) -> Result<Storage<AnyDisk>, ServerError> {
+    let (directory, id) = (place(settings), settings.id);
+    let digest = Configuration::bootstrap(settings.bootstrap.iter().cloned()).digest();
+    let (http, peer) =
+        (settings.http.clone().unwrap_or_default(), settings.peer.clone().unwrap_or_default());
+    let me = Me { id, identity: 0, digest, http, peer, given: settings.given.clone() };
+    let stored =
+        stored_configuration(&disk).and_then(|bytes| decode::<(Index, Configuration)>(&bytes).ok());
+    let (_, stored) = stored.unwrap_or_default();
+    let cluster = stored.cluster;
+    let peers = peers(settings, stored);
+    if peers.is_empty() {
+        return Err(ServerError::new(format!(
+            "{directory}: {damage}; nothing was changed; {}",
+            remedy(Some(false))
+        )));
+    }
+    tracing::warn!(
+        "server {id}: {directory}: {damage}; asking the peers whether they go on without this \
+         server: make sure that they run"
+    );
+    let begun = Instant::now();
+    while !has_leader(&me, cluster, &*settings.transport, &peers) {
+        if begun.elapsed() >= REPAIR_PATIENCE {
+            return Err(ServerError::new(format!(
+                "{directory}: {damage}; no peer knows a leader, so nothing was changed; {}",
+                remedy(Some(true))
+            )));
+        }
+        thread::sleep(Duration::from_millis(500));
+    }
+    let opened = Storage::open_damaged(disk, log_options(settings), seed()?, Some(damage.clone()));
+    let (storage, _) = opened.map_err(|e| ServerError::new(format!("{directory}: {e}")))?;
+    tracing::warn!(
+        "server {id}: {directory}: what was here is set aside until the log is back, which comes \
+         from the peers; {}; check the disk",
+        if damage.is_missing() {
+            "nothing was deleted"
+        } else {
+            "the damaged file stays for a look"
+        }
+    );
+    Ok(storage)
+}

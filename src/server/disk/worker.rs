@@ -1,0 +1,68 @@
+//! The thread that writes snapshots and compacts logs. It works slowly, so that the disk is free
+//! for flushes.
+
+use crate::engine::Work;
+use crate::server::inbox::{Event, Inbox};
+use copycat_storage::AnyDisk;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+/// The number of bytes that are read or written at once.
+const SLICE: usize = 256 * 1024;
+/// The pause after each of these steps. It limits the thread to some 100 MB per second.
+const REST: Duration = Duration::from_millis(2);
+
+/// A handle to the worker thread.
+#[derive(Debug)]
+pub(in crate::server) struct Worker {
+    works: SyncSender<Work<AnyDisk>>,
+    stopping: Arc<AtomicBool>,
+    thread: JoinHandle<()>,
+}
+
+impl Worker {
+    pub(in crate::server) fn start_thread(name: &str, inbox: Inbox) -> std::io::Result<Self> {
+        // The engine hands out one job at a time.
+        let (works, queue) = sync_channel(1);
+        let stopping = Arc::new(AtomicBool::new(false));
+        let flag = stopping.clone();
+        let thread = thread::Builder::new()
+            .name(format!("{name}-work"))
+            .spawn(move || run(&queue, &inbox, &flag))?;
+        Ok(Self { works, stopping, thread })
+    }
+
+    /// Runs a job. Its result arrives in the inbox.
+    pub(in crate::server) fn start(&self, work: Work<AnyDisk>) {
+        let _ = self.works.send(work);
+    }
+
+    /// Ends the thread. A job in progress is dropped, and the next start deletes its files.
+    pub(in crate::server) fn stop(self) {
+        self.stopping.store(true, Ordering::Release);
+        drop(self.works);
+        let _ = self.thread.join();
+    }
+}
+
+fn run(queue: &Receiver<Work<AnyDisk>>, inbox: &Inbox, stopping: &Arc<AtomicBool>) {
+    while let Ok(work) = queue.recv() {
+        let stopping = stopping.clone();
+        let rest = move || {
+            let goes_on = !stopping.load(Ordering::Acquire);
+            if goes_on {
+                thread::sleep(REST);
+            }
+            goes_on
+        };
+        // The state machine writes its snapshots here. If it panics, the server stops.
+        let worked = catch_unwind(AssertUnwindSafe(|| work.run(SLICE, rest)));
+        if let Some(worked) = worked.transpose() {
+            inbox.deliver(Event::Worked(worked));
+        }
+    }
+}

@@ -1,0 +1,186 @@
+//! Measurements of this server, and questions to other members.
+
+use super::{ServerBackend, process, views};
+use crate::clock;
+use crate::engine::decode;
+use crate::engine::machine::HELD_BYTES;
+use crate::server::monitor::END_REASONS;
+use crate::server::monitor::timeline::FollowerStages as Followed;
+use crate::server::monitor::view::View;
+use crate::server::peer::frame::Question;
+use copycat_http::{BudgetUse, Distribution, Figures, FollowerStages, Report, Stages};
+use copycat_runtime as runtime;
+use serde_json::{Value, to_string};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+/// The time for which a traced command waits for followers that do not have its entry yet, and the
+/// pause between two looks.
+const TRACE_PATIENCE: Duration = Duration::from_millis(500);
+const TRACE_PAUSE: Duration = Duration::from_millis(5);
+
+/// The difference that clock readings at different moments may make.
+const TOLERANCE: Duration = Duration::from_millis(1);
+
+fn time(us: u32) -> Duration {
+    Duration::from_micros(us.into())
+}
+
+/// Returns the report of a server with this view. Other servers pass it on as it is.
+pub(super) fn told(view: &View, started: Duration, sample: &str) -> Vec<u8> {
+    let (server, cluster) = (views::server(view, started), views::cluster(view));
+    // The driver calls this, so it builds no tree of values.
+    let [server, cluster] =
+        [to_string(&server), to_string(&cluster)].map(Result::unwrap_or_default);
+    format!(r#"{{"server":{server},"cluster":{cluster},"sample":{sample}}}"#).into_bytes()
+}
+
+/// Reads a report that was requested at `begun`.
+fn read(report: &[u8], begun: Instant) -> Result<Report, String> {
+    if report.is_empty() {
+        return Err("it has no HTTP API".into());
+    }
+    let mut report: Value = serde_json::from_slice(report).unwrap_or_default();
+    let (server, cluster) = (report["server"].take(), report["cluster"].take());
+    if !server.is_object() || !cluster.is_object() {
+        return Err("its answer cannot be read".into());
+    }
+    Ok(Report { server, cluster, sample: report["sample"].take(), age: begun.elapsed() })
+}
+
+impl ServerBackend {
+    /// Returns the reason why this server is not connected to a member.
+    fn unconnected(&self, member: u64) -> String {
+        let told = format!("server {member} ");
+        let view = self.port.view();
+        let why = view.unreached.iter().filter_map(|line| line.strip_prefix(&told));
+        match why.collect::<Vec<_>>().join("; ") {
+            why if why.is_empty() => "there is no connection to it".into(),
+            why => format!("there is no connection to it {why}"),
+        }
+    }
+
+    pub(super) async fn reports_of(
+        &self,
+        members: &[u64],
+        timeout: Duration,
+    ) -> Vec<Result<Report, String>> {
+        let begun = Instant::now();
+        let ask = |&member: &u64| {
+            (member != self.port.id()).then(|| self.port.inquire(member, Question::Report))
+        };
+        // All are asked before the first answer is awaited.
+        let asked: Vec<_> = members.iter().map(ask).collect();
+        let mut reports = Vec::new();
+        for (&member, asked) in members.iter().zip(asked) {
+            let left = timeout.saturating_sub(begun.elapsed());
+            reports.push(match asked {
+                None => read(&self.port.monitor().report(), begun),
+                Some(Err(refusal)) => Err(refusal.to_string()),
+                Some(Ok(answer)) => match runtime::timeout(left, answer.recv()).await {
+                    Ok(Ok(Some(report))) => read(&report, begun),
+                    Ok(Ok(None)) => Err("it runs an older release, which cannot be asked".into()),
+                    Ok(Err(_)) => Err(self.unconnected(member)),
+                    Err(_) => Err(format!("no answer within {} ms", timeout.as_millis())),
+                },
+            });
+        }
+        reports
+    }
+
+    /// Returns the times of an entry at the followers of the server that logged it.
+    async fn followed(&self, index: u64, server: u64) -> Vec<Followed> {
+        if server == self.port.id() {
+            return self.port.monitor().timeline.followers(index);
+        }
+        let Ok(answer) = self.port.inquire(server, Question::Followers(index)) else {
+            return Vec::new();
+        };
+        match runtime::timeout(TRACE_PATIENCE, answer.recv()).await {
+            Ok(Ok(Some(found))) => decode(&found).unwrap_or_default(),
+            _ => Vec::new(),
+        }
+    }
+
+    pub(super) async fn followers_of(&self, index: u64, server: u64) -> Vec<FollowerStages> {
+        let begun = Instant::now();
+        loop {
+            let found = self.followed(index, server).await;
+            if begun.elapsed() >= TRACE_PATIENCE || found.iter().all(|one| one.flush.is_some()) {
+                let shown = |one: Followed| FollowerStages {
+                    member: one.id,
+                    append: one.append.map(time),
+                    flush: one.flush.map(time),
+                };
+                return found.into_iter().map(shown).collect();
+            }
+            runtime::sleep(TRACE_PAUSE).await;
+        }
+    }
+
+    pub(super) fn stages_of(&self, index: u64, elapsed: Duration) -> Option<Stages> {
+        let timeline = &self.port.monitor().timeline;
+        let own = timeline.stages(index, clock::monotonic());
+        let stages = own.or_else(|| timeline.learned(index))?;
+        let since = time(stages.since);
+        if since > elapsed + TOLERANCE {
+            return None;
+        }
+        // The time until the entry was in the log. At another server, a part of it was on the way.
+        let before = elapsed.saturating_sub(since);
+        let (forward, append) = match own {
+            Some(_) => (None, before),
+            None => {
+                let append = time(stages.append);
+                (Some(before.saturating_sub(append)), append)
+            }
+        };
+        let (flush, replicate) = (stages.flush.map(time), time(stages.replicate));
+        Some(Stages { forward, append, flush, replicate, apply: time(stages.apply) })
+    }
+
+    pub(super) fn measured(&self) -> Figures {
+        let (view, monitor) = (self.port.view(), self.port.monitor());
+        let get = |count: &AtomicU64| count.load(Ordering::Relaxed);
+        let (counts, sum) = monitor.flushes.get();
+        let ended = END_REASONS.into_iter().zip(monitor.sessions_ended.iter().map(get));
+        let snapshot = get(&monitor.snapshot_us);
+        let (longest_event_queue, mut machine) = view
+            .figures
+            .map(|figures| (figures.longest_queue, figures.machine))
+            .unwrap_or_default();
+        let held =
+            machine.extract_if(.., |(name, _)| *name == HELD_BYTES).map(|(_, bytes)| bytes).sum();
+        let live = view.log_bytes.min(held);
+        let hole = view.log_space.saturating_sub(view.log_bytes);
+        let budgets = [
+            ("peer", "in", &monitor.budgets.members),
+            ("stranger", "in", &monitor.budgets.strangers),
+            ("client", "in", &monitor.budgets.requests),
+            ("client", "out", &monitor.budgets.replies),
+        ];
+        let budgets = budgets.map(|(port, direction, budget)| {
+            let (held, limit, full) = budget.figures();
+            BudgetUse { port, direction, held, limit, full }
+        });
+        Figures {
+            commit: option_env!("COPYCAT_COMMIT"),
+            leader_changes: get(&monitor.leader_changes),
+            round_trips: monitor.round_trips().into_iter().collect(),
+            flushes: Distribution { counts, sum },
+            flushed_entries: get(&monitor.flushed_entries),
+            log_bytes: [live, view.log_bytes - live, hole],
+            disk_free: view.disk_free,
+            compactions: [0, 1].map(|kind| get(&monitor.compactions[kind])),
+            snapshot: (snapshot > 0).then(|| Duration::from_micros(snapshot)),
+            sessions_ended: ended.collect(),
+            longest_event_queue,
+            machine,
+            connections: [get(&monitor.peers), get(&monitor.clients)],
+            // The HTTP server adds those that it uses.
+            certificates: Vec::new(),
+            budgets: budgets.into(),
+            process: process::process(),
+        }
+    }
+}

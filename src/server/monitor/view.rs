@@ -1,0 +1,157 @@
+//! Views of the engine's state, for readers that must not wait for the driver.
+
+use super::lag::Lags;
+use crate::engine::{Configuration, Engine, Index, ServerId, Settings, Status};
+use crate::server::peer::Unreached;
+use copycat_storage::{Disk, SnapshotInfo};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// The state of an engine at one moment.
+#[derive(Clone, Debug)]
+pub(crate) struct View {
+    /// The role, the term and the indexes.
+    pub(crate) status: Status,
+    /// The members of the cluster.
+    pub(crate) configuration: Configuration,
+    /// True once the driver knows that this server's removal is committed.
+    pub(crate) is_removed: bool,
+    /// The settings that the engine uses.
+    pub(crate) settings: Settings,
+    /// The index through which each member has the log. Known only to a leader.
+    pub(crate) matched: BTreeMap<ServerId, Index>,
+    /// The time at which each member was last heard, and for how long it has lacked the first entry
+    /// that it lacks. Known only to a leader.
+    pub(crate) contact: BTreeMap<ServerId, (Option<Duration>, Duration)>,
+    /// The members whose disks are full. Other servers than the leader know this only of
+    /// themselves.
+    pub(crate) full: BTreeSet<ServerId>,
+    /// The last index of the log at the time of `matched`.
+    pub(crate) matched_of: Index,
+    /// The number of segments of the log, and the size of their entries in bytes.
+    pub(crate) segments: usize,
+    pub(crate) log_bytes: u64,
+    /// The size of the log's files in bytes, with their space for later entries.
+    pub(crate) log_space: u64,
+    /// The free space of the disk in bytes, if the system reports it.
+    pub(crate) disk_free: Option<u64>,
+    /// Figures of the state. They are those of before while another thread applies entries.
+    pub(crate) figures: Option<StateFigures>,
+    /// The first index in the log.
+    pub(crate) first_index: Index,
+    /// The number of entries that the state machine holds.
+    pub(crate) live: usize,
+    /// The latest durable snapshot.
+    pub(crate) snapshot: Option<SnapshotInfo>,
+    /// The index through which all available members that keep the state have the log.
+    pub(crate) global_index: Index,
+    /// The members that cannot be dialed, and the reasons.
+    pub(crate) unreached: Vec<String>,
+}
+
+/// Figures of the applied state.
+#[derive(Clone, Debug)]
+pub(crate) struct StateFigures {
+    /// The number of events in the longest queue of a session.
+    pub(crate) longest_queue: u64,
+    /// What the state machine says about itself.
+    pub(crate) machine: Vec<(&'static str, u64)>,
+}
+
+impl View {
+    /// Returns the current view of an engine.
+    pub(crate) fn of<D: Disk>(engine: &Engine<D>) -> Self {
+        let configuration = engine.configuration().clone();
+        let known =
+            configuration.members.keys().filter_map(|&id| Some((id, engine.member_progress(id)?)));
+        let known: Vec<_> = known.collect();
+        let status = engine.status();
+        let full = known.iter().filter(|(_, progress)| progress.is_full).map(|&(id, _)| id);
+        let segments = engine.storage().segments();
+        Self {
+            full: full.chain(status.is_full.then_some(status.id)).collect(),
+            is_removed: false,
+            status,
+            matched: known.iter().map(|&(id, progress)| (id, progress.match_index)).collect(),
+            contact: known
+                .iter()
+                .map(|&(id, progress)| (id, (progress.heard, Duration::ZERO)))
+                .collect(),
+            matched_of: engine.storage().last_index(),
+            segments: segments.len(),
+            log_bytes: segments.iter().map(|segment| u64::from(segment.bytes)).sum(),
+            log_space: segments.iter().map(|segment| u64::from(segment.size)).sum(),
+            disk_free: engine.free_space(),
+            figures: engine.sessions().zip(engine.figures()).map(|(sessions, machine)| {
+                StateFigures { longest_queue: sessions.longest_queue(), machine }
+            }),
+            first_index: engine.storage().first_index(),
+            live: engine.live(),
+            snapshot: engine.storage().snapshot(),
+            global_index: engine.global_index(),
+            settings: *engine.settings(),
+            unreached: Vec::new(),
+            configuration,
+        }
+    }
+}
+
+/// The latest view, shared between the driver and its readers.
+#[derive(Clone, Debug)]
+pub(crate) struct Views(Arc<Mutex<(Duration, View, Lags)>>, Unreached);
+
+/// The minimum interval between two updates of the whole view. Role and indexes are always current.
+const INTERVAL: Duration = Duration::from_millis(50);
+
+impl Views {
+    pub(crate) fn new(view: View, unreached: Unreached) -> Self {
+        Self(Arc::new(Mutex::new((Duration::ZERO, view, Lags::default()))), unreached)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, (Duration, View, Lags)> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Publishes the engine's state at the time `now` of the monotonic clock. `news` tells that the
+    /// configuration has changed. The whole view is then updated, because decisions are based on
+    /// it.
+    pub(crate) fn publish(
+        &self,
+        now: Duration,
+        status: Status,
+        news: bool,
+        whole: impl FnOnce() -> View,
+    ) {
+        let mut slot = self.lock();
+        let turned = slot.1.status.role != status.role || slot.1.status.leader != status.leader;
+        if turned || news || now >= slot.0 + INTERVAL {
+            let before = slot.1.figures.take();
+            (slot.0, slot.1) = (now, View { status, ..whole() });
+            slot.1.figures = slot.1.figures.take().or(before);
+            let (_, view, lags) = &mut *slot;
+            lags.sample(now, view.matched_of);
+            for (id, (_, behind)) in &mut view.contact {
+                *behind = lags.behind(now, view.matched.get(id).copied().unwrap_or(0));
+            }
+        } else {
+            slot.1.status = status;
+        }
+    }
+
+    /// Returns the log time, and the monotonic time at which it was read.
+    pub(crate) fn clock(&self) -> (u64, Duration) {
+        self.lock().1.status.clock
+    }
+
+    /// Returns whether a leader is known.
+    pub(crate) fn has_leader(&self) -> bool {
+        self.lock().1.status.leader.is_some()
+    }
+
+    /// Returns the latest view.
+    pub(crate) fn get(&self) -> View {
+        let view = self.lock().1.clone();
+        View { unreached: self.1.lines(), ..view }
+    }
+}

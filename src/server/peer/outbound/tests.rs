@@ -1,0 +1,217 @@
+use super::*;
+use crate::engine::{Change, Configuration, ConfigurationError, Message};
+use crate::server::inbox::Arriving;
+use crate::server::peer::frame::{self, Greeting, Me, Question};
+use crate::server::peer::writing::WRITE_BYTES;
+use crate::transport::LocalNetwork;
+use copycat_protocol::CompactionMode;
+use copycat_protocol::{Refusal, Request, Submit};
+use std::pin::Pin;
+use std::sync::atomic::AtomicUsize;
+use std::task::{Context, Poll, ready};
+use std::time::Instant;
+
+/// A writer that passes everything to `write`, which returns how much it takes.
+struct Writer<W>(W);
+
+impl<W> io::Write for Writer<W>
+where
+    W: FnMut(&mut Context<'_>, &[u8]) -> Poll<io::Result<usize>> + Unpin,
+{
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        (self.0)(cx, bytes)
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_close(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+}
+
+/// Returns server 1's link to server 2, which is at the address "b", and its queue.
+fn link(network: &LocalNetwork, silence: Duration) -> (Waiting, Link, Inbox, Arriving) {
+    let configuration = Configuration::bootstrap([(1, "a".into()), (2, "b".into())]);
+    let (http, peer) = (String::new(), "a".to_string());
+    let given = crate::engine::NamedSettings::default();
+    let me = Me { id: 1, identity: 10, digest: configuration.digest(), http, peer, given };
+    let (inbox, arriving) = Inbox::new();
+    let (waiting, frames) = queue();
+    let link = Link {
+        id: 2,
+        door: Door::new(me, 7, configuration),
+        inbox: inbox.clone(),
+        transport: Arc::new(network.host("a")),
+        silence,
+        frames,
+        connected: Arc::default(),
+    };
+    (waiting, link, inbox, arriving)
+}
+
+/// Lets a link write to this writer, to a peer that has answered the last ping.
+fn write(link: &Link, writer: &mut (impl io::Write + Unpin)) -> io::Result<()> {
+    let (generation, version) = (link.door.generation(), frame::WIRE_VERSION);
+    let judged = Judged { generation, cluster: 7, identity: 20, version, certificates: 0 };
+    runtime::block_on(link.write(writer, &Pings::default(), "b", judged))
+}
+
+#[test]
+fn lasting_dial_failure_is_logged_once_per_reason() {
+    let (mut trouble, at) = (Trouble::default(), |ms| Duration::from_millis(ms));
+    assert!(!trouble.is_told_now("refused", at(5000)), "it may be about to start");
+    assert!(!trouble.is_told_now("refused", at(5999)));
+    assert!(trouble.is_told_now("refused", at(6000)));
+    assert!(!trouble.is_told_now("refused", at(60_000)), "once");
+    assert!(
+        !trouble.is_told_now("no route", at(61_000)) && trouble.is_told_now("no route", at(62_000))
+    );
+}
+
+#[test]
+fn peer_refuses_only_if_it_does_at_all_addresses() {
+    let refused = |all: &[Option<Rejection>]| {
+        let way = |rejection: &Option<Rejection>| Way {
+            refused: rejection.map(Refused::ByPeer),
+            ..Way::new("a".into())
+        };
+        verdict(&all.iter().map(way).collect::<Vec<_>>())
+    };
+    let (other, removed) = (Rejection::WrongServer(3), Rejection::Removed);
+    assert_eq!(refused(&[]), None);
+    assert_eq!(refused(&[Some(other), None]), None, "it may be at the other address");
+    assert_eq!(refused(&[Some(other), Some(other)]), Some(Refused::ByPeer(other)));
+    assert_eq!(refused(&[Some(removed), None]), Some(Refused::ByPeer(removed)));
+}
+
+#[test]
+fn silent_peer_is_detected_while_sending() {
+    let (waiting, link, ..) = link(&LocalNetwork::new(), Duration::from_millis(20));
+    waiting.push(Frame::Ping);
+    let begun = Instant::now();
+    // It accepts everything, and another frame is queued with each write.
+    let mut busy = Writer(move |_: &mut Context<'_>, bytes: &[u8]| {
+        if begun.elapsed() > Duration::from_secs(20) {
+            return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
+        }
+        waiting.push(Frame::Ping);
+        Poll::Ready(Ok(bytes.len()))
+    });
+    assert_eq!(write(&link, &mut busy).unwrap_err().kind(), io::ErrorKind::TimedOut);
+}
+
+#[test]
+fn link_full_of_appends_carries_replies() {
+    let (waiting, link, ..) = link(&LocalNetwork::new(), Duration::from_secs(60));
+    waiting.push(Frame::Reply { id: 7, result: Err(Refusal::NoLeader) });
+    let long = Message::Piece {
+        snapshot: crate::engine::SnapshotId { index: 1, term: 1, checksum: 1 },
+        offset: 0,
+        bytes: vec![0; WRITE_BYTES],
+    };
+    for _ in 0..3 {
+        waiting.push(Frame::Consensus(long.clone()));
+    }
+    let mut first = Vec::new();
+    let mut once = Writer(|_: &mut Context<'_>, bytes: &[u8]| {
+        if first.is_empty() {
+            first.extend_from_slice(bytes);
+            return Poll::Ready(Ok(bytes.len()));
+        }
+        Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()))
+    });
+    assert_eq!(write(&link, &mut once).unwrap_err().kind(), io::ErrorKind::BrokenPipe);
+    let (mut reply, mut message) = (Vec::new(), Vec::new());
+    frame::put(&mut reply, Frame::Reply { id: 7, result: Err(Refusal::NoLeader) });
+    frame::put(&mut message, Frame::Consensus(long));
+    assert!(first == [message, reply].concat(), "one message, and then the reply");
+}
+
+#[test]
+fn long_frame_takes_the_time_that_a_slow_link_needs() {
+    let (waiting, link, ..) = link(&LocalNetwork::new(), Duration::from_secs(1));
+    let submit = Submit::command(vec![0; 256 << 10], CompactionMode::Default);
+    let request = Request::Submit(submit);
+    waiting.push(Frame::Request { id: 1, request, timeout_ms: 1 });
+    drop(waiting);
+    let taken = AtomicUsize::new(0);
+    // The frame takes 2.6 s, which is more than the time limit of 2 s for a write.
+    let pause = || Box::pin(runtime::sleep(Duration::from_millis(40)));
+    let mut next = pause();
+    let mut slow = Writer(|cx: &mut Context<'_>, bytes: &[u8]| {
+        ready!(next.as_mut().poll(cx));
+        next = pause();
+        let some = bytes.len().min(4 << 10);
+        taken.fetch_add(some, Ordering::Relaxed);
+        Poll::Ready(Ok(some))
+    });
+    write(&link, &mut slow).expect("it goes on as long as bytes are taken");
+    assert!(taken.load(Ordering::Relaxed) > 256 << 10);
+}
+
+/// The driver is busy for longer than dialing may take.
+#[test]
+fn full_inbox_delays_a_new_connection_and_does_not_end_it() {
+    let network = LocalNetwork::new();
+    let (_waiting, link, inbox, _arriving) = link(&network, Duration::from_secs(60));
+    while inbox.offer(Event::Applied) {}
+    runtime::block_on(async {
+        let listener = network.host("b").listen("b").await.expect("it is free");
+        runtime::spawn(link.run());
+        let accept = async {
+            let mut stream = listener.accept().await.expect("a connection");
+            let greeting = frame::read_greeting(&mut stream.reader).await.expect("a greeting");
+            assert!(matches!(greeting, Greeting::Peer(_)));
+            let http = String::new();
+            let welcome = Welcome::Accepted { cluster: 7, identity: 20, http };
+            frame::write(&mut stream.writer, &welcome).await.expect("it is read");
+            stream
+        };
+        let _first = accept.await;
+        let patience = DIAL_TIMEOUT + Duration::from_millis(500);
+        let again = runtime::io_timeout(patience, listener.accept()).await;
+        assert!(again.is_err(), "it has a connection");
+    });
+}
+
+#[test]
+fn request_that_an_older_peer_cannot_read_is_refused_here() {
+    let (_waiting, link, _inbox, arriving) = link(&LocalNetwork::new(), Duration::from_secs(60));
+    let request =
+        |change| Frame::Request { id: 9, request: Request::Change(change), timeout_ms: 1000 };
+    let is_sent = |frame, version| {
+        let mut writing = Writing::new(1, (2, version), &link.inbox);
+        writing.put(frame);
+        writing.buffer.len() > 0
+    };
+    assert!(!is_sent(request(Change::Level(2)), 5));
+    let refused = Refusal::Configuration(ConfigurationError::LevelTooLow(2));
+    assert!(matches!(arriving.take(), Some(Event::ForwardReply { from: 2, id: 9, result })
+        if result == Err(refused)));
+    let question = Frame::Question { id: 9, question: Question::Report };
+    assert!(!is_sent(question.clone(), 6));
+    let unanswered = Event::Answered { from: 2, id: 9, answer: None };
+    assert_eq!(format!("{:?}", arriving.take()), format!("{:?}", Some(unanswered)));
+    assert!(is_sent(question, frame::WIRE_VERSION));
+    let known = Change::Remove { id: 3, configuration: 7, force: false };
+    assert!(is_sent(request(known), frame::WIRE_VERSION - 1) && arriving.take().is_none());
+}
+
+#[test]
+fn removed_member_is_not_reported_as_unreachable() {
+    let (_waiting, link, ..) = link(&LocalNetwork::new(), Duration::from_secs(1));
+    let mut with = Configuration::bootstrap([(1, "a".into()), (2, "b".into())]);
+    with.members.get_mut(&2).expect("a member").identity = Some(20);
+    let without = Configuration::bootstrap([(1, "a".into())]);
+    for (configuration, lines) in [(&with, 1), (&without, 0), (&with, 1)] {
+        link.door.update(7, configuration, configuration);
+        link.failed(&mut Way::new("b".into()), "refused");
+        assert_eq!(link.door.unreached.lines().len(), lines);
+    }
+}

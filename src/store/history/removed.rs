@@ -1,0 +1,116 @@
+//! Index of the last removal of each key, as far as it is remembered. A caller that waits for a key
+//! to change must learn of a removal that came before its request. The same goes for locks, which
+//! exist as long as somebody has them or waits for them.
+//!
+//! Invariants: the latest removals are remembered, at most [`REMEMBERED`] of them. Any other was at
+//! or below `floor`.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+/// Maximum number of remembered removals. For an older one, the caller learns that the key may have
+/// changed, and reads it again.
+const REMEMBERED: usize = 16 * 1024;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Removed {
+    index: BTreeMap<Arc<[u8]>, u64>,
+    order: VecDeque<(u64, Arc<[u8]>)>,
+    floor: u64,
+}
+
+/// The part of [`Removed`] that a snapshot keeps: the removals in order, and the floor.
+#[derive(Clone, Debug)]
+pub(crate) struct FrozenRemoved {
+    pub(crate) order: VecDeque<(u64, Arc<[u8]>)>,
+    pub(crate) floor: u64,
+}
+
+/// State that is not replicated. It may differ between servers, so only answers to queries depend
+/// on it, and it counts as equal.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Local<T>(pub(crate) T);
+
+impl<T> PartialEq for Local<T> {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl<T> Eq for Local<T> {}
+
+impl Removed {
+    /// Creates a memory of removals that knows none up to an index.
+    pub(crate) fn after(floor: u64) -> Self {
+        Self { floor, ..Self::default() }
+    }
+
+    pub(crate) fn note(&mut self, key: Arc<[u8]>, index: u64) {
+        self.order.push_back((index, Arc::clone(&key)));
+        self.index.insert(key, index);
+        if self.order.len() > REMEMBERED
+            && let Some((index, key)) = self.order.pop_front()
+        {
+            self.floor = index;
+            if self.index.get(&key) == Some(&index) {
+                self.index.remove(&key);
+            }
+        }
+    }
+
+    pub(crate) fn freeze(&self) -> FrozenRemoved {
+        FrozenRemoved { order: self.order.clone(), floor: self.floor }
+    }
+
+    /// Restores the removals. `exists` must hold for exactly the keys that existed when they were
+    /// frozen.
+    pub(crate) fn thaw(
+        FrozenRemoved { order, floor }: FrozenRemoved,
+        exists: impl Fn(&[u8]) -> bool,
+    ) -> Self {
+        let gone = order.iter().filter(|(_, key)| !exists(key));
+        Self { index: gone.map(|(index, key)| (Arc::clone(key), *index)).collect(), order, floor }
+    }
+
+    /// Forgets the removal of a key that exists again.
+    pub(crate) fn forget(&mut self, key: &[u8]) {
+        self.index.remove(key);
+    }
+
+    /// Returns the index of the key's last removal, or an upper bound if that is not remembered.
+    pub(crate) fn last(&self, key: &[u8]) -> u64 {
+        self.index.get(key).copied().unwrap_or(self.floor)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn key(name: &[u8]) -> Arc<[u8]> {
+        name.into()
+    }
+
+    #[test]
+    fn the_latest_removals_are_known_and_older_ones_bounded() {
+        let mut r = Removed::default();
+        assert_eq!(r.last(b"a"), 0);
+        r.note(key(b"a"), 5);
+        r.note(key(b"b"), 6);
+        assert_eq!((r.last(b"a"), r.last(b"b"), r.last(b"c")), (5, 6, 0));
+        r.forget(b"b");
+        assert_eq!(r.last(b"b"), 0, "it exists: its version tells");
+        r.note(key(b"a"), 9);
+        for i in 0..REMEMBERED as u64 - 1 {
+            r.note(key(&i.to_be_bytes()), 10 + i);
+        }
+        assert_eq!(
+            (r.last(b"a"), r.last(b"c")),
+            (9, 6),
+            "its first removal is forgotten, not its second"
+        );
+        r.note(key(b"z"), 100_000);
+        assert_eq!((r.last(b"a"), r.last(b"c")), (9, 9));
+        assert!(r.index.len() <= REMEMBERED && r.order.len() == REMEMBERED);
+    }
+}

@@ -1,0 +1,172 @@
+//! The dead parts of batches and transactions. One live value holds the whole entry of its put. So
+//! once more than half of an entry is dead, the leader moves its other values into the snapshots,
+//! by [`Command::Inline`].
+
+use super::puts;
+use crate::{Command, Context, Event, Meta, Operation, Output, Record, Store};
+use copycat_engine::machine::Upkeep;
+#[allow(unused_imports)] // without planted bugs the macro expands to `false`
+use copycat_engine::planted_here;
+use serde_bytes::ByteBuf;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The size in bytes of the entries after which one upkeep reads no further one.
+const READ_BYTES: u64 = 2 << 20;
+/// The maximum number of keys in one command. They take about two milliseconds.
+const KEYS: usize = 1024;
+/// The maximum number of commands of one upkeep.
+const COMMANDS: usize = 8;
+/// The bytes that a key takes in a command beside its own, with its share of the command's.
+const FRAMING: u64 = 8;
+
+/// The sizes in bytes of the keys and values of an entry's puts: of all, and of those that hold it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Fill {
+    all: u64,
+    live: u64,
+}
+
+impl Fill {
+    /// Returns the dead bytes if they are more than half.
+    fn waste(self) -> Option<u64> {
+        (self.live * 2 < self.all).then(|| self.all - self.live)
+    }
+}
+
+/// The held entries with several puts. They follow from the keys and the log.
+///
+/// Invariant: `sparse` contains the entries that have waste, and `waste` is their sum.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Batches {
+    fills: BTreeMap<u64, Fill>,
+    sparse: BTreeSet<u64>,
+    waste: u64,
+}
+
+/// Returns the size of the keys and values of a command's puts, in bytes.
+fn put_bytes(command: &Command) -> u64 {
+    let of_operation = |operation: &Operation| match operation {
+        Operation::Put { key, value, .. } | Operation::PutEphemeral { key, value, .. } => {
+            (key.len() + value.len()) as u64
+        }
+        _ => 0,
+    };
+    match command {
+        Command::Put { key, value, .. } | Command::Create { prefix: key, value, .. } => {
+            (key.len() + value.len()) as u64
+        }
+        Command::Transaction { then, otherwise, .. } => {
+            then.iter().chain(otherwise).map(of_operation).sum()
+        }
+        Command::Batch(commands) => commands.iter().map(put_bytes).sum(),
+        Command::Guarded { command, .. } | Command::Returning { command, .. } => put_bytes(command),
+        _ => 0,
+    }
+}
+
+impl Batches {
+    /// Begins the command of an entry. It counts as live until [`end`](Self::end).
+    pub(crate) fn begin(&mut self, index: u64, command: &Command) {
+        if puts::puts(command) > 1 {
+            let all = put_bytes(command);
+            self.fills.insert(index, Fill { all, live: all });
+        }
+    }
+
+    pub(crate) fn end(&mut self, index: u64) {
+        self.change(index, |fill| fill.live -= fill.all);
+    }
+
+    pub(crate) fn add(&mut self, record: &Record) {
+        if record.is_in_log() {
+            self.change(record.version(), |fill| fill.live += record.bytes());
+        }
+    }
+
+    pub(crate) fn remove(&mut self, record: &Record) {
+        if record.is_in_log() {
+            self.change(record.version(), |fill| fill.live -= record.bytes());
+        }
+    }
+
+    /// Adds the batches of other entries.
+    pub(crate) fn merge(&mut self, Self { fills, sparse, waste }: Self) {
+        self.fills.extend(fills);
+        self.sparse.extend(sparse);
+        self.waste += waste;
+    }
+
+    fn change(&mut self, index: u64, change: impl FnOnce(&mut Fill)) {
+        let Some(fill) = self.fills.get_mut(&index) else { return };
+        self.waste -= fill.waste().unwrap_or(0);
+        change(fill);
+        let Fill { live, .. } = *fill;
+        match fill.waste().filter(|_| live > 0) {
+            Some(waste) => {
+                self.waste += waste;
+                self.sparse.insert(index);
+            }
+            None => drop(self.sparse.remove(&index)),
+        }
+        if live == 0 {
+            self.fills.remove(&index);
+        }
+    }
+}
+
+impl Store {
+    /// Returns the commands that release the oldest sparse entries, if there is too much waste.
+    pub(crate) fn wanted_inlines(&self, upkeep: &Upkeep<'_>) -> Vec<Command> {
+        let (mut keys, mut read) = (Vec::new(), 0);
+        for &index in &self.batches.sparse {
+            if self.batches.waste <= upkeep.dead_bytes || read >= READ_BYTES {
+                break;
+            }
+            let Some(command) = upkeep.command::<Self>(index) else { continue };
+            read += self.batches.fills[&index].all;
+            let mut puts = Vec::new();
+            puts::values(command, index, &mut puts);
+            let holds = |record: &Record, place| {
+                record.is_in_log() && (record.version(), record.meta().place) == (index, place)
+            };
+            let live = (0..).zip(puts).filter_map(|(place, (key, _))| {
+                self.keys.get(&key).is_some_and(|record| holds(record, place)).then_some(key)
+            });
+            keys.extend(live.take(KEYS * COMMANDS - keys.len()));
+        }
+        let (mut commands, mut room) = (Vec::new(), 0);
+        for key in keys {
+            let bytes = key.len() as u64 + FRAMING;
+            match commands.last_mut() {
+                Some(Command::Inline { keys }) if keys.len() < KEYS && bytes <= room => {
+                    keys.push(key.into());
+                }
+                _ => {
+                    commands.push(Command::Inline { keys: vec![key.into()] });
+                    room = upkeep.largest_command;
+                }
+            }
+            room = room.saturating_sub(bytes);
+        }
+        commands
+    }
+
+    /// Releases the entries that these keys hold.
+    pub(crate) fn inline(&mut self, keys: &[ByteBuf], context: &mut Context<Event>) -> Output {
+        for key in keys {
+            let Some(record) = self.keys.get(key).cloned() else { continue };
+            let meta = record.meta();
+            let Some(held) = meta.held() else { continue };
+            context.release(held);
+            if planted_here!(context, InlineKeepsReference) {
+                continue;
+            }
+            let inlined = record.with(Meta { in_log: false, ..meta });
+            self.sizes.remove(&record);
+            self.sizes.add(&inlined);
+            self.batches.remove(&record);
+            self.insert(inlined, meta.session);
+        }
+        Output::Done
+    }
+}

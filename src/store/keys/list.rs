@@ -1,0 +1,164 @@
+//! Ranges of keys: paginated lists in both directions, and counts.
+
+use super::tree::Records;
+use crate::{Answer, KeyRange, Keys, Listed, Listing, Record, Scan, Store};
+use copycat_protocol::access::{Names, Visible};
+use copycat_protocol::ranges::{Span, behind};
+
+/// Maximum number of items in the answer to a query, whatever it asks for.
+pub(crate) const ITEMS: u64 = 16 * 1024;
+/// Maximum total size of the keys and values in a page, in bytes, unless a single key is larger.
+const PAGE_BYTES: u64 = 4 * 1024 * 1024;
+/// Maximum number of keys that one query counts, which takes some 10 ms. The answer then says where
+/// to go on.
+const COUNTED: u64 = 1_000_000;
+
+/// Returns the records between two bounds.
+fn between<'a>(keys: &'a Keys, span: &Span) -> Records<'a> {
+    keys.between(&span.first, span.behind.as_deref())
+}
+
+/// Returns the records in a range, in order.
+pub(crate) fn within<'a>(keys: &'a Keys, range: &KeyRange) -> Records<'a> {
+    between(keys, &range.span())
+}
+
+/// Returns a page of keys, and the key at which the next one begins. Transactions contain lists, so
+/// no other bounds than those of `scan` apply here.
+pub(crate) fn page(
+    keys: &Keys,
+    scan: &Scan,
+    visible: &Visible<'_>,
+) -> (Vec<Listed>, Option<Vec<u8>>) {
+    let mut items = Vec::new();
+    let (_, next) = walk(keys, scan, visible, |record, folded| {
+        items.push(folded.map_or_else(
+            || Listed::Key(record.item(scan.values)),
+            |prefix| Listed::Prefix(prefix.to_vec()),
+        ));
+    });
+    (items, next.map(<[u8]>::to_vec))
+}
+
+/// Returns the size of the keys and values of a page in bytes, without copying them.
+pub(crate) fn page_bytes(keys: &Keys, scan: &Scan) -> u64 {
+    walk(keys, scan, &Visible::ALL, |_, _| {}).0
+}
+
+/// Visits the records of a page, each with the prefix into which it is folded. Returns the page's
+/// size in bytes, and the key at which the next one begins.
+fn walk<'a>(
+    keys: &'a Keys,
+    scan: &Scan,
+    visible: &Visible<'_>,
+    mut visit: impl FnMut(&Record, Option<&[u8]>),
+) -> (u64, Option<&'a [u8]>) {
+    let Scan { range, descending, separator, values, .. } = scan;
+    let (mut count, mut bytes) = (0, 0);
+    let mut span = range.span();
+    match &scan.from {
+        // The next key in the order of bytes. `from` itself belongs to the page.
+        Some(from) if *descending => {
+            let next = [from.as_slice(), &[0]].concat();
+            span.behind = span.behind.into_iter().chain([next]).min();
+        }
+        Some(from) => span.first = span.first.max(from.clone()),
+        None => {}
+    }
+    let mut rest = between(keys, &span);
+    while let Some(record) = if *descending { rest.next_back() } else { rest.next() } {
+        let key = record.key();
+        if let Some(hidden) = visible.hides(key) {
+            match hidden.behind {
+                _ if *descending => span.behind = Some(hidden.first.to_vec()),
+                Some(next) => next.clone_into(&mut span.first),
+                None => break,
+            }
+            rest = between(keys, &span);
+            continue;
+        }
+        let folded = separator.as_ref().filter(|s| !s.is_empty()).and_then(|separator| {
+            let level = range.prefix.len();
+            let found = key[level..].windows(separator.len()).position(|w| w == separator)?;
+            Some(&key[..level + found + separator.len()])
+        });
+        let size = match folded {
+            Some(folded) => folded.len(),
+            None => key.len() + if *values { record.value().len() } else { 0 },
+        } as u64;
+        if count >= scan.limit || (count > 0 && bytes + size > scan.max_bytes) {
+            return (bytes, Some(key));
+        }
+        (count, bytes) = (count + 1, bytes + size);
+        visit(record, folded);
+        let Some(folded) = folded else { continue };
+        match behind(folded) {
+            _ if *descending => span.behind = Some(folded.to_vec()),
+            Some(next) => span.first = next,
+            None => break,
+        }
+        rest = between(keys, &span);
+    }
+    (bytes, None)
+}
+
+impl Store {
+    /// Answers a query for keys with a prefix.
+    pub(crate) fn list(&self, listing: Listing, visible: &Visible<'_>) -> Answer {
+        let Listing { prefix, start, limit, max_bytes, separator, values } = listing;
+        let range = KeyRange::of_prefix(prefix);
+        let scan =
+            Scan { range, from: start, descending: false, limit, max_bytes, separator, values };
+        self.scan(scan, visible)
+    }
+
+    /// Answers a query for the keys in a range.
+    pub(crate) fn scan(&self, mut scan: Scan, visible: &Visible<'_>) -> Answer {
+        (scan.limit, scan.max_bytes) = (scan.limit.min(ITEMS), scan.max_bytes.min(PAGE_BYTES));
+        let (items, next) = page(&self.keys, &scan, visible);
+        Answer::Page { items, next }
+    }
+
+    /// Counts the keys in a range from this one on.
+    pub(crate) fn count(
+        &self,
+        range: &KeyRange,
+        from: Option<Vec<u8>>,
+        visible: &Visible<'_>,
+    ) -> Answer {
+        if *range == KeyRange::default() && from.is_none() && visible.gaps() == 0 {
+            return Answer::Count { count: self.keys.len() as u64, next: None };
+        }
+        let mut span = range.span();
+        span.first = span.first.max(from.unwrap_or_default());
+        let mut count = 0;
+        while let Some(key) = between(&self.keys, &span).next().map(Record::key) {
+            let (is_visible, Names { behind, .. }) = visible.around(key);
+            if is_visible {
+                let end = behind.into_iter().chain(span.behind.as_deref()).min();
+                let mut rest = self.keys.between(key, end);
+                // This reads no record, which would be a cache miss each.
+                count += (count..COUNTED).zip(&mut rest).count() as u64;
+                if let Some(next) = rest.next() {
+                    return Answer::Count { count, next: Some(next.key().to_vec()) };
+                }
+            }
+            let Some(next) = behind else { break };
+            next.clone_into(&mut span.first);
+        }
+        Answer::Count { count, next: None }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::behind;
+
+    #[test]
+    fn first_key_after_prefix() {
+        assert_eq!(behind(b"a/"), Some(b"a0".to_vec()));
+        assert_eq!(behind(b"a\xff\xff"), Some(b"b".to_vec()));
+        assert_eq!(behind(b"\xff"), None);
+        assert_eq!(behind(b""), None);
+    }
+}

@@ -1,0 +1,128 @@
+//! The puts of a command. They are numbered from 0 in the order in which they stand in it, whether
+//! they are executed or not.
+
+use crate::{Command, Condition, Operation};
+use copycat_engine::machine::CompactionMode;
+use copycat_protocol::limited;
+use std::borrow::Cow;
+
+/// The first bytes of an encoded [`Command::Put`] and of a [`Command::Guarded`].
+const PUT: u8 = 0;
+const GUARDED: u8 = 5;
+
+/// The fields of a [`Command::Put`], which may stay in the bytes of its entry.
+pub(crate) struct Put<'a> {
+    pub(crate) key: &'a [u8],
+    pub(crate) value: Cow<'a, [u8]>,
+    pub(crate) content_type: &'a str,
+    pub(crate) ttl_ms: u64,
+    pub(crate) ephemeral: bool,
+    pub(crate) condition: Condition,
+}
+
+/// The lock and the token of a [`Command::Guarded`].
+type Guard<'a> = (&'a [u8], u64);
+
+/// Returns the compaction mode of a put with this TTL.
+pub(crate) fn mode(ttl_ms: u64) -> CompactionMode {
+    if ttl_ms > 0 { CompactionMode::Expiring } else { CompactionMode::Release }
+}
+
+/// Returns the number of puts among these operations.
+pub(crate) fn puts_of(operations: &[Operation]) -> u32 {
+    let is_put = |operation: &&Operation| {
+        matches!(operation, Operation::Put { .. } | Operation::PutEphemeral { .. })
+    };
+    operations.iter().filter(is_put).map(|_| 1).sum()
+}
+
+/// Returns the key that a command creates below a prefix: with the index of its entry in 20 digits
+/// and, if other puts come before it in that entry, its number among them. So the keys are in the
+/// order of their creation. (6 digits are enough for all parts that a command may have.)
+pub(crate) fn created(prefix: &[u8], index: u64, place: u32) -> Vec<u8> {
+    let number = match place {
+        0 => format!("{index:020}"),
+        place => format!("{index:020}-{place:06}"),
+    };
+    [prefix, number.as_bytes()].concat()
+}
+
+/// Returns the number of puts in a command.
+pub(crate) fn puts(command: &Command) -> u32 {
+    match command {
+        Command::Put { .. } | Command::Create { .. } => 1,
+        Command::Transaction { then, otherwise, .. } => puts_of(then) + puts_of(otherwise),
+        Command::Batch(commands) => commands.iter().map(puts).sum(),
+        Command::Guarded { command, .. } | Command::Returning { command, .. } => puts(command),
+        _ => 0,
+    }
+}
+
+/// Returns the key and the value in an encoded command, if that is a [`Command::Put`]. Unlike the
+/// decoding of the command, this allocates nothing, and does not check the other fields.
+pub(crate) fn single(operation: &[u8]) -> Option<(&[u8], &[u8])> {
+    let [PUT, fields @ ..] = operation else { return None };
+    limited::take(fields).ok().map(|(put, _)| put)
+}
+
+/// Reads an encoded command without copying it, if that is a well-formed [`Command::Put`] with at
+/// most one guard.
+#[inline]
+pub(crate) fn borrowed(operation: &[u8]) -> Option<(Option<Guard<'_>>, Put<'_>)> {
+    let (guard, operation) = match operation {
+        [GUARDED, rest @ ..] => limited::take(rest).ok().map(|(it, rest)| (Some(it), rest))?,
+        _ => (None, operation),
+    };
+    let [PUT, fields @ ..] = operation else { return None };
+    let ((key, value, content_type), options) = limited::take(fields).ok()?;
+    let (ttl_ms, ephemeral, condition) = match options {
+        [0, 0, 0] => (0, false, Condition::Always),
+        _ => limited::whole(options).ok()?,
+    };
+    let value = Cow::Borrowed(value);
+    Some((guard, Put { key, value, content_type, ttl_ms, ephemeral, condition }))
+}
+
+/// Collects the key and value of each put of the command at an index, in the order of their
+/// numbers.
+pub(crate) fn values(command: Command, index: u64, to: &mut Vec<(Vec<u8>, Vec<u8>)>) {
+    match command {
+        Command::Put { key, value, .. } => to.push((key, value)),
+        Command::Create { prefix, value, .. } => {
+            let place = u32::try_from(to.len()).unwrap_or(u32::MAX);
+            to.push((created(&prefix, index, place), value));
+        }
+        Command::Transaction { then, otherwise, .. } => {
+            to.extend(then.into_iter().chain(otherwise).filter_map(|operation| match operation {
+                Operation::Put { key, value, .. } | Operation::PutEphemeral { key, value, .. } => {
+                    Some((key, value))
+                }
+                _ => None,
+            }));
+        }
+        Command::Batch(commands) => {
+            commands.into_iter().for_each(|command| values(command, index, to));
+        }
+        Command::Guarded { command, .. } | Command::Returning { command, .. } => {
+            values(*command, index, to);
+        }
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::encode_operation;
+
+    #[test]
+    fn only_a_put_is_a_single_put() {
+        let (key, value, condition) = (b"key".to_vec(), vec![7; 300], Condition::Always);
+        let delete = Command::Delete { key: key.clone(), condition: condition.clone() };
+        let content_type = String::new();
+        let put = Command::Put { key, value, content_type, ttl_ms: 1, ephemeral: true, condition };
+        assert_eq!(single(&encode_operation(&put)), Some((&b"key"[..], &[7; 300][..])));
+        assert_eq!(single(&encode_operation(&delete)), None);
+        assert_eq!(single(&encode_operation(&Command::Batch(vec![put]))), None);
+    }
+}

@@ -1,0 +1,313 @@
+//! A key with its value and all that is known of it, in one allocation.
+
+use crate::Item;
+use copycat_engine::machine::{Held, TimerId};
+use copycat_engine::{Payload, SessionId};
+use integer_encoding::VarInt;
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use triomphe::ThinArc;
+
+/// Media types that take no memory in a record.
+const COMMON: [&str; 4] =
+    ["", "application/octet-stream", "application/json", "text/plain; charset=utf-8"];
+/// Size in bytes from which a value keeps its own allocation, so that it is not copied.
+const LARGE: usize = 4096;
+/// Size in bytes up to which a record is put together on the stack.
+const SHORT: usize = 512;
+
+/// The value for a new record.
+pub(crate) enum Contents<'a> {
+    Small(Cow<'a, [u8]>),
+    Large(Payload),
+}
+
+impl<'a> Contents<'a> {
+    /// Takes a value. `keep` is called for a large one that is borrowed.
+    pub(crate) fn new(value: Cow<'a, [u8]>, keep: impl FnOnce(&[u8]) -> Payload) -> Self {
+        match value {
+            value if value.len() < LARGE => Self::Small(value),
+            Cow::Borrowed(value) => Self::Large(keep(value)),
+            Cow::Owned(value) => Self::Large(value.into()),
+        }
+    }
+}
+
+/// A running TTL, which is not 0.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Expiry {
+    pub(crate) ttl_ms: u64,
+    pub(crate) timer: TimerId,
+}
+
+/// The numbers that are known of a key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Meta {
+    pub(crate) version: u64,
+    pub(crate) created_index: u64,
+    /// True if the value is not written into snapshots, and the key holds the entry of its version.
+    pub(crate) in_log: bool,
+    /// Number of the last put among the puts of its entry.
+    pub(crate) place: u32,
+    /// The session that the key is bound to; 0 if there is none.
+    pub(crate) session: SessionId,
+    pub(crate) expiry: Option<Expiry>,
+}
+
+impl Meta {
+    pub(crate) fn held(&self) -> Option<Held> {
+        self.in_log.then(|| Held::at(self.version))
+    }
+}
+
+/// The parts of a record that are not in its bytes.
+#[derive(Debug, PartialEq, Eq)]
+struct Outside {
+    author: Option<Arc<str>>,
+    large: Option<Payload>,
+}
+
+/// The name of the token of a put. All its records with small values share one allocation.
+#[derive(Clone, Debug)]
+pub(crate) struct Author(Arc<Outside>);
+
+/// The authors that records have, and some that they had.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Authors {
+    by_name: BTreeMap<Arc<str>, Author>,
+    /// The number of those that were in use when the others were last dropped.
+    used: usize,
+}
+
+impl Authors {
+    pub(crate) fn named(&mut self, name: &str) -> Author {
+        if let Some(author) = self.by_name.get(name) {
+            return author.clone();
+        }
+        if self.by_name.len() > 2 * self.used {
+            self.by_name.retain(|_, author| Arc::strong_count(&author.0) > 1);
+            self.used = self.by_name.len();
+        }
+        let name: Arc<str> = name.into();
+        let author = Author(Arc::new(Outside { author: Some(name.clone()), large: None }));
+        self.by_name.insert(name, author.clone());
+        author
+    }
+}
+
+/// A key's record. The map of keys, snapshots and the window of changes share it, and it never
+/// changes while any of them has it.
+///
+/// Its bytes are the position of the key in one byte, numbers in LEB128, the key, the media type
+/// unless it is common, and the value unless it is large. Missing numbers at the end are 0.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Record(ThinArc<Option<Arc<Outside>>, u8>);
+
+/// Converts a number of a record back to the type that it had.
+fn narrow<T: TryFrom<u64>>(number: u64) -> T {
+    T::try_from(number).ok().expect("it was written from this type")
+}
+
+impl Record {
+    pub(crate) fn new(
+        key: &[u8],
+        value: Contents<'_>,
+        content_type: &str,
+        meta: Meta,
+        author: Option<Author>,
+    ) -> Self {
+        let (small, outside) = match value {
+            Contents::Small(value) => (value, author.map(|author| author.0)),
+            Contents::Large(value) => {
+                let author = author.and_then(|author| author.0.author.clone());
+                (Cow::default(), Some(Arc::new(Outside { author, large: Some(value) })))
+            }
+        };
+        Self::packed(key, &small, content_type, meta, outside)
+    }
+
+    /// Creates a record with a value and nothing else.
+    pub(crate) fn bare(key: &[u8], value: &[u8]) -> Self {
+        Self::packed(key, value, "", Meta::default(), None)
+    }
+
+    /// Returns a copy with other numbers.
+    pub(crate) fn with(&self, meta: Meta) -> Self {
+        let outside = self.outside().cloned();
+        Self::packed(self.key(), self.behind_key().1, self.content_type(), meta, outside)
+    }
+
+    fn packed(
+        key: &[u8],
+        small: &[u8],
+        content_type: &str,
+        Meta { version, created_index, in_log, place, session, expiry }: Meta,
+        outside: Option<Arc<Outside>>,
+    ) -> Self {
+        let (kind, own) = match COMMON.iter().position(|&common| common == content_type) {
+            Some(at) => (at, ""),
+            None => (COMMON.len() + content_type.len(), content_type),
+        };
+        let (ttl_ms, timer) = expiry.map_or((0, 0), |expiry| (expiry.ttl_ms, expiry.timer));
+        let (length, kind) = (key.len() as u64, kind as u64 * 2 + u64::from(in_log));
+        let numbers = [length, kind, version, created_index, place.into(), session, ttl_ms, timer];
+        let count = numbers.iter().rposition(|&number| number > 0).map_or(0, |last| last + 1);
+        let mut head = [0; 1 + 8 * 10];
+        let end = numbers[..count].iter().fold(1, |at, n| at + n.encode_var(&mut head[at..]));
+        head[0] = u8::try_from(end).expect("a head is short");
+        Self::joined(outside, [&head[..end], key, own.as_bytes(), small])
+    }
+
+    /// Joins the parts on the stack if they are short. Free memory of a record's size lies between
+    /// old records, so each allocation of it misses the cache.
+    fn joined(outside: Option<Arc<Outside>>, parts: [&[u8]; 4]) -> Self {
+        let (mut bytes, mut end) = ([0; SHORT], 0);
+        for part in parts {
+            let Some(room) = bytes.get_mut(end..end + part.len()) else {
+                return Self(ThinArc::from_header_and_slice(outside, &parts.concat()));
+            };
+            room.copy_from_slice(part);
+            end += part.len();
+        }
+        Self(ThinArc::from_header_and_slice(outside, &bytes[..end]))
+    }
+
+    /// Returns whether nobody else has this record.
+    #[cfg(test)]
+    pub(crate) fn is_unshared(&self) -> bool {
+        self.0.with_arc(triomphe::Arc::is_unique)
+    }
+
+    /// Returns the size of the key and the value in bytes.
+    pub(crate) fn bytes(&self) -> u64 {
+        (self.key().len() + self.value().len()) as u64
+    }
+
+    /// Returns the bytes that a copy takes, which shares a large value.
+    pub(crate) fn size(&self) -> usize {
+        self.0.slice.len()
+    }
+
+    fn outside(&self) -> Option<&Arc<Outside>> {
+        self.0.header.header.as_ref()
+    }
+
+    /// Returns the first numbers, and the bytes from the key on.
+    #[inline]
+    fn unpacked<const N: usize>(&self) -> ([u64; N], &[u8]) {
+        let (head, rest) = self.0.slice.split_at(self.0.slice[0].into());
+        let (mut numbers, mut at) = ([0; N], 1);
+        for number in &mut numbers {
+            let Some((read, size)) = u64::decode_var(&head[at..]) else { break };
+            (*number, at) = (read, at + size);
+        }
+        (numbers, rest)
+    }
+
+    pub(crate) fn key(&self) -> &[u8] {
+        let ([length], rest) = self.unpacked();
+        &rest[..narrow(length)]
+    }
+
+    /// Returns the media type, and the value unless it is large.
+    fn behind_key(&self) -> (&[u8], &[u8]) {
+        let ([length, kind], rest) = self.unpacked();
+        let (rest, kind) = (&rest[narrow(length)..], narrow::<usize>(kind / 2));
+        match COMMON.get(kind) {
+            Some(common) => (common.as_bytes(), rest),
+            None => rest.split_at(kind - COMMON.len()),
+        }
+    }
+
+    pub(crate) fn content_type(&self) -> &str {
+        let ([_, kind], _) = self.unpacked();
+        let own = || str::from_utf8(self.behind_key().0).expect("it was a string");
+        COMMON.get(narrow::<usize>(kind / 2)).copied().unwrap_or_else(own)
+    }
+
+    pub(crate) fn value(&self) -> &[u8] {
+        let large = self.outside().and_then(|outside| outside.large.as_deref());
+        large.unwrap_or_else(|| self.behind_key().1)
+    }
+
+    pub(crate) fn author(&self) -> Option<&str> {
+        self.outside()?.author.as_deref()
+    }
+
+    pub(crate) fn version(&self) -> u64 {
+        let ([_, _, version], _) = self.unpacked();
+        version
+    }
+
+    /// See [`Meta::in_log`].
+    pub(crate) fn is_in_log(&self) -> bool {
+        let ([_, kind], _) = self.unpacked();
+        kind % 2 == 1
+    }
+
+    pub(crate) fn meta(&self) -> Meta {
+        let ([_, kind, version, created_index, place, session, ttl_ms, timer], _) = self.unpacked();
+        let (in_log, expiry) = (kind % 2 == 1, (ttl_ms > 0).then_some(Expiry { ttl_ms, timer }));
+        Meta { version, created_index, in_log, place: narrow(place), session, expiry }
+    }
+
+    /// Returns the key for an answer, with or without its value.
+    pub(crate) fn item(&self, value: bool) -> Item {
+        let Meta { version, created_index, session, expiry, .. } = self.meta();
+        Item {
+            key: self.key().to_vec(),
+            value: if value { self.value().to_vec() } else { Vec::new() },
+            content_type: self.content_type().into(),
+            version,
+            created_index,
+            ttl_ms: expiry.map_or(0, |e| e.ttl_ms),
+            session,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+    use proptest::sample::select;
+
+    fn meta() -> impl Strategy<Value = Meta> {
+        let number = select(vec![0, 0, 1, 127, 128, 1 << 40, u64::MAX]);
+        let parts = (prop::array::uniform5(number), any::<bool>(), select(vec![0, 1, u32::MAX]));
+        parts.prop_map(|([version, created_index, session, ttl_ms, timer], in_log, place)| {
+            let expiry = (ttl_ms > 0).then_some(Expiry { ttl_ms, timer });
+            Meta { version, created_index, in_log, place, session, expiry }
+        })
+    }
+
+    proptest! {
+        #[test]
+        fn record_returns_what_it_was_given(
+            key in select(vec![0, 1, 127, 128, 70_000]),
+            value in prop_oneof![0..9usize, SHORT - 40..SHORT, LARGE - 1..=LARGE],
+            kind in select([&COMMON[..], &["x", "text/é"]].concat()),
+            name in select(vec![None, Some("ann")]),
+            (first, second) in (meta(), meta()),
+        ) {
+            let (key, value) = (vec![200; key], vec![7; value]);
+            let contents = Contents::new(value.clone().into(), Payload::copied);
+            let author = name.map(|name| Authors::default().named(name));
+            let made = Record::new(&key, contents, kind, first, author);
+            for (it, meta) in [(made.with(second), second), (made, first)] {
+                prop_assert!(it.key() == key && it.value() == value);
+                prop_assert_eq!((it.content_type(), it.author(), it.meta()), (kind, name, meta));
+                prop_assert_eq!((it.version(), it.is_in_log()), (meta.version, meta.in_log));
+            }
+        }
+    }
+
+    #[test]
+    fn author_is_kept_once_and_only_while_it_is_used() {
+        let mut authors = Authors::default();
+        let ann = authors.named("ann");
+        (0..100).for_each(|number| drop(authors.named(&number.to_string())));
+        assert!(Arc::ptr_eq(&ann.0, &authors.named("ann").0) && authors.by_name.len() <= 3);
+    }
+}

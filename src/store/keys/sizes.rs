@@ -1,0 +1,61 @@
+//! Sums over all values, which are kept up to date with each change.
+
+use crate::Record;
+
+/// Size in bytes from which a value costs more to pass between servers than to look up twice.
+const LARGE: usize = 32 * 1024;
+/// The approximate size in bytes of a record in a snapshot, beside its key and value.
+const FRAMING: usize = 16;
+
+pub(crate) fn is_large(record: &Record) -> bool {
+    record.value().len() >= LARGE
+}
+
+/// The total size in bytes of the values.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Sizes {
+    pub(crate) all: u64,
+    /// Only the values whose log entries are held.
+    pub(crate) held: u64,
+    /// The number of values that have an author.
+    pub(crate) authored: u64,
+    /// The number of values that are [`LARGE`].
+    pub(crate) large: u64,
+    /// The approximate bytes that the records take in a snapshot, beside their values.
+    heads: u64,
+}
+
+impl Sizes {
+    pub(crate) fn add(&mut self, record: &Record) {
+        self.count(record, |sum, part| *sum += part);
+    }
+
+    pub(crate) fn remove(&mut self, record: &Record) {
+        self.count(record, |sum, part| *sum -= part);
+    }
+
+    pub(crate) fn merge(&mut self, Self { all, held, authored, large, heads }: Self) {
+        self.all += all;
+        self.held += held;
+        self.authored += authored;
+        self.large += large;
+        self.heads += heads;
+    }
+
+    /// Returns the approximate size of the records in a snapshot, in bytes.
+    pub(crate) fn in_snapshot(&self) -> u64 {
+        self.heads + self.all - self.held
+    }
+
+    fn count(&mut self, record: &Record, change: fn(&mut u64, u64)) {
+        let bytes = record.value().len() as u64;
+        change(&mut self.all, bytes);
+        change(&mut self.held, if record.is_in_log() { bytes } else { 0 });
+        change(&mut self.authored, record.author().is_some().into());
+        change(&mut self.large, is_large(record).into());
+        change(
+            &mut self.heads,
+            (FRAMING + record.key().len() + record.content_type().len()) as u64,
+        );
+    }
+}

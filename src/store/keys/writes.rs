@@ -1,0 +1,90 @@
+//! The changes of a single key, with all that follows from its record.
+
+use super::record::Contents;
+use crate::{Change, Context, Event, INLINE, Life, Meta, Record, SessionId, Store, Value, expiry};
+
+impl Store {
+    /// Stores a value. Returns whether the key is new.
+    pub(crate) fn put(
+        &mut self,
+        key: &[u8],
+        value: Value<'_>,
+        context: &mut Context<Event>,
+    ) -> bool {
+        context.touch(&[b"k", key]);
+        let Value { value, content_type, life, session, place } = value;
+        let in_log = value.len() > INLINE;
+        let version = if in_log { context.hold().index() } else { context.index() };
+        let there = self.keys.get(key).map(Record::meta);
+        let expiry = match life {
+            Life::New(ttl_ms) => expiry(key, ttl_ms, context),
+            Life::Kept => there.and_then(|there| there.expiry),
+        };
+        let created_index = there.map_or(version, |there| there.created_index);
+        let meta = Meta { version, created_index, in_log, place, session, expiry };
+        let author = context.author().map(|name| self.authors.0.named(name));
+        let value = Contents::new(value, |bytes| context.share(bytes));
+        let record = Record::new(key, value, content_type, meta, author);
+        let change = Change::Put { record: &record, created: there.is_none() };
+        self.watches.tell(key, &change, &self.parts, context);
+        self.changes.0.note(key, &change, context);
+        self.sizes.add(&record);
+        self.batches.add(&record);
+        match self.insert(record, session) {
+            Some(before) => self.forget(&before, meta, context),
+            None => self.removed.forget(key),
+        }
+        there.is_none()
+    }
+
+    /// Puts a record among the keys, and among those of its session. Returns the one that it
+    /// replaces.
+    pub(crate) fn insert(&mut self, record: Record, session: SessionId) -> Option<Record> {
+        if session != 0 {
+            self.part(session).keys.insert(record.clone());
+        }
+        self.keys.insert(record)
+    }
+
+    /// Releases what a replaced or removed record had: its bytes, its log entry, and its timer and
+    /// its place in its session's part unless the key has them `now`, too.
+    fn forget(&mut self, record: &Record, now: Meta, context: &mut Context<Event>) {
+        self.sizes.remove(record);
+        self.batches.remove(record);
+        let before = record.meta();
+        if let Some(held) = before.held() {
+            context.release(held);
+        }
+        if let Some(expiry) = before.expiry.filter(|_| before.expiry != now.expiry) {
+            context.cancel(expiry.timer);
+        }
+        if before.session != 0 && before.session != now.session {
+            if let Some(part) = self.parts.get_mut(&before.session) {
+                part.keys.remove(record.key());
+            }
+            self.forget_empty_part(before.session);
+        }
+    }
+
+    /// Removes a key. Returns the version that it had.
+    pub(crate) fn remove(&mut self, key: &[u8], context: &mut Context<Event>) -> Option<u64> {
+        let version = self.version(key)?;
+        self.remove_telling(key, &Change::Delete { version }, context);
+        Some(version)
+    }
+
+    pub(crate) fn remove_telling(
+        &mut self,
+        key: &[u8],
+        change: &Change<'_>,
+        context: &mut Context<Event>,
+    ) {
+        let Some(record) = self.keys.remove(key) else { return };
+        context.touch(&[b"k", key]);
+        self.watches.tell(key, change, &self.parts, context);
+        self.changes.0.note(key, change, context);
+        self.forget(&record, Meta::default(), context);
+        self.removed.note(key.into(), context.index());
+        self.defrag.0.note(self.keys.len());
+    }
+}

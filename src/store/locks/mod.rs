@@ -1,0 +1,572 @@
+//! Fair, fenced locks that are released when their session ends.
+//!
+//! A lock may be a semaphore, of which several sessions have permits. Holders may give a lock a
+//! value.
+//!
+//! # Invariants
+//! - A lock has either one exclusive holder or any number of shared ones. The holders of a
+//!   semaphore share it, and have at most as many permits together as its limit.
+//! - What an expired session had of a lock is in `delayed` for the session's lock delay, and counts
+//!   as if the session still had it.
+//! - A lock without holders, waiters and delays does not exist.
+//! - Later requests never overtake earlier ones: a lock is granted to the first session in the
+//!   queue, and to a new request only if nobody waits. The exception is a session that shares the
+//!   lock and wants it exclusively: it waits at the front, since all others wait for it to leave.
+//!   There is at most one such session.
+//! - Tokens rise strictly, over all locks. A token is the index of its grant, or the last token
+//!   plus one if that is higher (several grants at one index).
+//! - Holders and waiters are open sessions.
+//! - `part` of a session names exactly the locks that it holds or waits for, and `waiting` those
+//!   that it waits for.
+
+mod circles;
+mod delays;
+mod downgrade;
+mod more;
+mod releases;
+mod state;
+
+pub(super) use more::More;
+pub(super) use state::add_names;
+
+use super::{
+    Event, LockHolder, LockMode, LockPlace, LockValue, LockView, LockWaiter, Output, Permits,
+};
+use super::{Store, TimerData};
+use crate::history::removed::Local;
+use copycat_engine::SessionId;
+use copycat_engine::machine::{Context, Later, TimerId, encode_operation};
+#[allow(unused_imports)] // without planted bugs the macro expands to `false`
+use copycat_engine::planted_here;
+use copycat_protocol::access::{Right, Space};
+use delays::Delayed;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+
+/// Maximum number of holders, and of waiters, in the answer to a command. Part of the replicated
+/// state.
+const TOLD: usize = 100;
+
+/// Maximum number of waits of one session for one lock whose repeats learn how they ended. The
+/// latest waits count. Part of the replicated state.
+const TOLD_LATER: usize = 16;
+
+/// A request for a lock.
+pub(super) struct Wish {
+    pub(super) mode: LockMode,
+    pub(super) wait_ms: u64,
+    pub(super) queue: bool,
+    /// True for the command of version 0.1.0: a session that shares the lock never gets it
+    /// exclusively, and repeats do not learn how a wait ended.
+    pub(super) old: bool,
+    /// The permits, if the lock is to be a semaphore.
+    pub(super) permits: Option<Permits>,
+    /// The value for the lock. `None` keeps the one that the session gave it before.
+    pub(super) value: Option<LockValue>,
+    /// True if the session must not join the queue where that closes a circle.
+    pub(super) refuse_deadlock: bool,
+}
+
+/// What a session has of a lock, or waits for, beside the mode. Stored separately in snapshots,
+/// since those of feature level 2 do not have it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Claim {
+    /// Number of permits; 0 if the lock is not a semaphore.
+    permits: u64,
+    value: Option<Arc<LockValue>>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Holder {
+    session: SessionId,
+    mode: LockMode,
+    since: u64,
+    #[serde(skip)]
+    claim: Claim,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Waiter {
+    session: SessionId,
+    mode: LockMode,
+    since: u64,
+    /// The session stays in the queue until the lock is granted, and is notified by an event.
+    stays: bool,
+    /// Timer that removes the session from the queue, unless `stays` is set.
+    timer: Option<TimerId>,
+    /// Stored separately in snapshots, since those of version 0.1.0 do not have it.
+    #[serde(skip)]
+    wait: Wait,
+    #[serde(skip)]
+    claim: Claim,
+}
+
+/// The waits with a timeout of one session in the queue.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Wait {
+    /// Index of the entry of the latest wait; 0 if there is none.
+    index: u64,
+    /// The waits whose repeats will learn how they ended.
+    later: Vec<Later>,
+}
+
+/// A lock's holders and queue. The serialized form is part of the snapshot format.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Lock {
+    /// Holders by token.
+    holders: BTreeMap<u64, Holder>,
+    queue: VecDeque<Waiter>,
+    /// Number of permits of a semaphore; 0 for any other lock.
+    #[serde(skip)]
+    limit: u64,
+    /// What expired sessions had of the lock, by token.
+    #[serde(skip)]
+    delayed: BTreeMap<u64, Delayed>,
+    /// Index at which the lock last got or lost a holder, or a holder changed its value. After the
+    /// installation of a snapshot, it may be an upper bound; see [`more`].
+    #[serde(skip)]
+    changed: Local<u64>,
+    #[cfg(feature = "planted-bugs")]
+    #[serde(skip)]
+    grants: u64,
+}
+
+impl Lock {
+    /// Returns the number of free permits; 0 if the lock is not a semaphore.
+    fn free_permits(&self) -> u64 {
+        if self.limit == 0 {
+            return 0;
+        }
+        let held = self.holders.values().map(|holder| holder.claim.permits);
+        self.limit.saturating_sub(held.chain(self.delayed.values().map(|had| had.permits)).sum())
+    }
+
+    /// Returns whether this session can have the lock in this mode now, apart from permits. A
+    /// holder does not block itself.
+    fn admits(&self, session: SessionId, mode: LockMode) -> bool {
+        // If one holder shares the lock, all do.
+        let other = self.holders.values().find(|it| it.session != session).map(|it| it.mode);
+        let mut others = other.into_iter().chain(self.delayed.values().map(|had| had.mode));
+        self.limit > 0 || others.all(|held| mode == LockMode::Shared && held == LockMode::Shared)
+    }
+
+    /// Returns whether nobody has the lock or waits for it, and no delay keeps it.
+    fn is_free(&self) -> bool {
+        self.holders.is_empty() && self.queue.is_empty() && self.delayed.is_empty()
+    }
+
+    /// Returns the number of permits that a session has or waits for.
+    fn permits(&self, session: SessionId) -> Option<u64> {
+        let held = self.holders.values().filter(|h| h.session == session).map(|h| &h.claim);
+        let waits = self.queue.iter().filter(|w| w.session == session).map(|w| &w.claim);
+        held.chain(waits).next().map(|claim| claim.permits)
+    }
+
+    /// Sets the value that the holder with this token gives the lock. Returns whether it changed.
+    fn set_value(&mut self, token: u64, value: LockValue, index: u64) -> bool {
+        let Some(holder) = self.holders.get_mut(&token) else { return false };
+        if holder.claim.value.as_deref() == Some(&value) {
+            return false;
+        }
+        holder.claim.value = Some(Arc::new(value));
+        self.changed = Local(index);
+        true
+    }
+
+    /// Returns the session that shares the lock and waits to have it exclusively.
+    fn upgrading(&self) -> Option<SessionId> {
+        self.queue
+            .front()
+            .map(|first| first.session)
+            .filter(|&session| self.token(session).is_some())
+    }
+
+    /// Returns the waits of the queue by position, for a snapshot.
+    pub(super) fn waits(&self) -> impl Iterator<Item = (u64, &Wait)> {
+        (0..)
+            .zip(&self.queue)
+            .map(|(place, waiter)| (place, &waiter.wait))
+            .filter(|(_, wait)| wait.index != 0)
+    }
+
+    /// Restores a wait from a snapshot.
+    pub(super) fn restore_wait(&mut self, place: u64, wait: Wait) {
+        if let Some(waiter) =
+            usize::try_from(place).ok().and_then(|place| self.queue.get_mut(place))
+        {
+            waiter.wait = wait;
+        }
+    }
+
+    /// Returns the token with which a session holds the lock, and the mode.
+    pub(super) fn token(&self, session: SessionId) -> Option<(u64, LockMode)> {
+        self.holders.iter().find(|(_, h)| h.session == session).map(|(&token, h)| (token, h.mode))
+    }
+
+    /// Returns the sessions in the queue.
+    pub(super) fn waiters(&self) -> impl Iterator<Item = SessionId> {
+        self.queue.iter().map(|waiter| waiter.session)
+    }
+
+    /// Returns the waiters that may all get the lock at once.
+    pub(super) fn sharing_next(&self) -> impl Iterator<Item = SessionId> {
+        self.queue.iter().take_while(|w| w.mode == LockMode::Shared).map(|w| w.session)
+    }
+
+    fn position(&self, session: SessionId) -> Option<usize> {
+        self.queue.iter().position(|w| w.session == session)
+    }
+
+    /// Returns whether this session stays in the queue until it gets the lock, however long that
+    /// takes.
+    pub(super) fn keeps_place_of(&self, session: SessionId) -> bool {
+        self.queue.iter().any(|w| w.session == session && w.stays)
+    }
+
+    pub(super) fn holds(&self, token: u64) -> bool {
+        self.holders.contains_key(&token)
+    }
+
+    /// Returns the sessions that hold the lock or wait for it.
+    pub(super) fn sessions(&self) -> impl Iterator<Item = SessionId> + '_ {
+        self.holders.values().map(|holder| holder.session).chain(self.waiters())
+    }
+
+    /// Returns the holders, at most as many as an answer contains.
+    pub(super) fn holders(&self) -> Vec<LockHolder> {
+        self.some(&[], TOLD).holders
+    }
+
+    fn some(&self, name: &[u8], most: usize) -> LockView {
+        let holder = |(&token, h): (&u64, &Holder)| LockHolder {
+            session: h.session,
+            token,
+            mode: h.mode,
+            since: h.since,
+        };
+        let waiter = |w: &Waiter| LockWaiter { session: w.session, mode: w.mode, since: w.since };
+        LockView {
+            lock: name.to_vec(),
+            holders: self.holders.iter().map(holder).take(most).collect(),
+            queue: self.queue.iter().map(waiter).take(most).collect(),
+        }
+    }
+
+    /// Returns all holders and waiters.
+    pub(super) fn view(&self, name: &[u8]) -> LockView {
+        self.some(name, usize::MAX)
+    }
+
+    /// Returns as many holders and waiters as an answer contains. Answers are kept for repeats, so
+    /// they are bounded.
+    fn brief(&self, name: &[u8]) -> LockView {
+        self.some(name, TOLD)
+    }
+}
+
+/// Makes `output` the answer to future repeats of these waits.
+fn tell(wait: Wait, output: &Output, context: &mut Context<Event>) {
+    for command in wait.later {
+        context.answer(command, encode_operation(output));
+    }
+}
+
+/// Returns the name of the topic that is touched when a session leaves the queue of a lock, with or
+/// without it. The lock's own topic would wake all waiters at each handover.
+#[must_use]
+pub fn wait_topic(lock: &[u8], session: SessionId) -> Vec<u8> {
+    [b"w", &session.to_le_bytes()[..], lock].concat()
+}
+
+impl Store {
+    /// Returns whether this token holds this lock.
+    pub(super) fn token_holds(&self, name: &[u8], token: u64) -> bool {
+        self.locks.get(name).is_some_and(|lock| lock.holds(token))
+    }
+
+    /// Returns the place of a session at a lock. All waiting sessions may ask at each change of the
+    /// lock, so their answers contain its state only if `view` is set.
+    pub(super) fn place(
+        &self,
+        name: &[u8],
+        session: SessionId,
+        mode: LockMode,
+        view: bool,
+    ) -> LockPlace {
+        let nobody = Lock::default();
+        let lock = self.locks.get(name).unwrap_or(&nobody);
+        // The queue is checked first, because a session that waits for an exclusive lock may hold
+        // it in shared mode meanwhile.
+        if let Some(place) = lock.position(session) {
+            let view = view.then(|| lock.brief(name));
+            return LockPlace::Waits { position: place as u64 + 1, view };
+        }
+        match lock.token(session) {
+            Some((token, held)) if held == mode || held == LockMode::Exclusive => {
+                LockPlace::Holds { token, mode: held }
+            }
+            // A session that has waited in vain for an exclusive lock may still share it.
+            _ => LockPlace::Neither { view: lock.brief(name) },
+        }
+    }
+
+    fn touch_lock(name: &[u8], context: &mut Context<Event>) {
+        context.touch(&[b"l", name]);
+    }
+
+    pub(super) fn lock(
+        &mut self,
+        name: Vec<u8>,
+        session: SessionId,
+        wish: Wish,
+        context: &mut Context<Event>,
+    ) -> Output {
+        if session == 0 {
+            return Output::NoSession;
+        }
+        let (limit, permits) = wish.permits.map_or((0, 0), |Permits { limit, count }| {
+            // Larger ones are refused before they are logged, and would wait forever.
+            (limit, count.min(limit))
+        });
+        let mode = if limit > 0 { LockMode::Shared } else { wish.mode };
+        let lock = self.locks.entry(name.clone()).or_default();
+        if lock.is_free() {
+            lock.limit = limit;
+        }
+        let own = lock.permits(session);
+        if lock.limit != limit || own.is_some_and(|own| own != permits) {
+            return Output::LimitMismatch { limit: lock.limit, permits: own.unwrap_or(0) };
+        }
+        let held = lock.token(session);
+        if let Some((token, held)) = held {
+            if held == mode || held == LockMode::Exclusive {
+                if wish.value.is_some_and(|value| lock.set_value(token, value, context.index())) {
+                    Self::touch_lock(&name, context);
+                }
+                return Output::Granted { token, mode: held };
+            }
+            if wish.old {
+                return Output::Held {
+                    position: lock.queue.len() as u64 + 1,
+                    view: lock.brief(&name),
+                };
+            }
+            // Each would wait forever for the other to leave.
+            if lock.upgrading().is_some_and(|other| other != session) {
+                return Output::WouldDeadlock { view: lock.brief(&name) };
+            }
+        }
+        let shares = held.is_some();
+        let place = lock.position(session);
+        let fewer_first = planted_here!(context, FewerPermitsOvertake);
+        let its_turn = shares
+            || lock.queue.is_empty()
+            || planted_here!(context, LockOvertakes)
+            || limit > 0 && fewer_first;
+        let counted =
+            if planted_here!(context, PermitsOverdrawn) { permits.min(1) } else { permits };
+        if place.is_none()
+            && its_turn
+            && lock.admits(session, mode)
+            && counted <= lock.free_permits()
+        {
+            let claim = Claim { permits, value: wish.value.map(Arc::new) };
+            let token = self.grant(&name, (session, mode, claim), context);
+            return Output::Granted { token, mode };
+        }
+        let last = if shares { 0 } else { lock.queue.len() };
+        if place.is_none() && wish.wait_ms == 0 && !wish.queue {
+            return Output::Held { position: last as u64 + 1, view: lock.brief(&name) };
+        }
+        let closes = place.is_none()
+            && wish.refuse_deadlock
+            && self.would_close_circle(&name, session, permits);
+        let lock = self.locks.entry(name.clone()).or_default();
+        if closes && !planted_here!(context, DeadlockAccepted) {
+            return Output::WouldDeadlock { view: lock.brief(&name) };
+        }
+        let place = place.unwrap_or_else(|| {
+            let (since, wait) = (context.time(), Wait::default());
+            let claim = Claim { permits, value: None };
+            lock.queue.insert(
+                last,
+                Waiter { session, mode, since, stays: false, timer: None, wait, claim },
+            );
+            self.waiting.insert((session, name.as_slice().into()));
+            last
+        });
+        // From now on, snapshots contain the index of the last change, which must be the same on
+        // all servers.
+        if wish.value.is_some() && !lock.has_more() {
+            lock.changed = Local(context.index());
+            Self::touch_lock(&name, context);
+        }
+        let waiter = &mut lock.queue[place];
+        waiter.stays |= wish.queue;
+        waiter.claim.value = wish.value.map(Arc::new).or(waiter.claim.value.take());
+        // A session that has asked for a shared lock and now wants it exclusively must not get less
+        // than that.
+        if mode == LockMode::Exclusive {
+            waiter.mode = LockMode::Exclusive;
+        }
+        if wish.wait_ms > 0 {
+            if let Some(timer) = waiter.timer.take() {
+                context.cancel(timer);
+            }
+            let due = context.time().saturating_add(wish.wait_ms);
+            let data = TimerData::GiveUp { lock: name.clone(), session };
+            waiter.timer = Some(context.schedule(due, encode_operation(&data)));
+            if !wish.old {
+                waiter.wait.index = context.index();
+                waiter.wait.later.extend(context.later());
+                let forgotten = waiter.wait.later.len().saturating_sub(TOLD_LATER);
+                waiter.wait.later.drain(..forgotten);
+            }
+        }
+        let view = lock.brief(&name);
+        self.part(session).locks.insert(name.into());
+        Output::Queued { position: place as u64 + 1, view }
+    }
+
+    /// Grants a lock. Returns the fencing token.
+    fn grant(
+        &mut self,
+        name: &[u8],
+        (session, mode, mut claim): (SessionId, LockMode, Claim),
+        context: &mut Context<Event>,
+    ) -> u64 {
+        let token = context.index().max(self.last_token + 1);
+        self.last_token = token;
+        let since = context.time();
+        let lock = self.locks.entry(name.to_vec()).or_default();
+        #[cfg(feature = "planted-bugs")]
+        let token = if planted_here!(context, TokenPerLock) {
+            lock.grants += 1;
+            lock.grants
+        } else {
+            token
+        };
+        if mode == LockMode::Exclusive {
+            // Only this session is left, which has shared the lock.
+            let shared = std::mem::take(&mut lock.holders).into_values().next();
+            claim.value = claim.value.or(shared.and_then(|shared| shared.claim.value));
+        }
+        lock.holders.insert(token, Holder { session, mode, since, claim });
+        lock.changed = Local(context.index());
+        Self::touch_lock(name, context);
+        self.part(session).locks.insert(name.into());
+        token
+    }
+
+    /// Grants a lock to the waiters whose turn it is. Removes a lock that has neither holders nor
+    /// waiters.
+    fn promote(&mut self, name: &[u8], context: &mut Context<Event>) {
+        let awaited = self.locks.get(name).filter(|lock| !lock.queue.is_empty());
+        let mut free = awaited.map_or(0, Lock::free_permits);
+        while let Some(lock) = self.locks.get_mut(name)
+            && let Some(first) = lock.queue.front()
+            && lock.admits(first.session, first.mode)
+            && first.claim.permits <= free
+        {
+            let session = first.session;
+            if context.is_open(session) && !context.may(session, Right::Write, Space::Locks, name) {
+                self.leave_queue(name, session, context);
+                self.notify(session, Event::LockLost { lock: name.to_vec(), token: 0 }, context);
+                continue;
+            }
+            let Some(Waiter { mode, stays, timer, wait, claim, .. }) = lock.queue.pop_front()
+            else {
+                break;
+            };
+            self.waiting.remove(&(session, name.into()));
+            context.touch(&[&wait_topic(name, session)]);
+            if let Some(timer) = timer {
+                context.cancel(timer);
+            }
+            // The entry that ends the leaving session ends this one too. Its own release follows.
+            if !context.is_open(session) && !planted_here!(context, LockToEnded) {
+                continue;
+            }
+            free -= claim.permits;
+            let token = self.grant(name, (session, mode, claim), context);
+            tell(wait, &Output::Granted { token, mode }, context);
+            if stays {
+                self.notify(
+                    session,
+                    Event::LockAcquired { lock: name.to_vec(), token, mode },
+                    context,
+                );
+            }
+            if planted_here!(context, PromotesOnlyOne) {
+                break;
+            }
+        }
+        if self.locks.get(name).is_some_and(Lock::is_free) {
+            self.locks.remove(name);
+            self.freed.0.note(name.into(), context.index());
+        }
+        // A change of the queue ends the wait of no observer.
+        if self.locks.get(name).is_none_or(|lock| lock.changed.0 == context.index()) {
+            Self::touch_lock(name, context);
+        }
+    }
+
+    /// Removes a session from a lock, as a holder and from the queue. Returns whether it held the
+    /// lock, or `None` if it neither held it nor waited for it.
+    fn leave(
+        &mut self,
+        name: &[u8],
+        session: SessionId,
+        context: &mut Context<Event>,
+    ) -> Option<bool> {
+        let lock = self.locks.get_mut(name)?;
+        let Some((token, _)) = lock.token(session) else {
+            return self.leave_queue(name, session, context).then_some(false);
+        };
+        let waits = lock.upgrading() == Some(session);
+        lock.holders.remove(&token);
+        lock.changed = Local(context.index());
+        if !waits || !self.leave_queue(name, session, context) {
+            self.forget_lock(name, session);
+        }
+        Some(true)
+    }
+
+    /// Removes a session from the queue; it keeps the lock if it holds it. Returns whether it was
+    /// in the queue.
+    fn leave_queue(
+        &mut self,
+        name: &[u8],
+        session: SessionId,
+        context: &mut Context<Event>,
+    ) -> bool {
+        let Some(lock) = self.locks.get_mut(name) else { return false };
+        let Some(place) = lock.position(session) else { return false };
+        let Some(Waiter { timer, wait, .. }) = lock.queue.remove(place) else { return false };
+        self.waiting.remove(&(session, name.into()));
+        context.touch(&[&wait_topic(name, session)]);
+        if let Some(timer) = timer {
+            context.cancel(timer);
+        }
+        if !wait.later.is_empty() {
+            tell(
+                wait,
+                &Output::Held { position: place as u64 + 1, view: lock.brief(name) },
+                context,
+            );
+        }
+        if lock.token(session).is_none() {
+            self.forget_lock(name, session);
+        }
+        true
+    }
+
+    /// Removes a lock from the part of a session that neither holds it nor waits for it any more.
+    fn forget_lock(&mut self, name: &[u8], session: SessionId) {
+        if let Some(part) = self.parts.get_mut(&session) {
+            part.locks.remove(name);
+        }
+        self.forget_empty_part(session);
+    }
+}

@@ -1,0 +1,200 @@
+//! Full queues of events. The writes of others must not end a session, so the events of its watches
+//! give way to one [`Event::Resync`] per watch. Events of locks stay. Each of those follows a
+//! request of the session itself, so only they can still fill the queue.
+//!
+//! The queues of all sessions together have a bound, too. The leader keeps it by
+//! [`Command::Resync`]. That comes too late for one entry that changes many keys of many watchers.
+//! So the leader logs [`Command::BoundEvents`] as soon as there are many watches.
+
+use crate::history::removed::Local;
+use crate::{Command, Context, Event, Output, Part, SessionId, Store};
+use copycat_engine::machine::Upkeep;
+#[allow(unused_imports)] // without planted bugs the macro expands to `false`
+use copycat_engine::planted_here;
+use copycat_protocol::limited;
+use imbl::OrdMap;
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+
+/// The weight in bytes of the queues after which a command takes no further one. They take a few
+/// milliseconds.
+const COMMAND_WEIGHT: u64 = 2 << 20;
+/// The maximum size of a session's id in a command, in bytes.
+const ID_BYTES: u64 = 16;
+/// The bytes that an event counts beside its own. Part of the replicated state.
+const EVENT_BYTES: u64 = 64;
+/// The weight in bytes of a queue that is full of short events, with the default settings.
+const FULL_QUEUE: u64 = 1 << 20;
+
+pub(crate) type Parts = OrdMap<SessionId, Part>;
+
+/// Returns the watch of an encoded event, without decoding its key and value.
+fn watch_of(event: &[u8]) -> Option<u64> {
+    match limited::take::<(u32, u64)>(event) {
+        Ok(((0 | 1 | 2 | 5, watch), _)) => Some(watch),
+        _ => None,
+    }
+}
+
+/// The events of one entry for sessions that have subscribed.
+#[derive(Clone, Debug, Default)]
+struct Sent {
+    index: u64,
+    events: u64,
+    /// The watches that get a resync, which covers their later events of this entry.
+    covered: BTreeSet<u64>,
+    /// The first watch of each key or prefix whose watches are all covered.
+    finished: BTreeSet<u64>,
+}
+
+/// The state that decides between an event and a resync.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Resyncs {
+    /// See [`Command::BoundEvents`].
+    pub(crate) bound: Option<u64>,
+    sent: Local<Sent>,
+}
+
+impl Resyncs {
+    /// Returns whether all watches of a key or prefix get a resync at this index. A yes is
+    /// remembered, so that further keys cost nothing for each watch.
+    pub(crate) fn cover(&mut self, mut watches: impl Iterator<Item = u64>, at: u64) -> bool {
+        let Sent { index, covered, finished, .. } = &mut self.sent.0;
+        let Some(first) = watches.next() else { return false };
+        if *index != at || !covered.contains(&first) {
+            return false;
+        }
+        if !finished.contains(&first) && watches.all(|it| covered.contains(&it)) {
+            finished.insert(first);
+        }
+        finished.contains(&first)
+    }
+
+    /// Must be called when a watch is added.
+    pub(crate) fn note_watch(&mut self) {
+        self.sent.0.finished.clear();
+    }
+
+    /// Sends an event of a watch, or of a lock if `watch` is `None`.
+    pub(crate) fn send(
+        &mut self,
+        parts: &Parts,
+        (session, watch): (SessionId, Option<u64>),
+        event: impl FnOnce() -> Event,
+        context: &mut Context<Event>,
+    ) {
+        let Some(part) = parts.get(&session).filter(|part| part.resyncs) else {
+            return context.publish_with(session, event);
+        };
+        if self.sent.0.index != context.index() {
+            self.sent.0 = Sent { index: context.index(), ..Sent::default() };
+        }
+        let Sent { events, covered, .. } = &mut self.sent.0;
+        if watch.is_some_and(|watch| covered.contains(&watch)) || !context.is_open(session) {
+            return;
+        }
+        let (event, weight) = (event(), context.event_bytes() + *events * EVENT_BYTES);
+        let has_room = watch.is_none() || self.bound.is_none_or(|bound| weight < bound);
+        if has_room && context.try_publish(session, &event) {
+            *events += 1;
+            return;
+        }
+        if planted_here!(context, FullQueueEnds) {
+            return context.publish(session, event);
+        }
+        if planted_here!(context, ResyncForgotten) {
+            return;
+        }
+        let of_locks = watch.filter(|_| planted_here!(context, ResyncDropsLocks));
+        let subject = |event: &[u8]| watch_of(event).or(of_locks);
+        context.condense(session, watch, subject, |watch| {
+            covered.insert(watch);
+            part.watches.contains_key(&watch).then_some(Event::Resync { watch })
+        });
+        if watch.is_none() {
+            context.publish(session, event);
+        }
+    }
+}
+
+impl Store {
+    /// Returns the command that bounds the events of an entry, once the watches could pass that.
+    pub(crate) fn wanted_bound(&self, upkeep: &Upkeep<'_>) -> Option<Command> {
+        let (bytes, watches) = (upkeep.event_bytes, &self.watches);
+        let is_wanted = watches.resyncs.bound != Some(bytes) && watches.exceed(bytes / FULL_QUEUE);
+        is_wanted.then_some(Command::BoundEvents { bytes })
+    }
+
+    /// Returns the commands that condense the largest queues, if all queues together are above
+    /// their bound. They free a quarter of it, so that they are not needed again at once.
+    pub(crate) fn wanted_resyncs(&self, upkeep: &Upkeep<'_>) -> Vec<Command> {
+        if upkeep.sessions.queued_weight() <= upkeep.event_bytes {
+            return Vec::new();
+        }
+        let resyncs = |session| self.parts.get(&session).is_some_and(|part| part.resyncs);
+        let queues = upkeep.sessions.grown_queues().filter(|&(session, _)| resyncs(session));
+        let mut queues: Vec<_> = queues.map(|(session, depth)| (depth.weight(), session)).collect();
+        // The other queues cannot be condensed, and are no reason to take these.
+        let mut left: u64 = queues.iter().map(|(weight, _)| weight).sum();
+        if left <= upkeep.event_bytes {
+            return Vec::new();
+        }
+        queues.sort_unstable_by_key(|&queue| Reverse(queue));
+        let (mut commands, mut taken) = (Vec::new(), 0);
+        for (weight, session) in queues {
+            if left <= upkeep.event_bytes / 4 * 3 {
+                break;
+            }
+            match commands.last_mut() {
+                Some(Command::Resync { sessions })
+                    if taken < COMMAND_WEIGHT
+                        && (sessions.len() as u64) < upkeep.largest_command / ID_BYTES =>
+                {
+                    sessions.push(session);
+                }
+                _ => {
+                    commands.push(Command::Resync { sessions: vec![session] });
+                    taken = 0;
+                }
+            }
+            (left, taken) = (left - weight, taken + weight);
+        }
+        commands
+    }
+
+    /// Replaces the events of these sessions' watches.
+    pub(crate) fn resync(&self, sessions: &[SessionId], context: &mut Context<Event>) -> Output {
+        let tells = !planted_here!(context, UpkeepWithoutResync);
+        for &session in sessions {
+            let Some(part) = self.parts.get(&session).filter(|part| part.resyncs) else { continue };
+            // Events of removed watches stay. Nothing would take their place, and a client may wait
+            // for the last of them.
+            let subject = |event: &[u8]| watch_of(event).filter(|it| part.watches.contains_key(it));
+            context
+                .condense(session, None, subject, |watch| tells.then_some(Event::Resync { watch }));
+        }
+        Output::Done
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Event, watch_of};
+    use crate::{LockMode, encode_operation};
+
+    #[test]
+    fn watch_is_found_in_the_bytes_of_each_event() {
+        let (watch, version, token, key) = (300, 1, 2, || b"k".to_vec());
+        let (value, content_type, created) = (None, String::new(), true);
+        for (event, expected) in [
+            (Event::Put { watch, key: key(), value, content_type, version, created }, Some(watch)),
+            (Event::Delete { watch, key: key(), version }, Some(watch)),
+            (Event::Expire { watch, key: key(), version }, Some(watch)),
+            (Event::Resync { watch }, Some(watch)),
+            (Event::LockAcquired { lock: key(), token, mode: LockMode::Shared }, None),
+            (Event::LockLost { lock: key(), token }, None),
+        ] {
+            assert_eq!(watch_of(&encode_operation(&event)), expected, "{event:?}");
+        }
+    }
+}

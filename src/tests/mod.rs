@@ -1,0 +1,4 @@
+//! Scenarios and fuzzing that need private types.
+
+mod fuzz;
+mod scenarios;

@@ -1,0 +1,159 @@
+//! The interface to the disk: every file system operation that this crate uses.
+//!
+//! The same log code runs over [`FileDisk`](crate::FileDisk) in a server and over
+//! [`MemDisk`](crate::MemDisk) in a simulator, so it may rely only on what both guarantee.
+
+pub(super) mod file;
+pub(super) mod ram;
+pub(super) mod simulated;
+
+use std::io;
+use std::ops::Range;
+
+/// One flat directory of files.
+///
+/// Clones refer to the same directory. Names are plain file names without a separator.
+pub trait Disk: Clone + Send + Sync + 'static {
+    /// A file of this disk, mapped into memory.
+    type File: DiskFile;
+
+    /// Creates a file of exactly `len` zero bytes with allocated blocks, so that later writes
+    /// cannot run out of space. The new name is durable only after [`Disk::sync_dir`].
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::StorageFull`] if there is no space, [`io::ErrorKind::AlreadyExists`] if the
+    /// name is taken, or another I/O error. After an error the name is not left behind (unless the
+    /// disk itself is gone).
+    fn create(&self, name: &str, len: u64) -> io::Result<Self::File>;
+
+    /// Maps an existing file with the contents that are *on the disk*: bytes that an earlier
+    /// process failed to flush are not shown.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::NotFound`], [`io::ErrorKind::InvalidData`] if the disk cannot read all of
+    /// the file, or another I/O error.
+    fn open(&self, name: &str) -> io::Result<Self::File>;
+
+    /// Maps an existing file like [`open`](Self::open), but may take its bytes from the system's
+    /// cache. So they are those on the disk only if no flush of them can have failed. The file is
+    /// not meant for appends: each of their flushes might write far more than they did.
+    ///
+    /// # Errors
+    /// As [`open`](Self::open).
+    fn open_cached(&self, name: &str) -> io::Result<Self::File> {
+        self.open(name)
+    }
+
+    /// Maps an existing file that may already be mapped, to read what has been written to it so
+    /// far.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::NotFound`], or another I/O error.
+    fn read(&self, name: &str) -> io::Result<Self::File>;
+
+    /// Returns the names in the directory, sorted.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    fn list(&self) -> io::Result<Vec<String>>;
+
+    /// Removes a name. A file that is still mapped stays readable through its mapping. The removal
+    /// is durable only after [`Disk::sync_dir`].
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::NotFound`], or another I/O error.
+    fn remove(&self, name: &str) -> io::Result<()>;
+
+    /// Renames the file `from` to `to`, replacing any file of that name. The change is durable only
+    /// after [`Disk::sync_dir`].
+    ///
+    /// # Errors
+    /// Any I/O error.
+    fn rename(&self, from: &str, to: &str) -> io::Result<()>;
+
+    /// Makes every create, remove and rename before this call durable.
+    ///
+    /// # Errors
+    /// Any I/O error. It is then unknown which of those operations are durable.
+    fn sync_dir(&self) -> io::Result<()>;
+
+    /// Returns the number of bytes that can still be allocated.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    fn available(&self) -> io::Result<u64>;
+}
+
+/// A mapped file. Its length never changes.
+pub trait DiskFile: Send + Sync + 'static {
+    /// A job that makes a range of this file durable, on any thread.
+    type Flush: Flush;
+
+    /// Returns the length in bytes.
+    fn len(&self) -> u64;
+
+    /// Returns whether the file has no bytes at all (after a creation that a power cut
+    /// interrupted).
+    fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Returns all bytes, as written so far.
+    fn bytes(&self) -> &[u8];
+
+    /// Copies `data` to `offset`, in memory only. The system may write it to the disk at any time
+    /// and in any order, in whole sectors of 512 bytes, and need not do so before a flush.
+    ///
+    /// # Panics
+    /// Panics if the range is not inside the file, or if the disk was opened read-only.
+    fn write(&mut self, offset: u64, data: &[u8]);
+
+    /// Writes `head` and `data` one after the other, like [`write`](Self::write), to a file that
+    /// grows by such records and is flushed while it grows.
+    fn append(&mut self, offset: u64, head: &[u8], data: &[u8]) {
+        self.write(offset, head);
+        if !data.is_empty() {
+            self.write(offset + head.len() as u64, data);
+        }
+    }
+
+    /// Returns the number of bytes of small records that are best appended at once.
+    fn buffer_size(&self) -> usize {
+        0
+    }
+
+    /// Announces an append to `range` that is flushed soon, and that more will follow. Any bytes
+    /// from the start of the range to the end of the file may be set to zero.
+    fn zero_ahead(&mut self, _range: Range<u64>) {}
+
+    /// Tells the system that the appends which [`zero_ahead`](Self::zero_ahead) announced are over.
+    fn end_appends(&self) {}
+
+    /// Tells the system that this process does not need to keep the pages within a range in memory.
+    /// Changes neither the bytes nor their durability.
+    fn release(&self, _range: Range<u64>) {}
+
+    /// Returns a job that makes everything written in `range` *before this call* durable.
+    fn flusher(&self, range: Range<u64>) -> Self::Flush;
+}
+
+/// A flush that can run on another thread.
+pub trait Flush: Send + 'static {
+    /// Blocks until the bytes are durable.
+    ///
+    /// # Errors
+    /// Any I/O error. A failed flush must never be retried and then reported as durable, because
+    /// the system may have dropped the pages.
+    fn run(&self) -> io::Result<()>;
+}
+
+/// Flushes a long file that is being written, if the bytes just written complete a piece of it. One
+/// flush of the whole file would hold up those of the log for as long as it takes.
+pub(crate) fn flush_piece(file: &impl DiskFile, written: Range<usize>) -> io::Result<()> {
+    const PIECE: usize = 2 << 20;
+    if written.start / PIECE != written.end / PIECE {
+        file.release(0..file.len());
+        file.flusher(0..file.len()).run()?;
+    }
+    Ok(())
+}
