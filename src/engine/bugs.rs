@@ -1,6 +1,6 @@
 //! The bugs that tests plant.
 
-/// Known bugs of similar systems, which the simulator must find (`docs/correctness.md`).
+/// Known bugs of similar systems, which the simulator must find (`tests/sim/simulation`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
     /// A voter replies before term and vote are durable.

@@ -1,4 +1,4 @@
-// Saves the recording as a file, and plays such a file. `docs/dashboard.md` describes its form.
+// Saves the recording as a file, and plays such a file. `docs/file-format.md` describes its form.
 
 import { stop } from "./connection.js";
 import { changed, live } from "./live.js";

@@ -27,7 +27,7 @@ use tower::ServiceExt;
 const LARGEST: u64 = 64 * 1024 * 1024;
 const PATH: &str = "/v1/incident";
 
-/// A saved incident. `docs/dashboard.md` describes its file.
+/// A saved incident. `docs/file-format.md` describes its file.
 #[derive(Debug)]
 pub struct Incident(Bytes);
 
