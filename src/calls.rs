@@ -89,7 +89,7 @@ pub enum Error {
     #[error("the lock is in use with another limit, or this client has another number of permits")]
     LimitMismatch,
     /// The session has reached its limit of watches. Not applied.
-    #[error("the session has as many watches as it may have")]
+    #[error("the session has reached its limit of watches")]
     TooManyWatches,
     /// The command would read too much. Not applied.
     #[error("the command would read more than its bound")]

@@ -51,7 +51,7 @@ pub(crate) struct NoRoom;
 
 impl fmt::Display for NoRoom {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("too many long requests and answers are under way")
+        f.write_str("too many large requests and responses are in flight")
     }
 }
 

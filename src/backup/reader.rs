@@ -168,7 +168,7 @@ impl<R: Read> Reader<R> {
 
     fn entry(&mut self, at: u64, body: &[u8]) -> Result<Part, BackupError> {
         if body.len() < ENTRY || self.snapshot != self.header.snapshot {
-            return damaged(at, "an entry where none can be");
+            return damaged(at, "an unexpected log entry");
         }
         let entry = Entry {
             index: number(body, 0),
@@ -201,7 +201,7 @@ impl<R: Read> Reader<R> {
         loop {
             match self.from.read(&mut more) {
                 Ok(0) => break,
-                Ok(_) => return damaged(self.offset, "there is something behind its end"),
+                Ok(_) => return damaged(self.offset, "it has trailing data"),
                 Err(e) if e.kind() == ErrorKind::Interrupted => {}
                 Err(e) => return Err(e.into()),
             }

@@ -177,7 +177,7 @@ impl Survivor {
         if storage.snapshot().is_some() {
             let payload = storage.snapshot_payload().map_err(|e| failed(&e))?;
             let (_, state) =
-                parts(payload).ok_or_else(|| failed(&"its snapshot is none of this version's"))?;
+                parts(payload).ok_or_else(|| failed(&"this version cannot read its snapshot"))?;
             let resolve =
                 |index| storage.get(index).ok().flatten().and_then(|entry| operation(&entry));
             executor.install(state, &resolve).map_err(|e| failed(&e))?;
@@ -310,7 +310,9 @@ impl Remains {
             copycat_storage::create_directory(parent).map_err(|e| at(parent, e))?;
         }
         fs::DirBuilder::new().mode(0o700).create(&work).map_err(|e| match e.kind() {
-            io::ErrorKind::AlreadyExists => at(&work, "it is left of another try: delete it"),
+            io::ErrorKind::AlreadyExists => {
+                at(&work, "it is left over from an earlier attempt: delete it")
+            }
             _ => at(&work, e),
         })?;
         let made = self.make(&work, to, bootstrap, skip);

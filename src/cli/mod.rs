@@ -26,10 +26,10 @@ use ureq::http::HeaderValue;
 #[command(
     after_help = "Exit codes: 0 done, 1 failed without effect, 2 wrong usage, 3 no such key, \
                   session or member, 4 the condition does not hold, 5 the outcome is unknown, 6 \
-                  the directory is in use, 74 the output cannot be written (what was asked for is \
-                  done), 141 nobody reads the output any more. Those of lock, elect \
-                  and semaphore stand in the help of lock.\n\nExamples:\n  copycat dev\n  \
-                  copycat put greeting hello\n  copycat status"
+                  the directory is in use, 74 the output cannot be written (what was asked for \
+                  is done), 141 broken pipe. For lock, elect and semaphore, see copycat lock \
+                  --help.\n\nExamples:\n  copycat dev\n  copycat put greeting hello\n  copycat \
+                  status"
 )]
 struct Cli {
     #[command(subcommand)]
@@ -48,17 +48,17 @@ enum Command {
     Put(commands::keys::Put),
     /// Deletes a key, or all keys with a prefix or in a range
     Delete(commands::keys::Delete),
-    /// Adds to a number
+    /// Atomically adds to a key's integer value
     Add(commands::update::Add),
-    /// Gives a key a new lifetime
+    /// Resets a key's TTL
     Touch(commands::update::Touch),
     /// Lists keys
     List(commands::list::List),
-    /// Changes several keys at once, on a condition
+    /// Runs an atomic if/then/else transaction
     Txn(commands::txn::Txn),
     /// Writes keys to a file
     Export(commands::export::Export),
-    /// Sets the keys of a file
+    /// Imports keys from a file
     Import(commands::import::Import),
     /// Prints changes of keys as they happen
     Watch(commands::watch::Watch),
@@ -72,13 +72,13 @@ enum Command {
     Guarded(commands::guarded::Guarded),
     #[command(hide = true)]
     LockSupervise(commands::lock::Supervise),
-    /// Shows, begins and ends sessions
+    /// Shows, creates and closes sessions (similar to etcd leases)
     Session(commands::sessions::Session),
     /// Prints the members, the leader and the progress of each member, as `cluster status` does
     Status(commands::cluster::Status),
     /// Shows the cluster and changes its members
     Cluster(commands::cluster::Cluster),
-    /// Turns tokens on, and manages them and their roles
+    /// Manages authentication: tokens and roles
     Auth(commands::auth::Auth),
     /// Takes snapshots, saves them to files, and makes new clusters from these
     Snapshot(commands::snapshot::Snapshot),
@@ -86,7 +86,7 @@ enum Command {
     Log(commands::log::Log),
     /// Puts load on a running cluster and measures rates and latencies
     Bench(commands::bench::Bench),
-    /// Carries out these commands at a prompt, with completion and history
+    /// Runs an interactive shell, with completion and history
     Shell(commands::shell::Shell),
     /// Makes and replaces certificates for TLS
     Cert(commands::cert::Cert),
@@ -341,7 +341,7 @@ fn usage(e: &clap::Error) -> ExitCode {
 fn duration(text: &str) -> Result<Duration, String> {
     copycat_http::parse_duration(text).ok_or_else(|| match text.parse::<u64>() {
         Ok(number) => format!("a duration has a unit: did you mean {number}s?"),
-        Err(_) => "it is no duration: write 500ms, 30s or 5m".into(),
+        Err(_) => "it is not a duration: write 500ms, 30s or 5m".into(),
     })
 }
 

@@ -131,7 +131,7 @@ impl Search {
         for address in addresses {
             match self.reach(&address).await {
                 Ok((link, cluster)) if !self.is_own(&cluster) => {
-                    causes.push(format!("{address}: it is no member of this client's cluster"));
+                    causes.push(format!("{address}: it is not a member of this client's cluster"));
                     replaced.extend((cluster.id != 0).then_some(link.server));
                 }
                 Ok((link, cluster)) => return Ok(Ok(self.improve(&address, link, cluster).await)),

@@ -25,8 +25,8 @@ impl Keys {
         Add { keys: self, key, by, ttl_ms: 0, condition: Condition::Always, guard: None }
     }
 
-    /// Gives a key a new lifetime. Its value and its version stay. Returns the version, or `None`
-    /// if the key does not exist.
+    /// Resets a key's TTL. Its value and its version stay. Returns the version, or `None` if the
+    /// key does not exist.
     ///
     /// # Errors
     /// See [`Client::submit`](super::Client::submit).

@@ -25,7 +25,7 @@ impl DecodeError {
     /// Creates an error for `bytes` unexpected bytes after the end of a structure.
     #[cold]
     pub fn behind(bytes: usize) -> Self {
-        Self(format!("{bytes} bytes behind the end"))
+        Self(format!("{bytes} trailing bytes"))
     }
 }
 

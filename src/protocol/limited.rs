@@ -109,7 +109,7 @@ impl<'a> Reader<'a> {
             252 => (u32::from_le_bytes(self.array()?).into(), 4),
             253 => (u64::from_le_bytes(self.array()?).into(), 8),
             254 => (u128::from_le_bytes(self.array()?), 16),
-            _ => return Err(DecodeError::new("no number begins so")),
+            _ => return Err(DecodeError::new("invalid first byte of an integer")),
         };
         if size > most {
             return Err(DecodeError::new("a number of another type"));
@@ -135,7 +135,7 @@ impl<'a> Reader<'a> {
     fn length(&mut self) -> Result<usize, DecodeError> {
         self.unsigned::<u64>()?
             .try_into()
-            .map_err(|_| DecodeError::new("a length beyond all memory"))
+            .map_err(|_| DecodeError::new("a length that exceeds the address space"))
     }
 
     /// Reads a length-prefixed string or byte string.
@@ -156,7 +156,7 @@ impl<'a> Reader<'a> {
             Some(0xC2..=0xDF) => 2,
             Some(0xE0..=0xEF) => 3,
             Some(0xF0..=0xF4) => 4,
-            Some(_) => return Err(DecodeError::new("no character begins so")),
+            Some(_) => return Err(DecodeError::new("invalid first byte of a character")),
         };
         let text = std::str::from_utf8(self.bytes(width)?).map_err(DecodeError::of)?;
         text.chars().next().ok_or_else(|| DecodeError::new("no character"))
@@ -347,7 +347,7 @@ impl<'de> de::Deserializer<'de> for &mut Reader<'de> {
         match self.byte()? {
             0 => visitor.visit_none(),
             1 => self.within(|reader| visitor.visit_some(reader)),
-            _ => Err(DecodeError::new("neither something nor nothing")),
+            _ => Err(DecodeError::new("invalid tag of an Option")),
         }
     }
 

@@ -215,24 +215,25 @@ pub enum ConfigurationError {
 impl std::fmt::Display for ConfigurationError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::NotMember(id) => write!(f, "server {id} is no member"),
+            Self::NotMember(id) => write!(f, "server {id} is not a member"),
             Self::Stale { current } => {
                 write!(
                     f,
-                    "the configuration has changed meanwhile: look again, and decide on \
+                    "the configuration has changed meanwhile: check it, and retry with \
                      configuration {current}"
                 )
             }
             Self::Busy => f.write_str("other changes are under way: try again"),
             Self::LosesQuorum { voters, available } => write!(
                 f,
-                "of the {voters} voters that would be left only {available} can be heard and keep \
-                 up, which is no majority: bring servers back first, or say force if the others \
-                 are gone for good"
+                "of the {voters} voters that would be left only {available} are reachable and \
+                 caught up, which is not a majority: bring servers back first, or use force if \
+                 the others are gone for good"
             ),
-            Self::LastVoter => {
-                f.write_str("the last voter cannot go: nothing would be left of the cluster")
-            }
+            Self::LastVoter => f.write_str(
+                "the last voter cannot be removed or demoted: nothing would be left \
+                     of the cluster",
+            ),
             Self::NumberTaken => f.write_str(
                 "a member with this number has another data directory: remove it first, or join \
                  under another number",

@@ -26,7 +26,7 @@ pub enum Refusal {
     TooLarge,
     /// The disks of a majority are full, or the leader's is. Not applied.
     #[error(
-        "the disks of a majority are full, or the leader's is: make room there, or delete keys"
+        "the disks of a majority are full, or the leader's is: free up space there, or delete keys"
     )]
     StorageFull,
     /// The bytes are not an operation that this state machine accepts. Not applied.

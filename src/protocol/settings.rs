@@ -320,11 +320,7 @@ impl Encode for Settings {
 impl<C> Decode<C> for Settings {
     fn decode<D: Decoder<Context = C>>(decoder: &mut D) -> Result<Self, DecodeError> {
         let settings = Self::default().with(&NamedSettings::decode(decoder)?);
-        if settings.is_sound() {
-            Ok(settings)
-        } else {
-            Err(DecodeError::Other("settings that cannot be"))
-        }
+        if settings.is_sound() { Ok(settings) } else { Err(DecodeError::Other("invalid settings")) }
     }
 }
 

@@ -24,9 +24,12 @@ pub fn explain(error: io::Error) -> io::Error {
     let text = match cause {
         Error::InvalidCertificate(
             CertificateError::UnknownIssuer | CertificateError::BadSignature,
-        ) => "its certificate is of a CA that is not trusted here: name that CA with --ca or --tls",
+        ) => {
+            "its certificate was issued by a CA that is not trusted here: name that CA with \
+             --ca or --tls"
+        }
         Error::InvalidCertificate(CertificateError::ExpiredContext { .. }) => {
-            "its certificate has ended: renew it, or correct this machine's clock"
+            "its certificate has expired: renew it, or correct this machine's clock"
         }
         Error::AlertReceived(Alert::CertificateRequired) => {
             "it requires a client certificate: `copycat cert client` makes one for --tls"
@@ -35,7 +38,7 @@ pub fn explain(error: io::Error) -> io::Error {
             "it does not trust the CA of the certificate that it was shown: use one of its CA"
         }
         Error::AlertReceived(Alert::CertificateExpired) => {
-            "the certificate that it was shown has ended: renew that certificate"
+            "the certificate that it was shown has expired: renew that certificate"
         }
         Error::InvalidMessage(_) => "it does not speak TLS: start it with --tls",
         _ => return error,

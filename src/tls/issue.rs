@@ -190,7 +190,8 @@ impl Authority {
             let is_own = ca.public_key().subject_public_key.data == key.public_key_raw();
             is_own.then(|| (der.clone(), format!("{}\n", pem.trim())))
         });
-        let own = own.ok_or_else(|| TlsError::of(&key_file, "it is the key of no CA in ca.crt"))?;
+        let own =
+            own.ok_or_else(|| TlsError::of(&key_file, "it does not match any CA in ca.crt"))?;
         let issuer = Issuer::from_ca_cert_der(&own.0, key).map_err(|e| TlsError::of(&file, e))?;
         Ok(Self { directory: directory.into(), issuer, own, bundle })
     }
@@ -198,7 +199,7 @@ impl Authority {
     /// Writes a new key, its certificate and the trusted CAs into the directory `to`.
     pub fn issue(&self, holder: &Holder, end: SystemTime, to: &Path) -> Result<(), TlsError> {
         if first_end(std::slice::from_ref(&self.own.0)).is_some_and(|it| it < SystemTime::now()) {
-            let why = "its CA has ended: run `copycat cert rotate` first";
+            let why = "its CA has expired: run `copycat cert rotate` first";
             return Err(TlsError::of(&self.directory, why));
         }
         let file = to.join(if holder.is_server { "server.crt" } else { "client.crt" });

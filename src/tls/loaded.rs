@@ -145,10 +145,13 @@ fn check(own: &Certificate, trust: &Trust, ca: &Path) -> Result<(), String> {
     }
     let verified = trust.verify(own, Side::Server).and_then(|()| trust.verify(own, Side::Client));
     verified.map_err(|e| match e {
-        webpki::Error::CertExpired { .. } => "it has ended: see `copycat cert renew`".into(),
+        webpki::Error::CertExpired { .. } => "it has expired: see `copycat cert renew`".into(),
         webpki::Error::CertNotValidYet { .. } => "it is not valid yet: check the clock".into(),
         webpki::Error::RequiredEkuNotFoundContext(_) => uses.into(),
-        e => format!("it is of no CA in {} ({e}): add its CA to that file", ca.display()),
+        e => format!(
+            "it was not issued by any CA in {} ({e}): add its CA to that file",
+            ca.display()
+        ),
     })
 }
 

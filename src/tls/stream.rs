@@ -58,7 +58,7 @@ impl<S: Unpin> Stream<S> {
         if let Some(shown) = &self.shown {
             shown.wakers[task].register(cx.waker());
             if shown.distrusted.load(Ordering::Acquire) {
-                let why = "its certificate has ended, or its CA is no longer trusted";
+                let why = "its certificate has expired, or its CA is no longer trusted";
                 return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
             }
         }

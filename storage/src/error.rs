@@ -68,7 +68,7 @@ pub enum OpenError {
     #[error("{0}; nothing was changed")]
     Corrupt(#[from] Corrupt),
     /// The directory contains a file that this crate never creates.
-    #[error("{name} does not belong into a data directory: move it elsewhere and start again")]
+    #[error("{name} does not belong in a data directory: move it elsewhere and start again")]
     Foreign {
         /// The file's name.
         name: String,
@@ -153,7 +153,7 @@ pub enum AppendError {
         most: usize,
     },
     /// There is no disk space or no file descriptor for the next segment. This may be temporary.
-    #[error("no room for the next log segment: {0}")]
+    #[error("no space for the next log segment: {0}")]
     Full(io::Error),
     /// The next segment could not be created for another reason.
     #[error("cannot create the next log segment: {0}")]

@@ -345,7 +345,7 @@ fn damaged_configuration_file_is_recreated() {
             check.out
         );
         let process = one.start();
-        assert!(process.output().contains("made anew"), "{}", process.output());
+        assert!(process.output().contains("is rebuilt from"), "{}", process.output());
         assert_many(one.http, 0..10);
         assert!(process.stop(Signal::TERM).success());
         let check = copycat(&["check", &one.data().display().to_string()]);

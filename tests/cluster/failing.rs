@@ -44,7 +44,7 @@ fn first_server_that_has_lost_its_directory_begins_no_second_cluster() {
             ended => Some(ended),
         })
     });
-    assert!(!is_success && said.contains("begins no second one"), "{said}");
+    assert!(!is_success && said.contains("will not bootstrap a second cluster"), "{said}");
 }
 
 /// An ext4 file system in a file.

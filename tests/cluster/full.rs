@@ -222,14 +222,18 @@ fn deletes_free_space_in_a_full_cluster() {
         Some(full(http)).filter(|ids| ids.len() >= 2)
     });
     let ready = get(http, "/readyz?verbose");
-    assert!(ready.status == 200 && ready.text().contains("is full: make room"), "{}", ready.text());
+    assert!(
+        ready.status == 200 && ready.text().contains("is full: free up space"),
+        "{}",
+        ready.text()
+    );
     let status = copycat(&["cluster", "status", "--endpoint", &format!("http://{http}")]);
     assert!(status.out.contains("the disks of servers"), "{}", status.out);
     assert!(status.out.contains("writes are refused"), "{}", status.out);
     for server in cluster.servers.iter().filter(|server| majority.contains(&server.id)) {
         let said = server.process().output();
         let times = |text| said.matches(text).count();
-        let occasions = times("its disk has room again") + 1;
+        let occasions = times("its disk has free space again") + 1;
         assert!((1..=occasions).contains(&times("its disk is full")), "{said}");
     }
     // Commands that free space or end ownership still work; all others are refused.

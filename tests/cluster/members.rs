@@ -198,9 +198,9 @@ fn membership_changes_check_the_configuration_and_the_quorum() {
     let current = shape.cluster(1)["configuration_index"].clone();
     let refused = json(&turn_to(2, "reserve", &current));
     assert_eq!(refused["code"], "configuration_conflict");
-    assert!(refused["detail"].as_str().unwrap().contains("no majority"), "{refused}");
+    assert!(refused["detail"].as_str().unwrap().contains("not a majority"), "{refused}");
     let said = shape.cli(1, &["remove", "2"]);
-    assert!(!said.status.success() && said.err.contains("no majority"), "{}", said.err);
+    assert!(!said.status.success() && said.err.contains("not a majority"), "{}", said.err);
     for (method, path, body, status) in [
         ("DELETE", "/v1/cluster/members/3", "", 400),
         ("POST", "/v1/cluster/members/x", "{\"type\":\"active\",\"configuration\":1}", 400),

@@ -75,19 +75,14 @@ fn server_files_are_accessible_to_their_owner_only() {
     assert!(said.status.success(), "{}", said.err);
     assert_eq!(fs::read(&victim).unwrap(), b"precious");
     assert_eq!(mode(&backup), 0o600);
-    let wide = || process.output().matches("others than its owner").count();
+    let wide = || process.output().matches("other than its owner").count();
     assert_eq!(wide(), 0);
     // A directory that was made earlier or elsewhere keeps its permissions, and the server warns
     // once.
     assert!(process.stop(Signal::TERM).success());
     fs::set_permissions(alone.data(), fs::Permissions::from_mode(0o755)).unwrap();
     let process = alone.start();
-    assert_eq!(
-        process.output().matches("others than its owner").count(),
-        1,
-        "{}",
-        process.output()
-    );
+    assert_eq!(process.output().matches("other than its owner").count(), 1, "{}", process.output());
     assert_eq!((mode(&alone.data()), get(alone.http, "/v1/kv/a").status), (0o755, 200));
 }
 

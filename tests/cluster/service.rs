@@ -128,7 +128,7 @@ fn config_check_refuses_the_addresses_that_a_start_refuses() {
     let file = directory.join("copycat.toml").display().to_string();
     for (more, why) in [
         ("bootstrap = ['2=localhost:3']", "does not list server 1"),
-        ("join = ['localhost:3']\nadvertise-http = '0:1'", "nobody can be reached"),
+        ("join = ['localhost:3']\nadvertise-http = '0:1'", "not a dialable address"),
     ] {
         let own = "id = 1\ndata = 'd'\nhttp = 'localhost:1'\npeer = 'localhost:2'\n";
         fs::write(&file, [own, more].concat()).unwrap();

@@ -42,7 +42,7 @@ impl Claims {
             ));
         }
         if sequence.is_some() && idempotency_key.is_some() {
-            return Err(Problem::bad_request(KEY, "not together with Copycat-Sequence"));
+            return Err(Problem::bad_request(KEY, "cannot be combined with Copycat-Sequence"));
         }
         Ok(Self(Caller { session, sequence, idempotency_key: idempotency_key.map(str::to_string) }))
     }
@@ -85,7 +85,7 @@ impl Claims {
         if sequence.is_some() && self.0.idempotency_key.is_some() {
             return Err(Problem::bad_request(
                 sequence_field,
-                "not together with the header Idempotency-Key",
+                "cannot be combined with the header Idempotency-Key",
             ));
         }
         self.0.session = self.0.session.or(session);
@@ -132,7 +132,7 @@ impl Claims {
     /// idempotency key.
     pub(crate) fn unnumbered(self) -> Result<(), Problem> {
         let refused =
-            |field| Err(Problem::bad_request(field, "not needed: this request is safe to repeat"));
+            |field| Err(Problem::bad_request(field, "not needed: this request is safe to retry"));
         match self.0 {
             Caller { sequence: Some(_), .. } => refused(SEQUENCE),
             Caller { idempotency_key: Some(_), .. } => refused(KEY),
@@ -144,7 +144,7 @@ impl Claims {
 /// Refuses session 0: sessions are numbered from 1.
 pub(crate) fn real(field: &str, session: Option<u64>) -> Result<Option<u64>, Problem> {
     if session == Some(0) {
-        return Err(Problem::bad_request(field, "0 is no session: they are numbered from 1"));
+        return Err(Problem::bad_request(field, "0 is not a session id: ids start at 1"));
     }
     Ok(session)
 }

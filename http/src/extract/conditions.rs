@@ -95,7 +95,7 @@ pub(crate) fn of_write(headers: &HeaderMap) -> Result<Condition, Problem> {
         (None, Some(Tags::Any)) => Ok(Condition::Absent),
         (None, Some(_)) => Err(Problem::bad_request("If-None-Match", "a write takes only *")),
         (Some(_), Some(_)) => {
-            Err(Problem::bad_request("If-Match", "not together with If-None-Match"))
+            Err(Problem::bad_request("If-Match", "cannot be combined with If-None-Match"))
         }
     }
 }
@@ -129,7 +129,7 @@ pub(crate) fn explained(problem: Problem, headers: &HeaderMap) -> Problem {
 /// if it waits for the key to exist.
 pub(crate) fn of_wait(headers: &HeaderMap) -> Result<Option<u64>, Problem> {
     if headers.contains_key(header::IF_MATCH) {
-        return Err(Problem::bad_request("If-Match", "not together with wait"));
+        return Err(Problem::bad_request("If-Match", "cannot be combined with wait"));
     }
     const FIELD: &str = "If-None-Match";
     match tags(headers, &header::IF_NONE_MATCH, FIELD)? {

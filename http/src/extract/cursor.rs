@@ -41,7 +41,7 @@ pub(crate) fn position(
     let mut bytes = URL_SAFE_NO_PAD.decode(cursor).unwrap_or_default();
     let version = if descending { DESCENDING } else { VERSION };
     if !(2..=KEY_BYTES + 1).contains(&bytes.len()) || !(VERSION..=DESCENDING).contains(&bytes[0]) {
-        return Err("not a cursor of ours: take \"next\" as it is");
+        return Err("invalid cursor: pass \"next\" as it is");
     }
     if bytes.remove(0) != version {
         return Err("it belongs to a list in the other order");

@@ -26,7 +26,7 @@ const LONGEST_TTL: Duration = Duration::from_secs(366 * 24 * 3600);
 /// Parses a key's time to live into milliseconds. The error says what is wrong with it.
 pub(crate) fn parse_ttl(text: &str) -> Result<u64, String> {
     let ttl = parse_duration(text)
-        .ok_or_else(|| format!("{text:?} is no duration: write 1500ms, 30s or 24h"))?;
+        .ok_or_else(|| format!("{text:?} is not a duration: write 1500ms, 30s or 24h"))?;
     if !(Duration::from_millis(1)..=LONGEST_TTL).contains(&ttl) {
         return Err("give 1ms to 8784h".into());
     }

@@ -21,13 +21,12 @@ impl Fence {
             (Some(lock), Some(token)) => {
                 Ok(Some(Self { lock: name::checked("lock", lock.to_vec())?, token }))
             }
-            (Some(_), None) => Err(Problem::bad_request(
-                "token",
-                "missing: a lock is named with the token that holds it",
-            )),
+            (Some(_), None) => {
+                Err(Problem::bad_request("token", "missing: a lock needs its fencing token"))
+            }
             (None, Some(_)) => Err(Problem::bad_request(
                 "lock",
-                "missing: a token is given with the lock that it holds",
+                "missing: a fencing token needs the name of its lock",
             )),
         }
     }
@@ -41,7 +40,7 @@ impl Fence {
         if matches!(command, Command::Guarded { .. }) {
             return Err(Problem::bad_request(
                 "lock",
-                "not together with a command that names a lock itself",
+                "cannot be combined with a command that names a lock itself",
             ));
         }
         Ok(Command::Guarded {

@@ -88,7 +88,7 @@ impl Params {
             Some(_) => Err(bad_duration("timeout", "give 1ms to 60s")),
             None => Err(bad_duration(
                 "timeout",
-                &format!("{text:?} is no duration: write 1500ms, 30s or 1m"),
+                &format!("{text:?} is not a duration: write 1500ms, 30s or 1m"),
             )),
         }
     }
@@ -100,7 +100,7 @@ impl Params {
             Some(_) => Err(bad_duration("wait", "give at most 5m")),
             None => Err(bad_duration(
                 "wait",
-                &format!("{text:?} is no duration: write 1500ms, 30s or 5m"),
+                &format!("{text:?} is not a duration: write 1500ms, 30s or 5m"),
             )),
         }
     }
@@ -185,7 +185,7 @@ pub(crate) fn number_in(headers: &HeaderMap, name: &str) -> Result<Option<u64>, 
 pub(crate) fn number(field: &str, text: &str) -> Result<u64, Problem> {
     let digits = !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
     let number = text.parse().ok().filter(|_| digits);
-    number.ok_or_else(|| Problem::bad_request(field, format!("{text:?} is no whole number")))
+    number.ok_or_else(|| Problem::bad_request(field, format!("{text:?} is not a whole number")))
 }
 
 pub(crate) fn bad_duration(field: &str, detail: &str) -> Problem {

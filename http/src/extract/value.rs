@@ -99,12 +99,14 @@ async fn read(
 /// Refuses ranges and encodings: they would change the meaning of the bytes, and are not stored.
 fn refuse_encodings(headers: &HeaderMap) -> Result<(), Problem> {
     if headers.get(header::CONTENT_RANGE).is_some() {
-        return Err(Problem::bad_request("Content-Range", "a body is sent as a whole").closing());
+        return Err(
+            Problem::bad_request("Content-Range", "partial bodies are not supported").closing()
+        );
     }
     match headers.get(header::CONTENT_ENCODING) {
         Some(coding) if coding != "identity" => {
-            let detail = "not supported: send the body as it is; a value, under a Content-Type \
-                          that says what it is";
+            let detail = "not supported: send the body unencoded; to store a compressed value, \
+                 describe it with Content-Type";
             Err(Problem::bad_request("Content-Encoding", detail).closing())
         }
         _ => Ok(()),
@@ -123,7 +125,7 @@ fn broken(e: &axum::Error) -> Problem {
         }
         cause = e.source();
     }
-    Problem::bad_request("body", "it broke off, or is no valid chunked body").closing()
+    Problem::bad_request("body", "it is truncated, or its chunked encoding is invalid").closing()
 }
 
 /// Returns the media type to store. The type that curl sends for forms says nothing about the

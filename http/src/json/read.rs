@@ -56,7 +56,7 @@ fn told(e: &serde_json::Error, field: &str) -> Problem {
     let problem = match e.classify() {
         Category::Data => Problem::bad_request(field, e),
         Category::Io | Category::Syntax | Category::Eof => {
-            Problem::bad_request(field, format!("no JSON: {e}"))
+            Problem::bad_request(field, format!("invalid JSON: {e}"))
         }
     };
     problem.with("line", e.line()).with("column", e.column())

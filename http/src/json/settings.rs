@@ -53,7 +53,7 @@ pub(crate) struct NewSettings {
 fn time(field: &str, text: &str) -> Result<u64, Problem> {
     let time = parse_duration(text).and_then(|time| u64::try_from(time.as_millis()).ok());
     time.ok_or_else(|| {
-        Problem::bad_request(field, format!("{text:?} is no duration: write 500ms, 1s or 10m"))
+        Problem::bad_request(field, format!("{text:?} is not a duration: write 500ms, 1s or 10m"))
     })
 }
 

@@ -50,7 +50,7 @@ fn role_in_path(uri: &Uri) -> Result<String, Problem> {
 /// Refuses an idempotency key on a request that creates a token.
 fn check_unkeyed(request: &Request) -> Result<(), Problem> {
     const KEY: &str = "Idempotency-Key";
-    let why = "not possible here: the secret is not kept, so no repeat could get it";
+    let why = "not possible here: the secret is not kept, so a retry could not return it";
     if request.headers().contains_key(KEY) { Err(Problem::bad_request(KEY, why)) } else { Ok(()) }
 }
 

@@ -33,7 +33,9 @@ fn parse(params: &Params) -> Result<Follow, Problem> {
     let scan = Wanted::parse(params)?;
     let bound = ["prefix", "start", "end"].into_iter().find(|name| params.bytes(name).is_some());
     let range = match (params.bytes("key"), bound) {
-        (Some(_), Some(name)) => return Err(Problem::bad_request(name, "not together with key")),
+        (Some(_), Some(name)) => {
+            return Err(Problem::bad_request(name, "cannot be combined with key"));
+        }
         (Some(key), None) => KeyRange::of_key(key::checked(key.to_vec())?),
         (None, _) => scan.range,
     };

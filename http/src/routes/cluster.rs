@@ -74,7 +74,7 @@ pub(super) async fn remove(Acting(app): Acting, uri: Uri) -> Result<Response, Pr
     let needed = || {
         Problem::bad_request(
             "configuration",
-            "name the configuration_index that this was decided on",
+            "give the configuration_index that this change is based on",
         )
     };
     let configuration = params.number("configuration")?.ok_or_else(needed)?;

@@ -11,7 +11,7 @@ const OF_LISTS: &[&str] = &["order", "limit", "max_bytes", "cursor", "separator"
 /// Refuses parameters that have no effect on a count.
 pub(super) fn check(params: &Params) -> Result<(), Problem> {
     match OF_LISTS.iter().find(|name| params.bytes(name).is_some()) {
-        Some(name) => Err(Problem::bad_request(name, "not together with count")),
+        Some(name) => Err(Problem::bad_request(name, "cannot be combined with count")),
         None => Ok(()),
     }
 }

@@ -97,8 +97,11 @@ fn parse(request: &Request) -> Result<(Option<Vec<u8>>, Params), Problem> {
     let allowed = allowed(method, [READ_NAMED, PUT_NAMED, DELETE_NAMED, post::NAMED])?;
     let params = Params::parse(uri.query(), allowed)?;
     let key = params.bytes("key");
-    let (excluded, why) =
-        if key.is_some() { (OF_MANY, "not together with key") } else { (OF_ONE, "needs a key") };
+    let (excluded, why) = if key.is_some() {
+        (OF_MANY, "cannot be combined with key")
+    } else {
+        (OF_ONE, "needs a key")
+    };
     if let Some(name) = excluded.iter().find(|name| params.bytes(name).is_some()) {
         return Err(Problem::bad_request(name, why));
     }
@@ -186,7 +189,7 @@ async fn get(
     let preview = params.flag("preview")?;
     let meta = params.flag("meta")? || preview;
     if preview && params.bytes("wait").is_some() {
-        return Err(Problem::bad_request("preview", "not together with wait"));
+        return Err(Problem::bad_request("preview", "cannot be combined with wait"));
     }
     if let Some(wait) = params.wait()? {
         return wait::wait(app, key, wait, params, read, headers).await;

@@ -26,7 +26,7 @@ pub(crate) const NAMED: &[&str] =
 fn number(params: &Params) -> Result<Option<i64>, Problem> {
     let Some(text) = params.text("add")? else { return Ok(None) };
     let number = text.trim().parse();
-    let wrong = |_| Problem::bad_request("add", format!("{text:?} is no whole number of 64 bits"));
+    let wrong = |_| Problem::bad_request("add", format!("{text:?} is not a 64-bit integer"));
     number.map(Some).map_err(wrong)
 }
 
@@ -39,16 +39,18 @@ pub(super) async fn change(
 ) -> Result<Response, Problem> {
     let (timeout, ttl_ms) = (params.timeout()?, params.ttl()?);
     if params.bytes("ephemeral").is_some() {
-        return Err(Problem::bad_request("ephemeral", "not together with key"));
+        return Err(Problem::bad_request("ephemeral", "cannot be combined with key"));
     }
     let (fence, caller) =
         (Fence::parse(params)?, Claims::parse(params, request.headers())?.caller()?);
     let condition = conditions::of_write(request.headers())?;
     let command = match (number(params)?, params.flag("touch")?) {
         (Some(by), false) => Command::Add { key: key.clone(), by, ttl_ms, condition },
-        (Some(_), true) => return Err(Problem::bad_request("touch", "not together with add")),
+        (Some(_), true) => {
+            return Err(Problem::bad_request("touch", "cannot be combined with add"));
+        }
         (None, true) if ttl_ms == 0 => {
-            return Err(Problem::bad_request("ttl", "missing: say how long the key shall live"));
+            return Err(Problem::bad_request("ttl", "missing: give the key's new TTL"));
         }
         (None, true) => Command::Touch { key: key.clone(), ttl_ms, condition },
         (None, false) => {
@@ -84,7 +86,7 @@ pub(super) async fn create(
     let (timeout, ttl_ms, ephemeral) =
         (params.timeout()?, params.ttl()?, params.flag("ephemeral")?);
     let Some(prefix) = params.bytes("prefix") else {
-        let detail = "missing: name one for a key of its own below it, or a key to change";
+        let detail = "missing: give a prefix to generate a key under, or a key to change";
         return Err(Problem::bad_request("prefix", detail));
     };
     let prefix = decode::create_prefix(prefix.to_vec())?;

@@ -74,9 +74,10 @@ fn lock_delay(given: Option<&str>) -> Result<Duration, Problem> {
     match parse_duration(text) {
         Some(delay) if delay <= LONGEST_LOCK_DELAY => Ok(delay),
         Some(_) => Err(bad_duration(FIELD, "give at most 24h")),
-        None => {
-            Err(bad_duration(FIELD, &format!("{text:?} is no duration: write 1500ms, 15s or 1m")))
-        }
+        None => Err(bad_duration(
+            FIELD,
+            &format!("{text:?} is not a duration: write 1500ms, 15s or 1m"),
+        )),
     }
 }
 
@@ -87,7 +88,7 @@ fn session_timeout(given: Option<&str>) -> Result<Duration, Problem> {
         Some(_) => Err(bad_duration("timeout", "give 1s to 24h")),
         None => Err(bad_duration(
             "timeout",
-            &format!("{text:?} is no duration: write 1500ms, 30s or 5m"),
+            &format!("{text:?} is not a duration: write 1500ms, 30s or 5m"),
         )),
     }
 }

@@ -57,7 +57,7 @@ pub(super) async fn latest(Acting(app): Acting, request: Request) -> Result<Resp
         let _held = &place;
         piece
             .map(Bytes::from)
-            .map_err(|failure| io::Error::other(format!("the backup broke off: {failure}")))
+            .map_err(|failure| io::Error::other(format!("the backup was interrupted: {failure}")))
     });
     let mut response = Response::new(Body::from_stream(pieces));
     let headers = response.headers_mut();
@@ -76,7 +76,7 @@ fn problem(failure: Refusal) -> Problem {
     match failure {
         Refusal::Overloaded => Problem::overloaded("a snapshot or a compaction is under way"),
         Refusal::StorageFull => {
-            Problem::new(Code::StorageFull, "this server's disk is full: make room").retryable()
+            Problem::new(Code::StorageFull, "this server's disk is full: free up space").retryable()
         }
         other => Problem::of_command(other, true),
     }

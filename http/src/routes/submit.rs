@@ -125,7 +125,7 @@ fn refused(output: &Output) -> Option<Problem> {
             Some(Problem::new(Code::SessionExpired, detail).with("reason", "unknown"))
         }
         Output::TooManyWatches => Some(Problem::too_many_requests(
-            "the session has as many watches as it may have: remove one",
+            "the session has reached its limit of watches: remove one",
         )),
         _ => None,
     }

@@ -25,8 +25,8 @@ pub(super) fn unreadable(status: u16) -> Problem {
         ),
         _ => Problem::new(
             Code::BadRequest,
-            "this is no HTTP/1.1 request: its first line, a header or its length cannot be read; \
-             Content-Length may stand there once",
+            "this is not a valid HTTP/1.1 request: its first line, a header or its length cannot \
+             be read; Content-Length may appear only once",
         ),
     }
 }

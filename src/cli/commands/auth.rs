@@ -16,10 +16,10 @@ pub(in crate::cli) struct Auth {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Turns tokens on, and prints the first one, which has all rights
+    /// Enables authentication, and prints the first admin token
     #[command(after_help = "Example:\n  export COPYCAT_TOKEN=$(copycat auth enable)")]
     Enable(Target),
-    /// Turns tokens off, and deletes all of them and all roles
+    /// Disables authentication, and deletes all tokens and roles
     #[command(after_help = "Example:\n  copycat auth disable")]
     Disable(Target),
     /// Prints the name and the rights of the token in use
@@ -145,7 +145,7 @@ fn each(list: &Value, line: impl Fn(&Value) -> String) -> Vec<String> {
 /// Returns the lines of a list, which is empty only while tokens are off.
 fn lines(lines: &[String]) -> String {
     if lines.is_empty() {
-        "Tokens are off: everybody has all rights.".into()
+        "Tokens are off: every client has full access.".into()
     } else {
         lines.join("\n")
     }

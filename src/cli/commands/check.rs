@@ -19,10 +19,10 @@ pub(in crate::cli) const IN_USE: u8 = 6;
 
 #[derive(Args)]
 #[command(
-    after_help = "Exit codes: 0 all are sound, 1 one is not, or is not to be read, 2 wrong usage, \
-                  6 one is in use by a server (and none is worse): stop it, or check a copy of the \
-                  directory.\n\nExamples:\n  copycat check ./s1\n  copycat check ./s1 ./s2\n  \
-                  copycat check ./copycat-data"
+    after_help = "Exit codes: 0 all directories are intact, 1 one is damaged or unreadable, 2 \
+                  wrong usage, 6 one is in use by a server (and none is worse): stop it, or \
+                  check a copy of the directory.\n\nExamples:\n  copycat check ./s1\n  copycat \
+                  check ./s1 ./s2\n  copycat check ./copycat-data"
 )]
 pub(in crate::cli) struct Check {
     /// Data directories to check, one after the other; for that of `copycat dev`, all servers in it
@@ -208,7 +208,8 @@ fn start(report: &Report) -> String {
         Some(refusal) => format!("refused ({refusal})"),
         None if is_older && is_alone => "refused (the log is an older copy)".to_owned(),
         None if is_older => {
-            "the server counts for nothing until it has all of the log again from its leader"
+            "the server does not count towards a quorum until it has all of the log again from \
+             its leader"
                 .to_owned()
         }
         None => "the server runs until it reads damaged data".to_owned(),

@@ -10,11 +10,12 @@ use std::time::Duration;
 
 #[derive(Args)]
 #[command(
-    after_help = "An election is a lock with a value: whoever has it leads, and the others wait in \
-                  the order in which they came. Anybody can look who leads, and wait for the next \
-                  one: curl http://HOST:PORT/v1/locks/NAME.\n\nCMD runs as under copycat lock, \
-                  whose help says how it is ended, what its environment has, and what the exit \
-                  codes mean. When CMD ends, another one leads: to stand again, run this again.\n\n\
+    after_help = "An election is a lock with a value: whoever has it leads, and the others wait \
+                  in the order in which they came. Any client can see who leads, and wait for \
+                  the next one: curl http://HOST:PORT/v1/locks/NAME.\n\nCMD runs as under \
+                  copycat lock, whose help says how it is ended, what its environment has, and \
+                  what the exit codes mean. When CMD ends, another one leads: to campaign again, \
+                  run this again.\n\n\
                   Examples:\n  copycat elect mail -- ./mail-server\n  copycat elect mail --value \
                   10.0.0.7:25 -- ./mail-server"
 )]

@@ -27,14 +27,14 @@ const PAGE_PATIENCE: Duration = Duration::from_secs(30);
 
 #[derive(Args)]
 #[command(after_help = "Each key is one line of JSON, as `copycat import` and the `put` of POST \
-                  /v1/commands take it: key, value, content_type and ttl (the whole one, not what \
-                  is left of it). Keys of sessions are left out, since they end with these. Each \
-                  page of 1,000 keys is one consistent read; for the state of one moment, with \
-                  locks and sessions, use `copycat snapshot save`.\n\nThe keys are written to \
-                  FILE.part, which is renamed at the end. If the export is interrupted, --resume \
-                  continues behind the last key in it.\n\nExamples:\n  copycat export \
-                  keys.ndjson\n  copycat export keys.ndjson --prefix app/ --resume\n  copycat \
-                  export - | gzip >keys.ndjson.gz")]
+                  /v1/commands take it: key, value, content_type and ttl (the original TTL, not \
+                  the remaining time). Ephemeral keys are left out, since they are deleted with \
+                  their sessions. Each page of 1,000 keys is one consistent read; for the state \
+                  of one moment, with locks and sessions, use `copycat snapshot save`.\n\nThe \
+                  keys are written to FILE.part, which is renamed at the end. If the export is \
+                  interrupted, --resume continues after the last key in it.\n\nExamples:\n  \
+                  copycat export keys.ndjson\n  copycat export keys.ndjson --prefix app/ \
+                  --resume\n  copycat export - | gzip >keys.ndjson.gz")]
 pub(in crate::cli) struct Export {
     /// File to write; `-` is standard output
     file: PathBuf,
@@ -164,7 +164,7 @@ impl Export {
         let part = destination::part_of(&self.file, self.force)?;
         if !self.resume && part.exists() {
             return Err(Failure::new(format!(
-                "{} is there, from an interrupted export: say --resume to continue it, or \
+                "{} is there, from an interrupted export: pass --resume to continue it, or \
                  delete it",
                 part.display()
             )));
@@ -183,8 +183,10 @@ impl Export {
         if last.as_ref().is_some_and(|last| !last.starts_with(&pages.prefix))
             || fs::read(&noted).is_ok_and(|prefix| prefix != pages.prefix)
         {
-            let text =
-                format!("{} is of another --prefix: name that, or delete it", part.display());
+            let text = format!(
+                "{} was exported with another --prefix: use that prefix, or delete it",
+                part.display()
+            );
             return Err(Failure::with_code(text, 2));
         }
         let written = write(pages, last.as_deref(), |lines| file.write_all(lines).map_err(failed));

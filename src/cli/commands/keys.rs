@@ -57,7 +57,7 @@ pub(in crate::cli) struct Put {
     /// Value to set; read from standard input if left out
     #[arg(allow_negative_numbers = true)]
     value: Option<OsString>,
-    /// Create a key of its own below this prefix; only the value is given then
+    /// Generate a unique key under this prefix; give only the value
     #[arg(long, conflicts_with_all = ["if_version", "create", "returns", "value"])]
     prefix: Option<OsString>,
     /// Media type of the value
@@ -148,7 +148,7 @@ pub(in crate::cli) struct Writer {
     /// Change something only while --lock-token holds this lock
     #[arg(long, value_name = "NAME", requires = "lock_token")]
     lock: Option<OsString>,
-    /// Token of the --lock; --token with a number means the same
+    /// Fencing token of the --lock; --token with a number means the same
     #[arg(long, value_name = "NUMBER", requires = "lock")]
     lock_token: Option<u64>,
 }
@@ -247,7 +247,7 @@ impl Delete {
         let mut query = self.writer.parameters();
         // It may come from a variable that is not set.
         if self.prefix.as_ref().is_some_and(|prefix| prefix.is_empty()) {
-            let text = "--prefix is empty: say --all to delete every key; nothing was sent";
+            let text = "--prefix is empty: pass --all to delete every key; nothing was sent";
             return Err(Failure::with_code(text, 2));
         }
         let bounds = [("prefix", self.prefix), ("start", self.start), ("end", self.end)];

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 #[derive(Args)]
 #[command(
     after_help = "For when a majority of the servers is lost for good, and only then: a cluster \
-                  that still has a majority needs none of this. Without --to it only looks. The \
+                  that still has a majority needs none of this. Without --to it is a dry run. The \
                   directories that are left are never changed.\n\nExamples:\n  copycat recover \
                   ./s2 ./s3\n  copycat recover ./s2 ./s3 --to ./new --bootstrap \
                   1=127.0.0.1:9700\n\nThe new cluster has an id of its own; its indexes, versions \
@@ -31,7 +31,7 @@ pub(in crate::cli) struct Recover {
     #[arg(long, value_name = "1=ADDR,2=ADDR,…", requires = "to",
         value_parser = addresses::bootstrap)]
     bootstrap: Option<Members>,
-    /// Indexes to leave out, so that the lost servers' last tokens are not issued again
+    /// Log indexes to skip, so that the lost servers' last fencing tokens are not reissued
     #[arg(long, value_name = "N", default_value_t = Restore::SKIP)]
     skip: u64,
     /// Output format
@@ -67,7 +67,7 @@ fn lacks(remains: &Remains) -> String {
             .into(),
         (false, false) => format!(
             "nothing that was acknowledged is missing, unless one of these directories is an older \
-             copy: servers {} alone are no majority",
+             copy: servers {} alone are not a majority",
             missing.join(", ")
         ),
         (false, true) => format!(
@@ -185,7 +185,8 @@ impl Recover {
                 place.zip(one.path.canonicalize().ok()).is_some_and(|(to, of)| to.starts_with(of))
             };
             if let Some(one) = remains.survivors.iter().find(inside) {
-                let text = format!("--to is inside {}: name a place beside it", one.path.display());
+                let text =
+                    format!("--to is inside {}: choose a directory outside it", one.path.display());
                 return Err(Failure::with_code(text, 2));
             }
             let token = add_admin.then(|| remains.add_admin()).transpose()?;
@@ -202,7 +203,7 @@ impl Recover {
                 .collect();
             let mut text = start(&made, &list);
             if let Some(token) = token {
-                let _ = write!(text, "\nThe new admin token, told only once: {token}");
+                let _ = write!(text, "\nThe new admin token, shown only once: {token}");
                 found["token"] = token.into();
             }
             if self.output == Format::Text {

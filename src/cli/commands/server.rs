@@ -25,7 +25,7 @@ use std::time::Duration;
                         --http 127.0.0.1:8703 --peer 127.0.0.1:9703 --join \
                         127.0.0.1:9700,127.0.0.1:9701")]
 pub(in crate::cli) struct Server {
-    /// Number of this server in the cluster, from 1; another may have it once this one is removed
+    /// Id of this server in the cluster, from 1; it can be reused once this server is removed
     #[arg(long, env = "COPYCAT_ID", value_parser = clap::value_parser!(u64).range(1..))]
     id: u64,
     /// Data directory of this server
@@ -155,7 +155,7 @@ struct OfCluster {
     #[arg(long, env = "COPYCAT_SESSION_EVENT_BYTES", value_name = "BYTES",
           value_parser = clap::value_parser!(u64).range(Setting::SessionEventBytes.range()))]
     session_event_bytes: Option<u64>,
-    /// Time for which a repeated request is recognised by its Idempotency-Key [default: 10m]
+    /// Time for which a retry is recognised by its Idempotency-Key [default: 10m]
     #[arg(long, env = "COPYCAT_IDEMPOTENCY_WINDOW", value_name = "TIME",
         value_parser = idempotency_window)]
     idempotency_window: Option<Duration>,

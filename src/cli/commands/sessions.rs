@@ -61,7 +61,7 @@ struct Create {
     /// Name by which people can find the session
     #[arg(long, default_value = "")]
     name: String,
-    /// If the session expires, its locks are given to nobody for this long: at most 24h
+    /// If the session expires, its locks stay unavailable for this long: at most 24h
     #[arg(long, value_parser = crate::cli::duration)]
     lock_delay: Option<Duration>,
     #[command(flatten)]

@@ -117,7 +117,7 @@ fn create(part: &Path) -> io::Result<File> {
         Ok(_) => {
             return Err(io::Error::new(
                 io::ErrorKind::AlreadyExists,
-                "it is no regular file, and is left alone",
+                "it is not a regular file, and is left alone",
             ));
         }
         Err(e) if e.kind() == io::ErrorKind::NotFound => {}
@@ -146,7 +146,7 @@ fn copy(from: impl Read, to: File, part: &Path) -> Result<Saved, Failure> {
     }
     let (header, contents) = verified.map_err(|error| match error {
         BackupError::Io(e) => Failure::new(format!(
-            "the download broke off: {e}; the server may have stopped, or have used up its \
+            "the download was interrupted: {e}; the server may have stopped, or have used up its \
              --bytes-out: try again"
         )),
         other => Failure::new(other),
@@ -260,13 +260,13 @@ struct Restore {
     /// Data directory of the server: empty, or not yet there
     #[arg(long)]
     data: PathBuf,
-    /// Number of the server in the new cluster
+    /// Id of the server in the new cluster
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     id: u64,
     /// All members of the new cluster and their peer addresses; the same list for each server
     #[arg(long, value_name = "1=ADDR,2=ADDR,…", value_parser = addresses::bootstrap)]
     bootstrap: addresses::Members,
-    /// Indexes to leave out, so that tokens from after the backup are not issued again; the same
+    /// Log indexes to skip, so that fencing tokens from after the backup are not reissued; the same
     /// for each server
     #[arg(long, value_name = "N", default_value_t = Job::SKIP)]
     skip: u64,

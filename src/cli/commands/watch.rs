@@ -24,7 +24,7 @@ use std::thread;
                   is in Jinja's syntax. `keys` has the values by key, without the prefix: {{ \
                   keys.port }}, or {% for name, value in keys|items %}. While a key that it needs \
                   is missing, the file stays as it is.\n\nCtrl-C and SIGTERM end it, with exit \
-                  code 0; so does the end of its reader, with 141.\n\nExamples:\n  copycat watch \
+                  code 0; a closed output pipe ends it with 141.\n\nExamples:\n  copycat watch \
                   config --values\n  copycat watch --prefix app/ --output json\n  copycat watch \
                   deploy/go --count 1 && ./deploy.sh\n  copycat watch --prefix web/ --template \
                   web.j2 --to web.conf --exec 'nginx -s reload'"

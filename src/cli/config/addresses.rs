@@ -59,7 +59,7 @@ pub(in crate::cli) fn reachable(text: &str) -> Result<String, String> {
         return Err(format!("{text} is not HOST:PORT"));
     }
     if is_wildcard(text) || port(text) == Some(0) {
-        return Err(format!("nobody can be reached at {text}: name the address that others dial"));
+        return Err(format!("{text} is not a dialable address: name the address that others dial"));
     }
     Ok(text.to_string())
 }
@@ -77,7 +77,7 @@ pub(in crate::cli) fn bootstrap(text: &str) -> Result<Members, String> {
             .parse()
             .ok()
             .filter(|&id| id > 0)
-            .ok_or_else(|| format!("{id} is no server number from 1"))?;
+            .ok_or_else(|| format!("{id} is not a server id (1 or higher)"))?;
         let address = reachable(address)?;
         if let Some((other, at)) =
             members.iter().find(|(other, at)| *other == id || are_same(at, &address))
@@ -115,8 +115,8 @@ impl Addresses<'_> {
         let Some(Members(members)) = self.bootstrap else {
             return match self.advertise_peer {
                 None if is_wildcard(self.peer) => wrong(format!(
-                    "--peer {} is what other servers would be given, and nobody can be reached \
-                     there: say --advertise-peer HOST:PORT",
+                    "--peer {} is what other servers would be given, and it is not a dialable \
+                     address: pass --advertise-peer HOST:PORT",
                     self.peer
                 )),
                 advertised => Ok(advertised.unwrap_or(self.peer).to_string()),
@@ -132,7 +132,7 @@ impl Addresses<'_> {
             let flag = if self.advertise_peer.is_some() { "--advertise-peer" } else { "--peer" };
             return wrong(format!(
                 "--bootstrap lists server {} at {listed}, and {flag} says {here}: give one \
-                 address, or, if the peers reach it at {listed}, say --advertise-peer {listed}",
+                 address, or, if the peers reach it at {listed}, pass --advertise-peer {listed}",
                 self.id
             ));
         }
@@ -157,8 +157,8 @@ impl Addresses<'_> {
         }
         if self.advertise_http.is_none() && is_wildcard(self.http) {
             return wrong(format!(
-                "--http {} is what other servers would tell clients, and nobody can be reached \
-                 there: say --advertise-http HOST:PORT",
+                "--http {} is what other servers would tell clients, and it is not a dialable \
+                 address: pass --advertise-http HOST:PORT",
                 self.http
             ));
         }

@@ -53,7 +53,7 @@ impl File {
         let opened = fs::File::open(&path).map_err(|e| wrong(&e))?;
         opened.take(MOST).read_to_string(&mut text).map_err(|e| wrong(&e))?;
         if text.len() as u64 == MOST {
-            return Err(wrong(&"this is no configuration file: it has 1 MiB or more"));
+            return Err(wrong(&"this is not a configuration file: it has 1 MiB or more"));
         }
         let entries = parse(&text).map_err(|(line, why)| wrong(&format!("line {line}: {why}")))?;
         Ok(Self { path, entries })
@@ -168,8 +168,8 @@ fn parse(text: &str) -> Result<Vec<Entry>, (usize, String)> {
         let key = key.get_ref().to_string();
         let Some(value) = value else {
             let text = format!(
-                "{key} is a text, a number, true, false, or a list of them; all settings stand at \
-                 the top, without [sections]"
+                "{key} is a text, a number, true, false, or a list of them; all settings go at \
+                 the top level, without [sections]"
             );
             return Err((line, text));
         };

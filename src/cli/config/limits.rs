@@ -51,8 +51,8 @@ pub(in crate::cli) struct Requests {
     #[arg(long, env = "COPYCAT_CONNECTIONS_PER_ADDRESS", value_name = "N", default_value_t = 4096,
           value_parser = clap::value_parser!(u32).range(1..))]
     connections_per_address: u32,
-    /// Memory for the long requests of all clients of a port [default: 128 MiB for HTTP, 64 MiB for
-    /// native clients]
+    /// Memory for the large requests of all clients of a port [default: 128 MiB for HTTP, 64 MiB
+    /// for native clients]
     #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u32).range(8 << 20..))]
     bytes_in: Option<u32>,
     /// Memory for the answers that the clients of a port have not accepted yet [default: 128 MiB

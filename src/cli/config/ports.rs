@@ -7,7 +7,7 @@ use std::net::ToSocketAddrs;
 use std::path::PathBuf;
 
 #[derive(Args)]
-#[command(next_help_heading = "Protection of the ports")]
+#[command(next_help_heading = "TLS and network security")]
 pub(in crate::cli) struct Ports {
     /// Use TLS on all ports, with ca.crt, server.crt and server.key of this directory
     #[arg(long, value_name = "DIR")]
@@ -33,7 +33,7 @@ pub(in crate::cli) struct Ports {
     /// Without TLS, allow an address for native clients that other machines can reach
     #[arg(long, value_name = "BOOL")]
     insecure_clients: Option<bool>,
-    /// Without TLS, allow each of the three that is not set to false
+    /// Without TLS, imply each --insecure-* flag that is not set to false
     #[arg(long, env = "COPYCAT_INSECURE")]
     insecure: bool,
 }
@@ -98,7 +98,7 @@ impl Ports {
             if !allowed.unwrap_or(self.insecure) {
                 return Err(wrong(format!(
                     "{flag} {address} is reachable from other machines: give --tls DIR (`copycat \
-                     cert init` makes it), use a loopback address, or say {switch}"
+                     cert init` makes it), use a loopback address, or pass {switch}"
                 )));
             }
             risks.push(format!("at {flag} {address}, {risk}"));

@@ -37,7 +37,7 @@ impl Tokens {
         }
         let enabling = server.enable_tokens();
         async_std::task::spawn(async {
-            let tell = |secret| out::line(format!("The admin token, told only once: {secret}"));
+            let tell = |secret| out::line(format!("The admin token, shown only once: {secret}"));
             match enabling.await.map(|secret| secret.map(tell)) {
                 Ok(None | Some(Ok(()))) | Err(copycat::Error::Closed) => {}
                 Ok(Some(Err(_))) => tracing::error!(

@@ -25,7 +25,7 @@ impl Answer {
 
     pub(in crate::cli) fn json(&self) -> Result<Value, Failure> {
         serde_json::from_slice(&self.body)
-            .map_err(|e| Failure::new(format!("the server's answer is no JSON: {e}")))
+            .map_err(|e| Failure::new(format!("the server's answer is not valid JSON: {e}")))
     }
 
     pub(in crate::cli) fn header(&self, name: &str) -> Option<&str> {

@@ -195,7 +195,7 @@ impl Client {
                 Ok(answer) if answer.is_of_a_proxy() && call.method != "GET" => {
                     return Err(unknown(
                         endpoint,
-                        &format!("HTTP {}, which no Copycat server says", answer.status),
+                        &format!("HTTP {}, which a Copycat server never returns", answer.status),
                     ));
                 }
                 Ok(answer) if answer.is_of_a_proxy() => refused = Some(answer),

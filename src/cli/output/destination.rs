@@ -16,7 +16,7 @@ pub(in crate::cli) fn part_of(file: &Path, force: bool) -> Result<PathBuf, Failu
             Err(Failure::with_code(text, 2))
         }
         Ok(_) if !force => Err(Failure::new(format!(
-            "{place} is there already: choose another name, or say --force"
+            "{place} is there already: choose another name, or pass --force"
         ))),
         _ => Ok(file.with_added_extension("part")),
     }

@@ -47,7 +47,7 @@ pub(crate) struct Settings {
     /// The session's timeout.
     pub(crate) timeout: Duration,
     pub(crate) name: String,
-    /// If the session expires, its locks are given to nobody for this long.
+    /// If the session expires, its locks stay unavailable for this long.
     pub(crate) lock_delay: Duration,
     /// True if a lost session is replaced with a new one.
     pub(crate) recover: bool,

@@ -173,7 +173,7 @@ pub enum Fatal {
     /// The state of this server differs from that of a majority.
     #[error(
         "the state at entry {index} differs from that of a majority ({own:08x}, not {agreed:08x}): \
-         this server must not answer from it; keep its directory for whoever looks into it, and \
+         this server must not answer from it; keep its directory for investigation, and \
          start it with an empty one"
     )]
     Diverged {

@@ -287,8 +287,11 @@ impl<M: StateMachine> Executor<M> {
         self.context.listen(false);
         for (&index, &Origin { time, session, next_timer }) in origins {
             let bytes = resolve(index).ok_or(SnapshotError::Missing(index))?;
-            let malformed =
-                || SnapshotError::Malformed(format!("entry {index} is no command of this machine"));
+            let malformed = || {
+                SnapshotError::Malformed(format!(
+                    "entry {index} is not a command of this state machine"
+                ))
+            };
             let operation = M::Codec::decode::<M::Command>(&bytes).ok_or_else(malformed)?;
             self.context.turn_to(index, time);
             self.context.next_timer = next_timer;

@@ -211,7 +211,10 @@ impl<'a> SnapshotReader<'a> {
     pub fn resolve<M: StateMachine>(&self, held: &Held) -> Result<M::Command, SnapshotError> {
         let bytes = self.operation(held)?;
         let malformed = || {
-            SnapshotError::Malformed(format!("entry {} is no command of this machine", held.index))
+            SnapshotError::Malformed(format!(
+                "entry {} is not a command of this state machine",
+                held.index
+            ))
         };
         M::Codec::decode(&bytes).ok_or_else(malformed)
     }
@@ -248,7 +251,7 @@ impl<'a> SnapshotReader<'a> {
         if left == 0 {
             Ok(())
         } else {
-            Err(SnapshotError::Malformed(format!("{left} bytes behind the end")))
+            Err(SnapshotError::Malformed(format!("{left} trailing bytes")))
         }
     }
 }

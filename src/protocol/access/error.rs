@@ -82,10 +82,10 @@ pub enum AccessError {
     #[error("the token has too many connections to this server")]
     TooManyConnections,
     /// Tokens are on already.
-    #[error("tokens are on already, and the first one is told only once")]
+    #[error("tokens are on already, and the first one is shown only once")]
     Enabled,
     /// Tokens are off.
-    #[error("tokens are off: turn them on first")]
+    #[error("tokens are off: run copycat auth enable first")]
     Disabled,
     /// A role does not exist.
     #[error("there is no such role")]
@@ -100,10 +100,10 @@ pub enum AccessError {
     #[error("token {0} has this role: revoke it first, or take the rights out of the role")]
     RoleInUse(u64),
     /// No administrator would be left.
-    #[error("this is the last token with the role admin and no end: create another one first")]
+    #[error("this is the last token with the role admin and no expiry: create another one first")]
     LastAdmin,
     /// A bound of the table is exceeded.
-    #[error("there are as many roles or tokens as there may be: delete some")]
+    #[error("the limit of roles or tokens is reached: delete some")]
     Full,
 }
 

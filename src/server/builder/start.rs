@@ -117,7 +117,7 @@ fn told_address(settings: &Settings, peer: &str) -> Result<String, ServerError> 
     let told = settings.advertise_peer.as_ref().or(listed).map_or(peer, String::as_str);
     if told.parse::<SocketAddr>().is_ok_and(|at| at.ip().is_unspecified()) {
         return Err(ServerError::new(format!(
-            "other servers would be given the peer address {told}, where nobody can be reached: \
+            "other servers would be given the peer address {told}, which is not dialable: \
              advertise another one"
         )));
     }
@@ -330,7 +330,7 @@ pub(in crate::server) fn start(
     }
     // A vote for server 0 is recorded as none, so it could be given twice.
     if settings.id == 0 || settings.bootstrap.iter().any(|(id, _)| *id == 0) {
-        return Err(ServerError::new("0 is no server's id: the first is 1"));
+        return Err(ServerError::new("0 is not a valid server id: the first is 1"));
     }
     let peer = peer_address(&settings)?;
     let told = told_address(&settings, &peer)?;

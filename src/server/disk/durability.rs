@@ -71,12 +71,12 @@ fn note(meta: &mut Meta, durability: Durability, cache: Cache, has_failed: bool)
 /// leader. A single server continues with what it has, because there is nobody to ask.
 pub(in crate::server) fn after_power_loss(meta: &mut Meta, alone: bool, last_index: u64) -> String {
     let why = "the disk or the power failed while it ran with a durability below always and was \
-               not at rest, so that the last writes that it acknowledged may be gone";
+         not idle, so that the last writes that it acknowledged may be gone";
     if alone {
         return format!(
             "{why}; there is no other server to ask: it goes on with what it has, through entry \
              {last_index}; check your latest writes, and if you use fencing tokens, stop it and \
-             run copycat recover: they may go back otherwise"
+             run copycat recover: tokens may be reissued otherwise"
         );
     }
     meta.lost = true;

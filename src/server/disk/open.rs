@@ -124,8 +124,8 @@ pub(in crate::server) fn look_at_rights(settings: &Settings, storage: &Storage<A
     {
         let (id, place) = (settings.id, place(settings));
         tracing::warn!(
-            "server {id}: others than its owner may look into {place} ({mode:04o}), where all keys \
-             and values are: chmod -R go= {place}"
+            "server {id}: users other than its owner can access {place} ({mode:04o}), where all \
+             keys and values are: chmod -R go= {place}"
         );
     }
 }
@@ -148,7 +148,7 @@ pub(in crate::server) fn open(
             if traces.filled && traces.used {
                 tracing::warn!(
                     "server {}: {} holds nothing but LOCK: the files of an earlier start are gone \
-                     (is the right disk mounted?); this server begins anew: if that is wrong, \
+                     (is the right disk mounted?); this server starts empty: if that is wrong, \
                      stop it",
                     settings.id,
                     place(settings)
@@ -172,7 +172,7 @@ fn look_at_small_files(settings: &Settings, storage: &Storage<AnyDisk>) -> Resul
     let (id, place) = (settings.id, place(settings));
     if let Some(name) = storage.opened().meta_lost {
         tracing::warn!(
-            "server {id}: {place}: {name} was missing or damaged; it is made anew from its copy; \
+            "server {id}: {place}: {name} was missing or damaged; it is rebuilt from its copy; \
              check the disk"
         );
     }
@@ -185,7 +185,7 @@ fn look_at_small_files(settings: &Settings, storage: &Storage<AnyDisk>) -> Resul
     };
     if storage.last_index() > 0 {
         tracing::warn!(
-            "server {id}: {place}: {damage}; it is made anew from the log; check the disk"
+            "server {id}: {place}: {damage}; it is rebuilt from the log; check the disk"
         );
     } else if !settings.join.is_empty() {
         tracing::warn!(
@@ -214,8 +214,8 @@ fn look_for_mixed_files(
     }
     Err(ServerError::new(format!(
         "{}: meta-0 and meta-1 are of cluster {own:032x}, and configuration is of cluster \
-         {known:032x}; nothing was changed: bring back the files of this server; if only \
-         configuration is another's, delete it: a start rebuilds it from the log",
+         {known:032x}; nothing was changed: bring back the files of this server; if only the \
+         file configuration is from another cluster, delete it: a start rebuilds it from the log",
         place(settings)
     )))
 }
@@ -256,13 +256,13 @@ fn look_for_older_log(
     };
     if alone {
         return Err(ServerError::new(format!(
-            "{place}: {what}; nothing was changed; bring back the files of then, or make a new \
+            "{place}: {what}; nothing was changed; bring back the latest files, or make a new \
              cluster of what is here: copycat recover {place} --to DIR --bootstrap {id}=ADDR"
         )));
     }
     tracing::warn!(
-        "server {id}: {place}: {what}; it counts for nothing until it has all of the log again \
-         from its leader; wait for that"
+        "server {id}: {place}: {what}; it does not count towards a quorum until it has all of \
+         the log again from its leader; wait for that"
     );
     meta.lost = true;
     Ok(())
@@ -378,7 +378,7 @@ fn repair(
         if damage.is_missing() {
             "nothing was deleted"
         } else {
-            "the damaged file stays for a look"
+            "the damaged file is kept for inspection"
         }
     );
     Ok(storage)

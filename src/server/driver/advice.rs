@@ -8,7 +8,7 @@ const ADVICE: [(&str, &str); 13] = [
          export; once the damaged value is written again, take a snapshot",
     ),
     (
-        "has another state",
+        "has diverged",
         "unless one of them stops now, clients get differing answers: look for a clock, a random \
          number or a hash order in the state machine",
     ),

@@ -40,7 +40,7 @@ impl Driver {
             } else {
                 format!("the disk of server {member}")
             };
-            tracing::info!("server {id}: {whose} has room again");
+            tracing::info!("server {id}: {whose} has free space again");
         } else if member == id && storage.is_denied() {
             tracing::warn!(
                 "server {id}: its disk is full: bytes are free, but no log file can be created: \
@@ -48,15 +48,16 @@ impl Driver {
             );
         } else if member == id {
             tracing::warn!(
-                "server {id}: its disk is full: {} MiB are free, too little for the next log file \
-                 and the {} MiB that are kept for deletes, snapshots and compaction: make room, or \
-                 delete keys",
+                "server {id}: its disk is full: {} MiB are free, too little for the next log \
+                 file and the {} MiB that are kept for deletes, snapshots and compaction: free \
+                 up space, or delete keys",
                 storage.available().unwrap_or(0) >> 20,
                 mib(storage.reserve())
             );
         } else {
             tracing::warn!(
-                "server {id}: the disk of server {member} is full: make room there, or delete keys"
+                "server {id}: the disk of server {member} is full: free up space there, or \
+                 delete keys"
             );
         }
     }

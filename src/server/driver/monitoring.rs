@@ -79,7 +79,8 @@ impl Driver {
         let (measured, monitor) = (&mut self.measured, &self.door.monitor);
         match (std::mem::replace(&mut measured.is_hung, status.is_hung), status.is_hung) {
             (false, true) => tracing::warn!(
-                "server {}: a flush hangs, so it counts for no write: check the disk",
+                "server {}: a flush hangs, so this server cannot acknowledge writes: check the \
+                 disk",
                 self.id
             ),
             (true, false) => tracing::info!("server {}: the flush has ended", self.id),

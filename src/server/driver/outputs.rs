@@ -34,7 +34,7 @@ impl Driver {
                 Output::Refused { peer, removed, .. }
                     if removed || !self.engine.configuration().members.contains_key(&peer) =>
                 {
-                    debug!("server {}: ignored server {peer}, which is no member", self.id);
+                    debug!("server {}: ignored server {peer}, which is not a member", self.id);
                 }
                 Output::Refused { peer, identity, .. } => {
                     warn!(

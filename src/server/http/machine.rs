@@ -16,7 +16,7 @@ fn read<T: DeserializeOwned>(json: Value) -> Result<T, Unanswered> {
 /// Converts an output to JSON. A type that JSON cannot represent is a bug of the state machine.
 fn shown<T: Serialize>(output: &T) -> Result<Value, Unanswered> {
     serde_json::to_value(output).map_err(|e| {
-        tracing::error!("an answer of the state machine is no JSON: {e}");
+        tracing::error!("an answer of the state machine is not valid JSON: {e}");
         Unanswered::Failed(Refusal::Internal)
     })
 }

@@ -163,6 +163,6 @@ impl Job {
 }
 
 fn broken(why: &dyn std::fmt::Display) -> Refusal {
-    tracing::error!("a backup broke off: {why}");
+    tracing::error!("a backup was interrupted: {why}");
     Refusal::Internal
 }

@@ -128,8 +128,8 @@ pub(super) fn server(view: &View, started: Duration) -> ServerView {
 /// Returns problems that operators should know about but that do not make the server unready.
 pub(super) fn notes(view: &View) -> Vec<String> {
     let full = view.full.iter().map(|id| match *id == view.status.id {
-        true => "the disk of this server is full: make room, or delete keys".to_string(),
-        false => format!("the disk of server {id} is full: make room there, or delete keys"),
+        true => "the disk of this server is full: free up space, or delete keys".to_string(),
+        false => format!("the disk of server {id} is full: free up space there, or delete keys"),
     });
     view.unreached.iter().map(|one| format!("cannot reach {one}")).chain(full).collect()
 }

@@ -154,7 +154,7 @@ impl Hall {
                     .await
             }
             Greeting::Peer(_) if !self.peers => {
-                Err(io::Error::other("a server at the address of the clients"))
+                Err(io::Error::other("a peer connected to the client port"))
             }
             Greeting::Peer(hello) => self.greeted(reader, writer, *hello, proof, place).await,
         }
@@ -288,8 +288,8 @@ impl Hall {
                 }
                 if let Err(rejection) = door.judge(hello) {
                     info!(
-                        "server {}: server {from} is let in no longer, and is told when it comes: \
-                         {rejection}",
+                        "server {}: server {from} is no longer admitted, and is told when it \
+                         reconnects: {rejection}",
                         door.me.id
                     );
                     shut = true;
@@ -317,7 +317,7 @@ impl Hall {
                 }
                 // Only members may forward requests.
                 Frame::Request { .. } if !guest.member => {
-                    return Err(io::Error::other("a request of no member"));
+                    return Err(io::Error::other("a request from a non-member"));
                 }
                 Frame::Request { id, request, timeout_ms } => {
                     let timeout = Duration::from_millis(timeout_ms);

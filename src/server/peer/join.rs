@@ -150,8 +150,9 @@ pub(crate) fn check_unclaimed(
     let mut claims = pin!(accepted.map(claim).buffer_unordered(CONNECTIONS).filter_map(ready));
     match runtime::block_on(runtime::timeout(REDIALED, claims.next())) {
         Ok(Some((from, cluster))) => Err(format!(
-            "server {from} dials this server as a member of cluster {cluster:032x}, so it begins \
-             no second one: bring its directory back, or change to --join and then remove it there"
+            "server {from} dials this server as a member of cluster {cluster:032x}, so it will \
+             not bootstrap a second cluster: bring its directory back, or change to --join and \
+             then remove it there"
         )),
         _ => Ok(()),
     }

@@ -130,7 +130,7 @@ impl Place {
     pub(crate) async fn keep<T>(&self, what: impl Future<Output = io::Result<T>>) -> io::Result<T> {
         let left = async {
             let _ = self.leave.recv().await;
-            Err(io::Error::other("its place is another's"))
+            Err(io::Error::other("another connection took its slot"))
         };
         what.or(left).await
     }

@@ -151,5 +151,5 @@ fn broken_files_are_not_adopted_and_good_ones_need_no_signal() {
     certs.run("renew", &["--days", "10"]);
     wait_for("the next look at the files", || (end() < before).then_some(()));
     rest(&mut open);
-    assert!(served(&brief, server.http).is_none(), "its certificate has ended");
+    assert!(served(&brief, server.http).is_none(), "its certificate has expired");
 }

@@ -129,10 +129,10 @@ fn server_refuses_to_start_with_open_ports_or_unusable_certificates() {
     for (settings, why) in [
         (format!("tls = '{here}servers/2'"), "not a certificate of server 1"),
         (format!("tls = '{here}servers/10.9.9.9'"), "not a certificate of server 1"),
-        (format!("tls = '{here}ended'"), "it has ended"),
+        (format!("tls = '{here}ended'"), "it has expired"),
         (format!("tls = '{here}none'"), "no such file"),
         (format!("tls = '{here}'\ntls-key = '{there}server.key'"), "not the key of"),
-        (format!("tls = '{here}'\ntls-ca = '{there}ca.crt'"), "of no CA in"),
+        (format!("tls = '{here}'\ntls-ca = '{there}ca.crt'"), "not issued by any CA in"),
         (format!("tls-ca = '{here}ca.crt'"), "TLS needs --tls DIR"),
         ("tls-require-client = true".into(), "TLS needs --tls DIR"),
     ] {

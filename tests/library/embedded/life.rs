@@ -221,9 +221,9 @@ fn builder_errors_name_the_cause() {
     assert!(told(nowhere).contains("no storage"));
     assert!(told(builder(&network, None, 4).bootstrap(list())).contains("server 4"));
     assert!(told(builder(&network, None, 4).join(Vec::<String>::new())).contains("join"));
-    assert!(told(builder(&network, None, 0).join([at(1)])).contains("0 is no server's id"));
+    assert!(told(builder(&network, None, 0).join([at(1)])).contains("0 is not a valid server id"));
     let listed = builder(&network, None, 1).bootstrap([(1, at(1)), (0, at(2))]);
-    assert!(told(listed).contains("0 is no server's id"));
+    assert!(told(listed).contains("0 is not a valid server id"));
     let homeless =
         Server::<Tally>::builder(1).storage(Storage::Memory).transport(network.host("a"));
     assert!(told(homeless.join(["b"])).contains("peer address"));

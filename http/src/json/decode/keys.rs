@@ -54,7 +54,7 @@ fn confirmed(range: &KeyRange, limit: u64, all: bool) -> Result<u64, Fault> {
     if *range == KeyRange::default() && !all {
         return Err(Fault::bad(
             "all",
-            "an empty prefix, or none, deletes every key: say so with all=true",
+            "an empty prefix, or none, deletes every key: confirm with all=true",
         ));
     }
     match limit {
@@ -90,7 +90,10 @@ pub(super) fn delete_op(mut shape: DeleteOp) -> Result<Operation, Fault> {
     let (name, encoding) = (shape.key.take(), shape.key_encoding.take());
     if let Some(name) = name {
         if shape != DeleteOp::default() {
-            return Err(Fault::bad("key", "not together with a prefix, a range, limit or all"));
+            return Err(Fault::bad(
+                "key",
+                "cannot be combined with a prefix, a range, limit or all",
+            ));
         }
         return Ok(Operation::Delete { key: key(name, encoding)? });
     }
@@ -105,7 +108,7 @@ pub(super) fn put_op(mut shape: Put, bounds: Bounds<'_>) -> Result<Operation, Fa
     match (ephemeral, session) {
         (false, None) => Ok(Operation::Put { key, value, content_type, ttl_ms }),
         (false, Some(_)) => Err(Fault::bad("session", "only together with ephemeral")),
-        (true, Some(0)) => Err(Fault::bad("session", "0 is no session: they are numbered from 1")),
+        (true, Some(0)) => Err(Fault::bad("session", "0 is not a session id: ids start at 1")),
         (true, None) if !bounds.session => Err(Fault::bad("ephemeral", NO_SESSION)),
         (true, session) => {
             let session = session.unwrap_or(0);

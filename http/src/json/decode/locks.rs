@@ -32,8 +32,8 @@ pub(crate) fn alone(shape: Command, bounds: Bounds<'_>, has_token: bool) -> Resu
 pub(super) fn request_at_once(shape: LockCommand) -> Result<backend::Command, Fault> {
     let request = request(shape)?;
     if request.wait.is_some() {
-        let detail = "only a command that is sent alone and without a token waits: give queue, and \
-                      be told by an event";
+        let detail = "only a command that is sent alone and without a token waits: use queue, \
+             and wait for the event";
         return Err(Fault::bad("wait", detail));
     }
     Ok(request.command(0))
@@ -52,7 +52,7 @@ fn request(shape: LockCommand) -> Result<LockRequest, Fault> {
         Some(wait) if wait <= LONGEST_WAIT => Ok(wait),
         Some(_) => Err(Fault::new(Code::BadDuration, "wait", "give at most 5m")),
         None => {
-            let detail = format!("{text:?} is no duration: write 1500ms, 30s or 5m");
+            let detail = format!("{text:?} is not a duration: write 1500ms, 30s or 5m");
             Err(Fault::new(Code::BadDuration, "wait", detail))
         }
     });
@@ -86,13 +86,18 @@ pub(crate) fn permits(
 ) -> Result<Option<Permits>, Fault> {
     let Some(limit) = limit else {
         return match count {
-            Some(_) => Err(Fault::bad("permits", "needs limit: how many the lock has")),
+            Some(_) => {
+                Err(Fault::bad("permits", "needs limit: the semaphore's total number of permits"))
+            }
             None => Ok(None),
         };
     };
     let count = count.unwrap_or(1);
     if has_mode {
-        return Err(Fault::bad("mode", "not together with limit: a semaphore is always shared"));
+        return Err(Fault::bad(
+            "mode",
+            "cannot be combined with limit: a semaphore is always shared",
+        ));
     }
     if !(1..=LOCK_PERMITS).contains(&limit) {
         return Err(Fault::bad("limit", format!("give 1 to {LOCK_PERMITS}")));

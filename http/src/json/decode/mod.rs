@@ -167,7 +167,10 @@ pub(crate) fn claims(
         }
         match request.sequence {
             Some(_) if n > 0 => {
-                return fault("sequence", "a batch has one number, which its first object bears");
+                return fault(
+                    "sequence",
+                    "a batch has one sequence number: set it on the first command",
+                );
             }
             Some(_) => sequence = (format!("[{n}].sequence"), request.sequence),
             None => {}
@@ -316,7 +319,7 @@ fn one(shape: Command, bounds: Bounds<'_>, read_bytes: u64) -> Result<backend::C
 fn of_another(shape: Revoke) -> Result<(Vec<u8>, u64), Fault> {
     let lock = lock(shape.lock, shape.lock_encoding)?;
     if shape.session == 0 {
-        return Err(Fault::bad("session", "0 is no session"));
+        return Err(Fault::bad("session", "0 is not a session id"));
     }
     Ok((lock, shape.session))
 }
@@ -374,8 +377,8 @@ fn guarded(shape: Guarded, bounds: Bounds<'_>, read_bytes: u64) -> Result<backen
 pub(crate) fn watch(shape: Watch) -> Result<backend::Command, Fault> {
     let Watch { key: name, key_encoding, prefix, prefix_encoding, all, values } = shape;
     let target = match (name, prefix) {
-        (Some(_), Some(_)) => return Err(Fault::bad("prefix", "not together with key")),
-        (Some(_), None) if all => return Err(Fault::bad("all", "not together with key")),
+        (Some(_), Some(_)) => return Err(Fault::bad("prefix", "cannot be combined with key")),
+        (Some(_), None) if all => return Err(Fault::bad("all", "cannot be combined with key")),
         (Some(name), None) => Target::Key(key(name, key_encoding)?),
         (None, prefix) => {
             let given = prefix.is_some();
@@ -384,7 +387,7 @@ pub(crate) fn watch(shape: Watch) -> Result<backend::Command, Fault> {
                 true if given => {
                     return Err(Fault::bad(
                         "all",
-                        "an empty prefix is every key: say so with all=true",
+                        "an empty prefix is every key: confirm with all=true",
                     ));
                 }
                 true => return Err(Fault::bad("key", "missing: name a key or a prefix")),

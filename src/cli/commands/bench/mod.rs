@@ -69,7 +69,7 @@ pub(in crate::cli) struct Bench {
     #[arg(long, default_value_t = 256,
         value_parser = clap::value_parser!(u32).range(0..=1024 * 1024))]
     value_size: u32,
-    /// Prefix of the keys, which are deleted at the end; another one must have no keys yet
+    /// Prefix of the keys, which are deleted at the end; a custom prefix must be unused
     #[arg(long, default_value = PREFIX)]
     prefix: String,
     /// Keep the keys at the end

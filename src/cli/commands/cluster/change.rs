@@ -28,7 +28,7 @@ fn one_of(types: [Type; 2]) -> impl TypedValueParser<Value = MemberType> {
 #[derive(Args)]
 #[command(after_help = "Example:\n  copycat cluster promote 4")]
 pub(super) struct Promote {
-    /// Number of the member
+    /// Id of the member
     id: u64,
     /// New type; passive is a promotion for a reserve member
     #[arg(long, value_parser = one_of([Type::Active, Type::Passive]), default_value = "active")]
@@ -40,7 +40,7 @@ pub(super) struct Promote {
 #[derive(Args)]
 #[command(after_help = "Example:\n  copycat cluster demote 2 --to reserve")]
 pub(super) struct Demote {
-    /// Number of the member
+    /// Id of the member
     id: u64,
     /// New type [default: passive, but a reserve member stays one]
     #[arg(long, value_parser = one_of([Type::Passive, Type::Reserve]))]
@@ -52,7 +52,7 @@ pub(super) struct Demote {
 #[derive(Args)]
 #[command(after_help = "Example:\n  copycat cluster remove 3")]
 pub(super) struct Remove {
-    /// Number of the member
+    /// Id of the member
     id: u64,
     #[command(flatten)]
     how: How,
@@ -68,20 +68,18 @@ pub(super) struct Leave {
 #[derive(Args)]
 #[command(after_help = "Example:\n  copycat cluster transfer 2")]
 pub(super) struct Transfer {
-    /// Number of the member that is to lead
+    /// Id of the member that is to lead
     id: u64,
     #[command(flatten)]
     target: Target,
 }
 
 #[derive(Args)]
-#[command(
-    after_help = "Leadership goes to the voter with the highest priority as soon as that is \
-                        in step. A member with priority 0 leads only while no other \
-                        can.\n\nExample:\n  copycat cluster priority 2 9"
-)]
+#[command(after_help = "Leadership goes to the voter with the highest priority as soon as it has \
+                        caught up. A member with priority 0 leads only while no other \
+                        can.\n\nExample:\n  copycat cluster priority 2 9")]
 pub(super) struct Priority {
-    /// Number of the member
+    /// Id of the member
     id: u64,
     /// New priority, 0 to 9; members have 5 at first
     #[arg(value_parser = clap::value_parser!(u64).range(0..=9))]
@@ -94,7 +92,7 @@ pub(super) struct Priority {
 struct How {
     #[command(flatten)]
     target: Target,
-    /// Make the change even if the remaining voters can form no majority; then nothing is written
+    /// Make the change even if the remaining voters cannot form a quorum; then nothing is written
     /// until others come back
     #[arg(long)]
     force: bool,
@@ -220,7 +218,7 @@ impl How {
         let after = caught_up(client, id, after, CATCHING_UP)?;
         let is = match member(&after, id) {
             Some(m) => format!("server {id} is {}", type_of(m)),
-            None => format!("server {id} is no member any more"),
+            None => format!("server {id} is no longer a member"),
         };
         out::of_change(out::line(format_args!("after:  {}\n{is}", Tolerance::of(&after))))
     }

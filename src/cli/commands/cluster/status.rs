@@ -20,13 +20,11 @@ const ELECTION: Duration = Duration::from_secs(2);
 const NOBODY: &str = "there is no leader: a majority of the servers must run and reach each other";
 
 #[derive(Args)]
-#[command(
-    after_help = "Whichever server is asked, the leader is asked in turn: only it knows how far \
-                  each member is. The first lines say whose view it is and how old; without a \
-                  leader, what cannot be known is not told, and the exit code is 1.\n\n\
+#[command(after_help = "The request is forwarded to the leader, which alone knows each member's \
+                  progress. The first lines say whose view it is and how old; without a leader, \
+                  unknown values are omitted, and the exit code is 1.\n\n\
                   Examples:\n  copycat cluster status --endpoint http://127.0.0.1:8701\n  \
-                  copycat status --watch"
-)]
+                  copycat status --watch")]
 pub(in crate::cli) struct Status {
     /// Print it again every second, until Ctrl-C
     #[arg(long)]
@@ -132,7 +130,10 @@ impl Seen {
                  knows, and it cannot be asked from here ({why})"
             ),
             Whose::Leaderless => {
-                format!("as {by} sees it, which knows no leader: who else runs, it cannot know")
+                format!(
+                    "as {by} sees it, which knows no leader: the state of the other members \
+                     is unknown"
+                )
             }
         }
     }

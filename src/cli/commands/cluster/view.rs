@@ -41,9 +41,9 @@ pub(super) fn full(cluster: &Value) -> String {
     let ids: Vec<String> = members.map(|m| cell(&m["id"])).collect();
     match ids.as_slice() {
         [] => String::new(),
-        [id] => format!("\nthe disk of server {id} is full: make room there, or delete keys"),
+        [id] => format!("\nthe disk of server {id} is full: free up space there, or delete keys"),
         _ => format!(
-            "\nthe disks of servers {} are full: make room there, or delete keys",
+            "\nthe disks of servers {} are full: free up space there, or delete keys",
             ids.join(", ")
         ),
     }
@@ -82,7 +82,7 @@ impl Tolerance {
     /// Returns the text for a view that does not show which voters are available.
     pub(super) fn unknown(self) -> String {
         format!(
-            "which of them run only the leader knows: {} of the {} voters must run and reach each \
+            "only the leader knows which are running: {} of the {} voters must run and reach each \
              other",
             self.voters / 2 + 1,
             self.voters
@@ -100,10 +100,10 @@ impl fmt::Display for Tolerance {
         write!(f, "{} of {} voters available, ", self.available, self.voters)?;
         match self.spare() {
             Some(spare) if spare < self.full => {
-                f.write_str("but too few have room: writes are refused")
+                f.write_str("but too few have free disk space: writes are refused")
             }
             Some(spare) => write!(f, "can lose {}", spare - self.full),
-            None => f.write_str("which is no majority: nothing is written"),
+            None => f.write_str("which is not a majority: nothing is written"),
         }
     }
 }
@@ -129,7 +129,7 @@ mod tests {
         assert_eq!(told(&[up, up, down]), "2 of 3 voters available, can lose 0");
         assert_eq!(
             told(&[up, down]),
-            "1 of 2 voters available, which is no majority: nothing is written"
+            "1 of 2 voters available, which is not a majority: nothing is written"
         );
         let mut stuck = cluster(&[up, up, up]);
         stuck["members"][0]["lag_ms"] = STUCK_MS.into();

@@ -89,7 +89,7 @@ impl Kept {
         let paths: Vec<_> = self.there.iter().map(|&id| directory(data, id)).collect();
         let has_files = |path: &Path| path.read_dir().is_ok_and(|mut all| all.next().is_some());
         if let Some(path) = paths.iter().find(|path| has_files(path) && !is_of_one_server(path)) {
-            let text = format!("{} is no data directory: nothing was deleted", path.display());
+            let text = format!("{} is not a data directory: nothing was deleted", path.display());
             return Err(Failure::with_code(text, 2));
         }
         paths.iter().try_for_each(|path| {

@@ -156,12 +156,12 @@ fn voters(seen: &[Seen]) -> Finding {
     match voters {
         1 => Finding::advice(
             "voters",
-            "one server has everything, and nothing works without it",
+            "the only voter is a single point of failure",
             "add two: copycat server --join",
         ),
         n if n % 2 == 0 => Finding::advice(
             "voters",
-            format!("{n} voters can lose {}, as {} could", n / 2 - 1, n - 1),
+            format!("{n} voters can lose {}, no more than {} could", n / 2 - 1, n - 1),
             "add one, or make one passive: copycat cluster demote",
         ),
         n if lost > 0 => Finding::advice(
@@ -206,13 +206,14 @@ fn clocks(seen: &[Seen]) -> Finding {
     let off: Vec<String> = seen
         .iter()
         .filter(|one| one.apart > APART)
-        .map(|one| format!("that of server {} by {} s", one.id(), one.apart.as_secs()))
+        .map(|one| format!("server {} by {} s", one.id(), one.apart.as_secs()))
         .collect();
     if off.is_empty() {
-        return Finding::ok("clock", "the servers' clocks are that of this machine");
+        return Finding::ok("clock", "the servers' clocks match this machine's");
     }
     let text = format!("clocks differ from that of this machine: {}", off.join(", "));
-    let remedy = "synchronise them (chrony, systemd-timesyncd): times in logs are compared";
+    let remedy =
+        "synchronise them (chrony, systemd-timesyncd): otherwise log timestamps cannot be compared";
     Finding::advice("clock", text, remedy)
 }
 
@@ -247,7 +248,7 @@ fn addresses(seen: &[Seen]) -> Option<Finding> {
 fn state(one: &Seen) -> Option<Finding> {
     let id = one.id();
     if let Some(index) = one.server["diverged_index"].as_u64() {
-        let text = format!("server {id} has another state than a member at entry {index}");
+        let text = format!("server {id} has diverged from another member at entry {index}");
         return Some(Finding::fault("state", text, "stop writes, and read the log of that server"));
     }
     if one.server["log_lost"] == true {
@@ -256,7 +257,7 @@ fn state(one: &Seen) -> Option<Finding> {
     }
     if one.member["disk_full"] == true {
         let text = format!("the disk of server {id} is full");
-        return Some(Finding::fault("disk", text, "make room there, or delete keys"));
+        return Some(Finding::fault("disk", text, "free up space there, or delete keys"));
     }
     let behind = one.member["lag_ms"].as_u64().filter(|&ms| ms > BEHIND);
     behind.filter(|_| !one.server.is_null() && one.member["type"] != "reserve").map(|ms| {
@@ -358,7 +359,9 @@ mod tests {
     fn what_would_be_better_is_named() {
         let told =
             |finding: Finding| format!("{} → {}", finding.text, finding.remedy.unwrap_or_default());
-        assert!(told(voters(&three()[..2])).starts_with("2 voters can lose 0, as 1 could → "));
+        assert!(
+            told(voters(&three()[..2])).starts_with("2 voters can lose 0, no more than 1 could → ")
+        );
         let mut all = three();
         all[1].server["version"] = "0.0.1".into();
         assert!(told(versions(&json!({ "level": 2 }), &all)).contains("0.0.1 and"));

@@ -82,7 +82,10 @@ fn file_system(directory: &Path, found: &StatFs) -> Option<Finding> {
             let text = format!("{place} is in memory: nothing there survives a restart");
             return Some(Finding::fault("disk", text, "use a directory on a disk"));
         }
-        0x794c_7630 => ("in a container's own layer, which ends with it", "mount a volume there"),
+        0x794c_7630 => (
+            "in a container's writable layer, which is deleted with the container",
+            "mount a volume there",
+        ),
         0x6969 | 0xff53_4d42 | 0xfe53_4d42 => ("on a network share", "use a local disk"),
         0x6573_5546 => ("on a FUSE file system", "use ext4 or XFS on a local disk"),
         _ => return None,
@@ -94,7 +97,7 @@ fn room(directory: &Path, free: u64, all: u64) -> Finding {
     let (place, gib) = (directory.display(), |bytes: u64| bytes as f64 / f64::from(1 << 30));
     let text = format!("{:.1} of {:.1} GiB are free in {place}", gib(free), gib(all));
     if free < LITTLE {
-        let remedy = "make room: a log needs space for snapshots and compaction";
+        let remedy = "free up space: the log needs it for snapshots and compaction";
         return Finding::advice("disk", text, remedy);
     }
     Finding::ok("disk", text)

@@ -11,15 +11,14 @@ use serde_json::{Value, json};
 use std::path::PathBuf;
 
 #[derive(Args)]
-#[command(
-    after_help = "Looks at the cluster of --endpoint, at each of its servers, and at this machine, \
-                  and changes nothing. Each line is a finding: `ok`, `advice` (it works, and would \
-                  work better), `fault` or `skipped`; an arrow says what to do. To judge a \
-                  server's disk, the command writes to an unnamed file in its data directory for \
-                  at most two seconds: run it there, as the server's user.\n\nExit codes: 0 there \
-                  is no fault, 1 there is one, or no server answers.\n\nExamples:\n  copycat \
-                  doctor\n  copycat doctor --data /var/lib/copycat --endpoint http://10.0.0.1:8700"
-)]
+#[command(after_help = "Looks at the cluster of --endpoint, at each of its servers, and at this \
+                  machine, and changes nothing. Each line is a finding: `ok`, `advice` (it \
+                  works, and would work better), `fault` or `skipped`; an arrow says what to do. \
+                  To measure a server's fsync latency, the command writes to an unnamed file in \
+                  its data directory for at most two seconds: run it there, as the server's \
+                  user.\n\nExit codes: 0 there is no fault, 1 there is one, or no server \
+                  answers.\n\nExamples:\n  copycat doctor\n  copycat doctor --data \
+                  /var/lib/copycat --endpoint http://10.0.0.1:8700")]
 pub(in crate::cli) struct Doctor {
     /// Data directory of a server on this machine [default: that of the configuration file]
     #[arg(long, env = "COPYCAT_DATA")]

@@ -68,7 +68,7 @@ fn parse(line: &[u8]) -> Result<Line, String> {
         return Ok(Line::Nothing);
     }
     let Value::Object(mut put) = serde_json::from_slice(line).map_err(|e| e.to_string())? else {
-        return Err("it is no JSON object".into());
+        return Err("it is not a JSON object".into());
     };
     if put.get("end") == Some(&true.into()) && !put.contains_key("key") {
         return Ok(Line::Nothing);

@@ -101,7 +101,7 @@ pub(super) fn send_stdin(control: &UnixStream, stdin: BorrowedFd<'_>) -> io::Res
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let (mut rights, stdin) = (SendAncillaryBuffer::new(&mut space), [stdin]);
     if !rights.push(SendAncillaryMessage::ScmRights(&stdin)) {
-        return Err(io::Error::other("there is no room for a descriptor"));
+        return Err(io::Error::other("there is no buffer space for a file descriptor"));
     }
     sendmsg(control.as_fd(), &[IoSlice::new(b"\n")], &mut rights, SendFlags::empty())?;
     Ok(())

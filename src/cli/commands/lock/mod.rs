@@ -45,20 +45,21 @@ const LOOK: Duration = Duration::from_millis(100);
 #[derive(Args)]
 #[command(
     after_help = "CMD finds COPYCAT_LOCK_NAME, COPYCAT_LOCK_TOKEN and COPYCAT_SESSION in its \
-                  environment. The token is higher than all before it: hand it on with what CMD \
-                  writes, so that others can refuse the writes of an earlier holder.\n\nCMD, and \
-                  all that it started, is dead before others can get the lock. If no server takes \
-                  a keep-alive in time, it gets SIGTERM, and SIGKILL before the ttl is over: the \
-                  grace between them is a quarter of the ttl, at most 5 s. SIGTERM, SIGINT and \
-                  SIGHUP end it in the same way, and so does the end of this process, also by kill \
-                  -9; Ctrl-C at a terminal is left to CMD. What it leaves running when it ends is \
-                  ended, too, before the lock is released. A lock that is revoked may be \
-                  another\'s at once.\n\nExit codes: CMD's own (128 + N if signal N ended it), 69 \
-                  no server could be asked, 70 the lock was lost, 75 the lock was not obtained, \
-                  126 CMD cannot be run, 127 there is no CMD, 2 wrong usage; 128 + N if signal N \
-                  came before CMD ran.\n\nExamples:\n  copycat lock backup -- ./backup.sh\n  \
-                  copycat lock deploy --wait 5m --ttl 30s -- make deploy\n  copycat lock report \
-                  --shared -- sh -c 'echo \"token $COPYCAT_LOCK_TOKEN\"'"
+                  environment. The fencing token is higher than all before it: send it with \
+                  CMD's writes, so that others can refuse the writes of an earlier \
+                  holder.\n\nCMD, and all that it started, is dead before others can get the \
+                  lock. If no server acknowledges a keep-alive in time, CMD gets SIGTERM, and \
+                  SIGKILL before the ttl is over: the grace between them is a quarter of the \
+                  ttl, at most 5 s. SIGTERM, SIGINT and SIGHUP end it in the same way, and so \
+                  does the end of this process, also by kill -9; Ctrl-C at a terminal is left to \
+                  CMD. Processes that CMD leaves behind are terminated before the lock is \
+                  released. A revoked lock may be granted to another client at once.\n\nExit \
+                  codes: CMD's own (128 + N if signal N ended it), 69 no server could be asked, \
+                  70 the lock was lost, 75 the lock was not obtained, 126 CMD cannot be run, 127 \
+                  there is no CMD, 2 wrong usage; 128 + N if signal N came before CMD \
+                  ran.\n\nExamples:\n  copycat lock backup -- ./backup.sh\n  copycat lock deploy \
+                  --wait 5m --ttl 30s -- make deploy\n  copycat lock report --shared -- sh -c \
+                  'echo \"token $COPYCAT_LOCK_TOKEN\"'"
 )]
 pub(in crate::cli) struct Lock {
     /// Name of the lock
@@ -236,7 +237,7 @@ impl Task {
 
     fn unheard(&self) -> String {
         format!(
-            "no server took a keep-alive in time for a ttl of {} s",
+            "no server acknowledged a keep-alive in time for a ttl of {} s",
             self.work.ttl.as_secs_f64()
         )
     }

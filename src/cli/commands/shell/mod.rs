@@ -44,7 +44,7 @@ enum Line {
 
 fn parse(line: &str) -> Line {
     let Some(mut words) = shlex::split(line) else {
-        return Line::Wrong("a quote or an escape has no end");
+        return Line::Wrong("unterminated quote or escape");
     };
     // As it is written in the manual.
     if words.first().is_some_and(|word| word == "copycat") {

@@ -62,7 +62,7 @@ impl<D: Disk> Engine<D> {
         });
         if let Some((id, &(index, _))) = found {
             self.diverged = index;
-            let text = format!("server {id} has another state than this one at entry {index}");
+            let text = format!("server {id} has diverged from this server at entry {index}");
             self.outputs.push(Output::Event(Event::Trouble { text }));
         }
     }

@@ -115,7 +115,7 @@ impl<C> Decode<C> for Configuration {
         };
         let used = u32::from(form).max(1);
         if used > LEVEL {
-            return Err(DecodeError::Other("a later release has written it: start that one"));
+            return Err(DecodeError::Other("a later release has written it: run that release"));
         }
         Ok(Self {
             index: Decode::decode(decoder)?,

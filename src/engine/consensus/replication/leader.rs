@@ -370,8 +370,8 @@ impl<D: Disk> Engine<D> {
     fn complain_of(&mut self, member: ServerId, promised: Index) {
         let text = format!(
             "server {member} has less than it had acknowledged (through entry {promised}): its \
-             directory is an older copy, or its disk lost what it had flushed; it counts for \
-             nothing until it has all of the log again"
+             directory is an older copy, or its disk lost what it had flushed; it does not count \
+             towards a quorum until it has all of the log again"
         );
         self.outputs.push(Output::Event(Event::Trouble { text }));
     }
