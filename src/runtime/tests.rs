@@ -14,9 +14,7 @@ use std::time::Duration;
 fn run(task: impl Future<Output = ()> + Send + 'static) {
     static ALONE: Mutex<()> = Mutex::new(());
     let _alone = ALONE.lock();
-    let config = async_global_executor::GlobalExecutorConfig::default()
-        .with_min_threads(1)
-        .with_thread_name_fn(|| "async-std/runtime".into());
+    let config = async_global_executor::GlobalExecutorConfig::default().with_min_threads(1);
     async_global_executor::init_with_config(config);
     block_on(timeout(Duration::from_secs(60), spawn(task))).expect("a wake-up");
 }
@@ -25,22 +23,6 @@ async fn pair() -> (TcpStream, Socket) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let client = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
     (client, Listener::new(listener.into()).unwrap().accept().await.unwrap().0)
-}
-
-#[test]
-fn tasks_are_those_of_async_std() {
-    run(async { assert!(async_std::task::try_current().is_some()) });
-}
-
-#[test]
-fn task_on_the_only_thread_may_block_on_another() {
-    run(async {
-        assert_eq!(wait_for(spawn(async { 7 })), 7);
-        // The next test needs a single thread again.
-        yield_now().await;
-        async_global_executor::stop_thread().await;
-        sleep(Duration::from_millis(100)).await;
-    });
 }
 
 /// A child process has copies of all descriptors between its `fork` and its `exec`.

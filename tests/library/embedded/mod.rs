@@ -1,6 +1,7 @@
 //! Servers inside another program, with a custom state machine. They are started, observed, cut
 //! off, changed and stopped.
 
+mod host;
 #[cfg(feature = "http")]
 mod http;
 mod life;
