@@ -15,7 +15,7 @@ use crate::app::{Numbers, Shared};
 use crate::routes::{self, queries};
 use async_lock::Semaphore;
 use axum::extract::Request;
-use axum::middleware::from_fn;
+use axum::middleware::{from_fn, map_request};
 use axum::response::Response;
 use guard::Guard;
 use std::convert::Infallible;
@@ -55,6 +55,7 @@ impl Api {
             .option_layer(auth.is_audited().then(|| from_fn(audit::record)))
             .layer(from_fn(guard::check))
             .layer(from_fn(limit::admit))
+            .layer(map_request(observe::take_trace))
             .layer(from_fn(auth::authorize))
             .layer(from_fn(panic::catch))
             .service(routes::router(self.app.clone()));

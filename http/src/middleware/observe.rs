@@ -15,8 +15,9 @@ use crate::timing::{Timing, micros};
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
 use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use copycat_protocol::access::without_secrets;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 const SERVER_TIMING: HeaderName = HeaderName::from_static("server-timing");
@@ -35,13 +36,36 @@ pub(crate) fn takes_trace(method: &Method, uri: &Uri) -> bool {
     !method.is_safe() && uri.path() != queries::PATH && Kind::of(method, uri).is_some()
 }
 
-/// Accounts for a request.
-pub(super) async fn account(mut request: Request, next: Next) -> Response {
-    let (visit, mut observed) = (Visit::of(&request), Observed::new(&request));
-    let mut response = match observed.take_trace(&mut request) {
-        Ok(()) => next.run(request).await,
-        Err(problem) => problem.into_response(),
+/// Reads `?trace` of a command and removes it, so that no route has to know it.
+pub(super) async fn take_trace(mut request: Request) -> Result<Request, Problem> {
+    let uri = request.uri();
+    let query = uri.query().unwrap_or_default();
+    let is_trace = |pair: &&str| pair.split('=').next() == Some(TRACE);
+    // Most requests end here.
+    if !query.contains(TRACE) || !takes_trace(request.method(), uri) {
+        return Ok(request);
+    }
+    let (found, others): (Vec<&str>, Vec<&str>) = query.split('&').partition(is_trace);
+    let is_traced = match found[..] {
+        [] => return Ok(request),
+        ["trace" | "trace=" | "trace=true"] => true,
+        ["trace=false"] => false,
+        [_] => return Err(Problem::bad_request(TRACE, "give true or false")),
+        _ => return Err(Problem::bad_request(TRACE, "given twice")),
     };
+    Visit::of(&request).is_traced.store(is_traced, Ordering::Relaxed);
+    let mut parts = uri.clone().into_parts();
+    let rest = format!("{}?{}", uri.path(), others.join("&"));
+    parts.path_and_query = Some(rest.parse().map_err(|e| Problem::bad_request(TRACE, e))?);
+    *request.uri_mut() = Uri::from_parts(parts).map_err(|e| Problem::bad_request(TRACE, e))?;
+    Ok(request)
+}
+
+/// Accounts for a request.
+pub(super) async fn account(request: Request, next: Next) -> Response {
+    let (visit, mut observed) = (Visit::of(&request), Observed::new(&request));
+    let mut response = next.run(request).await;
+    observed.is_traced = visit.is_traced.load(Ordering::Relaxed);
     visit.api.app.account(observed, &visit, &mut response).await;
     response
 }
@@ -64,30 +88,6 @@ impl Observed {
         let kind = Kind::of(&method, &uri);
         let parent = request.headers().get(TRACE_PARENT).cloned();
         Self { method, uri, kind, start: Instant::now(), is_traced: false, parent }
-    }
-
-    /// Reads `?trace` of a command and removes it, so that no route has to know it.
-    fn take_trace(&mut self, request: &mut Request) -> Result<(), Problem> {
-        let query = self.uri.query().unwrap_or_default();
-        let is_trace = |pair: &&str| pair.split('=').next() == Some(TRACE);
-        // Most requests end here.
-        if self.method.is_safe() || !query.contains(TRACE) || !takes_trace(&self.method, &self.uri)
-        {
-            return Ok(());
-        }
-        let (found, others): (Vec<&str>, Vec<&str>) = query.split('&').partition(is_trace);
-        self.is_traced = match found[..] {
-            [] => return Ok(()),
-            ["trace" | "trace=" | "trace=true"] => true,
-            ["trace=false"] => false,
-            [_] => return Err(Problem::bad_request(TRACE, "give true or false")),
-            _ => return Err(Problem::bad_request(TRACE, "given twice")),
-        };
-        let mut parts = self.uri.clone().into_parts();
-        let rest = format!("{}?{}", self.uri.path(), others.join("&"));
-        parts.path_and_query = Some(rest.parse().map_err(|e| Problem::bad_request(TRACE, e))?);
-        *request.uri_mut() = Uri::from_parts(parts).map_err(|e| Problem::bad_request(TRACE, e))?;
-        Ok(())
     }
 
     /// Returns the path as others may see it.

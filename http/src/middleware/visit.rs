@@ -8,6 +8,7 @@ use axum::extract::Request;
 use axum::http::{HeaderName, HeaderValue};
 use copycat_protocol::access::Token;
 use std::net::IpAddr;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 pub(super) const REQUEST_ID: HeaderName = HeaderName::from_static("request-id");
@@ -48,6 +49,8 @@ pub(crate) struct Visit {
     pub(super) id: String,
     /// The caller's token, once it is known.
     pub(super) token: OnceLock<Arc<Token>>,
+    /// True if the request asks for the times at the followers.
+    pub(super) is_traced: AtomicBool,
 }
 
 impl Visit {
@@ -58,12 +61,8 @@ impl Visit {
         let given = given.filter(|id| is_sane(id.as_bytes()));
         let given = given.or_else(|| trace_id(headers.get(TRACE_PARENT)?));
         let id = given.map_or_else(|| api.ids.next_id(), str::to_string);
-        request.extensions_mut().insert(Arc::new(Self {
-            api,
-            visitor,
-            id,
-            token: OnceLock::new(),
-        }));
+        let visit = Self { api, visitor, id, token: OnceLock::new(), is_traced: false.into() };
+        request.extensions_mut().insert(Arc::new(visit));
     }
 
     pub(super) fn of(request: &Request) -> Arc<Self> {

@@ -33,7 +33,9 @@ fn foreign_hosts_are_refused() {
         for path in ["/v1/cluster", "/v1/kv/a", "/v1/kv?prefix=", "/livez", "/nothing"] {
             server.call("GET", path, &[("Host", host)], b"").problem(403, "foreign_host");
         }
-        server.call("PUT", "/v1/kv/a", &[("Host", host)], b"x").problem(403, "foreign_host");
+        for path in ["/v1/kv/a", "/v1/kv/a?trace=maybe"] {
+            server.call("PUT", path, &[("Host", host)], b"x").problem(403, "foreign_host");
+        }
     }
     assert_eq!(server.fake.state().index, 0, "nothing was written");
     server
