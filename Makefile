@@ -103,7 +103,7 @@ build: ## the program and all tests but the simulator's
 unit: build ## unit, contract, golden and crash-image tests
 	@$(TEST) --lib --bins
 	$(TEST) --doc
-	$(TEST) $$(find tests */tests tests/kit/tests -mindepth 1 -maxdepth 1 \( -name '*.rs' -o -exec test -f {}/main.rs \; \) -print |
+	$(TEST) $$(find tests http/tests storage/tests tests/kit/tests -mindepth 1 -maxdepth 1 \( -name '*.rs' -o -exec test -f {}/main.rs \; \) -print |
 		sed -E 's|.*/||; s|\.rs$$||' | grep -vxE 'sim|cluster' | sort -u | sed 's/^/--test /') -- --test-threads 6
 
 simulate: ## the simulator, the request desk, the explorer, golden scripts, the replay checker, and their planted bugs
