@@ -146,7 +146,7 @@ fn server_refuses_to_start_with_open_ports_or_unusable_certificates() {
     let line = format!("{line} --advertise-http {http} --client {}", open(2));
     let all = "--insecure-http --insecure-peers --insecure-clients";
     for missing in all.split(' ') {
-        fails(&format!("{line} {}", all.replace(missing, "")), 2, &format!("say {missing}"));
+        fails(&format!("{line} {}", all.replace(missing, "")), 2, &format!("pass {missing}"));
     }
     let server = Process::start(certs.join("log"), &words(&format!("{line} {all}")));
     wait_for("the server", || is_ready(http).then_some(()));
