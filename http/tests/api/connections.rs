@@ -437,7 +437,7 @@ fn shutdown_finishes_running_requests() {
     until("the query begins", || server.fake.waiting.load(Ordering::SeqCst) == 1);
     let start = Instant::now();
     server.stop();
-    assert!(closed_after(&mut idle) < Duration::from_millis(250), "idle connections close at once");
+    assert!(closed_after(&mut idle) < SOON, "idle connections do not wait for the drain");
     let answer = busy.answer("GET");
     answer.problem(504, "timeout");
     assert_eq!(answer.header("connection"), Some("close"));
