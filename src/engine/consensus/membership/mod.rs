@@ -82,7 +82,7 @@ impl<D: Disk> Engine<D> {
         if is_guarded(&change) {
             leader.ask_again(now.monotonic);
         }
-        leader.changes.push_back((id, change, asked));
+        leader.changes.push_back((id, change, Some(asked)));
     }
 
     /// Changes the configuration if there is a reason for it and the last change is committed.
@@ -93,6 +93,10 @@ impl<D: Disk> Engine<D> {
             || !(settled || planted!(self.options, ChangesAtOnce))
             || self.has_handed_over()
         {
+            // A voter that answers now may be gone when a queued change has its turn.
+            if let Some(leader) = self.leading() {
+                leader.changes.iter_mut().for_each(|(.., asked)| *asked = None);
+            }
             return;
         }
         // A removed server is notified by its identity, so that must be recorded first.
@@ -103,6 +107,13 @@ impl<D: Disk> Engine<D> {
             return;
         }
         while let Some((id, change, asked)) = self.leading().and_then(|l| l.changes.pop_front()) {
+            if asked.is_none()
+                && is_guarded(&change)
+                && let Some(leader) = self.leading()
+            {
+                leader.ask_again(now.monotonic);
+            }
+            let asked = asked.unwrap_or((now.monotonic, self.commit));
             let mut decided = self.with_known(now, |current, known| current.after(&change, known));
             let waits = match &decided {
                 // A new leader may still hear the missing voters, since its first round is on its
@@ -118,7 +129,7 @@ impl<D: Disk> Engine<D> {
                 _ => false,
             };
             if waits && let Some(leader) = self.leading() {
-                leader.changes.push_front((id, change, asked));
+                leader.changes.push_front((id, change, Some(asked)));
                 break;
             }
             match decided {

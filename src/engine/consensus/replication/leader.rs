@@ -20,6 +20,9 @@ use copycat_storage::Disk;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
+/// A requested change. Once it has its turn, it has the time and the commit index of that moment.
+type QueuedChange = (RequestId, Change, Option<(Duration, Index)>);
+
 /// Number of recent rounds from which a lease may still be counted.
 const ROUNDS_KEPT: usize = 64;
 /// The longest time without an entry while something is to end by log time, in milliseconds. A
@@ -60,9 +63,8 @@ pub(in crate::consensus) struct Leader {
     awake: Duration,
     /// True if a majority has disk space for client writes.
     pub(in crate::consensus) room: bool,
-    /// Configuration changes that wait until the last one is committed, with the time and the
-    /// commit index at which they came.
-    pub(in crate::consensus) changes: VecDeque<(RequestId, Change, (Duration, Index))>,
+    /// Configuration changes that wait until the last one is committed.
+    pub(in crate::consensus) changes: VecDeque<QueuedChange>,
     pub(in crate::consensus) sequencing: Sequencing,
     /// Keep-alives that are not in the log yet.
     pub(in crate::consensus) keep_alives: Vec<(RequestId, KeepAlive)>,
