@@ -142,7 +142,7 @@ fn repeated<T: Clone + PartialEq>(all: &[T], name: fn(&T) -> String) -> BTreeMap
     found.into_iter().map(|one| (name(one), one.clone())).collect()
 }
 
-/// What several operations have in common, and the page therefore states once.
+/// The parts that several operations have in common, which the page states once.
 struct Shared<'a> {
     /// The repeated parameters, by label.
     parameters: BTreeMap<String, &'a Value>,
