@@ -20,9 +20,10 @@ pub const MEMBERS: usize = 64;
 ///   previous values; permits, values and delays of locks; downgrades; watches with `resync`;
 ///   roles and tokens.
 /// - 4: the commands by which a leader frees space.
+/// - 5: quotas, and separate waits of one session for a lock.
 ///
 /// `tests/upgrade/previous` names a commit of the level before.
-pub const LEVEL: u32 = 4;
+pub const LEVEL: u32 = 5;
 
 /// The feature level that the store's upkeep needs.
 pub const UPKEEP: u32 = 4;

@@ -24,9 +24,10 @@ pub enum Refusal {
     /// The request is larger than a log entry may be. Not applied.
     #[error("larger than a log entry may be")]
     TooLarge,
-    /// The disks of a majority are full, or the leader's is. Not applied.
+    /// A quota is reached, or the disks of a majority are full, or the leader's is. Not applied.
     #[error(
-        "the disks of a majority are full, or the leader's is: free up space there, or delete keys"
+        "a quota is reached, or the disks of a majority are full, or the leader's is: free up \
+         space there, or delete keys"
     )]
     StorageFull,
     /// The bytes are not an operation that this state machine accepts. Not applied.

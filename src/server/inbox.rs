@@ -138,6 +138,11 @@ pub(crate) enum Event {
         id: ServerId,
         peer: String,
     },
+    /// A member has reported its memory limit.
+    Memory {
+        from: ServerId,
+        bytes: u64,
+    },
     /// The connection to a member broke.
     Disconnected {
         id: ServerId,

@@ -21,6 +21,7 @@ mod gate;
 mod http;
 mod inbox;
 mod listeners;
+mod memory;
 mod monitor;
 mod native;
 mod peer;

@@ -32,7 +32,7 @@ impl<'a> Value<'a> {
 }
 
 impl Store {
-    fn holds(&self, predicate: &Predicate) -> bool {
+    pub(crate) fn holds(&self, predicate: &Predicate) -> bool {
         match predicate {
             Predicate::All(all) => all.iter().all(|p| self.holds(p)),
             Predicate::Any(any) => any.iter().any(|p| self.holds(p)),

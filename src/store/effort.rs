@@ -3,6 +3,7 @@
 use super::{Command, KeyRange, Operation, Query, Record, Store, TimerData, access};
 use crate::keys::{list, puts};
 use copycat_engine::machine::{GREAT_EFFORT, Task, decode_operation, total_effort};
+use copycat_extension::is_extended;
 use copycat_protocol::access::Rights;
 
 /// The size in bytes from which a command with parts is not decoded for an estimate. It counts
@@ -25,6 +26,7 @@ fn of_read(record: &Record) -> u64 {
 impl Store {
     pub(super) fn estimate(&self, task: Task<'_>) -> u64 {
         match task {
+            Task::Command(bytes) if is_extended(bytes) => crate::extension::effort(self, bytes),
             Task::Command(bytes) => match puts::borrowed(bytes) {
                 Some((_, put)) => self.of_key(put.key),
                 None if bytes.len() >= LONG => (bytes.len() as u64) * GREAT_EFFORT / LONG as u64,

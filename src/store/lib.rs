@@ -11,11 +11,14 @@
 mod access;
 mod bounds;
 mod commands;
+mod coordination;
 mod effort;
+mod extension;
 mod history;
 mod keys;
 pub mod large;
 mod locks;
+mod quotas;
 mod rehearsal;
 mod snapshot;
 mod watches;
@@ -36,9 +39,11 @@ pub use snapshot::keys as keys_in_snapshot;
 
 use copycat_engine::SessionId;
 use copycat_engine::machine::{
-    Bincode, Commit, CompactionMode, Context, Frozen, HELD_BYTES, Sessions, SnapshotError,
-    SnapshotReader, StateMachine, Task, Timer, TimerId, Upkeep, decode_operation, encode_operation,
+    Bincode, Commit, CompactionMode, Context, Extension, Frozen, HELD_BYTES, Sessions,
+    SnapshotError, SnapshotReader, StateMachine, Task, Timer, TimerId, Upkeep, decode_operation,
+    encode_operation,
 };
+use copycat_extension::quotas::Exceeded;
 use copycat_protocol::access::{AccessError, Need, Right, Rights, Visible};
 use history::removed::{Local, Removed};
 use imbl::{OrdMap, OrdSet};
@@ -130,6 +135,12 @@ fn expiry(key: &[u8], ttl_ms: u64, context: &mut Context<Event>) -> Option<Expir
     })
 }
 
+/// Declines the command being applied. Nobody sees the returned output.
+fn decline(why: &Exceeded, context: &mut Context<Event>) -> Output {
+    context.decline(why.encode());
+    Output::Done
+}
+
 /// All keys, watches and locks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Store {
@@ -149,6 +160,9 @@ pub struct Store {
     /// The sizes of the values, and the places in the queues of locks. Both follow from the rest.
     sizes: Sizes,
     waiting: OrdSet<(SessionId, Arc<[u8]>)>,
+    /// True once feature level 5 is in use.
+    is_extended: bool,
+    quotas: quotas::Quotas,
 }
 
 impl Store {
@@ -331,6 +345,9 @@ impl StateMachine for Store {
     }
 
     fn apply(&mut self, commit: Commit<Command>, context: &mut Context<Event>) -> Output {
+        if let Err(why) = self.check_command(&commit.operation, commit.index, self.quotas.memory) {
+            return decline(&why, context);
+        }
         self.batches.begin(commit.index, &commit.operation);
         let output = self.command(commit.operation, commit.session, &mut 0, context);
         self.batches.end(commit.index);
@@ -345,10 +362,16 @@ impl StateMachine for Store {
     ) -> Option<Output> {
         let (guard, put) = puts::borrowed(commit.operation)?;
         let stale = guard.and_then(|(lock, token)| self.fenced(lock, token, context));
-        Some(stale.unwrap_or_else(|| self.apply_put(put, (commit.session, 0), context)))
+        Some(stale.unwrap_or_else(|| match self.check_put(&put) {
+            Ok(()) => self.apply_put(put, (commit.session, 0), context),
+            Err(why) => decline(&why, context),
+        }))
     }
 
     fn accept_encoded(command: &[u8]) -> Option<(CompactionMode, u32)> {
+        if copycat_extension::is_extended(command) {
+            return extension::accept(command);
+        }
         let Some((_, put)) = puts::borrowed(command) else {
             let command = bounds::decode(command).filter(Self::accepts)?;
             return Some((Self::mode(&command), command.level()));
@@ -425,14 +448,19 @@ impl StateMachine for Store {
         }
     }
 
+    fn extension() -> Option<&'static dyn Extension<Self>> {
+        Some(&extension::Extended)
+    }
+
     fn figures(&self) -> Vec<(&'static str, u64)> {
-        vec![
+        let counts = [
             ("keys", self.keys.len() as u64),
             ("value_bytes", self.sizes.all),
             (HELD_BYTES, self.sizes.held),
             ("locks", self.locks.len() as u64),
             ("lock_waiters", self.waiting.len() as u64),
-        ]
+        ];
+        counts.into_iter().chain(self.quota_figures()).collect()
     }
 
     fn snapshot_size(&self) -> u64 {

@@ -16,6 +16,7 @@ use super::{Authors, Batches, Expiry, Keys, Meta, Part, Record, Sizes, Store};
 use crate::history::removed::{FrozenRemoved, Local, Removed};
 use crate::keys::puts::{single, values};
 use crate::keys::record::{Author, Contents};
+use crate::quotas::Quotas;
 use copycat_engine::machine::{
     Frozen, Held, SnapshotError, SnapshotReader, SnapshotWriter, TimerId, decode_operation,
 };
@@ -28,8 +29,9 @@ use std::mem::take;
 
 /// Version of the encoding, in the first byte. Snapshots of version 0.1.0 have a 1 here and end
 /// before the waits for locks. Those with a 2 end after them. From 4 on, keys have authors.
-/// Those with a 5 end with the bound on the events of an entry.
-const VERSION: u8 = 5;
+/// Those with a 5 end with the bound on the events of an entry. With a 6, which is feature level 5,
+/// that bound is optional, and the quotas follow.
+const VERSION: u8 = 6;
 
 /// The store at the time of a snapshot.
 #[derive(Clone)]
@@ -42,6 +44,8 @@ pub(super) struct FrozenStore {
     removed: FrozenRemoved,
     last_token: u64,
     last_watch: u64,
+    is_extended: bool,
+    quotas: Quotas,
 }
 
 impl FrozenStore {
@@ -55,6 +59,8 @@ impl FrozenStore {
             removed: store.removed.freeze(),
             last_token: store.last_token,
             last_watch: store.last_watch,
+            is_extended: store.is_extended,
+            quotas: store.quotas.clone(),
         }
     }
 
@@ -94,7 +100,8 @@ impl Frozen for FrozenStore {
 
     fn write_and_drop(mut self: Box<Self>, writer: &mut SnapshotWriter) {
         let version = match self.event_bound {
-            Some(_) => VERSION,
+            _ if self.is_extended => VERSION,
+            Some(_) => 5,
             None if self.has_authors => 4,
             None => 2 + u8::from(self.has_more()),
         };
@@ -143,7 +150,9 @@ impl Frozen for FrozenStore {
         if version >= 3 {
             self.write_more(writer);
         }
-        if let Some(bound) = self.event_bound {
+        if version >= 6 {
+            writer.write(&(self.event_bound, &self.quotas));
+        } else if let Some(bound) = self.event_bound {
             writer.write(&bound);
         }
     }
@@ -344,7 +353,10 @@ pub(super) fn read(reader: &mut SnapshotReader<'_>) -> Result<Store, SnapshotErr
             store.part(reader.read()?).resyncs = true;
         }
     }
-    if version >= 5 {
+    if version >= 6 {
+        store.is_extended = true;
+        (store.watches.resyncs.bound, store.quotas) = reader.read()?;
+    } else if version == 5 {
         store.watches.resyncs.bound = Some(reader.read()?);
     }
     store.freed = Local(Removed::after(reader.index()));

@@ -32,11 +32,16 @@ pub use snapshots::{Backup, Compaction, SnapshotTaken};
 
 use crate::status::{Checks, ClusterView, SegmentView, ServerView, SettingsView};
 use async_trait::async_trait;
+use copycat_extension::{self as extension, Failure};
 use copycat_protocol::access::{Access, AccessChange, ClusterRight, Hash, Token, TokenId};
 use copycat_protocol::audit::Record;
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
+
+/// The refusal of a backend that lacks the extended operations.
+const UNSUPPORTED: Refusal =
+    Refusal::Configuration(ConfigurationError::LevelTooLow(extension::LEVEL));
 
 /// A command or an event of any state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -113,6 +118,38 @@ pub trait Keys: Send + Sync {
         wait: Duration,
         read: Read,
     ) -> Result<Reply<WatchedLock>, Refusal>;
+
+    /// Works like [`command`](Self::command), but names an exceeded quota.
+    #[doc(hidden)]
+    async fn execute(
+        &self,
+        command: Command,
+        caller: Caller,
+        timeout: Duration,
+    ) -> Result<Reply<Output>, Failure> {
+        Ok(self.command(command, caller, timeout).await?)
+    }
+
+    /// Carries out a command of feature level 5 or above.
+    #[doc(hidden)]
+    async fn execute_extended(
+        &self,
+        _command: extension::Command,
+        _caller: Caller,
+        _timeout: Duration,
+    ) -> Result<Reply<extension::Output>, Failure> {
+        Err(UNSUPPORTED.into())
+    }
+
+    /// Answers a query of feature level 5 or above.
+    #[doc(hidden)]
+    async fn query_extended(
+        &self,
+        _query: extension::Query,
+        _read: Read,
+    ) -> Result<Reply<extension::Answer>, Refusal> {
+        Err(UNSUPPORTED)
+    }
 }
 
 /// The interface to tokens, roles and the audit log. The rules of [`Backend`] apply here too.
@@ -187,6 +224,18 @@ pub trait Backend: Send + Sync + 'static {
         idempotency_key: Option<String>,
         timeout: Duration,
     ) -> Result<Reply<Registered>, Refusal>;
+    /// Works like [`register`](Self::register), but names an exceeded quota.
+    #[doc(hidden)]
+    async fn open_session(
+        &self,
+        session_timeout: Duration,
+        lock_delay: Duration,
+        name: String,
+        idempotency_key: Option<String>,
+        timeout: Duration,
+    ) -> Result<Reply<Registered>, Failure> {
+        Ok(self.register(session_timeout, lock_delay, name, idempotency_key, timeout).await?)
+    }
     /// Keeps a session alive. Acknowledges replies up to `sequence`, and events up to
     /// `event_index`.
     async fn keep_alive(

@@ -23,6 +23,7 @@ mod explore;
 mod io;
 mod judging;
 pub(crate) mod membership;
+mod memory;
 mod replication;
 mod room;
 mod snapshot;

@@ -16,6 +16,7 @@ use crate::message::WireEntry;
 use crate::sessions::Submit;
 use copycat_protocol::{Index, Now, ServerId};
 use copycat_storage::{Disk, Keep};
+use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
@@ -23,7 +24,7 @@ use std::time::Duration;
 /// to transfer leadership.
 const AGAIN: u32 = 4;
 
-/// A server's view of its own disk.
+/// A server's view of its own disk, and of the members' memory.
 #[derive(Debug, Default)]
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
 pub(super) struct Room {
@@ -43,6 +44,8 @@ pub(super) struct Room {
     /// The entry that did not fit beside the space that is kept free, and the time since which it
     /// has not.
     refused: Option<(Index, Duration)>,
+    /// The memory limit that each member has reported, in bytes.
+    pub(super) memory: BTreeMap<ServerId, u64>,
 }
 
 impl<D: Disk> Engine<D> {

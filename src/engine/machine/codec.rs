@@ -1,6 +1,7 @@
 //! Encodings for the operations of a state machine in the log, on the wire and in snapshots.
 
 use super::StateMachine;
+use super::extension::claiming;
 use crate::consensus::membership::configuration::Configuration;
 use crate::sessions::{KeepAlive, Keyed, Register, Unregister};
 use bincode::enc::write::SizeWriter;
@@ -127,11 +128,15 @@ pub fn is_command<M: StateMachine>(command: &[u8]) -> bool {
 #[must_use]
 pub fn unreadable<M: StateMachine>(entry: &EntryRef<'_>) -> Option<String> {
     let of = |result: Result<(), DecodeError>| result.err().map(|e| e.to_string());
+    let of_command = |command: &[u8]| match claiming::<M>(command) {
+        Some(extension) if extension.is_command(command) => None,
+        _ => M::Codec::refusal::<M::Command>(command),
+    };
     match Kind::from_byte(entry.kind) {
         None => Some(format!("kind {} is of a newer version, which it needs", entry.kind)),
-        Some(Kind::Command) => M::Codec::refusal::<M::Command>(entry.data),
+        Some(Kind::Command) => of_command(entry.data),
         Some(Kind::KeyedCommand) => match Keyed::decode(entry.data) {
-            Ok(keyed) => M::Codec::refusal::<M::Command>(&keyed.operation),
+            Ok(keyed) => of_command(&keyed.operation),
             Err(e) => Some(e.to_string()),
         },
         Some(Kind::Register) => of(Register::decode(entry.data).map(drop)),
@@ -146,7 +151,10 @@ pub fn unreadable<M: StateMachine>(entry: &EntryRef<'_>) -> Option<String> {
 /// Returns whether the bytes encode a query of this machine.
 #[must_use]
 pub fn is_query<M: StateMachine>(query: &[u8]) -> bool {
-    M::Codec::decode::<M::Query>(query).is_some()
+    match claiming::<M>(query) {
+        Some(extension) => extension.is_query(query),
+        None => M::Codec::decode::<M::Query>(query).is_some(),
+    }
 }
 
 #[cfg(test)]

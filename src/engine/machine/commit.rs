@@ -1,5 +1,6 @@
 //! The input of a state machine's callbacks, and the operations that they may use.
 
+use super::extension::UNRECORDED_LEVEL;
 use super::principals::{Principal, Principals};
 use crate::sessions::{CommandName, Published, Sessions};
 use copycat_protocol::access::{ANONYMOUS, AccessError, Right, Space, TokenId};
@@ -121,6 +122,10 @@ pub struct Context<E> {
     pub(super) token: TokenId,
     /// See [`settings`](Self::settings).
     pub(super) settings: Option<Settings>,
+    /// See [`level`](Self::level).
+    pub(super) level: u32,
+    /// See [`decline`](Self::decline).
+    pub(super) declined: Option<Vec<u8>>,
     /// The session of the command being applied, and the identity by which its repeats are
     /// recognised. `None` if they are not recognised.
     pub(super) repeatable: Option<(SessionId, CommandName)>,
@@ -154,6 +159,8 @@ impl<E> Context<E> {
             principals: Principals::default(),
             token: ANONYMOUS,
             settings: Some(Settings::default()),
+            level: UNRECORDED_LEVEL,
+            declined: None,
             repeatable: None,
             answers: Vec::new(),
             lock_delay_ms: 0,
@@ -223,6 +230,21 @@ impl<E> Context<E> {
     #[must_use]
     pub fn settings(&self) -> Option<&Settings> {
         self.settings.as_ref()
+    }
+
+    /// Returns the feature level that is in use at this entry, but at least 4. It is the same on
+    /// every server, so the effect of a command may depend on it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn level(&self) -> u32 {
+        self.level
+    }
+
+    /// Replaces the output of the command being applied, which has had no effect, by a reason that
+    /// [`Extension::is_declined`](super::Extension::is_declined) recognises.
+    #[doc(hidden)]
+    pub fn decline(&mut self, reason: Vec<u8>) {
+        self.declined = Some(reason);
     }
 
     /// Keeps the entry being applied in the log until it is released.

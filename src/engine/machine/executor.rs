@@ -10,6 +10,7 @@
 //!   that a snapshot contains.
 
 use super::commit::{Commit, Context, Later, TimerId, Topic};
+use super::extension::{Extension, claiming};
 use super::live::{Live, Origin};
 use super::principals::{Principal, changed_access};
 use super::timers::Timers;
@@ -289,6 +290,7 @@ impl<M: StateMachine> Executor<M> {
             Kind::Configuration => {
                 if let Ok(configuration) = decode::<Configuration>(entry.data) {
                     self.context.settings = configuration.settings;
+                    self.raise_level(configuration.feature_level.used);
                 }
                 smallvec![Self::answer(&entry, None, Outcome::Output(entry.data.to_vec()))]
             }
@@ -372,6 +374,9 @@ impl<M: StateMachine> Executor<M> {
     pub(super) fn operate(&mut self, session: SessionId, time: u64, operation: &[u8]) -> Outcome {
         let (index, next_timer) = (self.context.index(), self.context.next_timer);
         let commit = Commit { index, time, session, operation };
+        if let Some(extension) = claiming::<M>(operation) {
+            return self.operate_extended(extension, commit).unwrap_or_else(Outcome::Denied);
+        }
         let output = if let Ok(caller) = self.caller(session)
             && caller.is_none_or(|caller| caller.allows::<M>(operation))
             && let Some(output) = self.machine.apply_encoded(commit, &mut self.context)
@@ -390,7 +395,33 @@ impl<M: StateMachine> Executor<M> {
             self.origins.insert(index, Origin { time, session, next_timer });
         }
         self.settle();
-        Outcome::Output(M::Codec::encode(&output))
+        Outcome::Output(self.context.declined.take().unwrap_or_else(|| M::Codec::encode(&output)))
+    }
+
+    fn operate_extended(
+        &mut self,
+        extension: &dyn Extension<M>,
+        commit: Commit<&[u8]>,
+    ) -> Result<Outcome, AccessError> {
+        if let Some(caller) = self.caller(commit.session)? {
+            extension.authorize(&self.machine, commit.operation, caller.rights)?;
+        }
+        let output = extension.apply(&mut self.machine, commit, &mut self.context);
+        self.settle();
+        Ok(output.map_or(Outcome::Malformed, Outcome::Output))
+    }
+
+    /// Puts a feature level in use, as the entry of a configuration does.
+    #[doc(hidden)]
+    pub fn raise_level(&mut self, level: u32) {
+        if level <= self.context.level {
+            return;
+        }
+        self.context.level = level;
+        if let Some(extension) = M::extension() {
+            extension.upgrade(&mut self.machine, &mut self.context);
+            self.settle();
+        }
     }
 
     /// Queues the events of this entry as one batch per session.

@@ -11,6 +11,7 @@
 //! Derived data is not included: the order of deadlines, and additional indexes of the same data.
 
 use super::commit::{Commit, TimerId};
+use super::extension::UNRECORDED_LEVEL;
 use super::live::{Live, Origin};
 use super::principals::Principals;
 use super::snapshot::{Frozen, INDEXES, Resolve, SnapshotError, SnapshotReader, SnapshotWriter};
@@ -26,8 +27,9 @@ use std::collections::VecDeque;
 
 /// The version of the encoding, which is its first byte. Snapshots of version 0.1.0 have a 1 here,
 /// and lack the settings. Those of a cluster that never had tokens have a 2, so that servers of
-/// feature level 2 read them. The others end with roles, tokens and the owners of sessions.
-const VERSION: u8 = 3;
+/// feature level 2 read them. The others end with roles, tokens and the owners of sessions. From
+/// feature level 5 on they have a 4, and the level comes last.
+const VERSION: u8 = 4;
 
 /// The position of an executor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
@@ -48,6 +50,7 @@ enum FrozenMachine {
 pub struct FrozenExecutor {
     place: Place,
     settings: Option<Settings>,
+    level: u32,
     digests: VecDeque<(Index, u32)>,
     live: Live,
     timers: Timers,
@@ -99,7 +102,9 @@ impl FrozenExecutor {
     /// Like [`write`](Self::write), behind the bytes that an encoder has.
     pub(crate) fn write_with(self, mut to: Encoder) -> (Vec<u8>, Vec<Index>) {
         let had_tokens = self.principals.access.index() > 0;
-        to.put(&if had_tokens { VERSION } else { 2 });
+        let version =
+            if self.level > UNRECORDED_LEVEL { VERSION } else { 2 + u8::from(had_tokens) };
+        to.put(&version);
         to.put(&self.place);
         to.put(&self.settings);
         to.put_all(self.digests.iter());
@@ -116,8 +121,11 @@ impl FrozenExecutor {
                 to.put_all(origins.iter());
             }
         }
-        if had_tokens {
+        if version >= 3 {
             self.principals.save(&mut to);
+        }
+        if version >= 4 {
+            to.put(&self.level);
         }
         let mut held = Vec::with_capacity(self.live.len());
         for index in self.live.indexes() {
@@ -188,6 +196,7 @@ impl<M: StateMachine> Executor<M> {
                 next_timer: self.context.next_timer,
             },
             settings: self.context.settings,
+            level: self.context.level,
             digests: self.digests.clone(),
             live: self.live.clone(),
             timers: self.timers.clone(),
@@ -265,6 +274,10 @@ impl<M: StateMachine> Executor<M> {
         self.context.principals = match bytes.first() {
             Some(3..) => Principals::load(&mut from)?,
             _ => Principals::default(),
+        };
+        self.context.level = match bytes.first() {
+            Some(4..) => from.take()?,
+            _ => UNRECORDED_LEVEL,
         };
         from.end()?;
         let Place { applied, term, time, digest, next_timer } = place;

@@ -5,6 +5,7 @@ mod codec;
 mod commit;
 mod effort;
 mod executor;
+mod extension;
 mod frozen;
 mod live;
 mod principals;
@@ -28,6 +29,8 @@ pub use commit::{Commit, Context, Held, Later, Timer, TimerId, Topic};
 pub use effort::total_effort;
 pub(crate) use executor::DIGEST_EVERY;
 pub use executor::{Applied, ApplyError, Executor};
+#[doc(hidden)]
+pub use extension::{Extension, QueryContext};
 pub use frozen::{FrozenExecutor, renumber_state, sessions_and_machine};
 pub(crate) use live::Live;
 pub(crate) use principals::changed_access;
@@ -269,6 +272,16 @@ pub trait StateMachine: Send + 'static {
     /// later state, or never.
     fn upkeep(&self, _upkeep: &Upkeep<'_>) -> Vec<Self::Command> {
         Vec::new()
+    }
+
+    /// Returns the operations that the machine has beside its commands and queries.
+    #[doc(hidden)]
+    #[must_use]
+    fn extension() -> Option<&'static dyn Extension<Self>>
+    where
+        Self: Sized,
+    {
+        None
     }
 
     /// Returns figures about the state for monitoring, each with a name like `open_orders`. A

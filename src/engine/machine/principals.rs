@@ -22,7 +22,9 @@ use std::sync::Arc;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Principals {
     pub(super) access: Arc<Access>,
-    pub(super) owners: OrdMap<SessionId, TokenId>,
+    owners: OrdMap<SessionId, TokenId>,
+    /// The number of sessions of each token in `owners`.
+    owned: OrdMap<TokenId, u64>,
 }
 
 /// Returns the table after an entry that is applied at this log time, or `None` if the entry is no
@@ -41,6 +43,27 @@ pub(crate) fn changed_access(
 impl Principals {
     pub(super) fn owner(&self, session: SessionId) -> TokenId {
         self.owners.get(&session).copied().unwrap_or(ANONYMOUS)
+    }
+
+    pub(super) fn add_session(&mut self, session: SessionId, token: TokenId) {
+        if token != ANONYMOUS {
+            self.owners.insert(session, token);
+            *self.owned.entry(token).or_default() += 1;
+        }
+    }
+
+    pub(super) fn remove_session(&mut self, session: SessionId) {
+        let Some(token) = self.owners.remove(&session) else { return };
+        if let Some(count @ 2..) = self.owned.remove(&token) {
+            self.owned.insert(token, count - 1);
+        }
+    }
+
+    pub(super) fn open_sessions(&self, token: TokenId, sessions: &Sessions) -> u64 {
+        match token {
+            ANONYMOUS => sessions.len().saturating_sub(self.owners.len()) as u64,
+            _ => self.owned.get(&token).copied().unwrap_or(0),
+        }
     }
 
     /// Returns the token that an entry acts with.
@@ -69,8 +92,12 @@ impl Principals {
     }
 
     pub(super) fn load(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        let access = Arc::new(Access::load(from)?);
-        Ok(Self { access, owners: from.take_all(|owner: (SessionId, TokenId)| owner)? })
+        let mut all = Self { access: Arc::new(Access::load(from)?), ..Self::default() };
+        let owners: Vec<_> = from.take_all(|owner: (SessionId, TokenId)| owner)?;
+        for (session, token) in owners {
+            all.add_session(session, token);
+        }
+        Ok(all)
     }
 }
 

@@ -2,6 +2,7 @@
 //! submit something.
 
 use super::executor::Executor;
+use super::extension::{QueryContext, claiming};
 use super::{Codec, StateMachine, Task};
 use crate::sessions::Session;
 use copycat_protocol::access::{Access, AccessError, ClusterRight, TokenId};
@@ -35,6 +36,9 @@ impl<M: StateMachine> Executor<M> {
                 if is_repeat || caller.allows::<M>(operation) {
                     return Ok(());
                 }
+                if let Some(extension) = claiming::<M>(operation) {
+                    return extension.authorize(&self.machine, operation, caller.rights);
+                }
                 let command = M::Codec::decode(operation).filter(M::accepts);
                 command.map_or(Ok(()), |command| caller.check::<M>(&command))
             }
@@ -56,6 +60,14 @@ impl<M: StateMachine> Executor<M> {
             Ask::Machine(operation) | Ask::OfSession { operation, .. } => {
                 if let Some(session) = ask.session().filter(|_| self.access().is_enabled()) {
                     caller?.check_own(session)?;
+                }
+                if let Some(extension) = claiming::<M>(operation) {
+                    let (index, time, principals) =
+                        (self.applied, self.time, &self.context.principals);
+                    let rights = self.access().rights(token, time)?;
+                    let context = QueryContext { index, time, rights, sessions, principals };
+                    let answer = extension.query(&self.machine, operation, &context)?;
+                    return Ok(answer.map(Outcome::Output));
                 }
                 let Some(answer) = self.typed_as(token, operation)? else { return Ok(None) };
                 Outcome::Output(M::Codec::encode(&answer))

@@ -1,6 +1,7 @@
 //! An executor without its machine's type. The engine and the server work on bytes, so they are
 //! compiled once, and not again for each state machine.
 
+use super::extension::claiming;
 use super::{
     Applied, ApplyError, Codec, CompactionMode, Executor, FrozenExecutor, Live, Resolve,
     SnapshotError, StateMachine, Threads, Topic, Upkeep, is_query,
@@ -24,6 +25,8 @@ pub(crate) trait Replica: Any + Send {
     fn applied(&self) -> Index;
     fn ask(&self, ask: &Ask) -> Option<Outcome>;
     fn authorize(&self, submit: &Submit, is_repeat: bool, time: u64) -> Result<(), AccessError>;
+    /// See [`Extension::decline_command`](super::Extension::decline_command).
+    fn decline_command(&self, command: &[u8], memory: u64) -> Option<Vec<u8>>;
     fn digest(&self) -> u32;
     fn digest_at(&self, index: Index) -> Option<u32>;
     fn effort(&self, entry: &EntryRef<'_>) -> u64;
@@ -80,7 +83,9 @@ impl<M: StateMachine> Replica for Executor<M> {
     fn authorize(&self, submit: &Submit, is_repeat: bool, time: u64) -> Result<(), AccessError> {
         Self::authorize(self, submit, is_repeat, time)
     }
-
+    fn decline_command(&self, command: &[u8], memory: u64) -> Option<Vec<u8>> {
+        M::extension()?.decline_command(self.machine(), command, memory)
+    }
     fn digest(&self) -> u32 {
         Self::digest(self)
     }
@@ -145,7 +150,9 @@ impl<M: StateMachine> Replica for Executor<M> {
     }
     fn upkeep(&self, upkeep: &Upkeep<'_>) -> Vec<(Vec<u8>, CompactionMode, u32)> {
         let commands = self.machine().upkeep(upkeep);
-        commands.iter().map(|it| (M::Codec::encode(it), M::mode(it), M::level(it))).collect()
+        let released = commands.iter().map(|it| (M::Codec::encode(it), M::mode(it), M::level(it)));
+        let extended = M::extension().into_iter().flat_map(|it| it.upkeep(self.machine(), upkeep));
+        extended.map(|it| (it, CompactionMode::Snapshot, upkeep.level)).chain(released).collect()
     }
     #[cfg(feature = "planted-bugs")]
     fn plant(&mut self, bug: Option<crate::Bug>) {
@@ -168,6 +175,7 @@ pub struct MachineType {
     frees: fn(&[u8]) -> bool,
     subjects: fn(&[u8], &mut Subjects),
     is_query: fn(&[u8]) -> bool,
+    is_declined: fn(&[u8]) -> bool,
 }
 
 impl std::fmt::Debug for MachineType {
@@ -188,11 +196,14 @@ impl MachineType {
                 Box::new(executor)
             }),
             mode: M::accept_encoded,
-            frees: |operation| {
-                M::Codec::decode(operation).is_some_and(|command| M::frees(&command))
+            frees: |operation| match claiming::<M>(operation) {
+                Some(extension) => extension.frees(operation),
+                None => M::Codec::decode(operation).is_some_and(|command| M::frees(&command)),
             },
             subjects: |operation, subjects| {
-                if !M::needs_encoded(operation, &mut |need| subjects.add_need(need))
+                if let Some(extension) = claiming::<M>(operation) {
+                    extension.add_subjects(operation, subjects);
+                } else if !M::needs_encoded(operation, &mut |need| subjects.add_need(need))
                     && M::accept_encoded(operation).is_some()
                     && let Some(command) = M::Codec::decode(operation)
                 {
@@ -200,6 +211,7 @@ impl MachineType {
                 }
             },
             is_query: is_query::<M>,
+            is_declined: |output| M::extension().is_some_and(|it| it.is_declined(output)),
         }
     }
 
@@ -230,6 +242,13 @@ impl MachineType {
     #[must_use]
     pub fn is_command(&self, operation: &[u8]) -> bool {
         self.mode(operation).is_some()
+    }
+
+    /// Returns whether an outcome says that the machine declined a command or a registration.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_declined(&self, outcome: &Outcome) -> bool {
+        matches!(outcome, Outcome::Output(output) if (self.is_declined)(output))
     }
 
     /// Returns whether the bytes encode a query of the machine.

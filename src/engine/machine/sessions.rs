@@ -8,7 +8,6 @@ use crate::sessions::{
     hash, hash_of,
 };
 use copycat_protocol::Settings;
-use copycat_protocol::access::ANONYMOUS;
 use copycat_storage::EntryRef;
 
 impl<M: StateMachine> Executor<M> {
@@ -17,6 +16,15 @@ impl<M: StateMachine> Executor<M> {
     /// 0.1.0 did not check this here.
     fn is_full(&self, kept: u64, most: impl Fn(&Settings) -> u64) -> bool {
         self.context.settings.is_some_and(|settings| kept >= most(&settings))
+    }
+
+    /// Returns whether a command was refused when it was applied. Its answer is not kept, so that
+    /// a retry may succeed.
+    fn was_refused(outcome: &Outcome) -> bool {
+        match outcome {
+            Outcome::Output(output) => M::extension().is_some_and(|it| it.is_declined(output)),
+            _ => matches!(outcome, Outcome::Denied(_)),
+        }
     }
 
     /// Applies a command that may belong to a session and may have a sequence number there.
@@ -57,7 +65,7 @@ impl<M: StateMachine> Executor<M> {
                 self.context.repeatable = None;
                 let answer = Self::answer(entry, event_index, outcome);
                 // Like a refusal before the log, it uses up no number.
-                if let Outcome::Denied(_) = answer.outcome {
+                if Self::was_refused(&answer.outcome) {
                     return answer;
                 }
                 let evict = planted_here!(self.context, AnswersEvicted);
@@ -101,7 +109,7 @@ impl<M: StateMachine> Executor<M> {
                 let outcome = self.operate(session, time, operation);
                 self.context.repeatable = None;
                 let answer = Self::answer(entry, event_index, outcome);
-                if let Outcome::Denied(_) = answer.outcome {
+                if Self::was_refused(&answer.outcome) {
                     return answer;
                 }
                 self.context.sessions.keys.keep(
@@ -135,9 +143,14 @@ impl<M: StateMachine> Executor<M> {
         if let Err(error) = self.context.principal(token, time).and_then(|it| it.check_own(0)) {
             return Self::answer(entry, None, Outcome::Denied(error));
         }
-        if token != ANONYMOUS {
-            self.context.principals.owners.insert(entry.index, token);
+        let open = self.context.principals.open_sessions(token, self.sessions());
+        let name = self.context.author().map(|name| name.as_str());
+        if let Some(why) =
+            M::extension().and_then(|it| it.decline_session(&self.machine, name, open))
+        {
+            return Self::answer(entry, None, Outcome::Output(why));
         }
+        self.context.principals.add_session(entry.index, token);
         let end = time.saturating_add(register.window_ms);
         self.context.lock_delay_ms = register.lock_delay_ms;
         let outcome = self.context.sessions.register(entry.index, time, register);
@@ -194,7 +207,7 @@ impl<M: StateMachine> Executor<M> {
             answers.push(Self::answer(entry, None, outcome));
         }
         for Unregister { session, reason, .. } in ended {
-            self.context.principals.owners.remove(&session);
+            self.context.principals.remove_session(session);
             self.context.touch_session(session);
             if reason == EndReason::QueueFull {
                 self.overflowed.push(session);

@@ -15,6 +15,10 @@ pub struct Upkeep<'a> {
     pub dead_bytes: u64,
     /// The bound on [`Sessions::queued_weight`], in bytes.
     pub event_bytes: u64,
+    /// The memory limit of the smallest member that has reported one, in bytes.
+    pub memory: Option<u64>,
+    /// True if all members that keep the state have reported their memory limits.
+    pub knows_all_memory: bool,
     /// The client sessions.
     pub sessions: &'a Sessions,
     pub(crate) resolve: &'a Resolve<'a>,

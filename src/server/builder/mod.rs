@@ -86,6 +86,7 @@ impl<M: StateMachine> Builder<M> {
             audit: None,
             auto_replace: false,
             hold_level: LEVEL,
+            available_memory: None,
             machine_thread: false,
             timeout: TIMEOUT,
             bootstrap: Vec::new(),
@@ -239,6 +240,14 @@ impl<M: StateMachine> Builder<M> {
     /// higher one. After that, they cannot go back to the release before unless it is lowered.
     pub fn hold_level(self, level: u32) -> Self {
         self.with(|s| s.hold_level = level)
+    }
+
+    /// Sets the memory that the server may use, in bytes. By default, this is the lowest of the
+    /// process's cgroup limit, its resource limits and the machine's RAM. The store refuses to grow
+    /// beyond a quarter of the smallest member's memory.
+    pub fn available_memory(mut self, bytes: u64) -> Self {
+        self.settings.available_memory = Some(bytes);
+        self
     }
 
     /// Sets the maximum number of replies that a session may leave unacknowledged. At the limit,

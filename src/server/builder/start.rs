@@ -18,6 +18,7 @@ use crate::server::driver::settings::{Flags, differing};
 use crate::server::driver::{self, Driver, Wiring};
 use crate::server::gate::Gate;
 use crate::server::inbox::{Event, Inbox};
+use crate::server::memory::MemoryLimit;
 use crate::server::monitor::feed::Feeds;
 use crate::server::monitor::view::{View, Views};
 use crate::server::monitor::watchdog::Watchdog;
@@ -391,6 +392,7 @@ pub(in crate::server) fn start(
         feeds: feeds.clone(),
         flags,
         stamp,
+        memory: MemoryLimit::new(settings.available_memory),
         gate: gate.clone(),
     };
     let driver =

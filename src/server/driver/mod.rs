@@ -10,6 +10,7 @@ mod ending;
 mod flushing;
 mod inspect;
 pub(super) mod machine;
+mod memory;
 mod monitoring;
 mod outputs;
 mod requests;
@@ -24,6 +25,7 @@ use super::disk::worker::Worker;
 use super::error::ServerErrorKind;
 use super::gate::Gate;
 use super::inbox::{Arriving, Event, Inspector};
+use super::memory::MemoryLimit;
 use super::monitor::feed::Feeds;
 use super::monitor::view::{View, Views};
 use super::monitor::votes::Ballot;
@@ -94,6 +96,7 @@ pub(crate) struct Wiring {
     pub(crate) flags: Flags,
     pub(crate) gate: Gate,
     pub(crate) stamp: Option<Stamp>,
+    pub(crate) memory: MemoryLimit,
 }
 
 /// A driver, until it has ended. Between two batches it is free for readers
@@ -193,6 +196,7 @@ pub(crate) struct Driver {
     flags: Flags,
     gate: Gate,
     stamp: Option<Stamp>,
+    memory: MemoryLimit,
     durability: Durability,
     measured: Measured,
     inspectors: Vec<Inspector>,
@@ -219,6 +223,8 @@ struct Progress {
     sent_away_at: Duration,
     /// The time at which writing the configuration file is retried, if it failed.
     save_at: Option<Duration>,
+    /// The time at which the other members are next told this server's memory limit.
+    memory_at: Duration,
     due: Due,
     rest: Rest,
     commit_record: CommitRecord,
@@ -243,6 +249,7 @@ impl Driver {
             flags,
             gate,
             stamp,
+            memory,
         } = wiring;
         let id = door.me.id;
         let desk = Desk::new(id, first_request);
@@ -265,6 +272,7 @@ impl Driver {
             flags,
             gate,
             stamp,
+            memory,
             durability,
             measured: Measured::default(),
             inspectors: Vec::new(),
@@ -300,6 +308,7 @@ impl Driver {
             self.state.due.wake(&self.waiters, &self.engine.take_touched(), self.engine.applied());
         more |= self.flush(now)?;
         self.publish_access();
+        self.report_memory(now.monotonic);
         if let Some(work) = self.engine.work() {
             self.record_work(now.monotonic, &work);
             self.worker.start(work);
@@ -372,7 +381,12 @@ impl Driver {
                 if !self.engine.configuration().admits(id, identity) {
                     return Ok(());
                 }
+                self.state.memory_at = Duration::ZERO;
                 Input::Peer { id, identity, cluster, http, level }
+            }
+            Event::Memory { from, bytes } => {
+                self.engine.set_memory(from, bytes);
+                return Ok(());
             }
             Event::Stranger { id, peer } => {
                 self.links.find(now.monotonic, id, peer, self.engine.configuration());

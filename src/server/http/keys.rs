@@ -8,6 +8,7 @@ use crate::server::port::Typed;
 use crate::store::large::without_value;
 use crate::store::{Changes, Follow, Item, Listed, Store};
 use async_trait::async_trait;
+use copycat_extension::{self as extension, Failure};
 use copycat_http::{
     Answer, Caller, Command, Consistency, Keys, LockOutput, LockRequest, Output, Query, Read,
     Refusal, Reply, Told, Watched, WatchedLock,
@@ -85,11 +86,36 @@ impl Keys for StoreKeys {
         caller: Caller,
         timeout: Duration,
     ) -> Result<Reply<Output>, Refusal> {
+        Ok(self.execute(command, caller, timeout).await?)
+    }
+
+    async fn execute(
+        &self,
+        command: Command,
+        caller: Caller,
+        timeout: Duration,
+    ) -> Result<Reply<Output>, Failure> {
         if has_watch(&command) {
             return Box::pin(self.subscribe(command, caller, timeout)).await;
         }
-        let (reply, output) = self.port.operate(command, caller, timeout).await?;
-        Ok(reply.with(output))
+        self.port.execute(command, caller, timeout).await
+    }
+
+    async fn execute_extended(
+        &self,
+        command: extension::Command,
+        caller: Caller,
+        timeout: Duration,
+    ) -> Result<Reply<extension::Output>, Failure> {
+        self.port.execute_extended(command, caller, timeout).await
+    }
+
+    async fn query_extended(
+        &self,
+        query: extension::Query,
+        read: Read,
+    ) -> Result<Reply<extension::Answer>, Refusal> {
+        self.port.query_extended(&query, read).await
     }
 
     async fn lock(

@@ -29,6 +29,7 @@ use crate::engine::machine::{Ask, Outcome, StateMachine};
 use crate::engine::sessions::{Batch, SessionInfo};
 use crate::store::Store;
 use async_trait::async_trait;
+use copycat_extension::Failure;
 use copycat_http::{
     Auth, Backend, Backup, Caller, Change, Checks, ClusterView, Command, Compaction, Consistency,
     EntryView, Event as Published, EventPage, Feed, Figures, FollowerStages, Inspection, KeptAlive,
@@ -125,12 +126,24 @@ impl Backend for ServerBackend {
         key: Option<String>,
         timeout: Duration,
     ) -> Result<Reply<Registered>, Refusal> {
+        Ok(self.open_session(session_timeout, lock_delay, name, key, timeout).await?)
+    }
+
+    async fn open_session(
+        &self,
+        session_timeout: Duration,
+        lock_delay: Duration,
+        name: String,
+        key: Option<String>,
+        timeout: Duration,
+    ) -> Result<Reply<Registered>, Failure> {
         let reply = self.port.register(session_timeout, lock_delay, name, key, timeout).await?;
+        let reply = Typed::within_quota(reply)?;
         match reply.output {
             Outcome::Registered { session, timeout_ms } => {
                 Ok(reply.with(Registered { session, timeout_ms }))
             }
-            _ => Err(Refusal::Internal),
+            _ => Err(Refusal::Internal.into()),
         }
     }
 

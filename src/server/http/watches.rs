@@ -2,6 +2,7 @@
 
 use super::keys::StoreKeys;
 use crate::store::{Command, Output};
+use copycat_extension::Failure;
 use copycat_http::{Caller, ConfigurationError, Refusal, Reply, SessionError};
 use std::time::Duration;
 
@@ -23,18 +24,17 @@ impl StoreKeys {
         command: Command,
         caller: Caller,
         timeout: Duration,
-    ) -> Result<Reply<Output>, Refusal> {
-        let newer = self.port.operate(subscribing(command.clone()), caller.clone(), timeout).await;
-        let (reply, output) = match newer {
+    ) -> Result<Reply<Output>, Failure> {
+        let newer = self.port.execute(subscribing(command.clone()), caller.clone(), timeout).await;
+        match newer {
             // A mismatch may be the repeat of a command from before the level was raised.
-            Err(
+            Err(Failure::Refused(
                 Refusal::Configuration(ConfigurationError::LevelTooLow(_))
                 | Refusal::Session(
                     SessionError::SequenceMismatch | SessionError::IdempotencyMismatch,
                 ),
-            ) => self.port.operate(command, caller, timeout).await?,
-            other => other?,
-        };
-        Ok(reply.with(output))
+            )) => self.port.execute(command, caller, timeout).await,
+            other => other,
+        }
     }
 }

@@ -36,6 +36,8 @@ pub(crate) struct View {
     pub(crate) log_space: u64,
     /// The free space of the disk in bytes, if the system reports it.
     pub(crate) disk_free: Option<u64>,
+    /// The lowest known memory limit of the members that keep the state, in bytes.
+    pub(crate) least_memory: Option<u64>,
     /// Figures of the state. They are those of before while another thread applies entries.
     pub(crate) figures: Option<StateFigures>,
     /// The first index in the log.
@@ -82,6 +84,7 @@ impl View {
             segments: segments.len(),
             log_bytes: segments.iter().map(|segment| u64::from(segment.bytes)).sum(),
             log_space: segments.iter().map(|segment| u64::from(segment.size)).sum(),
+            least_memory: engine.least_memory(),
             disk_free: engine.free_space(),
             figures: engine.sessions().zip(engine.figures()).map(|(sessions, machine)| {
                 StateFigures { longest_queue: sessions.longest_queue(), machine }

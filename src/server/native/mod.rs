@@ -144,6 +144,7 @@ impl Clients {
         // Replies are counted as they arrive, also while the writer waits for the client.
         let admit = async {
             while let Ok((number, result)) = arrived.recv().await {
+                let result = self.port.refuse_declined(result);
                 let _ = admitted.try_send((number, unsent.admit(number, result)));
             }
             Ok(())

@@ -24,7 +24,7 @@ use copycat_runtime::budget::{Budget, Share};
 /// and is greeted again in that version ([`greet`]). So the layouts of [`Hello`] and of
 /// [`Rejection::Version`] never change. Frames only get new variants, and no server gets a variant
 /// that is newer than its version.
-pub(crate) const WIRE_VERSION: u16 = 8;
+pub(crate) const WIRE_VERSION: u16 = 9;
 /// The oldest version that this release speaks: that of the release before it.
 const OLDEST: u16 = WIRE_VERSION - 1;
 
@@ -289,6 +289,8 @@ pub(crate) enum Frame {
     Spliced { splices: Vec<Splice>, frame: Payload },
     /// The chunks of a payload are not needed.
     Forget { number: u64 },
+    /// The sender's memory limit in bytes. From here on, the frames are of version 9.
+    Memory(u64),
 }
 
 /// The place in a frame of the chunks with a number.
@@ -325,6 +327,7 @@ impl Frame {
             Self::Consensus(_) | Self::Request { .. } | Self::Reply { .. } | Self::Ping => true,
             Self::Question { .. } | Self::Answer { .. } | Self::Stages { .. } => version >= 7,
             Self::Last => version >= 7,
+            Self::Memory(_) => version >= 9,
             Self::Chunk { .. } | Self::Spliced { .. } | Self::Forget { .. } => false,
         }
     }

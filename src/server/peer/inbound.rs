@@ -342,6 +342,10 @@ impl Hall {
                 Frame::Answer { id, answer } => {
                     inbox.offer(Event::Answered { from, id, answer: Some(answer) });
                 }
+                Frame::Memory(_) if !guest.member => {}
+                Frame::Memory(bytes) => {
+                    inbox.offer(Event::Memory { from, bytes });
+                }
                 Frame::Stages { index, stages } => door.monitor.timeline.learn(index, stages),
                 Frame::Chunk { .. } | Frame::Spliced { .. } | Frame::Forget { .. } => {
                     return Err(io::Error::other("a chunk that was not asked for"));

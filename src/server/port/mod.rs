@@ -6,6 +6,8 @@
 //! command that was submitted.
 
 mod access;
+#[cfg(feature = "http")]
+mod extended;
 mod poll;
 mod polls;
 mod typed;
@@ -153,6 +155,14 @@ impl Port {
     /// Logs and applies a submission.
     pub(crate) async fn submit(&self, submit: Submit, timeout: Duration) -> Answered {
         self.ask(Request::Submit(submit), timeout).await
+    }
+
+    /// Turns the reply to a declined command into the refusal that all clients know.
+    pub(crate) fn refuse_declined(&self, result: Answered) -> Answered {
+        match result {
+            Ok(reply) if self.machine.is_declined(&reply.output) => Err(Refusal::StorageFull),
+            other => other,
+        }
     }
 
     /// Answers a query. Returns an error only if the query cannot be answered.

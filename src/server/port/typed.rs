@@ -3,7 +3,7 @@
 
 use super::{Answered, Caller, Port, Read};
 use crate::engine::machine::{
-    Ask, Codec, Outcome, StateMachine, decode_output, decode_query_output,
+    Ask, Codec, CompactionMode, Outcome, StateMachine, decode_output, decode_query_output,
 };
 use crate::engine::sessions::Submit;
 use crate::server::requests::{Refusal, Reply, ReplyTo, Request};
@@ -49,8 +49,16 @@ impl<M: StateMachine> Typed<M> {
     }
 
     /// Returns the submission of a command by this caller.
-    fn submission(command: &M::Command, caller: Caller) -> Submit {
-        let (operation, mode) = (M::Codec::encode(command).into(), M::mode(command) as u8);
+    pub(super) fn submission(command: &M::Command, caller: Caller) -> Submit {
+        Self::encoded_submission(M::Codec::encode(command), M::mode(command), caller)
+    }
+
+    pub(super) fn encoded_submission(
+        command: Vec<u8>,
+        mode: CompactionMode,
+        caller: Caller,
+    ) -> Submit {
+        let (operation, mode) = (command.into(), mode as u8);
         let Caller { session, sequence, idempotency_key: key } = caller;
         let (session, sequence) = (session.unwrap_or(0), sequence.unwrap_or(0));
         Submit::Command { operation, mode, session, sequence, key }
@@ -91,6 +99,9 @@ impl<M: StateMachine> Typed<M> {
     /// Decodes the output of a command.
     pub(crate) fn output(reply: Reply) -> Result<(Reply, M::Output), Refusal> {
         let bytes = match &reply.output {
+            Outcome::Output(bytes) if M::extension().is_some_and(|it| it.is_declined(bytes)) => {
+                return Err(Refusal::StorageFull);
+            }
             Outcome::Output(bytes) => bytes,
             // The command was logged by a version that did not check it.
             Outcome::Malformed => return Err(Refusal::Malformed),

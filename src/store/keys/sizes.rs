@@ -1,6 +1,7 @@
 //! Sums over all values, which are kept up to date with each change.
 
 use crate::Record;
+use crate::quotas::Weight;
 
 /// Size in bytes from which a value costs more to pass between servers than to look up twice.
 const LARGE: usize = 32 * 1024;
@@ -23,23 +24,27 @@ pub(crate) struct Sizes {
     pub(crate) large: u64,
     /// The approximate bytes that the records take in a snapshot, beside their values.
     heads: u64,
+    pub(crate) weight: Weight,
 }
 
 impl Sizes {
     pub(crate) fn add(&mut self, record: &Record) {
         self.count(record, |sum, part| *sum += part);
+        self.weight += Weight::of(record);
     }
 
     pub(crate) fn remove(&mut self, record: &Record) {
         self.count(record, |sum, part| *sum -= part);
+        self.weight -= Weight::of(record);
     }
 
-    pub(crate) fn merge(&mut self, Self { all, held, authored, large, heads }: Self) {
+    pub(crate) fn merge(&mut self, Self { all, held, authored, large, heads, weight }: Self) {
         self.all += all;
         self.held += held;
         self.authored += authored;
         self.large += large;
         self.heads += heads;
+        self.weight += weight;
     }
 
     /// Returns the approximate size of the records in a snapshot, in bytes.

@@ -6,7 +6,7 @@ use crate::{Context, Event, Keys, Life, Meta, Output, Store, Value, expiry};
 use copycat_engine::planted_here;
 
 /// The media type of a number that a command creates.
-const NUMBER: &str = "text/plain; charset=utf-8";
+pub(crate) const NUMBER: &str = "text/plain; charset=utf-8";
 
 /// Maximum size of a number in bytes, with the white space around it. Longer values are not even
 /// looked at, because a transaction may compare one with thousands of numbers.

@@ -29,6 +29,7 @@ impl Store {
         self.watches.tell(key, &change, &self.parts, context);
         self.changes.0.note(key, &change, context);
         self.sizes.add(&record);
+        self.quotas.add(&record);
         self.batches.add(&record);
         match self.insert(record, session) {
             Some(before) => self.forget(&before, meta, context),
@@ -50,6 +51,7 @@ impl Store {
     /// its place in its session's part unless the key has them `now`, too.
     fn forget(&mut self, record: &Record, now: Meta, context: &mut Context<Event>) {
         self.sizes.remove(record);
+        self.quotas.remove(record);
         self.batches.remove(record);
         let before = record.meta();
         if let Some(held) = before.held() {

@@ -36,10 +36,12 @@ impl<D: Disk> Engine<D> {
         // Damage is left to the snapshots, which read the held entries in turn.
         let resolve = |index| operation(&self.storage.get(index).ok()??);
         let commands = self.state().upkeep(&Upkeep {
-            level: self.configuration().feature_level.allowed,
+            level: self.configuration().feature_level.used,
             largest_command: self.largest_entry(),
             dead_bytes: if is_full { u64::MAX } else { self.options.snapshot_bytes / DEAD_SHARE },
             event_bytes: self.options.event_bytes,
+            memory: self.least_memory(),
+            knows_all_memory: self.memory_limits().all(|limit| limit.is_some()),
             sessions: self.state().sessions(),
             resolve: &resolve,
         });

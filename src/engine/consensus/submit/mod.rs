@@ -171,6 +171,12 @@ impl<D: Disk> Engine<D> {
             }
             return Ok(());
         }
+        if self.can_check_sessions()
+            && !self.is_repeat(submit.inner(), time)
+            && self.declines_for_memory(id, submit.inner())
+        {
+            return Ok(());
+        }
         self.accept(now, id, submit, mode)
     }
 

@@ -1,0 +1,39 @@
+//! The memory limits of the members, and the commands that a leader declines because of them.
+
+use super::{Engine, Refusal};
+use copycat_protocol::{LEVEL, MemberType, Outcome, RequestId, ServerId, Submit};
+use copycat_storage::Disk;
+
+impl<D: Disk> Engine<D> {
+    /// Records the memory limit of this server or of another member, in bytes.
+    pub fn set_memory(&mut self, member: ServerId, bytes: u64) {
+        self.room.memory.insert(member, bytes);
+    }
+
+    /// Returns the lowest known memory limit of the members that keep the state, in bytes.
+    pub fn least_memory(&self) -> Option<u64> {
+        self.memory_limits().flatten().min()
+    }
+
+    /// Returns the limit of each member that keeps the state, if it is known.
+    pub(super) fn memory_limits(&self) -> impl Iterator<Item = Option<u64>> {
+        let members = self.configuration().members.iter();
+        let stateful = members.filter(|(_, member)| member.member_type != MemberType::Reserve);
+        stateful.map(|(id, _)| self.room.memory.get(id).copied())
+    }
+
+    /// Declines a new command if the applied state leaves no memory for it, and returns whether it
+    /// did. This needs no feature level, and keeps a flood of such commands out of the log.
+    pub(super) fn declines_for_memory(&mut self, id: RequestId, submit: &Submit) -> bool {
+        let Submit::Command { operation, .. } = submit else { return false };
+        let Some(memory) = self.least_memory() else { return false };
+        let Some(reason) = self.state().decline_command(operation, memory) else { return false };
+        if self.configuration().feature_level.allowed < LEVEL {
+            // The server that forwarded the command may not be able to read the reason.
+            self.decline(id, Refusal::StorageFull);
+        } else {
+            self.reply(id, self.answer_of(self.applied(), Outcome::Output(reason)));
+        }
+        true
+    }
+}

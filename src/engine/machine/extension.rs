@@ -1,0 +1,106 @@
+//! Operations that a state machine gained after its `Command` and `Query` types were released.
+//! Only the store has any, so this interface is internal.
+
+use super::principals::Principals;
+use super::{Commit, Context, Sessions, StateMachine, Upkeep};
+use copycat_protocol::Index;
+use copycat_protocol::access::{AccessError, Rights};
+use copycat_protocol::audit::Subjects;
+
+/// The highest feature level that snapshots do not record. Up to it, the effect of a command never
+/// depends on the level.
+pub(super) const UNRECORDED_LEVEL: u32 = 4;
+
+/// The further operations of the machine `M`, and its right to decline any command.
+///
+/// [`StateMachine::accept_encoded`] and [`StateMachine::effort`] work on bytes, and cover these
+/// operations too. All bytes may be malformed.
+pub trait Extension<M: StateMachine>: Sync {
+    /// Returns whether an encoded command or query is meant for this extension.
+    fn claims(&self, operation: &[u8]) -> bool;
+
+    /// Returns whether a command can be decoded.
+    fn is_command(&self, command: &[u8]) -> bool;
+
+    /// Returns whether a query can be decoded.
+    fn is_query(&self, query: &[u8]) -> bool;
+
+    /// See [`StateMachine::frees`].
+    fn frees(&self, command: &[u8]) -> bool;
+
+    /// Adds the keys and locks of a command to an audit record.
+    fn add_subjects(&self, command: &[u8], subjects: &mut Subjects);
+
+    /// Checks the rights that a command needs, before it is logged and when it is applied.
+    ///
+    /// # Errors
+    /// Returns the missing right.
+    fn authorize(&self, machine: &M, command: &[u8], rights: Rights<'_>)
+    -> Result<(), AccessError>;
+
+    /// Applies a command. Returns its encoded output, or `None` if it is malformed.
+    fn apply(
+        &self,
+        machine: &mut M,
+        commit: Commit<&[u8]>,
+        context: &mut Context<M::Event>,
+    ) -> Option<Vec<u8>>;
+
+    /// Returns the encoded answer to a query, or `None` if it is malformed.
+    ///
+    /// # Errors
+    /// Returns the missing right.
+    fn query(
+        &self,
+        machine: &M,
+        query: &[u8],
+        context: &QueryContext<'_>,
+    ) -> Result<Option<Vec<u8>>, AccessError>;
+
+    /// Works like [`StateMachine::upkeep`], and returns encoded commands.
+    fn upkeep(&self, machine: &M, upkeep: &Upkeep<'_>) -> Vec<Vec<u8>>;
+
+    /// Is called when [`Context::level`] has risen.
+    fn upgrade(&self, machine: &mut M, context: &mut Context<M::Event>);
+
+    /// Returns the reason why a leader should not log a command of any kind, if there is one.
+    /// `memory` is that of the smallest member in bytes. The result need not be deterministic.
+    fn decline_command(&self, machine: &M, command: &[u8], memory: u64) -> Option<Vec<u8>>;
+
+    /// Returns the reason why the token with this name may not have another session beside `open`
+    /// ones, if there is one.
+    fn decline_session(&self, machine: &M, token: Option<&str>, open: u64) -> Option<Vec<u8>>;
+
+    /// Returns whether an output is such a reason, or one of [`Context::decline`].
+    fn is_declined(&self, output: &[u8]) -> bool;
+}
+
+/// Returns the extension of `M` if an operation is meant for it.
+pub(super) fn claiming<M: StateMachine>(operation: &[u8]) -> Option<&'static dyn Extension<M>> {
+    M::extension().filter(|extension| extension.claims(operation))
+}
+
+/// The state beside the machine that a query of an [`Extension`] may read.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct QueryContext<'a> {
+    /// The last applied index.
+    pub index: Index,
+    /// The log time of that entry in milliseconds.
+    pub time: u64,
+    /// The caller's rights.
+    pub rights: Rights<'a>,
+    /// The client sessions.
+    pub sessions: &'a Sessions,
+    pub(super) principals: &'a Principals,
+}
+
+impl QueryContext<'_> {
+    /// Returns the name of each token with the number of its open sessions. Callers without a token
+    /// have no name.
+    pub fn open_sessions(&self) -> impl Iterator<Item = (Option<&str>, u64)> {
+        let named = self.principals.access.tokens().map(|it| (Some(it.name.as_str()), it.id));
+        let all = named.chain([(None, copycat_protocol::access::ANONYMOUS)]);
+        all.map(|(name, token)| (name, self.principals.open_sessions(token, self.sessions)))
+    }
+}

@@ -1,0 +1,27 @@
+//! The bytes of stored values. A change here makes existing logs unreadable.
+
+use crate::quotas::{Exceeded, Limit, Quota};
+use crate::{Command, Output, decode, encode};
+
+#[test]
+fn commands_keep_their_bytes() {
+    let prefix = Quota::Prefix { prefix: b"a".to_vec(), bytes: None, keys: Some(3) };
+    let sessions = Quota::Sessions { token: Some("b".into()), most: Some(4) };
+    for (command, bytes) in [
+        (Command::SetQuota(Quota::Bytes(Some(9))), &[0xf0, 0, 0, 1, 9][..]),
+        (Command::SetQuota(prefix), &[0xf0, 0, 1, 1, 97, 0, 1, 3]),
+        (Command::SetQuota(sessions), &[0xf0, 0, 2, 1, 1, 98, 1, 4]),
+        (Command::SetMemory { bytes: 7 }, &[0xf0, 1, 7]),
+    ] {
+        assert_eq!(encode(&command), bytes, "{command:?}");
+        assert_eq!(decode(bytes), Some(command));
+    }
+}
+
+#[test]
+fn outputs_keep_their_bytes() {
+    assert_eq!([Output::Done, Output::TooManyQuotas].map(|it| encode(&it)), [[0xf0, 0], [0xf0, 1]]);
+    let exceeded = Exceeded { limit: Limit::PrefixKeys(b"a".to_vec()), most: 2, used: 3 };
+    assert_eq!(exceeded.encode(), [0xf1, 3, 1, 97, 2, 3]);
+    assert_eq!(Exceeded::decode(&exceeded.encode()), Some(exceeded));
+}

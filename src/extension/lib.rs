@@ -1,0 +1,107 @@
+//! The store's operations from feature level 5 on. This crate is internal, and its types may grow
+//! in any release.
+//!
+//! Programs match on the released `Command` and `Query` exhaustively, so those cannot get new
+//! variants. The operations here use the same log entries and requests, behind a first byte that no
+//! released operation has. Commands and outputs are stored: only add variants at the end.
+
+pub mod quotas;
+
+use copycat_protocol::{Refusal, limited};
+use quotas::{Exceeded, Quota, Usage};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+
+/// The feature level that all operations of this crate need.
+pub const LEVEL: u32 = 5;
+
+/// The first byte of an encoded command, query, output or answer.
+const EXTENDED: u8 = 0xf0;
+/// The first byte of an encoded [`Exceeded`], which stands in place of any output.
+const DECLINED: u8 = 0xf1;
+/// The maximum size of a decoded value in memory, in bytes.
+const DECODED_BYTES: usize = 48 * 1024 * 1024;
+
+/// A command that changes the store.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Command {
+    /// Sets or removes a quota.
+    SetQuota(Quota),
+    /// Records the memory of the smallest member. Only a leader logs this.
+    SetMemory {
+        /// The member's memory limit in bytes.
+        bytes: u64,
+    },
+}
+
+/// The output of a [`Command`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Output {
+    /// The command was applied.
+    Done,
+    /// Nothing was changed, because there are already [`quotas::MOST`] quotas of this kind.
+    TooManyQuotas,
+}
+
+/// A query of the store.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Query {
+    /// Reads all quotas and their usage.
+    Quotas,
+}
+
+/// The answer to a [`Query`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Answer {
+    /// All quotas and their usage.
+    Quotas(Usage),
+}
+
+/// The reason why a command failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Failure {
+    /// A server refused it, or its outcome is unknown.
+    Refused(Refusal),
+    /// It would exceed a quota, and was not applied.
+    Exceeded(Exceeded),
+}
+
+impl From<Refusal> for Failure {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal)
+    }
+}
+
+impl From<Failure> for Refusal {
+    fn from(failure: Failure) -> Self {
+        match failure {
+            Failure::Refused(refusal) => refusal,
+            Failure::Exceeded(_) => Self::StorageFull,
+        }
+    }
+}
+
+/// Returns whether the bytes are meant as one of this crate's operations.
+#[must_use]
+pub fn is_extended(bytes: &[u8]) -> bool {
+    bytes.first() == Some(&EXTENDED)
+}
+
+/// Encodes a command, query, output or answer.
+#[must_use]
+pub fn encode<T: Serialize>(value: &T) -> Vec<u8> {
+    encode_behind(EXTENDED, value)
+}
+
+/// Decodes a command, query, output or answer. The bytes may come from an untrusted source.
+#[must_use]
+pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+    limited::whole_within(bytes.strip_prefix(&[EXTENDED])?, DECODED_BYTES).ok()
+}
+
+fn encode_behind<T: Serialize>(mark: u8, value: &T) -> Vec<u8> {
+    let config = bincode::config::standard();
+    bincode::serde::encode_to_vec((mark, value), config).expect("bincode encodes these types")
+}
+
+#[cfg(test)]
+mod golden;

@@ -1,0 +1,69 @@
+//! The port for the operations of [`copycat_extension`], and for errors that name a quota.
+
+use super::{Caller, Read, Typed};
+use crate::engine::machine::{Ask, CompactionMode, Outcome};
+use crate::engine::{Configuration, ConfigurationError};
+use crate::store::{self, Store};
+use copycat_extension::quotas::Exceeded;
+use copycat_extension::{Answer, Command, Failure, LEVEL, Output, Query, decode, encode};
+use copycat_protocol::{Refusal, Reply};
+use serde::de::DeserializeOwned;
+use std::time::Duration;
+
+fn decoded<T: DeserializeOwned>(reply: Reply) -> Result<Reply<T>, Refusal> {
+    let Outcome::Output(bytes) = &reply.output else { return Err(Refusal::Internal) };
+    let output = decode(bytes).ok_or(Refusal::Internal)?;
+    Ok(reply.with(output))
+}
+
+impl Typed<Store> {
+    /// Returns the quota that a command or a registration has exceeded as an error.
+    pub(crate) fn within_quota(reply: Reply) -> Result<Reply, Failure> {
+        let Outcome::Output(bytes) = &reply.output else { return Ok(reply) };
+        Exceeded::decode(bytes).map_or(Ok(reply), |exceeded| Err(Failure::Exceeded(exceeded)))
+    }
+
+    /// Works like [`operate`](Self::operate), but names an exceeded quota.
+    pub(crate) async fn execute(
+        &self,
+        command: store::Command,
+        caller: Caller,
+        timeout: Duration,
+    ) -> Result<Reply<store::Output>, Failure> {
+        let submit = Self::submission(&command, caller);
+        drop(command);
+        let reply = Self::within_quota(self.submit(submit, timeout).await?)?;
+        let (reply, output) = Self::output(reply)?;
+        Ok(reply.with(output))
+    }
+
+    /// Logs and applies an extended command.
+    pub(crate) async fn execute_extended(
+        &self,
+        command: Command,
+        caller: Caller,
+        timeout: Duration,
+    ) -> Result<Reply<Output>, Failure> {
+        // The leader chooses the mode.
+        let submit = Self::encoded_submission(encode(&command), CompactionMode::Default, caller);
+        drop(command);
+        Ok(decoded(Self::within_quota(self.submit(submit, timeout).await?)?)?)
+    }
+
+    /// Answers an extended query.
+    pub(crate) async fn query_extended(
+        &self,
+        query: &Query,
+        read: Read,
+    ) -> Result<Reply<Answer>, Refusal> {
+        let answer = self.query(Ask::Machine(encode(query)), read).await;
+        // A leader of the previous release can only call the query malformed.
+        if answer == Err(Refusal::Malformed) {
+            let Configuration { feature_level, .. } = self.view().configuration;
+            if feature_level.allowed < LEVEL {
+                return Err(Refusal::Configuration(ConfigurationError::LevelTooLow(LEVEL)));
+            }
+        }
+        decoded(answer?)
+    }
+}

@@ -1,0 +1,158 @@
+//! Quotas: their values, their usage, and the check of a command against them.
+//!
+//! A command is declined as a whole, and only if it makes something grow that then exceeds its
+//! limit. So data above a limit can still be overwritten and deleted.
+
+mod growth;
+#[cfg(test)]
+mod tests;
+
+use crate::keys::list;
+use crate::{KeyRange, Keys, Record, Store};
+use copycat_engine::machine::{QueryContext, Upkeep};
+use copycat_extension::quotas::{
+    Exceeded, Gauge, Limit, MOST, PrefixUsage, Quota, Usage, share_of,
+};
+use copycat_extension::{Command, Output};
+pub(crate) use growth::Weight;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// The memory of the data from which a leader logs the members' limit, in bytes. Any member has
+/// room for less, so an empty cluster logs nothing.
+const LOGGED_FROM: u64 = 1024 * 1024;
+
+/// The quotas in force. Snapshots contain this type.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Quotas {
+    pub(crate) bytes: Option<u64>,
+    /// The memory limit of the smallest member in bytes.
+    pub(crate) memory: Option<u64>,
+    /// Sorted by prefix.
+    prefixes: Vec<PrefixUsage>,
+    sessions: Option<u64>,
+    tokens: BTreeMap<String, u64>,
+}
+
+impl Quotas {
+    pub(crate) fn set(&mut self, quota: Quota, keys: &Keys) -> Output {
+        match quota {
+            Quota::Bytes(most) => self.bytes = most,
+            Quota::Prefix { prefix, bytes, keys: count } => {
+                self.prefixes.retain(|it| it.prefix != prefix);
+                if bytes.or(count).is_none() {
+                    return Output::Done;
+                }
+                if self.prefixes.len() >= MOST {
+                    return Output::TooManyQuotas;
+                }
+                let [mut bytes, mut count] = [bytes, count].map(|most| Gauge { used: 0, most });
+                for record in list::within(keys, &KeyRange::of_prefix(prefix.clone())) {
+                    bytes.used += record.bytes();
+                    count.used += 1;
+                }
+                let at = self.prefixes.partition_point(|it| it.prefix < prefix);
+                self.prefixes.insert(at, PrefixUsage { prefix, bytes, keys: count });
+            }
+            Quota::Sessions { token: None, most } => self.sessions = most,
+            Quota::Sessions { token: Some(token), most } => {
+                self.tokens.remove(&token);
+                if most.is_some() && self.tokens.len() >= MOST {
+                    return Output::TooManyQuotas;
+                }
+                self.tokens.extend(most.map(|most| (token, most)));
+            }
+        }
+        Output::Done
+    }
+
+    /// Returns the positions of the prefixes that a key has.
+    fn matching(&self, mut key: &[u8]) -> Vec<usize> {
+        let (mut found, mut rest) = (Vec::new(), &self.prefixes[..]);
+        while let Some(at) = rest.partition_point(|it| *it.prefix <= *key).checked_sub(1) {
+            let prefix = &rest[at].prefix;
+            let common = prefix.iter().zip(key).take_while(|(a, b)| a == b).count();
+            found.extend((common == prefix.len()).then_some(at));
+            // A lower prefix of the key is also one of this common part.
+            (key, rest) = (&key[..common], &rest[..at]);
+        }
+        found
+    }
+
+    pub(crate) fn add(&mut self, record: &Record) {
+        for at in self.matching(record.key()) {
+            self.prefixes[at].bytes.used += record.bytes();
+            self.prefixes[at].keys.used += 1;
+        }
+    }
+
+    pub(crate) fn remove(&mut self, record: &Record) {
+        for at in self.matching(record.key()) {
+            self.prefixes[at].bytes.used -= record.bytes();
+            self.prefixes[at].keys.used -= 1;
+        }
+    }
+
+    /// Checks that a token may have another session beside `used` ones.
+    pub(crate) fn check_session(&self, token: Option<&str>, used: u64) -> Result<(), Exceeded> {
+        match token.and_then(|name| self.tokens.get(name).copied()).or(self.sessions) {
+            Some(most) if used >= most => Err(Exceeded { limit: Limit::Sessions, most, used }),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the highest usage of any prefix, in percent of its limit.
+    fn fullest_prefix(&self) -> u64 {
+        let gauges = self.prefixes.iter().flat_map(|it| [it.bytes, it.keys]);
+        gauges.filter_map(|it| (it.used * 100).checked_div(it.most?)).max().unwrap_or(0)
+    }
+}
+
+impl Store {
+    /// Estimates the memory of the keys, locks and watches in bytes.
+    pub(crate) fn memory(&self) -> u64 {
+        self.sizes.weight.memory + self.coordination_bytes()
+    }
+
+    pub(crate) fn usage(&self, context: &QueryContext<'_>) -> Usage {
+        let Quotas { bytes, memory, prefixes, sessions, tokens } = self.quotas.clone();
+        let unused = |most| Gauge { used: 0, most };
+        let mut sessions = unused(sessions);
+        let mut tokens: BTreeMap<_, _> =
+            tokens.into_iter().map(|(name, most)| (name, unused(Some(most)))).collect();
+        for (name, open) in context.open_sessions() {
+            let gauge = name.and_then(|name| tokens.get_mut(name)).unwrap_or(&mut sessions);
+            gauge.used = gauge.used.max(open);
+        }
+        Usage {
+            bytes: Gauge { used: self.sizes.weight.bytes, most: bytes },
+            memory: Gauge { used: self.memory(), most: memory.map(share_of) },
+            prefixes,
+            sessions,
+            tokens: tokens.into_iter().collect(),
+        }
+    }
+
+    /// Returns the figures for monitoring. A limit that is not set has none.
+    pub(crate) fn quota_figures(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        let figures = [
+            ("stored_bytes", Some(self.sizes.weight.bytes)),
+            ("stored_quota_bytes", self.quotas.bytes),
+            ("memory_bytes", Some(self.memory())),
+            ("memory_quota_bytes", self.quotas.memory.map(share_of)),
+            ("fullest_prefix_percent", Some(self.quotas.fullest_prefix())),
+        ];
+        figures.into_iter().filter_map(|(name, value)| Some((name, value?)))
+    }
+
+    /// Returns the command that records the smallest member's memory, if that has changed. The
+    /// limit rises only if all members have reported theirs: the smallest one may be down.
+    pub(crate) fn wanted_memory(&self, upkeep: &Upkeep<'_>) -> Option<Command> {
+        let bytes = upkeep.memory?;
+        let is_wanted = match self.quotas.memory {
+            Some(logged) => bytes < logged || bytes > logged && upkeep.knows_all_memory,
+            None => self.memory() >= LOGGED_FROM,
+        };
+        is_wanted.then_some(Command::SetMemory { bytes })
+    }
+}
