@@ -10,6 +10,7 @@ mod expiry;
 #[cfg(feature = "planted-bugs")] // it copies engines, which needs this feature
 mod explorer;
 mod level;
+mod quotas;
 mod replay;
 mod scripts;
 mod seeds;

@@ -89,7 +89,7 @@ struct Plan<'a> {
     store: &'a Store,
     index: u64,
     writes: BTreeMap<Cow<'a, [u8]>, Weight>,
-    /// The number of created keys.
+    /// The number of the next created key. In a batch it is above 0, which gives the longer name.
     created: u32,
     /// The number of requests for locks and watches.
     claims: u64,
@@ -171,8 +171,7 @@ impl<'a> Plan<'a> {
                 self.write_if(key, condition, self.of_sum(key, *by), false);
             }
             Command::Create { prefix, value, content_type, .. } => {
-                let place = self.created + u32::from(!self.writes.is_empty());
-                let key = puts::created(prefix, self.index, place);
+                let key = puts::created(prefix, self.index, self.created);
                 self.created += 1;
                 let mut weight = self.store.weight(&key);
                 weight += Weight::new(&key, value.len(), content_type);
@@ -270,7 +269,8 @@ impl Store {
         if <Self as crate::StateMachine>::frees(command) {
             return Ok(());
         }
-        let mut plan = Plan { store: self, index, writes: BTreeMap::new(), created: 0, claims: 0 };
+        let created = u32::from(puts::puts(command) > 1);
+        let mut plan = Plan { store: self, index, writes: BTreeMap::new(), created, claims: 0 };
         plan.whole(command);
         let (most, claimed) = (memory.map(share_of), plan.claims * OVERHEAD);
         if most.is_some_and(|it| self.coordination_bytes() + claimed > it / COORDINATION_SHARE) {
