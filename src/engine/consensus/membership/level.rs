@@ -4,7 +4,9 @@
 //! them cannot read. The leader raises the level when all members support a higher one
 //! ([`LEVEL`]). It can be lowered again, to go back to the release before, until something of the
 //! level is logged. For that, a configuration that marks the level as used precedes the first such
-//! entry. It is in every log and snapshot that has the entry, so every leader knows.
+//! entry. It is in every log and snapshot that has the entry, so every leader knows. An operator can
+//! also finalize a level, which marks it as used. A new cluster has no release to go back to, and
+//! uses its level from the start.
 
 use super::change::Known;
 use crate::consensus::{Configuration, Engine, FeatureLevel, Member, RoleState, Unserved};
@@ -49,7 +51,7 @@ impl Configuration {
 
 impl<D: Disk> Engine<D> {
     /// Returns the feature level that this leader wants to be in force. It is raised if all members
-    /// support more, and marked as used if a command waits for that.
+    /// support more, and marked as used if the cluster is new or a command waits for that.
     pub(in crate::consensus) fn wanted_level(&self, known: &Known<'_>) -> FeatureLevel {
         let current = self.configuration();
         let mut level = current.feature_level;
@@ -57,7 +59,9 @@ impl<D: Disk> Engine<D> {
         let supported =
             (level.allowed + 1..=most).rev().find(|&l| current.lacks(l, known).is_none());
         level.allowed = supported.unwrap_or(level.allowed);
-        if let RoleState::Leader(leader) = &self.role {
+        if current.cluster == 0 {
+            level.used = level.allowed;
+        } else if let RoleState::Leader(leader) = &self.role {
             level.used = level.used.max(leader.wants_level.min(level.allowed));
         }
         level
