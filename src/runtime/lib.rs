@@ -16,3 +16,7 @@ pub use async_std::task::{JoinHandle, block_on, sleep, spawn_blocking, yield_now
 pub use fairness::in_line;
 pub use socket::{Listener, Socket};
 pub use task::{compute, spawn, start, wait_for};
+
+/// The number of lines of the log and the audit log that this process could not write.
+#[doc(hidden)]
+pub static DROPPED_LINES: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);

@@ -6,6 +6,7 @@ use async_channel::{Receiver, Sender};
 use copycat_protocol::Code;
 use copycat_protocol::access::without_secrets;
 use copycat_protocol::audit::Record;
+use copycat_runtime::DROPPED_LINES;
 use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -91,6 +92,7 @@ impl Audit {
     pub(crate) fn write(&self, record: &Record) {
         if self.counts.waiting.load(Relaxed) >= WAITING_BYTES {
             self.counts.lost.fetch_add(1, Relaxed);
+            DROPPED_LINES.fetch_add(1, Relaxed);
             return;
         }
         let line = line(self.server, record);
@@ -127,6 +129,7 @@ impl Writer {
                 Ok(()) => (lost > 0).then(|| format!("{lost} were not written in time")),
                 Err(e) => {
                     self.counts.lost.fetch_add(lost + lines.len() as u64, Relaxed);
+                    DROPPED_LINES.fetch_add(lines.len() as u64, Relaxed);
                     Some(e.to_string())
                 }
             };

@@ -32,7 +32,7 @@ fn dev_serves_stops_at_once_and_keeps_its_data() {
     let directory = Directory::new();
     let port = free_ports(3);
     let dev = start(&directory, port);
-    let output = dev.output();
+    let output = wait_for("the greeting", || Some(dev.output()).filter(|it| it.contains("Open")));
     assert!(
         output.contains(&format!("http://{}", local(port))) && output.contains("curl"),
         "{output}"

@@ -132,7 +132,20 @@ impl Process {
         wait_for("the process to stop", || self.has_ended())
     }
 
+    /// Returns whether Linux shows a thread that is busy with queued lines of output.
+    fn is_writing(&self) -> bool {
+        let threads = fs::read_dir(format!("/proc/{}/task", self.child.id()));
+        threads.into_iter().flatten().flatten().any(|thread| {
+            let stat = fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
+            stat.contains("(copycat-output) R") || stat.contains("(copycat-output) D")
+        })
+    }
+
+    /// Returns the output, after a short wait for the lines that a server has queued.
     pub fn output(&self) -> String {
+        for _ in (0..1000).take_while(|_| self.is_writing()) {
+            thread::sleep(Duration::from_millis(1));
+        }
         String::from_utf8_lossy(&fs::read(&self.log).unwrap_or_default()).into_owned()
     }
 

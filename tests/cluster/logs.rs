@@ -1,9 +1,14 @@
 //! The log of a server.
 
+use crate::harness::{BINARY, get, is_ready};
 use crate::harness::{Cluster, ask, json, server_arguments, turn, wait_for};
 use crate::harness::{Directory, Process, beside, copycat, free_ports, local};
+use crate::program::Program;
 use rustix::process::Signal;
 use serde_json::Value;
+use std::fs::File;
+use std::io::{Read, Write};
+use std::os::unix::fs::OpenOptionsExt;
 
 #[test]
 fn reason_of_a_failed_start_is_a_line_of_the_log() {
@@ -35,6 +40,7 @@ fn joining_server_warns_once_and_survives_a_hangup() {
         server.signal(Signal::HUP);
     }
     let warning = format!("cannot reach {}", local(port + 3));
+    wait_for("the warning", || server.output().find(&warning));
     assert_eq!(server.output().matches(&warning).count(), 1, "{}", server.output());
 }
 
@@ -57,4 +63,56 @@ fn trace_is_in_the_logs_of_follower_and_leader() {
             assert_eq!((&line["level"], &line["index"]), (&level.into(), &json(&answer)["index"]));
         }
     }
+}
+
+/// Starts a server whose `output` is a full pipe, named `$PIPE`. Returns the pipe, too.
+fn start_on_full_pipe(directory: &Directory, port: u16, output: &str) -> (Program, File) {
+    let [path, data] = ["pipe", "data"].map(|name| directory.join(name).display().to_string());
+    assert!(Program::start("mkfifo", &[&path], &[]).said().status.success());
+    let flags = rustix::fs::OFlags::NONBLOCK.bits().cast_signed();
+    let mut pipe = File::options().read(true).write(true).custom_flags(flags).open(&path).unwrap();
+    while pipe.write(&[b'\n'; 512]).is_ok() {}
+    let line = format!("exec {BINARY} dev --servers 1 --data {data} --http $HTTP {output}");
+    let variables = [("PIPE", &*path), ("HTTP", &*local(port).to_string())];
+    let server = Program::start("sh", &["-c", &line], &variables);
+    wait_for("a server", || is_ready(local(port)).then_some(()));
+    (server, pipe)
+}
+
+#[test]
+fn server_starts_reloads_and_stops_while_nobody_reads_its_output() {
+    let _turn = beside();
+    for output in ["--auth >$PIPE 2>&1", "--log-file $PIPE --audit $PIPE"] {
+        let (directory, port) = (Directory::new(), free_ports(1));
+        let (server, _pipe) = start_on_full_pipe(&directory, port, output);
+        let status = || ask(local(port), "PUT", "/v1/kv/a", &[], b"").status;
+        wait_for("an answer", || matches!(status(), 200 | 401).then_some(()));
+        server.signal(Signal::HUP);
+        server.signal(Signal::TERM);
+        assert!(server.said().status.success(), "{output}");
+    }
+}
+
+#[test]
+fn dropped_lines_are_counted_and_reported() {
+    let (_turn, directory, port) = (beside(), Directory::new(), free_ports(1));
+    let (_server, mut pipe) = start_on_full_pipe(&directory, port, "--log debug 2>$PIPE");
+    let path = format!("/v1/kv/{}", "k".repeat(4000));
+    let parent = format!("00-{}-00f067aa0ba902b7-01", "a".repeat(32));
+    wait_for("a dropped line", || {
+        for _ in 0..200 {
+            assert_eq!(
+                ask(local(port), "GET", &path, &[("traceparent", &parent)], b"").status,
+                404
+            );
+        }
+        let metrics = get(local(port), "/metrics").text();
+        let (_, count) = metrics.split_once("\ncopycat_log_lines_dropped_total ").unwrap();
+        (!count.starts_with('0')).then_some(())
+    });
+    let mut log = Vec::new();
+    wait_for("the report", || {
+        pipe.read_to_end(&mut log).expect_err("the pipe stays open");
+        String::from_utf8_lossy(&log).find("lines of output were dropped")
+    });
 }

@@ -36,9 +36,13 @@ impl Tokens {
             return;
         }
         let enabling = server.enable_tokens();
-        async_std::task::spawn(async {
-            let tell = |secret| out::line(format!("The admin token, shown only once: {secret}"));
-            match enabling.await.map(|secret| secret.map(tell)) {
+        // The token is never dropped, so this may wait long for a reader.
+        std::thread::spawn(|| {
+            let tell = |secret| {
+                let line = format!("The admin token, shown only once: {secret}\n");
+                out::write_stdout(line.as_bytes())
+            };
+            match copycat_runtime::block_on(enabling).map(|secret| secret.map(tell)) {
                 Ok(None | Some(Ok(()))) | Err(copycat::Error::Closed) => {}
                 Ok(Some(Err(_))) => tracing::error!(
                     "the admin token is lost, since standard output cannot be written: make \

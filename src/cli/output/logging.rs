@@ -2,14 +2,18 @@
 
 use super::out;
 use super::repeats::{self, Repeats};
+use super::spool::Spool;
 use crate::cli::Failure;
 use clap::{Args, ValueEnum};
 use serde_json::{Map, Value};
+use std::backtrace::{Backtrace, BacktraceStatus};
 use std::fmt;
 use std::fs::File;
 use std::io::{self, Write};
+use std::os::unix::fs::FileTypeExt;
+use std::panic::PanicHookInfo;
 use std::path::PathBuf;
-use std::sync::{Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::filter::LevelFilter;
@@ -22,7 +26,9 @@ use tracing_subscriber::reload;
 use tracing_subscriber::util::SubscriberInitExt;
 
 /// The file that the log goes to, if it does not go to standard error.
-static FILE: Mutex<Option<File>> = Mutex::new(None);
+static FILE: Mutex<Option<Arc<File>>> = Mutex::new(None);
+/// The lines that wait to be written.
+static LINES: Spool = Spool::new(write_line);
 /// The lowest level that is logged. It can change while a server runs.
 static LEVEL: OnceLock<reload::Handle<LevelFilter, Registry>> = OnceLock::new();
 /// The format of the log, once it has started.
@@ -88,6 +94,8 @@ impl From<Verbosity> for Level {
 impl Logs {
     /// Starts the log. To be called once, before anything is logged.
     pub(in crate::cli) fn start(&self) -> Result<(), Failure> {
+        out::spool();
+        std::panic::set_hook(Box::new(report_panic));
         self.open()?;
         let has_colours =
             self.log_format == Form::Text && self.log_file.is_none() && out::has_colours();
@@ -125,10 +133,15 @@ impl Logs {
 
     fn open(&self) -> Result<(), Failure> {
         let open = |path: &PathBuf| {
-            let file = File::options().append(true).create(true).open(path);
+            // Opening a named pipe only for writing waits for a reader.
+            let is_pipe = path.metadata().is_ok_and(|it| it.file_type().is_fifo());
+            let open = |read| File::options().read(read).append(true).create(true).open(path);
+            let file = open(is_pipe).or_else(|_| open(false)).map(Arc::new);
             file.map_err(|e| Failure::with_code(format!("--log-file {}: {e}", path.display()), 2))
         };
         let file = self.log_file.as_ref().map(open).transpose()?;
+        // Earlier lines belong into the earlier file.
+        LINES.drain();
         *FILE.lock().unwrap_or_else(PoisonError::into_inner) = file;
         Ok(())
     }
@@ -138,28 +151,46 @@ impl Logs {
 /// is not part of it. Returns the result that is left to report there.
 pub(in crate::cli) fn end(result: Result<(), Failure>) -> Result<(), Failure> {
     repeats::flush();
-    let Err(failure) = result else { return result };
-    let has_file = FILE.lock().unwrap_or_else(PoisonError::into_inner).is_some();
-    if !has_file && FORM.get() != Some(&Form::Json) {
-        return Err(failure);
-    }
-    tracing::error!("{}", failure.text);
-    Err(if has_file { failure } else { Failure::with_code("", failure.code) })
+    let has_file = file().is_some();
+    let left = result.map_err(|failure| {
+        if !has_file && FORM.get() != Some(&Form::Json) {
+            return failure;
+        }
+        tracing::error!("{}", failure.text);
+        if has_file { failure } else { Failure::with_code("", failure.code) }
+    });
+    LINES.drain();
+    out::drain();
+    left
 }
 
-/// The destination of the log. Errors are ignored, because a server must not end when its log
-/// cannot be written.
+fn file() -> Option<Arc<File>> {
+    FILE.lock().unwrap_or_else(PoisonError::into_inner).clone()
+}
+
+fn write_line(line: &[u8]) -> io::Result<()> {
+    file().map_or_else(|| out::write_stderr(line), |mut file| file.write_all(line))
+}
+
+/// Reports a panic after the lines that led to it. The default hook would wait for standard error,
+/// and so keep a broken server from ending.
+fn report_panic(panic: &PanicHookInfo<'_>) {
+    LINES.drain();
+    let (thread, trace) = (std::thread::current(), Backtrace::capture());
+    let name = thread.name().unwrap_or("<unnamed>");
+    match trace.status() {
+        BacktraceStatus::Captured => out::note(format_args!("thread '{name}' {panic}\n{trace}")),
+        _ => out::note(format_args!("thread '{name}' {panic}")),
+    }
+}
+
+/// The destination of the log, which neither blocks nor fails. Each write is one line.
 struct Sink;
 
 impl Write for Sink {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        match &mut *FILE.lock().unwrap_or_else(PoisonError::into_inner) {
-            Some(file) => {
-                let _ = file.write_all(bytes);
-                Ok(bytes.len())
-            }
-            None => out::Log.write(bytes),
-        }
+        LINES.push(bytes);
+        Ok(bytes.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -220,7 +251,6 @@ where
 mod tests {
     use super::*;
     use clap::Parser;
-    use std::sync::Arc;
     use tracing_subscriber::fmt::MakeWriter;
 
     #[derive(Parser)]

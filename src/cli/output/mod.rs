@@ -5,3 +5,4 @@ pub(super) mod logging;
 pub(super) mod out;
 pub(super) mod progress;
 pub(super) mod repeats;
+mod spool;

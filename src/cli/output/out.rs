@@ -2,11 +2,18 @@
 //! module, and nothing here panics if the other end is gone or full.
 
 use super::progress;
+use super::spool::Spool;
 use crate::cli::Failure;
 use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::os::fd::AsFd;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+
+/// True if output goes through the two spools.
+static IS_SPOOLED: AtomicBool = AtomicBool::new(false);
+static STDOUT: Spool = Spool::new(write_stdout);
+static STDERR: Spool = Spool::new(write_stderr);
 
 /// Exit code: the output cannot be written, for example because a disk is full (`EX_IOERR` of
 /// `sysexits.h`).
@@ -26,12 +33,15 @@ pub(in crate::cli) fn failed(e: &io::Error) -> Failure {
 
 /// Writes bytes unchanged.
 pub(in crate::cli) fn raw(bytes: &[u8]) -> Result<(), Failure> {
+    if IS_SPOOLED.load(Relaxed) {
+        STDOUT.push(bytes);
+        return Ok(());
+    }
     // A reader such as a pager may use the terminal from now on.
     if !io::stdout().is_terminal() || !bytes.ends_with(b"\n") {
         progress::end();
     }
-    let mut out = io::stdout().lock();
-    progress::aside(|| out.write_all(bytes).and_then(|()| out.flush())).map_err(|e| failed(&e))
+    progress::aside(|| write_stdout(bytes)).map_err(|e| failed(&e))
 }
 
 /// Returns standard output for the bytes of a file. Fails on a terminal, where nobody wants them.
@@ -77,22 +87,35 @@ pub(in crate::cli) fn of_change(written: Result<(), Failure>) -> Result<(), Fail
 
 /// Writes a line to standard error, if possible.
 pub(in crate::cli) fn note(text: impl Display) {
-    let _ = progress::aside(|| io::stderr().lock().write_all(format!("{text}\n").as_bytes()));
+    let line = format!("{text}\n");
+    if IS_SPOOLED.load(Relaxed) {
+        STDERR.push(line.as_bytes());
+        // The note of a server may be its last act.
+        STDERR.drain();
+    } else {
+        let _ = progress::aside(|| write_stderr(line.as_bytes()));
+    }
 }
 
-/// Standard error for the log. Errors are ignored, because a server must not end when nobody reads
-/// its log.
-pub(in crate::cli) struct Log;
+/// Writes to standard output, however long that takes.
+pub(in crate::cli) fn write_stdout(bytes: &[u8]) -> io::Result<()> {
+    let mut out = io::stdout().lock();
+    out.write_all(bytes).and_then(|()| out.flush())
+}
 
-impl Write for Log {
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let _ = io::stderr().lock().write_all(bytes);
-        Ok(bytes.len())
-    }
+/// Writes to standard error, however long that takes.
+pub(super) fn write_stderr(bytes: &[u8]) -> io::Result<()> {
+    io::stderr().lock().write_all(bytes)
+}
 
-    fn flush(&mut self) -> io::Result<()> {
-        Ok(())
-    }
+/// Keeps [`raw`] and [`note`] from blocking for the rest of the process, which is a server.
+pub(super) fn spool() {
+    IS_SPOOLED.store(true, Relaxed);
+}
+
+/// Waits briefly for the last lines of a server's standard output.
+pub(super) fn drain() {
+    STDOUT.drain();
 }
 
 /// Returns whether somebody types commands and reads what they print.
