@@ -5,17 +5,14 @@ use crate::store::{
     Command, Condition, Item, KeyRange, Listed, Operation, OperationOutput, Output, Predicate,
     Query, Scan, Store,
 };
+use copycat_protocol::keys::limits::{KEY_BYTES, is_content_type};
 use std::future::{Future, IntoFuture};
 use std::pin::Pin;
 use std::time::Duration;
 
-/// The longest key, in bytes.
-const KEY: usize = 4096;
 /// The longest value, in bytes. It is the same as in the HTTP API, so that either can write what
 /// the other can.
 const VALUE: usize = 1024 * 1024;
-/// The longest media type, in bytes.
-const MEDIA_TYPE: usize = 255;
 /// The most keys that one command deletes by prefix. Servers refuse more.
 pub(super) const DELETED_KEYS: u64 = 10_000;
 /// The default number of keys in a page.
@@ -68,11 +65,11 @@ pub struct Transaction {
 }
 
 pub(super) fn checked(key: &[u8]) -> Result<(), Error> {
-    if key.is_empty() || key.len() > KEY { Err(Error::BadName) } else { Ok(()) }
+    if key.is_empty() || key.len() > KEY_BYTES { Err(Error::BadName) } else { Ok(()) }
 }
 
 pub(super) fn checked_value(value: &[u8], content_type: &str) -> Result<(), Error> {
-    let is_large = value.len() > VALUE || content_type.len() > MEDIA_TYPE;
+    let is_large = value.len() > VALUE || !is_content_type(content_type);
     if is_large { Err(Error::TooLarge) } else { Ok(()) }
 }
 

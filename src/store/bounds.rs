@@ -6,13 +6,10 @@
 
 use super::{Command, LockValue, Operation, Permits, Target};
 use crate::keys::puts;
+use copycat_protocol::keys::limits::{KEY_BYTES as KEY, is_content_type};
 use copycat_protocol::limited;
 use copycat_protocol::locks::{LOCK_PERMITS, LOCK_VALUE_BYTES};
 
-/// Maximum size of a key in bytes.
-const KEY: usize = 4096;
-/// Maximum size of a media type in bytes.
-const CONTENT_TYPE: usize = 255;
 /// Maximum total size of the values that a command reads, in bytes. The limits of its transactions
 /// add up to it.
 const READ_BYTES: u64 = 4 * 1024 * 1024;
@@ -46,11 +43,11 @@ fn is_prefix_short(prefix: &[u8]) -> bool {
 }
 
 pub(super) fn is_put_small(key: &[u8], content_type: &str) -> bool {
-    key.len() <= KEY && content_type.len() <= CONTENT_TYPE
+    key.len() <= KEY && is_content_type(content_type)
 }
 
 fn is_value_small(value: &LockValue) -> bool {
-    value.bytes.len() <= LOCK_VALUE_BYTES && value.content_type.len() <= CONTENT_TYPE
+    value.bytes.len() <= LOCK_VALUE_BYTES && is_content_type(&value.content_type)
 }
 
 fn are_permits_valid(Permits { limit, count }: Permits) -> bool {

@@ -240,3 +240,27 @@ fn bash_completes_keys_and_members() {
         });
     }
 }
+
+#[test]
+fn keys_of_native_clients_are_imported() {
+    let (_turn, directory) = (beside(), Directory::new());
+    let cluster = crate::harness::Cluster::start_some(1, &[], |_, _, _| {});
+    let (http, native) = (cluster.servers[0].http, crate::frames::port(&cluster.servers[0]));
+    async_std::task::block_on(async {
+        let keys = copycat::Keys::connect([native.to_string()]).await.unwrap();
+        keys.put("a", "").ttl(std::time::Duration::MAX).content_type("text/ä;\tb").await.unwrap();
+        keys.put("b", "").content_type("a\r\nInjected: 1").await.unwrap();
+        keys.put([0xff; 4096], vec![1; 1 << 20]).await.unwrap();
+    });
+    let run = |command, file| {
+        let said = copycat(&[command, file, "--endpoint", &http.to_string()]);
+        assert!(said.status.success(), "{}", said.err);
+        said.out
+    };
+    let file = directory.join("keys").display().to_string();
+    run("export", &file);
+    assert_eq!(ask(http, "DELETE", "/v1/kv?prefix=&all=true", &[], b"").status, 200);
+    run("import", &file);
+    assert!(run("export", "-") == fs::read_to_string(&file).unwrap());
+    assert_eq!(get(http, "/v1/kv/b").header("content-type"), Some("application/octet-stream"));
+}

@@ -44,7 +44,8 @@ fn key_with_a_ttl_expires() {
     cluster.wait_until_ready();
     wait_for("the short one to go", || (get(follower, "/v1/kv/short").status == 404).then_some(()));
     assert_eq!(get(follower, "/v1/kv/long").status, 200);
-    for (ttl, code) in [("0s", "bad_duration"), ("soon", "bad_duration"), ("9999h", "bad_duration")]
+    for (ttl, code) in
+        [("0s", "bad_duration"), ("soon", "bad_duration"), ("9999999999999h", "bad_duration")]
     {
         let refused = ask(follower, "PUT", &format!("/v1/kv/x?ttl={ttl}"), &[], b"1");
         assert_eq!(

@@ -20,15 +20,12 @@ pub fn parse_duration(text: &str) -> Option<Duration> {
     number.checked_mul(ms).map(Duration::from_millis)
 }
 
-/// Maximum time to live of a key: a leap year, in hours.
-const LONGEST_TTL: Duration = Duration::from_secs(366 * 24 * 3600);
-
 /// Parses a key's time to live into milliseconds. The error says what is wrong with it.
 pub(crate) fn parse_ttl(text: &str) -> Result<u64, String> {
     let ttl = parse_duration(text)
         .ok_or_else(|| format!("{text:?} is not a duration: write 1500ms, 30s or 24h"))?;
-    if !(Duration::from_millis(1)..=LONGEST_TTL).contains(&ttl) {
-        return Err("give 1ms to 8784h".into());
+    if ttl.is_zero() {
+        return Err("give at least 1ms".into());
     }
     u64::try_from(ttl.as_millis()).map_err(|e| e.to_string())
 }
@@ -71,13 +68,13 @@ mod tests {
     }
 
     #[test]
-    fn ttl_is_between_a_millisecond_and_a_year() {
+    fn ttl_is_at_least_a_millisecond() {
         assert_eq!(
             (parse_ttl("1ms"), parse_ttl("90s"), parse_ttl("8784h")),
             (Ok(1), Ok(90_000), Ok(31_622_400_000))
         );
-        assert!(["0s", "8785h", "1", "", "-1s"].iter().all(|bad| parse_ttl(bad).is_err()));
-        for ms in [1, 999, 1000, 1500, 60_000] {
+        assert!(["0s", "1", "", "-1s"].iter().all(|bad| parse_ttl(bad).is_err()));
+        for ms in [1, 999, 1000, 1500, 60_000, u64::MAX] {
             assert_eq!(parse_ttl(&text(ms)), Ok(ms));
         }
     }

@@ -3,8 +3,7 @@
 use crate::problem::Problem;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, percent_encode};
 
-/// Maximum length of a key in bytes.
-pub(crate) const KEY_BYTES: usize = 4096;
+pub(crate) use copycat_protocol::keys::limits::KEY_BYTES;
 
 /// The path prefix of single keys.
 pub(crate) const PATH: &str = "/v1/kv/";

@@ -11,8 +11,7 @@ use copycat_protocol::locks::LOCK_VALUE_BYTES;
 use http_body_util::BodyExt;
 use std::error::Error;
 
-/// Maximum length of a media type in bytes.
-pub(crate) const CONTENT_TYPE_BYTES: usize = 255;
+pub(crate) use copycat_protocol::keys::limits::{CONTENT_TYPE_BYTES, is_content_type};
 
 /// Reads a value, which is the whole body of a request.
 pub(crate) async fn read_value(
@@ -141,7 +140,7 @@ pub(crate) fn content_type(headers: &HeaderMap, value: &[u8]) -> Result<String, 
         None => "",
         Some(value) => value.to_str().map_err(|_| Problem::bad_request(FIELD, "not ASCII"))?.trim(),
     };
-    if given.len() > CONTENT_TYPE_BYTES {
+    if !is_content_type(given) {
         return Err(Problem::bad_request(FIELD, format!("longer than {CONTENT_TYPE_BYTES} bytes")));
     }
     let bare = given.split(';').next().unwrap_or_default().trim();

@@ -35,12 +35,12 @@ pub(crate) struct Put {
     /// Media type of the value. Default: `text/plain; charset=utf-8` if the value is UTF-8, else
     /// `application/octet-stream`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(max_length = 255, pattern = "^[ -~]*$")]
+    #[schema(max_length = 255)]
     pub(super) content_type: Option<String>,
     /// Time after which the key expires unless it is put again, such as `30s`. Without it, the key
     /// never expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(pattern = "^[0-9]+(ms|s|m|h)$")]
+    #[schema(pattern = "^[0-9]+(ms|s|m|h|d)$")]
     pub(super) ttl: Option<String>,
     /// True to delete the key when a session ends.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -66,12 +66,12 @@ pub(crate) struct PutCommand {
     /// Media type of the value. Default: `text/plain; charset=utf-8` if the value is UTF-8, else
     /// `application/octet-stream`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(max_length = 255, pattern = "^[ -~]*$")]
+    #[schema(max_length = 255)]
     pub(super) content_type: Option<String>,
     /// Time after which the key expires unless it is put again, such as `30s`. Without it, the key
     /// never expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(pattern = "^[0-9]+(ms|s|m|h)$")]
+    #[schema(pattern = "^[0-9]+(ms|s|m|h|d)$")]
     pub(super) ttl: Option<String>,
     /// True to delete the key when the session that puts it ends. Needs a session.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -124,7 +124,7 @@ pub(crate) struct AddCommand {
     pub(super) by: i64,
     /// Time after which the key expires if this creates it. An existing key keeps its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(pattern = "^[0-9]+(ms|s|m|h)$")]
+    #[schema(pattern = "^[0-9]+(ms|s|m|h|d)$")]
     pub(super) ttl: Option<String>,
     #[serde(rename = "if", default, skip_serializing_if = "Option::is_none")]
     pub(super) condition: Option<KeyCondition>,
@@ -160,11 +160,11 @@ pub(crate) struct CreateCommand {
     /// Media type of the value. Default: `text/plain; charset=utf-8` if the value is UTF-8, else
     /// `application/octet-stream`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(max_length = 255, pattern = "^[ -~]*$")]
+    #[schema(max_length = 255)]
     pub(super) content_type: Option<String>,
     /// Time after which the key expires. Without it, it never does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(pattern = "^[0-9]+(ms|s|m|h)$")]
+    #[schema(pattern = "^[0-9]+(ms|s|m|h|d)$")]
     pub(super) ttl: Option<String>,
     /// True to delete the key when the session that creates it ends. Needs a session.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -181,7 +181,7 @@ pub(crate) struct TouchCommand {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) key_encoding: Option<Encoding>,
     /// Time after which the key expires, from now on.
-    #[schema(pattern = "^[0-9]+(ms|s|m|h)$")]
+    #[schema(pattern = "^[0-9]+(ms|s|m|h|d)$")]
     pub(super) ttl: String,
     #[serde(rename = "if", default, skip_serializing_if = "Option::is_none")]
     pub(super) condition: Option<KeyCondition>,
@@ -284,7 +284,7 @@ pub(crate) struct LockCommand {
     /// Maximum time to wait for the lock; without it, the command only tries. Only for a command
     /// that is sent alone and without a token.
     #[serde(default)]
-    #[schema(pattern = "^[0-9]+(ms|s|m|h)$")]
+    #[schema(pattern = "^[0-9]+(ms|s|m|h|d)$")]
     pub(super) wait: Option<String>,
     /// True to stay in the queue, and be notified by an event.
     #[serde(default)]
@@ -299,7 +299,7 @@ pub(crate) struct LockCommand {
     pub(super) encoding: Option<Encoding>,
     /// Media type of the value, as for a key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(max_length = 255, pattern = "^[ -~]*$")]
+    #[schema(max_length = 255)]
     pub(super) content_type: Option<String>,
 }
 
@@ -328,7 +328,7 @@ pub(crate) struct SetLockValue {
     pub(super) encoding: Option<Encoding>,
     /// Media type of the value, as for a key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(max_length = 255, pattern = "^[ -~]*$")]
+    #[schema(max_length = 255)]
     pub(super) content_type: Option<String>,
 }
 

@@ -234,7 +234,7 @@ fn ttl_is_stored_and_returned() {
     assert_eq!(server.get("/v1/kv?prefix=a").json()["items"][0]["ttl_ms"], 60_000);
     server.put("/v1/kv/a", b"x");
     assert_eq!(server.get("/v1/kv/a?meta").json()["ttl_ms"], json!(null));
-    for bad in ["0s", "9999h", "soon", "", "-1s"] {
+    for bad in ["0s", "9999999999999h", "soon", "", "-1s"] {
         let answer = server.put(&format!("/v1/kv/a?ttl={bad}"), b"x");
         assert_eq!(answer.problem(400, "bad_duration")["field"], "ttl", "{bad}");
     }

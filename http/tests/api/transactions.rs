@@ -123,7 +123,7 @@ fn errors_name_the_wrong_field() {
             "then[0].put.encoding",
         ),
         (
-            json!({"then": [{"put": {"key": "a", "value": "", "content_type": "a\nb"}}]}),
+            json!({"then": [{"put": {"key": "a", "value": "", "content_type": "a".repeat(256)}}]}),
             "then[0].put.content_type",
         ),
         (json!({"if": {"all": [{"key": "a", "exist": true}]}}), "if.all[0].exist"),

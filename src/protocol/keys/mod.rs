@@ -1,6 +1,8 @@
 //! Commands, queries and events of the store. They are in the log and on the wire: only ever add
 //! variants at the end.
 
+#[doc(hidden)]
+pub mod limits;
 mod queries;
 mod transactions;
 
@@ -184,7 +186,8 @@ pub enum Command {
         command: Box<Command>,
         /// Maximum total size of the returned keys, media types and values, in bytes. A removal of
         /// several keys stops where it would return more. If a single key is larger, nothing is
-        /// executed.
+        /// executed. From feature level 5 on, one such key is returned all the same if the limits
+        /// of the whole command add up to 32 KiB or more.
         max_bytes: u64,
     },
     /// Adds to a key whose value is a decimal integer.
@@ -201,7 +204,8 @@ pub enum Command {
         condition: Condition,
     },
     /// Creates a key of its own: a prefix, and the index of the command in 20 digits. A further one
-    /// in the same command has its number behind that.
+    /// in the same command has its number behind that. From feature level 5 on, the number of an
+    /// imported key and a dot come first where that is needed to sort after it.
     Create {
         /// The prefix.
         #[serde(with = "serde_bytes")]

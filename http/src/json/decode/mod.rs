@@ -106,13 +106,9 @@ fn value(text: String, encoding: Option<Encoding>, config: &HttpConfig) -> Resul
 fn content_type(given: Option<&str>, value: &[u8]) -> Result<String, Fault> {
     match given.map_or("", str::trim) {
         "" => Ok(value::default_type(value).into()),
-        kind if kind.len() <= value::CONTENT_TYPE_BYTES
-            && kind.bytes().all(|b| matches!(b, b' '..=b'~')) =>
-        {
-            Ok(kind.into())
-        }
+        kind if value::is_content_type(kind) => Ok(kind.into()),
         _ => {
-            let detail = format!("not ASCII, or longer than {} bytes", value::CONTENT_TYPE_BYTES);
+            let detail = format!("longer than {} bytes", value::CONTENT_TYPE_BYTES);
             Err(Fault::bad("content_type", detail))
         }
     }
