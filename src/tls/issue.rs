@@ -134,6 +134,18 @@ fn has_key(place: &Path, certificate: &Certificate) -> Option<bool> {
     Some(!file.is_symlink() && own.public_key().subject_public_key.data == key.public_key_raw())
 }
 
+/// Completes a renewal that was interrupted after it had replaced the key of this certificate.
+fn complete_renewal(place: &Path, file: &Path) -> Result<(), TlsError> {
+    let fits_key = |file: &Path| {
+        has_key(place, &Certificate::parse(&certificates(file, &read(file).ok()?).ok()?)?)
+    };
+    let part = file.with_added_extension("part");
+    if fits_key(&part) == Some(true) && fits_key(file) == Some(false) {
+        fs::rename(part, file).map_err(|e| TlsError::of(file, format!("cannot write it: {e}")))?;
+    }
+    Ok(())
+}
+
 fn describe(params: &mut CertificateParams, name: &str, end: SystemTime) {
     params.distinguished_name.push(DnType::CommonName, name);
     params.not_before = (SystemTime::now().min(end) - SKEW).into();
@@ -234,6 +246,7 @@ impl Authority {
         for place in places {
             let files = ["server.crt", "client.crt"].map(|name| place.join(name));
             for file in files.iter().filter(|file| file.exists()) {
+                complete_renewal(&place, file)?;
                 let found = Certificate::parse(&certificates(file, &read(file)?)?);
                 all.push((place.clone(), found.ok_or_else(|| unreadable(file))?));
             }

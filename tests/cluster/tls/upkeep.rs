@@ -122,3 +122,16 @@ fn silent_strangers_do_not_keep_a_server_from_joining() {
     server.process().signal(Signal::CONT);
     wait_for("the join", || joining.output().contains("joined through").then_some(()));
 }
+
+#[test]
+fn renewal_that_was_killed_between_its_renames_can_be_repeated() {
+    let certs = Certs::new();
+    certs.run("client", &["ann"]);
+    let file = certs.join("clients/ann/client.crt");
+    let (old, part) = (fs::read(&file).unwrap(), file.with_added_extension("part"));
+    certs.run("renew", &[]);
+    fs::rename(&file, &part).unwrap();
+    fs::write(&file, &old).unwrap();
+    certs.run("renew", &[]);
+    assert!(fs::read(&file).unwrap() != old && !part.exists());
+}
