@@ -41,13 +41,14 @@ export function Dialog({ title, children, onClose, wide }) {
  * @param {string} props.title
  * @param {any} [props.children]
  * @param {import("./api.js").Call} props.call
+ * @param {typeof ask} [props.send] sends the call, if that takes more than one request
  * @param {string} props.verb
  * @param {boolean} [props.danger]
  * @param {string | null} [props.refused] why it cannot be done now
  * @param {() => void} props.onClose
  * @param {(answer: import("./api.js").Answer) => void} [props.onDone]
  */
-export function Confirm({ title, children, call, verb, danger, refused, onClose, onDone }) {
+export function Confirm({ title, children, call, send, verb, danger, refused, onClose, onDone }) {
   const [busy, setBusy] = useState(false);
   const [problem, setProblem] = useState(/** @type {Problem | null} */ (null));
   if (isFolded(call)) refused = "A browser cannot send this name. Use the command.";
@@ -55,7 +56,7 @@ export function Confirm({ title, children, call, verb, danger, refused, onClose,
     setBusy(true);
     setProblem(null);
     try {
-      const answer = await ask(call);
+      const answer = await (send ?? ask)(call);
       onDone?.(answer);
       onClose();
     } catch (e) {

@@ -10,6 +10,7 @@ import { Close, Curl, Field, Panel, Trouble } from "../../lib/parts.js";
 import { may } from "../../lib/rights.js";
 import { change } from "../../lib/route.js";
 import { Area } from "./area.js";
+import { replace } from "./replace.js";
 import { Diff, decoded, isParsed, keyPath, unchanged } from "./value.js";
 
 /** Pause in typing after which the text is checked, in milliseconds. */
@@ -154,7 +155,7 @@ export function Draft({ id, item, draft, onDiscard, onSaved, onConflict }) {
     if (busy || !check()) return;
     setBusy(true);
     try {
-      onSaved(await ask(call()));
+      onSaved(await (typedTtl === null ? replace(id, call()) : ask(call())));
     } catch (wrong) {
       const theirs =
         wrong instanceof Problem && wrong.code === "version_mismatch"

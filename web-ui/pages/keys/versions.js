@@ -2,15 +2,18 @@
 
 import { ask, get, named, valueOf } from "../../lib/api.js";
 import { author, operations } from "../../lib/commands.js";
+import { dated } from "../../lib/dating.js";
 import { Confirm } from "../../lib/dialog.js";
 import { apiDuration, number, time } from "../../lib/format.js";
 import { plain } from "../../lib/hex.js";
 import { useAsked } from "../../lib/hooks.js";
-import { html, useMemo, useState } from "../../lib/html.js";
+import { html, useEffect, useMemo, useState } from "../../lib/html.js";
 import { live } from "../../lib/live.js";
 import { Trouble } from "../../lib/parts.js";
 import { may } from "../../lib/rights.js";
 import { here, route } from "../../lib/route.js";
+import { loadAll } from "../../lib/tape.js";
+import { replace } from "./replace.js";
 import { Diff, decoded, keyPath, pretty, unchanged } from "./value.js";
 
 /** Number of entries in a page, and of the requests after which a search pauses. */
@@ -30,7 +33,8 @@ function versionOf(entry, id) {
   const { verb, of } = last;
   // A deletion of many keys has a limit, and an addition needs a number.
   const sure = last.sure && verb !== "add" && (of.key !== undefined || verb === "create");
-  return [{ index: entry.index, at: entry.time_ms, by: author(entry), verb, of, sure }];
+  const { index, term, time_ms } = entry;
+  return [{ index, term, time_ms, by: author(entry), verb, of, sure }];
 }
 
 /**
@@ -82,6 +86,7 @@ function List({ id, item, onRestored }) {
   const { params } = route();
   const before = params.get("before");
   const asked = useAsked((signal) => search(id, before, signal), [id, before]);
+  useEffect(() => void loadAll(), []);
   const [restoring, setRestoring] = useState(/** @type {any} */ (null));
   const { versions = [], next } = asked.data ?? {};
   const at = Math.max(0, versions.findIndex((v) => v.index === Number(params.get("version"))));
@@ -97,7 +102,7 @@ function List({ id, item, onRestored }) {
   const restore = (/** @type {any} */ { index, of }) => {
     const headers = { ...unchanged(item?.version), "Content-Type": of.content_type };
     const call = { method: "PUT", path: keyPath(id) + life, headers, body: valueOf(of) };
-    setRestoring({ title: `Restore version ${number(index)}`, call });
+    setRestoring({ title: `Restore version ${number(index)}`, call, send: () => replace(id, call) });
   };
   const mayRestore = may("write", "keys", id) && !item?.session;
   const compacted = live.state.server.snapshot?.index;
@@ -111,7 +116,9 @@ function List({ id, item, onRestored }) {
         <li key=${v.index} aria-current=${i === at}>
           <div class="row">
             <a href=${here({ version: v.index })}>${number(v.index)}</a>
-            <span>${[time(v.at), v.verb.replace("_", " "), v.by].filter(Boolean).join(" · ")}</span>
+            <span>
+              ${[dated(v, time), v.verb.replace("_", " "), v.by].filter(Boolean).join(" · ")}
+            </span>
             ${!v.sure && html`<span class="tag">may not have applied</span>`}
             <span class="spring"></span>
             ${v.index === item?.version ? html`<span class="tag">current</span>` : (

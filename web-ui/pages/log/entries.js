@@ -2,6 +2,7 @@
 
 import { get } from "../../lib/api.js";
 import { entryInWords } from "../../lib/commands.js";
+import { dated } from "../../lib/dating.js";
 import { bytes, clock, count, indexWidth, number, timeWidth } from "../../lib/format.js";
 import { html, useEffect, useRef, useState } from "../../lib/html.js";
 import { live } from "../../lib/live.js";
@@ -9,6 +10,7 @@ import { Curl, Empty, Panel, Trouble } from "../../lib/parts.js";
 import { isOpen } from "../../lib/rights.js";
 import { change, here, route } from "../../lib/route.js";
 import { Table } from "../../lib/table.js";
+import { loadAll } from "../../lib/tape.js";
 
 const PAGE = 200;
 
@@ -42,6 +44,7 @@ export function Entries({ from, segment, until }) {
     busy.current = false;
   };
   useEffect(() => void more(), []);
+  useEffect(() => void loadAll(), []);
   const hasTokens = !isOpen() || state.entries.some((/** @type {any} */ e) => e.token_id);
   const newer = state.ended
     ? Math.min(last, until, live.state.server.log.last_index) - state.next + 1
@@ -61,10 +64,10 @@ export function Entries({ from, segment, until }) {
       cell: (/** @type {any} */ e) => e.term,
     },
     {
-      title: "Log time",
-      width: timeWidth(state.entries[0]?.time_ms),
+      title: "Time",
+      width: `calc(${timeWidth(state.entries[0]?.time_ms)} + 1rem)`,
       from: 700,
-      cell: (/** @type {any} */ e) => html`<time>${clock(e.time_ms)}</time>`,
+      cell: (/** @type {any} */ e) => html`<time>${dated(e, clock)}</time>`,
     },
     { title: "Kind", width: "7rem", from: 480, cell: (/** @type {any} */ e) => e.kind },
     { title: "Token", width: "6.5rem", from: 620, cell: (/** @type {any} */ e) => e.token_id },
