@@ -81,6 +81,16 @@ impl<D: Disk> FlushJob<D> {
             && self.tidy.is_empty()
     }
 
+    /// Returns the number of fsyncs that this job waits for, one after the other.
+    #[doc(hidden)]
+    pub fn fsyncs(&self) -> u32 {
+        let log = &self.log;
+        let once = [log.sync_dir, self.forget, self.rename.is_some(), !log.remove.is_empty()];
+        let twice = [self.meta.is_some(), self.configuration.is_some()];
+        let others = once.into_iter().chain(twice).chain(twice).filter(|&runs| runs).count();
+        u32::try_from(log.flushers.len() + others).unwrap_or(u32::MAX)
+    }
+
     /// Runs the job and blocks until it is done. It may run on any thread. Failure to write the
     /// configuration file is not an error; [`Storage::unsaved`](crate::Storage::unsaved) reports it
     /// afterwards.

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | 0 | 8 | magic `CCATMETA` |
 //! | 8 | 2 | format version |
-//! | 10 | 2 | flags: bit 0 lost, bit 1 clean, bit 2 the log's first segment was created |
+//! | 10 | 2 | flags: bit 0 lost, bit 1 clean, bit 2 the log's first segment was created, bit 3 copy |
 //! | 12 | 4 | CRC32C of the 512 bytes, with this field 0 |
 //! | 16 | 8 | counter: the higher one wins |
 //! | 24 | 8 | identity |
@@ -21,7 +21,8 @@
 //! | 112 | 8 | promised |
 //! | 120 | 8 | committed |
 //! | 128 | 8 | mount |
-//! | 136 | 376 | 0 |
+//! | 136 | 24 | index and term of the last entry, and the log time reached after it |
+//! | 160 | 352 | 0 |
 
 use std::io;
 
@@ -38,6 +39,7 @@ const FORMAT: u16 = 1;
 const LOST: u16 = 1;
 const CLEAN: u16 = 2;
 const BORN: u16 = 4;
+const COPY: u16 = 8;
 
 /// State that a server must remember besides its log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -91,7 +93,7 @@ impl Meta {
 }
 
 /// A meta record as stored on the disk.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Record {
     pub(crate) counter: u64,
     /// Set once the log's first segment has been created. Without this flag, a power cut between
@@ -100,6 +102,10 @@ pub(crate) struct Record {
     /// Number of times a repair has restarted the log. Each such log has its own range of ids, so
     /// that a file of an earlier log that is put back never replaces one of its files.
     pub(crate) era: u32,
+    /// Set while the directory is a copy whose server has not caught up.
+    pub(crate) is_copy: bool,
+    /// The index and term of an entry, and a log time that was reached while it was the last.
+    pub(crate) idle: [u64; 3],
     pub(crate) meta: Meta,
 }
 
@@ -123,7 +129,7 @@ impl Record {
     fn encode(&self) -> [u8; RECORD] {
         let meta = &self.meta;
         let mut out = [0; RECORD];
-        let mut flags = 0;
+        let mut flags = if self.is_copy { COPY } else { 0 };
         for (set, flag) in [(meta.lost, LOST), (meta.clean, CLEAN), (self.born, BORN)] {
             if set {
                 flags |= flag;
@@ -146,6 +152,7 @@ impl Record {
         put(&mut out, 112, &meta.promised.to_le_bytes());
         put(&mut out, 120, &meta.committed.to_le_bytes());
         put(&mut out, 128, &meta.mount.to_le_bytes());
+        put(&mut out, 136, self.idle.map(u64::to_le_bytes).as_flattened());
         let crc = crc32c::crc32c(&out);
         put(&mut out, 12, &crc.to_le_bytes());
         out
@@ -173,6 +180,8 @@ impl Record {
             counter: u64_at(bytes, 16),
             born: flags & BORN != 0,
             era: u32_at(bytes, 104),
+            is_copy: flags & COPY != 0,
+            idle: [136, 144, 152].map(|at| u64_at(bytes, at)),
             meta: Meta {
                 identity: u64_at(bytes, 24),
                 server: u64_at(bytes, 32),
@@ -333,6 +342,8 @@ mod tests {
             counter: 9,
             born: true,
             era: 8,
+            is_copy: true,
+            idle: [10, 11, 12],
             meta: Meta {
                 identity: 1,
                 server: 2,
@@ -397,7 +408,7 @@ mod tests {
     fn one_copy_is_durable_before_the_other_is_touched() {
         let steps = Steps::default();
         let files = [Told("a", Steps::clone(&steps)), Told("b", Steps::clone(&steps))];
-        let record = Record { counter: 1, born: true, era: 0, meta: Meta::default() };
+        let record = Record { counter: 1, born: true, ..Record::default() };
         MetaFiles { files }.save(&record).expect("it works");
         assert_eq!(
             *steps.lock().expect("no test panics with it"),

@@ -1,34 +1,29 @@
 //! Log time: the timestamps of entries, against which TTLs and session timeouts run.
 //!
 //! Log time never goes back. A leader advances it by its monotonic clock from the last logged time.
-//! The wall clock sets it only where a log begins, and afterwards corrects it slowly. A leader
-//! whose wall clock is an hour off therefore neither expires everything nor stops expiry.
+//! The wall clock sets it only where a log begins. Time that is lost in an outage is never made up,
+//! because every duration would then end early.
 //!
-//! Invariant: from one entry of a log to the next, no more log time passes than real time, but for
-//! the drift of clocks and that correction.
+//! Invariant: from one entry of a log to any later one, no more log time passes than real time, but
+//! for the drift of clocks.
 
+use super::Engine;
 use copycat_protocol::Now;
+use copycat_storage::Disk;
 use std::time::Duration;
-
-/// Limit of the correction towards the wall clock: one part in this many of the elapsed time.
-const SLEW: u64 = 200;
-/// Minimum interval between corrections. Over shorter ones, the division by `SLEW` would round the
-/// correction away.
-const SLEW_STEP: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
 pub(super) struct LogClock {
     micros: u64,
     at: Duration,
-    slewed: Duration,
     /// The time of the entry that was appended last, in milliseconds.
     logged: u64,
 }
 
 impl LogClock {
     pub(super) fn new(now: Now) -> Self {
-        Self { micros: 0, at: now.monotonic, slewed: now.monotonic, logged: 0 }
+        Self { micros: 0, at: now.monotonic, logged: 0 }
     }
 
     /// Returns the last known log time, in milliseconds, and the monotonic time at which it was
@@ -54,9 +49,16 @@ impl LogClock {
         self.begin(time, now);
     }
 
+    /// Moves on to a time, in milliseconds, that is known to have been reached.
+    pub(super) fn raise(&mut self, time: u64, now: Now) {
+        if time > self.micros / 1000 {
+            self.begin(time, now);
+        }
+    }
+
     fn begin(&mut self, time: u64, now: Now) {
         self.micros = time.saturating_mul(1000);
-        (self.at, self.slewed) = (now.monotonic, now.monotonic);
+        self.at = now.monotonic;
     }
 
     /// Returns the time, in milliseconds, for an entry that the leader appends now.
@@ -67,20 +69,27 @@ impl LogClock {
         let elapsed = now.monotonic.saturating_sub(self.at);
         self.micros = self.micros.saturating_add(micros(elapsed));
         self.at = self.at.max(now.monotonic);
-        let since = now.monotonic.saturating_sub(self.slewed);
-        if since >= SLEW_STEP {
-            self.slewed = now.monotonic;
-            let most = micros(since) / SLEW;
-            let wall = now.wall.saturating_mul(1000);
-            // Ahead of the wall clock, log time only slows down: the correction is at most the time
-            // that was just added.
-            self.micros = if wall > self.micros {
-                self.micros + most.min(wall - self.micros)
-            } else {
-                self.micros - most.min(self.micros - wall).min(micros(elapsed))
-            };
-        }
         self.micros / 1000
+    }
+}
+
+impl<D: Disk> Engine<D> {
+    /// Records the time of an idle log once a second, while something is to end by it. A restart
+    /// continues from there. Ticks in the log would do the same, but never let it come to rest.
+    pub(super) fn keep_time(&mut self, now: Now) {
+        if !self.is_resident() {
+            return;
+        }
+        // The state ignores entries whose time goes back, and so must the clock.
+        self.clock.raise(self.state().time(), now);
+        let (last, at) = self.clock.last();
+        let time = last.saturating_add(micros(now.monotonic.saturating_sub(at)) / 1000);
+        let kept = self.storage.idle_time().unwrap_or(self.clock.logged());
+        if Duration::from_millis(time.saturating_sub(kept)) >= self.record_interval()
+            && self.next_end().or(self.state().sessions().keys.next_sweep()).is_some()
+        {
+            self.storage.set_idle_time(time);
+        }
     }
 }
 
@@ -104,14 +113,14 @@ mod tests {
     }
 
     #[test]
-    fn wall_clock_jump_barely_moves_log_time() {
+    fn wall_clock_does_not_change_the_rate() {
         let hour = 3_600_000;
         let mut c = LogClock::new(at(0, 10 * hour));
         let start = c.leader_time(at(0, 10 * hour));
         let ahead = c.leader_time(at(1000, 11 * hour)) - start;
-        assert!((1000..=1005).contains(&ahead), "{ahead}");
+        assert_eq!(ahead, 1000);
         let behind = c.leader_time(at(2000, 2 * hour)) - start - ahead;
-        assert!((995..=1000).contains(&behind), "{behind}");
+        assert_eq!(behind, 1000);
     }
 
     #[test]

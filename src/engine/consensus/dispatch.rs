@@ -34,7 +34,14 @@ impl<D: Disk> Engine<D> {
             self.outputs.push(Output::Refused { peer: from, identity, removed });
             return Ok(());
         }
-        if let Err(why) = self.judge(now, from, identity, &message)
+        let verdict = self.judge(now, from, identity, &message);
+        let contradicts = verdict == Err(super::judging::CONTRADICTS);
+        if (own || self.configurations.have_voter(from, identity))
+            && self.yield_to_earlier_restore(now, cluster, contradicts)?
+        {
+            return Ok(());
+        }
+        if let Err(why) = verdict
             && !ignored
         {
             self.refuse(from, identity, why);

@@ -68,7 +68,8 @@ where
             too_large: self.too_large,
             drained: self.drained,
             reads: self.reads.clone(),
-            flush_since: self.flush_since,
+            latency: self.latency,
+            probation: self.probation.clone(),
             hung_at: self.hung_at,
             agreed: self.agreed,
             compared: self.compared,
@@ -98,11 +99,12 @@ impl<D: Disk> Engine<D> {
             storage.is_flushed()
         )?;
         write!(to, "{:?}{:?}{}", self.role, self.leader, self.commit)?;
+        write!(to, "{}{:?}", storage.is_copy(), self.probation)?;
         write!(to, "{:?}{:?}", self.configurations, self.attempts)?;
         write!(to, "{} {} {:?}", self.discard, self.global, self.background)?;
         write!(to, "{:?}{:?}{:?}", self.installing, self.feeding, self.transfer_reply)?;
         write!(to, "{:?}{:?}{:?}{:?}", self.met, self.heard, self.promises, self.pending)?;
-        write!(to, "{:?}{:?}{:?}{:?}", self.reads, self.flush_since, self.hung_at, self.agreed)?;
+        write!(to, "{:?}{:?}{:?}{:?}", self.reads, self.latency, self.hung_at, self.agreed)?;
         write!(
             to,
             "{:?}{} {} {:?}",

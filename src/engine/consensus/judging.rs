@@ -43,7 +43,7 @@ const ADRIFT: u32 = 10;
 /// Maximum number of senders for which reported rejections are remembered.
 const TOLD: usize = 128;
 /// The reason for refusing a sender whose log differs from the committed part of this one.
-const CONTRADICTS: &str = "it would replace entries that are committed here";
+pub(super) const CONTRADICTS: &str = "it would replace entries that are committed here";
 
 /// Times at which voters were heard, and the senders whose messages were reported as rejected.
 #[derive(Debug)]

@@ -22,9 +22,11 @@ mod events;
 mod explore;
 mod io;
 mod judging;
+mod latency;
 pub(crate) mod membership;
 mod memory;
 mod replication;
+mod restored;
 mod room;
 mod snapshot;
 mod status;
@@ -121,6 +123,7 @@ pub struct Engine<D: Disk> {
     /// The request that waits until another member leads.
     transfer_reply: Option<RequestId>,
     attempts: election::preference::Attempts,
+    probation: election::copies::Probation,
     met: BTreeMap<ServerId, Met>,
     clock: LogClock,
     /// Time at which a leader of any term was last heard. A restarted server acts as if it had just
@@ -147,7 +150,7 @@ pub struct Engine<D: Disk> {
     /// Time at which all input that had arrived was last processed.
     drained: Duration,
     reads: Reads,
-    flush_since: Option<Duration>,
+    latency: latency::Latency,
     /// The end of the last flush that hung.
     hung_at: Option<Duration>,
     /// An index, and the state digest that a majority has there.
@@ -202,6 +205,7 @@ impl<D: Disk> Engine<D> {
             }
             clock.note(entry.time, now);
         }
+        clock.raise(storage.idle_time().unwrap_or(0), now);
         let mut meta = storage.meta().clone();
         // The system may write the log's pages before the file that holds the term. This server has
         // then promised nothing in the log's last term.
@@ -236,6 +240,7 @@ impl<D: Disk> Engine<D> {
             feeding: Feeding::default(),
             transfer_reply: None,
             attempts: election::preference::Attempts::default(),
+            probation: election::copies::Probation::default(),
             met: BTreeMap::new(),
             clock,
             heard: (!fresh && !led && !at_once).then_some(now.monotonic),
@@ -249,7 +254,7 @@ impl<D: Disk> Engine<D> {
             voters: Voters::new(now.monotonic),
             drained: Duration::ZERO,
             reads: Reads::default(),
-            flush_since: None,
+            latency: latency::Latency::default(),
             hung_at: None,
             agreed: (0, 0),
             compared: 0,
@@ -363,7 +368,9 @@ impl<D: Disk> Engine<D> {
         self.feed(now)?;
         self.trim_recent();
         self.compare_digest()?;
+        self.keep_time(now);
         self.tick_timers(now);
+        self.end_probation();
         self.learn_readiness();
         let more = self.serve_reads(now)? || more;
         self.acknowledge();
@@ -382,7 +389,7 @@ impl<D: Disk> Engine<D> {
     /// earlier job is still running.
     pub fn flush(&mut self, now: Now) -> Option<FlushJob<D>> {
         let job = self.storage.flush()?;
-        self.flush_since = Some(now.monotonic);
+        self.latency.begin(now, &job);
         #[cfg(feature = "planted-bugs")]
         {
             self.planted_durable.0 = self.storage.last_index();
@@ -394,7 +401,7 @@ impl<D: Disk> Engine<D> {
     /// [`Storage::flush_promises`].
     pub fn flush_promises(&mut self, now: Now) -> Option<FlushJob<D>> {
         let job = self.storage.flush_promises()?;
-        self.flush_since = Some(now.monotonic);
+        self.latency.begin(now, &job);
         Some(job)
     }
 

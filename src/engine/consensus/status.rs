@@ -121,7 +121,7 @@ impl<D: Disk> Engine<D> {
         // A reserve member has given its log up, and needs none.
         status.lost_log &= self.is_stateful();
         status.is_hung =
-            self.flush_since.is_some_and(|at| now.monotonic > at + self.flush_stall() * HUNG);
+            self.has_hung_disk(now) && self.latency.age(now) > self.flush_stall() * HUNG;
         let lacks_entries = self.is_stateful()
             && matches!(&self.role, RoleState::Follower(f) if f.leader_commit > status.last_index);
         status.ready &= !(status.is_hung || status.is_full && lacks_entries);

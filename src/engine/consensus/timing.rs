@@ -97,7 +97,7 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Returns how long a flush may be outstanding before the leader steps down, so that no server
-    /// keeps leading with a hung disk.
+    /// keeps leading with a hung disk. A disk that is known to be slow gets more time.
     pub fn flush_stall(&self) -> Duration {
         Duration::from_secs(2).max(self.election_timeout() * 4)
     }

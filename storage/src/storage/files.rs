@@ -95,6 +95,6 @@ pub(crate) fn choose_meta(
         return Err(OpenError::MetaLost);
     }
     let record =
-        Record { counter: 1, born: false, era: 0, meta: Meta { identity, ..Meta::default() } };
+        Record { counter: 1, meta: Meta { identity, ..Meta::default() }, ..Record::default() };
     Ok((record, true))
 }

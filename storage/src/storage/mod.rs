@@ -2,6 +2,7 @@
 
 mod background;
 mod files;
+mod marks;
 mod open;
 mod repair;
 mod room;
@@ -222,9 +223,7 @@ impl<D: Disk> Storage<D> {
     pub fn set_meta(&mut self, meta: Meta) {
         if self.record.meta != meta {
             self.record.meta = meta;
-            self.record.counter += 1;
-            self.meta_dirty = true;
-            self.sequence += 1;
+            self.note_record_changed();
         }
     }
 

@@ -69,6 +69,39 @@ fn restarted_successor_ends_a_key_in_time() {
     assert_eq!(keys_after(&mut lab, [2000, 2000]), [1, 0]);
 }
 
+/// Cuts the power of all servers, and starts them at once.
+fn crash_all(lab: &mut Lab) {
+    for id in 1..=3 {
+        lab.order(&format!("crash {id}"));
+        lab.order(&format!("start {id}"));
+    }
+}
+
+#[test]
+fn crashes_delay_a_key_by_a_second_each() {
+    let mut lab = cluster();
+    lab.order("brief 3 key 20000");
+    for _ in 0..2 {
+        run(&mut lab, 8500);
+        crash_all(&mut lab);
+    }
+    assert_eq!(keys_after(&mut lab, [2900, 2200]), [1, 0]);
+}
+
+#[test]
+fn crash_does_not_restart_the_window_of_an_idempotency_key() {
+    let mut lab = Lab::default();
+    orders(&mut lab, &["limit window 10000", "cluster 1 2 3 leader=3", "keyed 3 name a 1"]);
+    let last = lab.running(3).applied();
+    run(&mut lab, 7000);
+    assert_eq!(lab.running(3).applied(), last, "the log stays at rest");
+    crash_all(&mut lab);
+    run(&mut lab, 3200);
+    let leader = lab.running(3).leader().expect("a leader");
+    lab.order(&format!("keyed {leader} name b 1"));
+    assert_eq!(keys_after(&mut lab, [0, 500]), [1, 2]);
+}
+
 #[test]
 fn session_outlives_a_keep_alive_that_waits_for_disks() {
     let mut lab = cluster();

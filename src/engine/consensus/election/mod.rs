@@ -1,5 +1,10 @@
 //! Elections: the poll (pre-vote), the vote, and the rules for granting them.
+//!
+//! Elections back off for as long as the disks need. A server that is flushing its term or vote
+//! neither stands nor grants a poll, and a candidate that polls again still counts the votes of its
+//! term. A new term thus begins only when a majority has finished with the last one.
 
+pub(super) mod copies;
 pub(super) mod preference;
 pub(super) mod terms;
 pub(super) mod transfer;
@@ -28,7 +33,10 @@ pub(super) enum Phase {
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
 pub(super) struct Candidate {
     pub(super) phase: Phase,
-    pub(super) granted: BTreeSet<ServerId>,
+    /// The voters that have granted the current poll.
+    granted: BTreeSet<ServerId>,
+    /// The votes in the current term, if this candidacy has asked for them.
+    votes: Option<BTreeSet<ServerId>>,
     pub(super) deadline: Duration,
 }
 
@@ -64,11 +72,6 @@ impl<D: Disk> Engine<D> {
                 && self.may_vote();
         }
         self.may_be(MemberType::Active) && self.may_vote()
-    }
-
-    /// Returns whether a flush has been running for so long that a leader would step down.
-    pub(super) fn has_hung_disk(&self, now: Now) -> bool {
-        self.flush_since.is_some_and(|since| now.monotonic > since + self.flush_stall())
     }
 
     /// Returns whether this server should be elected now. With a hung disk it could lead others,
@@ -110,11 +113,15 @@ impl<D: Disk> Engine<D> {
         // vote, not even its own.
         let alone = planted!(self.options, AloneUncommitted) && self.is_alone();
         let early = self.role() == Role::Follower && !alone && self.hears_leader(now);
-        if !self.is_fit(now) || early {
+        let is_fit = self.is_fit(now);
+        // The only voter has no other election to wait for.
+        let waits = self.is_flushing_vote() && !(self.role() == Role::Follower && self.is_alone());
+        if !is_fit || early || waits {
             let since = self.heard.filter(|_| early).unwrap_or(now.monotonic);
             let deadline = since + self.election_delay();
             match &mut self.role {
                 RoleState::Follower(f) => f.deadline = deadline,
+                RoleState::Candidate(c) if is_fit => c.deadline = deadline,
                 RoleState::Candidate(_) => self.become_follower(now, "it is not fit to lead"),
                 RoleState::Leader(_) => {}
             }
@@ -126,7 +133,10 @@ impl<D: Disk> Engine<D> {
         self.leader = None;
         let granted =
             Some(self.id).filter(|&id| self.configuration().is_voter(id)).into_iter().collect();
-        self.role = RoleState::Candidate(Candidate { phase: Phase::Poll, granted, deadline });
+        let votes =
+            if let RoleState::Candidate(c) = &mut self.role { c.votes.take() } else { None };
+        self.role =
+            RoleState::Candidate(Candidate { phase: Phase::Poll, granted, votes, deadline });
         if first {
             self.tell_role(reason);
         }
@@ -153,11 +163,15 @@ impl<D: Disk> Engine<D> {
     /// once it is durable.
     fn start_vote(&mut self, now: Now, transfer: bool) {
         let term = self.term() + 1;
+        if !self.may_elect(term, self.storage.last_index(), self.storage.last_term()) {
+            return;
+        }
         self.set_vote(term, self.id);
         let deadline = now.monotonic + self.election_delay();
         self.role = RoleState::Candidate(Candidate {
             phase: Phase::Vote,
             granted: BTreeSet::new(),
+            votes: Some(BTreeSet::new()),
             deadline,
         });
         self.leader = None;
@@ -179,9 +193,12 @@ impl<D: Disk> Engine<D> {
         last_index: Index,
         last_term: Term,
     ) {
+        self.note_poll(from, term, last_index, last_term);
         let granted = term > self.term()
+            && !self.is_flushing_vote()
             && self.may_vote()
             && !self.hears_leader(now)
+            && self.may_elect(term, last_index, last_term)
             && self.is_up_to_date(last_index, last_term);
         // A refusal carries this server's own term, so that a sender with an older term catches up
         // (etcd #8243, #8501).
@@ -225,6 +242,7 @@ impl<D: Disk> Engine<D> {
         let vote = self.storage.meta().vote;
         let granted = (vote == 0 || vote == from)
             && self.may_vote()
+            && self.may_elect(term, last_index, last_term)
             && self.is_up_to_date(last_index, last_term);
         if granted && vote == 0 {
             self.set_vote(term, from);
@@ -241,11 +259,9 @@ impl<D: Disk> Engine<D> {
         if !self.configuration().is_voter(from) {
             return;
         }
-        if let RoleState::Candidate(c) = &mut self.role
-            && c.phase == Phase::Vote
-        {
-            c.granted.insert(from);
-            if c.granted.len() >= majority && self.is_fit(now) {
+        if let RoleState::Candidate(Candidate { votes: Some(votes), .. }) = &mut self.role {
+            votes.insert(from);
+            if votes.len() >= majority && self.is_fit(now) {
                 self.become_leader(now);
             }
         }

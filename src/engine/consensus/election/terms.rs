@@ -3,9 +3,9 @@
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use crate::consensus::planted;
 use crate::consensus::replication::follower::Follower;
-use crate::consensus::{Engine, Event, Output, RoleState, Unserved};
+use crate::consensus::{CompactionMode, Engine, Event, Kind, Output, RoleState, Unserved};
 use copycat_protocol::{Now, Role, ServerId, Term};
-use copycat_storage::Disk;
+use copycat_storage::{AppendError, Disk};
 
 impl<D: Disk> Engine<D> {
     /// Adopts a higher term that was seen, as a follower that has not voted in it.
@@ -37,6 +37,24 @@ impl<D: Disk> Engine<D> {
         (meta.term, meta.vote) = (term, vote);
         self.storage.set_meta(meta);
         self.term_sequence = self.storage.write_sequence();
+    }
+
+    /// Appends ticks in a term of their own. The only voter calls this before its first poll.
+    ///
+    /// # Errors
+    /// Returns an error if the disk cannot take all of them.
+    ///
+    /// # Panics
+    /// Panics if there are other voters, which might use the same term.
+    #[doc(hidden)]
+    pub fn skip_indexes(&mut self, now: Now, count: u64) -> Result<(), AppendError> {
+        assert!(self.is_alone(), "entries without an election");
+        self.set_vote(self.term() + 1, self.id);
+        for _ in 0..count {
+            self.append_own(now, Kind::Tick, CompactionMode::Release, Vec::new())?;
+            self.recent.clear();
+        }
+        Ok(())
     }
 
     fn is_planted_vote_change(&self) -> bool {

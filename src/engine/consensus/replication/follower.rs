@@ -108,9 +108,10 @@ impl<D: Disk> Engine<D> {
         if commit.min(clamp) > self.commit {
             self.set_commit(commit.min(clamp));
         }
+        let shared = self.shared_commit();
         let RoleState::Follower(f) = &mut self.role else { unreachable!("`follow` made it one") };
         // Entries that are committed here are in every later leader's log.
-        f.verified = f.verified.max(stored.min(arrived)).max(self.commit);
+        f.verified = f.verified.max(stored.min(arrived)).max(shared);
         if arrived > previous_index {
             f.feed.from = None;
         }

@@ -26,7 +26,7 @@ type QueuedChange = (RequestId, Change, Option<(Duration, Index)>);
 /// Number of recent rounds from which a lease may still be counted.
 const ROUNDS_KEPT: usize = 64;
 /// The longest time without an entry while something is to end by log time, in milliseconds. A
-/// server that restarts takes up log time at its last entry, and so may lose this much.
+/// backup, or a member that receives the last entry late, may lose this much.
 const UNLOGGED_MS: u64 = 60_000;
 /// The same at a transfer of leadership, or an orderly stop.
 const HANDED_OVER_MS: u64 = 1000;
@@ -185,6 +185,7 @@ impl<D: Disk> Engine<D> {
                 p.next = last;
             }
         }
+        self.end_restored_sessions(now);
     }
 
     pub(in crate::consensus) fn leading(&mut self) -> Option<&mut Leader> {
@@ -461,7 +462,7 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Returns the log time at which the next timer fires or token ends. The state must be here.
-    fn next_end(&self) -> Option<u64> {
+    pub(in crate::consensus) fn next_end(&self) -> Option<u64> {
         let state = self.state();
         state.next_due().into_iter().chain(state.access().next_end(state.time())).min()
     }

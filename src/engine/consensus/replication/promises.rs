@@ -59,10 +59,10 @@ impl<D: Disk> Engine<D> {
         persisted: Persisted<D>,
     ) -> Result<(), Fatal> {
         self.storage.persisted(persisted);
-        if self.has_hung_disk(now) {
+        if self.latency.age(now) > self.flush_stall() {
             self.hung_at = Some(now.monotonic);
         }
-        self.flush_since = None;
+        self.latency.end(now);
         if let Some((sequence, index)) = self.configuration_written
             && sequence <= self.storage.durable_sequence()
             && self.storage.is_configuration_durable()

@@ -1,6 +1,7 @@
 //! Single rules of consensus, each in the one situation in which it decides. Most of these need a
 //! message that is late, or a flush that ends at a certain moment.
 
+mod disks;
 mod leading;
 mod logs;
 mod members;

@@ -71,8 +71,8 @@ fn passive_member_makes_no_majority() {
 fn own_vote_does_not_count_by_the_flush_of_an_earlier_one() {
     let lab = &mut three();
     stand(lab, 2, &[2]);
-    lab.run("hang 1");
-    stand(lab, 3, &[2]);
+    lab.run("wait 1000ms; hang 1");
+    lab.send(2, 1, poll_granted(3));
     lab.run("unhang 1");
     lab.send(2, 1, vote_granted(3));
     assert!(!lab.leads(1), "after a power cut, it could vote in term 3 again");

@@ -15,7 +15,7 @@ use crate::consensus::planted;
 use crate::consensus::replication::traffic::Excuse;
 use crate::consensus::{ApplyJob, Engine, Fatal, RoleState, Unserved, Work};
 use crate::message::{Message, SnapshotId, Want, WireEntry};
-use copycat_protocol::{Index, Now, ServerId};
+use copycat_protocol::{Index, Now, ServerId, Term};
 use copycat_storage::{
     Disk, Incoming, InstallError, Refused, SnapshotInfo, SnapshotStream, Staged, Storage,
 };
@@ -135,6 +135,8 @@ pub(in crate::consensus) struct Installing<D: Disk> {
     pub(in crate::consensus) load: Option<ApplyJob>,
     /// The number of [`STALLS`] that are left. Until then, offers are ignored.
     stalls: u8,
+    /// The term in which the last transfer began.
+    offered_in: Term,
     /// The free bytes that the last snapshot would have needed, and the time at which another one
     /// is tried without them, since the state may have shrunk.
     cramped: Option<(u64, Duration)>,
@@ -149,6 +151,7 @@ impl<D: Disk> Default for Installing<D> {
             staged: None,
             load: None,
             stalls: 0,
+            offered_in: 0,
             cramped: None,
         }
     }
@@ -201,10 +204,13 @@ impl<D: Disk> Engine<D> {
         if !self.is_stateful() || matches!(self.role, RoleState::Leader(_)) || self.discard {
             return;
         }
+        if self.is_stale_restore(id, self.leader == Some(from)) {
+            return;
+        }
         if id.index <= self.commit || self.storage.term(id.index) == Some(id.term) {
             // The log here contains the snapshot's last entry, so that entry is committed here as
             // well.
-            let known = id.index.max(self.commit);
+            let known = id.index.max(self.shared_commit());
             if known > self.commit {
                 self.set_commit(known);
             }
@@ -236,6 +242,7 @@ impl<D: Disk> Engine<D> {
             self.abandon();
         }
         let incoming = self.installing.receiving.take().and_then(|r| r.incoming);
+        self.installing.offered_in = self.term();
         let window = Window::new(self.options.piece_bytes as u64);
         let (asked, got, excused) = (now.monotonic, now.monotonic, Duration::ZERO);
         self.installing.receiving =
@@ -436,7 +443,9 @@ impl<D: Disk> Engine<D> {
         let info = staged.info();
         let leads = matches!(self.role, RoleState::Leader(_));
         // Entries that were committed here in the meantime are never taken back (openraft #543).
-        if leads || !self.is_stateful() || self.discard || info.index <= self.commit {
+        let is_stale = info.index <= self.commit
+            || self.is_stale_restore(info.into(), self.installing.offered_in == self.term());
+        if leads || !self.is_stateful() || self.discard || is_stale {
             self.storage.abandon_staged(staged);
             return Ok(());
         }
@@ -519,6 +528,7 @@ mod explore {
                 staged: self.staged.clone(),
                 load: None,
                 stalls: self.stalls,
+                offered_in: self.offered_in,
                 cramped: self.cramped,
             }
         }

@@ -1,0 +1,41 @@
+//! The fields of the meta record that only the engine uses. Each change becomes durable with the
+//! flush that covers it.
+
+use crate::disk::Disk;
+use crate::storage::Storage;
+
+impl<D: Disk> Storage<D> {
+    pub(super) fn note_record_changed(&mut self) {
+        self.record.counter += 1;
+        self.meta_dirty = true;
+        self.sequence += 1;
+    }
+
+    /// Returns whether the directory is marked as a copy that may lack acknowledged writes.
+    #[doc(hidden)]
+    pub fn is_copy(&self) -> bool {
+        self.record.is_copy
+    }
+
+    /// Sets or clears that mark.
+    #[doc(hidden)]
+    pub fn set_copy(&mut self, is_copy: bool) {
+        if std::mem::replace(&mut self.record.is_copy, is_copy) != is_copy {
+            self.note_record_changed();
+        }
+    }
+
+    /// Returns the log time that was recorded while the log had its present end.
+    #[doc(hidden)]
+    pub fn idle_time(&self) -> Option<u64> {
+        let [index, term, time] = self.record.idle;
+        (time > 0 && (index, term) == (self.last_index(), self.last_term())).then_some(time)
+    }
+
+    /// Records a log time that was reached without a further entry.
+    #[doc(hidden)]
+    pub fn set_idle_time(&mut self, time: u64) {
+        self.record.idle = [self.last_index(), self.last_term(), time];
+        self.note_record_changed();
+    }
+}
