@@ -12,9 +12,15 @@ pub(in crate::cli) struct Answer {
     pub(in crate::cli) status: u16,
     pub(in crate::cli) headers: ureq::http::HeaderMap,
     pub(in crate::cli) body: Vec<u8>,
+    /// True if an earlier attempt at the same call may have had an effect.
+    pub(super) is_in_doubt: bool,
 }
 
 impl Answer {
+    pub(super) fn new(parts: ureq::http::response::Parts, body: Vec<u8>) -> Self {
+        Self { status: parts.status.as_u16(), headers: parts.headers, body, is_in_doubt: false }
+    }
+
     /// Returns this answer if it comes from a Copycat server and has one of the expected statuses.
     pub(in crate::cli) fn expect(self, statuses: &[u16]) -> Result<Self, Failure> {
         if !statuses.contains(&self.status) {
@@ -75,6 +81,17 @@ impl Answer {
     /// Converts the problem in this answer into a failure, with the exit code that the help
     /// documents.
     pub(in crate::cli) fn failure(&self) -> Failure {
+        match self.refusal() {
+            Failure { text, code: 1 } if self.is_in_doubt => {
+                let doubt = "whether an earlier attempt was carried out is unknown";
+                Failure::with_code(format!("{text}; {doubt}"), UNKNOWN)
+            }
+            failure => failure,
+        }
+    }
+
+    /// Returns the failure of this attempt alone.
+    fn refusal(&self) -> Failure {
         let problem = self.problem();
         if problem.get("code").is_none() {
             return stranger(self.status);
@@ -109,4 +126,26 @@ pub(in crate::cli) fn stranger(status: u16) -> Failure {
     Failure::new(format!(
         "the answer (HTTP {status}) does not come from a Copycat server: is --endpoint right?"
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::cli::Endpoints;
+    use crate::cli::http::client::{Call, Client, tests::serving};
+    use std::time::{Duration, Instant};
+
+    #[test]
+    fn refused_retry_keeps_the_doubt_about_an_earlier_attempt() {
+        let problem = |outcome| format!(r#"{{"code":"a","retryable":true,"outcome":"{outcome}"}}"#);
+        for (outcome, code) in [("not_applied", 1), ("unknown", 5)] {
+            let endpoints = vec![
+                serving(1, "504 Gateway Timeout", &problem(outcome)),
+                serving(1, "401 Unauthorized", &problem("not_applied")),
+            ];
+            let client = Client::new(&Endpoints { endpoints, ..Endpoints::default() });
+            let call = Call::new("DELETE", "/v1/sessions/1");
+            let answer = client.insist(&call, Duration::from_secs(30), Instant::now());
+            assert_eq!(answer.expect("a refusal").failure().code, code);
+        }
+    }
 }

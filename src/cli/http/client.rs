@@ -251,7 +251,7 @@ impl Client {
             }
             let read = body.with_config().limit(ANSWER_LIMIT).read_to_vec();
             let body = read.map_err(|e| Failure::new(format!("{endpoint}: {e}")))?;
-            let answer = Answer { status: parts.status.as_u16(), headers: parts.headers, body };
+            let answer = Answer::new(parts, body);
             if !answer.is_for_another() && answer.status != 404 {
                 return Err(answer.failure());
             }
@@ -320,7 +320,7 @@ impl Client {
         let (mut failed_at, mut is_reported, mut is_unknown) = (None, false, false);
         loop {
             match self.try_next(call, each) {
-                Ok(answer) => return Ok(answer),
+                Ok(answer) => return Ok(Answer { is_in_doubt: is_unknown, ..answer }),
                 Err((failure, answered)) => {
                     is_unknown |= failure.code == UNKNOWN;
                     let why = if answered {
@@ -370,7 +370,7 @@ impl Client {
         }?;
         let (parts, mut body) = response.into_parts();
         let body = body.with_config().limit(ANSWER_LIMIT).read_to_vec()?;
-        Ok(Answer { status: parts.status.as_u16(), headers: parts.headers, body })
+        Ok(Answer::new(parts, body))
     }
 
     fn within<B: ureq::AsSendBody>(
