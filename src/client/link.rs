@@ -70,6 +70,7 @@ pub(super) struct Search {
     pub(super) selection: ServerSelection,
     /// The server of the last connection, which is tried last.
     pub(super) left: Option<ServerId>,
+    pub(super) session_timeout: Duration,
     /// Records why no server is found.
     pub(super) trouble: Trouble,
 }
@@ -97,9 +98,9 @@ impl Search {
     /// Returns the causes of the last round if the strategy allows no further one, the refusal
     /// of the token, or the loss of the session if another cluster has taken the addresses.
     pub(super) async fn run(mut self) -> Result<(Link, Cluster), Error> {
-        let mut pauses = self.strategy.pauses();
+        let (mut pauses, begun) = (self.strategy.pauses(), Instant::now());
         loop {
-            let causes = match self.round().await? {
+            let causes = match self.round(begun.elapsed()).await? {
                 Ok(found) => return Ok(found),
                 Err(causes) => causes,
             };
@@ -113,11 +114,14 @@ impl Search {
         }
     }
 
-    /// Tries each address once.
+    /// Tries each address once, after a search of this duration.
     ///
     /// # Errors
     /// The inner error has the cause for each address. The outer one ends the search.
-    async fn round(&self) -> Result<Result<(Link, Cluster), Vec<String>>, Error> {
+    async fn round(
+        &self,
+        searched: Duration,
+    ) -> Result<Result<(Link, Cluster), Vec<String>>, Error> {
         let mut addresses = self.selection.order(&self.seeds, &self.cluster, random());
         let members = &self.cluster.members;
         let left = self
@@ -128,11 +132,19 @@ impl Search {
             return Ok(Err(vec!["no address of a server is given".into()]));
         }
         let (mut causes, mut replaced) = (Vec::new(), BTreeSet::new());
+        let mut size = members.len();
         for address in addresses {
             match self.reach(&address).await {
                 Ok((link, cluster)) if !self.is_own(&cluster) => {
                     causes.push(format!("{address}: it is not a member of this client's cluster"));
                     replaced.extend((cluster.id != 0).then_some(link.server));
+                    // A smaller cluster counts once there is no session left to wait for.
+                    if searched > self.session_timeout
+                        && cluster.id != 0
+                        && !cluster.members.is_empty()
+                    {
+                        size = size.min(cluster.members.len());
+                    }
                 }
                 Ok((link, cluster)) => return Ok(Ok(self.improve(&address, link, cluster).await)),
                 Err(e) => match e.get_ref().and_then(|cause| cause.downcast_ref()) {
@@ -144,7 +156,7 @@ impl Search {
             }
         }
         // A single address may have passed to a stranger while the cluster is out of reach.
-        if replaced.len() > members.len() / 2 {
+        if replaced.len() > size / 2 {
             tracing::error!("the client ends: its cluster was restored or rebuilt; make a new one");
             return Err(Error::SessionLost(Lost::NotFound));
         }

@@ -231,6 +231,7 @@ impl<M: StateMachine> Builder<M> {
             strategy: self.connection,
             selection: self.selection,
             left: None,
+            session_timeout: self.session_timeout,
             trouble: trouble.clone(),
         };
         let (wishes, wished) = async_channel::bounded(WISHES);

@@ -2,18 +2,23 @@
 
 use super::events::{Event, Events, Heard};
 use super::keys::checked;
-use super::{Error, Keys, Lost, Outcome, State};
+use super::{Client, Error, Inner, Keys, Lost, Outcome, State};
 use crate::calls::TIMEOUT;
 use crate::engine::{ConfigurationError, Index, SessionId};
 use crate::store::{self, Command, Output, Store, Target};
 use async_std::task;
 use copycat_runtime::timeout;
 use futures_lite::{Stream, StreamExt};
+use std::marker::PhantomData;
 use std::pin::Pin;
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 /// The most watches of one session.
 const WATCHES: u64 = 1000;
+/// The interval at which a withdrawal checks whether the client has reconnected.
+const RECONNECTED: Duration = Duration::from_millis(100);
 
 /// A change of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -109,10 +114,30 @@ impl Watch {
     /// Subscribes in a task that outlives a cancelled call, and then drops the watch, which ends
     /// it.
     async fn begin(keys: &Keys, target: Target) -> Result<Self, Error> {
-        let time = keys.client.timeout;
-        let keys = Keys::new(keys.client.clone().with_timeout(time.max(TIMEOUT)));
-        let subscribing = task::spawn(async move { Self::subscribe(&keys, target).await });
+        let (time, keys) = (keys.client.timeout, keys.clone());
+        let subscribing = task::spawn(async move {
+            let result = Self::subscribe(&keys, target.clone()).await;
+            if matches!(result, Err(Error::Timeout(Outcome::Unknown))) {
+                task::spawn(Self::withdraw(Arc::downgrade(&keys.client.inner), target));
+            }
+            result
+        });
         timeout(time, subscribing).await.unwrap_or(Err(Error::Timeout(Outcome::Unknown)))
+    }
+
+    /// Ends a watch whose subscription timed out, and may still be applied. Subscribing to the same
+    /// target again yields that watch, which is then dropped. The wait keeps no client alive.
+    async fn withdraw(client: Weak<Inner>, target: Target) {
+        while let Some(inner) = client.upgrade().filter(|inner| !inner.wishes.is_closed()) {
+            let keys = Keys::new(Client { inner, timeout: TIMEOUT, machine: PhantomData });
+            if keys.client.state() == State::Connected
+                && !matches!(Self::subscribe(&keys, target.clone()).await, Err(Error::Timeout(_)))
+            {
+                return;
+            }
+            drop(keys);
+            task::sleep(RECONNECTED).await;
+        }
     }
 
     async fn subscribe(keys: &Keys, target: Target) -> Result<Self, Error> {

@@ -6,7 +6,7 @@ use copycat::LocalNetwork;
 use copycat::client::{
     Client, ConnectionStrategy, Consistency, Error, Keys, Outcome, RecoveryStrategy, State,
 };
-use copycat::store::Store;
+use copycat::store::{Command, Output, Store, Target};
 use std::time::Duration;
 
 #[test]
@@ -237,6 +237,46 @@ fn call_on_a_closing_client_fails_at_once() {
             }
             let (state, states) = keys.client().states();
             assert!(state == State::Closed && states.recv().await.is_err());
+        }
+    }));
+}
+
+#[test]
+fn client_ends_after_its_session_timeout_when_a_single_server_replaces_its_cluster() {
+    let mut cluster = Cluster::start("shrunk");
+    block_on(within(60, async {
+        cluster.keys().await.put("a", "").await.unwrap();
+        let builder = cluster.client().session_timeout(Duration::from_secs(1));
+        let keys = Keys::new(builder.connect().await.unwrap());
+        let (_, states) = keys.client().states();
+        (1..=3).for_each(|id| cluster.stop_server(id));
+        let address = super::at(1);
+        let alone = copycat::Server::builder(1)
+            .storage(copycat::Storage::Mapped(cluster.directory.join("alone")))
+            .transport(cluster.network.host(&address))
+            .peer_address(&address);
+        cluster.servers.insert(1, alone.bootstrap([(1, address)]).unwrap());
+        while states.recv().await.is_ok() {}
+        assert_eq!(keys.put("a", "").await, Err(Error::Closed));
+    }));
+}
+
+#[test]
+fn watch_that_timed_out_is_withdrawn_after_the_outage() {
+    let cluster = Cluster::start("withdrawn");
+    block_on(within(60, async {
+        let keys = Keys::new(cluster.client().connect().await.unwrap());
+        let hasty = Keys::new(keys.client().clone().with_timeout(Duration::from_millis(50)));
+        cluster.cut();
+        // The second call keeps the links cut until the task of the first has timed out, too.
+        for _ in 0..2 {
+            assert_eq!(hasty.watch("a").await.err(), Some(Error::Timeout(Outcome::Unknown)));
+        }
+        cluster.mend();
+        let target = Target::Key(b"b".into());
+        let only = Command::Subscribe { target, values: true, limit: 1 };
+        while keys.client().submit(only.clone()).await.unwrap().output == Output::TooManyWatches {
+            task::sleep(Duration::from_millis(20)).await;
         }
     }));
 }
