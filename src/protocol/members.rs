@@ -154,6 +154,11 @@ pub enum Change {
 }
 
 impl Change {
+    /// The bit in [`Change::Level`] that also puts the level in use. Earlier releases refuse it as
+    /// a level that they do not support.
+    #[doc(hidden)]
+    pub const FINALIZE: u32 = 1 << 31;
+
     /// Returns the feature level that a server must support to read this request.
     #[must_use]
     pub const fn level(&self) -> u32 {

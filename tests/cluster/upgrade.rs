@@ -7,7 +7,9 @@ mod formats;
 use crate::chaos::watched;
 use crate::full::SMALL;
 use crate::full_rounds::leave_behind;
-use crate::harness::{BINARY, Cluster, alone, ask, beside, copycat, get, json, peek, wait_for};
+use crate::harness::{
+    BINARY, Cluster, Server, alone, ask, beside, copycat, get, json, peek, wait_for,
+};
 use crate::load::{Load, assert_kept, read_all};
 use crate::sessions::{Caller, Ends, contend, count_up};
 use crate::upkeep::thin_out;
@@ -133,14 +135,17 @@ fn up_down_and_up(cluster: &mut Cluster, previous: &str) {
     wait_for_level(cluster, LEVEL - 1);
     roll(cluster, BINARY);
     wait_for_level(cluster, LEVEL);
+    // Neither the load nor the upkeep of these batches uses the new level.
+    thin_out(&cluster.addresses(), 10);
     assert_eq!(set_level(cluster, LEVEL - 1), 200);
     wait_for_level(cluster, LEVEL - 1);
     roll(cluster, previous);
-    // New leaders would free these batches by a command that the previous release does not know.
-    thin_out(&cluster.addresses(), 10);
     roll(cluster, BINARY);
     wait_for("the level to be raised", || (set_level(cluster, LEVEL) == 200).then_some(()));
     wait_for_level(cluster, LEVEL);
+    let endpoint = cluster.servers[0].http.to_string();
+    let finalize = || copycat(&["cluster", "level", "--finalize", "--endpoint", &endpoint]);
+    wait_for("the level to be finalized", || finalize().status.success().then_some(()));
     wait_for("the level to be used", || {
         let feed = peek(cluster.servers[0].http, "/v1/cluster/events?after=0")?;
         feed.to_string().contains(&format!("level {LEVEL} are in use")).then_some(())
@@ -211,4 +216,24 @@ fn cluster_is_upgraded_and_downgraded_under_load() {
     server.program = BINARY.to_string();
     server.start();
     cluster.wait_until_ready();
+}
+
+#[test]
+#[ignore = "it needs a build of the previous release: make upgrade"]
+fn member_that_missed_the_lowering_follows_the_previous_release() {
+    let _turn = beside();
+    let previous = std::env::var("COPYCAT_PREVIOUS").expect("the path of the previous release");
+    let mut cluster =
+        Cluster::start_with(&["--hold-level", &(LEVEL - 1).to_string()], |_, _, _| {});
+    wait_for("the level to be raised", || (set_level(&cluster, LEVEL) == 200).then_some(()));
+    wait_for_level(&cluster, LEVEL);
+    assert!(cluster.servers[2].stop().success());
+    assert_eq!(set_level(&cluster, LEVEL - 1), 200);
+    for server in &mut cluster.servers[..2] {
+        assert!(server.stop().success());
+        server.program.clone_from(&previous);
+    }
+    cluster.servers.iter_mut().for_each(Server::start);
+    cluster.wait_until_ready();
+    wait_for_level(&cluster, LEVEL - 1);
 }

@@ -8,8 +8,8 @@ use copycat_engine::machine::{
 };
 use copycat_engine::sessions::Submit;
 use copycat_engine::{
-    Change, ConfigurationError, FeatureLevel, Input, LEVEL, MemberType, Now, Options, Output,
-    Refusal, Reply, Unserved,
+    Change, Configuration, ConfigurationError, FeatureLevel, Input, LEVEL, MemberType, Now,
+    Options, Output, Refusal, Reply, Unserved,
 };
 use copycat_sim::{Node, bootstrap};
 use copycat_storage::MemDisk;
@@ -52,9 +52,14 @@ impl Server {
             member.identity = Some(id * 11);
         }
         initial.members.get_mut(&2).unwrap().member_type = MemberType::Passive;
+        Self::start_with(disk, &initial, LEVEL)
+    }
+
+    fn start_with(disk: &MemDisk, initial: &Configuration, hold_level: u32) -> Self {
         let machine = MachineType::new(Levelled::default);
-        let mut node = Node::new(1, disk.clone(), Options::default(), machine);
-        node.start(Now { monotonic: Duration::ZERO, wall: 1000 }, 1, &initial);
+        let options = Options { hold_level, ..Options::default() };
+        let mut node = Node::new(1, disk.clone(), options, machine);
+        node.start(Now { monotonic: Duration::ZERO, wall: 1000 }, 1, initial);
         let mut server = Self { node, now: Duration::ZERO, answer: None };
         for _ in 0..50 {
             server.now += Duration::from_millis(20);
@@ -113,6 +118,27 @@ fn level_rises_when_all_members_support_it() {
     assert_eq!(server.set(2), refused(ConfigurationError::LevelUnsupported(2)));
     server.meet(2);
     assert_eq!(server.level(), (2, 1, false));
+}
+
+#[test]
+fn new_cluster_uses_its_level_and_an_upgraded_one_does_not() {
+    for level in [3, LEVEL] {
+        let (disk, initial) = (MemDisk::new(), bootstrap([1]));
+        assert_eq!(Server::start_with(&disk, &initial, level).level(), (level, level, false));
+        assert_eq!(Server::start_with(&disk, &initial, LEVEL).level(), (LEVEL, level, false));
+    }
+}
+
+#[test]
+fn level_is_finalized_only_if_all_members_support_it() {
+    let mut server = Server::start(&MemDisk::new());
+    server.meet(LEVEL - 1);
+    let finalize = LEVEL | Change::FINALIZE;
+    assert_eq!(server.set(finalize), refused(ConfigurationError::LevelUnsupported(2)));
+    server.meet(LEVEL);
+    assert_eq!((server.set(LEVEL), server.level()), (Ok(()), (LEVEL, 1, false)));
+    assert_eq!((server.set(finalize), server.level()), (Ok(()), (LEVEL, LEVEL, false)));
+    assert_eq!(server.set(LEVEL - 1), refused(ConfigurationError::LevelInUse(LEVEL)));
 }
 
 #[test]

@@ -59,11 +59,15 @@ pub(crate) struct Level {
     pub(crate) level: u64,
     /// True if the level was set by a request, so that it does not rise after an upgrade.
     pub(crate) held: bool,
+    /// The level in use, below which there is no way back. Fixes that change the effect of older
+    /// commands apply only up to this level.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) used: Option<u64>,
 }
 
-impl From<&ClusterView> for Level {
-    fn from(cluster: &ClusterView) -> Self {
-        Self { level: cluster.level, held: cluster.level_held }
+impl Level {
+    pub(crate) fn new(cluster: &ClusterView, used: Option<u64>) -> Self {
+        Self { level: cluster.level, held: cluster.level_held, used }
     }
 }
 
@@ -73,6 +77,9 @@ impl From<&ClusterView> for Level {
 pub(crate) struct NewLevel {
     /// The new feature level.
     pub(crate) level: u64,
+    /// Also puts the level in use, which turns its fixes on. It can then never be lowered.
+    #[serde(default)]
+    pub(crate) finalize: bool,
 }
 
 /// A request to transfer leadership.

@@ -55,16 +55,19 @@ pub(super) async fn prefer(Acting(app): Acting, request: Request) -> Result<Resp
 
 pub(super) async fn level(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     Params::parse(uri.query(), READ)?.timeout()?;
-    let level = json::Level::from(&app.backend.cluster());
+    let level = json::Level::new(&app.backend.cluster(), app.backend.used_level());
     Ok(of_server(json::response(StatusCode::OK, &level), &app.backend.server()))
 }
 
 pub(super) async fn set_level(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
-    let (timeout, json::NewLevel { level }) = read(&app, request).await?;
-    let change = Change::Level(u32::try_from(level).unwrap_or(u32::MAX));
+    let (timeout, json::NewLevel { level, finalize }) = read(&app, request).await?;
+    let number = u32::try_from(level).unwrap_or(u32::MAX).min(Change::FINALIZE - 1);
+    let change = Change::Level(if finalize { number | Change::FINALIZE } else { number });
     let answer = app.backend.change_member(change, timeout).await;
     let answer = answer.map_err(|failure| Problem::of_command(failure, true))?;
-    Ok(stamped(json::response(StatusCode::OK, &json::Level::from(&answer.output)), &answer))
+    // This server may not know the new configuration yet.
+    let used = if finalize { Some(level) } else { app.backend.used_level() };
+    Ok(stamped(json::response(StatusCode::OK, &json::Level::new(&answer.output, used)), &answer))
 }
 
 pub(super) async fn remove(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {

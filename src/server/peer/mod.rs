@@ -33,7 +33,7 @@ pub(crate) use join::{check_unclaimed, has_leader, join};
 pub(crate) use links::Links;
 use outbound::Peer;
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 pub(crate) use unreached::Unreached;
 
@@ -47,6 +47,7 @@ pub(crate) struct Door {
     generation: Arc<AtomicU64>,
     /// The leader, or 0 if none is known.
     leader: Arc<AtomicU64>,
+    is_ready: Arc<AtomicBool>,
     /// The members that cannot be dialed.
     pub(crate) unreached: Unreached,
     /// The measurements of the server and its connections.
@@ -90,6 +91,7 @@ impl Door {
             known: Arc::new(Mutex::new(known)),
             generation,
             leader,
+            is_ready: Arc::default(),
             unreached,
             monitor,
             tls: None,
@@ -138,6 +140,11 @@ impl Door {
         self.leader.store(leader.unwrap_or(0), Ordering::Relaxed);
     }
 
+    /// Records whether this server has caught up with a leader.
+    pub(crate) fn set_ready(&self, is_ready: bool) {
+        self.is_ready.store(is_ready, Ordering::Relaxed);
+    }
+
     fn leader(&self) -> Option<ServerId> {
         Some(self.leader.load(Ordering::Relaxed)).filter(|&leader| leader != 0)
     }
@@ -156,9 +163,11 @@ impl Door {
         Hello::new(&self.me, known.cluster, known.configuration.settings, purpose)
     }
 
-    /// Returns the feature level in force.
+    /// Returns the feature level that peers must support. A server that is not ready may have
+    /// missed that the level was lowered, so it insists only on the one in use.
     fn level(&self) -> u32 {
-        self.lock().configuration.feature_level.allowed
+        let level = self.lock().configuration.feature_level;
+        if self.is_ready.load(Ordering::Relaxed) { level.allowed } else { level.used }
     }
 
     fn welcome(&self) -> Welcome {
@@ -206,10 +215,10 @@ impl Door {
 
     /// Returns an error if this server must not be accepted.
     fn judge(&self, hello: &Hello) -> Result<(), Rejection> {
-        let known = self.lock();
-        if !speaks(hello.version, known.configuration.feature_level.allowed) {
+        if !speaks(hello.version, self.level()) {
             return Err(Rejection::Version(WIRE_VERSION));
         }
+        let known = self.lock();
         if known.cluster != 0 && hello.cluster != 0 {
             if known.cluster != hello.cluster {
                 return Err(Rejection::Cluster);
@@ -373,6 +382,8 @@ mod tests {
         let mut configuration = ours.lock().configuration.as_ref().clone();
         configuration.feature_level.allowed = crate::engine::LEVEL;
         ours.update(7, &configuration, &configuration);
+        assert_eq!(ours.judge(&hello), Ok(()), "the level may have been lowered since");
+        ours.set_ready(true);
         assert_eq!(ours.judge(&hello), Err(Rejection::Version(WIRE_VERSION)));
         hello.version += 1;
         assert_eq!(ours.judge(&hello), Ok(()));

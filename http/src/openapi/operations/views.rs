@@ -83,7 +83,8 @@ pub(super) fn all() -> Vec<Operation> {
                 "It is raised without a request when all members support a higher one. A lower \
                  one, with which servers of the release before can be members again, is refused \
                  once a feature above it was used. It stays as it is set until the highest one \
-                 that the leader supports is set.",
+                 that the leader supports is set. After an upgrade, `finalize` turns the fixes of \
+                 the new level on, and closes the way back.",
             )
             .takes(cluster::CHANGE, &[])
             .body(JSON, shape("NewLevel"))

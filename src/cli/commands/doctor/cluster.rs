@@ -94,6 +94,7 @@ pub(super) fn findings(
     let mut all = vec![leader(&cluster, &seen)];
     all.extend(seen.iter().filter_map(|one| silent(one, &seen)));
     all.extend([voters(&seen), versions(&cluster, &seen), clocks(&seen)]);
+    all.extend(get("/v1/cluster/level").ok().as_ref().and_then(unfinalized));
     all.extend(addresses(&seen));
     all.extend(seen.iter().filter_map(state));
     let running: Vec<u64> = seen.iter().filter(|one| !one.server.is_null()).map(Seen::id).collect();
@@ -188,7 +189,7 @@ fn versions(cluster: &Value, seen: &[Seen]) -> Finding {
         return Finding::advice(
             "version",
             format!("the feature level is held at {}", cluster["level"]),
-            "when no server has to go back to the release before: PUT /v1/cluster/level",
+            "when no server has to go back to the release before: copycat cluster level --finalize",
         );
     }
     if !versions.contains(own) && !versions.is_empty() {
@@ -200,6 +201,14 @@ fn versions(cluster: &Value, seen: &[Seen]) -> Finding {
         );
     }
     Finding::ok("version", format!("all servers run {own}"))
+}
+
+/// Returns a finding about a feature level that is not in use yet.
+fn unfinalized(told: &Value) -> Option<Finding> {
+    let (level, used) = told["level"].as_u64().zip(told["used"].as_u64())?;
+    let text = format!("feature level {level} is not finalized: fixes above level {used} are off");
+    let remedy = "when no server has to go back: copycat cluster level --finalize";
+    (used < level).then(|| Finding::advice("version", text, remedy))
 }
 
 fn clocks(seen: &[Seen]) -> Finding {

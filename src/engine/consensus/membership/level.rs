@@ -10,7 +10,7 @@
 
 use super::change::Known;
 use crate::consensus::{Configuration, Engine, FeatureLevel, Member, RoleState, Unserved};
-use copycat_protocol::{ConfigurationError, LEVEL, Refusal, ServerId};
+use copycat_protocol::{Change, ConfigurationError, LEVEL, Refusal, ServerId};
 use copycat_storage::Disk;
 
 impl Configuration {
@@ -31,6 +31,7 @@ impl Configuration {
         level: u32,
         known: &Known<'_>,
     ) -> Result<Option<Self>, ConfigurationError> {
+        let (finalizes, level) = (level & Change::FINALIZE != 0, level & !Change::FINALIZE);
         let before = self.feature_level;
         if level < before.used {
             return Err(ConfigurationError::LevelInUse(before.used));
@@ -43,7 +44,8 @@ impl Configuration {
         {
             return Err(ConfigurationError::LevelUnsupported(id));
         }
-        let feature_level = FeatureLevel { allowed: level, held: level < LEVEL, ..before };
+        let used = if finalizes { level } else { before.used };
+        let feature_level = FeatureLevel { allowed: level, used, held: level < LEVEL };
         let reason = format!("the feature level was set to {level} by request");
         Ok((feature_level != before).then(|| Self { feature_level, reason, ..self.clone() }))
     }

@@ -24,7 +24,7 @@ use super::{Event, MemberChange};
 use crate::machine::Outcome;
 use crate::message::Message;
 use change::Known;
-use copycat_protocol::{Index, LEVEL, Now, RequestId, ServerId, UPKEEP};
+use copycat_protocol::{Index, LEVEL, Now, RequestId, ServerId};
 use copycat_storage::Disk;
 use std::time::Duration;
 
@@ -282,8 +282,7 @@ impl<D: Disk> Engine<D> {
     /// called in each poll, so it copies nothing unless there is something new.
     fn learned_of_members(&mut self, now: Now) -> Option<Configuration> {
         let (fresh, own) = (self.configuration().cluster == 0, self.options.settings);
-        let cluster =
-            if fresh { u128::from(self.draw()) << 64 | u128::from(self.draw()) | 1 } else { 0 };
+        let cluster = if fresh { self.draw_cluster_id() } else { 0 };
         let level = self.with_known(now, |_, known| self.wanted_level(known));
         let RoleState::Leader(leader) = &self.role else { return None };
         let current = self.configurations.current();
@@ -380,13 +379,13 @@ impl<D: Disk> Engine<D> {
                 self.outputs.push(Output::Event(Event::Member { member, change, index, reason }));
             }
             let (before, after) = (&pair[0], &pair[1]);
-            let level = after.feature_level.allowed;
+            let (level, used) = (after.feature_level.allowed, after.feature_level.used);
+            if before.cluster != 0 && before.feature_level.used < used {
+                let reason = format!("features of level {used} are in use: it cannot be lowered");
+                self.outputs.push(Output::Event(Event::Settings { index, reason }));
+            }
             if before.cluster != 0 && before.feature_level.allowed != level {
                 let reason = format!("the feature level is {level}");
-                self.outputs.push(Output::Event(Event::Settings { index, reason }));
-            } else if before.feature_level.used < UPKEEP && after.feature_level.used >= UPKEEP {
-                // No request has caused this, so nobody else would know.
-                let reason = format!("features of level {UPKEEP} are in use: it cannot be lowered");
                 self.outputs.push(Output::Event(Event::Settings { index, reason }));
             } else if before.settings.is_some() && before.settings != after.settings
                 || after.priorities.iter().any(|(id, p)| before.priorities.get(id) != Some(p))
