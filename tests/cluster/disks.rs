@@ -446,7 +446,9 @@ fn lone_server_with_weak_durability_restarts_after_power_failure() {
         // The log is no longer idle: the next write is in memory only.
         wait_for("the log to be at rest", || is_clean(&data).then_some(()));
         let flushed = files(&data);
-        put(one.http, "late", b"in memory");
+        let version = || peek(one.http, "/v1/kv/late?meta").unwrap()["version"].as_u64().unwrap();
+        (0..9).for_each(|_| put(one.http, "late", b"in memory"));
+        let lost = version();
         assert!(!is_clean(&data), "it is taken back before anything is acknowledged");
         process.kill();
         for (name, bytes) in flushed.iter().filter(|(name, _)| name.ends_with(".log")) {
@@ -464,6 +466,7 @@ fn lone_server_with_weak_durability_restarts_after_power_failure() {
             .count();
         assert!(warnings == 1 && said.contains("goes on with what it has"), "{said}");
         put(one.http, "late", b"again");
+        assert!(version() > lost, "no index is used twice");
         assert!(process.stop(Signal::TERM).success());
         assert!(copycat(&["check", &data.display().to_string()]).status.success());
     }

@@ -86,6 +86,7 @@ impl<M: StateMachine> Builder<M> {
             audit: None,
             auto_replace: false,
             hold_level: LEVEL,
+            trust_copy: false,
             available_memory: None,
             machine_thread: false,
             timeout: TIMEOUT,
@@ -240,6 +241,13 @@ impl<M: StateMachine> Builder<M> {
     /// higher one. After that, they cannot go back to the release before unless it is lowered.
     pub fn hold_level(self, level: u32) -> Self {
         self.with(|s| s.hold_level = level)
+    }
+
+    /// Sets whether this server votes at once although its directory is a copy. By default, it
+    /// first catches up with a leader, unless every voter takes part in the election. Trusting a
+    /// copy whose original has run since can lose acknowledged writes.
+    pub fn trust_copy(self, trust: bool) -> Self {
+        self.with(|s| s.trust_copy = trust)
     }
 
     /// Sets the memory that the server may use, in bytes. By default, this is the lowest of the

@@ -50,6 +50,7 @@ pub(in crate::server) struct Settings {
     pub(in crate::server) audit: Option<PathBuf>,
     pub(in crate::server) auto_replace: bool,
     pub(in crate::server) hold_level: u32,
+    pub(in crate::server) trust_copy: bool,
     pub(in crate::server) available_memory: Option<u64>,
     pub(in crate::server) machine_thread: bool,
     pub(in crate::server) timeout: Duration,

@@ -212,6 +212,17 @@ fn enter(
     join(me, way, &settings.join, settings.member_type).map(Some).map_err(ServerError::new)
 }
 
+/// Lets flags replace the settings of a backup until the restored cluster has begun.
+fn override_restored_settings(settings: &Settings, storage: &mut Storage<AnyDisk>) {
+    if let Ok((index, mut known)) = decode::<(Index, Configuration)>(storage.configuration())
+        && known.cluster == 0
+        && let Some(old) = known.settings.filter(|old| settings.given.differs_from(old).is_some())
+    {
+        known.settings = Some(old.with(&settings.given));
+        storage.set_configuration(crate::engine::encode(&(index, known)));
+    }
+}
+
 /// Makes the log's files large enough for the largest entry. Its size comes from the cluster
 /// settings that the storage knows, or from this server's own.
 fn fit_segments(
@@ -240,13 +251,24 @@ fn fit_segments(
 
 /// Handles and logs the possible loss of acknowledged writes. The engine knows by now whether this
 /// server is alone.
-fn lose_unflushed(settings: &Settings, engine: &mut Engine<AnyDisk>) {
+fn lose_unflushed(settings: &Settings, engine: &mut Engine<AnyDisk>) -> Result<(), ServerError> {
     let is_alone = |c: &Configuration| c.voters().eq([settings.id]);
     let alone = is_alone(engine.configuration()) && is_alone(engine.committed_configuration());
     let mut meta = engine.storage().meta().clone();
     let said = durability::after_power_loss(&mut meta, alone, engine.storage().last_index());
     engine.storage_mut().set_meta(meta);
     tracing::warn!("server {}: {}: {said}", settings.id, place(settings));
+    if alone && let Err(e) = durability::skip_lost_indexes(engine, clock::now()) {
+        let text = format!("{}: cannot skip the indexes of the lost writes: {e}", place(settings));
+        if engine.storage().has_failed() {
+            return Err(ServerError::new(text));
+        }
+        tracing::warn!(
+            "server {}: {text}; if you use fencing tokens, stop it and run copycat recover",
+            settings.id
+        );
+    }
+    Ok(())
 }
 
 /// The interval at which voters get entries that no commit waits for. A stall of another member's
@@ -275,6 +297,7 @@ fn engine(
         settings.snapshot_bytes.unwrap_or(u64::from(settings.segment_size) / 2);
     let (seed, disk) = (random()?, kept.storage.disk().clone());
     let start = |mut storage: Storage<AnyDisk>| {
+        override_restored_settings(settings, &mut storage);
         fit_segments(settings, &own, &mut storage);
         let (options, now, machine) = (options.clone(), clock::now(), machine.clone());
         let engine =
@@ -299,7 +322,7 @@ fn engine(
         return Err(ServerError::of_kind(ServerErrorKind::Parameters, text));
     }
     if unflushed {
-        lose_unflushed(settings, &mut engine);
+        lose_unflushed(settings, &mut engine)?;
     }
     if !initial.members.is_empty() && !engine.configuration().same_members(initial) {
         tracing::warn!(

@@ -3,6 +3,7 @@
 
 use super::cache::Cache;
 use super::stamp::has_failed;
+use crate::engine::{Engine, Now};
 use copycat_storage::{Disk, Meta, Storage};
 use std::path::Path;
 use std::time::Duration;
@@ -75,8 +76,8 @@ pub(in crate::server) fn after_power_loss(meta: &mut Meta, alone: bool, last_ind
     if alone {
         return format!(
             "{why}; there is no other server to ask: it goes on with what it has, through entry \
-             {last_index}; check your latest writes, and if you use fencing tokens, stop it and \
-             run copycat recover: tokens may be reissued otherwise"
+             {last_index}; check your latest writes and lock holders, and replace its passive \
+             members"
         );
     }
     meta.lost = true;
@@ -86,13 +87,39 @@ pub(in crate::server) fn after_power_loss(meta: &mut Meta, alone: bool, last_ind
     )
 }
 
+/// The most entries that the only voter acknowledges without a flush.
+pub(in crate::server) const UNFLUSHED: u64 = 1 << 17;
+
+/// Durably fills the indexes that the only voter may have given out before a power failure, so that
+/// no version, fencing token or session id is issued twice.
+pub(in crate::server) fn skip_lost_indexes<D: Disk>(
+    engine: &mut Engine<D>,
+    now: Now,
+) -> Result<(), Box<dyn std::error::Error>> {
+    let meta = engine.storage().meta().clone();
+    // The meta record is flushed before the log, so it must still show the failure.
+    let failed = Meta { durability: Durability::Never.number(), boot: 0, ..meta.clone() };
+    engine.storage_mut().set_meta(failed);
+    let skipped = engine.skip_indexes(now, UNFLUSHED);
+    let storage = engine.storage_mut();
+    storage.flush_now()?;
+    let Meta { term, vote, .. } = *storage.meta();
+    storage.set_meta(Meta { term, vote, ..meta });
+    Ok(skipped?)
+}
+
 /// A record on disk that all of an idle log is flushed, for levels below `always`. It has the same
 /// effect as an orderly stop, and is durably removed before anything is acknowledged again. A power
 /// failure while the log is idle therefore loses nothing.
 #[derive(Debug, Default)]
 pub(in crate::server) struct Rest {
-    /// The sequence number of the write that contains the record.
+    /// The value of [`log_writes`] when the record was written.
     noted: Option<u64>,
+}
+
+/// Returns a number that changes with each write, except those of the meta record.
+fn log_writes<D: Disk>(storage: &Storage<D>) -> u64 {
+    storage.write_sequence().wrapping_sub(storage.meta_counter())
 }
 
 impl Rest {
@@ -108,13 +135,13 @@ impl Rest {
             return;
         }
         let meta = storage.meta();
-        if meta.clean && self.noted != Some(storage.write_sequence()) {
+        if meta.clean && self.noted != Some(log_writes(storage)) {
             storage.set_meta(Meta { clean: false, ..meta.clone() });
         } else if !meta.clean && idle && storage.is_flushed() {
             let clean = Meta { clean: true, ..meta.clone() };
             storage.mark_idle();
             storage.set_meta(clean);
-            self.noted = Some(storage.write_sequence());
+            self.noted = Some(log_writes(storage));
         }
     }
 }
@@ -124,24 +151,18 @@ impl Rest {
 /// an older copy of a directory.
 #[derive(Debug, Default)]
 pub(in crate::server) struct CommitRecord {
-    due: Duration,
+    renewed: Duration,
 }
 
 impl CommitRecord {
-    /// Each renewal costs two flushes.
-    const INTERVAL: Duration = Duration::from_secs(1);
-
     /// Renews the record if that is due and more is committed. Only for the level `always`: at the
     /// others, committed entries may not be on this disk yet.
-    pub(in crate::server) fn look<D: Disk>(
-        &mut self,
-        now: Duration,
-        commit: u64,
-        storage: &mut Storage<D>,
-    ) {
+    pub(in crate::server) fn look<D: Disk>(&mut self, now: Duration, engine: &mut Engine<D>) {
+        let (commit, due) = (engine.commit_index(), self.renewed + engine.record_interval());
+        let storage = engine.storage_mut();
         let committed = commit.min(storage.durable_index());
-        if now >= self.due && committed > storage.meta().committed {
-            self.due = now + Self::INTERVAL;
+        if now >= due && committed > storage.meta().committed {
+            self.renewed = now;
             storage.set_meta(Meta { committed, ..storage.meta().clone() });
         }
     }

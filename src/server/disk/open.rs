@@ -268,17 +268,24 @@ fn look_for_older_log(
     Ok(())
 }
 
-/// Reads the stamp of the directory, and warns if that is a copy.
-fn look_for_copy(settings: &Settings, storage: &Storage<AnyDisk>) -> Option<Stamp> {
+/// Reads the stamp of the directory, and marks the storage if that is a copy.
+fn look_for_copy(settings: &Settings, storage: &mut Storage<AnyDisk>) -> Option<Stamp> {
     let Some(Place::Mapped(directory)) = &settings.storage else { return None };
     let (mut stamp, is_copy) = Stamp::read(directory, storage.meta_counter());
     let (id, place, last) = (settings.id, place(settings), storage.last_index());
-    if is_copy && last > 0 {
+    // A new directory has a new identity, and nothing to forget.
+    if is_copy && !storage.opened().fresh || storage.is_copy() {
         stamp.is_of_copy = true;
+        storage.set_copy(!settings.trust_copy);
+        let rule = if settings.trust_copy {
+            "it votes at once because of --trust-copy, which can lose acknowledged writes if the \
+             original has run since; drop that flag after this start"
+        } else {
+            "until it has caught up with a leader, it votes only if every voter takes part; start \
+             the other voters, or if the original has not run since, start it with --trust-copy"
+        };
         tracing::warn!(
-            "server {id}: {place} was copied or put back, and ends at entry {last}: that is safe \
-             only if the original has not run since; if it has, stop this server, and bring back \
-             the original or replace the member"
+            "server {id}: {place} was copied or put back, and ends at entry {last}: {rule}"
         );
     }
     Some(stamp)
@@ -299,7 +306,7 @@ fn prepared(settings: &Settings, mut storage: Storage<AnyDisk>) -> Result<Kept, 
     look_for_mixed_files(settings, &storage)?;
     look_at_small_files(settings, &storage)?;
     look_for_older_log(settings, &storage, &mut meta)?;
-    let stamp = look_for_copy(settings, &storage);
+    let stamp = look_for_copy(settings, &mut storage);
     let directory = match &settings.storage {
         Some(Place::Mapped(directory)) => Some(directory.as_path()),
         Some(Place::Memory) | None => None,

@@ -5,7 +5,8 @@
 //! the counter of the meta file is below the one in the stamp. An image of the whole file system
 //! keeps all of this, and is not noticed.
 //!
-//! A directory that was moved to another machine is a copy, too, so the server only warns.
+//! A directory that was moved to another machine is a copy, too, so the server goes on. The
+//! meta record keeps the finding, and the engine restricts its votes until it has caught up.
 
 use copycat_storage::{Disk, Storage};
 use std::fs::{self, File, Metadata};
@@ -18,12 +19,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 const FAILED: &str = "failed\n";
 
 /// The stamp of a running server's directory.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Stamp {
     path: PathBuf,
     /// The counter of the meta file at the start, until a higher one is in the stamp.
     opened: Option<u64>,
-    /// True if the server has started on a copy that holds entries.
+    /// True if the server has started on a copy.
     pub(in crate::server) is_of_copy: bool,
 }
 
@@ -66,7 +67,15 @@ impl Stamp {
         let is_due = |opened: &mut u64| storage.meta_counter() > *opened && storage.is_flushed();
         if self.opened.take_if(is_due).is_some() {
             self.write(storage.meta_counter());
+            let stamp = self.clone();
+            let _ = std::thread::Builder::new().spawn(move || stamp.flush());
         }
+    }
+
+    /// Waits until the stamp is durable. A power failure could otherwise keep its text without its
+    /// time, which looks like a copy.
+    pub(crate) fn flush(&self) {
+        let _ = File::open(&self.path).and_then(|file| file.sync_all());
     }
 
     /// Records that a flush has failed. A file system that refuses this must be mounted anew, which

@@ -135,6 +135,7 @@ impl Driver {
             && let Some(stamp) = &self.stamp
         {
             stamp.write(self.engine.storage().meta_counter());
+            stamp.flush();
         }
         Ok(())
     }

@@ -2,7 +2,7 @@
 
 use super::{Driver, Stopped, advice};
 use crate::engine::{Event as EngineEvent, Input, Now};
-use crate::server::disk::durability::Durability;
+use crate::server::disk::durability::{Durability, UNFLUSHED};
 use std::time::Duration;
 use tracing::info;
 
@@ -29,8 +29,7 @@ impl Driver {
         }
         self.state.rest.look(self.durability, self.state.idle_marked, self.engine.storage_mut());
         if self.durability == Durability::Always {
-            let commit = self.engine.commit_index();
-            self.state.commit_record.look(now.monotonic, commit, self.engine.storage_mut());
+            self.state.commit_record.look(now.monotonic, &mut self.engine);
         }
         self.save_again(now);
         let whole = match self.durability {
@@ -38,9 +37,10 @@ impl Driver {
             Durability::Interval(interval) => now.monotonic >= self.state.flushed_at + interval,
             Durability::Never => false,
         };
-        if whole || self.state.idle_marked {
+        let is_far_ahead = last > self.state.flushed_to + UNFLUSHED && self.engine.quorum() == 1;
+        if whole || is_far_ahead || self.state.idle_marked {
             if let Some(job) = self.engine.flush(now) {
-                self.state.flushed_at = now.monotonic;
+                (self.state.flushed_at, self.state.flushed_to) = (now.monotonic, last);
                 self.flusher.flush(job);
             }
         } else if let Some(job) = self.engine.flush_promises(now) {

@@ -212,6 +212,8 @@ struct Progress {
     /// True if the last view was made while the state was lent.
     lacks_figures: bool,
     flushed_at: Duration,
+    /// The last index of the log at that time.
+    flushed_to: u64,
     /// The time at which the log's memory was last released, and the applied index at that time.
     released_at: Duration,
     released_to: u64,
@@ -515,6 +517,7 @@ impl Driver {
         }
         let status = self.engine.status_at(now);
         self.measure(&status);
+        self.report_directory(now);
         let committed = self.engine.committed_configuration();
         let news = self.door.update(self.engine.cluster(), self.engine.configuration(), committed);
         if news {
@@ -522,6 +525,7 @@ impl Driver {
         }
         self.links.part(now.monotonic);
         self.door.follow(status.leader);
+        self.door.set_ready(status.ready);
         // Nothing is applied on a reserve member, so nothing would wake the waiters there. Wake
         // them to ask the leader again.
         if status.member_type == Some(MemberType::Reserve)

@@ -3,7 +3,7 @@
 use super::Driver;
 use crate::clock;
 use crate::engine::{
-    AppendOutcome, Index, Message, RequestId, Role, ServerId, Status, Work, Worked, encode,
+    AppendOutcome, Index, Message, Now, RequestId, Role, ServerId, Status, Work, Worked, encode,
 };
 use crate::server::monitor::END_REASONS;
 use crate::server::monitor::timeline::{Progress, Step};
@@ -13,6 +13,9 @@ use copycat_storage::{AnyDisk, Disk};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+
+/// The minimum interval between two warnings about a slow disk.
+const WARN_AGAIN: Duration = Duration::from_secs(60);
 
 /// The reply to a question, or `None` if the server that was asked does not know such questions.
 type Answer = Sender<Option<Vec<u8>>>;
@@ -24,6 +27,8 @@ pub(super) struct Measured {
     leads: bool,
     durable: Index,
     is_hung: bool,
+    /// The earliest time of the next warning about a slow disk.
+    warn_at: Duration,
     ended: [u64; 3],
     /// True once the server has applied what it had applied before its start.
     is_caught_up: bool,
@@ -71,6 +76,25 @@ impl Driver {
             && self.measured.leads
         {
             self.door.monitor.timeline.acknowledged(from, *index, now);
+        }
+    }
+
+    /// Reports a slow disk, and a copied directory that has caught up.
+    pub(super) fn report_directory(&mut self, now: Now) {
+        let (id, signs) = (self.id, &self.door.monitor.copies);
+        let is_copy = self.engine.storage().is_copy();
+        if signs.set_probation(is_copy) && !is_copy {
+            tracing::info!("server {id}: its copied directory has caught up");
+        }
+        let slow = self.engine.slow_fsync(now);
+        signs.set_slow(slow);
+        if let Some(latency) = slow.filter(|_| now.monotonic >= self.measured.warn_at) {
+            self.measured.warn_at = now.monotonic + WARN_AGAIN;
+            tracing::warn!(
+                "server {id}: its disk is slow: an fsync takes {} ms or more, which delays writes \
+                 and elections; check the disk",
+                latency.as_millis()
+            );
         }
     }
 

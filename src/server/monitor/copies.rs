@@ -1,9 +1,9 @@
-//! Signs of copied data directories, for `/readyz?verbose` and `copycat doctor`.
+//! Signs of copied or slow data directories, for `/readyz?verbose` and `copycat doctor`.
 
 use crate::clock;
 use crate::engine::ServerId;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -13,6 +13,9 @@ const LASTS: Duration = Duration::from_secs(10);
 #[derive(Debug, Default)]
 pub(crate) struct Copies {
     is_own: AtomicBool,
+    is_on_probation: AtomicBool,
+    /// The latency of this server's fsyncs in milliseconds, or 0 unless they are slow.
+    slow_ms: AtomicU64,
     /// The members as which two servers run, each with the time of the last sign.
     twins: Mutex<BTreeMap<ServerId, Duration>>,
 }
@@ -29,6 +32,17 @@ impl Copies {
         self.is_own.store(is_copy, Ordering::Relaxed);
     }
 
+    /// Records whether this server's copy has yet to catch up. Returns the previous value.
+    pub(crate) fn set_probation(&self, is_on: bool) -> bool {
+        self.is_on_probation.swap(is_on, Ordering::Relaxed)
+    }
+
+    /// Records the latency of this server's fsyncs, if they are slow.
+    pub(crate) fn set_slow(&self, latency: Option<Duration>) {
+        let ms = u64::try_from(latency.unwrap_or_default().as_millis()).unwrap_or(u64::MAX);
+        self.slow_ms.store(ms, Ordering::Relaxed);
+    }
+
     /// Records that two servers run as this member. Returns whether that is new.
     pub(crate) fn add_twin(&self, member: ServerId) -> bool {
         self.twins().insert(member, clock::monotonic()).is_none()
@@ -37,7 +51,16 @@ impl Copies {
     /// Returns one line for each finding.
     pub(crate) fn notes(&self) -> Vec<String> {
         let own = "the directory of this server was copied or put back before this start";
-        let own = self.is_own.load(Ordering::Relaxed).then(|| own.to_string());
-        self.twins().keys().map(|id| format!("two servers run as server {id}")).chain(own).collect()
+        let rule = if self.is_on_probation.load(Ordering::Relaxed) {
+            ": until it has caught up, it votes only if every voter takes part (see --trust-copy)"
+        } else {
+            ""
+        };
+        let own = self.is_own.load(Ordering::Relaxed).then(|| format!("{own}{rule}"));
+        let ms = self.slow_ms.load(Ordering::Relaxed);
+        let slow =
+            (ms > 0).then(|| format!("the disk of this server is slow: an fsync takes {ms} ms"));
+        let twin = |id| format!("two servers run as server {id}");
+        self.twins().keys().copied().map(twin).chain(own).chain(slow).collect()
     }
 }

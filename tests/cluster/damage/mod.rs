@@ -35,8 +35,6 @@ enum Outcome {
     Refused,
     /// They serve what the older copy has.
     Older,
-    /// They serve everything, or what the older copies have, if those elect a leader first.
-    ByChance,
     /// They begin anew, without any data.
     Empty,
     /// The copy is a cluster of its own.
@@ -50,14 +48,13 @@ impl Outcome {
             Self::Repaired => "repaired",
             Self::Refused => "refused",
             Self::Older => "older state",
-            Self::ByChance => "by chance",
             Self::Empty => "begins anew",
             Self::Apart => "two clusters",
         }
     }
 }
 
-/// The warning about a copy, after which a server goes on as it would without it.
+/// The warning about a copy, which votes only if every voter takes part.
 const COPIED: &str = "was copied or put back";
 
 /// Parts of the messages that report damage. `docs/troubleshooting.md` explains each.
@@ -152,6 +149,12 @@ fn standing(server: &mut Server) -> Standing {
     let asks = !long() && said.contains("asking the peers") && !said.contains("is set aside");
     let lost = || peek(server.http, "/v1/server").is_some_and(|view| view["log_lost"] == true);
     if asks || lost() { Standing::Helpless } else { Standing::Coming }
+}
+
+/// Returns whether a server has examined its directory.
+fn has_opened(server: &mut Server) -> bool {
+    let said = server.process().output();
+    server.has_ended() || said.contains("peers at") || said.contains("asking the peers")
 }
 
 /// Returns the number of servers that may vote.
@@ -329,7 +332,13 @@ impl Lane {
         damaged.iter_mut().for_each(Server::start);
         if count >= majority {
             // The worst case: they find each other before they find the rest.
-            settle(damaged, |found| !found.contains(&Standing::Coming) || able(found) < majority);
+            wait_for("their start", || damaged.iter_mut().all(has_opened).then_some(()));
+            if damaged.iter().any(|server| server.process().output().contains(COPIED)) {
+                // They would elect a leader in this time, if they did not wait for the rest.
+                thread::sleep(Duration::from_secs(2));
+            } else {
+                settle(damaged, |all| !all.contains(&Standing::Coming) || able(all) < majority);
+            }
         }
         others.iter_mut().for_each(Server::start);
         let found = settle(&mut self.cluster.servers, |found| {
@@ -363,12 +372,6 @@ impl Lane {
         self.cluster.servers.iter_mut().for_each(Server::kill);
         if state.as_ref() != Some(whole) || refused {
             self.put_back(damage, &harmed);
-        }
-        if matches!(damage.1, How::Ago(_)) && count == majority && majority > 1 {
-            // It depends on the terms of the copies whether they or the others lead.
-            let kept = KEPT[0];
-            assert!(outcome == Outcome::Served || says == [COPIED, kept], "{outcome:?}, {says:?}");
-            return Cell { outcome: Outcome::ByChance, says: vec![COPIED, kept] };
         }
         Cell { outcome, says }
     }

@@ -1,12 +1,12 @@
-//! The notes of `/readyz?verbose`: copied directories, members that cannot reach each other, and
-//! certificates that end.
+//! The notes of `/readyz?verbose`: copied directories, slow disks, members that cannot reach each
+//! other, and certificates that end.
 
 use super::Finding;
 use crate::cli::http::answer::Answer;
 
 /// The advice for a directory that is a copy.
-pub(super) const OF_COPY: &str = "nothing, if it was moved while its server was stopped; otherwise \
-                                  bring back the original, or replace the member";
+pub(super) const OF_COPY: &str = "nothing, once it has caught up; without a leader, start every \
+                                  voter, or use --trust-copy if the original has not run since";
 
 /// Returns the notes of a server, whether it is ready or not.
 pub(super) fn read(answer: &Answer) -> Vec<String> {
@@ -26,6 +26,8 @@ pub(super) fn finding(server: u64, note: &str, running: &[u64]) -> Option<Findin
         Some(Finding::fault("copy", text, "stop the one that runs on a copy of the directory"))
     } else if note.contains("was copied") {
         Some(Finding::advice("copy", text, OF_COPY))
+    } else if note.starts_with("the disk of this server is slow") {
+        Some(Finding::advice("disk", text, "check its load, or move the data to a faster disk"))
     } else if note.starts_with("the certificate") {
         Some(Finding::advice("tls", text, "replace it: see copycat cert --help"))
     } else if running.iter().any(is_cut) {
