@@ -2,8 +2,9 @@
 //! that move to other addresses.
 //!
 //! No protocol survives every older copy: if the member that forgot an entry and one that never had
-//! it elect a leader, nobody knows better. So a copy takes a directory's place only while all other
-//! voters have everything that this member promised. The leader must still notice it.
+//! it elect a leader, nobody knows better. So a copy that its server cannot detect takes a
+//! directory's place only while all other voters have everything that this member promised. The
+//! leader must still notice it. A detected copy is put back at the worst moment instead.
 
 use crate::simulation::events::Event;
 use crate::simulation::server::{Place, SimEngine};
@@ -106,6 +107,40 @@ impl World {
         if self.rng.chance(1, 2) {
             self.keep_image(at, replaced);
         }
+    }
+
+    /// In some runs, a detected copy and members that lag are a majority, and reach nobody else.
+    /// They must elect no leader that lacks a committed entry, also after the copy is restarted.
+    pub(crate) fn with_detected_copy(&mut self) -> Result<(), String> {
+        let Some((_, others)) = self.whole_voters() else { return Ok(()) };
+        // With an even number of voters, any two majorities share two members.
+        if others.is_empty() || others.len() % 2 == 1 || !self.rng.chance(1, 2) {
+            return Ok(());
+        }
+        let group = &others[..=others.len() / 2];
+        let (at, lagging) = (group[0], &group[1..]);
+        self.until("in a flush", |w| w.servers[at].engine().storage().is_flushed())?;
+        let image = Image::of(self.servers[at].engine(), false);
+        self.isolate(lagging);
+        // The leader logs that they are unavailable.
+        self.until("without a minority", |w| w.invariants.committed() > image.last_index)?;
+        self.count("detected copy beside lagging members");
+        self.links.heal();
+        self.isolate(group);
+        // It must not count acknowledgements that are still on their way.
+        if let Some(leader) = self.leader() {
+            self.crash(leader, false);
+        }
+        self.crash(at, false);
+        self.invariants.forget(at);
+        (self.servers[at].disk, self.servers[at].is_copy) = (image.disk, true);
+        for _ in 0..2 {
+            let end = self.time + 4_000_000;
+            self.until("beside a copy", |w| w.time >= end)?;
+            self.crash(at, true);
+        }
+        self.links.heal();
+        self.until("with a copy", |w| w.agree() && !w.servers[at].engine().storage().is_copy())
     }
 
     /// Checks that a leader which sends a member entries again that it had acknowledged also tells

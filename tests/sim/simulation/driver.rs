@@ -12,6 +12,8 @@ use copycat_engine::{Fatal, Input, Output, Role, Work};
 /// Age of an unfinished flush, in microseconds, above which its server must not be elected: four
 /// election timeouts, plus the difference between clocks.
 const HUNG: u64 = 4 * ELECTION_TIMEOUT + ELECTION_TIMEOUT / 2;
+/// Duration of a flush, in microseconds, from which an engine may take its disk for slow.
+const SLOW: u64 = 90_000;
 
 impl World {
     pub(crate) fn start(&mut self, at: usize) -> Result<(), String> {
@@ -158,6 +160,8 @@ impl World {
         if server.node.flush.is_none()
             && let Some(job) = engine.flush(now)
         {
+            let (latency, until) = server.slow;
+            let slow = if self.time < until { latency * u64::from(job.fsyncs()) } else { 0 };
             server.node.flush = Some(job);
             server.flush_since = Some(self.time);
             let life = server.life;
@@ -166,7 +170,7 @@ impl World {
                 self.count("flush hangs");
                 self.rng.range(500_000, LONGEST_HANG)
             } else {
-                50 + self.rng.below(self.profile.flush_max)
+                50 + self.rng.below(self.profile.flush_max) + slow.min(LONGEST_HANG)
             };
             self.schedule(delay, Event::FlushDone { at, life });
         }
@@ -224,7 +228,8 @@ impl World {
             return Ok(());
         }
         let Some(job) = self.servers[at].flush.take() else { return Ok(()) };
-        self.servers[at].flush_since = None;
+        let since = self.servers[at].flush_since.take().unwrap_or(self.time);
+        self.servers[at].was_slow |= self.time > since + SLOW;
         let cut = !self.healed && self.rng.chance(self.profile.aimed, 4000);
         if cut {
             let after = self.rng.below(6);
@@ -367,7 +372,7 @@ impl World {
     pub(crate) fn elected(&mut self, at: usize) {
         self.count("elections won");
         let hangs = self.servers[at].flush_since.is_some_and(|since| self.time > since + HUNG);
-        if hangs && !self.profile.retimed && !self.profile.jumps {
+        if hangs && !self.servers[at].was_slow && !self.profile.retimed && !self.profile.jumps {
             let broken = format!("HUNG DISK LEADS: server {}", at + 1);
             self.invariants.broken.get_or_insert(broken);
         }

@@ -13,7 +13,11 @@ const STUBBORN_EVENTS: u64 = 500_000;
 
 impl World {
     /// Lets time pass until a condition holds. Fails after [`STUBBORN`] or [`STUBBORN_EVENTS`].
-    fn until(&mut self, what: &str, holds: impl Fn(&Self) -> bool) -> Result<(), String> {
+    pub(crate) fn until(
+        &mut self,
+        what: &str,
+        holds: impl Fn(&Self) -> bool,
+    ) -> Result<(), String> {
         self.within(STUBBORN, what, holds)
     }
 
@@ -114,13 +118,46 @@ impl World {
                 && w.leader().is_some()
                 && engines.all(|engine| !engine.status().is_full)
         })?;
-        let Some(leader) = self.leader() else { return Ok(None) };
+        Ok(self.whole_voters())
+    }
+
+    /// Returns the leader and the other voters, unless one lacks its data or they may still change.
+    pub(crate) fn whole_voters(&self) -> Option<(usize, Vec<usize>)> {
+        let leader = self.leader()?;
         let current = self.servers[leader].engine().configuration();
         let others = current.voters().map(Self::at).filter(|&at| at != leader).collect();
         let is_settled = !self.may_change(leader)
             && current.is_voter(self.servers[leader].id)
             && current.voters().all(|voter| self.is_whole(voter, current));
-        Ok(is_settled.then_some((leader, others)))
+        is_settled.then_some((leader, others))
+    }
+
+    /// Cuts all links between these servers and the others.
+    pub(crate) fn isolate(&mut self, group: &[usize]) {
+        for other in (0..self.servers.len()).filter(|other| !group.contains(other)) {
+            for &at in group {
+                self.links.cut(at as u64 + 1, other as u64 + 1, u64::MAX);
+                self.links.cut(other as u64 + 1, at as u64 + 1, u64::MAX);
+            }
+        }
+    }
+
+    /// In some runs, fsyncs take up to 2 s when the leader dies. The next one must commit.
+    pub(crate) fn with_slow_disks(&mut self) -> Result<(), String> {
+        let Some((leader, others)) = self.whole_voters().filter(|_| self.rng.chance(1, 4)) else {
+            return Ok(());
+        };
+        self.count("election on slow disks");
+        self.slow_disks(2_000_000, u64::MAX);
+        let last = self.servers[leader].engine().storage().last_index();
+        self.crash(leader, false);
+        if others.len() >= 2 {
+            self.isolate(&[leader]);
+        }
+        self.until("on slow disks", |w| w.invariants.committed() > last)?;
+        self.servers.iter_mut().for_each(|server| server.slow = (0, 0));
+        self.links.heal();
+        self.until("after slow disks", Self::agree)
     }
 
     /// In some runs, the leader's disk is full, and another voter must take over. In others, the

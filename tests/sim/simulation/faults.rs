@@ -2,7 +2,7 @@
 
 use crate::simulation::events::Event;
 use crate::simulation::server::Place;
-use crate::simulation::world::World;
+use crate::simulation::world::{ELECTION_TIMEOUT, World};
 use copycat_engine::{Message, ServerId, Traffic};
 use copycat_storage::Disk;
 use copycat_testkit::Rng;
@@ -23,6 +23,7 @@ pub(crate) const KINDS: &[&str] = &[
     "power cut in a flush",
     "pause",
     "flush hangs",
+    "disks slowed",
     "flush fails",
     "wall clock jumps",
     "monotonic clock jumps",
@@ -300,6 +301,10 @@ impl World {
                     self.cut_for_a_while(other, at as u64 + 1);
                 }
             }
+            10 if self.rng.chance(1, 2) => {
+                let until = self.time + self.rng.range(500_000, 5_000_000);
+                self.slow_disks(1_000_000, until);
+            }
             10 => {
                 if self.servers[at].flush.is_some() {
                     self.servers[at].disk.fail_flushes(1);
@@ -345,6 +350,15 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    /// Makes the fsyncs of most servers slow until a time, each by up to `most` microseconds.
+    pub(crate) fn slow_disks(&mut self, most: u64, until: u64) {
+        self.count("disks slowed");
+        for server in &mut self.servers {
+            let choices = [0, ELECTION_TIMEOUT, self.rng.range(ELECTION_TIMEOUT, most), most];
+            server.slow = (choices[self.rng.below(4) as usize], until);
+        }
     }
 
     /// Returns the id of another server.
@@ -440,6 +454,7 @@ impl World {
         for at in 0..self.servers.len() {
             self.servers[at].disk.set_capacity(None);
             self.servers[at].disk.fail_flushes(0);
+            self.servers[at].slow = (0, 0);
             if self.servers[at].place == Place::Stranger {
                 self.send_away(at);
             }

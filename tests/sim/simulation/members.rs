@@ -220,8 +220,15 @@ impl World {
         let engine = self.servers[leader].engine();
         self.profile.auto_replace
             || !self.operator.open.is_empty()
+            || self.has_abandoned_request()
             || engine.committed_configuration() != engine.configuration()
             || engine.configuration().members.values().any(|m| m.becoming.is_some())
+    }
+
+    /// Returns true if a server still has a request that the operator has stopped waiting for.
+    fn has_abandoned_request(&self) -> bool {
+        let is_abandoned = |id| id >= OPERATOR && !self.operator.open.contains_key(&id);
+        self.invariants.oracles.unanswered().any(is_abandoned)
     }
 
     fn operate(&mut self, wish: Wish, joins: Option<usize>) {
@@ -350,6 +357,7 @@ impl World {
         let harmless =
             |wish: &Wish| matches!(wish, Wish::Transfer(_) | Wish::Change(Change::Join { .. }));
         self.operator.open.values().all(|(wish, _)| harmless(wish))
+            && !self.has_abandoned_request()
             && current.voters().count() >= 3
             && current.is_voter(self.servers[at].id)
             && committed.voters().eq(current.voters())

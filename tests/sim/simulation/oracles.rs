@@ -186,6 +186,11 @@ impl Oracles {
         }
     }
 
+    /// Returns the requests that running servers have not answered.
+    pub(crate) fn unanswered(&self) -> impl Iterator<Item = RequestId> {
+        self.asked.keys().map(|&(_, request)| request)
+    }
+
     /// Checks that a sequential answer is never from an earlier state than a previous answer of
     /// this server.
     pub(crate) fn answered(

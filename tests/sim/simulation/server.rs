@@ -33,13 +33,19 @@ pub(crate) struct Server {
     pub place: Place,
     /// The time at which the running flush began.
     pub flush_since: Option<u64>,
+    /// The latency of its fsyncs in microseconds, and the time until which they are that slow.
+    pub slow: (u64, u64),
+    /// True if a flush has taken long in this life, so that the engine may allow for that.
+    pub was_slow: bool,
+    /// True if its next start notices that the directory is a copy.
+    pub is_copy: bool,
     /// The state machine, while it is lent out with entries to apply.
     pub applying: Option<ApplyJob>,
     pub paused_until: u64,
     /// The only scheduled wake-up, by its place in the queue of events.
     pub wake: Option<Ticket>,
     /// Deviation of the monotonic clock's speed, in millionths.
-    drift: i64,
+    pub drift: i64,
     /// The size of the write buffer of its disks, in bytes.
     buffer_size: usize,
     /// Sum of the jumps of the monotonic clock, in microseconds.
@@ -100,6 +106,9 @@ impl Server {
             node: Node { identity: seed | 1, segment_size, ..node },
             place: Place::Member,
             flush_since: None,
+            slow: (0, 0),
+            was_slow: false,
+            is_copy: false,
             applying: None,
             paused_until: 0,
             wake: None,
@@ -139,7 +148,7 @@ impl Server {
     /// Opens the disk and starts the engine, as a process does.
     pub(crate) fn start(&mut self, time: u64, initial: &Configuration) -> Result<(), String> {
         let life = self.life + 1;
-        (self.flush_since, self.applying) = (None, None);
+        (self.flush_since, self.applying, self.was_slow) = (None, None, false);
         assert!(self.wake.is_none(), "a server that is down is not woken");
         let identity = self.identity;
         let salt = (self.seed >> 32) as u32 ^ life as u32;
@@ -148,6 +157,10 @@ impl Server {
         let mut storage = self.open(options, seed, None)?;
         if let Some(damage) = self.damage.take() {
             storage = self.open(options, seed, Some(damage))?;
+        }
+        if std::mem::take(&mut self.is_copy) {
+            storage.set_copy(true);
+            storage.flush_now().map_err(|e| e.to_string())?;
         }
         let (random, now) = (self.seed.wrapping_add(life), self.now(time));
         let started = match self.start_on(storage, now, random, initial) {

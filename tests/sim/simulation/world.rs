@@ -253,6 +253,8 @@ impl World {
         self.recover()?;
         self.with_all_in_place()?;
         self.come_to_rest()?;
+        self.with_detected_copy()?;
+        self.with_slow_disks()?;
         self.with_one_emptied()?;
         self.come_to_rest()?;
         self.check_end()

@@ -149,6 +149,7 @@ impl Invariants {
             self.check_shape(entry)?;
             let appended = self.appended.get(&(index, term)).copied().unwrap_or_default();
             self.check_time(entry, appended)?;
+            self.check_durations(servers, entry, appended)?;
             for session in self.model.check(entry, &self.reference, appended)? {
                 self.oracles.ended(session, term, appended)?;
             }

@@ -64,6 +64,8 @@ pub(crate) struct Invariants {
     appended: BTreeMap<(Index, Term), u64>,
     /// The log time of the last committed entry, and its time in `appended`.
     last_times: Option<(u64, u64)>,
+    /// The least lead of log time over the fastest clock at any committed entry, in microseconds.
+    least_lead: i64,
     pub model: Model,
     history: History,
     /// The term of each committed entry, from index 1.
@@ -105,6 +107,7 @@ impl Invariants {
             entries: BTreeMap::new(),
             appended: BTreeMap::new(),
             last_times: None,
+            least_lead: i64::MAX,
             model: Model::default(),
             history: History::default(),
             committed: Vec::new(),
@@ -144,8 +147,7 @@ impl Invariants {
         Ok(())
     }
 
-    /// Checks that log time neither goes back nor outruns real time. All other checks of TTLs,
-    /// delays and windows are in log time, and would not see them end early.
+    /// Checks that log time neither goes back nor jumps from one entry to the next.
     fn check_time(&mut self, entry: EntryRef<'_>, appended: u64) -> Result<(), String> {
         let Some((time, at)) = self.last_times.replace((entry.time, appended)) else {
             return Ok(());
@@ -156,6 +158,26 @@ impl Invariants {
         if !(time..=most).contains(&entry.time) {
             let EntryRef { index, time: next, .. } = entry;
             return Err(format!("TIME JUMPS: from {time} to {next} in {real} ms, at {index}"));
+        }
+        Ok(())
+    }
+
+    /// Checks that no duration ends early: since any earlier entry, no more log time has passed
+    /// than on the fastest clock. Sessions, TTLs, lock delays and waits begin and end at entries,
+    /// and their own checks are in log time.
+    fn check_durations(
+        &mut self,
+        servers: &[Server],
+        entry: EntryRef<'_>,
+        appended: u64,
+    ) -> Result<(), String> {
+        let drift = servers.iter().map(|server| server.drift).max().unwrap_or(0);
+        let lead = entry.time as i64 * 1000 - appended as i64 * (1_000_000 + drift) / 1_000_000;
+        self.least_lead = self.least_lead.min(lead);
+        // Log time is rounded to milliseconds, and clocks to microseconds.
+        let early = lead - self.least_lead;
+        if early > 1100 && !self.model.jumps {
+            return Err(format!("DURATION ENDS EARLY: by {early} µs at {}", entry.index));
         }
         Ok(())
     }
