@@ -145,6 +145,10 @@ impl<C: Caller> Desk<C> {
             self.answer(origin, Err(Refusal::ShuttingDown), deadline);
             return Ok(());
         }
+        if !self.table.fits(&request, || engine.least_memory()) {
+            self.answer(origin, Err(Refusal::Overloaded), deadline);
+            return Ok(());
+        }
         match self.table.admit(origin, request, now.monotonic, timeout, engine.commit_index()) {
             Ok(id) => {
                 while let Some(last) = self.table.excess() {

@@ -10,6 +10,17 @@ use std::time::Duration;
 /// The number of places beyond [`REQUESTS`] that only keep-alives get.
 pub(super) const KEEP_ALIVES: usize = REQUESTS / 2;
 
+/// Pending commands may take one part in this many of the smallest member's memory.
+const MEMORY_SHARE: u64 = 16;
+/// The bytes that pending commands may take with any memory.
+const LEAST_BYTES: u64 = 8 << 20;
+/// The size in bytes up to which commands are bounded only by their number.
+const SMALL: u64 = 1024;
+
+fn size(request: &Request) -> u64 {
+    request.command().map_or(0, |command| command.len() as u64)
+}
+
 /// The sender of a request.
 #[derive(Debug)]
 pub enum Origin<C> {
@@ -102,6 +113,8 @@ pub(super) struct Table<C> {
     by_due: BTreeSet<(Duration, RequestId)>,
     parked: BTreeSet<RequestId>,
     ahead: Ahead,
+    /// The size of all commands in bytes.
+    bytes: u64,
 }
 
 impl<C> Table<C> {
@@ -112,7 +125,16 @@ impl<C> Table<C> {
             by_due: BTreeSet::new(),
             parked: BTreeSet::new(),
             ahead: Ahead::default(),
+            bytes: 0,
         }
+    }
+
+    /// Returns whether the smallest member has the memory for another request. That member may
+    /// lead, and then gets the commands of all others, whatever their own budgets are.
+    pub(super) fn fits(&self, request: &Request, memory: impl FnOnce() -> Option<u64>) -> bool {
+        self.bytes < LEAST_BYTES
+            || size(request) <= SMALL
+            || memory().is_none_or(|memory| self.bytes < memory / MEMORY_SHARE)
     }
 
     /// Adds a request, parked. Returns its origin as the error if the table is full.
@@ -132,6 +154,7 @@ impl<C> Table<C> {
         let id = self.next;
         self.next = self.next.wrapping_add(1);
         self.ahead.add(id, &request, commit);
+        self.bytes += size(&request);
         let deadline = arrived.saturating_add(timeout);
         let (place, waits_since) = (Place::Parked, arrived);
         let pending = Pending {
@@ -160,6 +183,7 @@ impl<C> Table<C> {
         let pending = self.by_id.remove(&id)?;
         self.by_due.remove(&(pending.due(), id));
         self.ahead.remove(id, &pending.request);
+        self.bytes -= size(&pending.request);
         Some(*pending)
     }
 
@@ -358,6 +382,28 @@ mod tests {
         for refusal in [Refusal::TooLarge, Refusal::Malformed, mismatch] {
             assert_eq!(pending.refused(refusal), refusal, "the first attempt was refused alike");
         }
+    }
+
+    #[test]
+    fn large_commands_are_bounded_by_the_memory_of_the_smallest_member() {
+        let command = |bytes| {
+            let operation = vec![0; bytes].into();
+            Request::Submit(Submit::Command {
+                operation,
+                mode: 0,
+                session: 0,
+                sequence: 0,
+                key: None,
+            })
+        };
+        let mut table = Table::new(0);
+        let id = admit(&mut table, command(16 << 20), 0, 1);
+        let cases = [(1025, Some(256)), (1024, Some(256)), (1025, Some(257)), (1025, None)];
+        let fits =
+            cases.map(|(bytes, mib)| table.fits(&command(bytes), || mib.map(|it: u64| it << 20)));
+        assert_eq!(fits, [false, true, true, true]);
+        table.remove(id);
+        assert!(table.fits(&command(16 << 20), || Some(1)));
     }
 
     #[test]
