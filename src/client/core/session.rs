@@ -209,6 +209,10 @@ impl Core {
                 self.end(Error::Access(error));
             }
             (_, Err(Refusal::Configuration(error))) => self.end(Error::Configuration(error)),
+            // A program that connects learns of a quota. One that replaces its session waits.
+            (About::Register { .. }, Err(Refusal::StorageFull)) if self.registrations == 0 => {
+                self.end(Error::StorageFull);
+            }
             (_, refused) => {
                 match &mut self.phase {
                     Phase::Absent { asked } => *asked = false,
