@@ -6,6 +6,7 @@
 //!                    └──── Persisted ◄── flusher ◄─┘ flush job
 //! ```
 
+mod attendance;
 mod audit;
 mod budgets;
 mod builder;
@@ -44,6 +45,8 @@ pub use disk::open::remedy;
 #[doc(hidden)]
 pub use disk::stamp::is_copy;
 pub use error::{ServerError, ServerErrorKind};
+#[doc(hidden)]
+pub use memory::process_memory;
 #[cfg(test)]
 pub(crate) use native::understood;
 pub use probe::Probe;

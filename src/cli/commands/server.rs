@@ -90,10 +90,14 @@ pub(in crate::cli) struct Tuning {
           value_parser = clap::value_parser!(u32).range(2 * 1024 * 1024..=1024 * 1024 * 1024))]
     segment_size: u32,
     /// Memory for the latest changes of keys in bytes, from which clients can follow them
+    /// [default: 64 MiB, or a 32nd of the available memory if less]
     #[arg(long, env = "COPYCAT_CHANGES", value_name = "BYTES",
-        default_value_t = copycat::store::CHANGES_BYTES,
         value_parser = clap::value_parser!(u64).range(64 * 1024..))]
-    changes: u64,
+    changes: Option<u64>,
+    /// Memory that this process may use, such as 2GiB; the data may take a quarter of the smallest
+    /// member's [default: the lowest of the cgroup's limit, the resource limits and the RAM]
+    #[arg(long, value_name = "SIZE", value_parser = limits::memory)]
+    available_memory: Option<u64>,
     /// Host name that HTTP requests may use, in addition to this server's addresses
     #[arg(long, env = "COPYCAT_ALLOW_HOST", value_delimiter = ',',
         value_parser = addresses::host_name)]
@@ -124,6 +128,10 @@ pub(in crate::cli) struct Tuning {
     #[arg(long, env = "COPYCAT_HOLD_LEVEL", value_name = "N",
         value_parser = clap::value_parser!(u32).range(1..))]
     hold_level: Option<u32>,
+    /// Vote at once although the data directory is a copy; this can lose acknowledged writes if the
+    /// original has run since the copy was made
+    #[arg(long, env = "COPYCAT_TRUST_COPY")]
+    trust_copy: bool,
 }
 
 /// The settings that all members share. They are given for a cluster's first start only, on all of
@@ -235,21 +243,27 @@ fn election_timeout(text: &str) -> Result<Duration, String> {
 }
 
 impl Tuning {
-    /// Applies these options.
-    pub(in crate::cli) fn apply(&self, server: Builder<Store>) -> Builder<Store> {
+    /// Applies these options to one of `count` servers of this process.
+    pub(in crate::cli) fn apply(&self, mut server: Builder<Store>, count: u64) -> Builder<Store> {
+        if let Some(bytes) = self.available_memory {
+            server = server.available_memory(bytes / count);
+        }
+        let memory = self.available_memory.or_else(copycat::server::process_memory);
+        let buffer = limits::buffer(memory.map(|bytes| bytes / count));
         let allow_hosts = self.allow_host.clone();
         let mut limits =
             HttpConfig { allow_hosts, wait: self.longest_wait, ..HttpConfig::default() };
-        self.requests.apply(&mut limits);
+        self.requests.apply(&mut limits, buffer);
         limits.public_url.clone_from(&self.public_url);
         limits.allow_origins.clone_from(&self.allow_origin);
         let server = self
             .cluster
-            .apply(self.requests.apply_native(self.tokens.apply(server)))
+            .apply(self.requests.apply_native(self.tokens.apply(server), buffer))
             .durability(self.durability)
             .segment_size(self.segment_size)
-            .changes(self.changes)
+            .changes(self.changes.unwrap_or(copycat::store::CHANGES_BYTES.min(buffer as u64)))
             .auto_replace(self.auto_replace)
+            .trust_copy(self.trust_copy)
             .http_limits(limits);
         let server = match self.hold_level {
             Some(level) => server.hold_level(level),
@@ -305,7 +319,7 @@ impl Server {
             .peer_address(&self.peer)
             .advertise_peer(advertised)
             .member_type(self.member_type.into());
-        let mut server = self.tuning.apply(server);
+        let mut server = self.tuning.apply(server, 1);
         if let Some(tls) = &tls {
             server = server.tls(tls.clone());
         }

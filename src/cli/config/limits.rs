@@ -8,6 +8,9 @@ use copycat_http::HttpConfig;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::time::Duration;
 
+/// The default size of a budget of native clients in bytes, if there is enough memory.
+const NATIVE_BYTES: usize = 64 << 20;
+
 /// The limits of HTTP requests. The maximum sizes are the largest that the log and the servers'
 /// messages are designed for.
 #[derive(Args)]
@@ -52,11 +55,11 @@ pub(in crate::cli) struct Requests {
           value_parser = clap::value_parser!(u32).range(1..))]
     connections_per_address: u32,
     /// Memory for the large requests of all clients of a port [default: 128 MiB for HTTP, 64 MiB
-    /// for native clients]
+    /// for native clients, or a 32nd of the available memory if less]
     #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u32).range(8 << 20..))]
     bytes_in: Option<u32>,
     /// Memory for the answers that the clients of a port have not accepted yet [default: 128 MiB
-    /// for HTTP, 64 MiB for native clients]
+    /// for HTTP, 64 MiB for native clients, or a 32nd of the available memory if less]
     #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u32).range(1 << 20..))]
     bytes_out: Option<u32>,
 }
@@ -69,7 +72,8 @@ fn patience(text: &str) -> Result<Duration, String> {
 }
 
 impl Requests {
-    pub(in crate::cli) fn apply(&self, config: &mut HttpConfig) {
+    /// Applies the limits of HTTP. No default budget exceeds `buffer` bytes.
+    pub(in crate::cli) fn apply(&self, config: &mut HttpConfig, buffer: usize) {
         let size = |n: u32| usize::try_from(n).unwrap_or(usize::MAX);
         config.value_bytes = size(self.value_bytes);
         config.json_bytes = size(self.json_bytes);
@@ -81,20 +85,33 @@ impl Requests {
         config.body_timeout = self.body_timeout;
         config.connections = size(self.connections);
         config.connections_per_address = size(self.connections_per_address);
-        config.bytes_in = self.bytes_in.map_or(config.bytes_in, size);
-        config.bytes_out = self.bytes_out.map_or(config.bytes_out, size);
+        config.bytes_in = self.bytes_in.map_or(config.bytes_in.min(buffer), size);
+        config.bytes_out = self.bytes_out.map_or(config.bytes_out.min(buffer), size);
     }
 
     /// Applies the limits that also hold for native clients.
-    pub(in crate::cli) fn apply_native(&self, mut server: Builder<Store>) -> Builder<Store> {
-        if let Some(bytes) = self.bytes_in {
-            server = server.client_bytes_in(bytes as usize);
-        }
-        if let Some(bytes) = self.bytes_out {
-            server = server.client_bytes_out(bytes as usize);
-        }
-        server
+    pub(in crate::cli) fn apply_native(
+        &self,
+        server: Builder<Store>,
+        buffer: usize,
+    ) -> Builder<Store> {
+        let size = |given: Option<u32>| given.map_or(NATIVE_BYTES.min(buffer), |it| it as usize);
+        server.client_bytes_in(size(self.bytes_in)).client_bytes_out(size(self.bytes_out))
     }
+}
+
+/// Parses the memory of a server.
+pub(in crate::cli) fn memory(text: &str) -> Result<u64, String> {
+    match crate::cli::size(text)? {
+        bytes if bytes < 16 << 20 => Err("give at least 16MiB".into()),
+        bytes => Ok(bytes),
+    }
+}
+
+/// Returns the largest default size of a buffer for a server with this much memory. There are six,
+/// a request is copied on its way into the log, and the largest request must fit.
+pub(in crate::cli) fn buffer(memory: Option<u64>) -> usize {
+    memory.and_then(|bytes| usize::try_from(bytes / 32).ok()).unwrap_or(usize::MAX).max(8 << 20)
 }
 
 /// Raises the limit of open files as far as the system allows. Each waiting client is an open
@@ -125,7 +142,7 @@ mod tests {
     #[test]
     fn without_flags_the_limits_are_the_usual_ones() {
         let mut config = HttpConfig { value_bytes: 0, connections: 0, ..HttpConfig::default() };
-        Line::parse_from(["copycat"]).requests.apply(&mut config);
+        Line::parse_from(["copycat"]).requests.apply(&mut config, usize::MAX);
         assert_eq!(format!("{config:?}"), format!("{:?}", HttpConfig::default()));
     }
 
@@ -135,7 +152,7 @@ mod tests {
         let line = "copycat --value-bytes 1 --json-bytes 1025 --json-depth 9 --operations 2 \
                     --commands 3 --header-bytes 1026 --header-timeout 1s --body-timeout 2s \
                     --connections 4 --connections-per-address 5";
-        Line::parse_from(line.split_whitespace()).requests.apply(&mut config);
+        Line::parse_from(line.split_whitespace()).requests.apply(&mut config, usize::MAX);
         let sizes = [
             config.value_bytes,
             config.json_bytes,

@@ -158,7 +158,8 @@ impl Dev {
             if let Some(tls) = &tls {
                 server = server.tls(tls.clone());
             }
-            servers.push(self.tuning.apply(server).bootstrap(members.clone())?);
+            let server = self.tuning.apply(server, places.len() as u64);
+            servers.push(server.bootstrap(members.clone())?);
         }
         let stoppers = servers.iter().map(Server::stopper).collect();
         allocator::purge_now_and_then();

@@ -1,0 +1,83 @@
+//! The memory that a server may use.
+
+mod cgroup;
+
+use cgroup::Cgroups;
+use rustix::process::{Resource, getrlimit};
+use std::fs::read_to_string;
+use std::sync::LazyLock;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// The number of running servers in this process.
+static SERVERS: AtomicU64 = AtomicU64::new(0);
+
+/// Returns the machine's RAM in bytes from the text of `/proc/meminfo`.
+fn ram(meminfo: &str) -> Option<u64> {
+    let total = meminfo.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
+    total.trim().strip_suffix(" kB")?.parse::<u64>().ok()?.checked_mul(1024)
+}
+
+/// Returns the lowest of this process's memory limits in bytes, if any is known.
+#[doc(hidden)]
+pub fn process_memory() -> Option<u64> {
+    static SYSTEM: LazyLock<(Option<u64>, Cgroups)> = LazyLock::new(|| {
+        let [meminfo, groups, mounts] = ["meminfo", "self/cgroup", "self/mountinfo"]
+            .map(|name| read_to_string(format!("/proc/{name}")).unwrap_or_default());
+        (ram(&meminfo), Cgroups::find(&groups, &mounts))
+    });
+    let (ram, cgroups) = &*SYSTEM;
+    // Mapped logs and snapshots, stacks and the allocator's reservations take address space too.
+    let addressable = getrlimit(Resource::As).current.map(|bytes| bytes / 4);
+    let data = getrlimit(Resource::Data).current;
+    [*ram, cgroups.limit(), data, addressable].into_iter().flatten().min()
+}
+
+/// Returns the memory quota in force. A leader enforces the smallest member's limit before it has
+/// logged that.
+#[cfg(feature = "http")]
+pub(crate) fn quota(logged: Option<u64>, least_memory: Option<u64>) -> Option<u64> {
+    logged.into_iter().chain(least_memory.map(copycat_extension::quotas::share_of)).min()
+}
+
+/// The source of a running server's memory limit.
+#[derive(Debug)]
+pub(crate) struct MemoryLimit {
+    given: Option<u64>,
+}
+
+impl MemoryLimit {
+    /// Uses the given number of bytes, or else an equal share of the process's limit.
+    pub(crate) fn new(given: Option<u64>) -> Self {
+        SERVERS.fetch_add(1, Ordering::Relaxed);
+        Self { given }
+    }
+
+    /// Returns the current limit in bytes, if there is one.
+    pub(crate) fn bytes(&self) -> Option<u64> {
+        self.given.or_else(|| process_memory()?.checked_div(SERVERS.load(Ordering::Relaxed)))
+    }
+}
+
+impl Drop for MemoryLimit {
+    fn drop(&mut self) {
+        SERVERS.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ram_is_the_total_in_kibibytes() {
+        assert_eq!(ram("MemTotal:       2048 kB\nMemFree:  1 kB\n"), Some(2 << 20));
+        assert_eq!(ram(""), None);
+    }
+
+    #[test]
+    fn servers_of_one_process_share_its_limit() {
+        let [shared, given] = [None, Some(7)].map(MemoryLimit::new);
+        assert!(shared.bytes() <= process_memory().map(|all| all / 2));
+        assert_eq!(given.bytes(), Some(7));
+    }
+}
