@@ -28,6 +28,8 @@ const SLOW = 250000;
 /** Milliseconds for which news and failed requests are shown, and for which trouble is. */
 const NEWS = 15000;
 const TROUBLE = 60000;
+/** The usage in percent from which a quota needs attention. */
+const NEARLY_FULL = 80;
 const DAY = 86400000;
 
 /** @param {Moment} moment @returns {Generator<Alarm>} */
@@ -56,6 +58,27 @@ function* ofCluster({ members, cluster, server }) {
       commands: [
         { method: "PUT", path: "/v1/cluster/level", body: `{"level":${Math.max(...levels)}}` },
       ],
+    };
+  }
+}
+
+/** @param {Moment} moment @returns {Generator<Alarm>} */
+function* ofQuotas({ members, server }) {
+  const of = members.find((m) => m.leads)?.report.machine ?? server.machine ?? {};
+  for (const [name, percent, cure] of [
+    ["The memory quota", (100 * of.memory_bytes) / of.memory_quota_bytes, "add memory"],
+    ["The quota on stored bytes", (100 * of.stored_bytes) / of.stored_quota_bytes, "raise it"],
+    ["The quota of a prefix", of.fullest_prefix_percent, "raise it"],
+  ]) {
+    if (!(percent >= NEARLY_FULL)) continue;
+    yield {
+      id: name,
+      kind: "warn",
+      title: `${name} is ${percent < 100 ? `${Math.floor(percent)} % full` : "full"}.`,
+      next: `Delete keys, or ${cure}. Writes that would exceed it are refused.`,
+      page: "overview",
+      params: { quotas: "all" },
+      commands: [{ path: "/v1/quotas" }],
     };
   }
 }
@@ -196,7 +219,8 @@ function* ofRecent({ time: now, index, cluster }) {
 /** Returns the alarms of a moment, the worst first. @param {Moment} moment */
 export function alarms(moment) {
   const members = moment.members.flatMap((m) => [...ofMember(m, moment)]);
-  const found = [...ofCluster(moment), ...members, ...ofSessions(moment), ...ofRecent(moment)];
+  const others = [...ofQuotas(moment), ...ofSessions(moment), ...ofRecent(moment)];
+  const found = [...ofCluster(moment), ...members, ...others];
   return ["bad", "warn", "info"].flatMap((kind) => found.filter((a) => a.kind === kind));
 }
 

@@ -11,6 +11,7 @@ import { hasKeys } from "./live.js";
  */
 export function operations(command, sure = true) {
   if (Array.isArray(command)) return command.flatMap((one) => operations(one, sure));
+  if (command?.arguments) return [{ verb: command.name, of: command.arguments, sure: false }];
   const [verb, of] = Object.entries(command ?? {})[0] ?? [];
   if (verb === "guarded") return operations(of.command, false);
   if (verb === "transaction")
@@ -24,6 +25,15 @@ export function author(entry) {
   return entry.token_id ? `token ${entry.token_id}` : "";
 }
 
+/** Describes the arguments of an extended command, except its subject. @param {object} all */
+function argumentsInWords(all) {
+  const shown = Object.entries(all).filter(([name]) => !/^(key|lock|prefix|value)$/.test(name));
+  return shown.map(([name, value]) => {
+    if (name === "bytes" && value !== null) return bytes(value);
+    return `${name.replaceAll("_", " ")} ${value === null ? "none" : JSON.stringify(value)}`;
+  });
+}
+
 /** Describes an entry: "put load/2/47 · 200 B · session 12". @param {any} entry */
 export function entryInWords(entry) {
   if (entry.kind === "access") return "a change of roles or tokens";
@@ -33,6 +43,7 @@ export function entryInWords(entry) {
   const parts = [
     `${(first?.verb ?? entry.kind).replaceAll("_", " ")} ${visible(key ?? lock ?? prefix ?? "")}`,
     typeof value === "string" && bytes(valueOf(first.of).length),
+    ...argumentsInWords(entry.command?.arguments ?? {}),
     rest.length > 0 && `and ${number(rest.length)} more`,
     author(entry),
   ];
