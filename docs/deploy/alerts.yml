@@ -98,6 +98,17 @@ groups:
           summary: "The disk of {{ $labels.instance }} is nearly full, or will be in a day"
           runbook_url: "docs/operations.md#copycatdiskfills"
 
+      - alert: CopycatQuotaNearlyFull
+        expr: |
+          max by (job) (copycat_memory_bytes / copycat_memory_quota_bytes) > 0.8
+            or max by (job) (copycat_stored_bytes / copycat_stored_quota_bytes) > 0.8
+            or max by (job) (copycat_fullest_prefix_percent / 100) > 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The data takes {{ $value | humanizePercentage }} of a quota"
+          runbook_url: "docs/operations.md#copycatquotanearlyfull"
+
       - alert: CopycatEventsPile
         expr: max by (job) (copycat_event_queue_depth_max) > 8000
         for: 5m

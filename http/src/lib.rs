@@ -84,6 +84,8 @@ pub use backend::{ChangeKind, Changes, Follow, KeyChange};
 pub use compat::*;
 pub use config::HttpConfig;
 pub use extract::duration::parse_duration;
+#[doc(hidden)]
+pub use json::show_extended;
 pub use public::PublicUrl;
 pub use serve::{Incident, serve};
 pub use status::{

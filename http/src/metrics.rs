@@ -306,6 +306,11 @@ impl Scrape {
                 "value_bytes" => "Size of all values.",
                 "locks" => "Locks that are held.",
                 "lock_waiters" => "Sessions that wait for a lock.",
+                "stored_bytes" => "Size of all keys and values.",
+                "stored_quota_bytes" => "The quota on the size of all keys and values.",
+                "memory_bytes" => "Estimated memory of the keys, locks and watches.",
+                "memory_quota_bytes" => "The quota that follows from the smallest member's memory.",
+                "fullest_prefix_percent" => "The highest usage of a prefix's quota.",
                 _ => "A figure of the state.",
             };
             self.gauge(format!("copycat_{name}"), help, value);
@@ -344,6 +349,9 @@ impl Scrape {
     }
 
     fn process(&mut self, process: &Process) {
+        let dropped = copycat_runtime::DROPPED_LINES.load(std::sync::atomic::Ordering::Relaxed);
+        let help = "Lines of the log and the audit log that could not be written.";
+        self.counter("copycat_log_lines_dropped", help, dropped);
         if let Some(cpu) = process.cpu {
             self.counter("process_cpu_seconds", "User and system CPU time.", cpu);
         }

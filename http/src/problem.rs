@@ -3,6 +3,8 @@
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use copycat_extension::quotas::{Exceeded, Limit};
 use copycat_protocol::access::AccessError;
 use copycat_protocol::sessions::SessionError;
 use copycat_protocol::{Code, CommandOutcome as Outcome, ConfigurationError, Refusal};
@@ -142,6 +144,37 @@ impl Problem {
                 problem
             }
             other => Self::of_command(other, true),
+        }
+    }
+
+    /// Creates the error of a command that would exceed a quota.
+    pub(crate) fn of_quota(exceeded: &Exceeded) -> Self {
+        let (quota, prefix) = match &exceeded.limit {
+            Limit::Bytes => ("bytes", None),
+            Limit::Memory => ("memory", None),
+            Limit::PrefixBytes(prefix) => ("prefix_bytes", Some(prefix)),
+            Limit::PrefixKeys(prefix) => ("prefix_keys", Some(prefix)),
+            Limit::Sessions => ("sessions", None),
+        };
+        let problem = Self::new(Code::StorageFull, exceeded.to_string())
+            .retryable()
+            .with("quota", quota)
+            .with("limit", exceeded.most)
+            .with("used", exceeded.used);
+        let Some(prefix) = prefix else { return problem };
+        match str::from_utf8(prefix) {
+            Ok(text) => problem.with("prefix", text),
+            Err(_) => problem
+                .with("prefix", BASE64_STANDARD.encode(prefix))
+                .with("prefix_encoding", "base64"),
+        }
+    }
+
+    /// Works like [`of_command`](Self::of_command), but names an exceeded quota.
+    pub(crate) fn of_failure(failure: copycat_extension::Failure, harmless: bool) -> Self {
+        match failure {
+            copycat_extension::Failure::Refused(refusal) => Self::of_command(refusal, harmless),
+            copycat_extension::Failure::Exceeded(exceeded) => Self::of_quota(&exceeded),
         }
     }
 

@@ -80,6 +80,8 @@ enum Command {
     Cluster(commands::cluster::Cluster),
     /// Manages authentication: tokens and roles
     Auth(commands::auth::Auth),
+    /// Shows and sets limits on stored bytes, keys and sessions
+    Quota(commands::quota::Quota),
     /// Takes snapshots, saves them to files, and makes new clusters from these
     Snapshot(commands::snapshot::Snapshot),
     /// Compacts a server's log
@@ -307,6 +309,7 @@ fn carry_out(command: Command) -> ExitCode {
         Command::Check(c) => c.run(),
         Command::Recover(c) => c.run(false),
         Command::Auth(c) => c.run(),
+        Command::Quota(c) => c.run(),
         Command::Completions(c) => c.run(),
         Command::Man(c) => c.run(),
     };
@@ -343,6 +346,14 @@ fn duration(text: &str) -> Result<Duration, String> {
         Ok(number) => format!("a duration has a unit: did you mean {number}s?"),
         Err(_) => "it is not a duration: write 500ms, 30s or 5m".into(),
     })
+}
+
+/// Parses a size such as `4096`, `64MiB` or `1.5 GB` into bytes.
+fn size(text: &str) -> Result<u64, String> {
+    // The parser saturates.
+    let bytes = text.trim().parse().ok().map(|bytesize::ByteSize(bytes)| bytes);
+    let hint = "it is not a size: write 4096, 64MiB or 1.5GB";
+    bytes.filter(|&bytes| bytes < u64::MAX).ok_or_else(|| hint.into())
 }
 
 #[cfg(test)]

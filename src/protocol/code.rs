@@ -191,7 +191,7 @@ impl Code {
             Self::Overloaded => (503, "overloaded", "The server has reached a limit."),
             Self::Timeout => (504, "timeout", "No answer in time."),
             Self::StorageFull => {
-                (507, "storage_full", "The disks of a majority are full, or the leader's is.")
+                (507, "storage_full", "A quota is reached, or too few disks have free space.")
             }
         }
     }

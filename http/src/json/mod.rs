@@ -10,6 +10,7 @@ mod dashboard;
 pub(crate) mod decode;
 mod encode;
 mod events;
+mod extended;
 mod history;
 mod keys;
 mod locks;
@@ -17,6 +18,7 @@ mod log;
 mod machine;
 mod members;
 mod object;
+pub(crate) mod quotas;
 mod ranges;
 mod read;
 mod sessions;
@@ -32,6 +34,7 @@ pub(crate) use answers::{
 pub(crate) use changes::ChangePage;
 pub(crate) use command::{CommandRequest, Query, QueryRequest, Transaction, Watch};
 pub(crate) use dashboard::{Dashboard, DashboardDelta, DashboardState};
+pub use encode::show_extended;
 pub(crate) use events::{Batch, Events, FeedEvent, FeedPage};
 pub(crate) use history::{Frame, FramePage, HistoryPage, HistoryPoint, MemberLag, OperationRate};
 pub(crate) use keys::{

@@ -22,7 +22,7 @@ fn need(method: &Method, path: &str) -> ClusterRight {
     match (path.split('/').next().unwrap_or_default(), path) {
         ("kv" | "changes" | "transactions" | "commands" | "queries" | "sessions" | "locks", _)
         | (_, "auth/self") => ClusterRight::None,
-        ("cluster", _) | (_, "server" | "server/history" | "dashboard" | "/metrics")
+        ("cluster" | "quotas", _) | (_, "server" | "server/history" | "dashboard" | "/metrics")
             if method.is_safe() =>
         {
             ClusterRight::Read

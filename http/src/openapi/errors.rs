@@ -157,7 +157,12 @@ pub(super) fn schema() -> Value {
                 "description": "What expired sessions had of the lock, and nobody gets yet.",
             },
             "limit": { "type": "integer", "description": "How many permits the lock has; 0: it is \
-                no semaphore." },
+                no semaphore. With `quota`, the value of that quota." },
+            "quota": { "type": "string", "description": "The quota that would be exceeded: \
+                `bytes`, `memory`, `prefix_bytes`, `prefix_keys` or `sessions`." },
+            "used": { "type": "integer", "description": "The usage of that quota." },
+            "prefix": { "type": "string", "description": "The prefix of that quota." },
+            "prefix_encoding": { "type": "string", "description": "`base64`, unless it is text." },
             "checks": { "type": "object", "description": "What a server lacks to be ready." },
             "notes": {
                 "type": "array",

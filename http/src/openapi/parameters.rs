@@ -29,7 +29,7 @@ fn flag() -> Value {
 }
 
 fn duration() -> Value {
-    json!({ "type": "string", "pattern": "^[0-9]+(ms|s|m|h)$", "examples": ["1500ms", "30s"] })
+    json!({ "type": "string", "pattern": "^[0-9]+(ms|s|m|h|d)$", "examples": ["1500ms", "30s"] })
 }
 
 /// The description and the schema of a parameter.
@@ -52,6 +52,10 @@ pub(super) fn query(name: &str, operation: &str) -> Value {
 
 fn of_keys(name: &str, operation: &str) -> Option<Meaning> {
     Some(match (name, operation) {
+        ("bytes", "remove_quota") => ("The limit on the bytes of all keys.", flag()),
+        ("prefix", "remove_quota") => ("Both limits of this prefix.", text()),
+        ("sessions", "remove_quota") => ("The default limit on sessions per token.", flag()),
+        ("token", "remove_quota") => ("The limit of the token with this name.", text()),
         ("key", "poll_changes") => (
             "Only this key; not together with `prefix`, `start` or `end`.",
             json!({ "type": "string", "minLength": 1, "maxLength": 4096 }),
@@ -100,7 +104,7 @@ fn of_keys(name: &str, operation: &str) -> Option<Meaning> {
         ),
         ("touch", _) => ("The key lives for `ttl` from now on.", flag()),
         ("ttl", "change_key") => (
-            "With `touch`, how long the key lives from now on, 1ms to 8784h. With `add`, how long \
+            "With `touch`, how long the key lives from now on, at least 1ms. With `add`, how long \
              it lives if this creates it.",
             duration(),
         ),
@@ -127,7 +131,7 @@ fn of_keys(name: &str, operation: &str) -> Option<Meaning> {
         ("refused", _) => ("Instead, the requests that were answered with 401 or 403.", flag()),
         ("all", _) => ("Every key is meant.", flag()),
         ("ttl", _) => (
-            "How long the key lives if it is not put again, 1ms to 8784h; for ever if left out.",
+            "How long the key lives if it is not put again, at least 1ms; for ever if left out.",
             duration(),
         ),
         ("ephemeral", _) => {
@@ -246,7 +250,7 @@ fn of_commands(name: &str, operation: &str) -> Option<Meaning> {
             ("Whose lock it is; needed, here or as the header `Copycat-Session`.", from_one())
         }
         ("session", _) => ("Whose command it is, as the header `Copycat-Session`.", from_one()),
-        ("token", "release" | "set_lock_value" | "downgrade") => {
+        ("token", "release" | "set_lock_value" | "downgrade" | "revoke") => {
             ("Only if the lock is held with this token.", number())
         }
         ("token", "verify") => ("The token.", number()),

@@ -79,6 +79,9 @@ pub(super) fn all(has_keys: bool) -> Value {
     add::<json::auth::CreatedToken>(&mut schemas);
     add::<json::auth::Tokens>(&mut schemas);
     add::<json::auth::Principal>(&mut schemas);
+    add::<json::quotas::Quotas>(&mut schemas);
+    add::<json::quotas::NewQuota>(&mut schemas);
+    add::<json::quotas::QuotaChanged>(&mut schemas);
     schemas.sort_by(|(a, _), (b, _)| a.cmp(b));
     let named = |(name, schema)| (name, serde_json::to_value(schema).unwrap_or_default());
     let mut all: Map<String, Value> = schemas.into_iter().map(named).collect();

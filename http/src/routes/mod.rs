@@ -25,6 +25,7 @@ pub(crate) mod page;
 mod paging;
 pub(crate) mod post;
 pub(crate) mod queries;
+pub(crate) mod quotas;
 mod remove;
 pub(crate) mod sessions;
 pub(crate) mod snapshots;
@@ -118,6 +119,7 @@ fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
         ("/v1/transactions", post(commands::transactions)),
         ("/v1/commands", post(commands::commands)),
         (queries::PATH, post(queries::queries)),
+        (quotas::PATH, get(quotas::usage).put(quotas::set).delete(quotas::remove)),
         ("/v1/sessions", get(sessions::list).post(sessions::register)),
         ("/v1/sessions/{session}", get(sessions::one).delete(sessions::unregister)),
         ("/v1/sessions/{session}/keep-alive", post(sessions::keep_alive)),
@@ -137,9 +139,10 @@ fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
 /// Returns true if a path is about keys or locks. A server with another state machine has none of
 /// these.
 pub(crate) fn is_of_keys(path: &str) -> bool {
-    const OF_KEYS: [&str; 5] = [
+    const OF_KEYS: [&str; 6] = [
         "/v1/kv",
         changes::PATH,
+        quotas::PATH,
         "/v1/transactions",
         "/v1/locks",
         "/v1/sessions/{session}/watches",

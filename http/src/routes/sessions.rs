@@ -60,8 +60,8 @@ pub(super) async fn register(Acting(app): Acting, request: Request) -> Result<Re
     }
     let (session_timeout, known) = (session_timeout(new.timeout.as_deref())?, key.is_some());
     let lock_delay = lock_delay(new.lock_delay.as_deref())?;
-    let answer = app.backend.register(session_timeout, lock_delay, name, key, timeout).await;
-    let answer = answer.map_err(|failure| Problem::of_command(failure, known))?;
+    let answer = app.backend.open_session(session_timeout, lock_delay, name, key, timeout).await;
+    let answer = answer.map_err(|failure| Problem::of_failure(failure, known))?;
     let mut response =
         json::response(StatusCode::CREATED, &json::Begun::new(&answer.output, answer.index));
     locate(&mut response, &format!("{PATH}/{}", answer.output.session));

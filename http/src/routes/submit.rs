@@ -8,6 +8,7 @@ use crate::extract::conditions::etag;
 use crate::json::decode::{KEYED_READ_BYTES, READ_BYTES};
 use crate::problem::Problem;
 use axum::http::header;
+use copycat_extension::Failure;
 use copycat_protocol::Code;
 use std::time::Duration;
 
@@ -24,10 +25,10 @@ pub(super) async fn submit(
     }
     let (known, harmless) = (is_known(&caller), does_nothing_twice(&command));
     let lock = lock_of(&command).filter(|_| !known).map(<[u8]>::to_vec);
-    let answer = app.keys()?.command(command, caller, timeout).await;
-    let answer = answer.map_err(|failure| match known {
-        true => Problem::of_known_command(failure),
-        false => Problem::of_command(failure, harmless),
+    let answer = app.keys()?.execute(command, caller, timeout).await;
+    let answer = answer.map_err(|failure| match failure {
+        Failure::Refused(refusal) if known => Problem::of_known_command(refusal),
+        failure => Problem::of_failure(failure, harmless),
     })?;
     let problem = match &answer.output {
         Output::TokenStale { holders } => {

@@ -396,7 +396,17 @@ impl Backend for Fake {
         let machine = if self.keyless {
             vec![("open", 2)]
         } else {
-            vec![("keys", 5), ("value_bytes", 60), ("locks", 2), ("lock_waiters", 1)]
+            vec![
+                ("keys", 5),
+                ("value_bytes", 60),
+                ("locks", 2),
+                ("lock_waiters", 1),
+                ("stored_bytes", 70),
+                ("stored_quota_bytes", 100),
+                ("memory_bytes", 720),
+                ("memory_quota_bytes", 4096),
+                ("fullest_prefix_percent", 50),
+            ]
         };
         Figures {
             commit: None,

@@ -4,6 +4,7 @@ use crate::fake::{Fake, STEP, Waiting};
 use crate::state::State;
 use async_std::task;
 use async_trait::async_trait;
+use copycat_extension::{self as extension, Failure};
 use copycat_http::{
     Answer, Caller, Changes, Command, Follow, Item, KeyRange, Keys, Listed, LockOutput,
     LockRequest, Operation, OperationOutput, Output, Predicate, Query, Read, Refusal, Reply, Scan,
@@ -26,6 +27,47 @@ impl Keys for Fake {
         state.timeouts.push(timeout);
         state.failing().map_or(Ok(()), Err)?;
         state.command(command, &caller)
+    }
+
+    async fn execute(
+        &self,
+        command: Command,
+        caller: Caller,
+        timeout: Duration,
+    ) -> Result<Reply<Output>, Failure> {
+        if let Some(exceeded) = self.state().exceeded.clone() {
+            return Err(Failure::Exceeded(exceeded));
+        }
+        Ok(self.command(command, caller, timeout).await?)
+    }
+
+    async fn execute_extended(
+        &self,
+        command: extension::Command,
+        _: Caller,
+        _: Duration,
+    ) -> Result<Reply<extension::Output>, Failure> {
+        let extension::Command::SetQuota(quota) = &command else {
+            let error = copycat_http::ConfigurationError::LevelTooLow(extension::LEVEL);
+            return Err(Refusal::Configuration(error).into());
+        };
+        let mut state = self.state();
+        state.failing().map_or(Ok(()), Err)?;
+        state.quotas.push(quota.clone());
+        state.log(&Command::Batch(Vec::new()));
+        state.log.last_mut().expect("an entry").command =
+            Some(copycat_http::show_extended(&command));
+        Ok(state.answer(extension::Output::Done))
+    }
+
+    async fn query_extended(
+        &self,
+        _: extension::Query,
+        _: Read,
+    ) -> Result<Reply<extension::Answer>, Refusal> {
+        let mut state = self.state();
+        state.failing().map_or(Ok(()), Err)?;
+        Ok(state.answer(extension::Answer::Quotas(state.usage.clone())))
     }
 
     async fn lock(

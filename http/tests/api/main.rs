@@ -24,6 +24,7 @@ mod metrics;
 mod numbers;
 mod openapi;
 mod queues;
+mod quotas;
 mod ranges;
 mod removals;
 mod retries;

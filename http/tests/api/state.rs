@@ -50,6 +50,11 @@ pub(crate) struct State {
     pub(crate) looks: Vec<Read>,
     pub(crate) waits: Vec<(Option<u64>, Duration)>,
     pub(crate) polls: Vec<Poll>,
+    /// The quotas that were set or removed, in order.
+    pub(crate) quotas: Vec<copycat_extension::quotas::Quota>,
+    pub(crate) usage: copycat_extension::quotas::Usage,
+    /// The quota that commands exceed, if any.
+    pub(crate) exceeded: Option<copycat_extension::quotas::Exceeded>,
 }
 
 impl State {

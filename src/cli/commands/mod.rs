@@ -17,6 +17,7 @@ pub(super) mod list;
 pub(super) mod lock;
 pub(super) mod log;
 pub(super) mod man;
+pub(super) mod quota;
 pub(super) mod recover;
 pub(super) mod semaphore;
 pub(super) mod server;

@@ -65,7 +65,12 @@ impl ServerBackend {
     /// Creates a backend that also serves keys and locks.
     pub(super) fn with_keys(port: Arc<Port>) -> Self {
         let keys = Some(StoreKeys::new(Typed::new(port.clone())));
-        Self { keys, event: keys::told, logged: keys::told, ..Self::new::<Store>(port) }
+        let logged = |bytes: &[u8]| match copycat_extension::decode(bytes) {
+            Some(copycat_extension::Command::Wait { request, .. }) => keys::told(&request),
+            Some(command) => Some(copycat_http::show_extended(&command)),
+            None => keys::told(bytes),
+        };
+        Self { keys, event: keys::told, logged, ..Self::new::<Store>(port) }
     }
 
     /// Creates a backend for a state machine that is shown as JSON.
@@ -330,6 +335,10 @@ impl Backend for ServerBackend {
 
     fn server(&self) -> ServerView {
         views::server(&self.port.view(), self.started)
+    }
+
+    fn used_level(&self) -> Option<u64> {
+        Some(self.port.view().configuration.feature_level.used.into())
     }
 
     fn notes(&self) -> Vec<String> {

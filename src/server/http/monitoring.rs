@@ -4,6 +4,7 @@ use super::{ServerBackend, process, views};
 use crate::clock;
 use crate::engine::decode;
 use crate::engine::machine::HELD_BYTES;
+use crate::server::memory;
 use crate::server::monitor::END_REASONS;
 use crate::server::monitor::timeline::FollowerStages as Followed;
 use crate::server::monitor::view::View;
@@ -151,6 +152,11 @@ impl ServerBackend {
             .unwrap_or_default();
         let held =
             machine.extract_if(.., |(name, _)| *name == HELD_BYTES).map(|(_, bytes)| bytes).sum();
+        if self.keys.is_some() && !machine.is_empty() {
+            const QUOTA: &str = "memory_quota_bytes";
+            let logged = machine.extract_if(.., |(name, _)| *name == QUOTA).last().map(|it| it.1);
+            machine.extend(memory::quota(logged, view.least_memory).map(|most| (QUOTA, most)));
+        }
         let live = view.log_bytes.min(held);
         let hole = view.log_space.saturating_sub(view.log_bytes);
         let budgets = [

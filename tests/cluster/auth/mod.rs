@@ -4,7 +4,9 @@ mod audit;
 mod life;
 mod matrix;
 mod native;
+mod quotas;
 mod secured;
+mod waits;
 
 use crate::harness::{Cluster, ask, json, wait_for};
 use copycat_testkit::http::Answer;

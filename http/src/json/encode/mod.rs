@@ -7,6 +7,7 @@ use super::command::{
     Put, PutCommand, Revoke, SetLockValue, Transaction, Unlock, Unwatch, Watch,
 };
 use super::cond::{AllOf, AnyOf, Cond, ExistsIs, LockIs, NotOf, ValueIs, VersionIs};
+use super::extended::ExtendedCommand;
 use super::ranges::DeleteOp;
 use super::text::{self, owned};
 use crate::backend::{
@@ -24,6 +25,7 @@ pub(crate) enum Said {
     One(Box<Command>),
     /// A batch.
     Several(Vec<Command>),
+    Extended(ExtendedCommand),
 }
 
 /// The content of a log entry of any state machine.
@@ -40,6 +42,12 @@ pub(super) fn shown(logged: &Told<backend::Command>) -> Option<Shown> {
         Told::Keys(command) => said(command).map(Shown::Said),
         Told::Other(command) => Some(Shown::Other(command.clone())),
     }
+}
+
+/// Returns an extended command in the form in which the log shows it.
+#[doc(hidden)]
+pub fn show_extended(command: &copycat_extension::Command) -> Told<backend::Command> {
+    Told::Other(serde_json::json!(Said::Extended(command.into())))
 }
 
 fn said(command: &backend::Command) -> Option<Said> {

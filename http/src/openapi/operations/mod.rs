@@ -5,6 +5,7 @@ mod changes;
 mod keys;
 mod locks;
 mod posted;
+mod quotas;
 mod sessions;
 mod views;
 
@@ -133,6 +134,7 @@ pub(super) fn all(has_keys: bool) -> Vec<Operation> {
     all.extend(sessions::all());
     all.extend(locks::all());
     all.extend(views::all());
+    all.extend(quotas::all());
     all.extend(auth::all());
     all.extend(views::pages());
     all.retain(|operation| has_keys || !is_of_keys(operation.path));

@@ -1,8 +1,10 @@
 //! `copycat cluster`
 
 mod change;
+mod level;
 mod settings;
 mod status;
+pub(super) mod usage;
 mod view;
 
 use crate::cli::Failure;
@@ -35,6 +37,8 @@ enum Command {
     Priority(change::Priority),
     /// Prints or changes the settings that all members share, such as the election timeout
     Settings(settings::Settings),
+    /// Prints or sets the feature level, or finalizes it after an upgrade
+    Level(level::Level),
 }
 
 impl Cluster {
@@ -48,6 +52,7 @@ impl Cluster {
             Command::Transfer(c) => c.run(),
             Command::Priority(c) => c.run(),
             Command::Settings(c) => c.run(),
+            Command::Level(c) => c.run(),
         }
     }
 }

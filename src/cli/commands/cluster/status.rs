@@ -1,5 +1,6 @@
 //! `copycat cluster status`
 
+use super::usage;
 use super::view::{self, cell};
 use crate::cli::http::client::{Call, Client};
 use crate::cli::output::out;
@@ -69,7 +70,14 @@ impl Seen {
         let call = Call { query: vec![("all", b"true".to_vec())], ..Call::new("GET", VIEW) };
         let answer = client.call(&call)?;
         if answer.status == 200 {
-            let cluster = answer.expect(&[200])?.json()?;
+            let mut cluster = answer.expect(&[200])?.json()?;
+            if let Some(fields) = cluster.as_object_mut() {
+                fields.insert("level_used".into(), super::level::used(client));
+            }
+            // An older server has no quotas, nor has one with another state machine.
+            if let (Some(fields), Ok(quotas)) = (cluster.as_object_mut(), usage::read(client)) {
+                fields.insert("quotas".into(), quotas);
+            }
             return Ok(Self { by: cluster["leader"].as_u64(), cluster, whose: Whose::Leader });
         }
         let why = answer.failure().text;
@@ -155,7 +163,7 @@ impl Seen {
         let held = match supported.min().filter(|&all| Some(all) > told["level"].as_u64()) {
             _ if told["level_held"] == true => " (held)".into(),
             Some(level) => format!(" (held below the supported {level})"),
-            None => String::new(),
+            None => super::level::pending(&told["level"], &told["level_used"]),
         };
         let _ = writeln!(
             text,
@@ -186,6 +194,9 @@ impl Seen {
                 None => continue,
             };
             let _ = writeln!(text, "server {} {trouble}", one["id"]);
+        }
+        if let Some(quotas) = told.get("quotas") {
+            let _ = writeln!(text, "quota usage: {}", usage::summary(quotas));
         }
         let tolerance = view::Tolerance::of(&self.cluster);
         match self.whose {

@@ -3,12 +3,14 @@
 mod cluster;
 mod machine;
 mod notes;
+mod quotas;
 
 use crate::cli::output::out;
 use crate::cli::{Failure, Format, Target, config};
 use clap::Args;
 use serde_json::{Value, json};
 use std::path::PathBuf;
+use std::time::Duration;
 
 #[derive(Args)]
 #[command(after_help = "Looks at the cluster of --endpoint, at each of its servers, and at this \
@@ -97,7 +99,9 @@ impl Doctor {
             Ok(findings) => (findings, None),
             Err(failure) => (Vec::new(), Some(failure)),
         };
-        let all: Vec<Finding> = machine.findings.into_iter().chain(cluster).collect();
+        let client = self.target.client().with_timeout(Duration::from_secs(3));
+        let quotas = nobody.is_none().then(|| quotas::finding(&client));
+        let all: Vec<Finding> = machine.findings.into_iter().chain(cluster).chain(quotas).collect();
         match self.target.output {
             Format::Json => {
                 let findings: Vec<Value> = all.iter().map(Finding::json).collect();

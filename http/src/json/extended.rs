@@ -1,0 +1,59 @@
+//! The commands of [`copycat_extension`] as the log shows them. The form follows from the names of
+//! a command's variant and fields, so a new command needs no code here.
+
+use super::text;
+use copycat_extension::Command;
+use copycat_extension::quotas::Quota;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+use utoipa::ToSchema;
+
+/// The fields that hold bytes, which serde does not tell from a list of numbers.
+const BYTES: [&str; 4] = ["key", "lock", "prefix", "value"];
+
+/// A command that `/v1/commands` does not take. Later releases may add names and arguments.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ExtendedCommand {
+    /// The command's name, such as `set_quota`.
+    name: String,
+    #[schema(value_type = Object)]
+    arguments: Map<String, Value>,
+}
+
+impl From<&Command> for ExtendedCommand {
+    fn from(command: &Command) -> Self {
+        let (variant, fields) = match json!(command) {
+            Value::Object(tagged) => tagged.into_iter().next().unwrap_or_default(),
+            unit => (unit.as_str().unwrap_or_default().into(), json!({})),
+        };
+        let fields = if let Command::SetQuota(quota) = command { of_quota(quota) } else { fields };
+        let mut arguments = match fields {
+            Value::Object(named) => named,
+            unnamed => Map::from_iter([("argument".into(), unnamed)]),
+        };
+        for field in BYTES {
+            let Some(Ok(bytes)) = arguments.get(field).map(Vec::deserialize) else { continue };
+            let (text, encoding) = text::owned(&bytes);
+            arguments.insert(field.into(), text.into());
+            arguments.extend(encoding.map(|it| (format!("{field}_encoding"), json!(it))));
+        }
+        let mut name = String::new();
+        for letter in variant.chars() {
+            name.extend((letter.is_ascii_uppercase() && !name.is_empty()).then_some('_'));
+            name.push(letter.to_ascii_lowercase());
+        }
+        Self { name, arguments }
+    }
+}
+
+/// Returns the fields of a quota by the names that `/v1/quotas` uses.
+fn of_quota(quota: &Quota) -> Value {
+    match quota {
+        Quota::Bytes(bytes) => json!({ "bytes": bytes }),
+        Quota::Prefix { prefix, bytes, keys } => {
+            json!({ "prefix": prefix, "bytes": bytes, "keys": keys })
+        }
+        Quota::Sessions { token: None, most } => json!({ "sessions": most }),
+        Quota::Sessions { token, most } => json!({ "token": token, "sessions": most }),
+    }
+}

@@ -1,0 +1,92 @@
+//! The answer of `/v1/quotas` as text for people.
+
+use super::view::columns;
+use crate::cli::Failure;
+use crate::cli::http::client::{Call, Client};
+use bytesize::ByteSize;
+use serde_json::Value;
+use std::fmt;
+
+pub(in crate::cli) const PATH: &str = "/v1/quotas";
+
+/// The usage in percent from which a quota needs attention.
+const NEARLY_FULL: u64 = 80;
+
+/// One amount and its limit.
+pub(in crate::cli) struct Row {
+    name: String,
+    used: u64,
+    limit: Option<u64>,
+    show: fn(u64) -> String,
+}
+
+impl Row {
+    /// A limit of 0 has no percentage: it is a ban, and does not fill up.
+    fn percent(&self) -> Option<u64> {
+        self.used.saturating_mul(100).checked_div(self.limit?)
+    }
+
+    pub(in crate::cli) fn is_nearly_full(&self) -> bool {
+        self.percent() >= Some(NEARLY_FULL)
+    }
+
+    fn cells(self) -> [String; 4] {
+        let percent = self.percent().map_or("-".into(), |percent| format!("{percent}%"));
+        [self.name, (self.show)(self.used), self.limit.map_or("none".into(), self.show), percent]
+    }
+}
+
+impl fmt::Display for Row {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.name, (self.show)(self.used))?;
+        self.limit.map_or(Ok(()), |limit| write!(f, " of {}", (self.show)(limit)))?;
+        self.percent().map_or(Ok(()), |percent| write!(f, " ({percent}%)"))
+    }
+}
+
+/// Reads the usage that one server knows, without waiting long for a leader.
+pub(in crate::cli) fn read(client: &Client) -> Result<Value, Failure> {
+    let query = vec![("consistency", b"sequential".to_vec()), ("timeout", b"1s".to_vec())];
+    client.call(&Call { query, ..Call::new("GET", PATH) })?.expect(&[200])?.json()
+}
+
+/// Returns all amounts. The first two are those of all data.
+pub(in crate::cli) fn rows(quotas: &Value) -> Vec<Row> {
+    let mut rows = Vec::new();
+    let mut add = |name: String, of: &Value, field: &str| {
+        let show = match field {
+            "bytes" | "memory" => |bytes| ByteSize(bytes).to_string(),
+            _ => |count: u64| count.to_string(),
+        };
+        let (used, limit) = (of[field]["used"].as_u64(), of[field]["limit"].as_u64());
+        rows.extend(used.map(|used| Row { name, used, limit, show }));
+    };
+    add("stored bytes".into(), quotas, "bytes");
+    add("memory".into(), quotas, "memory");
+    for one in quotas["prefixes"].as_array().into_iter().flatten() {
+        let prefix = one["prefix"].as_str().unwrap_or_default();
+        let encoding = if one["prefix_encoding"] == "base64" { " (base64)" } else { "" };
+        for unit in ["bytes", "keys"] {
+            add(format!("{unit} under {prefix:?}{encoding}"), one, unit);
+        }
+    }
+    add("sessions per token".into(), quotas, "sessions");
+    for one in quotas["tokens"].as_array().into_iter().flatten() {
+        add(format!("sessions of token {}", one["token"]), one, "sessions");
+    }
+    rows
+}
+
+/// Returns a table of all amounts.
+pub(in crate::cli) fn table(quotas: &Value) -> String {
+    let head = ["QUOTA", "USED", "LIMIT", "USE"].map(String::from);
+    let lines = std::iter::once(head).chain(rows(quotas).into_iter().map(Row::cells));
+    columns(&lines.collect::<Vec<_>>()).trim_end().into()
+}
+
+/// Returns one line with the amounts of all data, and the first quotas that are nearly full.
+pub(in crate::cli) fn summary(quotas: &Value) -> String {
+    let rows = rows(quotas).into_iter().enumerate();
+    let shown = rows.filter(|(at, row)| *at < 2 || row.is_nearly_full()).take(5);
+    shown.map(|(_, row)| row.to_string()).collect::<Vec<_>>().join(", ")
+}
