@@ -253,7 +253,8 @@ impl Door {
     fn judge_settings(&self, known: &Known, hello: &Hello) -> Result<(), Rejection> {
         match (known.cluster, hello.cluster) {
             (0, 0) if matches!(hello.purpose, Purpose::Peer { .. }) => {
-                let differing = hello.settings.named().differs_from(&self.me.settings());
+                let own = known.configuration.settings.unwrap_or_else(|| self.me.settings());
+                let differing = hello.settings.named().differs_from(&own);
                 differing.map_or(Ok(()), |(setting, given, here)| {
                     Err(Rejection::Setting { setting, given, here })
                 })
