@@ -23,6 +23,57 @@ fn of_read(record: &Record) -> u64 {
     1 + record.value().len() as u64 / 1024
 }
 
+/// The work that the parts of one command cause each other, which the state before it does not show.
+#[derive(Clone, Copy, Default)]
+struct Interplay {
+    watches: u64,
+    /// The cost of reading all that the parts so far have put.
+    written: u64,
+    /// The cost of the lists that may contain those keys.
+    listed: u64,
+}
+
+impl Interplay {
+    fn after(self, command: &Command) -> Self {
+        match command {
+            Command::Watch { .. } | Command::Subscribe { .. } => {
+                Self { watches: self.watches + 1, ..self }
+            }
+            Command::Put { value, .. } | Command::Create { value, .. } => self.after_put(value),
+            Command::Add { .. } => self.after_put(&[]),
+            Command::Transaction { then, otherwise, .. } => {
+                then.iter().chain(otherwise).fold(self, Self::after_operation)
+            }
+            Command::Batch(all) => all.iter().fold(self, Self::after),
+            Command::Guarded { command, .. } | Command::Returning { command, .. } => {
+                self.after(command)
+            }
+            _ => self,
+        }
+    }
+
+    fn after_operation(self, operation: &Operation) -> Self {
+        match operation {
+            Operation::Put { value, .. } | Operation::PutEphemeral { value, .. } => {
+                self.after_put(value)
+            }
+            Operation::Add { .. } => self.after_put(&[]),
+            Operation::List(_) => Self { listed: self.listed + self.written, ..self },
+            _ => self,
+        }
+    }
+
+    fn after_put(self, value: &[u8]) -> Self {
+        Self { written: self.written + 1 + value.len() as u64 / 1024, ..self }
+    }
+
+    /// Adds this work to that of the parts alone. Each new watch may see each of the other steps.
+    fn effort(self, alone: u64) -> u64 {
+        let events = alone.saturating_sub(self.watches) * self.watches;
+        total_effort([alone, events, self.listed]).max(alone)
+    }
+}
+
 impl Store {
     pub(super) fn estimate(&self, task: Task<'_>) -> u64 {
         match task {
@@ -30,7 +81,9 @@ impl Store {
             Task::Command(bytes) => match puts::borrowed(bytes) {
                 Some((_, put)) => self.of_key(put.key),
                 None if bytes.len() >= LONG => (bytes.len() as u64) * GREAT_EFFORT / LONG as u64,
-                None => decode_operation(bytes).map_or(0, |command| self.of_command(&command)),
+                None => decode_operation(bytes).map_or(0, |command| {
+                    Interplay::default().after(&command).effort(self.of_command(&command))
+                }),
             },
             Task::Query(bytes) => self.estimate_as(bytes, Rights::ALL),
             Task::Close(session) => self.parts.get(&session).map_or(0, |part| {
@@ -105,7 +158,7 @@ impl Store {
         1 + self.locks.get(name).map_or(0, |lock| lock.claims() / COUNTED)
     }
 
-    fn of_release(&self, name: &[u8]) -> u64 {
+    pub(super) fn of_release(&self, name: &[u8]) -> u64 {
         let grants = self.locks.get(name).map(|lock| total_effort(lock.sharing_next().map(|_| 1)));
         self.of_lock(name) + grants.unwrap_or(0)
     }
@@ -166,7 +219,11 @@ impl Store {
             Operation::DeleteRange { range, limit } => self.of_range(range, *limit),
             Operation::List(scan) => {
                 let records = (0..scan.limit).zip(list::within(&self.keys, &scan.range));
-                1 + total_effort(records.map(|(_, it)| if scan.values { of_read(it) } else { 1 }))
+                let first = records.map(|(_, it)| if scan.values { of_read(it) } else { 1 });
+                // The page may have other keys than the first ones, with larger values.
+                let skips = scan.descending || scan.from.is_some() || scan.separator.is_some();
+                let most = scan.max_bytes.min(self.sizes.all) / 1024;
+                1 + total_effort(first.chain((skips && scan.values).then_some(most)))
             }
             Operation::Get { key } => self.keys.get(key).map_or(1, of_read),
         }

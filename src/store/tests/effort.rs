@@ -143,3 +143,22 @@ fn each_length_of_watched_prefixes_counts_although_none_matches() {
     let efforts = [3, 255, 256].map(|length| of(&m, &put(&"a".repeat(length), 0)));
     assert_eq!(efforts, [1, 64, 1 + GREAT_EFFORT]);
 }
+
+#[test]
+fn parts_of_a_command_count_the_work_that_they_cause_each_other() {
+    let mut m = Machine::new();
+    let watch =
+        |n| Command::Watch { target: Target::Prefix(vec![b'a'; n]), values: true, limit: 9 };
+    let batch = (0..3).map(watch).chain(vec![put("aaa", 0); 10]).collect();
+    assert_eq!(of(&m, &Command::Batch(batch)), 3 + 10 + 3 * 10);
+    let list = |descending| {
+        let (range, from, separator, max_bytes) = (KeyRange::default(), None, None, 1 << 20);
+        let scan = Scan { range, from, descending, limit: 1, max_bytes, separator, values: true };
+        let (condition, then) = (Predicate::All(vec![]), vec![Operation::List(scan)]);
+        Command::Transaction { condition, then, otherwise: vec![], max_bytes }
+    };
+    assert_eq!(of(&m, &Command::Batch(vec![put("a", 9 << 10), list(false)])), 2 + 10);
+    let session = m.session();
+    m.apply_of(session, &Command::Batch(vec![put("a", 0), put("z", 50 << 10)]));
+    assert_eq!([false, true].map(|descending| of(&m, &list(descending))), [2, 52]);
+}
