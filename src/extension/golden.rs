@@ -1,17 +1,22 @@
 //! The bytes of stored values. A change here makes existing logs unreadable.
 
 use crate::quotas::{Exceeded, Limit, Quota};
+use crate::waits::{Host, Ticket};
 use crate::{Command, Output, decode, encode};
 
 #[test]
 fn commands_keep_their_bytes() {
     let prefix = Quota::Prefix { prefix: b"a".to_vec(), bytes: None, keys: Some(3) };
     let sessions = Quota::Sessions { token: Some("b".into()), most: Some(4) };
+    let ticket = Ticket { host: Host { server: 1, run: 2 }, number: 3 };
     for (command, bytes) in [
         (Command::SetQuota(Quota::Bytes(Some(9))), &[0xf0, 0, 0, 1, 9][..]),
         (Command::SetQuota(prefix), &[0xf0, 0, 1, 1, 97, 0, 1, 3]),
         (Command::SetQuota(sessions), &[0xf0, 0, 2, 1, 1, 98, 1, 4]),
         (Command::SetMemory { bytes: 7 }, &[0xf0, 1, 7]),
+        (Command::Wait { ticket, request: vec![9] }, &[0xf0, 2, 1, 2, 3, 1, 9]),
+        (Command::EndWait { lock: vec![9], session: 4, ticket }, &[0xf0, 3, 1, 9, 4, 1, 2, 3]),
+        (Command::EndOrphans(ticket.host), &[0xf0, 4, 1, 2]),
     ] {
         assert_eq!(encode(&command), bytes, "{command:?}");
         assert_eq!(decode(bytes), Some(command));

@@ -6,10 +6,13 @@
 //! released operation has. Commands and outputs are stored: only add variants at the end.
 
 pub mod quotas;
+pub mod waits;
 
+use copycat_protocol::locks::{LockMode, LockPlace};
 use copycat_protocol::{Refusal, limited};
 use quotas::{Exceeded, Quota, Usage};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use waits::{Host, Ticket};
 
 /// The feature level that all operations of this crate need.
 pub const LEVEL: u32 = 5;
@@ -31,6 +34,27 @@ pub enum Command {
         /// The member's memory limit in bytes.
         bytes: u64,
     },
+    /// Requests a lock, with a wait that also ends if its server restarts, is removed or becomes
+    /// unavailable. The output is that of the request itself, and no [`Output`].
+    Wait {
+        /// The name of the wait.
+        ticket: Ticket,
+        /// An encoded `Acquire` or `Claim`.
+        #[serde(with = "serde_bytes")]
+        request: Vec<u8>,
+    },
+    /// Ends a wait if it is still pending.
+    EndWait {
+        /// The lock's name.
+        #[serde(with = "serde_bytes")]
+        lock: Vec<u8>,
+        /// The waiting session.
+        session: u64,
+        /// The name of the wait.
+        ticket: Ticket,
+    },
+    /// Ends the waits of all other runs of this server.
+    EndOrphans(Host),
 }
 
 /// The output of a [`Command`].
@@ -47,6 +71,24 @@ pub enum Output {
 pub enum Query {
     /// Reads all quotas and their usage.
     Quotas,
+    /// Reads the state of one wait for a lock.
+    Wait {
+        /// The lock's name.
+        #[serde(with = "serde_bytes")]
+        lock: Vec<u8>,
+        /// The waiting session.
+        session: u64,
+        /// The requested mode.
+        mode: LockMode,
+        /// The index of the request's entry.
+        index: u64,
+        /// The server that asks.
+        server: u64,
+        /// True if the wait's time is over at that server.
+        is_due: bool,
+    },
+    /// Asks whether other runs of this server have left waits behind.
+    HasOrphans(Host),
 }
 
 /// The answer to a [`Query`].
@@ -54,6 +96,15 @@ pub enum Query {
 pub enum Answer {
     /// All quotas and their usage.
     Quotas(Usage),
+    /// The state of a wait.
+    Wait {
+        /// `Waits` has a view exactly if the wait is over and the session stays in the queue.
+        place: LockPlace,
+        /// True if the server has been unavailable since the request.
+        was_absent: bool,
+    },
+    /// True if there are such waits.
+    HasOrphans(bool),
 }
 
 /// The reason why a command failed.

@@ -1,7 +1,8 @@
 //! The rights that queries need. Lists leave out the names that the caller may not read.
 
 use super::{Answer, KeyRange, Query, Store};
-use copycat_protocol::access::{AccessError, Right, Rights, Space, Visible};
+use copycat_protocol::access::{AccessError, Need, Right, Rights, Space, Visible};
+use copycat_protocol::audit::Subjects;
 
 /// Checks a query, and returns the names that its answer may list.
 pub(super) fn visible<'a>(query: &Query, rights: Rights<'a>) -> Result<Visible<'a>, AccessError> {
@@ -22,6 +23,25 @@ pub(super) fn visible<'a>(query: &Query, rights: Rights<'a>) -> Result<Visible<'
             rights.visible(Space::Locks, &KeyRange::default())
         }
         Query::Holdings { .. } | Query::LockDelay { .. } => Ok(Visible::ALL),
+    }
+}
+
+/// Adds the keys and locks of a query to an audit record.
+pub(super) fn add_subjects(query: &Query, subjects: &mut Subjects) {
+    match query {
+        Query::Get { key } | Query::Meta { key } => subjects.add("key", key),
+        Query::List(listing) => subjects.add("prefix", &listing.prefix),
+        Query::Scan(scan) => subjects.add_need(Need::Part(&scan.range)),
+        Query::Changes(follow) => subjects.add_need(Need::Part(&follow.range)),
+        Query::Count { range, .. } => subjects.add_need(Need::Part(range)),
+        Query::Lock { lock }
+        | Query::Stays { lock, .. }
+        | Query::Place { lock, .. }
+        | Query::LockState { lock, .. } => subjects.add("lock", lock),
+        Query::Holdings { session, .. } | Query::LockDelay { session } => {
+            subjects.add_need(Need::Session(*session));
+        }
+        Query::Locks { .. } | Query::LockStates { .. } => {}
     }
 }
 

@@ -1,6 +1,7 @@
 //! The execution of commands, and of the operations of transactions.
 
 use crate::keys::puts::Put;
+use crate::keys::returning::Allowance;
 use crate::keys::updates::{self, is_between, number};
 use crate::keys::{list, puts};
 use crate::locks::{Lock, Wish};
@@ -170,6 +171,19 @@ impl Store {
         place: &mut u32,
         context: &mut Context<Event>,
     ) -> Output {
+        let mut allowance = self.allowance(&command);
+        self.execute(command, session, place, &mut allowance, context)
+    }
+
+    /// Applies a command or one of its parts, which share the allowance.
+    fn execute(
+        &mut self,
+        command: Command,
+        session: SessionId,
+        place: &mut u32,
+        allowance: &mut Allowance,
+        context: &mut Context<Event>,
+    ) -> Output {
         let own = *place;
         *place += puts::puts(&command);
         if let Command::Delete { key, condition }
@@ -196,7 +210,13 @@ impl Store {
                 let succeeded = self.holds(&condition);
                 let mut place = if succeeded { own } else { own + puts::puts_of(&then) };
                 let operations = if succeeded { then } else { otherwise };
-                if let Err(output) = self.rehearse(&operations, session, max_bytes, context) {
+                let mut rehearsed = self.rehearse(&operations, session, max_bytes, context);
+                if rehearsed == Err(Output::ResultTooLarge)
+                    && let Some(raised) = allowance.raise(&operations, max_bytes)
+                {
+                    rehearsed = self.rehearse(&operations, session, raised, context);
+                }
+                if let Err(output) = rehearsed {
                     return output;
                 }
                 let one = |o| self.operate(o, session, &mut place, context);
@@ -208,13 +228,15 @@ impl Store {
             Command::Batch(commands) => {
                 let mut place = own;
                 Output::Batch(context.in_part(|context| {
-                    let each = |c| self.command(c, session, &mut place, context);
+                    let each = |c| self.execute(c, session, &mut place, allowance, context);
                     commands.into_iter().map(each).collect()
                 }))
             }
             Command::Guarded { lock, token, command } => {
                 let stale = self.fenced(&lock, token, context);
-                stale.unwrap_or_else(|| self.command(*command, session, &mut { own }, context))
+                stale.unwrap_or_else(|| {
+                    self.execute(*command, session, &mut { own }, allowance, context)
+                })
             }
             Command::Watch { target, values, limit } => {
                 self.watch(session, target, values, limit, context.index())
@@ -256,7 +278,7 @@ impl Store {
                 Output::DeletedMany { deleted, more }
             }
             Command::Returning { command, max_bytes } => {
-                self.returning(*command, max_bytes, (session, own), context)
+                self.returning(*command, max_bytes, allowance, (session, own), context)
             }
             Command::Add { key, by, ttl_ms, .. } => self.add(&key, by, ttl_ms, context),
             Command::Create { prefix, value, content_type, ttl_ms, ephemeral } => {

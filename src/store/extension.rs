@@ -1,18 +1,25 @@
 //! The dispatch of the operations in [`copycat_extension`].
 
+use crate::locks::hosts::lock_request;
 use crate::{Context, Event, Store, bounds};
 use copycat_engine::machine::{
-    Commit, CompactionMode, Extension, GREAT_EFFORT, QueryContext, Upkeep,
+    Commit, CompactionMode, Extension, GREAT_EFFORT, QueryContext, Task, Upkeep,
 };
 use copycat_extension::quotas::{Exceeded, Quota};
+use copycat_extension::waits::request_of;
 use copycat_extension::{Answer, Command, LEVEL, Output, Query, decode, encode, is_extended};
-use copycat_protocol::access::{AccessError, ClusterRight, Rights, is_name};
+use copycat_protocol::access::{Access, AccessError, ClusterRight, Right, Rights, Space, is_name};
 use copycat_protocol::audit::Subjects;
 
 /// Returns the compaction mode and the feature level of a command, if clients may send it.
 pub(crate) fn accept(command: &[u8]) -> Option<(CompactionMode, u32)> {
     let is_valid = match decode(command)? {
-        Command::SetQuota(Quota::Bytes(_)) => true,
+        Command::SetQuota(Quota::Bytes(_)) | Command::EndWait { .. } | Command::EndOrphans(_) => {
+            true
+        }
+        Command::Wait { request, .. } => {
+            lock_request(&request).is_some_and(|(_, request)| bounds::accept(&request))
+        }
         Command::SetQuota(Quota::Prefix { prefix, .. }) => bounds::is_put_small(&prefix, ""),
         Command::SetQuota(Quota::Sessions { token, .. }) => token.as_deref().is_none_or(is_name),
         Command::SetMemory { .. } => false,
@@ -25,6 +32,11 @@ pub(crate) fn effort(store: &Store, command: &[u8]) -> u64 {
     match decode(command) {
         // It counts the keys with its prefix.
         Some(Command::SetQuota(Quota::Prefix { .. })) => GREAT_EFFORT.min(store.len() as u64),
+        Some(Command::Wait { request, .. }) if !is_extended(&request) => {
+            store.estimate(Task::Command(&request))
+        }
+        Some(Command::EndWait { lock, .. }) => store.of_release(&lock),
+        Some(Command::EndOrphans(_)) => store.waiting.len() as u64,
         _ => 1,
     }
 }
@@ -47,18 +59,50 @@ impl Extension<Store> for Extended {
 
     fn frees(&self, command: &[u8]) -> bool {
         // An operator must be able to stop the client that fills the disk.
-        matches!(decode(command), Some(Command::SetQuota(_)))
+        matches!(
+            decode(command),
+            Some(Command::SetQuota(_) | Command::EndWait { .. } | Command::EndOrphans(_))
+        )
     }
 
     fn add_subjects(&self, command: &[u8], subjects: &mut Subjects) {
-        if let Some(Command::SetQuota(Quota::Prefix { prefix, .. })) = decode(command) {
-            subjects.add("prefix", &prefix);
+        match decode(command) {
+            Some(Command::SetQuota(Quota::Prefix { prefix, .. })) => {
+                subjects.add("prefix", &prefix);
+            }
+            Some(Command::Wait { request, .. }) => {
+                if let Some((lock, _)) = lock_request(&request) {
+                    subjects.add("lock", &lock);
+                }
+            }
+            Some(Command::EndWait { lock, .. }) => subjects.add("lock", &lock),
+            _ => {}
         }
+    }
+
+    fn add_query_subjects(&self, query: &[u8], subjects: &mut Subjects) {
+        if let Some(query) = crate::decode_operation(query) {
+            crate::access::add_subjects(&query, subjects);
+        }
+    }
+
+    fn returns_much(
+        &self,
+        store: &Store,
+        command: &[u8],
+        session: crate::SessionId,
+        context: &Context<Event>,
+    ) -> bool {
+        crate::decode_operation(command).is_some_and(|it| store.returns_much(&it, session, context))
     }
 
     fn authorize(&self, _: &Store, command: &[u8], rights: Rights<'_>) -> Result<(), AccessError> {
         match decode(command) {
-            Some(Command::SetQuota(_)) => rights.check_cluster(ClusterRight::Admin),
+            Some(Command::SetQuota(_) | Command::EndWait { .. } | Command::EndOrphans(_)) => {
+                rights.check_cluster(ClusterRight::Admin)
+            }
+            Some(Command::Wait { request, .. }) => lock_request(&request)
+                .map_or(Ok(()), |(lock, _)| rights.check(Space::Locks, &lock, Right::Write)),
             Some(Command::SetMemory { .. }) | None => Ok(()),
         }
     }
@@ -67,10 +111,21 @@ impl Extension<Store> for Extended {
         &self,
         store: &mut Store,
         commit: Commit<&[u8]>,
-        _: &mut Context<Event>,
+        context: &mut Context<Event>,
     ) -> Option<Vec<u8>> {
         let output = match decode(commit.operation)? {
             Command::SetQuota(quota) => store.quotas.set(quota, &store.keys),
+            Command::Wait { ticket, request } => {
+                return store.hosted_wait(commit.session, ticket, &request, context);
+            }
+            Command::EndWait { lock, session, ticket } => {
+                store.end_wait(&lock, session, ticket, context);
+                Output::Done
+            }
+            Command::EndOrphans(host) => {
+                store.end_hosted(|other| host.replaces(other), context);
+                Output::Done
+            }
             Command::SetMemory { bytes } => {
                 store.quotas.memory = Some(bytes);
                 Output::Done
@@ -87,6 +142,16 @@ impl Extension<Store> for Extended {
     ) -> Result<Option<Vec<u8>>, AccessError> {
         let Some(query) = decode(query) else { return Ok(None) };
         let answer = match query {
+            Query::Wait { lock, session, mode, index, server, is_due } => {
+                context.rights.check(Space::Locks, &lock, Right::Read)?;
+                let place = store.place_of_wait(&lock, (session, mode), index, is_due);
+                let was_absent = store.absences.get(&server).is_some_and(|&at| at > index);
+                Answer::Wait { place, was_absent }
+            }
+            Query::HasOrphans(host) => {
+                context.rights.check_cluster(ClusterRight::Admin)?;
+                Answer::HasOrphans(!store.hosted(|other| host.replaces(other)).is_empty())
+            }
             Query::Quotas => {
                 context.rights.check_cluster(ClusterRight::Read)?;
                 Answer::Quotas(store.usage(context))
@@ -103,10 +168,26 @@ impl Extension<Store> for Extended {
     }
 
     fn upgrade(&self, store: &mut Store, _: &mut Context<Event>) {
-        store.is_extended = true;
+        if !std::mem::replace(&mut store.is_extended, true) {
+            store.convert_waiters();
+        }
+    }
+
+    fn configure(&self, store: &mut Store, members: &[(u64, bool)], context: &mut Context<Event>) {
+        if store.is_extended {
+            store.end_waits_of_absent(members, context);
+        }
+    }
+
+    fn change_access(&self, store: &mut Store, tables: [&Access; 2], context: &mut Context<Event>) {
+        if store.is_extended {
+            store.resync_widened(tables, context);
+        }
     }
 
     fn decline_command(&self, store: &Store, command: &[u8], memory: u64) -> Option<Vec<u8>> {
+        let request = request_of(command);
+        let command = request.as_deref().unwrap_or(command);
         store.check_before_log(command, memory).err().map(|exceeded| exceeded.encode())
     }
 

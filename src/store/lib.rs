@@ -56,6 +56,7 @@ use locks::Lock;
 use serde::{Deserialize, Serialize};
 use snapshot::FrozenStore;
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use watches::{Change, Watches};
 
@@ -160,6 +161,10 @@ pub struct Store {
     /// The sizes of the values, and the places in the queues of locks. Both follow from the rest.
     sizes: Sizes,
     waiting: OrdSet<(SessionId, Arc<[u8]>)>,
+    /// The memory of all holders, waiters and delays in bytes. It follows from `locks`.
+    claim_bytes: u64,
+    /// The index of the last configuration in which each member was unavailable.
+    absences: BTreeMap<u64, u64>,
     /// True once feature level 5 is in use.
     is_extended: bool,
     quotas: quotas::Quotas,

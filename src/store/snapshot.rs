@@ -30,7 +30,8 @@ use std::mem::take;
 /// Version of the encoding, in the first byte. Snapshots of version 0.1.0 have a 1 here and end
 /// before the waits for locks. Those with a 2 end after them. From 4 on, keys have authors.
 /// Those with a 5 end with the bound on the events of an entry. With a 6, which is feature level 5,
-/// that bound is optional, and the quotas follow.
+/// that bound is optional, and the quotas, the absences of members and the requests of each waiter
+/// follow.
 const VERSION: u8 = 6;
 
 /// The store at the time of a snapshot.
@@ -46,6 +47,7 @@ pub(super) struct FrozenStore {
     last_watch: u64,
     is_extended: bool,
     quotas: Quotas,
+    absences: BTreeMap<u64, u64>,
 }
 
 impl FrozenStore {
@@ -61,6 +63,7 @@ impl FrozenStore {
             last_watch: store.last_watch,
             is_extended: store.is_extended,
             quotas: store.quotas.clone(),
+            absences: store.absences.clone(),
         }
     }
 
@@ -151,7 +154,8 @@ impl Frozen for FrozenStore {
             self.write_more(writer);
         }
         if version >= 6 {
-            writer.write(&(self.event_bound, &self.quotas));
+            writer.write(&(self.event_bound, &self.quotas, &self.absences));
+            self.locks.values().for_each(|lock| lock.write_requests(writer));
         } else if let Some(bound) = self.event_bound {
             writer.write(&bound);
         }
@@ -355,10 +359,12 @@ pub(super) fn read(reader: &mut SnapshotReader<'_>) -> Result<Store, SnapshotErr
     }
     if version >= 6 {
         store.is_extended = true;
-        (store.watches.resyncs.bound, store.quotas) = reader.read()?;
+        (store.watches.resyncs.bound, store.quotas, store.absences) = reader.read()?;
+        store.read_requests(reader)?;
     } else if version == 5 {
         store.watches.resyncs.bound = Some(reader.read()?);
     }
+    store.recount_claims();
     store.freed = Local(Removed::after(reader.index()));
     Ok(store)
 }

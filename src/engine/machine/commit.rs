@@ -354,6 +354,28 @@ impl<E> Context<E> {
         rights.and_then(|rights| rights.check(space, name, right)).is_ok()
     }
 
+    /// Returns the token that registered a session.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn owner(&self, session: SessionId) -> TokenId {
+        self.principals.owner(session)
+    }
+
+    /// Returns whether the command being applied has an idempotency key.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_keyed(&self) -> bool {
+        matches!(self.repeatable, Some((_, CommandName::Key(_))))
+    }
+
+    /// Returns whether a session has `most` unacknowledged events, or half of what its queue holds.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_backlog(&self, session: SessionId, most: u64) -> bool {
+        let sent = self.published.get(&session).map_or((0, 0), Published::counted);
+        self.sessions.get(session).is_some_and(|it| it.has_backlog(sent, most))
+    }
+
     /// Returns whether a session is open.
     #[must_use]
     pub fn is_open(&self, session: SessionId) -> bool {

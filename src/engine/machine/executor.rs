@@ -291,6 +291,7 @@ impl<M: StateMachine> Executor<M> {
                 if let Ok(configuration) = decode::<Configuration>(entry.data) {
                     self.context.settings = configuration.settings;
                     self.raise_level(configuration.feature_level.used);
+                    self.tell_members(&configuration);
                 }
                 smallvec![Self::answer(&entry, None, Outcome::Output(entry.data.to_vec()))]
             }
@@ -344,12 +345,25 @@ impl<M: StateMachine> Executor<M> {
 
     fn change_access(&mut self, entry: &EntryRef<'_>, time: u64) -> Outcome {
         let access = &mut self.context.principals.access;
-        match changed_access(access, entry, time) {
-            Some(Ok(changed)) => *access = changed.into(),
+        let before = match changed_access(access, entry, time) {
+            Some(Ok(changed)) => std::mem::replace(access, changed.into()),
             Some(Err(error)) => return Outcome::Denied(error),
             None => return Outcome::Malformed,
+        };
+        if let Some(extension) = M::extension() {
+            let after = access.clone();
+            extension.change_access(&mut self.machine, [&before, &after], &mut self.context);
+            self.settle();
         }
         Outcome::Output(Vec::new())
+    }
+
+    fn tell_members(&mut self, configuration: &Configuration) {
+        let Some(extension) = M::extension() else { return };
+        let members = configuration.members.keys();
+        let members: Vec<_> = members.map(|&id| (id, configuration.is_available(id))).collect();
+        extension.configure(&mut self.machine, &members, &mut self.context);
+        self.settle();
     }
 
     /// Returns the caller of the entry being applied, unless it needs no rights. The leader has
@@ -374,7 +388,7 @@ impl<M: StateMachine> Executor<M> {
     pub(super) fn operate(&mut self, session: SessionId, time: u64, operation: &[u8]) -> Outcome {
         let (index, next_timer) = (self.context.index(), self.context.next_timer);
         let commit = Commit { index, time, session, operation };
-        if let Some(extension) = claiming::<M>(operation) {
+        if let Some(extension) = claiming::<M>(operation).filter(|it| it.is_command(operation)) {
             return self.operate_extended(extension, commit).unwrap_or_else(Outcome::Denied);
         }
         let output = if let Ok(caller) = self.caller(session)
@@ -408,7 +422,7 @@ impl<M: StateMachine> Executor<M> {
         }
         let output = extension.apply(&mut self.machine, commit, &mut self.context);
         self.settle();
-        Ok(output.map_or(Outcome::Malformed, Outcome::Output))
+        Ok(self.context.declined.take().or(output).map_or(Outcome::Malformed, Outcome::Output))
     }
 
     /// Puts a feature level in use, as the entry of a configuration does.

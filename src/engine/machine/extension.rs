@@ -3,9 +3,9 @@
 
 use super::principals::Principals;
 use super::{Commit, Context, Sessions, StateMachine, Upkeep};
-use copycat_protocol::Index;
-use copycat_protocol::access::{AccessError, Rights};
+use copycat_protocol::access::{Access, AccessError, Rights};
 use copycat_protocol::audit::Subjects;
+use copycat_protocol::{Index, SessionId};
 
 /// The highest feature level that snapshots do not record. Up to it, the effect of a command never
 /// depends on the level.
@@ -30,6 +30,19 @@ pub trait Extension<M: StateMachine>: Sync {
 
     /// Adds the keys and locks of a command to an audit record.
     fn add_subjects(&self, command: &[u8], subjects: &mut Subjects);
+
+    /// Adds the keys and locks of a query of any kind to an audit record.
+    fn add_query_subjects(&self, query: &[u8], subjects: &mut Subjects);
+
+    /// Returns whether a command of any kind may have an answer of many kilobytes if it is applied
+    /// next. The result must be deterministic.
+    fn returns_much(
+        &self,
+        machine: &M,
+        command: &[u8],
+        session: SessionId,
+        context: &Context<M::Event>,
+    ) -> bool;
 
     /// Checks the rights that a command needs, before it is logged and when it is applied.
     ///
@@ -62,6 +75,12 @@ pub trait Extension<M: StateMachine>: Sync {
 
     /// Is called when [`Context::level`] has risen.
     fn upgrade(&self, machine: &mut M, context: &mut Context<M::Event>);
+
+    /// Is called for each configuration, with its members. Those that are available have `true`.
+    fn configure(&self, machine: &mut M, members: &[(u64, bool)], context: &mut Context<M::Event>);
+
+    /// Is called when roles or tokens have changed, with the tables before and after.
+    fn change_access(&self, machine: &mut M, tables: [&Access; 2], context: &mut Context<M::Event>);
 
     /// Returns the reason why a leader should not log a command of any kind, if there is one.
     /// `memory` is that of the smallest member in bytes. The result need not be deterministic.

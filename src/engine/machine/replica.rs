@@ -174,6 +174,7 @@ pub struct MachineType {
     mode: fn(&[u8]) -> Option<(CompactionMode, u32)>,
     frees: fn(&[u8]) -> bool,
     subjects: fn(&[u8], &mut Subjects),
+    query_subjects: fn(&[u8], &mut Subjects),
     is_query: fn(&[u8]) -> bool,
     is_declined: fn(&[u8]) -> bool,
 }
@@ -210,6 +211,11 @@ impl MachineType {
                     M::needs(&command, &mut |need| subjects.add_need(need));
                 }
             },
+            query_subjects: |query, subjects| {
+                if let Some(extension) = M::extension() {
+                    extension.add_query_subjects(query, subjects);
+                }
+            },
             is_query: is_query::<M>,
             is_declined: |output| M::extension().is_some_and(|it| it.is_declined(output)),
         }
@@ -236,6 +242,12 @@ impl MachineType {
     /// Adds the keys and locks that a command is about, if the machine accepts it.
     pub fn add_subjects(&self, operation: &[u8], subjects: &mut Subjects) {
         (self.subjects)(operation, subjects);
+    }
+
+    /// Adds the keys and locks that a query of the store is about.
+    #[doc(hidden)]
+    pub fn add_query_subjects(&self, query: &[u8], subjects: &mut Subjects) {
+        (self.query_subjects)(query, subjects);
     }
 
     /// Returns whether the bytes encode a command that the machine accepts.

@@ -1,13 +1,14 @@
 //! Applies the entries of sessions, and the commands whose repeats must have no effect.
 
-use super::{Executor, StateMachine};
+use super::extension::UNRECORDED_LEVEL;
+use super::{Codec, Executor, StateMachine};
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use crate::planted_here;
 use crate::sessions::{
-    Admission, Answer, CommandName, EndReason, KeepAlive, Outcome, Register, Session, Unregister,
-    hash, hash_of,
+    Admission, Answer, CommandName, EndReason, KeepAlive, Outcome, Pool, Register, Session,
+    Unregister, hash, hash_of,
 };
-use copycat_protocol::Settings;
+use copycat_protocol::{SessionId, Settings};
 use copycat_storage::EntryRef;
 
 impl<M: StateMachine> Executor<M> {
@@ -83,6 +84,29 @@ impl<M: StateMachine> Executor<M> {
         if planted_here!(self.context, KeysEndOnApplyOnly) { 0 } else { time }
     }
 
+    /// Returns whether the answer to a keyed command would crowd out those of other callers. A
+    /// leader can only estimate that. The last eighth of the table is reserved for small answers.
+    fn crowds_out(&self, key: &str, operation: &[u8], session: SessionId, time: u64) -> bool {
+        let Self { context, machine, .. } = self;
+        let Some(settings) = context.settings.filter(|_| context.level() > UNRECORDED_LEVEL) else {
+            return false;
+        };
+        let keys = &context.sessions.keys;
+        let bytes = settings.key_bytes.saturating_sub(keys.bytes_of(Pool::Registrations));
+        if keys.is_within_share(key, time, bytes / 8 * 7) {
+            return false;
+        }
+        // The refusal must not tell the size of a key to a caller without the right to it.
+        let is_allowed = || {
+            let caller = context.principal(context.token, time).ok();
+            caller.zip(M::Codec::decode(operation)).is_some_and(|(it, c)| it.check::<M>(&c).is_ok())
+        };
+        !keys.is_within_share(key, time, bytes)
+            || M::extension()
+                .is_some_and(|it| it.returns_much(machine, operation, session, context))
+                && is_allowed()
+    }
+
     pub(super) fn keyed(
         &mut self,
         entry: &EntryRef<'_>,
@@ -100,7 +124,10 @@ impl<M: StateMachine> Executor<M> {
         match self.context.sessions.keys.admit(key, hash, self.key_time(time)) {
             Admission::Repeat(answer) => answer,
             Admission::Refused(error) => Self::answer(entry, event_index, Outcome::Refused(error)),
-            Admission::New if self.is_full(kept, |settings| settings.key_bytes) => {
+            Admission::New
+                if self.is_full(kept, |settings| settings.key_bytes)
+                    || self.crowds_out(key, operation, session, time) =>
+            {
                 Self::answer(entry, event_index, Outcome::Overloaded)
             }
             Admission::New => {

@@ -2,6 +2,7 @@
 //! its client may not know yet that the session has ended.
 
 use super::{Local, Lock, LockMode};
+use crate::coordination::claim_bytes;
 use crate::{DelayState, Event, Output, Store, TimerData};
 use copycat_engine::SessionId;
 use copycat_engine::machine::{Context, TimerId, encode_operation};
@@ -42,6 +43,7 @@ impl Store {
             let Some(lock) = self.locks.get_mut(&*name) else { continue };
             let Some((token, _)) = lock.token(session) else { continue };
             let Some(holder) = lock.holders.remove(&token) else { continue };
+            self.claim_bytes -= holder.claim.bytes(&name) - claim_bytes(&name, None);
             let data = TimerData::EndDelay { lock: name.to_vec(), token };
             let timer = context.schedule(until, encode_operation(&data));
             let (mode, permits) = (holder.mode, holder.claim.permits);
@@ -64,6 +66,7 @@ impl Store {
             is_this.then(|| lock.delayed.remove(&token))
         };
         if self.locks.get_mut(name).and_then(delayed).is_some() {
+            self.claim_bytes -= claim_bytes(name, None);
             self.promote(name, context);
         }
     }
@@ -83,6 +86,7 @@ impl Store {
             return Output::LockNotFound;
         };
         context.cancel(timer);
+        self.claim_bytes -= claim_bytes(name, None);
         self.promote(name, context);
         Output::Revoked { token }
     }

@@ -23,6 +23,7 @@ impl Store {
         if mode == LockMode::Exclusive
             && let Some(holder) = self.locks.get_mut(name).and_then(|l| l.holders.remove(&token))
         {
+            self.claim_bytes -= holder.claim.bytes(name);
             token = self.grant(name, (session, LockMode::Shared, holder.claim), context);
             if !planted_here!(context, DowngradePromotesNobody) {
                 self.promote(name, context);

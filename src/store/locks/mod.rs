@@ -22,8 +22,12 @@
 mod circles;
 mod delays;
 mod downgrade;
+mod grants;
+pub(crate) mod hosts;
+mod memory;
 mod more;
 mod releases;
+mod requests;
 mod state;
 
 pub(super) use more::More;
@@ -38,8 +42,8 @@ use copycat_engine::SessionId;
 use copycat_engine::machine::{Context, Later, TimerId, encode_operation};
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use copycat_engine::planted_here;
-use copycat_protocol::access::{Right, Space};
 use delays::Delayed;
+use requests::Request;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -100,6 +104,9 @@ struct Waiter {
     wait: Wait,
     #[serde(skip)]
     claim: Claim,
+    /// From feature level 5 on, these replace `timer`, `wait` and the value of `claim`.
+    #[serde(skip)]
+    requests: Vec<Request>,
 }
 
 /// The waits with a timeout of one session in the queue.
@@ -161,17 +168,6 @@ impl Lock {
         let held = self.holders.values().filter(|h| h.session == session).map(|h| &h.claim);
         let waits = self.queue.iter().filter(|w| w.session == session).map(|w| &w.claim);
         held.chain(waits).next().map(|claim| claim.permits)
-    }
-
-    /// Sets the value that the holder with this token gives the lock. Returns whether it changed.
-    fn set_value(&mut self, token: u64, value: LockValue, index: u64) -> bool {
-        let Some(holder) = self.holders.get_mut(&token) else { return false };
-        if holder.claim.value.as_deref() == Some(&value) {
-            return false;
-        }
-        holder.claim.value = Some(Arc::new(value));
-        self.changed = Local(index);
-        true
     }
 
     /// Returns the session that shares the lock and waits to have it exclusively.
@@ -341,8 +337,8 @@ impl Store {
         let held = lock.token(session);
         if let Some((token, held)) = held {
             if held == mode || held == LockMode::Exclusive {
-                if wish.value.is_some_and(|value| lock.set_value(token, value, context.index())) {
-                    Self::touch_lock(&name, context);
+                if let Some(value) = wish.value {
+                    self.set_value(&name, token, value, context);
                 }
                 return Output::Granted { token, mode: held };
             }
@@ -389,25 +385,44 @@ impl Store {
         let place = place.unwrap_or_else(|| {
             let (since, wait) = (context.time(), Wait::default());
             let claim = Claim { permits, value: None };
-            lock.queue.insert(
-                last,
-                Waiter { session, mode, since, stays: false, timer: None, wait, claim },
-            );
+            let (stays, timer, requests) = (false, None, Vec::new());
+            self.claim_bytes += claim.bytes(&name);
+            let waiter = Waiter { session, mode, since, stays, timer, wait, claim, requests };
+            lock.queue.insert(last, waiter);
             self.waiting.insert((session, name.as_slice().into()));
             last
         });
+        self.part(session).locks.insert(name.as_slice().into());
+        let wish = Wish { mode, ..wish };
+        match self.is_extended {
+            true => self.add_request(&name, place, wish, context),
+            false => self.merge_request(&name, place, wish, context),
+        }
+    }
+
+    /// Merges a request into the waiter at a place, below feature level 5.
+    fn merge_request(
+        &mut self,
+        name: &[u8],
+        place: usize,
+        wish: Wish,
+        context: &mut Context<Event>,
+    ) -> Output {
+        let Some(lock) = self.locks.get_mut(name) else { return Output::LockNotFound };
         // From now on, snapshots contain the index of the last change, which must be the same on
         // all servers.
         if wish.value.is_some() && !lock.has_more() {
             lock.changed = Local(context.index());
-            Self::touch_lock(&name, context);
+            Self::touch_lock(name, context);
         }
         let waiter = &mut lock.queue[place];
         waiter.stays |= wish.queue;
+        self.claim_bytes -= waiter.claim.bytes(name);
         waiter.claim.value = wish.value.map(Arc::new).or(waiter.claim.value.take());
+        self.claim_bytes += waiter.claim.bytes(name);
         // A session that has asked for a shared lock and now wants it exclusively must not get less
         // than that.
-        if mode == LockMode::Exclusive {
+        if wish.mode == LockMode::Exclusive {
             waiter.mode = LockMode::Exclusive;
         }
         if wish.wait_ms > 0 {
@@ -415,7 +430,7 @@ impl Store {
                 context.cancel(timer);
             }
             let due = context.time().saturating_add(wish.wait_ms);
-            let data = TimerData::GiveUp { lock: name.clone(), session };
+            let data = TimerData::GiveUp { lock: name.to_vec(), session: waiter.session };
             waiter.timer = Some(context.schedule(due, encode_operation(&data)));
             if !wish.old {
                 waiter.wait.index = context.index();
@@ -424,92 +439,7 @@ impl Store {
                 waiter.wait.later.drain(..forgotten);
             }
         }
-        let view = lock.brief(&name);
-        self.part(session).locks.insert(name.into());
-        Output::Queued { position: place as u64 + 1, view }
-    }
-
-    /// Grants a lock. Returns the fencing token.
-    fn grant(
-        &mut self,
-        name: &[u8],
-        (session, mode, mut claim): (SessionId, LockMode, Claim),
-        context: &mut Context<Event>,
-    ) -> u64 {
-        let token = context.index().max(self.last_token + 1);
-        self.last_token = token;
-        let since = context.time();
-        let lock = self.locks.entry(name.to_vec()).or_default();
-        #[cfg(feature = "planted-bugs")]
-        let token = if planted_here!(context, TokenPerLock) {
-            lock.grants += 1;
-            lock.grants
-        } else {
-            token
-        };
-        if mode == LockMode::Exclusive {
-            // Only this session is left, which has shared the lock.
-            let shared = std::mem::take(&mut lock.holders).into_values().next();
-            claim.value = claim.value.or(shared.and_then(|shared| shared.claim.value));
-        }
-        lock.holders.insert(token, Holder { session, mode, since, claim });
-        lock.changed = Local(context.index());
-        Self::touch_lock(name, context);
-        self.part(session).locks.insert(name.into());
-        token
-    }
-
-    /// Grants a lock to the waiters whose turn it is. Removes a lock that has neither holders nor
-    /// waiters.
-    fn promote(&mut self, name: &[u8], context: &mut Context<Event>) {
-        let awaited = self.locks.get(name).filter(|lock| !lock.queue.is_empty());
-        let mut free = awaited.map_or(0, Lock::free_permits);
-        while let Some(lock) = self.locks.get_mut(name)
-            && let Some(first) = lock.queue.front()
-            && lock.admits(first.session, first.mode)
-            && first.claim.permits <= free
-        {
-            let session = first.session;
-            if context.is_open(session) && !context.may(session, Right::Write, Space::Locks, name) {
-                self.leave_queue(name, session, context);
-                self.notify(session, Event::LockLost { lock: name.to_vec(), token: 0 }, context);
-                continue;
-            }
-            let Some(Waiter { mode, stays, timer, wait, claim, .. }) = lock.queue.pop_front()
-            else {
-                break;
-            };
-            self.waiting.remove(&(session, name.into()));
-            context.touch(&[&wait_topic(name, session)]);
-            if let Some(timer) = timer {
-                context.cancel(timer);
-            }
-            // The entry that ends the leaving session ends this one too. Its own release follows.
-            if !context.is_open(session) && !planted_here!(context, LockToEnded) {
-                continue;
-            }
-            free -= claim.permits;
-            let token = self.grant(name, (session, mode, claim), context);
-            tell(wait, &Output::Granted { token, mode }, context);
-            if stays {
-                self.notify(
-                    session,
-                    Event::LockAcquired { lock: name.to_vec(), token, mode },
-                    context,
-                );
-            }
-            if planted_here!(context, PromotesOnlyOne) {
-                break;
-            }
-        }
-        if self.locks.get(name).is_some_and(Lock::is_free) {
-            self.locks.remove(name);
-            self.freed.0.note(name.into(), context.index());
-        }
-        // A change of the queue ends the wait of no observer.
-        if self.locks.get(name).is_none_or(|lock| lock.changed.0 == context.index()) {
-            Self::touch_lock(name, context);
-        }
+        Output::Queued { position: place as u64 + 1, view: lock.brief(name) }
     }
 
     /// Removes a session from a lock, as a holder and from the queue. Returns whether it held the
@@ -525,7 +455,7 @@ impl Store {
             return self.leave_queue(name, session, context).then_some(false);
         };
         let waits = lock.upgrading() == Some(session);
-        lock.holders.remove(&token);
+        self.claim_bytes -= lock.holders.remove(&token)?.claim.bytes(name);
         lock.changed = Local(context.index());
         if !waits || !self.leave_queue(name, session, context) {
             self.forget_lock(name, session);
@@ -541,14 +471,13 @@ impl Store {
         session: SessionId,
         context: &mut Context<Event>,
     ) -> bool {
-        let Some(lock) = self.locks.get_mut(name) else { return false };
-        let Some(place) = lock.position(session) else { return false };
-        let Some(Waiter { timer, wait, .. }) = lock.queue.remove(place) else { return false };
-        self.waiting.remove(&(session, name.into()));
-        context.touch(&[&wait_topic(name, session)]);
-        if let Some(timer) = timer {
-            context.cancel(timer);
-        }
+        let Some(place) = self.position(name, session) else { return false };
+        let ended = self.take_requests(name, place, |_| true, context);
+        let Some(Waiter { wait, .. }) = self.take_waiter(name, place, context) else {
+            return false;
+        };
+        self.tell_ended(name, (session, place), ended, context);
+        let Some(lock) = self.locks.get(name) else { return false };
         if !wait.later.is_empty() {
             tell(
                 wait,
@@ -560,6 +489,27 @@ impl Store {
             self.forget_lock(name, session);
         }
         true
+    }
+
+    fn position(&self, name: &[u8], session: SessionId) -> Option<usize> {
+        self.locks.get(name)?.position(session)
+    }
+
+    /// Takes a waiter out of its queue. Its requests must have been taken.
+    fn take_waiter(
+        &mut self,
+        name: &[u8],
+        place: usize,
+        context: &mut Context<Event>,
+    ) -> Option<Waiter> {
+        let waiter = self.locks.get_mut(name)?.queue.remove(place)?;
+        self.claim_bytes -= waiter.claim.bytes(name);
+        self.waiting.remove(&(waiter.session, name.into()));
+        context.touch(&[&wait_topic(name, waiter.session)]);
+        if let Some(timer) = waiter.timer {
+            context.cancel(timer);
+        }
+        Some(waiter)
     }
 
     /// Removes a lock from the part of a session that neither holds it nor waits for it any more.

@@ -1,6 +1,6 @@
 //! Releases of locks, changes of their values, and the ends of waits without a grant.
 
-use super::{Lock, tell};
+use super::{Local, Lock, Request, tell};
 use crate::{Context, Event, LockValue, Output, SessionId, Store, TimerId};
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use copycat_engine::planted_here;
@@ -51,13 +51,33 @@ impl Store {
         };
         match (lock.token(session), token) {
             (Some((own, mode)), token) if token.is_none_or(|token| token == own) => {
-                if lock.set_value(own, value, context.index()) {
-                    Self::touch_lock(name, context);
-                }
+                self.set_value(name, own, value, context);
                 Output::Granted { token: own, mode }
             }
             (_, Some(_)) => Output::TokenStale { holders: lock.holders() },
             _ => Output::LockNotFound,
+        }
+    }
+
+    /// Sets the value that the holder with this token gives a lock.
+    pub(super) fn set_value(
+        &mut self,
+        name: &[u8],
+        token: u64,
+        value: LockValue,
+        context: &mut Context<Event>,
+    ) {
+        let Some(lock) = self.locks.get_mut(name) else { return };
+        let Some(holder) = lock.holders.get_mut(&token) else { return };
+        if holder.claim.value.as_deref() != Some(&value) {
+            self.claim_bytes -= holder.claim.bytes(name);
+            holder.claim.value = Some(Arc::new(value));
+            self.claim_bytes += holder.claim.bytes(name);
+            lock.changed = Local(context.index());
+            Self::touch_lock(name, context);
+        }
+        if lock.queue.front().is_some_and(|first| first.session == holder.session) {
+            self.supersede_values(name, context.index());
         }
     }
 
@@ -78,9 +98,9 @@ impl Store {
         Output::Revoked { token }
     }
 
-    /// Removes a session from the queue and notifies it. If `wait` is given, it must be the entry
-    /// of the session's latest wait: that wait then ends as if it had timed out, without an event,
-    /// because its caller has gone.
+    /// Removes a session from the queue and notifies it. If `wait` is given, only the wait of
+    /// that entry ends, as if it had timed out and without an event, because its caller has gone.
+    /// Below feature level 5, it must be the session's latest wait.
     pub(crate) fn dismiss(
         &mut self,
         name: &[u8],
@@ -88,6 +108,13 @@ impl Store {
         wait: Option<u64>,
         context: &mut Context<Event>,
     ) -> Output {
+        if let Some(index) = wait.filter(|_| self.is_extended) {
+            if !self.end_requests(name, session, |it| it.is_wait_of(index), context) {
+                return Output::LockNotFound;
+            }
+            self.promote(name, context);
+            return Output::Dismissed;
+        }
         let waiter =
             self.locks.get(name).and_then(|lock| lock.queue.iter().find(|w| w.session == session));
         if waiter.is_none_or(|w| wait.is_some_and(|wait| w.wait.index != wait || w.stays)) {
@@ -109,11 +136,32 @@ impl Store {
         timer: TimerId,
         context: &mut Context<Event>,
     ) {
-        let Some(lock) = self.locks.get_mut(name) else { return };
+        if planted_here!(context, WaitsForEver) {
+            return;
+        }
+        let is_this = |request: &Request| request.deadline.is_some_and(|it| it.timer == timer);
+        let may_unblock = match self.is_extended {
+            true => self.end_requests(name, session, is_this, context),
+            false => self.end_merged_wait(name, session, timer, context),
+        };
+        if may_unblock && !planted_here!(context, GiveUpPromotesNobody) {
+            self.promote(name, context);
+        }
+    }
+
+    /// Ends the waits of a session below feature level 5. Returns whether it has left the queue.
+    fn end_merged_wait(
+        &mut self,
+        name: &[u8],
+        session: SessionId,
+        timer: TimerId,
+        context: &mut Context<Event>,
+    ) -> bool {
+        let Some(lock) = self.locks.get_mut(name) else { return false };
         let Some(waiter) =
             lock.queue.iter_mut().find(|w| w.session == session && w.timer == Some(timer))
         else {
-            return;
+            return false;
         };
         waiter.timer = None;
         if waiter.stays {
@@ -127,12 +175,9 @@ impl Store {
                     context,
                 );
             }
-        } else if !planted_here!(context, WaitsForEver) {
-            self.leave_queue(name, session, context);
-            if !planted_here!(context, GiveUpPromotesNobody) {
-                self.promote(name, context);
-            }
+            return false;
         }
+        self.leave_queue(name, session, context)
     }
 
     /// Releases all locks of a session that has ended, and removes it from all queues.

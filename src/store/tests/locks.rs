@@ -22,7 +22,12 @@ impl Machine {
 
     /// Applies an entry with a numbered command, or a repeat of one. Returns the whole answer and
     /// its decoded output.
-    fn numbered(&mut self, session: SessionId, sequence: u64, command: &Command) -> (Told, Output) {
+    pub(super) fn numbered(
+        &mut self,
+        session: SessionId,
+        sequence: u64,
+        command: &Command,
+    ) -> (Told, Output) {
         let (index, time, data) = (self.0.applied() + 1, self.1, &encode_operation(command));
         let entry = EntryRef {
             index,
@@ -37,7 +42,12 @@ impl Machine {
         said(self.0.apply(entry).expect("a known kind").answers.pop())
     }
 
-    fn keyed(&mut self, session: SessionId, key: &str, command: &Command) -> (Told, Output) {
+    pub(super) fn keyed(
+        &mut self,
+        session: SessionId,
+        key: &str,
+        command: &Command,
+    ) -> (Told, Output) {
         let keyed =
             Keyed { key: key.into(), operation: encode_operation(command), window_ms: 10_000 };
         let (index, time, data) = (self.0.applied() + 1, self.1, &keyed.encode());
@@ -46,7 +56,7 @@ impl Machine {
         said(self.0.apply(entry).expect("a known kind").answers.pop())
     }
 
-    fn view(&self) -> LockView {
+    pub(super) fn view(&self) -> LockView {
         match self.ask(&Query::Lock { lock: LOCK.to_vec() }) {
             Answer::Lock(Some(view)) => view,
             other => panic!("{other:?}"),
@@ -60,11 +70,11 @@ impl Machine {
         }
     }
 
-    fn waiting(&self) -> Vec<SessionId> {
+    pub(super) fn waiting(&self) -> Vec<SessionId> {
         self.view().queue.iter().map(|waiter| waiter.session).collect()
     }
 
-    fn holding(&self) -> Vec<SessionId> {
+    pub(super) fn holding(&self) -> Vec<SessionId> {
         self.view().holders.iter().map(|holder| holder.session).collect()
     }
 

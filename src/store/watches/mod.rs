@@ -4,9 +4,11 @@
 //! names exactly its watches. `lengths` counts the watched prefixes by their length.
 
 pub(super) mod resync;
+mod rights;
 
 use super::{Event, Output, Target};
 use super::{Record, Store};
+use crate::coordination::watch_bytes;
 use copycat_engine::SessionId;
 use copycat_engine::machine::{Context, GREAT_EFFORT};
 use copycat_protocol::access::{Right, Space};
@@ -34,6 +36,8 @@ pub(super) struct Watches {
     by_prefix: BTreeMap<Vec<u8>, Watchers>,
     lengths: BTreeMap<usize, usize>,
     pub(super) resyncs: Resyncs,
+    /// The memory of all watches in bytes.
+    pub(super) bytes: u64,
 }
 
 /// A change of a key.
@@ -124,6 +128,7 @@ impl Watches {
         target: &Target,
         values: bool,
     ) {
+        self.bytes += watch_bytes(target);
         self.of(target).insert(session, Watcher { watch, values });
     }
 
@@ -140,6 +145,7 @@ impl Watches {
     }
 
     fn remove(&mut self, session: SessionId, target: &Target) {
+        self.bytes -= watch_bytes(target);
         let watchers = self.of(target);
         watchers.remove(&session);
         if !watchers.is_empty() {
@@ -200,6 +206,7 @@ impl Store {
             self.last_watch = watcher.watch;
         }
         let watch = watcher.watch;
+        self.watches.bytes += if created { watch_bytes(&target) } else { 0 };
         self.watches.resyncs.note_watch();
         self.part(session).watches.insert(watch, (target, values));
         Output::Watching { watch, created }

@@ -1,0 +1,137 @@
+//! Grants of locks, at once or from the queue.
+
+use super::requests::{Request, covers};
+use super::{Claim, Holder, Local, Lock, Wait, Waiter, tell};
+use crate::{Context, Event, LockMode, Output, SessionId, Store};
+#[allow(unused_imports)] // without planted bugs the macro expands to `false`
+use copycat_engine::planted_here;
+use copycat_protocol::access::{Right, Space};
+use std::sync::Arc;
+
+/// The number of unacknowledged events from which a session without watches gets none for its waits
+/// with a timeout. A client that reads only replies would otherwise lose its session to a full
+/// queue. Part of the replicated state.
+const BACKLOG: u64 = 256;
+
+impl Lock {
+    /// Returns the mode in which the first waiter can have the lock, apart from permits. Its later
+    /// request for the exclusive lock does not hold up an earlier one to share it.
+    fn offer(&self, first: &Waiter) -> Option<LockMode> {
+        let earliest = first.requests.first().map(|request| request.mode);
+        [first.mode].into_iter().chain(earliest).find(|&mode| self.admits(first.session, mode))
+    }
+}
+
+impl Store {
+    /// Grants a lock. Returns the fencing token.
+    pub(super) fn grant(
+        &mut self,
+        name: &[u8],
+        (session, mode, mut claim): (SessionId, LockMode, Claim),
+        context: &mut Context<Event>,
+    ) -> u64 {
+        let token = context.index().max(self.last_token + 1);
+        self.last_token = token;
+        let since = context.time();
+        let lock = self.locks.entry(name.to_vec()).or_default();
+        #[cfg(feature = "planted-bugs")]
+        let token = if planted_here!(context, TokenPerLock) {
+            lock.grants += 1;
+            lock.grants
+        } else {
+            token
+        };
+        if mode == LockMode::Exclusive {
+            // Only this session is left, which has shared the lock.
+            let shared = std::mem::take(&mut lock.holders).into_values().next();
+            self.claim_bytes -= shared.as_ref().map_or(0, |it| it.claim.bytes(name));
+            claim.value = claim.value.or(shared.and_then(|shared| shared.claim.value));
+        }
+        self.claim_bytes += claim.bytes(name);
+        lock.holders.insert(token, Holder { session, mode, since, claim });
+        lock.changed = Local(context.index());
+        Self::touch_lock(name, context);
+        self.part(session).locks.insert(name.into());
+        token
+    }
+
+    /// Grants a lock to the waiters whose turn it is. Removes a lock that has neither holders nor
+    /// waiters.
+    pub(super) fn promote(&mut self, name: &[u8], context: &mut Context<Event>) {
+        let awaited = self.locks.get(name).filter(|lock| !lock.queue.is_empty());
+        let (mut free, now) = (awaited.map_or(0, Lock::free_permits), context.time());
+        let is_over = |request: &Request| request.deadline.is_some_and(|it| it.due <= now);
+        while let Some(lock) = self.locks.get(name)
+            && let Some(first) = lock.queue.front()
+        {
+            let (session, permits) = (first.session, first.claim.permits);
+            // A timer fires only after the operation of its entry, and after earlier timers.
+            if first.requests.iter().any(is_over) {
+                self.end_requests(name, session, is_over, context);
+                continue;
+            }
+            let Some(mode) = lock.offer(first).filter(|_| permits <= free) else { break };
+            let is_whole = mode == first.mode;
+            if context.is_open(session) && !context.may(session, Right::Write, Space::Locks, name) {
+                self.leave_queue(name, session, context);
+                self.notify(session, Event::LockLost { lock: name.to_vec(), token: 0 }, context);
+                continue;
+            }
+            let (claim, wait, stays) = self.take_turn(name, mode, is_whole, context);
+            // The entry that ends the leaving session ends this one too. Its own release follows.
+            if !context.is_open(session) && !planted_here!(context, LockToEnded) {
+                continue;
+            }
+            free -= permits;
+            let token = self.grant(name, (session, mode, claim), context);
+            tell(wait, &Output::Granted { token, mode }, context);
+            if stays || self.is_extended && self.reads_events(session, context) {
+                let event = Event::LockAcquired { lock: name.to_vec(), token, mode };
+                self.notify(session, event, context);
+            }
+            if planted_here!(context, PromotesOnlyOne) {
+                break;
+            }
+        }
+        if self.locks.get(name).is_some_and(Lock::is_free) {
+            self.locks.remove(name);
+            self.freed.0.note(name.into(), context.index());
+        }
+        // A change of the queue ends the wait of no observer.
+        if self.locks.get(name).is_none_or(|lock| lock.changed.0 == context.index()) {
+            Self::touch_lock(name, context);
+        }
+    }
+
+    /// Takes the first waiter's requests that a grant in this mode satisfies, and with `is_whole`
+    /// the waiter too. Returns their claim, their waits, and whether any of them had no timeout.
+    fn take_turn(
+        &mut self,
+        name: &[u8],
+        mode: LockMode,
+        is_whole: bool,
+        context: &mut Context<Event>,
+    ) -> (Claim, Wait, bool) {
+        let mut granted = self.take_requests(name, 0, |it| covers(mode, it.mode), context);
+        let waiter = if is_whole { self.take_waiter(name, 0, context) } else { None };
+        let (mut claim, mut wait, mut stays) =
+            waiter.map(|it| (it.claim, it.wait, it.stays)).unwrap_or_default();
+        granted.sort_by_key(|request| request.index);
+        for request in granted {
+            stays |= request.deadline.is_none();
+            wait.later.extend(request.later);
+            if let Some(value) = request.value {
+                claim.value = Some(Arc::new(value));
+                if !is_whole {
+                    self.supersede_values(name, request.index);
+                }
+            }
+        }
+        (claim, wait, stays)
+    }
+
+    fn reads_events(&self, session: SessionId, context: &Context<Event>) -> bool {
+        self.parts.get(&session).is_some_and(|part| !part.watches.is_empty())
+            || !context.has_backlog(session, BACKLOG)
+    }
+}

@@ -1,0 +1,95 @@
+//! Waits that end with their client's connection to a server. A server that crashes or is cut off
+//! cannot withdraw them, so each names its server.
+
+use super::Request;
+use crate::{Command, Context, Event, SessionId, Store, bounds};
+use copycat_engine::machine::{Commit, StateMachine, encode_operation};
+use copycat_extension::waits::{Host, Ticket};
+use std::sync::Arc;
+
+/// Decodes a request for a lock, and returns it after the lock's name.
+pub(crate) fn lock_request(request: &[u8]) -> Option<(Vec<u8>, Command)> {
+    let command = bounds::decode(request)?;
+    let (Command::Acquire { lock, .. } | Command::Claim { lock, .. }) = &command else {
+        return None;
+    };
+    Some((lock.clone(), command))
+}
+
+impl Request {
+    fn is_at(&self, hosts: impl Fn(Host) -> bool) -> bool {
+        self.ticket.is_some_and(|ticket| hosts(ticket.host))
+    }
+}
+
+impl Store {
+    /// Applies an encoded request, and gives its wait a ticket. Returns the encoded output.
+    pub(crate) fn hosted_wait(
+        &mut self,
+        session: SessionId,
+        ticket: Ticket,
+        request: &[u8],
+        context: &mut Context<Event>,
+    ) -> Option<Vec<u8>> {
+        let (name, operation) = lock_request(request)?;
+        let (index, time) = (context.index(), context.time());
+        let output = self.apply(Commit { index, time, session, operation }, context);
+        if let crate::Output::Queued { position, .. } = output {
+            self.change_requests(&name, usize::try_from(position - 1).ok()?, |waiter| {
+                if let Some(wait) = waiter.requests.last_mut().filter(|it| it.is_wait_of(index)) {
+                    wait.ticket = Some(ticket);
+                }
+            });
+        }
+        Some(encode_operation(&output))
+    }
+
+    pub(crate) fn end_wait(
+        &mut self,
+        name: &[u8],
+        session: SessionId,
+        ticket: Ticket,
+        context: &mut Context<Event>,
+    ) {
+        if self.end_requests(name, session, |it| it.ticket == Some(ticket), context) {
+            self.promote(name, context);
+        }
+    }
+
+    /// Returns the locks and sessions that have waits at these hosts, in the order of the queues.
+    pub(crate) fn hosted(&self, hosts: impl Fn(Host) -> bool) -> Vec<(Arc<[u8]>, SessionId)> {
+        let mut found = Vec::new();
+        for name in self.awaited() {
+            let waiters = self.locks.get(&*name).into_iter().flat_map(|lock| &lock.queue);
+            let there = waiters.filter(|waiter| waiter.requests.iter().any(|it| it.is_at(&hosts)));
+            found.extend(there.map(|waiter| (name.clone(), waiter.session)));
+        }
+        found
+    }
+
+    /// Ends all waits at these hosts. None of them gets a lock through the end of another.
+    pub(crate) fn end_hosted(
+        &mut self,
+        hosts: impl Fn(Host) -> bool,
+        context: &mut Context<Event>,
+    ) {
+        for queue in self.hosted(&hosts).chunk_by(|a, b| a.0 == b.0) {
+            for (name, session) in queue {
+                self.end_requests(name, *session, |it| it.is_at(&hosts), context);
+            }
+            self.promote(&queue[0].0, context);
+        }
+    }
+
+    /// Ends the waits at all servers but the available members.
+    pub(crate) fn end_waits_of_absent(
+        &mut self,
+        members: &[(u64, bool)],
+        context: &mut Context<Event>,
+    ) {
+        self.absences.retain(|&server, _| members.contains(&(server, true)));
+        let absent = members.iter().filter(|(_, is_available)| !is_available);
+        self.absences.extend(absent.map(|&(server, _)| (server, context.index())));
+        self.end_hosted(|host| !members.contains(&(host.server, true)), context);
+    }
+}

@@ -1,0 +1,292 @@
+//! The requests of a session in a lock's queue, from feature level 5 on. They share one place, but
+//! each has its own mode, value and end.
+//!
+//! # Invariants
+//! - A waiter has at least one request, and at most one without a deadline for each mode.
+//! - Its `mode` is the strongest of their modes, and it `stays` if any of them has no deadline.
+//! - No request has a value that is older than the one which its session has as a holder.
+
+use super::{Lock, Waiter, Wish, wait_topic};
+use crate::{Context, Event, LockMode, LockPlace, LockValue, Output, SessionId, Store, TimerData};
+use copycat_engine::machine::{
+    Later, SnapshotError, SnapshotReader, SnapshotWriter, TimerId, encode_operation,
+};
+use copycat_extension::waits::Ticket;
+use copycat_protocol::access::{Right, Space};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::mem::take;
+use std::sync::Arc;
+
+/// The number of requests at one place from which further waits end at once. Part of the replicated
+/// state.
+const REQUESTS: usize = 1024;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Deadline {
+    /// The log time from which the request is over.
+    pub(super) due: u64,
+    pub(super) timer: TimerId,
+}
+
+/// A pending request. A command that both waits and stays in the queue makes two. The serialized
+/// form is part of the snapshot format.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Request {
+    /// The index of its entry, or of the last repeat that brought a value.
+    pub(super) index: u64,
+    pub(super) mode: LockMode,
+    pub(super) value: Option<LockValue>,
+    pub(super) deadline: Option<Deadline>,
+    /// The commands whose repeats will learn how it ended.
+    pub(super) later: Vec<Later>,
+    pub(super) ticket: Option<Ticket>,
+}
+
+impl Request {
+    fn new(index: u64, mode: LockMode, value: Option<LockValue>) -> Self {
+        Self { index, mode, value, deadline: None, later: Vec::new(), ticket: None }
+    }
+
+    /// Returns whether this is a wait that the entry at an index began.
+    pub(super) fn is_wait_of(&self, index: u64) -> bool {
+        self.index == index && self.deadline.is_some()
+    }
+}
+
+/// Returns whether a lock in the mode `held` satisfies a request for `asked`.
+pub(super) fn covers(held: LockMode, asked: LockMode) -> bool {
+    held == LockMode::Exclusive || asked == LockMode::Shared
+}
+
+/// Returns the length of a wait. It must end while its idempotency key is kept. That bound is not
+/// in the command, whose retry has to be equal even if the setting has changed.
+fn length(wait_ms: u64, context: &Context<Event>) -> u64 {
+    let window = context.settings().filter(|_| context.is_keyed()).map(|it| it.idempotency_window);
+    let most = window.and_then(|window| u64::try_from(window.as_millis() / 2).ok());
+    wait_ms.min(most.unwrap_or(u64::MAX))
+}
+
+impl Waiter {
+    /// Returns whether the session stays in the queue until it has the lock in at least this mode.
+    fn stays_for(&self, mode: LockMode) -> bool {
+        self.requests.iter().any(|it| it.deadline.is_none() && covers(it.mode, mode))
+    }
+
+    fn add_stay(&mut self, new: Request) {
+        match self.requests.iter_mut().find(|it| it.deadline.is_none() && it.mode == new.mode) {
+            Some(same) if new.value.is_some() => *same = new,
+            Some(_) => {}
+            None => self.requests.push(new),
+        }
+    }
+
+    /// Turns the merged request of a lower feature level into separate ones.
+    fn convert(&mut self) {
+        let (wait, mut value) =
+            (take(&mut self.wait), self.claim.value.take().map(Arc::unwrap_or_clone));
+        if self.stays {
+            self.add_stay(Request::new(wait.index, self.mode, value.take()));
+        }
+        if let Some(timer) = self.timer.take() {
+            // Only the timer knows when it is due.
+            let (deadline, later) = (Some(Deadline { due: u64::MAX, timer }), wait.later);
+            let request = Request::new(wait.index, self.mode, value);
+            self.requests.push(Request { deadline, later, ..request });
+        }
+    }
+}
+
+impl Lock {
+    fn waiter(&self, session: SessionId) -> Option<(usize, &Waiter)> {
+        self.queue.iter().enumerate().find(|(_, waiter)| waiter.session == session)
+    }
+
+    pub(crate) fn write_requests(&self, writer: &mut SnapshotWriter) {
+        self.queue.iter().for_each(|waiter| writer.write(&waiter.requests));
+    }
+}
+
+impl Store {
+    /// Returns the names of the locks that have waiters.
+    pub(super) fn awaited(&self) -> BTreeSet<Arc<[u8]>> {
+        self.waiting.iter().map(|(_, name)| name.clone()).collect()
+    }
+
+    pub(crate) fn read_requests(
+        &mut self,
+        reader: &mut SnapshotReader<'_>,
+    ) -> Result<(), SnapshotError> {
+        for name in self.awaited() {
+            for waiter in self.locks.get_mut(&*name).into_iter().flat_map(|it| &mut it.queue) {
+                waiter.requests = reader.read()?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives all waiters their requests when feature level 5 comes into use.
+    pub(crate) fn convert_waiters(&mut self) {
+        for name in self.awaited() {
+            let waiters = self.locks.get_mut(&*name).into_iter().flat_map(|it| &mut it.queue);
+            waiters.for_each(Waiter::convert);
+        }
+        self.recount_claims();
+    }
+
+    /// Changes the requests of the waiter at a place, and updates all that follows from them. Does
+    /// nothing below feature level 5.
+    pub(super) fn change_requests<T: Default>(
+        &mut self,
+        name: &[u8],
+        place: usize,
+        change: impl FnOnce(&mut Waiter) -> T,
+    ) -> T {
+        let lock = self.locks.get_mut(name).filter(|_| self.is_extended);
+        let Some(waiter) = lock.and_then(|it| it.queue.get_mut(place)) else { return T::default() };
+        let bytes = |waiter: &Waiter| waiter.requests.iter().map(|it| it.bytes(name)).sum::<u64>();
+        self.claim_bytes -= bytes(waiter);
+        let result = change(waiter);
+        self.claim_bytes += bytes(waiter);
+        let shares = waiter.requests.iter().all(|it| it.mode == LockMode::Shared);
+        waiter.mode = if shares { LockMode::Shared } else { LockMode::Exclusive };
+        waiter.stays = waiter.stays_for(LockMode::Shared);
+        result
+    }
+
+    /// Adds a request that cannot be granted to the waiter at a place.
+    pub(super) fn add_request(
+        &mut self,
+        name: &[u8],
+        place: usize,
+        wish: Wish,
+        context: &mut Context<Event>,
+    ) -> Output {
+        let Wish { mode, wait_ms, queue, old, mut value, .. } = wish;
+        let (waits, stays) = self.change_requests(name, place, |waiter| {
+            // A try of a session that stays in the queue anyway repeats that request.
+            let stays = queue || wait_ms == 0 && waiter.stays_for(mode);
+            if stays {
+                waiter.add_stay(Request::new(context.index(), mode, value.take()));
+            }
+            let waits = wait_ms > 0 && waiter.requests.len() < REQUESTS;
+            if waits {
+                let due = context.time().saturating_add(length(wait_ms, context));
+                let data = TimerData::GiveUp { lock: name.to_vec(), session: waiter.session };
+                let timer = context.schedule(due, encode_operation(&data));
+                waiter.requests.push(Request {
+                    deadline: Some(Deadline { due, timer }),
+                    later: context.later().filter(|_| !old).into_iter().collect(),
+                    ..Request::new(context.index(), mode, value)
+                });
+            }
+            (waits, stays)
+        });
+        let Some(lock) = self.locks.get(name) else { return Output::LockNotFound };
+        let (position, view) = (place as u64 + 1, lock.brief(name));
+        match (waits, stays) {
+            (false, false) => Output::Held { position, view },
+            (false, true) if wait_ms > 0 && !old => Output::Stays { position, view },
+            _ => Output::Queued { position, view },
+        }
+    }
+
+    /// Takes some requests from the waiter at a place, which may be left without any.
+    pub(super) fn take_requests(
+        &mut self,
+        name: &[u8],
+        place: usize,
+        which: impl Fn(&Request) -> bool,
+        context: &mut Context<Event>,
+    ) -> Vec<Request> {
+        self.change_requests(name, place, |waiter| {
+            let taken: Vec<_> = waiter.requests.extract_if(.., |it| which(it)).collect();
+            taken.iter().filter_map(|it| it.deadline).for_each(|it| context.cancel(it.timer));
+            // The removal of the waiter touches the topic otherwise.
+            if !waiter.requests.is_empty() {
+                context.touch(&[&wait_topic(name, waiter.session)]);
+            }
+            taken
+        })
+    }
+
+    /// Ends some requests of a session without a grant, and its place with the last one. Returns
+    /// whether there were any. It may then be the turn of others.
+    pub(super) fn end_requests(
+        &mut self,
+        name: &[u8],
+        session: SessionId,
+        which: impl Fn(&Request) -> bool,
+        context: &mut Context<Event>,
+    ) -> bool {
+        let found = self.locks.get(name).and_then(|lock| lock.waiter(session));
+        let found = found.filter(|(_, waiter)| waiter.requests.iter().any(&which));
+        let Some((place, waiter)) = found else { return false };
+        if waiter.requests.iter().all(&which) {
+            return self.leave_queue(name, session, context);
+        }
+        let ended = self.take_requests(name, place, which, context);
+        self.tell_ended(name, (session, place), ended, context);
+        true
+    }
+
+    /// Sets the answers to the repeats of requests that were not granted.
+    pub(super) fn tell_ended(
+        &self,
+        name: &[u8],
+        (session, place): (SessionId, usize),
+        ended: Vec<Request>,
+        context: &mut Context<Event>,
+    ) {
+        let Some(lock) = self.locks.get(name) else { return };
+        let waiter = lock.queue.get(place).filter(|waiter| waiter.session == session);
+        for Request { mode, later, .. } in ended.into_iter().filter(|it| !it.later.is_empty()) {
+            // A repeat gets its answer without a check of rights.
+            let (position, view) = match context.may(session, Right::Read, Space::Locks, name) {
+                true => (place as u64 + 1, lock.brief(name)),
+                false => (1, lock.some(name, 0)),
+            };
+            let output = match waiter.is_some_and(|waiter| waiter.stays_for(mode)) {
+                true => Output::Stays { position, view },
+                false => Output::Held { position, view },
+            };
+            for command in later {
+                context.answer(command, encode_operation(&output));
+            }
+        }
+    }
+
+    /// Drops the values that the first waiter has requested through an index.
+    pub(super) fn supersede_values(&mut self, name: &[u8], index: u64) {
+        self.change_requests(name, 0, |waiter| {
+            let earlier = waiter.requests.iter_mut().filter(|it| it.index <= index);
+            earlier.for_each(|it| it.value = None);
+        });
+    }
+
+    /// Returns the state of the wait that began at an index. See [`copycat_extension::Answer`].
+    pub(crate) fn place_of_wait(
+        &self,
+        name: &[u8],
+        (session, mode): (SessionId, LockMode),
+        index: u64,
+        is_due: bool,
+    ) -> LockPlace {
+        let nobody = Lock::default();
+        let lock = self.locks.get(name).unwrap_or(&nobody);
+        if let Some((token, mode)) = lock.token(session).filter(|&(_, held)| covers(held, mode)) {
+            return LockPlace::Holds { token, mode };
+        }
+        if let Some((place, waiter)) = lock.waiter(session) {
+            let position = place as u64 + 1;
+            let is_pending = waiter.requests.iter().any(|it| it.is_wait_of(index));
+            if waiter.stays_for(mode) && (is_due || !is_pending) {
+                return LockPlace::Waits { position, view: Some(lock.brief(name)) };
+            }
+            if is_pending {
+                return LockPlace::Waits { position, view: None };
+            }
+        }
+        LockPlace::Neither { view: lock.brief(name) }
+    }
+}
