@@ -40,6 +40,7 @@ impl Actors {
         };
         self.all[at].open.remove(&request);
         self.count("actors answered");
+        self.is_extended = model.is_extended();
         match (intent.what, &response.output) {
             (What::Register { timeout_ms, .. }, Outcome::Registered { session, .. }) => {
                 self.all[at] = Actor { session: *session, timeout_ms, ..Actor::default() };
@@ -68,7 +69,8 @@ impl Actors {
                 self.told(at, after, page, response.index, model)?;
             }
             (What::Close, Outcome::Closed) => self.all[at] = Actor::default(),
-            (What::KeepAlive { .. }, Outcome::KeptAlive { .. }) => {}
+            (What::KeepAlive { .. }, Outcome::KeptAlive { .. })
+            | (What::Extended(_), Outcome::Output(_)) => {}
             (what, output) => return Err(format!("MALFORMED: {output:?} answers {what:?}")),
         }
         Ok(Next::Done)

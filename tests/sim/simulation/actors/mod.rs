@@ -2,11 +2,12 @@
 //! polls for events, locks and guarded writes. Some clients die and are never heard of again.
 
 mod answers;
+mod waits;
 
 use crate::simulation::model::{EPHEMERAL, LOCKS, Model, OWN, SEMAPHORE};
 use crate::simulation::server::SimInput;
 use crate::simulation::tallies::{Counted, tally};
-use copycat_engine::machine::{Ask, StateMachine, encode_operation};
+use copycat_engine::machine::{Ask, CompactionMode, StateMachine, encode_operation};
 use copycat_engine::sessions::{KeepAlive, Submit};
 use copycat_engine::{Consistency, Input, Query, RequestId, SessionId};
 use copycat_store::{Command, Condition, LockMode, LockValue, Permits, Store, Target};
@@ -42,6 +43,7 @@ enum What {
         key: Option<String>,
         command: Command,
     },
+    Extended(copycat_extension::Command),
     KeepAlive {
         item: KeepAlive,
     },
@@ -82,6 +84,8 @@ pub(crate) struct Actor {
     dead: bool,
     /// Earlier requests with an idempotency key.
     keyed: Vec<Intent>,
+    /// The command that is to end its last wait early.
+    withdrawal: Option<copycat_extension::Command>,
 }
 
 #[derive(Debug, Default)]
@@ -94,6 +98,8 @@ pub(crate) struct Actors {
     /// True if event queues are so small that they overflow. Such runs also have downgrades, and
     /// requests that refuse deadlocks.
     pub(crate) limited: bool,
+    /// True once feature level 5 is known to be in use.
+    is_extended: bool,
     stopped: bool,
     /// The server that was last reported as the leader.
     pub(crate) leader: Option<u64>,
@@ -249,7 +255,10 @@ impl Actors {
                     return vec![self.request(at, Intent { since: time, ..old })];
                 }
             }
-            32..38 => begun.push(self.lock(at, rng)),
+            32..38 => {
+                let command = self.lock(at, rng);
+                begun.extend(self.around(at, command, rng));
+            }
             _ => {}
         }
         begun
@@ -286,11 +295,11 @@ impl Actors {
         }
     }
 
-    fn lock(&mut self, at: usize, rng: &mut Rng) -> What {
+    fn lock(&mut self, at: usize, rng: &mut Rng) -> Command {
         let which = rng.below(LOCKS.len() as u64) as usize;
         let lock: Vec<u8> = LOCKS[which].into();
         let held = self.all[at].tokens.get(&which).copied();
-        let command = if held.is_some() && rng.chance(1, 2) {
+        if held.is_some() && rng.chance(1, 2) {
             Command::Unlock { lock, token: held }
         } else if self.limited && held.is_some() && rng.chance(1, 3) {
             Command::Downgrade { lock, token: held }
@@ -306,8 +315,7 @@ impl Actors {
             } else {
                 Command::Acquire { lock, mode, wait_ms, queue }
             }
-        };
-        What::Command { sequence: 0, key: None, command }
+        }
     }
 
     /// Returns a request for permits, or a new value for the semaphore.
@@ -355,6 +363,16 @@ impl Actors {
                 session,
                 sequence: *sequence,
                 key: key.clone(),
+            },
+            What::Extended(command) => Submit::Command {
+                operation: copycat_extension::encode(command).into(),
+                mode: CompactionMode::Snapshot as u8,
+                session: match command {
+                    copycat_extension::Command::Wait { .. } => session,
+                    _ => 0,
+                },
+                sequence: 0,
+                key: None,
             },
             What::KeepAlive { item } => Submit::KeepAlive(*item),
             What::Close => Submit::Unregister { session },

@@ -2,6 +2,9 @@
 //! under test decides here what a repeat is, when a session has ended, who may hold a lock, or
 //! which events a session gets.
 
+mod locks;
+mod waits;
+
 use crate::simulation::circles;
 use crate::simulation::queues::Queues;
 use crate::simulation::tallies::Tallies;
@@ -9,9 +12,7 @@ use copycat_engine::machine::{Executor, decode_operation, decode_query_output, e
 use copycat_engine::sessions::{EndReason, KeepAlive, Keyed, Register, Unregister};
 use copycat_engine::{Index, Kind, SessionId, decode};
 use copycat_storage::EntryRef;
-use copycat_store::{
-    Answer, Command, HolderState, LockMode, LockState, Operation, Output, Permits, Query, Store,
-};
+use copycat_store::{Answer, Command, LockMode, LockState, Operation, Output, Query, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
@@ -76,7 +77,9 @@ pub(crate) struct Model {
     values: BTreeMap<(&'static str, SessionId), Vec<u8>>,
     /// The sessions that waited for each lock before the current entry, in the order of the queue.
     queues: BTreeMap<&'static str, Vec<SessionId>>,
-    /// The wait of each of these sessions.
+    /// The pending requests, once feature level 5 is in use.
+    requests: Option<waits::Requests>,
+    /// The wait of each of these sessions below that level.
     waits: BTreeMap<(&'static str, SessionId), Wait>,
     /// True if clocks jump, so that only the leader knows the time of a session.
     pub(crate) jumps: bool,
@@ -97,22 +100,6 @@ pub(crate) struct Model {
     pub(crate) repeats: u64,
     /// The number of commands of each kind of [`UPKEEP`].
     pub(crate) upkeep: BTreeMap<&'static str, u64>,
-}
-
-fn lock_state(executor: &Executor<Store>, name: &str) -> (Option<LockState>, Index) {
-    let query = Query::LockState { lock: name.into(), most: u64::MAX };
-    let answer = executor.query(&encode_operation(&query)).expect("a query");
-    match decode_query_output::<Store>(&answer) {
-        Some(Answer::LockState { lock, changed }) => (lock, changed),
-        other => panic!("not a lock: {other:?}"),
-    }
-}
-
-/// Returns the tokens of a lock's holders, with their values.
-fn held(lock: Option<&LockState>) -> Vec<(u64, Option<&[u8]>)> {
-    let holders = lock.into_iter().flat_map(|lock| &lock.holders);
-    let with_value = holders.map(|holder| (holder.token, holder.value.as_ref()));
-    with_value.map(|(token, value)| (token, value.map(|value| value.bytes.as_slice()))).collect()
 }
 
 fn lock_name(lock: &[u8]) -> Option<&'static str> {
@@ -204,6 +191,9 @@ impl Model {
                     }
                 }
             }
+            Some(Kind::Configuration) => {
+                self.configure(&decode(entry.data).map_err(|e| e.to_string())?);
+            }
             Some(Kind::Unregister) => ended = self.end(&entry, appended)?,
             Some(Kind::Command | Kind::KeyedCommand) => {
                 self.command(&entry, reference, appended)?;
@@ -270,67 +260,6 @@ impl Model {
         Ok(ended)
     }
 
-    /// Records what a session that expires had of its locks.
-    fn delay(&mut self, session: SessionId, until: u64) {
-        for (&name, (lock, _)) in &self.locks {
-            let holders = lock.iter().flat_map(|lock| &lock.holders);
-            let had = holders.filter(|holder| holder.session == session);
-            let had = had.map(|&HolderState { mode, permits, .. }| Delay { mode, permits, until });
-            self.delays.entry(name).or_default().extend(had);
-        }
-    }
-
-    /// Records a request for a lock that is carried out.
-    fn wish(&mut self, session: SessionId, command: &Command) {
-        let (lock, mode, wait_ms, queue, permits, value) = match command {
-            Command::Acquire { lock, mode, wait_ms, queue } => {
-                (lock, mode, wait_ms, queue, &None, &None)
-            }
-            Command::Claim { lock, mode, wait_ms, queue, permits, value, .. } => {
-                (lock, mode, wait_ms, queue, permits, value)
-            }
-            Command::Subscribe { .. } => return self.events.subscribed(session),
-            Command::SetLockValue { lock, token, value } => {
-                let Some(name) = lock_name(lock) else { return };
-                let own = self.holders.get(name).into_iter().flatten();
-                let own = own.into_iter().find(|(_, holder)| **holder == session);
-                if own.is_some_and(|(own, _)| token.is_none_or(|token| token == *own)) {
-                    self.values.insert((name, session), value.bytes.clone());
-                }
-                return;
-            }
-            _ => return,
-        };
-        let Some(name) = lock_name(lock) else { return };
-        let permits = permits.unwrap_or(Permits { limit: 0, count: 0 });
-        if let Some((Some(lock), _)) = self.locks.get(name) {
-            let held = lock.holders.iter().map(|holder| (holder.session, holder.permits));
-            let waits = lock.queue.iter().map(|waiter| (waiter.session, waiter.permits));
-            let own = held.chain(waits).find(|(of, _)| *of == session);
-            // Refused: another limit, or another number of permits.
-            if lock.limit != permits.limit || own.is_some_and(|(_, own)| own != permits.count) {
-                return;
-            }
-        }
-        if let Some(value) = value {
-            self.values.insert((name, session), value.bytes.clone());
-        }
-        // It is granted at once, even while the session waits to have the lock alone.
-        let shared = *mode == LockMode::Shared || permits.limit > 0;
-        if shared && self.had.get(name).is_some_and(|had| had.contains(&session)) {
-            return;
-        }
-        let waits = self.queues.get(name).is_some_and(|queue| queue.contains(&session));
-        let wait = self.waits.entry((name, session)).or_default();
-        if !waits {
-            *wait = Wait::default();
-        }
-        wait.stays |= queue;
-        if *wait_ms > 0 {
-            wait.until = Some(self.time + wait_ms);
-        }
-    }
-
     /// Returns true if this key is not known yet. From now on, it is kept until `end`.
     fn admit(&mut self, key: String, end: u64) -> bool {
         let known = self.keys.contains_key(&key);
@@ -365,6 +294,14 @@ impl Model {
             keyed.operation
         } else {
             entry.data.to_vec()
+        };
+        let (operation, ticket) = match copycat_extension::decode(&operation) {
+            Some(copycat_extension::Command::Wait { ticket, request }) => (request, Some(ticket)),
+            Some(other) => {
+                self.requests.iter_mut().for_each(|requests| requests.end_by(&other));
+                return Ok(());
+            }
+            None => (operation, None),
         };
         let command: Command =
             decode_operation(&operation).ok_or("MALFORMED: a command of ours")?;
@@ -403,7 +340,7 @@ impl Model {
             due &= self.holders.get(name).is_some_and(|holders| holders.contains_key(token));
         }
         if due {
-            self.wish(entry.session, &command);
+            self.wish((entry.session, entry.index), &command, ticket);
             self.tallies.apply(entry.index, &command);
         }
         self.tallies.check(entry.index, &command, reference)?;
@@ -421,152 +358,6 @@ impl Model {
             }
         }
         Ok(())
-    }
-
-    fn check_locks(&mut self, index: Index, reference: &Executor<Store>) -> Result<(), String> {
-        let mut granted = BTreeSet::new();
-        for name in LOCKS {
-            let (view, changed) = lock_state(reference, name);
-            let holders = view.as_ref().map_or(&[][..], |view| &view.holders);
-            let queue = view.as_ref().map_or(&[][..], |view| &view.queue);
-            if holders.len() > 1 && holders.iter().any(|h| h.mode == LockMode::Exclusive) {
-                return Err(format!("TWO HOLDERS: at {index} {view:?}"));
-            }
-            let known = self.holders.entry(name).or_default();
-            for holder in holders {
-                if known.get(&holder.token) == Some(&holder.session) {
-                    continue;
-                }
-                if holder.token <= self.last_token || !granted.insert(holder.token) {
-                    return Err(format!(
-                        "TOKEN {} after {}: at {index} {view:?}",
-                        holder.token, self.last_token
-                    ));
-                }
-            }
-            *known = holders.iter().map(|h| (h.token, h.session)).collect();
-            let sessions = holders.iter().map(|h| h.session).chain(queue.iter().map(|w| w.session));
-            if let Some(dead) =
-                sessions.into_iter().find(|session| !self.sessions.contains_key(session))
-            {
-                return Err(format!(
-                    "LOCK OF THE DEAD: at {index} session {dead} is over: {view:?}"
-                ));
-            }
-            let delays = self.delays.entry(name).or_default();
-            delays.retain(|delay| delay.until > self.time);
-            let taken = || {
-                let held = holders.iter().map(|holder| (holder.mode, holder.permits));
-                held.chain(delays.iter().map(|delay| (delay.mode, delay.permits)))
-            };
-            let limit = view.as_ref().map_or(0, |view| view.limit);
-            let out: u64 = taken().map(|(_, permits)| permits).sum();
-            if out > limit {
-                return Err(format!("PERMITS OVERDRAWN: at {index} {out} of {limit}: {view:?}"));
-            }
-            let shared = taken().all(|(mode, _)| mode == LockMode::Shared);
-            if !delays.is_empty() && !holders.is_empty() && !shared {
-                return Err(format!("NO DELAY: at {index}, before {delays:?} is over: {view:?}"));
-            }
-            let admits = |mode, permits| match limit {
-                0 => taken().next().is_none() || shared && mode == LockMode::Shared,
-                _ => out + permits <= limit,
-            };
-            if let Some(first) = queue.first().filter(|first| admits(first.mode, first.permits)) {
-                return Err(format!(
-                    "LOCK FOR NOBODY: at {index} session {} waits: {view:?}",
-                    first.session
-                ));
-            }
-            self.check_values(name, index, view.as_ref())?;
-            self.check_queue(name, index, view.as_ref())?;
-            self.check_change(name, index, (view, changed))?;
-        }
-        self.last_token = granted.last().copied().unwrap_or(self.last_token);
-        Ok(())
-    }
-
-    /// Checks that each holder of a semaphore has the value that it gave last.
-    fn check_values(
-        &mut self,
-        name: &'static str,
-        index: Index,
-        lock: Option<&LockState>,
-    ) -> Result<(), String> {
-        let sessions: BTreeSet<SessionId> = lock
-            .iter()
-            .flat_map(|l| {
-                let held = l.holders.iter().map(|holder| holder.session);
-                held.chain(l.queue.iter().map(|waiter| waiter.session))
-            })
-            .collect();
-        self.values.retain(|(of, session), _| *of != name || sessions.contains(session));
-        for holder in lock.iter().flat_map(|lock| &lock.holders) {
-            let (value, given) = (
-                holder.value.as_ref().map(|value| &value.bytes),
-                self.values.get(&(name, holder.session)),
-            );
-            if value != given {
-                return Err(format!("WRONG VALUE: at {index} {holder:?} of {name}, not {given:?}"));
-            }
-        }
-        Ok(())
-    }
-
-    /// Checks that the index of the last change is that of this entry if holders or values have
-    /// changed, and stays otherwise.
-    fn check_change(
-        &mut self,
-        name: &'static str,
-        index: Index,
-        now: (Option<LockState>, Index),
-    ) -> Result<(), String> {
-        let before = self.locks.entry(name).or_default();
-        // A lock without holders may go, too.
-        let gone = before.0.is_some() && now.0.is_none();
-        let expected = match gone || held(before.0.as_ref()) != held(now.0.as_ref()) {
-            true => index,
-            false => before.1,
-        };
-        if now.1 != expected {
-            return Err(format!("CHANGE NOT TOLD: {name} at {index}, not {expected}: {now:?}"));
-        }
-        *before = now;
-        Ok(())
-    }
-
-    /// Checks that no session overtakes another, and that none waits for longer than it asked for.
-    fn check_queue(
-        &mut self,
-        name: &'static str,
-        index: Index,
-        view: Option<&LockState>,
-    ) -> Result<(), String> {
-        let holders: Vec<SessionId> =
-            view.iter().flat_map(|v| &v.holders).map(|h| h.session).collect();
-        let queue: Vec<SessionId> = view.iter().flat_map(|v| &v.queue).map(|w| w.session).collect();
-        let before = self.queues.insert(name, queue.clone()).unwrap_or_default();
-        let held = self.had.insert(name, holders.clone()).unwrap_or_default();
-        for session in holders.iter().filter(|session| !held.contains(session)) {
-            // A session that gets the lock without waiting ranks behind all that wait.
-            let ahead = before.iter().position(|waiter| waiter == session).unwrap_or(before.len());
-            if let Some(passed) = before[..ahead].iter().find(|waiter| queue.contains(waiter)) {
-                return Err(format!(
-                    "OVERTAKEN: at {index} session {session} gets {name} before {passed}"
-                ));
-            }
-        }
-        self.waits.retain(|&(of, session), _| of != name || queue.contains(&session));
-        let over = |w: &&Wait| !w.stays && w.until.is_some_and(|until| until <= self.time);
-        let late = queue
-            .iter()
-            .find(|&&session| self.waits.get(&(name, session)).as_ref().is_some_and(over));
-        match late {
-            Some(session) => {
-                Err(format!("WAITS TOO LONG: at {index} session {session} for {name}: {view:?}"))
-            }
-            None => Ok(()),
-        }
     }
 
     /// Records that a key of the workload was changed at this index.
