@@ -78,6 +78,9 @@ pub(crate) struct Clients {
 /// Returns the state of the cluster for clients.
 fn cluster(port: &Port) -> Cluster {
     let view = port.view();
+    if !port.may_know_members() {
+        return Cluster { id: view.status.cluster, ..Cluster::default() };
+    }
     let members =
         view.configuration.members.iter().map(|(&id, member)| (id, member.peer.clone())).collect();
     Cluster { id: view.status.cluster, leader: view.status.leader, members }
@@ -252,7 +255,7 @@ pub(crate) fn understood(server: ServerId, request: wire::Request) -> Result<Req
 /// Appends a frame to the write buffer.
 ///
 /// # Errors
-/// Returns an error if a frame other than a reply is too long, because the client would miss it.
+/// Returns an error if a frame is too long and the client cannot be told that it misses it.
 fn put(buffer: &mut Vec<u8>, frame: ToClient) -> io::Result<()> {
     let put = match frame {
         ToClient::Reply { id, result } => {
@@ -261,6 +264,12 @@ fn put(buffer: &mut Vec<u8>, frame: ToClient) -> io::Result<()> {
                 result,
             });
             true
+        }
+        // The client would ask for these events for ever. After a gap, it gives up its session.
+        ToClient::Events { session, ref batches } => {
+            let acknowledged = batches.last().map_or(0, |batch| batch.index);
+            let gap = ToClient::Ended { session, error: SessionError::EventsGap { acknowledged } };
+            [frame, gap].iter().any(|frame| wire::put(buffer, frame, wire::ANSWER_LIMIT))
         }
         frame => wire::put(buffer, &frame, wire::ANSWER_LIMIT),
     };
@@ -471,5 +480,16 @@ mod tests {
         let consistency = Consistency::Linearizable;
         let query = wire::Request::Query { session: 0, consistency, index: 0, operation };
         assert!(understood(1, query).is_ok(), "a query may be of none");
+    }
+
+    #[test]
+    fn events_that_fit_into_no_frame_break_the_session() {
+        let events = vec![vec![0; wire::ANSWER_LIMIT as usize]];
+        let batches = vec![crate::engine::sessions::Batch { index: 9, previous: 0, events }];
+        let mut bytes = Vec::new();
+        put(&mut bytes, ToClient::Events { session: 3, batches }).expect("the connection stays");
+        let told = wire::parse(&bytes[wire::LENGTH..]).expect("one frame");
+        let ToClient::Ended { session: 3, error } = told else { panic!("{told:?}") };
+        assert_eq!(crate::calls::Lost::from(error), crate::calls::Lost::Broken);
     }
 }

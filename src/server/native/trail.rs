@@ -67,6 +67,8 @@ impl<'a> Trail<'a> {
         let mut record = Record { request_id: format!("{session}-{id}"), ..self.record(name) };
         if let Request::Command { operation, .. } = request {
             self.port.machine().add_subjects(operation, &mut record.subjects);
+        } else if let Request::Query { operation, .. } = request {
+            self.port.machine().add_query_subjects(operation, &mut record.subjects);
         }
         Some(Begun { record, mutates })
     }

@@ -56,6 +56,14 @@ impl Port {
         rights.and_then(|rights| rights.check_cluster(need)).map_err(Refusal::Access)
     }
 
+    /// Returns whether this port's token may learn the members. A client with a session needs them
+    /// to change servers.
+    pub(crate) fn may_know_members(&self) -> bool {
+        let (access, time) = self.gate.table();
+        let rights = access.rights(self.token, time);
+        rights.is_ok_and(|it| it.sessions() || it.check_cluster(ClusterRight::Read).is_ok())
+    }
+
     /// Returns whether this port's token has a right to a name, by this server's table.
     pub(crate) fn allows(&self, space: Space, name: &[u8], right: Right) -> bool {
         let (access, time) = self.gate.table();

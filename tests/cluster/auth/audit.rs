@@ -48,6 +48,8 @@ fn mutations_and_refusals_are_recorded_without_values_and_secrets() {
     );
     let keys = native::connect(&cluster, &user).unwrap();
     block_on(keys.put("other/native", "precious").into_future()).unwrap_err();
+    block_on(keys.get("other/read", copycat::Consistency::Sequential)).unwrap_err();
+    block_on(keys.list("other/list").into_future()).unwrap_err();
     let _guard = block_on(keys.lock("app-l").into_future()).unwrap();
     let mut leaving = TcpStream::connect(user.at).unwrap();
     let path = format!("/v1/locks/app-l?session={}&wait=60s", user.session());
@@ -63,6 +65,8 @@ fn mutations_and_refusals_are_recorded_without_values_and_secrets() {
         json!({ "key": ["app/1", "app/2"], "outcome": "applied" }),
         json!({ "operation": "command", "key": "other/native", "outcome": "not_applied" }),
         json!({ "operation": "command", "principal": "user", "lock": "app-l" }),
+        json!({ "operation": "query", "key": "other/read", "code": "forbidden" }),
+        json!({ "operation": "query", "prefix": "other/list", "code": "forbidden" }),
         json!({ "operation": "PUT /v1/locks/app-l", "outcome": "unknown" }),
     ] {
         let found = line(&file, &fields);

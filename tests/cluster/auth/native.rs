@@ -144,3 +144,21 @@ fn release_that_finds_no_room_in_the_client_is_repeated() {
     wait_until_free(&admin, "timed-out");
     wait_until_free(&admin, "cancelled");
 }
+
+#[test]
+fn greeting_names_members_only_to_tokens_that_need_them() {
+    use crate::handmade::{client_hello, connect, frame, receive, text};
+    let _turn = beside();
+    let (cluster, admin) = closed(1, &[]);
+    for (name, role, is_told) in [
+        ("nothing", json!({}), false),
+        ("client", json!({ "sessions": true }), true),
+        ("monitor", json!({ "cluster": "read" }), true),
+    ] {
+        let hello = [client_hello(), text(admin.grant(name, &role).secret.as_bytes())].concat();
+        let mut stream = connect(crate::frames::port(&cluster.servers[0]));
+        std::io::Write::write_all(&mut stream, &frame(&hello)).unwrap();
+        let welcome = receive(&mut stream).unwrap();
+        assert_eq!(String::from_utf8_lossy(&welcome).contains("127.0.0.1"), is_told, "{name}");
+    }
+}
