@@ -1,6 +1,8 @@
 //! Bounds that one client reaches, and their effect on the others.
 
-use crate::harness::{Cluster, PATIENCE, alone, ask, beside, long, peek, turn, wait_for};
+use crate::harness::{
+    Cluster, PATIENCE, alone, ask, beside, copycat, json, long, peek, turn, wait_for,
+};
 use crate::insistent::Insistent;
 use async_std::{future, task};
 use copycat::client::{Change, Client, Error, Keys};
@@ -204,4 +206,28 @@ fn five_thousand_keyed_puts_a_second_go_on_beyond_the_window() {
     thread::scope(|scope| (0..CLIENTS).for_each(|client| drop(scope.spawn(move || run(client)))));
     let memory = cluster.servers.iter().map(|server| server.process().usage().1).max().unwrap();
     assert!(memory < 2 << 30, "{memory} bytes on a server");
+}
+
+#[test]
+fn large_answers_leave_room_for_small_ones_in_the_idempotency_table() {
+    let _turn = beside();
+    let cluster = Cluster::start_some(1, &[], |_, _, _| {});
+    let at = cluster.servers[0].http;
+    let line = format!("cluster settings --idempotency-key-bytes 1000000 --endpoint {at}");
+    let said = copycat(&line.split(' ').collect::<Vec<_>>());
+    assert!(said.status.success(), "{}", said.err);
+    let push =
+        |queue, bytes| ask(at, "POST", &format!("/v1/kv?prefix={queue}"), &[], &vec![b'x'; bytes]);
+    let pop = |queue, key: &str| {
+        let path = format!("/v1/kv?prefix={queue}&limit=1&return");
+        ask(at, "DELETE", &path, &[("Idempotency-Key", key)], b"")
+    };
+    (0..20).for_each(|_| assert_eq!(push("large", 70_000).status, 201));
+    let pops: Vec<_> = (0..20).map(|caller| pop("large", &format!("{caller}:a"))).collect();
+    let statuses: Vec<_> = pops.iter().map(|it| it.status).collect();
+    assert_eq!(statuses, [&[200; 13][..], &[503; 7]].concat());
+    assert!(pop("large", "0:a").body == pops[0].body, "a retry gets the same item");
+    assert_eq!(json(&ask(at, "GET", "/v1/kv?prefix=large&count", &[], b""))["count"], 7);
+    push("small", 100);
+    assert_eq!(json(&pop("small", "other:a"))["deleted"], 1);
 }

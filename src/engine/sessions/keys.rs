@@ -126,6 +126,11 @@ impl Keys {
         true
     }
 
+    /// Returns whether the caller of a key is within its share of so many bytes for commands.
+    pub(crate) fn is_within_share(&self, key: &str, time: u64, bytes: u64) -> bool {
+        self.has_room(Pool::Commands, key, Usage::default(), time, (u64::MAX, bytes))
+    }
+
     /// Keeps an answer until the log time `end`.
     pub(crate) fn keep(&mut self, key: String, hash: u64, end: u64, answer: Answer) {
         let (key, kept): (Arc<str>, Kept) = (key.into(), Kept { hash, end, answer });

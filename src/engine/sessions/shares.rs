@@ -1,5 +1,6 @@
-//! The share of each caller in the table of idempotency keys. It follows from the keys, and only a
-//! leader looks at it, before it logs a command.
+//! The share of each caller in the table of idempotency keys. It follows from the keys. A leader
+//! checks it before it logs a command. From feature level 5 on, applying checks it too, so these
+//! rules never change without a new level.
 //!
 //! A caller may have a multiple of what is still free (Choudhury and Hahne, "Dynamic queue length
 //! thresholds for shared-memory packet switches", 1998). So a single caller gets most of the table,

@@ -4,6 +4,7 @@ pub(super) mod batches;
 pub(super) mod defrag;
 pub(super) mod list;
 pub(super) mod puts;
+mod queues;
 pub(super) mod record;
 pub(super) mod returning;
 pub(super) mod sizes;

@@ -1,7 +1,7 @@
 //! Removals of many keys, and commands that return what the keys were before.
 
 use super::list;
-use crate::{Command, Context, Event, KeyRange, Output, Record, SessionId, Store};
+use crate::{Command, Context, Event, KeyRange, Operation, Output, Record, SessionId, Store};
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use copycat_engine::planted_here;
 
@@ -11,7 +11,80 @@ fn size(record: &Record) -> u64 {
     (record.key().len() + record.content_type().len() + record.value().len()) as u64
 }
 
+/// The sum of a command's limits from which it may exceed one of them, in bytes. A caller with less
+/// has asked for a small answer.
+const GENEROUS: u64 = 32 * 1024;
+/// The bytes by which a transaction may exceed its limit: the largest value of the APIs, and a key.
+const ONE_ITEM: u64 = (1024 + 4) * 1024;
+/// The size of the returned keys and values above which an answer counts as large, in bytes.
+const LARGE_ANSWER: u64 = 4096;
+
+/// Returns the sum of the limits on what the parts of a command return, in bytes.
+fn limits(command: &Command) -> u64 {
+    match command {
+        Command::Returning { max_bytes, .. } | Command::Transaction { max_bytes, .. } => *max_bytes,
+        Command::Guarded { command, .. } => limits(command),
+        Command::Batch(commands) => commands.iter().map(limits).fold(0, u64::saturating_add),
+        _ => 0,
+    }
+}
+
+/// The right of an entry to return one item above its limit. Without it, a large item would block
+/// its queue for all consumers with that limit.
+pub(crate) struct Allowance(bool);
+
+impl Allowance {
+    /// Uses it up. Returns false if there is none.
+    fn spend(&mut self) -> bool {
+        std::mem::take(&mut self.0)
+    }
+
+    /// Returns a higher limit for a transaction that takes an item, in that it also deletes.
+    pub(crate) fn raise(&mut self, operations: &[Operation], max_bytes: u64) -> Option<u64> {
+        let deletes =
+            |it: &Operation| matches!(it, Operation::Delete { .. } | Operation::DeleteRange { .. });
+        (operations.iter().any(deletes) && self.spend()).then(|| max_bytes.saturating_add(ONE_ITEM))
+    }
+}
+
 impl Store {
+    pub(crate) fn allowance(&self, command: &Command) -> Allowance {
+        Allowance(self.is_extended && limits(command) >= GENEROUS)
+    }
+
+    /// Returns whether the answer to a command may be large if it is applied next.
+    pub(crate) fn returns_much(
+        &self,
+        command: &Command,
+        session: SessionId,
+        context: &Context<Event>,
+    ) -> bool {
+        let has_much = |range: &KeyRange, limit: u64| {
+            let mut sizes = (0..limit).zip(list::within(&self.keys, range)).map(|it| size(it.1));
+            sizes.try_fold(LARGE_ANSWER, u64::checked_sub).is_none()
+        };
+        match command {
+            Command::Guarded { command, .. } => self.returns_much(command, session, context),
+            Command::Returning { command, .. } => match &**command {
+                Command::DeletePrefix { prefix, limit } => {
+                    has_much(&KeyRange::of_prefix(prefix.clone()), *limit)
+                }
+                Command::DeleteRange { range, limit } => has_much(range, *limit),
+                Command::Put { key, .. } | Command::Delete { key, .. } => {
+                    self.keys.get(key).is_some_and(|record| size(record) > LARGE_ANSWER)
+                }
+                _ => false,
+            },
+            Command::Transaction { condition, then, otherwise, .. } => {
+                let operations = if self.holds(condition) { then } else { otherwise };
+                let rehearsed = self.rehearse(operations, session, LARGE_ANSWER, context);
+                rehearsed == Err(Output::ResultTooLarge)
+            }
+            // A part of a batch may read what the parts before it have left.
+            _ => limits(command) > LARGE_ANSWER,
+        }
+    }
+
     /// Removes the first keys in a range. Returns how many it removed, and whether there are more.
     pub(crate) fn remove_range(
         &mut self,
@@ -36,13 +109,16 @@ impl Store {
         range: &KeyRange,
         limit: u64,
         max_bytes: u64,
+        allowance: &mut Allowance,
         context: &mut Context<Event>,
     ) -> Output {
         let (mut items, mut room) = (Vec::new(), max_bytes);
         let mut matching = list::within(&self.keys, range).peekable();
         while (items.len() as u64) < limit
             && let Some(record) = matching.peek()
-            && let Some(left) = room.checked_sub(size(record))
+            && let Some(left) = room
+                .checked_sub(size(record))
+                .or_else(|| (items.is_empty() && allowance.spend()).then_some(0))
         {
             items.push(record.item(true));
             room = left;
@@ -67,23 +143,24 @@ impl Store {
         &mut self,
         command: Command,
         max_bytes: u64,
+        allowance: &mut Allowance,
         (session, place): (SessionId, u32),
         context: &mut Context<Event>,
     ) -> Output {
         let before = match &command {
             Command::DeletePrefix { prefix, limit } => {
                 let range = KeyRange::of_prefix(prefix.clone());
-                return self.take_range(&range, *limit, max_bytes, context);
+                return self.take_range(&range, *limit, max_bytes, allowance, context);
             }
             Command::DeleteRange { range, limit } => {
-                return self.take_range(range, *limit, max_bytes, context);
+                return self.take_range(range, *limit, max_bytes, allowance, context);
             }
             Command::Put { key, condition, .. } | Command::Delete { key, condition } => {
                 let there = self.keys.get(key.as_slice());
                 let is_large = there.is_some_and(|record| {
                     size(record) > max_bytes && condition.holds(Some(record.version()))
                 });
-                if is_large {
+                if is_large && !allowance.spend() {
                     return Output::ResultTooLarge;
                 }
                 // Not yet copied: `max_bytes` does not bound it if the command fails.

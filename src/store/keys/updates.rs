@@ -104,12 +104,18 @@ impl Store {
     ) -> Output {
         let by_time = planted_here!(context, CreatesByTime);
         let number = if by_time { context.time() } else { context.index() };
-        let key = puts::created(prefix, number, value.place);
+        let plain = puts::created(prefix, number, value.place);
+        let moved = self.key_behind_imported(prefix, &plain);
+        let (is_moved, key) = (moved.is_some(), moved.unwrap_or(plain));
         // Only a put that guessed the index can have set it.
         if let Some(version) = self.version(&key) {
             return Output::ConditionFailed { version: Some(version) };
         }
         self.put(&key, value, context);
+        if is_moved {
+            // A snapshot finds a value in the log only under a key that follows from the entry.
+            self.inline(&[key.clone().into()], context);
+        }
         Output::Created { key }
     }
 }

@@ -171,7 +171,7 @@ impl<'a> Plan<'a> {
                 self.write_if(key, condition, self.of_sum(key, *by), false);
             }
             Command::Create { prefix, value, content_type, .. } => {
-                let key = puts::created(prefix, self.index, self.created);
+                let key = self.store.next_item(prefix, self.index, self.created);
                 self.created += 1;
                 let mut weight = self.store.weight(&key);
                 weight += Weight::new(&key, value.len(), content_type);

@@ -199,3 +199,64 @@ fn new_commands_need_the_third_level() {
     let condition = Predicate::Any(vec![always(), Predicate::Not(Box::new(empty))]);
     assert_eq!(Store::level(&transaction(condition, vec![])), 3);
 }
+
+#[test]
+fn new_items_sort_after_imported_ones_and_no_name_is_used_twice() {
+    let [low, high] = [3, 900].map(|number| format!("{number:020}"));
+    for last in [
+        low.clone(),
+        format!("{high}-000007"),
+        format!("{high}.{high}"),
+        format!("{high}.{low}"),
+        u64::MAX.to_string(),
+    ] {
+        let (mut m, last) = (Machine::new(), format!("q/{last}"));
+        m.0.raise_level(5);
+        m.put(&last, "imported", Condition::Always);
+        m.put("q/19 is no item", "", Condition::Always);
+        let mut keys = vec![last.into_bytes()];
+        for _ in 0..3 {
+            let pushed = m.apply(&Command::Batch(vec![create("q/", LARGE[0]); 2]));
+            let Output::Batch(outputs) = pushed else { panic!("{pushed:?}") };
+            keys.extend(outputs.into_iter().map(|output| match output {
+                Output::Created { key } => key,
+                other => panic!("{other:?}"),
+            }));
+            m.delete(str::from_utf8(&keys[keys.len() - 1]).expect("text"), Condition::Always);
+        }
+        assert!(keys.is_sorted_by(|a, b| a < b), "{keys:?}");
+        assert!(keys[5].len() <= keys[1].len(), "names do not grow");
+        let resolve = |_| Some(encode_operation(&Command::Batch(vec![create("q/", LARGE[0]); 2])));
+        let mut executor = Executor::new(Store::default());
+        executor.install(&m.0.freeze().write().0, &resolve).expect("a snapshot");
+        assert!(executor.machine() == m.0.machine());
+    }
+}
+
+#[test]
+fn one_item_of_an_entry_may_exceed_a_generous_limit_at_the_fifth_level() {
+    let (max_bytes, large) = (64 * 1024, "x".repeat(1024 * 1024));
+    let transaction = |key: &str| Command::Transaction {
+        condition: Predicate::All(vec![]),
+        then: vec![get(key), Operation::Delete { key: key.into() }],
+        otherwise: vec![],
+        max_bytes,
+    };
+    let delete = |key: &str| Command::Delete { key: key.into(), condition: Condition::Always };
+    for takes in [
+        ["", ""].map(|prefix| returning(delete_prefix(prefix, 9), max_bytes)),
+        ["a", "b"].map(|key| returning(delete(key), max_bytes)),
+        ["a", "b"].map(transaction),
+    ] {
+        let mut m = Machine::new();
+        m.put("a", &large, Condition::Always);
+        m.put("b", &large, Condition::Always);
+        assert_eq!(m.apply(&takes[0]), Output::ResultTooLarge);
+        m.0.raise_level(5);
+        assert_eq!(m.apply(&returning(delete("a"), 1000)), Output::ResultTooLarge);
+        m.apply(&Command::Batch(takes.to_vec()));
+        assert!(m.get("a").is_none() && m.get("b").is_some());
+        assert!(encode_operation(&m.apply(&takes[1])).len() > large.len());
+        assert!(m.0.machine().is_empty());
+    }
+}

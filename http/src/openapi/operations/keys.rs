@@ -13,15 +13,17 @@ const WRITE: &[&str] =
 
 const PUT: &str = "The body is the value, at most 1 MiB, and its `Content-Type` is kept. The type \
                    that curl sends for forms counts as none: `text/plain; charset=utf-8` if the \
-                   value is UTF-8, else `application/octet-stream`. With `return`, at most 4 MiB \
-                   of the previous key and value, or 64 KiB with an `Idempotency-Key`, whose \
-                   answer is kept: otherwise 413, and nothing is changed.";
+                   value is UTF-8, else `application/octet-stream`. With `return` and an \
+                   `Idempotency-Key`, a previous value above 64 KiB needs feature level 5: \
+                   otherwise 413, and nothing is changed.";
 const CHANGE: &str = "With `add`, adds to a key whose value is a decimal integer of 64 bits; a key \
                       that does not exist counts as 0. An existing key keeps its media type, \
                       lifetime and session. With `touch`, gives the key a new lifetime; its value \
                       and version stay.";
 const CREATE: &str = "The key is the prefix and the index of this command in 20 digits, so that \
-                      such keys are listed in the order of their creation. The body is the value, \
+                      such keys are listed in the order of their creation. Behind imported items \
+                      with higher numbers, the last of those and a dot come before the index. The \
+                      body is the value, \
                       as of a PUT. Together with `DELETE /v1/kv?prefix=…&limit=1&return`, this is \
                       a queue: each item is taken once, the oldest first. With `key`, the \
                       parameters and answers are those of `/v1/kv/{key}`.";
@@ -113,7 +115,7 @@ pub(super) fn keys() -> Vec<Operation> {
             "All at one index. `more` says that there are further ones: repeat it. With `return`, \
              it deletes no more than it can return: 4 MiB of keys and values, or 64 KiB with an \
              `Idempotency-Key`, whose answer is kept. Where the first key alone is larger, it is \
-             413, and nothing is deleted.",
+             returned alone; below feature level 5, that is 413, and nothing is deleted.",
         )
         .takes(kv::DELETE_NAMED, WRITE)
         .answers(
