@@ -31,7 +31,7 @@ DIST = "$${CARGO_TARGET_DIR:-target}/dist/copycat"
 PROGRAM = "$${CARGO_TARGET_DIR:-target}/quick/copycat"
 
 .PHONY: help run test verify build unit simulate seeds cluster browser screenshots cost fuzz clients upgrade campaign long-seeds long-explorer long-cluster long-fuzz long-browser stranger proxies idle site compare curve restart coordinate strain bench tuned dist fix tools
-.PHONY: check prepare style lint audit compat long-soak dist-cluster overheads
+.PHONY: check prepare style lint audit compat long-soak dist-cluster overheads mutants
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 15
@@ -111,6 +111,10 @@ simulate: ## the simulator, the request desk, the explorer, golden scripts, the 
 
 seeds: ## searches a seed for each planted bug, and writes them into tests/sim/simulation/planted.txt
 	@COPYCAT_UPDATE=1 $(PLANTED) --test sim -- --ignored --nocapture simulation::planted::search
+
+mutants: ## one-line slips that unit tests and scripts miss; hours, needs cargo-mutants (MUTANTS="--shard 0/50" for a look)
+	@mkdir -p target
+	CARGO_PROFILE_TEST_DEBUG=0 PROPTEST_CASES=8 $(CARGO) mutants --workspace --config .ci/mutants.toml --output target $(MUTANTS)
 
 cluster: build ## real processes: kills, pauses, cut connections, members that come and go
 	@.ci/install curl jq ip nft mkfs.ext4
