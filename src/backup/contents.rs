@@ -1,6 +1,6 @@
 //! The state in a backup.
 
-use crate::engine::machine::{renumber_state, sessions_and_machine};
+use crate::engine::machine::{renumber_state, restored, sessions_and_machine};
 use crate::engine::{Configuration, Index, decode};
 use crate::store::keys_in_snapshot;
 
@@ -40,11 +40,13 @@ pub(super) fn configuration_in(file: &[u8]) -> Option<Configuration> {
     decode::<(Index, _)>(parts(payload(file)?)?.0).ok().map(|(_, configuration)| configuration)
 }
 
-/// Returns a snapshot file with the same state at a higher index, if this version reads it.
+/// Returns a snapshot file with the same state at a higher index and marked as restored, if this
+/// version reads it.
 pub(super) fn renumbered(file: Vec<u8>, index: u64) -> Option<Vec<u8>> {
     copycat_storage::renumber_snapshot(file, index, |payload| {
         let start = payload.len() - parts(payload)?.1.len();
-        renumber_state(payload, start, index)
+        renumber_state(payload, start, index)?;
+        restored::mark(payload, start)
     })
 }
 

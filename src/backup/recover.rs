@@ -333,6 +333,7 @@ impl Remains {
         let place = |id: ServerId| {
             if bootstrap.len() == 1 { to.to_owned() } else { to.join(format!("server-{id}")) }
         };
+        let now_ms = crate::clock::wall_ms();
         let one = |&(id, _): &(ServerId, String)| {
             let restore = Restore {
                 backup: backup.clone(),
@@ -341,7 +342,7 @@ impl Remains {
                 bootstrap: bootstrap.to_vec(),
                 skip,
             };
-            Ok((id, place(id), restore.run()?))
+            Ok((id, place(id), restore.run_at(now_ms)?))
         };
         bootstrap.iter().map(one).collect()
     }

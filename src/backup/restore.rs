@@ -12,6 +12,21 @@ use std::path::PathBuf;
 
 /// The highest index at which a new cluster begins. JSON numbers are exact up to twice as much.
 const HIGHEST: u64 = 1 << 52;
+/// The beginning of 2025 in milliseconds since the Unix epoch.
+const EPOCH_MS: u64 = 1_735_689_600_000;
+
+/// Returns the index after which a new cluster begins, for a backup at `index`.
+///
+/// By default, this is the time in microseconds. No cluster logs entries that fast, so it is above
+/// the indexes of all earlier ones, however often and from whichever backups they were restored.
+fn new_index(index: u64, skip: u64, now_ms: u64) -> Result<u64, ServerError> {
+    let by_clock = now_ms.saturating_sub(EPOCH_MS).saturating_mul(1000);
+    match skip {
+        Restore::SKIP if index < by_clock && by_clock <= HIGHEST => Ok(by_clock),
+        _ if skip <= HIGHEST.saturating_sub(index) => Ok(index + skip),
+        _ => Err(ServerError::new("--skip is too large: indexes must stay exact in JSON")),
+    }
+}
 
 /// A restore of a backup into the data directory of one server.
 #[derive(Clone, Debug)]
@@ -26,6 +41,7 @@ pub struct Restore {
     pub bootstrap: Vec<(ServerId, String)>,
     /// The number of indexes to leave out, the same for each server. If the old cluster has used
     /// more since the backup, its versions, session ids and fencing tokens may be issued again.
+    /// [`Restore::SKIP`] derives the number from the time.
     pub skip: u64,
 }
 
@@ -42,14 +58,15 @@ pub struct Restored {
     pub entries: u64,
     /// Counts of the contents, if the backup is one of keys and locks.
     pub contents: Option<Contents>,
-    /// The settings of the old cluster, if it had any. The new one takes those of its flags.
+    /// The settings of the old cluster, if it had any. The new one keeps them.
     pub settings: Option<Settings>,
     /// The new identity of the directory.
     pub identity: u64,
 }
 
 impl Restore {
-    /// A [`skip`](Self::skip) that is enough for 11 days of 1,000 entries a second.
+    /// The default [`skip`](Self::skip): indexes go on at the number of microseconds since 2025. If
+    /// the backup is ahead of the clock, this many are left out instead.
     pub const SKIP: u64 = 1_000_000_000;
 
     /// Restores the backup into the data directory, completely or not at all. If this fails,
@@ -60,13 +77,19 @@ impl Restore {
     /// Restore every server of the new cluster from the same backup and with the same list, before
     /// any of them is started. The first leader creates a new cluster id, so that no server of the
     /// old cluster is admitted. Servers that were not restored from this backup are not admitted
-    /// either.
+    /// either. The first leader also ends all sessions.
     ///
     /// # Errors
     /// Returns an error if the backup is damaged, the directory is not empty, or the disk fails. It
     /// is one line that says what to do.
     pub fn run(&self) -> Result<Restored, ServerError> {
-        self.read(File::open(&self.backup).map_err(|e| self.unreadable(&BackupError::Io(e)))?)
+        self.run_at(wall_ms())
+    }
+
+    /// Restores as of a time. Servers that are restored as of the same one begin at the same index.
+    pub(super) fn run_at(&self, now_ms: u64) -> Result<Restored, ServerError> {
+        let backup = File::open(&self.backup).map_err(|e| self.unreadable(&BackupError::Io(e)))?;
+        self.read_at(backup, now_ms)
     }
 
     /// Restores from an open file, such as a pipe. The path of the backup is used only in messages.
@@ -74,6 +97,10 @@ impl Restore {
     /// # Errors
     /// Returns the same errors as [`Restore::run`].
     pub fn read(&self, backup: File) -> Result<Restored, ServerError> {
+        self.read_at(backup, wall_ms())
+    }
+
+    fn read_at(&self, backup: File, now_ms: u64) -> Result<Restored, ServerError> {
         let configuration = Configuration::bootstrap(self.bootstrap.iter().cloned());
         if !configuration.members.contains_key(&self.id) {
             return Err(ServerError::new(format!(
@@ -83,13 +110,11 @@ impl Restore {
         }
         let reader = Reader::new(BufReader::with_capacity(1 << 20, backup))
             .map_err(|e| self.unreadable(&e))?;
-        if self.skip > HIGHEST.saturating_sub(reader.header().index) {
-            return Err(ServerError::new("--skip is too large: indexes must stay exact in JSON"));
-        }
+        let index = new_index(reader.header().index, self.skip, now_ms)?;
         let is_new = !self.data.exists();
         self.is_empty()?;
         let disk = FileDisk::restore(&self.data).map_err(ServerError::new)?;
-        let made = self.make(&disk, reader, configuration);
+        let made = self.make(&disk, reader, configuration, index);
         // This also releases the lock on the directory.
         drop(disk);
         if made.is_err() {
@@ -106,6 +131,7 @@ impl Restore {
         disk: &FileDisk,
         mut reader: Reader<BufReader<File>>,
         mut configuration: Configuration,
+        index: u64,
     ) -> Result<Restored, ServerError> {
         let failed =
             |e: &dyn std::fmt::Display| ServerError::new(format!("{}: {e}", self.data.display()));
@@ -114,22 +140,22 @@ impl Restore {
         let seed = Seed { identity, salt: getrandom::u32().map_err(random)?, now_ms: wall_ms() };
         let options = copycat_storage::Options::default();
         let mut storage = Storage::open(disk.clone(), options, seed).map_err(|e| failed(&e))?;
-        let (header, file) = (reader.header(), self.fill(&mut reader, &mut storage)?);
+        let header = reader.header();
+        let (file, checksum) = self.fill(&mut reader, &mut storage, index)?;
         let old = configuration_in(&file).ok_or_else(|| {
             failed(&"this version cannot read the backup: use the version that wrote it")
         })?;
         let used = old.feature_level.used;
         configuration.feature_level = FeatureLevel { allowed: used, used, held: false };
+        configuration.settings = old.settings;
         let info =
             storage.snapshot().ok_or_else(|| failed(&"nothing was restored, which is a bug"))?;
-        if (info.index, info.term, info.references)
-            != (header.index + self.skip, header.term, header.entries)
-        {
+        if (info.index, info.term, info.references) != (index, header.term, header.entries) {
             return Err(failed(&"the backup's header does not match its snapshot"));
         }
         let meta = storage.meta().clone();
         // Never 0, which means that nothing was restored.
-        let origin = info.checksum.max(1);
+        let origin = crc32c::crc32c_append(checksum, &self.skip.to_le_bytes()).max(1);
         storage.set_meta(Meta {
             server: self.id,
             cluster: 0,
@@ -138,7 +164,8 @@ impl Restore {
             origin,
             ..meta
         });
-        storage.set_configuration(encode(&(info.index, configuration)));
+        // The first leader's index may be lower than this server's, and its entries must count.
+        storage.set_configuration(encode(&(header.index, configuration)));
         storage.flush_now().map_err(|e| failed(&e))?;
         if let Some(why) = storage.unsaved() {
             return Err(failed(&format!("the configuration cannot be written: {why}")));
@@ -178,17 +205,19 @@ impl Restore {
         Ok(())
     }
 
-    /// Installs the snapshot in memory. Returns its file.
+    /// Installs the snapshot in memory at an index. Returns its file, and a checksum that does not
+    /// depend on that index.
     fn fill<D: Disk>(
         &self,
         reader: &mut Reader<BufReader<File>>,
         storage: &mut Storage<D>,
-    ) -> Result<Vec<u8>, ServerError> {
+        index: u64,
+    ) -> Result<(Vec<u8>, u32), ServerError> {
         let wrong = |e: InstallError| {
             let (backup, place) = (self.backup.display(), self.data.display());
             ServerError::new(format!("{backup} cannot be restored into {place}: {e}"))
         };
-        let (index, mut file) = (reader.header().index + self.skip, Vec::new());
+        let mut file = Vec::new();
         let mut next = || reader.next_part().map_err(|e| self.unreadable(&e));
         let mut part = next()?;
         while let Some(Part::Snapshot(bytes)) = part {
@@ -196,6 +225,7 @@ impl Restore {
             part = next()?;
         }
         let unusable = || wrong(InstallError::Unusable("this version cannot read it".into()));
+        let checksum = crc32c::crc32c(&file);
         let file = renumbered(file, index).ok_or_else(unusable)?;
         let mut incoming = storage.receive(&file).map_err(wrong)?;
         while let Some(found) = part {
@@ -206,7 +236,7 @@ impl Restore {
         let staged =
             storage.received(incoming).and_then(copycat_storage::StageJob::run).map_err(wrong)?;
         storage.install(staged).map_err(|refused| wrong(refused.reason))?;
-        Ok(file)
+        Ok((file, checksum))
     }
 }
 
@@ -248,9 +278,21 @@ mod tests {
         }
     }
 
-    const LAST: u64 = 30 + Restore::SKIP;
+    const LAST: u64 = 5_000_000_000;
 
-    /// Returns a payload that begins like a state at this index.
+    #[test]
+    fn indexes_rise_with_the_clock_unless_a_skip_is_given() {
+        let at = |index, skip, ms: u64| new_index(index, skip, EPOCH_MS.saturating_add(ms)).ok();
+        assert_eq!(at(30, Restore::SKIP, 7), Some(7000));
+        assert_eq!(at(7030, Restore::SKIP, 8), Some(8000), "a backup of a restored cluster");
+        assert_eq!(at(30, 5, 7), Some(35));
+        for wrong in [0, u64::MAX] {
+            assert_eq!(at(30, Restore::SKIP, wrong), Some(30 + Restore::SKIP));
+        }
+        assert_eq!(at(30, HIGHEST, 7), None);
+    }
+
+    /// Returns a payload that begins like a restored state at this index.
     fn payload(index: u64) -> Vec<u8> {
         payload_of_level(index, 2)
     }
@@ -259,7 +301,7 @@ mod tests {
         let feature_level = FeatureLevel { allowed: used, used, held: false };
         let head = encode(&(1_u64, Configuration { feature_level, ..Configuration::default() }));
         let length = u32::try_from(head.len()).expect("it is short").to_le_bytes();
-        [&length[..], &head, &[1], &encode(&index), &vec![9; 100_000]].concat()
+        [&length[..], &head, &[1], &encode(&(index, u64::MAX)), &vec![9; 100_000]].concat()
     }
 
     #[test]
@@ -340,7 +382,7 @@ mod tests {
             bootstrap,
             skip: Restore::SKIP,
         }
-        .run()
+        .run_at(EPOCH_MS + LAST / 1000)
     }
 
     #[test]
@@ -366,7 +408,7 @@ mod tests {
         }
         let (index, configuration): (u64, Configuration) =
             crate::engine::decode(storage.configuration()).expect("a configuration");
-        assert_eq!((index, configuration.members.len(), configuration.cluster), (LAST, 2, 0));
+        assert_eq!((index, configuration.members.len(), configuration.cluster), (30, 2, 0));
         storage.append(&entry(LAST + 1)).expect("it goes on");
         drop(storage);
         let again = restore(&directory.0, &backup(), 2).expect_err("it is not empty").to_string();

@@ -96,7 +96,7 @@ pub enum EndReason {
     TimedOut,
     /// It had too many unacknowledged events.
     QueueFull,
-    /// It ended so long ago that the reason is no longer known.
+    /// A restore ended it, or it ended so long ago that the reason is forgotten.
     Forgotten,
 }
 
@@ -119,7 +119,7 @@ impl std::fmt::Display for EndReason {
             Self::Closed => "its client closed it",
             Self::TimedOut => "it was not kept alive",
             Self::QueueFull => "it left too many events unacknowledged",
-            Self::Forgotten => "long ago, for a reason that is forgotten",
+            Self::Forgotten => "long ago, or when the cluster was restored",
         })
     }
 }

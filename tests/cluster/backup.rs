@@ -1,6 +1,7 @@
 //! Backups of a running cluster, and new clusters restored from them.
 
 use crate::harness::{Cluster, Directory, Server, ask, beside, copycat, get, json, wait_for};
+use crate::insistent::Insistent;
 use serde_json::{Value, json as value};
 use std::fs;
 use std::net::SocketAddr;
@@ -113,7 +114,8 @@ fn restored_cluster_continues_above_the_backup() {
     let again = copycat(&["snapshot", "save", &file, "--endpoint", &server]);
     assert!(!again.status.success() && again.err.contains("--force"), "{}", again.err);
     put(servers[0], "just-in-time", b"x");
-    let before = keys(servers[0]);
+    let mut before = keys(servers[0]);
+    before.retain(|item| item["key"] != "mine");
     run(&["snapshot", "save", &file, "--force", "--endpoint", &server]);
     assert!(!directory.join("copycat.backup.part").exists());
     // Later writes are not part of the backup.
@@ -139,12 +141,8 @@ fn restored_cluster_continues_above_the_backup() {
         json(&get(servers[0], "/v1/cluster"))["cluster_id"].as_str().map(String::from)
     });
     assert_ne!(old_cluster, cluster);
-    let held = json(&get(servers[1], "/v1/locks/job"));
-    assert_eq!(
-        (&held["holders"][0]["session"], &held["holders"][0]["token"]),
-        (&session.into(), &token.into())
-    );
-    assert_eq!(numbered(servers[2], session), version, "the answer that it got before");
+    assert_eq!(get(servers[1], "/v1/locks/job").status, 404);
+    assert_eq!(get(servers[2], &format!("/v1/sessions/{session}/events")).status, 410);
     assert!(put(servers[1], "new", b"x") > index);
     assert!(put(servers[1], "key-001", b"x") > index);
     let other = register(servers[0]);
@@ -168,6 +166,53 @@ fn restored_cluster_continues_above_the_backup() {
         let said = copycat(&["check", &server.data.display().to_string()]);
         assert!(said.status.success(), "{}{}", said.out, said.err);
     }
+}
+
+#[test]
+fn every_restore_is_a_new_history_even_if_its_last_server_comes_late() {
+    let _turn = beside();
+    let directory = Directory::new();
+    let file = directory.join("backup").display().to_string();
+    let mut cluster = Cluster::start_with(&["--idempotency-window", "1h"], |_, _, _| {});
+    let mut c = Insistent::new(&cluster.addresses(), 0);
+    let (session, saved) = (c.session(), c.index("PUT /v1/kv/k", &"x".repeat(100)));
+    let window = c.ok("GET /v1/cluster/settings", "")["idempotency_window"].clone();
+    run(&["snapshot", "save", &file, "--endpoint", &at(cluster.servers[0].http)]);
+    cluster = Cluster::start_with(&["--session-events", "20000"], |id, data, list| {
+        assert!(restore(&file, data, id, list).status.success());
+    });
+    let undone = Insistent::new(&cluster.addresses(), 0).index("PUT /v1/kv/k", "undone");
+    cluster.servers.iter_mut().for_each(Server::kill);
+    for server in &cluster.servers {
+        let list = server.arguments().iter().find(|word| word.starts_with("1=")).unwrap();
+        fs::remove_dir_all(&server.data).unwrap();
+        assert!(restore(&file, &server.data, server.id, list).status.success());
+    }
+    // The third server has the highest index, and is not there for the election.
+    cluster.servers[..2].iter_mut().for_each(Server::start);
+    let mut c = Insistent::new(&cluster.addresses()[..2], 0);
+    let new = c.index("PUT /v1/kv/new", "new");
+    assert!(new > undone);
+    cluster.servers[2].start();
+    cluster.wait_until_ready();
+    let settings = c.ok("GET /v1/cluster/settings", "");
+    assert_eq!(settings["idempotency_window"], window);
+    assert_eq!(settings["session_events"], 20000, "a flag takes precedence");
+    assert_eq!(c.send(&format!("POST /v1/sessions/{session}/keep-alive"), &[], "").status, 410);
+    for server in cluster.addresses() {
+        let mut c = Insistent::new(&[server], 0);
+        let own = format!("consistency=sequential&index={new}");
+        assert_eq!(c.ask(&format!("GET /v1/kv/new?{own}"), "").text(), "new");
+        assert_eq!(c.ask(&format!("GET /v1/kv/k?wait=1ms&after={saved}"), "").status, 304);
+        for (after, read) in [(undone, ""), (undone, &own), (2 * new, ""), (2 * new, &own)] {
+            let statuses = ["kv/k?", "kv/none?", "locks/l?", "kv?prefix=k&", "changes?"]
+                .map(|path| format!("GET /v1/{path}wait=1s&after={after}&{read}"))
+                .map(|request| c.ask(request.trim_end_matches('&'), "").status);
+            assert_eq!(statuses, [200, 404, 404, 200, 410], "after={after}&{read}");
+        }
+    }
+    cluster.servers[0].kill();
+    c.ok("PUT /v1/kv/third-counts", "");
 }
 
 #[test]

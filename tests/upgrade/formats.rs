@@ -98,8 +98,20 @@ fn directories_and_backup_open(release: &str) {
     });
     assert_whole(opened, &recorded);
 
-    // A restored cluster has members and settings of its own.
-    recorded.retain(|exchange| !exchange.request.contains("/v1/cluster"));
+    // A restored cluster has members of its own, and its sessions end with all that they had.
+    let is_gone = |request: &str| {
+        request.ends_with("/v1/cluster")
+            || request.contains("/v1/locks")
+            || request.contains("session")
+    };
+    let mut sessions = recorded.remove(0);
+    (sessions.request, sessions.answer) =
+        ("GET /v1/sessions".into(), serde_json::json!({ "sessions": [] }));
+    recorded.retain(|exchange| !is_gone(&exchange.request));
+    for items in recorded.iter_mut().filter_map(|it| it.answer.get_mut("items")?.as_array_mut()) {
+        items.retain(|item| item["session"].is_null());
+    }
+    recorded.insert(0, sessions);
     let restored = Cluster::start_some(1, &[], |id, data, members| {
         let said = restore(files.join("backup").to_str().unwrap(), data, id, members);
         assert!(said.status.success(), "{}{}", said.out, said.err);

@@ -31,7 +31,8 @@ pub(in crate::cli) struct Recover {
     #[arg(long, value_name = "1=ADDR,2=ADDR,…", requires = "to",
         value_parser = addresses::bootstrap)]
     bootstrap: Option<Members>,
-    /// Log indexes to skip, so that the lost servers' last fencing tokens are not reissued
+    /// Log indexes to skip, so that the lost servers' last fencing tokens are not reissued. The
+    /// default stands for a number derived from the time
     #[arg(long, value_name = "N", default_value_t = Restore::SKIP)]
     skip: u64,
     /// Output format
@@ -192,7 +193,7 @@ impl Recover {
             let token = add_admin.then(|| remains.add_admin()).transpose()?;
             let made = remains.recover(Path::new(&to), &list.0, self.skip)?;
             if let Some((.., restored)) = made.first() {
-                super::snapshot::note_settings(restored);
+                super::snapshot::note_clock(restored);
             }
             found["made"] = made
                 .iter()

@@ -7,7 +7,6 @@ use crate::cli::output::{destination, out};
 use crate::cli::{Failure, Format, Target};
 use clap::{Args, Subcommand};
 use copycat::backup::{BackupError, Contents, Header, Reader, Restore as Job, Restored};
-use copycat::engine::Settings;
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read, Write};
 use std::os::fd::AsFd;
@@ -267,7 +266,7 @@ struct Restore {
     #[arg(long, value_name = "1=ADDR,2=ADDR,…", value_parser = addresses::bootstrap)]
     bootstrap: addresses::Members,
     /// Log indexes to skip, so that fencing tokens from after the backup are not reissued; the same
-    /// for each server
+    /// for each server. The default stands for a number derived from the time
     #[arg(long, value_name = "N", default_value_t = Job::SKIP)]
     skip: u64,
     /// Output format
@@ -294,7 +293,7 @@ impl Restore {
                 .map_err(|e| Failure::new(format!("standard input: {e}")))
         };
         let restored = if is_standard { job.read(standard()?.into())? } else { job.run()? };
-        note_settings(&restored);
+        note_clock(&restored);
         let (place, contents) = (job.data.display(), restored.contents);
         out::of_change(match self.output {
             Format::Json => out::line(serde_json::json!({
@@ -319,16 +318,13 @@ impl Restore {
     }
 }
 
-/// Names the settings of the old cluster that a new one does not have by default.
-pub(in crate::cli) fn note_settings(restored: &Restored) {
-    let (old, default) = (restored.settings.unwrap_or_default().named(), Settings::default());
-    let differing = old.iter().filter(|&(setting, value)| value != default.get(setting));
-    let flags: Vec<_> = differing.flat_map(|(it, value)| [it.flag(), it.text(value)]).collect();
-    if !flags.is_empty() {
+/// Warns if the index of the new cluster could not be derived from the time.
+pub(in crate::cli) fn note_clock(restored: &Restored) {
+    if restored.next_index - 1 - restored.index == Job::SKIP {
         out::note(format_args!(
-            "the settings of the old cluster are not restored; once the new one runs: copycat \
-             cluster settings {}",
-            flags.join(" ")
+            "warning: the clock is wrong or behind the old indexes, so only {} are skipped: if \
+             this data was restored before, start over with a larger --skip",
+            Job::SKIP
         ));
     }
 }

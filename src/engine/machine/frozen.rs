@@ -258,6 +258,7 @@ impl<M: StateMachine> Executor<M> {
         if from.take()? {
             let reader = SnapshotReader::new(from.take_bytes()?, resolve);
             let mut reader = reader.at(place.applied).on(threads);
+            reader.is_restored = place.term == super::restored::TERM;
             self.machine.install(&mut reader)?;
             reader.end()?;
         } else {

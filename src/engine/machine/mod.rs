@@ -12,6 +12,8 @@ mod principals;
 mod queries;
 pub mod replay;
 mod replica;
+#[doc(hidden)]
+pub mod restored;
 mod sessions;
 mod snapshot;
 pub mod testing;

@@ -144,6 +144,7 @@ pub struct SnapshotReader<'a> {
     resolve: &'a Resolve<'a>,
     index: Index,
     threads: Threads,
+    pub(super) is_restored: bool,
 }
 
 impl std::fmt::Debug for SnapshotReader<'_> {
@@ -156,7 +157,7 @@ impl<'a> SnapshotReader<'a> {
     /// Creates a reader that finds referenced entries with `resolve`.
     #[must_use]
     pub fn new(bytes: &'a [u8], resolve: &'a Resolve<'a>) -> Self {
-        Self { bytes, resolve, index: 0, threads: ONE_THREAD }
+        Self { bytes, resolve, index: 0, threads: ONE_THREAD, is_restored: false }
     }
 
     /// Sets the index at which the state was frozen: 0 by default.
@@ -175,6 +176,13 @@ impl<'a> SnapshotReader<'a> {
     #[must_use]
     pub fn index(&self) -> Index {
         self.index
+    }
+
+    /// Returns whether this is the snapshot with which a restored or recovered cluster begins.
+    /// Clients may have seen changes below its [`index`](Self::index) that it lacks.
+    #[must_use]
+    pub fn is_restored(&self) -> bool {
+        self.is_restored
     }
 
     /// Reads the next value, which may borrow its strings and byte strings.

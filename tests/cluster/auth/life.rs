@@ -203,7 +203,7 @@ fn cluster_stays_closed_through_restarts_and_recovery() {
     let keep_alive = format!("POST /v1/sessions/{session}/keep-alive");
     assert_eq!(
         [new, user.at(at), admin.at(at)].map(|it| it.send(&keep_alive).status),
-        [403, 200, 401]
+        [410, 410, 401]
     );
 }
 

@@ -1,0 +1,104 @@
+//! The beginning of a cluster that was restored from a backup.
+//!
+//! Each server renumbers the backup's snapshot to an index that it derives from its clock, as if
+//! entries without effect had followed. So the logs are prefixes of each other. The first leader
+//! that commits an entry decides the index. A server with a lower one installs that leader's
+//! snapshot. A server with a higher one discards its own first.
+//!
+//! Invariant: the index of a restored snapshot is the only commit index that a later leader may
+//! lack. It is never acknowledged without a proof from that leader.
+
+use super::{CompactionMode, Engine, Fatal, Kind, RoleState, encode};
+use crate::machine::restored;
+use crate::message::SnapshotId;
+use crate::sessions::{EndReason, Unregister};
+use copycat_protocol::{Index, Now};
+use copycat_storage::Disk;
+
+/// The maximum number of sessions that one entry ends.
+const ENDED: usize = 1024;
+
+impl<D: Disk> Engine<D> {
+    /// Returns whether nothing is known to be committed after a restored snapshot.
+    fn is_at_restore(&self) -> bool {
+        let is_marked = || {
+            let length = self.storage.snapshot_prefix(4).ok()?.try_into().ok()?;
+            let start = 4 + u32::from_le_bytes(length) as usize;
+            let front = self.storage.snapshot_prefix(start + restored::FRONT).ok()?;
+            front.get(start..).map(restored::is_marked)
+        };
+        self.storage.meta().origin != 0
+            && self.storage.snapshot().is_some_and(|it| it.index == self.commit)
+            && is_marked() == Some(true)
+    }
+
+    /// Returns an index through which every later leader has this server's log.
+    pub(super) fn shared_commit(&self) -> Index {
+        if self.is_at_restore() { 0 } else { self.commit }
+    }
+
+    /// Returns the index after which a restored cluster begins, until it has an id.
+    fn founding_index(&self) -> Option<Index> {
+        let is_founding = self.storage.meta().origin != 0 && self.configuration().cluster == 0;
+        self.storage.snapshot().filter(|_| is_founding).map(|it| it.index)
+    }
+
+    /// Draws the id of a new cluster.
+    pub(super) fn draw_cluster_id(&mut self) -> u128 {
+        restored::cluster_id([self.draw(), self.draw()], self.founding_index())
+    }
+
+    /// Ends the sessions of the backup, since their clients may rely on grants that it lacks. A new
+    /// leader logs this before it serves anybody, and before the cluster's id.
+    pub(super) fn end_restored_sessions(&mut self, now: Now) {
+        let Some(index) = self.founding_index() else { return };
+        if !self.is_resident() {
+            return self.become_follower(now, "it cannot end the sessions of the backup yet");
+        }
+        let open = self.state().sessions().list(0, usize::MAX).into_iter().map(|it| it.session);
+        let end = |session| Unregister { session, reason: EndReason::Forgotten, judged_by: 0 };
+        let items: Vec<_> = open.filter(|&session| session <= index).map(end).collect();
+        for some in items.chunks(ENDED) {
+            let data = encode(&some);
+            let Ok(at) = self.append_own(now, Kind::Unregister, CompactionMode::Release, data)
+            else {
+                return self.become_follower(now, "its disk has no room to end old sessions");
+            };
+            if let Some(leader) = self.leading() {
+                leader.initialize = at;
+            }
+        }
+    }
+
+    /// Discards a restored snapshot if a voter's message shows that the cluster begins at a lower
+    /// index: by its cluster id, or by contradicting the snapshot. Returns whether it shows that.
+    pub(super) fn yield_to_earlier_restore(
+        &mut self,
+        now: Now,
+        cluster: u128,
+        contradicts: bool,
+    ) -> Result<bool, Fatal> {
+        let is_earlier = restored::index_of(cluster).is_some_and(|index| index < self.commit)
+            || contradicts && self.storage.meta().cluster == 0;
+        if !is_earlier || !self.is_at_restore() {
+            return Ok(false);
+        }
+        if !matches!(self.role, RoleState::Follower(_)) {
+            self.become_follower(now, "the cluster has begun at a lower index");
+        }
+        self.discard = true;
+        self.discard_state().map(|()| true)
+    }
+
+    /// Returns whether a snapshot may be the restored one of a deposed leader, which must not
+    /// replace the entries of its successor. `is_current` says that this term's leader offered it.
+    pub(super) fn is_stale_restore(&self, snapshot: SnapshotId, is_current: bool) -> bool {
+        let meta = self.storage.meta();
+        let is_outdated =
+            || snapshot.index > self.commit && Some(snapshot.term) < self.storage.term(self.commit);
+        let is_undecided = || {
+            self.configuration().is_voter(self.id) && (meta.cluster == 0 || self.is_at_restore())
+        };
+        meta.origin != 0 && !is_current && (is_outdated() || is_undecided())
+    }
+}
