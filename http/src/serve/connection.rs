@@ -35,13 +35,6 @@ use std::time::Duration;
 use tower::ServiceExt;
 use tracing::debug;
 
-/// Returns true if it matters that the client is still there before a request is carried out: the
-/// request may change something, or wait.
-fn matters(request: &Request<Incoming>) -> bool {
-    let uri = request.uri();
-    !request.method().is_safe() || uri.path().ends_with("/events") || params::waits(uri)
-}
-
 /// Makes the handshake, if the server uses TLS. It has as much time as a header block.
 async fn open(
     stream: Socket,
@@ -77,7 +70,9 @@ fn answer(
     watched: &Arc<Watched>,
 ) -> impl Future<Output = Result<Response, Infallible>> {
     // Set before hyper reads on, which it does before it first polls the future.
-    watched.reading.store(!matters(&request), Ordering::Relaxed);
+    let waits = request.uri().path().ends_with("/events") || params::waits(request.uri());
+    watched.waiting.store(waits, Ordering::Relaxed);
+    watched.reading.store(request.method().is_safe() && !waits, Ordering::Relaxed);
     let request = detached(request);
     async move {
         watched.unread.store(false, Ordering::Relaxed);
@@ -90,6 +85,7 @@ fn answer(
         Visit::begin(api.clone(), watched.visitor.clone(), &mut request);
         let mut response = stack.clone().oneshot(request).await?;
         watched.reading.store(false, Ordering::Relaxed);
+        watched.waiting.store(false, Ordering::Relaxed);
         // The client may still be sending the body, so the next request cannot be found.
         if watched.unread.load(Ordering::Relaxed) {
             response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));

@@ -32,11 +32,39 @@ pub(super) struct WatchedStream {
     instead: Option<Instead>,
     /// True while the end of the client's stream is hidden from hyper.
     hides_end: bool,
+    /// True if hyper waits for bytes, and so notices the end of the stream by itself.
+    is_awaited: bool,
+    /// Bytes that hyper has not asked for yet, up to about [`READ_BUFFER`].
+    ahead: Vec<u8>,
 }
 
 impl WatchedStream {
     pub(super) fn new(inner: Box<dyn Duplex>, watched: Arc<Watched>, api: Arc<Api>) -> Self {
-        Self { inner, watched, closing: None, api, instead: None, hides_end: false }
+        Self {
+            inner,
+            watched,
+            closing: None,
+            api,
+            instead: None,
+            hides_end: false,
+            is_awaited: false,
+            ahead: Vec::new(),
+        }
+    }
+
+    /// Fails if the client of a wait has left. hyper stops reading once it has bytes of a further
+    /// request, so it would not notice.
+    fn read_ahead(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        let mut piece = [0; 1024];
+        while self.ahead.len() < READ_BUFFER
+            && let Poll::Ready(bytes) = Pin::new(&mut self.inner).poll_read(cx, &mut piece)?
+        {
+            if bytes == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+            self.ahead.extend_from_slice(&piece[..bytes]);
+        }
+        Ok(())
     }
 }
 
@@ -46,7 +74,15 @@ impl AsyncRead for WatchedStream {
         cx: &mut Context<'_>,
         buffer: &mut [u8],
     ) -> Poll<io::Result<usize>> {
-        let polled = Pin::new(&mut self.inner).poll_read(cx, buffer);
+        let polled = if self.ahead.is_empty() {
+            Pin::new(&mut self.inner).poll_read(cx, buffer)
+        } else {
+            let bytes = self.ahead.len().min(buffer.len());
+            buffer[..bytes].copy_from_slice(&self.ahead[..bytes]);
+            self.ahead = self.ahead.split_off(bytes);
+            Poll::Ready(Ok(bytes))
+        };
+        self.is_awaited = polled.is_pending();
         // hyper drops the request of a client that has closed its side. But tools such as `nc` do
         // that and still expect the response, so a plain read gets a moment to finish.
         if matches!(polled, Poll::Ready(Ok(0))) && self.watched.reading.load(Ordering::Relaxed) {
@@ -162,6 +198,9 @@ impl hyper::rt::Write for WatchedStream {
             return self.stalled();
         }
         self.watched.flushed();
+        if !self.is_awaited && self.watched.waiting.load(Ordering::Relaxed) {
+            self.read_ahead(cx)?;
+        }
         if self.hides_end && !self.watched.reading.load(Ordering::Relaxed) {
             self.hides_end = false;
             cx.waker().wake_by_ref();

@@ -116,6 +116,7 @@ impl Connections {
             fresh: AtomicBool::new(true),
             unread: AtomicBool::new(false),
             reading: AtomicBool::new(false),
+            waiting: AtomicBool::new(false),
             owed: Owed::default(),
             visitor: Arc::new(Visitor::new(address, self.budget.shares())),
             head: Deadline::default(),
@@ -240,6 +241,8 @@ pub(super) struct Watched {
     pub(super) unread: AtomicBool,
     /// True while the handler of a request runs that neither changes anything nor waits.
     pub(super) reading: AtomicBool,
+    /// True while the handler of a request runs that may wait.
+    pub(super) waiting: AtomicBool,
     /// Tracks whether a handler's reply is outstanding.
     pub(super) owed: Owed,
     pub(super) visitor: Arc<Visitor>,
