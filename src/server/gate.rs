@@ -5,6 +5,7 @@
 //! engine judges these again, by the state that serves them.
 
 use crate::clock;
+use async_channel::{Receiver, Sender};
 use copycat_protocol::Index;
 use copycat_protocol::access::{Access, AccessError, Token, TokenId};
 use std::collections::HashMap;
@@ -34,6 +35,8 @@ pub(crate) struct Gate(Arc<Mutex<State>>);
 #[derive(Debug)]
 struct State {
     access: Arc<Access>,
+    /// A channel that is closed and replaced when the table changes.
+    change: (Sender<()>, Receiver<()>),
     /// False while the table is that of the log at the start, which may be old or not committed.
     confirmed: bool,
     /// True if this server applies the log, and has caught up since it began to.
@@ -67,6 +70,7 @@ impl State {
                 );
             }
             self.access = access.clone();
+            self.change = async_channel::bounded(1);
             self.uses.retain(|&id, _| access.token(id).is_some());
         }
         self.confirmed |= confirmed;
@@ -83,6 +87,7 @@ impl Gate {
     pub(crate) fn new(logged: Access, awaits_tokens: bool, connections: usize) -> Self {
         Self(Arc::new(Mutex::new(State {
             access: Arc::new(logged),
+            change: async_channel::bounded(1),
             confirmed: false,
             follows: false,
             ask_at: Duration::ZERO,
@@ -131,6 +136,11 @@ impl Gate {
         let state = self.lock();
         let time = state.offset + clock::monotonic().as_millis().cast_signed();
         (state.access.clone(), u64::try_from(time).unwrap_or(0))
+    }
+
+    /// Returns a channel that closes at the next change of the table.
+    pub(crate) fn next_change(&self) -> Receiver<()> {
+        self.lock().change.1.clone()
     }
 
     /// Returns the index of the table, if it is known to be committed.
@@ -256,6 +266,18 @@ mod tests {
             gate.table().1 / u64::from(DAY)
         });
         assert_eq!(days, [1, 0]);
+    }
+
+    #[test]
+    fn server_that_loads_a_snapshot_asks_the_leader_until_it_has_caught_up() {
+        let (gate, clock) = (Gate::new(Access::default(), false, 1), (0, Duration::ZERO));
+        gate.follow(&Arc::default(), true, clock);
+        gate.lose_state();
+        for ready in [false, true] {
+            assert!(!gate.is_open() && gate.is_due(Judge::Gate, || SECOND));
+            gate.follow(&Arc::default(), ready, clock);
+        }
+        assert!(gate.is_open());
     }
 
     #[test]

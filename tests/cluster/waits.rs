@@ -1,7 +1,7 @@
 //! The replies to clients that wait for a lock or for events, and the end of a wait whose client
 //! disconnects.
 
-use crate::harness::{Cluster, ask, get, json, turn, wait_for};
+use crate::harness::{Cluster, PATIENCE, ask, get, json, turn, wait_for};
 use crate::insistent::Insistent;
 use copycat_testkit::http::Answer;
 use rustix::process::Signal;
@@ -107,9 +107,11 @@ fn disconnected_waiter_loses_its_place_in_the_queue() {
     // Neither a session nor the first wait ends by itself while the test is patient.
     let [holder, goes, stays, last] = [a, b, b, c].map(|at| Insistent::new(&[at], 0).session());
     assert_eq!(put(a, &format!("/v1/locks/l?session={holder}")).status, 200);
-    for mut stream in [TcpStream::connect(b).unwrap(), used(b)] {
+    let fresh = TcpStream::connect(b).unwrap();
+    for (mut stream, further) in [(fresh, ""), (used(b), ""), (used(b), "GET /")] {
         send(&mut stream, "PUT", &format!("/v1/locks/l?session={goes}&wait=5m"));
         until_queued(c, "l", &[goes]);
+        stream.write_all(further.as_bytes()).unwrap();
         drop(stream);
         until_queued(c, "l", &[]);
     }
@@ -209,22 +211,70 @@ fn lock_wait_of_unknown_outcome_is_not_reported_as_refused() {
 }
 
 #[test]
-fn poll_from_a_future_index_ends_after_its_wait() {
+fn poll_from_a_future_index_is_refused() {
     let _turn = turn();
     let cluster = Cluster::start();
     for server in cluster.addresses() {
         let path = format!("/v1/sessions/{}/events?after=1000000000", register(server));
-        // The timeout is longer than `get` waits.
-        for wait in ["&timeout=60s", "&timeout=60s&wait=2s"] {
-            let answer = get(server, &format!("{path}{wait}"));
-            assert_eq!(
-                (answer.status, &json(&answer)["batches"]),
-                (200, &value!([])),
-                "{}",
-                answer.text()
-            );
-        }
+        // A busy server may skip the check, so as not to hold up the keep-alive.
+        let refused = || Some(get(server, &path)).filter(|answer| answer.status != 200);
+        assert_eq!(code(&wait_for("a refusal", refused)), (409, "events_gap".into()));
     }
+}
+
+#[test]
+fn wait_for_a_version_ends_if_the_same_entry_deleted_it() {
+    let _turn = turn();
+    let cluster = Cluster::start_some(1, &[], |_, _, _| {});
+    let mut c = Insistent::new(&cluster.addresses(), 0);
+    let both = r#"{"then":[{"put":{"key":"k","value":"x"}},{"delete":{"key":"k"}}]}"#;
+    let index = c.index("POST /v1/transactions", both);
+    let tag = format!("\"{index}\"");
+    assert_eq!(c.send("GET /v1/kv/k?wait=1s", &[("If-None-Match", &tag)], "").status, 404);
+    assert_eq!(c.ask(&format!("GET /v1/kv/k?wait=1ms&after={index}"), "").status, 304);
+}
+
+#[test]
+fn requests_behind_a_wait_are_answered() {
+    let _turn = turn();
+    let cluster = Cluster::start_some(1, &[], |_, _, _| {});
+    let mut stream = used(cluster.servers[0].http);
+    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    for path in ["/v1/kv/k?wait=500ms", "/livez", "/v1/none", "/livez"] {
+        send(&mut stream, "GET", path);
+        thread::sleep(Duration::from_millis(50));
+    }
+    assert_eq!(statuses(stream).take(4).collect::<Vec<_>>(), [404, 200, 404, 200]);
+}
+
+fn statuses(stream: TcpStream) -> impl Iterator<Item = u16> {
+    let lines = BufReader::new(stream).lines().map_while(Result::ok);
+    lines.filter_map(|line| line.split_once("HTTP/1.1 ")?.1[..3].parse().ok())
+}
+
+#[test]
+fn only_sequential_waits_outlast_an_outage() {
+    let _turn = turn();
+    let cluster = Cluster::start();
+    let server = cluster.servers[0].http;
+    let mut c = Insistent::new(&[server], 0);
+    let events = format!("sessions/{}/events?", c.session());
+    let open = |path: &str| {
+        let mut stream = used(server);
+        stream.set_read_timeout(Some(PATIENCE)).unwrap();
+        send(&mut stream, "GET", &format!("/v1/{path}wait=5m"));
+        statuses(stream)
+    };
+    let mut stale = open("kv/k?consistency=sequential&");
+    let waits = ["kv/k?", "locks/l?", "kv?prefix=k&", "changes?key=k&", &events].map(open);
+    // The first reads are over by the end of this one.
+    c.ask("GET /v1/kv/k?wait=300ms", "");
+    let others = |signal| cluster.servers[1..].iter().for_each(|it| it.process().signal(signal));
+    others(Signal::STOP);
+    assert_eq!(waits.map(|mut wait| wait.next()), [Some(503); 5]);
+    others(Signal::CONT);
+    c.ok("PUT /v1/kv/k", "");
+    assert_eq!(stale.next(), Some(200));
 }
 
 /// The poll is not the first request of its connection, so nothing else tells the server that its

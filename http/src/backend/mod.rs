@@ -119,6 +119,25 @@ pub trait Keys: Send + Sync {
         read: Read,
     ) -> Result<Reply<WatchedLock>, Refusal>;
 
+    /// Works like [`watch`](Self::watch) for a caller that has seen the key exist at this version.
+    /// Any other state is a change, even if the same entry has caused it.
+    #[doc(hidden)]
+    async fn watch_version(
+        &self,
+        key: Vec<u8>,
+        version: u64,
+        wait: Duration,
+        read: Read,
+    ) -> Result<Reply<Watched>, Refusal> {
+        self.watch(key, Some(version), wait, read).await
+    }
+
+    /// Waits until the server has been unready for longer than an election takes.
+    #[doc(hidden)]
+    async fn outage(&self) {
+        std::future::pending::<()>().await;
+    }
+
     /// Works like [`command`](Self::command), but names an exceeded quota.
     #[doc(hidden)]
     async fn execute(
@@ -128,6 +147,17 @@ pub trait Keys: Send + Sync {
         timeout: Duration,
     ) -> Result<Reply<Output>, Failure> {
         Ok(self.command(command, caller, timeout).await?)
+    }
+
+    /// Works like [`lock`](Self::lock), but names an exceeded quota.
+    #[doc(hidden)]
+    async fn acquire(
+        &self,
+        request: LockRequest,
+        caller: Caller,
+        timeout: Duration,
+    ) -> Result<Reply<LockOutput>, Failure> {
+        Ok(self.lock(request, caller, timeout).await?)
     }
 
     /// Carries out a command of feature level 5 or above.
@@ -344,6 +374,11 @@ pub trait Backend: Send + Sync + 'static {
     /// Returns the log time at which this version of a key expires, if this server knows it
     /// at this index or a later one. A touch changes the time, and not the version.
     async fn expiry(&self, _key: Vec<u8>, _version: u64, _index: u64) -> Option<u64> {
+        None
+    }
+
+    /// Returns the feature level in use, below which the cluster cannot go back, if it is known.
+    fn used_level(&self) -> Option<u64> {
         None
     }
 

@@ -2,7 +2,7 @@
 
 use super::sse::{self, Said};
 use super::{Acting, App, accept, stamped, wait};
-use crate::backend::{Changes, Consistency, Follow, KeyChange, KeyRange, Read, Reply};
+use crate::backend::{Changes, Consistency, Follow, KeyChange, KeyRange, Read, Refusal, Reply};
 use crate::extract::key;
 use crate::extract::params::Params;
 use crate::extract::scan::{LARGEST_PAGE, Wanted};
@@ -12,6 +12,7 @@ use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use copycat_protocol::Code;
+use futures_lite::future::or;
 use std::time::Duration;
 
 pub(crate) const PATH: &str = "/v1/changes";
@@ -61,10 +62,12 @@ impl Page {
                 Ok(Self { changes, index, more: through.is_some(), from })
             }
             (Changes::Trimmed { oldest }, _) => {
-                let detail = format!(
-                    "only changes after index {oldest} are kept: list the keys again, and go on \
-                     from the index of the list"
-                );
+                let why = match after > oldest {
+                    true => format!("this cluster has not reached index {after}"),
+                    false => format!("only changes after index {oldest} are kept"),
+                };
+                let detail =
+                    format!("{why}: list the keys again, and go on from the index of the list");
                 Err(Problem::new(Code::ChangesTrimmed, detail).with("oldest", oldest))
             }
         }
@@ -99,7 +102,16 @@ pub(super) async fn changes(Acting(app): Acting, request: Request) -> Result<Res
         let stream = sse::response(first.said(read), place, move |(after, step)| {
             let (app, follow) = (app.clone(), Follow { after: Some(after), ..follow.clone() });
             async move {
-                match Page::read(&app, follow, app.config.comment, step).await {
+                let page = Page::read(&app, follow, app.config.comment, step);
+                // The backend takes a sequential step for a caller that accepts stale answers.
+                let outage = async {
+                    match step.consistency == read.consistency {
+                        true => std::future::pending().await,
+                        false => app.keys()?.outage().await,
+                    }
+                    Err(Problem::of_query(Refusal::NoLeader))
+                };
+                match or(page, outage).await {
                     Ok(page) => page.said(read),
                     Err(problem) => (sse::ending(&problem), None),
                 }

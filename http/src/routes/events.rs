@@ -2,7 +2,7 @@
 
 use super::sse::{self, Said};
 use super::{Acting, App, InFlight, Shared, accept, sessions, stamped, wait};
-use crate::backend::{Batch, Event, EventPage, Poll, Told};
+use crate::backend::{Batch, Event, EventPage, Poll, Refusal, Told};
 use crate::extract::caller::Claims;
 use crate::extract::params::Params;
 use crate::json;
@@ -10,6 +10,8 @@ use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
+use copycat_protocol::Code;
+use copycat_protocol::sessions::SessionError;
 use std::time::Duration;
 
 pub(crate) const PARAMS: &[&str] = &["after", "wait", "timeout"];
@@ -31,6 +33,21 @@ pub(super) async fn events(Acting(app): Acting, request: Request) -> Result<Resp
     Ok(response)
 }
 
+/// Creates the error of a poll from this position.
+fn refused(refusal: Refusal, after: Option<u64>) -> Problem {
+    match (refusal, after) {
+        (Refusal::Session(SessionError::EventsGap { acknowledged }), Some(after))
+            if after > acknowledged =>
+        {
+            let detail = format!(
+                "this cluster has not reached index {after}: open a new session, and read again"
+            );
+            Problem::new(Code::EventsGap, detail).with("acknowledged", acknowledged)
+        }
+        _ => Problem::of_query(refusal),
+    }
+}
+
 async fn poll(
     app: &App,
     session: u64,
@@ -40,7 +57,7 @@ async fn poll(
 ) -> Result<Response, Problem> {
     let wait = asked.min(app.config.wait);
     let poll = Poll { session, acknowledge: after, after, wait, keep_alive: true, stream: None };
-    let answer = app.backend.events(poll, timeout).await.map_err(Problem::of_query)?;
+    let answer = app.backend.events(poll, timeout).await.map_err(|it| refused(it, after))?;
     let EventPage { batches, event_index, wait } = &answer.output;
     let batches = batches.iter().map(json::Batch::from).collect();
     let body = json::Events { batches, event_index: *event_index, session };
@@ -68,7 +85,7 @@ async fn stream(
         stream,
     };
     let answer = app.backend.events(step(after, after, Duration::ZERO), timeout).await;
-    let answer = answer.map_err(Problem::of_query)?;
+    let answer = answer.map_err(|it| refused(it, after))?;
     let first = said(&answer.output, after);
     let response = sse::response(first, place, move |after| {
         let app = app.clone();

@@ -24,7 +24,11 @@ pub(super) async fn wait(
     let after = seen(params, headers)?;
     let meta = params.flag("meta")?;
     let used = wait.min(app.config.wait);
-    let answer = app.keys()?.watch(key, after, used, read).await.map_err(Problem::of_query)?;
+    let watch = match conditions::of_wait(headers)? {
+        Some(version) => app.keys()?.watch_version(key, version, used, read),
+        None => app.keys()?.watch(key, after, used, read),
+    };
+    let answer = watch.await.map_err(Problem::of_query)?;
     let (output, from) = answer.split();
     let mut response = match output.item {
         Some(found) if output.changed => item::found(found, meta, None, &from),

@@ -4,6 +4,7 @@ use super::keys::StoreKeys;
 use crate::server::clock;
 use crate::store::{Answer, Changes, Follow, Query};
 use copycat_http::{Consistency, Read, Refusal, Reply};
+use copycat_protocol::access::{Rights, Space};
 use copycat_runtime as runtime;
 use std::time::Duration;
 
@@ -41,7 +42,7 @@ impl StoreKeys {
         mut read: Read,
     ) -> Result<Reply<Changes>, Refusal> {
         let end = clock::monotonic() + wait;
-        let mut registered = None;
+        let (asked, mut unchecked, mut registered) = (read.consistency, follow.after, None);
         loop {
             // Boxed, so that a waiting request does not keep the memory of a query.
             let reply = Box::pin(self.page_of_either(&follow, read)).await?;
@@ -49,6 +50,10 @@ impl StoreKeys {
                 Changes::Page { changes, through } if changes.is_empty() => *through,
                 _ => return Ok(reply),
             };
+            let at = (asked, reply.index);
+            if self.port.is_beyond(unchecked.take().unwrap_or(0), at).await {
+                return Ok(reply.with(Changes::Trimmed { oldest: at.1 }));
+            }
             follow.after = follow.after.max(Some(through.unwrap_or(reply.index)));
             read = Read { consistency: Consistency::Sequential, index: reply.index, ..read };
             if through.is_some() {
@@ -69,7 +74,8 @@ impl StoreKeys {
                 registered = Some(follower);
                 continue;
             }
-            let quiet = follower.wait(left).await;
+            let needs = |rights: Rights<'_>| rights.visible(Space::Keys, &follow.range).map(drop);
+            let quiet = self.port.pause(at, needs, follower.wait(left)).await?;
             (follow.after, read.index) = (follow.after.max(Some(quiet)), read.index.max(quiet));
         }
     }

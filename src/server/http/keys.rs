@@ -13,6 +13,7 @@ use copycat_http::{
     Answer, Caller, Command, Consistency, Keys, LockOutput, LockRequest, Output, Query, Read,
     Refusal, Reply, Told, Watched, WatchedLock,
 };
+use copycat_protocol::access::{Right, Rights, Space};
 use copycat_runtime as runtime;
 use serde::de::DeserializeOwned;
 use std::time::Duration;
@@ -43,6 +44,59 @@ impl StoreKeys {
             self.port.look(&Query::Holdings { session, limit: SHOWN }, read).await?;
         let Answer::Holdings { locks, keys } = holdings else { return Err(Refusal::Internal) };
         Ok((locks, keys))
+    }
+
+    /// Waits until a key changes above `after`. With `is_version`, the caller has seen the key
+    /// exist at that version.
+    async fn wait_for_key(
+        &self,
+        key: Vec<u8>,
+        (after, is_version): (Option<u64>, bool),
+        wait: Duration,
+        read: Read,
+    ) -> Result<Reply<Watched>, Refusal> {
+        // Registered before the first query, so that no change is missed in between.
+        let topic = Topic::Machine([b"k", key.as_slice()].concat());
+        let waiter = self.port.wait(topic)?;
+        let end = clock::monotonic() + wait;
+        let query = Query::Get { key: key.clone() };
+        let needs = |rights: Rights<'_>| rights.check(Space::Keys, &key, Right::Read);
+        let (asked, mut read, mut unchecked) = (read.consistency, read, after);
+        loop {
+            let (seen, Answer::Value { mut item, changed }) = self.port.look(&query, read).await?
+            else {
+                return Err(Refusal::Internal);
+            };
+            let at = (asked, seen.index);
+            let is_news = |after| {
+                let is_undone = changed < after && after < self.port.views().restored_at();
+                let is_other = item.as_ref().map_or(0, |item| item.version) != after;
+                changed > after || is_undone || is_version && is_other && after <= seen.index
+            };
+            if after.map_or(item.is_some(), is_news)
+                || self.port.is_beyond(unchecked.take().unwrap_or(0), at).await
+            {
+                return Ok(seen.with(Watched { item, changed: true }));
+            }
+            // No budget counts the memory of a request that waits.
+            let seen = seen.with(());
+            let bytes = item.as_mut().map_or(0, |item| std::mem::take(&mut item.value).len());
+            loop {
+                let left = end.saturating_sub(clock::monotonic());
+                let woken = runtime::timeout(left, waiter.woken());
+                let Ok(woken) = self.port.pause(at, needs, woken).await? else {
+                    return Ok(seen.with(Watched { item, changed: false }));
+                };
+                // An entry that this server applies late may be older than the state that was seen.
+                let index = woken.max(seen.index);
+                read = Read { consistency: Consistency::Sequential, index, ..read };
+                // A reserve member wakes all requests at each heartbeat, without an index.
+                match item.as_ref().filter(|_| woken == 0 && bytes >= LONG_VALUE) {
+                    Some(item) if Box::pin(self.is_still(item, read)).await => {}
+                    _ => break,
+                }
+            }
+        }
     }
 
     /// Returns whether a key is known to be as it was, without reading its value.
@@ -124,7 +178,16 @@ impl Keys for StoreKeys {
         caller: Caller,
         timeout: Duration,
     ) -> Result<Reply<LockOutput>, Refusal> {
-        self.ask_for_lock(request, caller, timeout).await
+        Ok(self.acquire(request, caller, timeout).await?)
+    }
+
+    async fn acquire(
+        &self,
+        request: LockRequest,
+        caller: Caller,
+        timeout: Duration,
+    ) -> Result<Reply<LockOutput>, Failure> {
+        self.acquire_lock(request, caller, timeout).await
     }
 
     async fn query(&self, query: Query, read: Read) -> Result<Reply<Answer>, Refusal> {
@@ -177,37 +240,20 @@ impl Keys for StoreKeys {
         wait: Duration,
         read: Read,
     ) -> Result<Reply<Watched>, Refusal> {
-        // Registered before the first query, so that no change is missed in between.
-        let topic = Topic::Machine([b"k", key.as_slice()].concat());
-        let waiter = self.port.wait(topic)?;
-        let end = clock::monotonic() + wait;
-        let query = Query::Get { key };
-        let mut read = read;
-        loop {
-            let (seen, Answer::Value { mut item, changed }) = self.port.look(&query, read).await?
-            else {
-                return Err(Refusal::Internal);
-            };
-            if after.map_or(item.is_some(), |after| changed > after) {
-                return Ok(seen.with(Watched { item, changed: true }));
-            }
-            // No budget counts the memory of a request that waits.
-            let seen = seen.with(());
-            let bytes = item.as_mut().map_or(0, |item| std::mem::take(&mut item.value).len());
-            loop {
-                let left = end.saturating_sub(clock::monotonic());
-                let Ok(woken) = runtime::timeout(left, waiter.woken()).await else {
-                    return Ok(seen.with(Watched { item, changed: false }));
-                };
-                // An entry that this server applies late may be older than the state that was seen.
-                let index = woken.max(seen.index);
-                read = Read { consistency: Consistency::Sequential, index, ..read };
-                // A reserve member wakes all requests at each heartbeat, without an index.
-                match item.as_ref().filter(|_| woken == 0 && bytes >= LONG_VALUE) {
-                    Some(item) if Box::pin(self.is_still(item, read)).await => {}
-                    _ => break,
-                }
-            }
-        }
+        self.wait_for_key(key, (after, false), wait, read).await
+    }
+
+    async fn watch_version(
+        &self,
+        key: Vec<u8>,
+        version: u64,
+        wait: Duration,
+        read: Read,
+    ) -> Result<Reply<Watched>, Refusal> {
+        self.wait_for_key(key, (Some(version), true), wait, read).await
+    }
+
+    async fn outage(&self) {
+        self.port.views().outage().await;
     }
 }

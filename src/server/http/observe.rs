@@ -6,6 +6,7 @@ use crate::server::clock;
 use crate::server::requests::Reply as Seen;
 use crate::store::{Answer, Query};
 use copycat_http::{Consistency, Read, Refusal, Reply, WatchedLock};
+use copycat_protocol::access::{Right, Rights, Space};
 use copycat_runtime as runtime;
 use std::time::Duration;
 
@@ -44,9 +45,10 @@ impl StoreKeys {
         // All observers ask at each change, so only the last answer contains the whole queue.
         let (brief, whole) = (
             Query::LockState { lock: lock.clone(), most: 1 },
-            Query::LockState { lock, most: u64::MAX },
+            Query::LockState { lock: lock.clone(), most: u64::MAX },
         );
-        let mut read = read;
+        let needs = |rights: Rights<'_>| rights.check(Space::Locks, &lock, Right::Read);
+        let (asked, mut read, mut unchecked) = (read.consistency, read, after);
         loop {
             let (seen, answer) = self.look_anywhere(&brief, read).await?;
             let Answer::LockState { mut lock, changed: version } = answer else {
@@ -56,9 +58,12 @@ impl StoreKeys {
             let seen = seen.with(());
             lock.iter_mut().flat_map(|it| &mut it.holders).for_each(|holder| holder.value = None);
             let is_held = lock.as_ref().is_some_and(|lock| !lock.holders.is_empty());
-            let changed = after.map_or(is_held, |after| version > after);
+            let at = (asked, seen.index);
+            let changed = after.map_or(is_held, |after| version > after)
+                || self.port.is_beyond(unchecked.take().unwrap_or(0), at).await;
             let left = end.saturating_sub(clock::monotonic());
-            if !changed && let Ok(index) = runtime::timeout(left, waiter.woken()).await {
+            let woken = runtime::timeout(left, waiter.woken());
+            if !changed && let Ok(index) = self.port.pause(at, needs, woken).await? {
                 // An entry that this server applies late may be older than the state that was seen.
                 let index = index.max(seen.index);
                 read = Read { consistency: Consistency::Sequential, index, ..read };

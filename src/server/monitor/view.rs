@@ -1,8 +1,10 @@
 //! Views of the engine's state, for readers that must not wait for the driver.
 
 use super::lag::Lags;
+use crate::engine::machine::restored;
 use crate::engine::{Configuration, Engine, Index, ServerId, Settings, Status};
 use crate::server::peer::Unreached;
+use async_channel::{Receiver, Sender};
 use copycat_storage::{Disk, SnapshotInfo};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -100,19 +102,49 @@ impl View {
     }
 }
 
+/// The number of election timeouts for which a server may be unready before it ends its waits. An
+/// election takes less, even after a split vote.
+const GRACE: u32 = 4;
+
+/// The time since which a server has been unready, and a channel that closes after the [`GRACE`].
+#[derive(Debug)]
+struct Outage {
+    since: Option<Duration>,
+    signal: (Sender<()>, Receiver<()>),
+}
+
+impl Outage {
+    fn new() -> Self {
+        Self { since: None, signal: async_channel::bounded(1) }
+    }
+
+    fn note(&mut self, now: Duration, is_ready: bool, grace: Duration) {
+        if is_ready {
+            if self.since.take().is_some() && self.signal.0.is_closed() {
+                *self = Self::new();
+            }
+        } else if now >= *self.since.get_or_insert(now) + grace {
+            self.signal.0.close();
+        }
+    }
+}
+
 /// The latest view, shared between the driver and its readers.
 #[derive(Clone, Debug)]
-pub(crate) struct Views(Arc<Mutex<(Duration, View, Lags)>>, Unreached);
+pub(crate) struct Views(Arc<Mutex<(Duration, View, Lags, Outage)>>, Unreached);
 
 /// The minimum interval between two updates of the whole view. Role and indexes are always current.
 const INTERVAL: Duration = Duration::from_millis(50);
 
 impl Views {
     pub(crate) fn new(view: View, unreached: Unreached) -> Self {
-        Self(Arc::new(Mutex::new((Duration::ZERO, view, Lags::default()))), unreached)
+        Self(
+            Arc::new(Mutex::new((Duration::ZERO, view, Lags::default(), Outage::new()))),
+            unreached,
+        )
     }
 
-    fn lock(&self) -> MutexGuard<'_, (Duration, View, Lags)> {
+    fn lock(&self) -> MutexGuard<'_, (Duration, View, Lags, Outage)> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -127,12 +159,17 @@ impl Views {
         whole: impl FnOnce() -> View,
     ) {
         let mut slot = self.lock();
+        let grace = slot.1.settings.election_timeout * GRACE;
+        let has_found_leader = slot.1.status.leader.is_none() && status.leader.is_some();
+        // A server that has just found a leader gets some time to catch up.
+        let is_well = status.ready || has_found_leader && slot.3.signal.0.is_closed();
+        slot.3.note(now, is_well, grace);
         let turned = slot.1.status.role != status.role || slot.1.status.leader != status.leader;
         if turned || news || now >= slot.0 + INTERVAL {
             let before = slot.1.figures.take();
             (slot.0, slot.1) = (now, View { status, ..whole() });
             slot.1.figures = slot.1.figures.take().or(before);
-            let (_, view, lags) = &mut *slot;
+            let (_, view, lags, _) = &mut *slot;
             lags.sample(now, view.matched_of);
             for (id, (_, behind)) in &mut view.contact {
                 *behind = lags.behind(now, view.matched.get(id).copied().unwrap_or(0));
@@ -152,9 +189,42 @@ impl Views {
         self.lock().1.status.leader.is_some()
     }
 
+    /// Waits until this server has been unready for longer than an election takes.
+    pub(crate) async fn outage(&self) {
+        let signal = self.lock().3.signal.1.clone();
+        let _ = signal.recv().await;
+    }
+
+    /// Returns the index after which the cluster began if it was restored, or else 0.
+    pub(crate) fn restored_at(&self) -> Index {
+        let view = &self.lock().1;
+        match view.configuration.cluster {
+            0 => view.snapshot.map_or(0, |snapshot| snapshot.index),
+            cluster => restored::index_of(cluster).unwrap_or(0),
+        }
+    }
+
     /// Returns the latest view.
     pub(crate) fn get(&self) -> View {
         let view = self.lock().1.clone();
         View { unreached: self.1.lines(), ..view }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_unbroken_unreadiness_is_an_outage() {
+        let (mut outage, seconds) = (Outage::new(), Duration::from_secs);
+        let waiting = outage.signal.1.clone();
+        for (now, is_ready) in (0..).zip([false, false, true, false, false, false]) {
+            assert!(!waiting.is_closed(), "before second {now}");
+            outage.note(seconds(now), is_ready, seconds(2));
+        }
+        assert!(waiting.is_closed());
+        outage.note(seconds(6), true, seconds(2));
+        assert!(!outage.signal.1.is_closed());
     }
 }

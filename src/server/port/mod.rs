@@ -8,6 +8,7 @@
 mod access;
 #[cfg(feature = "http")]
 mod extended;
+mod pause;
 mod poll;
 mod polls;
 mod typed;

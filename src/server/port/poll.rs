@@ -9,7 +9,7 @@ use crate::engine::{Consistency, Index};
 use crate::server::requests::{Refusal, Reply, Request};
 use crate::server::waiters::Waiter;
 use async_channel::Receiver;
-use copycat_protocol::access::ANONYMOUS;
+use copycat_protocol::access::{ANONYMOUS, AccessError, Rights};
 use copycat_runtime as runtime;
 use futures_lite::future::or;
 use std::sync::Mutex;
@@ -72,19 +72,32 @@ impl Port {
         self.query(ask, Read { consistency, index: 0, timeout }).await
     }
 
-    /// Refuses a poll that must not supersede others: that of a stranger, and one that a later poll
-    /// has overtaken, as far as this server knows.
+    /// Refuses a poll that must not supersede others: that of a stranger, one that a later poll
+    /// has overtaken, and one from another history.
     async fn admit_poll(&self, poll: &Poll, timeout: Duration) -> Result<(), Refusal> {
         let (session, consistency) = (poll.session, Consistency::Sequential);
         if self.token != ANONYMOUS && self.confirm(session, consistency, timeout).await.is_err() {
             self.confirm(session, Consistency::Linearizable, timeout).await?;
         }
-        let ask = Ask::Events { session, after: poll.acknowledge, bytes: 0 };
-        if poll.acknowledge.is_some()
-            && let Err(gap @ Refusal::Session(SessionError::EventsGap { .. })) =
-                self.query(ask, Read { consistency, index: 0, timeout: CHECK }).await
+        let Some(after) = poll.acknowledge else { return Ok(()) };
+        let check = async |after, consistency| {
+            let ask = Ask::Events { session, after: Some(after), bytes: 0 };
+            match self.query(ask, Read { consistency, index: 0, timeout: CHECK }).await {
+                Err(gap @ Refusal::Session(SessionError::EventsGap { .. })) => Err(gap),
+                other => Ok(other.ok().map(|reply| reply.index)),
+            }
+        };
+        let mut seen = check(after, consistency).await?;
+        // The server that has delayed a poll may also lack the acknowledgement of the later one.
+        if self.views.has_leader() {
+            seen = seen.max(check(after, Consistency::Lease).await?);
+        }
+        if let Some(seen) = seen
+            && self.is_beyond(after, (consistency, seen)).await
         {
-            return Err(gap);
+            // This fails with the acknowledged index, unless that is 0.
+            check(0, consistency).await?;
+            return Err(Refusal::Session(SessionError::EventsGap { acknowledged: 0 }));
         }
         Ok(())
     }
@@ -119,6 +132,7 @@ impl Port {
             None => None,
         };
         let polled = answer?;
+        ticket.assume_announced(polled.reply.index);
         if !ticket.new && polled.page.batches.is_empty() {
             // Silence may mean that this server is cut off, which only the leader can refute.
             self.confirm(session, Consistency::Linearizable, timeout).await?;
@@ -191,7 +205,14 @@ impl Port {
             }
             let changed = async { Woken::Changed(waiter.woken().await) };
             let told = async { Woken::Announced(heard(announced.as_ref()).await) };
-            match runtime::timeout(left, or(changed, told)).await.unwrap_or(Woken::Over) {
+            let woken = runtime::timeout(left, or(changed, told));
+            // An announcement finds out by itself whether there is a leader.
+            let asked = match announced.is_some() {
+                true => Consistency::Sequential,
+                false => Consistency::Linearizable,
+            };
+            let needs = |it: Rights<'_>| it.sessions().then_some(()).ok_or(AccessError::Sessions);
+            match self.pause((asked, reply.index), needs, woken).await?.unwrap_or(Woken::Over) {
                 Woken::Changed(index) => floor = floor.max(index),
                 Woken::Announced(heard) => failed = settle(ticket, announced, heard)?,
                 Woken::Over => {}

@@ -91,6 +91,15 @@ impl Ticket {
         }
     }
 
+    /// Lets announcements above an index supersede a poll whose own one a full disk has refused.
+    pub(super) fn assume_announced(&self, index: u64) {
+        if let Some(newest) = self.polls.lock().by_session.get_mut(&self.session)
+            && (newest.which, newest.entry) == (self.which, Ok(0))
+        {
+            newest.entry = Ok(index);
+        }
+    }
+
     /// Returns whether another poll has taken over, on this server or by an entry. `announced` is
     /// the index of the session's latest announcement.
     pub(super) fn is_superseded(&self, announced: u64) -> bool {
@@ -136,6 +145,14 @@ mod tests {
         assert!(!second.is_superseded(20) && second.is_superseded(21), "one at another server");
         drop(second);
         assert!(polls.lock().by_session.is_empty());
+    }
+
+    #[test]
+    fn stream_without_an_entry_is_superseded_by_later_ones() {
+        let step = Polls::default().begin(7, Some(3)).expect("a stream");
+        step.assume_announced(20);
+        step.assume_announced(30);
+        assert!(!step.is_superseded(20) && step.is_superseded(21));
     }
 
     #[test]
