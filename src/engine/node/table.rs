@@ -11,7 +11,7 @@ use std::time::Duration;
 pub(super) const KEEP_ALIVES: usize = REQUESTS / 2;
 
 /// Pending commands may take one part in this many of the smallest member's memory.
-const MEMORY_SHARE: u64 = 16;
+const MEMORY_SHARE: u64 = 32;
 /// The bytes that pending commands may take with any memory.
 const LEAST_BYTES: u64 = 8 << 20;
 /// The size in bytes up to which commands are bounded only by their number.
@@ -398,7 +398,7 @@ mod tests {
         };
         let mut table = Table::new(0);
         let id = admit(&mut table, command(16 << 20), 0, 1);
-        let cases = [(1025, Some(256)), (1024, Some(256)), (1025, Some(257)), (1025, None)];
+        let cases = [(1025, Some(512)), (1024, Some(512)), (1025, Some(513)), (1025, None)];
         let fits =
             cases.map(|(bytes, mib)| table.fits(&command(bytes), || mib.map(|it: u64| it << 20)));
         assert_eq!(fits, [false, true, true, true]);
