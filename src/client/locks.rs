@@ -24,6 +24,8 @@ const NAME: usize = 255;
 const RELEASE_AGAIN: Duration = Duration::from_secs(1);
 /// The longest time for which a try waits for the release of a guard that this client has dropped.
 const OWN_RELEASE: Duration = Duration::from_secs(5);
+/// The longest time that a wait takes to leave the queue. It then does so in the background.
+const WITHDRAWAL: Duration = Duration::from_secs(1);
 
 impl Keys {
     /// Waits for a lock and takes it. The returned request can be refined, and takes effect when it
@@ -180,12 +182,16 @@ impl<'a> Lock<'a> {
                         None => Err(place.dismissed().await),
                     }
                 };
-                match left() {
-                    Some(left) => {
-                        future::timeout(left, granted).await.map_err(|_| Error::LockHeld)??
-                    }
-                    None => granted.await?,
-                }
+                let in_time = match left() {
+                    Some(left) => future::timeout(left, granted).await.ok(),
+                    None => Some(granted.await),
+                };
+                let Some(token) = in_time else {
+                    // A program may exit on this error, and its session would get the lock later.
+                    drop(future::timeout(WITHDRAWAL, place.give_up()).await);
+                    return Err(Error::LockHeld);
+                };
+                token?
             }
             output => {
                 place.here = None;
