@@ -256,10 +256,9 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
     await dialog.getByRole("button", { name: "Copy as curl" }).click();
     await dialog.getByText("Copied").waitFor();
     const copied = await page.evaluate(() => navigator.clipboard.readText());
-    assert.equal(
-      copied,
-      `curl -X DELETE ${new URL(page.url()).origin}/v1/locks/deploy/holders/${session}`,
-    );
+    const [{ token }] = (await cluster.get(1, "/v1/locks/deploy")).holders;
+    const path = `/v1/locks/deploy/holders/${session}?token=${token}`;
+    assert.equal(copied, `curl -X DELETE '${new URL(page.url()).origin}${path}'`);
     await dialog.getByRole("button", { name: "Revoke" }).click();
     await page.getByText(`Lock deploy was taken from to be ended (${session}).`).waitFor();
     assert.equal((await cluster.get(1, "/v1/locks/deploy")).holders[0].session, next);

@@ -19,6 +19,7 @@ use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
+use copycat_extension::Failure;
 use std::time::Duration;
 
 const PATH: &str = "/v1/locks";
@@ -30,7 +31,8 @@ pub(crate) const ACQUIRE: &[&str] =
 pub(crate) const VALUE: &[&str] = &["session", "token", "timeout"];
 pub(crate) const RELEASE: &[&str] = &["session", "token", "timeout"];
 pub(crate) const VERIFY: &[&str] = &["token", "consistency", "index", "timeout"];
-pub(crate) const REVOKE: &[&str] = &["session", "timeout"];
+pub(crate) const REVOKE: &[&str] = &["session", "token", "timeout"];
+pub(crate) const DISMISS: &[&str] = &["session", "timeout"];
 
 fn mode(params: &Params) -> Result<LockMode, Problem> {
     match params.bytes("mode") {
@@ -98,11 +100,11 @@ pub(super) async fn ask(
     app.note(|subjects| subjects.add("lock", &request.lock));
     let most = if known { Duration::MAX } else { app.config.wait };
     let wait = request.wait.map(|wait| wait.min(most)).filter(|wait| !wait.is_zero());
-    let answer = app.keys()?.lock(LockRequest { wait, ..request }, caller, timeout).await;
-    answer.map_err(|failure| match known {
-        true => Problem::of_known_command(failure),
+    let answer = app.keys()?.acquire(LockRequest { wait, ..request }, caller, timeout).await;
+    answer.map_err(|failure| match failure {
+        Failure::Refused(refusal) if known => Problem::of_known_command(refusal),
         // A repeat gets the same token, or the same place in the queue.
-        false => Problem::of_command(failure, true),
+        failure => Problem::of_failure(failure, true),
     })
 }
 
@@ -179,7 +181,11 @@ pub(super) async fn revoke(
     let params = Params::parse(uri.query(), REVOKE)?;
     let (lock, session) = (name::from_path(uri.path())?, sessions::at_place(&uri, 5)?);
     let caller = Claims::parse(&params, &headers)?.caller()?;
-    let answer = submit(&app, Command::Revoke { lock, session }, caller, params.timeout()?).await?;
+    let mut command = Command::Revoke { lock: lock.clone(), session };
+    if let Some(token) = params.number("token")? {
+        command = Command::Guarded { lock, token, command: Box::new(command) };
+    }
+    let answer = submit(&app, command, caller, params.timeout()?).await?;
     let Output::Revoked { token } = answer.output else { return Err(internal()) };
     let body = json::Revoked { revoked: true, token, index: answer.index };
     Ok(stamped(json::response(StatusCode::OK, &body), &answer))
@@ -190,7 +196,7 @@ pub(super) async fn dismiss(
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let params = Params::parse(uri.query(), REVOKE)?;
+    let params = Params::parse(uri.query(), DISMISS)?;
     let (lock, session) = (name::from_path(uri.path())?, sessions::at_place(&uri, 5)?);
     let caller = Claims::parse(&params, &headers)?.caller()?;
     let answer =

@@ -272,7 +272,7 @@ fn lock_is_revoked() {
     server.delete(&format!("/v1/locks/l/holders/{a}")).problem(404, "lock_not_found");
     server.delete(&format!("/v1/locks/none/holders/{a}")).problem(404, "lock_not_found");
     server.delete("/v1/locks/l/holders/x").bad("session");
-    server.delete(&format!("/v1/locks/l/holders/{b}?token=1")).bad("token");
+    server.delete(&format!("/v1/locks/l/holders/{b}?token=1")).problem(412, "lock_token_stale");
     let by = server.delete(&format!("/v1/locks/l/holders/{b}?session={a}"));
     assert_eq!(
         by.header("copycat-event-index"),

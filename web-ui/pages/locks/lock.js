@@ -81,7 +81,9 @@ export function Taking({ lock, place, onClose, onDone }) {
   const [title, verb, list, done] = place.token
     ? ["Revoke this lock", "Revoke", "holders", `Lock ${name} was taken from ${who(place)}.`]
     : ["Take this place away", "Send away", "waiters", `${who(place)} no longer waits.`];
-  const call = { method: "DELETE", path: `/v1/locks/${lock.name.id}/${list}/${place.session}` };
+  const path = `/v1/locks/${lock.name.id}/${list}/${place.session}`;
+  // The session may release the lock and take it again while the dialog is open.
+  const call = { method: "DELETE", path: place.token ? `${path}?token=${place.token}` : path };
   return html`
     <${Confirm} ...${{ title, verb, call, onClose }} danger onDone=${() => onDone(done)}>
       ${place.token ? html`

@@ -22,7 +22,8 @@ pub(super) fn all() -> Vec<Operation> {
                  nobody has the lock, with `Copycat-Index` to go on from as `after`; 304 is the \
                  end of the wait. After the restart of a server, an answer may come although \
                  nothing has changed. Changes of the queue alone end no wait, and leave the \
-                 `ETag` as it is, except for a waiter that brings the lock's first value.",
+                 `ETag` as it is, except below feature level 5 for a waiter that brings the lock's \
+                 first value.",
             )
             .takes(locks::READ, &["If-None-Match", "Copycat-Index"])
             .answers(200, "The lock.", vec![(JSON, shape("Lock"))])
@@ -40,7 +41,12 @@ pub(super) fn all() -> Vec<Operation> {
                  ask for it alone, and gets it, with a new token, before all who wait. The token \
                  is higher than any given before, over all locks: writes that name the lock and \
                  the token are carried out only while it holds. With `limit`, the lock is a \
-                 semaphore.\n\nA body is the value that the session gives the lock while it holds \
+                 semaphore.\n\nFrom feature level 5 on, each request of a session has its own mode, \
+                 value and end, and the place lasts as long as any of them. A wait that ends with \
+                 its connection also ends when its server stops, restarts or becomes unavailable. \
+                 Every grant from the queue sends `lock_acquired`. Only a `wait` without `queue` \
+                 sends none if the session has no watches, and 256 unacknowledged events or a \
+                 half full queue.\n\nA body is the value that the session gives the lock while it holds \
                  it, at most 4 KiB, with its `Content-Type`: who leads, and where. Asked again \
                  with another one, the lock has that one.",
             )
@@ -96,7 +102,7 @@ pub(super) fn all() -> Vec<Operation> {
         .takes(locks::REVOKE, COMMAND)
         .answers(200, "It is done.", vec![(JSON, shape("Revoked"))])
         .stamped(OF_COMMAND)
-        .fails(&[BACKEND, TIMED, NUMBERED, NO_LOCK, BY_PATH]),
+        .fails(&[BACKEND, TIMED, NUMBERED, FENCED, NO_LOCK, BY_PATH]),
         Operation::new(
             "delete",
             "/v1/locks/{name}/waiters/{session}",
@@ -107,7 +113,7 @@ pub(super) fn all() -> Vec<Operation> {
             "The session that waited is told by an event, `lock_lost` without a token, and by \
                  the answer to its request if that is held. It lives on.",
         )
-        .takes(locks::REVOKE, COMMAND)
+        .takes(locks::DISMISS, COMMAND)
         .answers(200, "It is done.", vec![(JSON, shape("Dismissed"))])
         .stamped(OF_COMMAND)
         .fails(&[BACKEND, TIMED, NUMBERED, NO_LOCK, BY_PATH]),
