@@ -1,5 +1,6 @@
 //! The event queue of a driver. Everything that happens to a server goes through it.
 
+use super::attendance::Attendance;
 use super::peer::frame::{Question, Refused};
 use super::requests::{Refusal, Reply, ReplyTo, Request};
 use crate::engine::{Engine, Identity, Message, RequestId, ServerId, Traffic, Worked};
@@ -218,6 +219,8 @@ type Queued = (Event, Option<SemaphoreGuardArc>);
 pub(crate) struct Inbox {
     events: Sender<Queued>,
     slots: Arc<Semaphore>,
+    /// The waits that must end before [`Event::Shutdown`] is sent.
+    pub(crate) attendance: Arc<Attendance>,
 }
 
 /// The receiving side of a driver's queue. Dropping it refuses the requests that are queued.
@@ -250,7 +253,8 @@ impl Drop for Arriving {
 impl Inbox {
     pub(crate) fn new() -> (Self, Arriving) {
         let (events, receiver) = async_channel::unbounded();
-        (Self { events, slots: Arc::new(Semaphore::new(INBOX)) }, Arriving(receiver))
+        let (slots, attendance) = (Arc::new(Semaphore::new(INBOX)), Attendance::new());
+        (Self { events, slots, attendance }, Arriving(receiver))
     }
 
     /// Adds an event if there is room. Returns whether there was.

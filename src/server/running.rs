@@ -67,7 +67,10 @@ impl Stopper {
     pub fn stop(&self) {
         // The queue of a busy server may be full.
         let inbox = self.0.clone();
-        runtime::spawn(async move { inbox.bring(Event::Shutdown).await });
+        runtime::spawn(async move {
+            inbox.attendance.stop().await;
+            inbox.bring(Event::Shutdown).await;
+        });
     }
 }
 
@@ -80,6 +83,10 @@ impl<M: StateMachine> std::fmt::Debug for Server<M> {
 
 impl<M: StateMachine> Server<M> {
     pub(super) fn new(parts: Parts) -> Self {
+        #[cfg(feature = "http")]
+        if parts.http.is_some() && M::extension().is_some() {
+            runtime::spawn(Typed::<crate::store::Store>::new(parts.port.clone()).end_orphans());
+        }
         let on = Listeners::new(parts.port.id(), parts.feeds.clone());
         Self { port: Typed::new(parts.port.clone()), parts, on, seen: AtomicU64::new(0) }
     }
@@ -313,6 +320,7 @@ impl<M: StateMachine> Server<M> {
     /// # Errors
     /// Returns an error if the server had to stop by itself.
     pub fn shutdown(self) -> Result<(), ServerError> {
+        runtime::wait_for(self.parts.inbox.attendance.stop());
         self.parts.inbox.deliver(Event::Shutdown);
         self.wait()
     }

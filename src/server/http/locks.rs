@@ -11,9 +11,11 @@ use crate::server::clock;
 use crate::server::port::Typed;
 use crate::server::waiters::Waiter;
 use crate::store::{self, LockMode, LockPlace, Store};
+use copycat_extension::{self as extension, Failure};
 use copycat_http::{Caller, Consistency, LockOutput, LockRequest, Read, Refusal, Reply};
+use copycat_protocol::access::{Right, Rights, Space};
 use copycat_runtime as runtime;
-use futures_lite::future::zip;
+use futures_lite::future::{or, zip};
 use std::time::Duration;
 
 /// The time after the expected end of a wait before the leader is asked for its outcome.
@@ -25,69 +27,102 @@ const LAST_LOOK: Duration = Duration::from_millis(50);
 const UNSETTLED: Duration = Duration::from_secs(2);
 
 impl StoreKeys {
-    pub(super) async fn ask_for_lock(
+    pub(super) async fn acquire_lock(
         &self,
         request: LockRequest,
         caller: Caller,
         timeout: Duration,
-    ) -> Result<Reply<LockOutput>, Refusal> {
+    ) -> Result<Reply<LockOutput>, Failure> {
         let session = caller.session.ok_or(Refusal::Internal)?;
         let LockRequest { lock, mode, wait, queue, permits, .. } = request.clone();
         // Permits are always shared.
         let mode = if permits.is_some() { LockMode::Shared } else { mode };
-        // A repeat is recognised for this long. Later, it would be a new request for the lock.
-        let window = match caller.idempotency_key {
-            Some(_) => self.port.view().settings.idempotency_window,
-            None => Duration::MAX,
-        };
+        let Some(wait) = wait else { return self.try_lock(request, caller, timeout).await };
+        let (window, is_extended) = self.terms_of(&caller);
         // A single keep-alive, so that the half-open connection of a lost client does not keep its
         // session alive. It shares a flush with the command if the session's timeout is known here.
         let keep_alive = || self.port.keep_alive(session, 0, 0, timeout);
-        let bounded = |timeout_ms: u64| {
-            wait.unwrap_or_default().min(Duration::from_millis(timeout_ms / 2)).min(window / 2)
-        };
-        let known = wait.and_then(|_| self.timeout_ms(session)).map(bounded);
-        let (wait, owes_keep_alive) = match (wait, known) {
-            (None, _) => (Duration::ZERO, false),
-            (_, Some(wait)) if !wait.is_zero() => (wait, true),
+        let bounded = |timeout_ms: u64| wait.min(Duration::from_millis(timeout_ms / 2));
+        let (asked, owes_keep_alive) = match self.timeout_ms(session).map(bounded) {
+            Some(wait) if !wait.is_zero() => (wait, true),
             _ => match keep_alive().await?.output {
                 Outcome::KeptAlive { timeout_ms, .. } => (bounded(timeout_ms), false),
-                _ => return Err(Refusal::Internal),
+                _ => return Err(Refusal::Internal.into()),
             },
         };
-        let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
-        let command = request.command(wait_ms);
+        let wait = asked.min(window / 2);
         if wait.is_zero() {
-            let (reply, output) = self.port.operate(command, caller, timeout).await?;
-            return Ok(reply.with(outcome(output, wait)?.ok_or(Refusal::Internal)?));
+            return self.try_lock(request, caller, timeout).await;
         }
-        let topic = Topic::Machine(store::wait_topic(&lock, session));
-        let waiter = self.port.wait(topic)?;
+        // From feature level 5 on, the store applies the window itself.
+        let logged = if is_extended { asked } else { wait };
+        let command = request.command(u64::try_from(logged.as_millis()).unwrap_or(u64::MAX));
+        let waiter = self.port.wait(Topic::Machine(store::wait_topic(&lock, session)))?;
         let begin = clock::monotonic();
         let (end, known_until) = (begin + wait, begin.saturating_add(window));
-        let mut begun =
-            Wait::begin(&self.port, (&lock, session), (&command, caller.clone()), end, timeout)?;
+        // A client whose repeat is recognised may go on with its wait at any server.
+        let known = caller.sequence.is_some() || caller.idempotency_key.is_some();
+        let (mut begun, is_bound) = (Wait::new(&self.port, &lock, session), !known && !queue);
+        if is_bound {
+            begun.bind()?;
+        }
+        begun.submit((&command, caller.clone()), is_extended, timeout)?;
         let kept = async { if owes_keep_alive { keep_alive().await.err() } else { None } };
         let (answer, unkept) = zip(begun.answer(), kept).await;
-        let (reply, output) = Typed::<Store>::output(answer?)?;
+        let (reply, output) = Typed::<Store>::output(Typed::within_quota(answer?)?)?;
         match unkept {
             None => {}
-            Some(ended @ Refusal::Session(_)) => return Err(ended),
+            Some(ended @ Refusal::Session(_)) => return Err(ended.into()),
             // The client would take a reply for a keep-alive, and the command is in the log.
-            Some(_) => return Err(Refusal::Timeout { maybe_applied: true }),
+            Some(_) => return Err(Refusal::Timeout { maybe_applied: true }.into()),
         }
         if let Some(output) = outcome(output, wait)? {
             begun.end();
             return Ok(reply.with(output));
         }
-        let waiting = Waiting { lock, session, mode, queue, wait, end, known_until, timeout };
-        let seen = self.until_over(&waiting, &waiter, &reply).await;
+        let index = is_extended.then_some(reply.index);
+        let waiting = Waiting {
+            lock,
+            session,
+            mode,
+            queue,
+            is_bound,
+            index,
+            wait,
+            end,
+            known_until,
+            timeout,
+        };
+        let seen = or(self.until_over(&waiting, &waiter, &reply), begun.withdraw_at_stop()).await;
         let told = match seen {
-            Ok(seen) if begun.known => self.as_repeats_hear(&command, caller, &waiting, seen).await,
+            Ok(seen) if known => self.as_repeats_hear(&command, caller, &waiting, seen).await,
             seen => seen,
         };
-        begun.end();
-        told
+        if !told.as_ref().is_err_and(Refusal::is_uncertain) {
+            begun.end();
+        } else if known && clock::monotonic() >= end {
+            // Nothing is left of it to go on with, although log time may have stood still.
+            let _ = begun.bind();
+        }
+        Ok(told?)
+    }
+
+    async fn try_lock(
+        &self,
+        request: LockRequest,
+        caller: Caller,
+        timeout: Duration,
+    ) -> Result<Reply<LockOutput>, Failure> {
+        let (output, reply) = self.port.execute(request.command(0), caller, timeout).await?.split();
+        Ok(reply.with(outcome(output, Duration::ZERO)?.ok_or(Refusal::Internal)?))
+    }
+
+    /// Returns the time for which a repeat by this caller is recognised, and whether feature level
+    /// 5 is in use. A later repeat would be a new request for the lock.
+    fn terms_of(&self, caller: &Caller) -> (Duration, bool) {
+        let view = self.port.view();
+        let window = caller.idempotency_key.as_ref().map(|_| view.settings.idempotency_window);
+        (window.unwrap_or(Duration::MAX), view.configuration.feature_level.used >= extension::LEVEL)
     }
 
     /// Returns the timeout of a session, if this server can tell it without waiting.
@@ -106,7 +141,7 @@ impl StoreKeys {
         waiter: &Waiter,
         reply: &Reply,
     ) -> Result<Reply<LockOutput>, Refusal> {
-        let Waiting { ref lock, session, mode, queue, wait, end, timeout, .. } = *waiting;
+        let Waiting { ref lock, session, queue, is_bound, wait, end, timeout, .. } = *waiting;
         let local = Read { consistency: Consistency::Sequential, index: reply.index, timeout };
         let (mut read, mut position) = (local, 1);
         loop {
@@ -114,14 +149,12 @@ impl StoreKeys {
             if now >= end + timeout || self.port.has_ended() {
                 return Err(Refusal::Timeout { maybe_applied: true });
             }
-            // Only the last reply shows the lock.
-            let query = store::Query::Place { lock: lock.clone(), session, mode, view: now >= end };
             // The command is in the log. A failed query says nothing about its outcome.
-            let looked = self.port.look(&query, read).await;
+            let looked = self.look_at_wait(waiting, now >= end, read).await;
             if let Err(Refusal::Access(_)) = looked {
                 return Err(Refusal::Timeout { maybe_applied: true });
             }
-            let Ok((seen, store::Answer::Place(place))) = looked else {
+            let Ok((seen, place, was_absent)) = looked else {
                 runtime::sleep(AGAIN).await;
                 continue;
             };
@@ -131,10 +164,7 @@ impl StoreKeys {
                 LockPlace::Holds { token, mode } => {
                     return Ok(told(LockOutput::Granted { token, mode }));
                 }
-                // A session that has queued before keeps its place, whatever it requests later.
-                LockPlace::Waits { position, view: Some(view) }
-                    if queue || self.stays(lock, session, seen.index).await =>
-                {
+                LockPlace::Waits { position, view: Some(view) } => {
                     return Ok(told(LockOutput::Queued { position, view, wait }));
                 }
                 LockPlace::Waits { position: at, .. } => position = at,
@@ -146,6 +176,13 @@ impl StoreKeys {
                     {
                         return Err(ended);
                     }
+                    // The wait was cut short for this server's sake, so another may serve it.
+                    if is_bound && now < end && self.port.attendance().is_stopping() {
+                        return Err(Refusal::ShuttingDown);
+                    }
+                    if is_bound && now < end && was_absent {
+                        return Err(Refusal::NoLeader);
+                    }
                     return Ok(told(LockOutput::Held { position, view, wait }));
                 }
             }
@@ -154,7 +191,14 @@ impl StoreKeys {
                 false if now + LAST_LOOK < end => end - LAST_LOOK,
                 _ => end.max(now) + SLACK,
             };
-            read = match runtime::timeout(until.saturating_sub(now), waiter.woken()).await {
+            let sleep = runtime::timeout(until.saturating_sub(now), waiter.woken());
+            let may = |rights: Rights<'_>| rights.check(Space::Locks, lock, Right::Read);
+            let woken = self.port.pause((Consistency::Linearizable, seen.index), may, sleep).await;
+            let woken = woken.map_err(|refusal| match refusal {
+                Refusal::NoLeader => Refusal::LeaderLost,
+                _ => Refusal::Timeout { maybe_applied: true },
+            })?;
+            read = match woken {
                 // An entry that this server applies late may be older than the state that was seen.
                 Ok(index) => Read { index: index.max(seen.index), ..local },
                 Err(_) if until < end => Read { index: seen.index, ..local },
@@ -162,6 +206,37 @@ impl StoreKeys {
                 Err(_) => Read { consistency: Consistency::Linearizable, ..local },
             };
         }
+    }
+
+    /// Reads the state of a wait, with the fields of [`extension::Answer::Wait`].
+    async fn look_at_wait(
+        &self,
+        waiting: &Waiting,
+        is_due: bool,
+        read: Read,
+    ) -> Result<(Reply<()>, LockPlace, bool), Refusal> {
+        let Waiting { session, mode, queue, .. } = *waiting;
+        let (lock, server) = (waiting.lock.clone(), self.port.id());
+        if let Some(index) = waiting.index {
+            let query = extension::Query::Wait { lock, session, mode, index, server, is_due };
+            let (answer, seen) = self.port.query_extended(&query, read).await?.split();
+            let extension::Answer::Wait { place, was_absent } = answer else {
+                return Err(Refusal::Internal);
+            };
+            return Ok((seen, place, was_absent));
+        }
+        let query = store::Query::Place { lock, session, mode, view: is_due };
+        let (seen, answer) = self.port.look(&query, read).await?;
+        let store::Answer::Place(mut place) = answer else { return Err(Refusal::Internal) };
+        // A session that has queued before keeps its place, whatever it requests later.
+        if let LockPlace::Waits { view, .. } = &mut place
+            && is_due
+            && !queue
+            && !self.stays(&waiting.lock, session, seen.index).await
+        {
+            *view = None;
+        }
+        Ok((seen.with(()), place, false))
     }
 
     /// Returns the outcome of a wait as the log records it. It repeats the command, because that
@@ -223,6 +298,10 @@ struct Waiting {
     session: u64,
     mode: store::LockMode,
     queue: bool,
+    /// True if the wait ends with its connection.
+    is_bound: bool,
+    /// The index of the request, if the store tells a session's waits apart by it.
+    index: Option<u64>,
     wait: Duration,
     end: Duration,
     /// The time until which a repeat of the command is recognised.

@@ -1,10 +1,14 @@
 //! A wait for a lock that lasts only as long as its client is connected.
 
-use crate::clock;
-use crate::server::port::{Caller, Typed};
+use crate::engine::machine::{StateMachine, encode_operation};
+use crate::server::attendance::Attended;
+use crate::server::port::{Caller, Read, Typed};
 use crate::server::requests::{Refusal, Reply};
 use crate::store::{Command, Store};
 use async_channel::Receiver;
+use copycat_extension::waits::Ticket;
+use copycat_extension::{self as extension, Answer, Query};
+use copycat_protocol::Consistency;
 use copycat_runtime as runtime;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,60 +16,109 @@ use std::time::Duration;
 
 /// The pause before a failed step is retried.
 pub(super) const AGAIN: Duration = Duration::from_millis(100);
+/// The timeout of one attempt to end waits.
+const ATTEMPT: Duration = Duration::from_secs(5);
 
-/// A wait for a lock. If it is dropped before [`end`](Self::end), the client has left. Its place in
-/// the queue is then given up, unless it can return to it.
+/// A wait for a lock. If it is [bound](Self::bind) and dropped before [`end`](Self::end), its client
+/// will not learn of a grant, so it is withdrawn.
 pub(super) struct Wait {
-    port: Typed<Store>,
-    lock: Vec<u8>,
-    session: u64,
-    /// The time at which the state machine gives up the place by itself.
-    until: Duration,
-    /// True if a repeat of the command is recognised. The client may then go on with its wait at
-    /// any server, so that only the state machine ends it.
-    pub(super) known: bool,
+    place: Place,
+    bound: Option<Attended>,
     left: Arc<AtomicBool>,
     asked: Asked,
 }
 
+/// The place of a wait in the replicated state.
+#[derive(Clone)]
+struct Place {
+    port: Typed<Store>,
+    lock: Vec<u8>,
+    session: u64,
+    ticket: Option<Ticket>,
+}
+
+#[derive(Clone)]
 enum Asked {
     /// The command is in progress, and its reply arrives here.
     For(Receiver<Result<Reply, Refusal>>),
     /// The command is the log entry with this index.
     By(u64),
-    /// There is nothing to give up.
+    /// The command may be in the log.
+    Perhaps,
+    /// There is nothing to withdraw.
     Over,
 }
 
+impl Asked {
+    /// Waits for the reply to the command.
+    async fn answer(&mut self) -> Result<Reply, Refusal> {
+        let Self::For(answer) = &self else { return Err(Refusal::Internal) };
+        // The driver replies in time to every request that it accepts. If it ends, it drops them,
+        // which closes the channel.
+        let answer = answer.recv().await.unwrap_or(Err(Refusal::LeaderLost));
+        *self = match &answer {
+            Ok(reply) => Self::By(reply.index),
+            Err(refusal) if refusal.is_uncertain() => Self::Perhaps,
+            Err(_) => Self::Over,
+        };
+        answer
+    }
+}
+
 impl Wait {
-    /// Submits the command that requests the lock.
+    pub(super) fn new(port: &Typed<Store>, lock: &[u8], session: u64) -> Self {
+        let place = Place { port: port.clone(), lock: lock.to_vec(), session, ticket: None };
+        Self { place, bound: None, left: Arc::default(), asked: Asked::Over }
+    }
+
+    /// Makes the wait end with this request.
+    ///
+    /// # Errors
+    /// Returns an error if the server has too many waits or is stopping.
+    pub(super) fn bind(&mut self) -> Result<(), Refusal> {
+        let attendance = self.place.port.attendance();
+        self.bound = Some(attendance.attend().ok_or(Refusal::Overloaded)?);
+        if attendance.is_stopping() { Err(Refusal::ShuttingDown) } else { Ok(()) }
+    }
+
+    /// Submits the command that requests the lock. From feature level 5 on, a bound wait gets a
+    /// ticket.
     ///
     /// # Errors
     /// Returns an error if the driver is too busy or has ended.
-    pub(super) fn begin(
-        port: &Typed<Store>,
-        (lock, session): (&[u8], u64),
+    pub(super) fn submit(
+        &mut self,
         (command, caller): (&Command, Caller),
-        until: Duration,
+        is_extended: bool,
         timeout: Duration,
-    ) -> Result<Self, Refusal> {
-        let left = Arc::new(AtomicBool::new(false));
-        let known = caller.sequence.is_some() || caller.idempotency_key.is_some();
-        let asked = Asked::For(port.operate_for(command, caller, timeout, left.clone())?);
-        Ok(Self { port: port.clone(), lock: lock.to_vec(), session, until, known, left, asked })
+    ) -> Result<(), Refusal> {
+        let (port, request) = (&self.place.port, encode_operation(command));
+        let bound = self.bound.as_ref().filter(|_| is_extended);
+        self.place.ticket = bound.map(|it| Ticket { host: port.host(), number: it.number });
+        let encoded = match self.place.ticket {
+            Some(ticket) => extension::encode(&extension::Command::Wait { ticket, request }),
+            None => request,
+        };
+        let command = (encoded, Store::mode(command));
+        self.asked = Asked::For(port.operate_for(command, caller, timeout, self.left.clone())?);
+        Ok(())
     }
 
     /// Waits for the reply to the command. Must be called only once.
     pub(super) async fn answer(&mut self) -> Result<Reply, Refusal> {
-        let Asked::For(answer) = &self.asked else { return Err(Refusal::Internal) };
-        // The driver replies in time to every request that it accepts. If it ends, it drops them,
-        // which closes the channel.
-        let answer = answer.recv().await.unwrap_or(Err(Refusal::LeaderLost));
-        self.asked = answer.as_ref().map_or(Asked::Over, |reply| Asked::By(reply.index));
-        answer
+        self.asked.answer().await
     }
 
-    /// Ends the wait without giving up the place, because the client gets the outcome.
+    /// Withdraws a bound wait once the server begins to stop. Never returns.
+    pub(super) async fn withdraw_at_stop<T>(&self) -> T {
+        if self.bound.is_some() {
+            self.place.port.attendance().until_stopping().await;
+            Box::pin(self.place.withdraw(self.asked.clone())).await;
+        }
+        std::future::pending().await
+    }
+
+    /// Ends the wait without withdrawing it, because the client gets the outcome.
     pub(super) fn end(mut self) {
         self.asked = Asked::Over;
     }
@@ -75,31 +128,72 @@ impl Drop for Wait {
     fn drop(&mut self) {
         self.left.store(true, Ordering::Relaxed);
         let asked = std::mem::replace(&mut self.asked, Asked::Over);
-        if !self.known && !matches!(asked, Asked::Over) {
-            let (port, lock) = (self.port.clone(), std::mem::take(&mut self.lock));
-            runtime::spawn(give_up(port, lock, self.session, asked, self.until));
+        if let Some(bound) = self.bound.take().filter(|_| !matches!(asked, Asked::Over)) {
+            let place = self.place.clone();
+            runtime::spawn(async move {
+                place.withdraw(asked).await;
+                drop(bound);
+            });
         }
     }
 }
 
-/// Gives up the place through the log, like the end of the wait. A lock that was granted before is
-/// not released.
-async fn give_up(port: Typed<Store>, lock: Vec<u8>, session: u64, asked: Asked, until: Duration) {
-    let wait = match asked {
-        Asked::For(answer) => {
-            answer.recv().await.ok().and_then(Result::ok).map(|reply| reply.index)
+/// Returns whether a later attempt may succeed.
+fn is_transient(refusal: Refusal) -> bool {
+    !matches!(
+        refusal,
+        Refusal::ShuttingDown | Refusal::Access(_) | Refusal::Malformed | Refusal::Configuration(_)
+    )
+}
+
+impl Place {
+    /// Ends the wait through the log. A lock that was granted before is not released. The attempts
+    /// outlast the wait's own time, since log time may stand still during an outage.
+    async fn withdraw(&self, mut asked: Asked) {
+        let _ = asked.answer().await;
+        while self.attempt(&asked).await.is_err_and(is_transient) {
+            runtime::sleep(AGAIN).await;
         }
-        Asked::By(index) => Some(index),
-        Asked::Over => None,
-    };
-    if wait.is_none() {
-        return;
     }
-    let command = Command::Dismiss { lock, session, wait };
-    while let Some(left) = until.checked_sub(clock::monotonic()).filter(|left| !left.is_zero()) {
-        match port.operate(command.clone(), Caller::default(), left).await {
-            Ok(_) | Err(Refusal::ShuttingDown | Refusal::Access(_)) => return,
-            Err(_) => runtime::sleep(AGAIN).await,
+
+    async fn attempt(&self, asked: &Asked) -> Result<(), Refusal> {
+        // The client's token may have lost its right.
+        let port = Typed::<Store>::new(self.port.own().await);
+        let (lock, session) = (self.lock.clone(), self.session);
+        match (asked, self.ticket) {
+            (&Asked::By(index), _) => {
+                let command = Command::Dismiss { lock, session, wait: Some(index) };
+                port.operate(command, Caller::default(), ATTEMPT).await?;
+            }
+            (Asked::Perhaps, Some(ticket)) => {
+                let command = extension::Command::EndWait { lock, session, ticket };
+                port.execute_extended(command, Caller::default(), ATTEMPT).await?;
+            }
+            _ => {}
         }
+        Ok(())
+    }
+}
+
+impl Typed<Store> {
+    /// Ends the waits that earlier runs of this server have left behind, once there is a leader.
+    pub(crate) async fn end_orphans(self) {
+        // A server that has just started may not know yet that it needs a token.
+        while let Err(refusal) = self.end_orphans_once().await
+            && (is_transient(refusal) || matches!(refusal, Refusal::Access(_)))
+        {
+            runtime::sleep(AGAIN).await;
+        }
+    }
+
+    async fn end_orphans_once(&self) -> Result<(), Refusal> {
+        let (port, host) = (Self::new(self.own().await), self.host());
+        let read = Read { consistency: Consistency::Linearizable, index: 0, timeout: ATTEMPT };
+        let found = port.query_extended(&Query::HasOrphans(host), read).await?;
+        if found.output == Answer::HasOrphans(true) {
+            let command = extension::Command::EndOrphans(host);
+            port.execute_extended(command, Caller::default(), ATTEMPT).await?;
+        }
+        Ok(())
     }
 }

@@ -3,11 +3,15 @@
 use super::{Caller, Read, Typed};
 use crate::engine::machine::{Ask, CompactionMode, Outcome};
 use crate::engine::{Configuration, ConfigurationError};
+use crate::server::attendance::Attendance;
+use crate::server::memory;
 use crate::store::{self, Store};
 use copycat_extension::quotas::Exceeded;
+use copycat_extension::waits::Host;
 use copycat_extension::{Answer, Command, Failure, LEVEL, Output, Query, decode, encode};
 use copycat_protocol::{Refusal, Reply};
 use serde::de::DeserializeOwned;
+use std::sync::Arc;
 use std::time::Duration;
 
 fn decoded<T: DeserializeOwned>(reply: Reply) -> Result<Reply<T>, Refusal> {
@@ -17,6 +21,15 @@ fn decoded<T: DeserializeOwned>(reply: Reply) -> Result<Reply<T>, Refusal> {
 }
 
 impl Typed<Store> {
+    pub(crate) fn attendance(&self) -> &Arc<Attendance> {
+        &self.inbox.attendance
+    }
+
+    /// Returns the name of this run of the server in the tickets of its waits.
+    pub(crate) fn host(&self) -> Host {
+        Host { server: self.id(), run: self.attendance().run }
+    }
+
     /// Returns the quota that a command or a registration has exceeded as an error.
     pub(crate) fn within_quota(reply: Reply) -> Result<Reply, Failure> {
         let Outcome::Output(bytes) = &reply.output else { return Ok(reply) };
@@ -64,6 +77,10 @@ impl Typed<Store> {
                 return Err(Refusal::Configuration(ConfigurationError::LevelTooLow(LEVEL)));
             }
         }
-        decoded(answer?)
+        let mut reply = decoded(answer?)?;
+        if let Answer::Quotas(usage) = &mut reply.output {
+            usage.memory.most = memory::quota(usage.memory.most, self.view().least_memory);
+        }
+        Ok(reply)
     }
 }

@@ -64,21 +64,21 @@ impl<M: StateMachine> Typed<M> {
         Submit::Command { operation, mode, session, sequence, key }
     }
 
-    /// Sends a command to the driver. The caller sets `left` when its client leaves. If the command
-    /// was submitted before that, it is still answered. Otherwise it has no effect, and the channel
-    /// is closed.
+    /// Sends an encoded command to the driver. The caller sets `left` when its client leaves. If the
+    /// command was submitted before that, it is still answered. Otherwise it has no effect, and the
+    /// channel is closed.
     ///
     /// # Errors
     /// Returns the same errors as [`hand_in`](Self::hand_in).
     pub(crate) fn operate_for(
         &self,
-        command: &M::Command,
+        (command, mode): (Vec<u8>, CompactionMode),
         caller: Caller,
         timeout: Duration,
         left: Arc<AtomicBool>,
     ) -> Result<Receiver<Answered>, Refusal> {
         let (reply, answer) = async_channel::bounded(1);
-        let request = Request::Submit(Self::submission(command, caller));
+        let request = Request::Submit(Self::encoded_submission(command, mode, caller));
         self.hand_in_for(request, timeout, ReplyTo::Leaving(reply, left))?;
         Ok(answer)
     }

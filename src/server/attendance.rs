@@ -1,0 +1,75 @@
+//! The lock waits that end with their connection to this server. A server that stops withdraws them
+//! first, because it cannot log anything afterwards.
+
+#![cfg_attr(not(feature = "http"), allow(dead_code))] // only HTTP clients wait like this
+
+use crate::clock;
+use async_channel::{Receiver, Sender};
+use copycat_runtime as runtime;
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
+use std::time::Duration;
+
+/// The maximum number of waits, including those being withdrawn. Further ones are refused.
+const WAITS: usize = 32 * 1024;
+/// The longest time by which waits delay a stop. The cluster ends the rest when it misses the
+/// server.
+const PATIENCE: Duration = Duration::from_secs(1);
+/// The interval at which a stopping server counts its waits.
+const RECOUNT: Duration = Duration::from_millis(5);
+
+/// The waits of one server.
+#[derive(Debug)]
+pub(crate) struct Attendance {
+    /// A random number that tells this run of the server from earlier ones.
+    pub(crate) run: u64,
+    next: AtomicU64,
+    open: AtomicUsize,
+    /// Nothing is sent. The channel closes when the server begins to stop.
+    running: (Sender<()>, Receiver<()>),
+}
+
+/// A wait that delays a stop until it is dropped.
+pub(crate) struct Attended {
+    all: Arc<Attendance>,
+    /// No other wait of this run has the same number.
+    pub(crate) number: u64,
+}
+
+impl Attendance {
+    pub(crate) fn new() -> Arc<Self> {
+        // The log shows it in JSON, which has 53 bits.
+        let (run, running) = (RandomState::new().hash_one(()) >> 11, async_channel::bounded(1));
+        Arc::new(Self { run, next: 0.into(), open: 0.into(), running })
+    }
+
+    /// Counts a new wait. Returns `None` if there are too many.
+    pub(crate) fn attend(self: &Arc<Self>) -> Option<Attended> {
+        let attended = Attended { all: self.clone(), number: self.next.fetch_add(1, SeqCst) };
+        (self.open.fetch_add(1, SeqCst) < WAITS).then_some(attended)
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.running.0.is_closed()
+    }
+
+    pub(crate) async fn until_stopping(&self) {
+        let _ = self.running.1.recv().await;
+    }
+
+    /// Tells all waits to withdraw, and gives them some time for that.
+    pub(crate) async fn stop(&self) {
+        self.running.0.close();
+        let end = clock::monotonic() + PATIENCE;
+        while self.open.load(SeqCst) > 0 && clock::monotonic() < end {
+            runtime::sleep(RECOUNT).await;
+        }
+    }
+}
+
+impl Drop for Attended {
+    fn drop(&mut self) {
+        self.all.open.fetch_sub(1, SeqCst);
+    }
+}

@@ -1,0 +1,115 @@
+//! A wait for a lock that has ended is never granted, and the requests of a session do not undo
+//! each other.
+
+use crate::harness::{Cluster, ask, get, json, turn, wait_for};
+use crate::insistent::Insistent;
+use copycat_testkit::http::Answer;
+use std::io::{BufRead, BufReader, Write};
+use std::net::{SocketAddr, TcpStream};
+
+fn lock(server: SocketAddr, method: &str, session: u64, more: &str) -> Answer {
+    ask(server, method, &format!("/v1/locks/l?session={session}{more}"), &[], b"")
+}
+
+/// Returns a session that holds the lock, and another one.
+fn rivals(server: SocketAddr) -> [u64; 2] {
+    let sessions = [(); 2].map(|()| Insistent::new(&[server], 0).session());
+    assert_eq!(lock(server, "PUT", sessions[0], "").status, 200);
+    sessions
+}
+
+fn until_waiters(server: SocketAddr, count: usize) {
+    let waiters = || json(&get(server, "/v1/locks/l"))["queue"].as_array().map(Vec::len);
+    wait_for("the queue", || (waiters()? == count).then_some(()));
+}
+
+/// Begins a wait that outlasts the test, and returns its connection.
+fn wait(server: SocketAddr, session: u64) -> TcpStream {
+    let mut stream = TcpStream::connect(server).expect("a connection");
+    let path = format!("/v1/locks/l?session={session}&wait=5m");
+    write!(stream, "PUT {path} HTTP/1.1\r\nHost: {server}\r\n\r\n").expect("it is sent");
+    until_waiters(server, 1);
+    stream
+}
+
+fn status(stream: TcpStream) -> String {
+    BufReader::new(stream).lines().next().expect("a reply").expect("text")[9..12].into()
+}
+
+#[test]
+fn wait_ends_with_a_server_that_stops_or_restarts() {
+    let _turn = turn();
+    let mut cluster = Cluster::start_some(1, &[], |_, _, _| {});
+    let server = cluster.servers[0].http;
+    let [_, waiter] = rivals(server);
+    for is_orderly in [true, false] {
+        let stream = wait(server, waiter);
+        if is_orderly {
+            cluster.servers[0].stop();
+            assert_eq!(status(stream), "503");
+        } else {
+            cluster.servers[0].kill();
+        }
+        cluster.servers[0].start();
+        cluster.wait_until_ready();
+        until_waiters(server, 0);
+    }
+}
+
+#[test]
+fn wait_ends_with_a_server_that_dies_or_loses_its_quorum() {
+    let _turn = turn();
+    let mut cluster = Cluster::start();
+    let leader = cluster.leader();
+    let (server, [dies, last]) = (cluster.servers[leader].http, [1, 2].map(|n| (leader + n) % 3));
+    let [_, waiter] = rivals(server);
+    let _stream = wait(cluster.servers[dies].http, waiter);
+    cluster.servers[dies].kill();
+    until_waiters(server, 0);
+    let stream = wait(server, waiter);
+    cluster.servers[last].kill();
+    assert_eq!(status(stream), "504");
+    cluster.servers[last].start();
+    until_waiters(server, 0);
+}
+
+#[test]
+fn short_wait_leaves_a_longer_one_whose_grant_has_an_event() {
+    let _turn = turn();
+    let cluster = Cluster::start_some(1, &[], |_, _, _| {});
+    let server = cluster.servers[0].http;
+    let [holder, waiter] = rivals(server);
+    let long = wait(server, waiter);
+    assert_eq!(lock(server, "PUT", waiter, "&wait=100ms").status, 409);
+    lock(server, "DELETE", holder, "");
+    assert_eq!(status(long), "200");
+    let told = json(&get(server, &format!("/v1/sessions/{waiter}/events?wait=1s")));
+    assert_eq!(told["batches"][0]["events"][0]["type"], "lock_acquired");
+}
+
+#[test]
+fn retry_gets_its_grant_after_a_change_of_the_idempotency_window() {
+    let _turn = turn();
+    let cluster = Cluster::start_some(1, &[], |_, _, _| {});
+    let server = cluster.servers[0].http;
+    let path = format!("/v1/locks/l?session={}&wait=1m", rivals(server)[0]);
+    let request = || ask(server, "PUT", &path, &[("Idempotency-Key", "k")], b"");
+    let first = request();
+    let window = br#"{"idempotency_window":"20s"}"#;
+    assert_eq!(ask(server, "PUT", "/v1/cluster/settings", &[], window).status, 200);
+    assert_eq!((first.status, request().text()), (200, first.text()));
+}
+
+#[test]
+fn revocation_with_a_token_spares_a_later_grant() {
+    let _turn = turn();
+    let cluster = Cluster::start_some(1, &[], |_, _, _| {});
+    let server = cluster.servers[0].http;
+    let [holder, _] = rivals(server);
+    let tokens = [(); 2].map(|()| {
+        lock(server, "DELETE", holder, "");
+        json(&lock(server, "PUT", holder, ""))["token"].take()
+    });
+    let paths = tokens.map(|token| format!("/v1/locks/l/holders/{holder}?token={token}"));
+    assert_eq!(paths.map(|path| ask(server, "DELETE", &path, &[], b"").status), [412, 200]);
+}
