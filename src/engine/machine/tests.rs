@@ -226,7 +226,7 @@ impl StateMachine for Metronome {
     type Event = ();
 
     fn apply(&mut self, _: Commit<()>, context: &mut Context<()>) {
-        context.schedule_every(50, 100, b"beat".to_vec());
+        context.schedule_every(40, 100, b"beat".to_vec());
     }
 
     fn timer(&mut self, timer: Timer, context: &mut Context<()>) {
@@ -251,7 +251,7 @@ impl StateMachine for Metronome {
 #[test]
 fn repeating_timer_keeps_its_beat_over_snapshots_until_it_is_cancelled() {
     let mut executor = Executor::new(Metronome::default());
-    for (index, time) in (1..).zip([0, 70, 149, 480, 549, 550, 2000]) {
+    for (index, time) in (1..).zip([0, 70, 139, 480, 539, 540, 2000]) {
         let kind = if index == 1 { Kind::Command } else { Kind::Tick } as u8;
         let entry =
             EntryRef { index, term: 1, time, session: 0, sequence: 0, kind, mode: 0, data: &[] };
@@ -260,7 +260,7 @@ fn repeating_timer_keeps_its_beat_over_snapshots_until_it_is_cancelled() {
         executor = Executor::new(Metronome::default());
         executor.install(&bytes, &|_| None).expect("its own snapshot");
     }
-    assert_eq!((&executor.machine().0[..], executor.next_due()), (&[50, 150, 550][..], None));
+    assert_eq!((&executor.machine().0[..], executor.next_due()), (&[40, 140, 540][..], None));
 }
 
 #[test]
@@ -356,4 +356,37 @@ fn machine_that_cannot_be_cleared_is_replaced_for_a_snapshot() {
             Some(Vec::new())
         });
     assert_eq!((installed, behind.figures()), (Ok(()), vec![("count", 5)]));
+}
+
+#[test]
+fn snapshot_that_the_machine_reads_only_in_part_is_refused() {
+    let (mut bytes, _) = Executor::new(Metronome(vec![7, 8])).freeze().write();
+    let count = bytes.len() - 3;
+    assert_eq!(bytes[count..], [2, 7, 8]);
+    bytes[count] = 1;
+    let loaded = Executor::new(Metronome::default()).install(&bytes, &|_| None);
+    assert_eq!(loaded, Err(SnapshotError::Malformed("1 trailing bytes".into())));
+}
+
+#[test]
+fn sessions_count_for_their_token_until_they_end() {
+    let mut sessions = crate::sessions::Sessions::default();
+    let mut all = principals::Principals::default();
+    for (session, token) in (1..).zip([7, 7, 7, 8, 0]) {
+        let register = crate::sessions::Register {
+            timeout_ms: 1000,
+            name: String::new(),
+            key: None,
+            limits: crate::sessions::Limits { events: 1, event_bytes: 1 },
+            window_ms: 0,
+            lock_delay_ms: 0,
+        };
+        sessions.register(session, 0, register);
+        all.add_session(session, token);
+    }
+    assert_eq!([0, 7, 8, 9].map(|token| all.open_sessions(token, &sessions)), [1, 3, 1, 0]);
+    for (session, left) in [(1, 2), (1, 2), (4, 2), (2, 1), (3, 0)] {
+        all.remove_session(session);
+        assert_eq!(all.open_sessions(7, &sessions), left);
+    }
 }

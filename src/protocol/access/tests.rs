@@ -1,3 +1,5 @@
+mod bounds;
+
 use super::AccessChange::{CreateToken, DeleteRole, Disable, Enable, PutRole, Revoke};
 use super::*;
 use crate::codec::{Decoder, Encoder};

@@ -93,6 +93,7 @@ pub(super) fn describe_members(configuration: &Configuration) -> String {
 
 pub(super) fn describe_output(output: &Outcome, consistency: Option<Consistency>) -> String {
     let bytes = match output {
+        Outcome::Output(bytes) if bytes.is_empty() => return "done".into(),
         Outcome::Output(bytes) => {
             if let Ok(configuration) = decode::<Configuration>(bytes) {
                 return describe_members(&configuration);

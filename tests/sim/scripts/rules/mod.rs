@@ -1,11 +1,15 @@
 //! Single rules of consensus, each in the one situation in which it decides. Most of these need a
 //! message that is late, or a flush that ends at a certain moment.
 
+mod deadlines;
 mod disks;
 mod leading;
+mod loads;
 mod logs;
+mod majorities;
 mod members;
 mod reads;
+mod rights;
 mod snapshots;
 mod votes;
 
