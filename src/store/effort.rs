@@ -23,7 +23,7 @@ fn of_read(record: &Record) -> u64 {
     1 + record.value().len() as u64 / 1024
 }
 
-/// The work that the parts of one command cause each other, which the state before it does not show.
+/// The work that the parts of one command cause each other, which the earlier state hides.
 #[derive(Clone, Copy, Default)]
 struct Interplay {
     watches: u64,

@@ -19,8 +19,8 @@ pub(super) const AGAIN: Duration = Duration::from_millis(100);
 /// The timeout of one attempt to end waits.
 const ATTEMPT: Duration = Duration::from_secs(5);
 
-/// A wait for a lock. If it is [bound](Self::bind) and dropped before [`end`](Self::end), its client
-/// will not learn of a grant, so it is withdrawn.
+/// A wait for a lock. If it is [bound](Self::bind) and dropped before [`end`](Self::end), its
+/// client will not learn of a grant, so it is withdrawn.
 pub(super) struct Wait {
     place: Place,
     bound: Option<Attended>,

@@ -64,9 +64,9 @@ impl<M: StateMachine> Typed<M> {
         Submit::Command { operation, mode, session, sequence, key }
     }
 
-    /// Sends an encoded command to the driver. The caller sets `left` when its client leaves. If the
-    /// command was submitted before that, it is still answered. Otherwise it has no effect, and the
-    /// channel is closed.
+    /// Sends an encoded command to the driver. The caller sets `left` when its client leaves. If
+    /// the command was submitted before that, it is still answered. Otherwise it has no effect, and
+    /// the channel is closed.
     ///
     /// # Errors
     /// Returns the same errors as [`hand_in`](Self::hand_in).

@@ -41,14 +41,14 @@ pub(super) fn all() -> Vec<Operation> {
                  ask for it alone, and gets it, with a new token, before all who wait. The token \
                  is higher than any given before, over all locks: writes that name the lock and \
                  the token are carried out only while it holds. With `limit`, the lock is a \
-                 semaphore.\n\nFrom feature level 5 on, each request of a session has its own mode, \
-                 value and end, and the place lasts as long as any of them. A wait that ends with \
-                 its connection also ends when its server stops, restarts or becomes unavailable. \
-                 Every grant from the queue sends `lock_acquired`. Only a `wait` without `queue` \
-                 sends none if the session has no watches, and 256 unacknowledged events or a \
-                 half full queue.\n\nA body is the value that the session gives the lock while it holds \
-                 it, at most 4 KiB, with its `Content-Type`: who leads, and where. Asked again \
-                 with another one, the lock has that one.",
+                 semaphore.\n\nFrom feature level 5 on, each request of a session has its own \
+                 mode, value and end, and the place lasts as long as any of them. A wait that ends \
+                 with its connection also ends when its server stops, restarts or becomes \
+                 unavailable. Every grant from the queue sends `lock_acquired`. Only a `wait` \
+                 without `queue` sends none if the session has no watches, and 256 unacknowledged \
+                 events or a half full queue.\n\nA body is the value that the session gives the \
+                 lock while it holds it, at most 4 KiB, with its `Content-Type`: who leads, and \
+                 where. Asked again with another one, the lock has that one.",
             )
             .takes(locks::ACQUIRE, COMMAND)
             .maybe(ANY, bytes())
