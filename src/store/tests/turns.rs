@@ -128,3 +128,35 @@ fn page_of_lock_states_ends_at_its_limit() {
         assert_eq!((locks.len(), next), (2, Some("b".into())));
     });
 }
+
+#[test]
+fn try_of_a_waiter_does_not_end_its_wait() {
+    at_both_levels(|m, [a, b, ..]| {
+        for (session, ms) in [(a, 0), (b, 900), (b, 0)] {
+            m.apply_of(session, &acquire("l", Exclusive, ms, false));
+        }
+        m.pass(200);
+        assert_eq!(m.waiting(), [b]);
+    });
+}
+
+#[test]
+fn waiter_that_queues_afterwards_outlasts_its_wait() {
+    at_both_levels(|m, [a, b, ..]| {
+        for (session, ms, queue) in [(a, 0, false), (b, 100, false), (b, 0, true)] {
+            m.apply_of(session, &acquire("l", Exclusive, ms, queue));
+        }
+        m.pass(200);
+        assert_eq!(m.waiting(), [b]);
+    });
+}
+
+#[test]
+fn release_with_a_stale_token_names_the_holder() {
+    at_both_levels(|m, [a, b, ..]| {
+        m.apply_of(a, &acquire("l", Exclusive, 0, false));
+        let output = m.apply_of(b, &Command::Unlock { lock: "l".into(), token: Some(1) });
+        assert_eq!(output, Output::TokenStale { holders: m.view().holders });
+        assert_eq!(m.holding(), [a]);
+    });
+}
