@@ -95,8 +95,9 @@ fn retry_gets_its_grant_after_a_change_of_the_idempotency_window() {
     let path = format!("/v1/locks/l?session={}&wait=1m", rivals(server)[0]);
     let request = || ask(server, "PUT", &path, &[("Idempotency-Key", "k")], b"");
     let first = request();
-    let window = br#"{"idempotency_window":"20s"}"#;
-    assert_eq!(ask(server, "PUT", "/v1/cluster/settings", &[], window).status, 200);
+    let current = json(&get(server, "/v1/cluster/settings"))["configuration"].take();
+    let window = format!(r#"{{"idempotency_window":"20s","configuration":{current}}}"#);
+    assert_eq!(ask(server, "PUT", "/v1/cluster/settings", &[], window.as_bytes()).status, 200);
     assert_eq!((first.status, request().text()), (200, first.text()));
 }
 
