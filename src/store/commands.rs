@@ -254,18 +254,18 @@ impl Store {
                 let (old, permits, value) = (true, None, None);
                 let wish =
                     Wish { mode, wait_ms, queue, old, permits, value, refuse_deadlock: false };
-                self.lock(lock, session, wish, context)
+                self.lock(&lock, session, wish, context)
             }
             Command::Acquire { lock, mode, wait_ms, queue } => {
                 let (old, permits, value) = (false, None, None);
                 let wish =
                     Wish { mode, wait_ms, queue, old, permits, value, refuse_deadlock: false };
-                self.lock(lock, session, wish, context)
+                self.lock(&lock, session, wish, context)
             }
             Command::Claim { lock, mode, wait_ms, queue, permits, value, refuse_deadlock } => {
                 let wish =
                     Wish { mode, wait_ms, queue, old: false, permits, value, refuse_deadlock };
-                self.lock(lock, session, wish, context)
+                self.lock(&lock, session, wish, context)
             }
             Command::SetLockValue { lock, token, value } => {
                 self.set_lock_value(&lock, session, (token, value), context)

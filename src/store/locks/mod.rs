@@ -313,7 +313,7 @@ impl Store {
 
     pub(super) fn lock(
         &mut self,
-        name: Vec<u8>,
+        name: &[u8],
         session: SessionId,
         wish: Wish,
         context: &mut Context<Event>,
@@ -326,7 +326,7 @@ impl Store {
             (limit, count.min(limit))
         });
         let mode = if limit > 0 { LockMode::Shared } else { wish.mode };
-        let lock = self.locks.entry(name.clone()).or_default();
+        let lock = self.locks.entry(name.to_vec()).or_default();
         if lock.is_free() {
             lock.limit = limit;
         }
@@ -338,19 +338,19 @@ impl Store {
         if let Some((token, held)) = held {
             if held == mode || held == LockMode::Exclusive {
                 if let Some(value) = wish.value {
-                    self.set_value(&name, token, value, context);
+                    self.set_value(name, token, value, context);
                 }
                 return Output::Granted { token, mode: held };
             }
             if wish.old {
                 return Output::Held {
                     position: lock.queue.len() as u64 + 1,
-                    view: lock.brief(&name),
+                    view: lock.brief(name),
                 };
             }
             // Each would wait forever for the other to leave.
             if lock.upgrading().is_some_and(|other| other != session) {
-                return Output::WouldDeadlock { view: lock.brief(&name) };
+                return Output::WouldDeadlock { view: lock.brief(name) };
             }
         }
         let shares = held.is_some();
@@ -368,35 +368,35 @@ impl Store {
             && counted <= lock.free_permits()
         {
             let claim = Claim { permits, value: wish.value.map(Arc::new) };
-            let token = self.grant(&name, (session, mode, claim), context);
+            let token = self.grant(name, (session, mode, claim), context);
             return Output::Granted { token, mode };
         }
         let last = if shares { 0 } else { lock.queue.len() };
         if place.is_none() && wish.wait_ms == 0 && !wish.queue {
-            return Output::Held { position: last as u64 + 1, view: lock.brief(&name) };
+            return Output::Held { position: last as u64 + 1, view: lock.brief(name) };
         }
         let closes = place.is_none()
             && wish.refuse_deadlock
-            && self.would_close_circle(&name, session, permits);
-        let lock = self.locks.entry(name.clone()).or_default();
+            && self.would_close_circle(name, session, permits);
+        let lock = self.locks.entry(name.to_vec()).or_default();
         if closes && !planted_here!(context, DeadlockAccepted) {
-            return Output::WouldDeadlock { view: lock.brief(&name) };
+            return Output::WouldDeadlock { view: lock.brief(name) };
         }
         let place = place.unwrap_or_else(|| {
             let (since, wait) = (context.time(), Wait::default());
             let claim = Claim { permits, value: None };
             let (stays, timer, requests) = (false, None, Vec::new());
-            self.claim_bytes += claim.bytes(&name);
+            self.claim_bytes += claim.bytes(name);
             let waiter = Waiter { session, mode, since, stays, timer, wait, claim, requests };
             lock.queue.insert(last, waiter);
-            self.waiting.insert((session, name.as_slice().into()));
+            self.waiting.insert((session, name.into()));
             last
         });
-        self.part(session).locks.insert(name.as_slice().into());
+        self.part(session).locks.insert(name.into());
         let wish = Wish { mode, ..wish };
         match self.is_extended {
-            true => self.add_request(&name, place, wish, context),
-            false => self.merge_request(&name, place, wish, context),
+            true => self.add_request(name, place, wish, context),
+            false => self.merge_request(name, place, wish, context),
         }
     }
 

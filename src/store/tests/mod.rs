@@ -15,6 +15,7 @@ mod rights;
 mod sessions;
 mod snapshot;
 mod transactions;
+mod turns;
 mod updates;
 
 use super::*;

@@ -7,6 +7,8 @@ use copycat_engine::sessions::Limits;
 use copycat_extension::waits::{Host, Ticket};
 use copycat_protocol::access::{AccessChange, MEMBER, NewToken, Role, Rule};
 
+type Prefixes = &'static [&'static str];
+
 impl Machine {
     /// Applies an entry of a token, and returns its index.
     fn by_token(&mut self, sequence: u64, kind: Kind, data: &[u8]) -> u64 {
@@ -44,7 +46,7 @@ fn users(level: u32) -> (Machine, [SessionId; 2]) {
 #[test]
 fn watch_gets_a_resync_exactly_when_it_sees_more() {
     let (prefix, key) = (Target::Prefix("a/".into()), Target::Key("a/k".into()));
-    let cases: [(u32, &Target, &[&str], &[&str], bool); 11] = [
+    let cases: [(_, _, Prefixes, Prefixes, _); 11] = [
         (4, &prefix, &[], &["a/"], false),
         (5, &prefix, &[], &["a/"], true),
         (5, &prefix, &[], &["b/"], false),
