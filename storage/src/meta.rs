@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | 0 | 8 | magic `CCATMETA` |
 //! | 8 | 2 | format version |
-//! | 10 | 2 | flags: bit 0 lost, bit 1 clean, bit 2 the log's first segment was created, bit 3 copy |
+//! | 10 | 2 | flags: bit 0 lost, bit 1 clean, bit 2 the first segment was created, bit 3 copy |
 //! | 12 | 4 | CRC32C of the 512 bytes, with this field 0 |
 //! | 16 | 8 | counter: the higher one wins |
 //! | 24 | 8 | identity |

@@ -102,7 +102,8 @@ function List({ id, item, onRestored }) {
   const restore = (/** @type {any} */ { index, of }) => {
     const headers = { ...unchanged(item?.version), "Content-Type": of.content_type };
     const call = { method: "PUT", path: keyPath(id) + life, headers, body: valueOf(of) };
-    setRestoring({ title: `Restore version ${number(index)}`, call, send: () => replace(id, call) });
+    const title = `Restore version ${number(index)}`;
+    setRestoring({ title, call, send: () => replace(id, call) });
   };
   const mayRestore = may("write", "keys", id) && !item?.session;
   const compacted = live.state.server.snapshot?.index;

@@ -4,8 +4,8 @@
 //! them cannot read. The leader raises the level when all members support a higher one
 //! ([`LEVEL`]). It can be lowered again, to go back to the release before, until something of the
 //! level is logged. For that, a configuration that marks the level as used precedes the first such
-//! entry. It is in every log and snapshot that has the entry, so every leader knows. An operator can
-//! also finalize a level, which marks it as used. A new cluster has no release to go back to, and
+//! entry. It is in every log and snapshot that has the entry, so every leader knows. An operator
+//! can finalize a level, which marks it as used. A new cluster has no release to go back to, and
 //! uses its level from the start.
 
 use super::change::Known;
