@@ -5,10 +5,21 @@ use super::executor::Executor;
 use super::extension::{QueryContext, claiming};
 use super::{Codec, StateMachine, Task};
 use crate::sessions::Session;
-use copycat_protocol::access::{Access, AccessError, ClusterRight, TokenId};
+use copycat_protocol::access::{Access, AccessError, ClusterRight, Right, Rights, Space, TokenId};
 use copycat_protocol::codec::Encoder;
+use copycat_protocol::ranges::KeyRange;
 use copycat_protocol::{Ask, Index, Outcome, Submit};
 use std::sync::Arc;
+
+/// Checks that a caller has any use for the log, since a command may need no right at all.
+fn check_any(rights: Rights<'_>) -> Result<(), AccessError> {
+    let sees = |space| rights.visible(space, &KeyRange::default()).is_ok();
+    let has_any = rights.sessions()
+        || rights.cluster() == ClusterRight::Admin
+        || sees(Space::Keys)
+        || sees(Space::Locks);
+    if has_any { Ok(()) } else { Err(AccessError::Keys(Right::Read)) }
+}
 
 impl<M: StateMachine> Executor<M> {
     /// Returns the roles and tokens.
@@ -33,14 +44,20 @@ impl<M: StateMachine> Executor<M> {
                 if *session != 0 {
                     caller.check_own(*session)?;
                 }
-                if is_repeat || caller.allows::<M>(operation) {
+                if is_repeat {
                     return Ok(());
                 }
+                if caller.allows::<M>(operation) {
+                    return check_any(caller.rights);
+                }
                 if let Some(extension) = claiming::<M>(operation) {
-                    return extension.authorize(&self.machine, operation, caller.rights);
+                    extension.authorize(&self.machine, operation, caller.rights)?;
+                    return check_any(caller.rights);
                 }
                 let command = M::Codec::decode(operation).filter(M::accepts);
-                command.map_or(Ok(()), |command| caller.check::<M>(&command))
+                let Some(command) = command else { return Ok(()) };
+                caller.check::<M>(&command)?;
+                check_any(caller.rights)
             }
             Submit::Register { .. } | Submit::RegisterWithLockDelay { .. } => caller.check_own(0),
             Submit::KeepAlive(item) => caller.check_own(item.session),
