@@ -4,6 +4,9 @@ use super::{Engine, Refusal};
 use copycat_protocol::{LEVEL, MemberType, Outcome, RequestId, ServerId, Submit};
 use copycat_storage::Disk;
 
+/// Queued events may take this fraction of the least memory, and so may idempotency keys.
+const SHARE: u64 = 8;
+
 impl<D: Disk> Engine<D> {
     /// Records the memory limit of this server or of another member, in bytes.
     pub fn set_memory(&mut self, member: ServerId, bytes: u64) {
@@ -13,6 +16,11 @@ impl<D: Disk> Engine<D> {
     /// Returns the lowest known memory limit of the members that keep the state, in bytes.
     pub fn least_memory(&self) -> Option<u64> {
         self.memory_limits().flatten().min()
+    }
+
+    /// Lowers a bound in bytes to the share of memory that the smallest member has for it.
+    pub(super) fn within_memory(&self, bytes: u64) -> u64 {
+        self.least_memory().map_or(bytes, |memory| bytes.min(memory / SHARE))
     }
 
     /// Returns the limit of each member that keeps the state, if it is known.

@@ -39,7 +39,7 @@ impl<D: Disk> Engine<D> {
             level: self.configuration().feature_level.used,
             largest_command: self.largest_entry(),
             dead_bytes: if is_full { u64::MAX } else { self.options.snapshot_bytes / DEAD_SHARE },
-            event_bytes: self.options.event_bytes,
+            event_bytes: self.within_memory(self.options.event_bytes),
             memory: self.least_memory(),
             knows_all_memory: self.memory_limits().all(|limit| limit.is_some()),
             sessions: self.state().sessions(),

@@ -381,7 +381,7 @@ impl<D: Disk> Engine<D> {
                 } else {
                     // When a command is applied, the bytes of both pools count.
                     let taken = self.state().sessions().keys.bytes_of(Pool::Registrations);
-                    (Pool::Commands, (keys, key_bytes.saturating_sub(taken)))
+                    (Pool::Commands, (keys, self.within_memory(key_bytes.saturating_sub(taken))))
                 };
                 let RoleState::Leader(leader) = &self.role else { return Ok(()) };
                 let coming = leader.sequencing.coming(&key);
