@@ -22,7 +22,8 @@
 //! | 120 | 8 | committed |
 //! | 128 | 8 | mount |
 //! | 136 | 24 | index and term of the last entry, and the log time reached after it |
-//! | 160 | 352 | 0 |
+//! | 160 | 8 | the index after the last skipped one |
+//! | 168 | 344 | 0 |
 
 use std::io;
 
@@ -106,6 +107,8 @@ pub(crate) struct Record {
     pub(crate) is_copy: bool,
     /// The index and term of an entry, and a log time that was reached while it was the last.
     pub(crate) idle: [u64; 3],
+    /// The index after those that were last skipped, or 0.
+    pub(crate) resumed_at: u64,
     pub(crate) meta: Meta,
 }
 
@@ -153,6 +156,7 @@ impl Record {
         put(&mut out, 120, &meta.committed.to_le_bytes());
         put(&mut out, 128, &meta.mount.to_le_bytes());
         put(&mut out, 136, self.idle.map(u64::to_le_bytes).as_flattened());
+        put(&mut out, 160, &self.resumed_at.to_le_bytes());
         let crc = crc32c::crc32c(&out);
         put(&mut out, 12, &crc.to_le_bytes());
         out
@@ -182,6 +186,7 @@ impl Record {
             era: u32_at(bytes, 104),
             is_copy: flags & COPY != 0,
             idle: [136, 144, 152].map(|at| u64_at(bytes, at)),
+            resumed_at: u64_at(bytes, 160),
             meta: Meta {
                 identity: u64_at(bytes, 24),
                 server: u64_at(bytes, 32),
@@ -344,6 +349,7 @@ mod tests {
             era: 8,
             is_copy: true,
             idle: [10, 11, 12],
+            resumed_at: 13,
             meta: Meta {
                 identity: 1,
                 server: 2,

@@ -76,8 +76,7 @@ pub(in crate::server) fn after_power_loss(meta: &mut Meta, alone: bool, last_ind
     if alone {
         return format!(
             "{why}; there is no other server to ask: it goes on with what it has, through entry \
-             {last_index}; check your latest writes and lock holders, and replace its passive \
-             members"
+             {last_index}; check your latest writes and lock holders"
         );
     }
     meta.lost = true;

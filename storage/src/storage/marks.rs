@@ -25,6 +25,20 @@ impl<D: Disk> Storage<D> {
         }
     }
 
+    /// Returns the index at which this server went on after it lost writes as the only voter, or 0.
+    /// Below it, other members may have committed other entries.
+    #[doc(hidden)]
+    pub fn resumed_at(&self) -> u64 {
+        self.record.resumed_at
+    }
+
+    /// Records that the next entry has that index.
+    #[doc(hidden)]
+    pub fn mark_resumed(&mut self) {
+        self.record.resumed_at = self.last_index() + 1;
+        self.note_record_changed();
+    }
+
     /// Returns the log time that was recorded while the log had its present end.
     #[doc(hidden)]
     pub fn idle_time(&self) -> Option<u64> {

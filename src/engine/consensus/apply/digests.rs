@@ -34,7 +34,7 @@ impl<D: Disk> Engine<D> {
     /// Updates the agreed digest to the latest one that a majority of the voters has reported.
     fn agree_on_digest(&mut self) {
         let own = self.seen().last_digest;
-        if own.0 <= self.agreed.0 {
+        if own.0 <= self.agreed.0 || own.0 < self.storage.resumed_at() {
             return;
         }
         let quorum = self.quorum();

@@ -40,6 +40,7 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Appends ticks in a term of their own. The only voter calls this before its first poll.
+    /// Passive members may have lost writes at these indexes, so they get a later snapshot instead.
     ///
     /// # Errors
     /// Returns an error if the disk cannot take all of them.
@@ -50,11 +51,13 @@ impl<D: Disk> Engine<D> {
     pub fn skip_indexes(&mut self, now: Now, count: u64) -> Result<(), AppendError> {
         assert!(self.is_alone(), "entries without an election");
         self.set_vote(self.term() + 1, self.id);
-        for _ in 0..count {
+        let skipped = (0..count).try_for_each(|_| {
             self.append_own(now, Kind::Tick, CompactionMode::Release, Vec::new())?;
             self.recent.clear();
-        }
-        Ok(())
+            Ok(())
+        });
+        self.storage.mark_resumed();
+        skipped
     }
 
     fn is_planted_vote_change(&self) -> bool {

@@ -184,7 +184,10 @@ impl<D: Disk> Engine<D> {
     fn send_feed(&mut self, to: ServerId, with_entries: bool) -> Result<(), Fatal> {
         let commit = self.commit;
         let Some(fed) = self.feeding.fed.get(&to) else { return Ok(()) };
-        let previous_index = (fed.progress.next - 1).min(commit);
+        let previous_index = (fed.progress.next - 1).min(commit).max(self.storage.resumed_at());
+        if previous_index > commit {
+            return Ok(());
+        }
         let previous_term =
             self.storage.term(previous_index).ok_or(Fatal::Missing(previous_index))?;
         let mut entries: Vec<WireEntry> = Vec::new();

@@ -322,6 +322,7 @@ impl<D: Disk> Engine<D> {
         let hint = self.agreement_hint(outcome);
         let reserve = self.configuration().type_of(from) == Some(MemberType::Reserve);
         let anyway = planted!(self.options, KnownOutlivesStart);
+        let is_comparable = digest.0 >= self.storage.resumed_at();
         let forgets = planted!(self.options, PromisesForgotten);
         let Some(leader) = self.leading() else { return };
         let Some(p) = leader.progress.get_mut(&from) else { return };
@@ -331,7 +332,7 @@ impl<D: Disk> Engine<D> {
         if !p.is_of_last_start(start, round, leader.round) {
             return;
         }
-        if digest.0 > 0 {
+        if digest.0 > 0 && is_comparable {
             leader.digests.insert(from, digest);
         }
         (p.heard, p.answered) = (now.monotonic, Some(now.monotonic));

@@ -18,13 +18,23 @@ impl<D: Disk> Engine<D> {
     /// Returns whether a member that has the log before `next` can be sent entries. Otherwise, it
     /// is offered the snapshot.
     pub(in crate::consensus) fn has_entries_from(&self, next: Index) -> bool {
-        next >= self.storage.contiguous_from() && !self.withholds(next)
+        next >= self.storage.contiguous_from()
+            && next > self.storage.resumed_at()
+            && !self.withholds(next)
     }
 
     /// Offers the snapshot to a member that has the log through `has`, unless it is fetching one. A
     /// member that was restarted, or gave the transfer up, is offered the same snapshot again: it
     /// is kept for that member until the transfer is dropped.
     pub(in crate::consensus) fn offer(&mut self, now: Now, to: ServerId, has: Index) {
+        // An earlier snapshot would not replace the lost writes that the member may have.
+        let least = self.storage.resumed_at();
+        if self.storage.snapshot().map_or(0, |it| it.index) < least {
+            if self.applied() >= least && !self.is_working() {
+                self.request_snapshot();
+            }
+            return;
+        }
         let silent = self.election_timeout() * SILENT;
         let outgoing = self.installing.outgoing.get(&to).filter(|o| o.stream.info().index > has);
         let info = match outgoing {
