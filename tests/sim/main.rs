@@ -2,6 +2,7 @@
 //! clocks. They are a single program, because they share most of their code.
 //! `cargo test -p copycat-sim scripts::` runs one of them.
 
+mod admission;
 mod costly;
 mod crowds;
 mod desk;
@@ -9,13 +10,16 @@ mod divergence;
 mod expiry;
 #[cfg(feature = "planted-bugs")] // it copies engines, which needs this feature
 mod explorer;
+mod lab;
 mod level;
 mod quotas;
 mod replay;
+mod restored;
 mod scripts;
 mod seeds;
 mod sharing;
 mod simulation;
+mod skipped;
 mod timeouts;
 mod upgrade;
 

@@ -1,0 +1,69 @@
+//! A cluster of stores whose requests carry numbers.
+
+use copycat_engine::machine::{CompactionMode, MachineType, encode_operation};
+use copycat_engine::node::{Caller, Request};
+use copycat_engine::sessions::Submit;
+use copycat_engine::{Options, Refusal, Reply};
+use copycat_sim::{Cluster, News, Node};
+use copycat_storage::MemDisk;
+use copycat_store::{Command, Condition, Store};
+
+pub(crate) type Lab = Cluster<MemDisk, Number, ()>;
+
+pub(crate) const SECOND: u64 = 1_000_000;
+
+#[derive(Debug)]
+pub(crate) struct Number(pub(crate) u64);
+
+impl Caller for Number {
+    fn has_left(&self) -> bool {
+        false
+    }
+}
+
+pub(crate) fn node(id: u64) -> Node<MemDisk, Number> {
+    let node = Node::new(id, MemDisk::new(), Options::default(), MachineType::new(Store::default));
+    Node { segment_size: 1 << 16, ..node }
+}
+
+/// Starts a cluster of server 1.
+pub(crate) fn alone() -> Lab {
+    let mut lab = Lab::new(1, vec![node(1)]);
+    pass(&mut lab, SECOND);
+    lab
+}
+
+/// Lets microseconds pass, and returns the answers. Panics if a server fails.
+pub(crate) fn pass(lab: &mut Lab, time: u64) -> Vec<(u64, Result<Reply, Refusal>)> {
+    let (end, mut answers) = (lab.time + time, Vec::new());
+    while let Some(news) = lab.next(end) {
+        match news {
+            News::Failed(id, fatal) => panic!("server {id}: {fatal}"),
+            News::Answer(Number(number), result) => answers.push((number, result)),
+            _ => {}
+        }
+    }
+    answers
+}
+
+/// Returns the answer of server 1.
+pub(crate) fn call(lab: &mut Lab, submit: Submit) -> Result<Reply, Refusal> {
+    lab.ask(1, Number(0), Request::Submit(submit), SECOND);
+    (0..200).find_map(|_| pass(lab, SECOND / 100).pop()).expect("an answer").1
+}
+
+pub(crate) fn command(command: &Command) -> Submit {
+    Submit::command(encode_operation(command), CompactionMode::Default)
+}
+
+pub(crate) fn put(key: u64) -> Submit {
+    let (key, value, content_type) = (key.to_be_bytes().to_vec(), vec![1], String::new());
+    let (ephemeral, condition) = (false, Condition::Always);
+    command(&Command::Put { key, value, content_type, ttl_ms: 0, ephemeral, condition })
+}
+
+/// Opens a session that outlasts a test.
+pub(crate) fn session(lab: &mut Lab) -> u64 {
+    let register = Submit::Register { timeout_ms: 300_000, name: String::new(), key: None };
+    call(lab, register).expect("a session").index
+}
