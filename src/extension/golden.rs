@@ -30,3 +30,24 @@ fn outputs_keep_their_bytes() {
     assert_eq!(exceeded.encode(), [0xf1, 3, 1, 97, 2, 3]);
     assert_eq!(Exceeded::decode(&exceeded.encode()), Some(exceeded));
 }
+
+#[test]
+fn history_commands_keep_their_bytes() {
+    use crate::history::{Command as History, Error, Scope, Undo, Undone};
+    let undo = |scope| History::Undo(Undo { range: Default::default(), scope });
+    for (command, bytes) in [
+        (undo(Scope::Index(7)), &[0, 0, 0, 0, 0, 7][..]),
+        (undo(Scope::To { index: 7, unchanged_since: Some(8) }), &[0, 0, 0, 0, 1, 7, 1, 8]),
+        (History::Compact(7), &[1, 7]),
+        (History::SetBudget(Some(7)), &[2, 1, 7]),
+        (History::SetDefaultBudget(7), &[3, 7]),
+        (History::SetLag { from: 7, ms: -1 }, &[4, 7, 1]),
+        (History::Clear, &[5]),
+    ] {
+        assert_eq!(encode(&Command::History(command)), [&[0xf0, 5], bytes].concat());
+    }
+    let undone = Output::Undone(Undone { restored: 7, deleted: 8, skipped: 9 });
+    assert_eq!(encode(&undone), [0xf0, 2, 7, 8, 9]);
+    let conflict = Output::HistoryError(Error::Conflict { key: vec![7], index: 8 });
+    assert_eq!(encode(&conflict), [0xf0, 3, 4, 1, 7, 8]);
+}

@@ -5,6 +5,7 @@
 //! variants. The operations here use the same log entries and requests, behind a first byte that no
 //! released operation has. Commands and outputs are stored: only add variants at the end.
 
+pub mod history;
 pub mod quotas;
 pub mod waits;
 
@@ -55,6 +56,8 @@ pub enum Command {
     },
     /// Ends the waits of all other runs of this server.
     EndOrphans(Host),
+    /// Changes the history, or undoes a part of it.
+    History(history::Command),
 }
 
 /// The output of a [`Command`].
@@ -64,6 +67,10 @@ pub enum Output {
     Done,
     /// Nothing was changed, because there are already [`quotas::MOST`] quotas of this kind.
     TooManyQuotas,
+    /// Changes were reverted.
+    Undone(history::Undone),
+    /// A command on the history had no effect.
+    HistoryError(history::Error),
 }
 
 /// A query of the store.
@@ -89,6 +96,8 @@ pub enum Query {
     },
     /// Asks whether other runs of this server have left waits behind.
     HasOrphans(Host),
+    /// Reads the history.
+    History(history::Query),
 }
 
 /// The answer to a [`Query`].
@@ -105,6 +114,8 @@ pub enum Answer {
     },
     /// True if there are such waits.
     HasOrphans(bool),
+    /// A part of the history.
+    History(Result<history::Answer, history::Error>),
 }
 
 /// The reason why a command failed.

@@ -20,7 +20,7 @@ pub const MEMBERS: usize = 64;
 ///   previous values; permits, values and delays of locks; downgrades; watches with `resync`;
 ///   roles and tokens.
 /// - 4: the commands by which a leader frees space.
-/// - 5: quotas, and separate waits of one session for a lock.
+/// - 5: quotas, replicated history, and separate waits of one session for a lock.
 ///
 /// `tests/upgrade/previous` names a commit of the level before.
 pub const LEVEL: u32 = 5;

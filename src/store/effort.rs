@@ -105,12 +105,15 @@ impl Store {
         if let [GET, ..] = query {
             return 1;
         }
+        if is_extended(query) {
+            return crate::extension::query_effort(self, query);
+        }
         let Some(query) = decode_operation(query) else { return 0 };
         let Ok(visible) = access::visible(&query, rights) else { return 0 };
         let hidden = match &query {
             // Each change is looked up among the gaps. Lists seek past each gap.
             Query::Changes(follow) if visible.gaps() > 0 => {
-                follow.after.map_or(0, |after| self.changes.0.count_after(after) / LISTED)
+                follow.after.map_or(0, |after| self.history.count_after(after) / LISTED)
             }
             Query::Holdings { .. } => {
                 access::both(rights).iter().flatten().map(|it| it.gaps() as u64).sum()
@@ -120,7 +123,7 @@ impl Store {
         self.of_query(query).saturating_add(hidden)
     }
 
-    fn of_query(&self, query: Query) -> u64 {
+    pub(super) fn of_query(&self, query: Query) -> u64 {
         let of_list = |range: &KeyRange, limit: u64, from: Option<Vec<u8>>| {
             let first = (0..limit.min(FEW)).zip(list::within(&self.keys, range));
             let effort = total_effort(first.map(|(_, record)| of_read(record)));
@@ -142,7 +145,7 @@ impl Store {
                 (most.min(lock.claims()) + steps) / LISTED + 1
             }),
             Query::Changes(follow) => follow.after.map_or(1, |after| {
-                let count = self.changes.0.count_after(after);
+                let count = self.history.count_after(after);
                 count.min(follow.limit) + count / COUNTED
             }),
             Query::Holdings { session, limit } => {
@@ -163,7 +166,7 @@ impl Store {
         self.of_lock(name) + grants.unwrap_or(0)
     }
 
-    fn of_key(&self, key: &[u8]) -> u64 {
+    pub(super) fn of_key(&self, key: &[u8]) -> u64 {
         1 + self.watches.effort(key)
     }
 

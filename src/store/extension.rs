@@ -1,5 +1,6 @@
 //! The dispatch of the operations in [`copycat_extension`].
 
+use crate::history::operations as history;
 use crate::locks::hosts::lock_request;
 use crate::{Context, Event, Store, bounds};
 use copycat_engine::machine::{
@@ -23,6 +24,7 @@ pub(crate) fn accept(command: &[u8]) -> Option<(CompactionMode, u32)> {
         Command::SetQuota(Quota::Prefix { prefix, .. }) => bounds::is_put_small(&prefix, ""),
         Command::SetQuota(Quota::Sessions { token, .. }) => token.as_deref().is_none_or(is_name),
         Command::SetMemory { .. } => false,
+        Command::History(command) => history::accepts(&command),
     };
     is_valid.then_some((CompactionMode::Snapshot, LEVEL))
 }
@@ -37,6 +39,15 @@ pub(crate) fn effort(store: &Store, command: &[u8]) -> u64 {
         }
         Some(Command::EndWait { lock, .. }) => store.of_release(&lock),
         Some(Command::EndOrphans(_)) => store.waiting.len() as u64,
+        Some(Command::History(command)) => store.effort_of_history(&command),
+        _ => 1,
+    }
+}
+
+/// Estimates the cost of a query.
+pub(crate) fn query_effort(store: &Store, query: &[u8]) -> u64 {
+    match decode(query) {
+        Some(Query::History(query)) => store.effort_of_history_query(query),
         _ => 1,
     }
 }
@@ -58,11 +69,12 @@ impl Extension<Store> for Extended {
     }
 
     fn frees(&self, command: &[u8]) -> bool {
-        // An operator must be able to stop the client that fills the disk.
-        matches!(
-            decode(command),
-            Some(Command::SetQuota(_) | Command::EndWait { .. } | Command::EndOrphans(_))
-        )
+        match decode(command) {
+            // An operator must be able to stop the client that fills the disk.
+            Some(Command::SetQuota(_) | Command::EndWait { .. } | Command::EndOrphans(_)) => true,
+            Some(Command::History(command)) => history::frees(&command),
+            _ => false,
+        }
     }
 
     fn add_subjects(&self, command: &[u8], subjects: &mut Subjects) {
@@ -76,6 +88,7 @@ impl Extension<Store> for Extended {
                 }
             }
             Some(Command::EndWait { lock, .. }) => subjects.add("lock", &lock),
+            Some(Command::History(command)) => history::add_subjects(&command, subjects),
             _ => {}
         }
     }
@@ -83,6 +96,8 @@ impl Extension<Store> for Extended {
     fn add_query_subjects(&self, query: &[u8], subjects: &mut Subjects) {
         if let Some(query) = crate::decode_operation(query) {
             crate::access::add_subjects(&query, subjects);
+        } else if let Some(Query::History(query)) = decode(query) {
+            history::add_query_subjects(&query, subjects);
         }
     }
 
@@ -96,13 +111,19 @@ impl Extension<Store> for Extended {
         crate::decode_operation(command).is_some_and(|it| store.returns_much(&it, session, context))
     }
 
-    fn authorize(&self, _: &Store, command: &[u8], rights: Rights<'_>) -> Result<(), AccessError> {
+    fn authorize(
+        &self,
+        store: &Store,
+        command: &[u8],
+        rights: Rights<'_>,
+    ) -> Result<(), AccessError> {
         match decode(command) {
             Some(Command::SetQuota(_) | Command::EndWait { .. } | Command::EndOrphans(_)) => {
                 rights.check_cluster(ClusterRight::Admin)
             }
             Some(Command::Wait { request, .. }) => lock_request(&request)
                 .map_or(Ok(()), |(lock, _)| rights.check(Space::Locks, &lock, Right::Write)),
+            Some(Command::History(command)) => store.authorize_history(&command, rights),
             Some(Command::SetMemory { .. }) | None => Ok(()),
         }
     }
@@ -130,7 +151,9 @@ impl Extension<Store> for Extended {
                 store.quotas.memory = Some(bytes);
                 Output::Done
             }
+            Command::History(command) => store.apply_history(command, context),
         };
+        store.trim_history(context);
         Some(encode(&output))
     }
 
@@ -152,6 +175,10 @@ impl Extension<Store> for Extended {
                 context.rights.check_cluster(ClusterRight::Admin)?;
                 Answer::HasOrphans(!store.hosted(|other| host.replaces(other)).is_empty())
             }
+            Query::History(query) => match store.query_history(query, context)? {
+                Some(answer) => Answer::History(answer),
+                None => return Ok(None),
+            },
             Query::Quotas => {
                 context.rights.check_cluster(ClusterRight::Read)?;
                 Answer::Quotas(store.usage(context))
@@ -164,18 +191,22 @@ impl Extension<Store> for Extended {
         if !store.is_extended {
             return Vec::new();
         }
-        store.wanted_memory(upkeep).iter().map(encode).collect()
+        let history = store.history.upkeep(upkeep).map(Command::History);
+        history.chain(store.wanted_memory(upkeep)).map(|command| encode(&command)).collect()
     }
 
-    fn upgrade(&self, store: &mut Store, _: &mut Context<Event>) {
+    fn upgrade(&self, store: &mut Store, context: &mut Context<Event>) {
         if !std::mem::replace(&mut store.is_extended, true) {
             store.convert_waiters();
+            store.replicate_history(context);
         }
     }
 
     fn configure(&self, store: &mut Store, members: &[(u64, bool)], context: &mut Context<Event>) {
         if store.is_extended {
             store.end_waits_of_absent(members, context);
+            // A restored cluster begins with a configuration, and without its history.
+            store.trim_history(context);
         }
     }
 

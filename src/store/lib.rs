@@ -2,8 +2,8 @@
 //!
 //! # Invariants
 //! - A key's version is the log index of its last change, so a version is never used twice.
-//! - Each key with a large value holds the log entry of its last put, until it is inlined. No other
-//!   entry is held.
+//! - Each key with a large value holds the log entry of its last put, until it is inlined. The history
+//!   takes that hold over. No other entry is held.
 //! - A key that was put with a TTL has one timer, which removes it. A key without a TTL has none.
 //! - The session of an ephemeral key is open, and its part has the same record as `keys`.
 //! - A session without keys, watches, locks and a lock delay has no part, unless it has subscribed.
@@ -34,6 +34,8 @@ pub use copycat_protocol::locks::{
 };
 pub use copycat_protocol::ranges::{KeyRange, Scan};
 pub use history::changes::{ANY_KEY, CHANGES_BYTES};
+#[doc(hidden)]
+pub use history::past::RangeView;
 pub use locks::wait_topic;
 pub use snapshot::keys as keys_in_snapshot;
 
@@ -149,7 +151,7 @@ pub struct Store {
     authors: Local<Authors>,
     batches: Batches,
     removed: Removed,
-    changes: Local<history::changes::Window>,
+    history: history::History,
     defrag: Local<keys::defrag::Defrag>,
     locks: OrdMap<Vec<u8>, Lock>,
     /// The locks that nobody has any more.
@@ -461,15 +463,15 @@ impl StateMachine for Store {
         let counts = [
             ("keys", self.keys.len() as u64),
             ("value_bytes", self.sizes.all),
-            (HELD_BYTES, self.sizes.held),
+            (HELD_BYTES, self.sizes.held + self.history.held_bytes()),
             ("locks", self.locks.len() as u64),
             ("lock_waiters", self.waiting.len() as u64),
         ];
-        counts.into_iter().chain(self.quota_figures()).collect()
+        counts.into_iter().chain(self.quota_figures()).chain(self.history.figures()).collect()
     }
 
     fn snapshot_size(&self) -> u64 {
-        self.sizes.in_snapshot()
+        self.sizes.in_snapshot() + self.history.snapshot_size()
     }
 
     fn freeze(&self) -> Option<Box<dyn Frozen>> {
@@ -477,10 +479,10 @@ impl StateMachine for Store {
     }
 
     fn install(&mut self, reader: &mut SnapshotReader<'_>) -> Result<(), SnapshotError> {
-        let changes = Local(self.changes.0.restarted(reader.index()));
+        let history = self.history.restarted(reader.index());
         // The memory need not have room for two states.
         *self = Self::default();
-        *self = Self { changes, ..snapshot::read(reader)? };
+        *self = snapshot::read(reader, history)?;
         Ok(())
     }
 
@@ -521,8 +523,8 @@ impl Store {
                 let changed_by = record.and_then(Record::author).map(String::from);
                 Answer::Meta { item: record.map(|record| record.item(true)), changed_by }
             }
-            Query::List(listing) => self.list(listing, visible),
-            Query::Changes(follow) => Answer::Changes(self.changes.0.page(&follow, visible)),
+            Query::List(listing) => self.scan(keys::list::scan_of(listing), visible),
+            Query::Changes(follow) => Answer::Changes(self.history.page(&follow, visible)),
             Query::Scan(scan) => self.scan(scan, visible),
             Query::Count { range, from } => self.count(&range, from, visible),
             Query::Lock { lock } => {

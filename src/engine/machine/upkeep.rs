@@ -19,6 +19,12 @@ pub struct Upkeep<'a> {
     pub memory: Option<u64>,
     /// True if all members that keep the state have reported their memory limits.
     pub knows_all_memory: bool,
+    /// True if the disk of a member is full.
+    pub is_full: bool,
+    /// The first index of the leader's term.
+    pub term_start: Index,
+    /// The milliseconds by which log time is behind the leader's wall clock.
+    pub lag_ms: i64,
     /// The client sessions.
     pub sessions: &'a Sessions,
     pub(crate) resolve: &'a Resolve<'a>,

@@ -1,4 +1,294 @@
-//! The recent past of keys: their latest changes and removals.
+//! The latest changes of keys, each with the record that it replaced.
+//!
+//! From feature level 5 on, this is replicated state. Below it, each server keeps only a window for
+//! [`changes`], without the replaced values, and starts again when it installs a snapshot.
+//!
+//! # Invariants
+//! - `kept` contains all changes above `floor`, in order. Older ones go at the next trim.
+//! - A replaced record whose value is in the log keeps holding its entry, which has no other put.
 
-pub(super) mod changes;
-pub(super) mod removed;
+pub(crate) mod changes;
+mod chunks;
+pub(crate) mod operations;
+pub(crate) mod past;
+pub(crate) mod removed;
+mod retention;
+pub(crate) mod snapshot;
+mod undo;
+mod versions;
+
+use crate::keys::record::Author;
+use crate::{ANY_KEY, CHANGES_BYTES, ChangeKind, Context, Event, Meta, Record, Store};
+use chunks::Chunks;
+use copycat_engine::Index;
+#[allow(unused_imports)] // without planted bugs the macro expands to `false`
+use copycat_engine::planted_here;
+use copycat_extension::history::Error;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, VecDeque};
+
+/// The approximate memory of a change beside its key and values, in bytes.
+const OVERHEAD: u64 = 256;
+
+/// One change of a key.
+#[derive(Clone, Debug)]
+pub(crate) struct Kept {
+    pub(crate) index: Index,
+    /// Log time in milliseconds.
+    time: u64,
+    kind: ChangeKind,
+    /// The version that was replaced or removed; 0 if the key is new.
+    replaced: Index,
+    pub(crate) before: Option<Record>,
+    /// The new record. Its TTL may be that of a later touch, and it holds no entry.
+    pub(crate) after: Option<Record>,
+    /// The token that deleted the key.
+    remover: Option<Author>,
+}
+
+impl Kept {
+    /// Returns the record that was put, or else the one that was removed.
+    fn record(&self) -> &Record {
+        self.after.as_ref().or(self.before.as_ref()).expect("a change has a record")
+    }
+
+    pub(crate) fn key(&self) -> &[u8] {
+        self.record().key()
+    }
+
+    fn author(&self) -> Option<&str> {
+        match &self.after {
+            Some(record) => record.author(),
+            None => self.remover.as_ref().and_then(Author::name),
+        }
+    }
+
+    fn totals(&self) -> Totals {
+        let records = self.before.iter().chain(&self.after);
+        let values: usize = records.map(|it| it.value().len() + it.content_type().len()).sum();
+        let held = self.before.as_ref().filter(|record| record.is_in_log());
+        Totals {
+            bytes: OVERHEAD + (self.key().len() + values) as u64,
+            stored: self.before.as_ref().map_or(0, Record::bytes),
+            held: held.map_or(0, |record| record.value().len() as u64),
+        }
+    }
+}
+
+impl PartialEq for Kept {
+    fn eq(&self, other: &Self) -> bool {
+        let [this, that] = [self, other].map(|it| {
+            (it.index, it.time, it.kind, &it.before, it.key(), it.record().value(), it.author())
+        });
+        this == that
+    }
+}
+
+/// The sizes of some changes in bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Totals {
+    /// The size that counts towards the budget.
+    bytes: u64,
+    /// The replaced keys and values.
+    stored: u64,
+    /// The replaced values that are in the log.
+    held: u64,
+}
+
+impl Totals {
+    fn combine(&mut self, other: Self, by: fn(u64, u64) -> u64) {
+        let (bytes, stored) = (by(self.bytes, other.bytes), by(self.stored, other.stored));
+        *self = Self { bytes, stored, held: by(self.held, other.held) };
+    }
+}
+
+/// The state of a history beside its changes. Snapshots contain this type.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct Extent {
+    /// The oldest readable index, and the log time since which its state was current.
+    floor: Index,
+    floor_time: u64,
+    /// The number of dropped changes, so that a cursor outlasts a trim.
+    dropped: u64,
+    /// The budget that an operator has set, and the one of the leader's options, in bytes.
+    budget: Option<u64>,
+    default_budget: u64,
+    /// The milliseconds by which log time is behind the wall clock, from each of these indexes on.
+    lags: BTreeMap<Index, i64>,
+}
+
+/// The latest changes.
+#[derive(Clone, Debug)]
+pub(crate) struct History {
+    is_replicated: bool,
+    extent: Extent,
+    kept: Chunks<Kept>,
+    /// The hash of each change's key. Searching these reads little memory.
+    hashes: VecDeque<u32>,
+    totals: Totals,
+    /// The oldest index and the bytes of its changes, if they have been added up.
+    oldest: (Index, u64),
+    /// The budget in this server's options, in bytes.
+    own_budget: u64,
+    /// A planted bug, which a query cannot ask a context for.
+    splits: bool,
+}
+
+impl Default for History {
+    fn default() -> Self {
+        Self::local(CHANGES_BYTES, 0)
+    }
+}
+
+impl PartialEq for History {
+    fn eq(&self, other: &Self) -> bool {
+        !self.is_replicated && !other.is_replicated
+            || (&self.extent, self.totals) == (&other.extent, other.totals)
+                && self.kept.from(0).eq(other.kept.from(0))
+    }
+}
+
+impl Eq for History {}
+
+impl History {
+    /// Creates an empty history that is not replicated.
+    pub(crate) fn local(own_budget: u64, floor: Index) -> Self {
+        Self {
+            is_replicated: false,
+            extent: Extent { floor, default_budget: CHANGES_BYTES, ..Extent::default() },
+            kept: Chunks::default(),
+            hashes: VecDeque::new(),
+            totals: Totals::default(),
+            oldest: (0, 0),
+            own_budget,
+            splits: false,
+        }
+    }
+
+    /// Returns an empty history with this server's options that begins after an index.
+    pub(crate) fn restarted(&self, floor: Index) -> Self {
+        Self::local(self.own_budget, floor)
+    }
+
+    fn push(&mut self, change: Kept) {
+        self.totals.combine(change.totals(), u64::strict_add);
+        self.hashes.push_back(crc32c::crc32c(change.key()));
+        self.kept.push(change);
+    }
+
+    /// Returns the position of the first change after an index.
+    fn position_after(&self, index: Index) -> usize {
+        self.kept.partition_point(|change| change.index <= index)
+    }
+
+    /// Returns the changes after an index, in order.
+    pub(crate) fn after(&self, index: Index) -> impl Iterator<Item = &Kept> + use<'_> {
+        self.kept.from(self.position_after(index))
+    }
+
+    /// Returns the number of changes after an index.
+    pub(crate) fn count_after(&self, index: Index) -> u64 {
+        (self.kept.len() - self.position_after(index)) as u64
+    }
+
+    /// Returns the first change of a key after an index.
+    fn next_change(&self, key: &[u8], index: Index) -> Option<&Kept> {
+        /// The number of hashes that are compared at once.
+        const BLOCK: usize = 256;
+        let (hash, first) = (crc32c::crc32c(key), self.position_after(index));
+        let (front, back) = self.hashes.as_slices();
+        let back = &back[first.saturating_sub(front.len())..];
+        let mut start = first;
+        for block in front.get(first..).unwrap_or_default().chunks(BLOCK).chain(back.chunks(BLOCK))
+        {
+            if block.contains(&hash) {
+                let same = (start..).zip(block).filter(|&(_, &other)| other == hash);
+                let found = same.map(|(at, _)| &self.kept[at]).find(|it| it.key() == key);
+                if found.is_some() {
+                    return found;
+                }
+            }
+            start += block.len();
+        }
+        None
+    }
+
+    /// Checks that the state at an index can be read. `latest` is the last applied index.
+    pub(crate) fn check(&self, index: Index, latest: Index) -> Result<(), Error> {
+        if index > latest {
+            Err(Error::Future { latest })
+        } else if index < self.extent.floor {
+            Err(Error::Trimmed { oldest: self.extent.floor })
+        } else {
+            Ok(())
+        }
+    }
+
+    fn lag(&self, index: Index) -> i64 {
+        self.extent.lags.range(..=index).next_back().map_or(0, |(_, &lag)| lag)
+    }
+
+    /// Returns the wall-clock time of a change.
+    fn time_of(&self, change: &Kept) -> u64 {
+        change.time.saturating_add_signed(self.lag(change.index))
+    }
+
+    /// Returns the bytes of the log's values that only the history needs.
+    pub(crate) fn held_bytes(&self) -> u64 {
+        self.totals.held
+    }
+}
+
+impl Store {
+    /// Begins the replicated history at the current entry.
+    pub(crate) fn replicate_history(&mut self, context: &Context<Event>) {
+        let never_had_keys = self.keys.len() == 0 && self.removed.is_empty();
+        self.history = self.history.restarted(if never_had_keys { 0 } else { context.index() });
+        self.history.is_replicated = true;
+        self.history.extent.floor_time = context.time();
+    }
+
+    /// Returns a replaced record as the history keeps it, and releases its entry unless that stays
+    /// held. A single value must not keep a whole batch in the log.
+    pub(crate) fn retire(&self, record: &Record, context: &mut Context<Event>) -> Record {
+        let meta = record.meta();
+        match meta.held() {
+            Some(held) if !self.history.is_replicated => context.release(held),
+            Some(held) if self.batches.has(meta.version) => {
+                context.release(held);
+                return record.with(Meta { in_log: false, ..meta });
+            }
+            _ => {}
+        }
+        record.clone()
+    }
+
+    /// Records a change by the current entry. `before` is [retired](Self::retire).
+    pub(crate) fn record_change(
+        &mut self,
+        kind: ChangeKind,
+        mut before: Option<Record>,
+        after: Option<Record>,
+        context: &mut Context<Event>,
+    ) {
+        let (history, index, time) = (&mut self.history, context.index(), context.time());
+        if history.kept.last().map_or(history.extent.floor, |last| last.index) < index {
+            context.touch(&[ANY_KEY]);
+        }
+        if planted_here!(context, ExpiryNotInChanges) && kind == ChangeKind::Expired {
+            return;
+        }
+        if planted_here!(context, ChangesOverSnapshot) && history.oldest.0 == 0 {
+            history.extent.floor = 0;
+        }
+        history.splits = planted_here!(context, PageSplitsIndex);
+        let replaced = before.as_ref().map_or(0, Record::version);
+        if !history.is_replicated {
+            before = before.filter(|_| after.is_none()).map(|it| Record::bare(it.key(), &[]));
+        }
+        let remover = context.author().filter(|_| kind == ChangeKind::Deleted);
+        let remover = remover.map(|name| self.authors.0.named(name));
+        history.push(Kept { index, time, kind, replaced, before, after, remover });
+        self.trim_history(context);
+    }
+}

@@ -45,6 +45,11 @@ impl Removed {
         Self { floor, ..Self::default() }
     }
 
+    /// Returns whether nothing was ever removed.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.order.is_empty() && self.floor == 0
+    }
+
     pub(crate) fn note(&mut self, key: Arc<[u8]>, index: u64) {
         self.order.push_back((index, Arc::clone(&key)));
         self.index.insert(key, index);

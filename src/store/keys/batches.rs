@@ -89,6 +89,11 @@ impl Batches {
         }
     }
 
+    /// Returns whether a held entry has several puts.
+    pub(crate) fn has(&self, index: u64) -> bool {
+        self.fills.contains_key(&index)
+    }
+
     /// Adds the batches of other entries.
     pub(crate) fn merge(&mut self, Self { fills, sparse, waste }: Self) {
         self.fills.extend(fills);

@@ -8,19 +8,53 @@ use copycat_protocol::ranges::{Span, behind};
 /// Maximum number of items in the answer to a query, whatever it asks for.
 pub(crate) const ITEMS: u64 = 16 * 1024;
 /// Maximum total size of the keys and values in a page, in bytes, unless a single key is larger.
-const PAGE_BYTES: u64 = 4 * 1024 * 1024;
+pub(crate) const PAGE_BYTES: u64 = 4 * 1024 * 1024;
 /// Maximum number of keys that one query counts, which takes some 10 ms. The answer then says where
 /// to go on.
 const COUNTED: u64 = 1_000_000;
 
 /// Returns the records between two bounds.
-fn between<'a>(keys: &'a Keys, span: &Span) -> Records<'a> {
+pub(crate) fn between<'a>(keys: &'a Keys, span: &Span) -> Records<'a> {
     keys.between(&span.first, span.behind.as_deref())
 }
 
 /// Returns the records in a range, in order.
 pub(crate) fn within<'a>(keys: &'a Keys, range: &KeyRange) -> Records<'a> {
     between(keys, &range.span())
+}
+
+/// Returns items from the first or from the last on.
+pub(crate) fn directed<I: DoubleEndedIterator>(
+    mut items: I,
+    descending: bool,
+) -> impl Iterator<Item = I::Item> {
+    std::iter::from_fn(move || if descending { items.next_back() } else { items.next() })
+}
+
+pub(crate) fn scan_of(listing: Listing) -> Scan {
+    let Listing { prefix, start, limit, max_bytes, separator, values } = listing;
+    let range = KeyRange::of_prefix(prefix);
+    Scan { range, from: start, descending: false, limit, max_bytes, separator, values }
+}
+
+/// Applies the limits that hold for all queries.
+pub(crate) fn bounded(scan: Scan) -> Scan {
+    Scan { limit: scan.limit.min(ITEMS), max_bytes: scan.max_bytes.min(PAGE_BYTES), ..scan }
+}
+
+/// Returns the bounds of a page and of all pages after it.
+pub(crate) fn span_of(scan: &Scan) -> Span {
+    let mut span = scan.range.span();
+    match &scan.from {
+        // The next key in the order of bytes. `from` itself belongs to the page.
+        Some(from) if scan.descending => {
+            let next = [from.as_slice(), &[0]].concat();
+            span.behind = span.behind.into_iter().chain([next]).min();
+        }
+        Some(from) => span.first = span.first.max(from.clone()),
+        None => {}
+    }
+    span
 }
 
 /// Returns a page of keys, and the key at which the next one begins. Transactions contain lists, so
@@ -30,8 +64,17 @@ pub(crate) fn page(
     scan: &Scan,
     visible: &Visible<'_>,
 ) -> (Vec<Listed>, Option<Vec<u8>>) {
+    page_of(|span| directed(between(keys, span), scan.descending), scan, visible)
+}
+
+/// Works like [`page`]. `open` returns the records between two bounds in the order of the scan.
+pub(crate) fn page_of<'a, I: Iterator<Item = &'a Record>>(
+    open: impl Fn(&Span) -> I,
+    scan: &Scan,
+    visible: &Visible<'_>,
+) -> (Vec<Listed>, Option<Vec<u8>>) {
     let mut items = Vec::new();
-    let (_, next) = walk(keys, scan, visible, |record, folded| {
+    let (_, next) = walk(open, scan, visible, |record, folded| {
         items.push(folded.map_or_else(
             || Listed::Key(record.item(scan.values)),
             |prefix| Listed::Prefix(prefix.to_vec()),
@@ -42,31 +85,22 @@ pub(crate) fn page(
 
 /// Returns the size of the keys and values of a page in bytes, without copying them.
 pub(crate) fn page_bytes(keys: &Keys, scan: &Scan) -> u64 {
-    walk(keys, scan, &Visible::ALL, |_, _| {}).0
+    walk(|span| directed(between(keys, span), scan.descending), scan, &Visible::ALL, |_, _| {}).0
 }
 
 /// Visits the records of a page, each with the prefix into which it is folded. Returns the page's
 /// size in bytes, and the key at which the next one begins.
-fn walk<'a>(
-    keys: &'a Keys,
+fn walk<'a, I: Iterator<Item = &'a Record>>(
+    open: impl Fn(&Span) -> I,
     scan: &Scan,
     visible: &Visible<'_>,
     mut visit: impl FnMut(&Record, Option<&[u8]>),
 ) -> (u64, Option<&'a [u8]>) {
     let Scan { range, descending, separator, values, .. } = scan;
     let (mut count, mut bytes) = (0, 0);
-    let mut span = range.span();
-    match &scan.from {
-        // The next key in the order of bytes. `from` itself belongs to the page.
-        Some(from) if *descending => {
-            let next = [from.as_slice(), &[0]].concat();
-            span.behind = span.behind.into_iter().chain([next]).min();
-        }
-        Some(from) => span.first = span.first.max(from.clone()),
-        None => {}
-    }
-    let mut rest = between(keys, &span);
-    while let Some(record) = if *descending { rest.next_back() } else { rest.next() } {
+    let mut span = span_of(scan);
+    let mut rest = open(&span);
+    while let Some(record) = rest.next() {
         let key = record.key();
         if let Some(hidden) = visible.hides(key) {
             match hidden.behind {
@@ -74,7 +108,7 @@ fn walk<'a>(
                 Some(next) => next.clone_into(&mut span.first),
                 None => break,
             }
-            rest = between(keys, &span);
+            rest = open(&span);
             continue;
         }
         let folded = separator.as_ref().filter(|s| !s.is_empty()).and_then(|separator| {
@@ -97,25 +131,15 @@ fn walk<'a>(
             Some(next) => span.first = next,
             None => break,
         }
-        rest = between(keys, &span);
+        rest = open(&span);
     }
     (bytes, None)
 }
 
 impl Store {
-    /// Answers a query for keys with a prefix.
-    pub(crate) fn list(&self, listing: Listing, visible: &Visible<'_>) -> Answer {
-        let Listing { prefix, start, limit, max_bytes, separator, values } = listing;
-        let range = KeyRange::of_prefix(prefix);
-        let scan =
-            Scan { range, from: start, descending: false, limit, max_bytes, separator, values };
-        self.scan(scan, visible)
-    }
-
     /// Answers a query for the keys in a range.
-    pub(crate) fn scan(&self, mut scan: Scan, visible: &Visible<'_>) -> Answer {
-        (scan.limit, scan.max_bytes) = (scan.limit.min(ITEMS), scan.max_bytes.min(PAGE_BYTES));
-        let (items, next) = page(&self.keys, &scan, visible);
+    pub(crate) fn scan(&self, scan: Scan, visible: &Visible<'_>) -> Answer {
+        let (items, next) = page(&self.keys, &bounded(scan), visible);
         Answer::Page { items, next }
     }
 

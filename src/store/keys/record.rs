@@ -72,6 +72,12 @@ struct Outside {
 #[derive(Clone, Debug)]
 pub(crate) struct Author(Arc<Outside>);
 
+impl Author {
+    pub(crate) fn name(&self) -> Option<&str> {
+        self.0.author.as_deref()
+    }
+}
+
 /// The authors that records have, and some that they had.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Authors {
@@ -96,7 +102,7 @@ impl Authors {
     }
 }
 
-/// A key's record. The map of keys, snapshots and the window of changes share it, and it never
+/// A key's record. The map of keys, snapshots and the history share it, and it never
 /// changes while any of them has it.
 ///
 /// Its bytes are the position of the key in one byte, numbers in LEB128, the key, the media type
@@ -229,6 +235,12 @@ impl Record {
     pub(crate) fn value(&self) -> &[u8] {
         let large = self.outside().and_then(|outside| outside.large.as_deref());
         large.unwrap_or_else(|| self.behind_key().1)
+    }
+
+    /// Returns the value for another record, which shares it if it is large.
+    pub(crate) fn contents(&self) -> Contents<'_> {
+        let large = self.outside().and_then(|outside| outside.large.clone());
+        large.map_or_else(|| Contents::Small(self.value().into()), Contents::Large)
     }
 
     pub(crate) fn author(&self) -> Option<&str> {

@@ -1,7 +1,9 @@
 //! The changes of a single key, with all that follows from its record.
 
 use super::record::Contents;
-use crate::{Change, Context, Event, INLINE, Life, Meta, Record, SessionId, Store, Value, expiry};
+use crate::{
+    Change, ChangeKind, Context, Event, INLINE, Life, Meta, Record, SessionId, Store, Value, expiry,
+};
 
 impl Store {
     /// Stores a value. Returns whether the key is new.
@@ -11,30 +13,55 @@ impl Store {
         value: Value<'_>,
         context: &mut Context<Event>,
     ) -> bool {
-        context.touch(&[b"k", key]);
         let Value { value, content_type, life, session, place } = value;
-        let in_log = value.len() > INLINE;
+        let meta = Meta { in_log: value.len() > INLINE, place, session, ..Meta::default() };
+        let value = Contents::new(value, |bytes| context.share(bytes));
+        self.write(key, (value, content_type), &life, meta, context)
+    }
+
+    /// Stores the value of an earlier record with its whole TTL. The current entry lacks that
+    /// value, so it goes into snapshots.
+    pub(crate) fn put_again(
+        &mut self,
+        record: &Record,
+        session: SessionId,
+        context: &mut Context<Event>,
+    ) {
+        let life = Life::New(record.meta().expiry.map_or(0, |expiry| expiry.ttl_ms));
+        let value = (record.contents(), record.content_type());
+        self.write(record.key(), value, &life, Meta { session, ..Meta::default() }, context);
+    }
+
+    fn write(
+        &mut self,
+        key: &[u8],
+        (value, content_type): (Contents<'_>, &str),
+        life: &Life,
+        Meta { in_log, place, session, .. }: Meta,
+        context: &mut Context<Event>,
+    ) -> bool {
+        context.touch(&[b"k", key]);
         let version = if in_log { context.hold().index() } else { context.index() };
         let there = self.keys.get(key).map(Record::meta);
-        let expiry = match life {
+        let expiry = match *life {
             Life::New(ttl_ms) => expiry(key, ttl_ms, context),
             Life::Kept => there.and_then(|there| there.expiry),
         };
         let created_index = there.map_or(version, |there| there.created_index);
         let meta = Meta { version, created_index, in_log, place, session, expiry };
         let author = context.author().map(|name| self.authors.0.named(name));
-        let value = Contents::new(value, |bytes| context.share(bytes));
         let record = Record::new(key, value, content_type, meta, author);
         let change = Change::Put { record: &record, created: there.is_none() };
         self.watches.tell(key, &change, &self.parts, context);
-        self.changes.0.note(key, &change, context);
         self.sizes.add(&record);
         self.quotas.add(&record);
         self.batches.add(&record);
-        match self.insert(record, session) {
-            Some(before) => self.forget(&before, meta, context),
-            None => self.removed.forget(key),
+        let before = self.insert(record.clone(), session).map(|it| self.forget(&it, meta, context));
+        if before.is_none() {
+            self.removed.forget(key);
         }
+        let kind = if before.is_none() { ChangeKind::Created } else { ChangeKind::Replaced };
+        self.record_change(kind, before, Some(record), context);
         there.is_none()
     }
 
@@ -47,16 +74,14 @@ impl Store {
         self.keys.insert(record)
     }
 
-    /// Releases what a replaced or removed record had: its bytes, its log entry, and its timer and
-    /// its place in its session's part unless the key has them `now`, too.
-    fn forget(&mut self, record: &Record, now: Meta, context: &mut Context<Event>) {
+    /// Releases what a replaced or removed record had: its bytes, and its timer and its place in
+    /// its session's part unless the key has them `now`, too. Returns the record for the history.
+    fn forget(&mut self, record: &Record, now: Meta, context: &mut Context<Event>) -> Record {
+        let retired = self.retire(record, context);
         self.sizes.remove(record);
         self.quotas.remove(record);
         self.batches.remove(record);
         let before = record.meta();
-        if let Some(held) = before.held() {
-            context.release(held);
-        }
         if let Some(expiry) = before.expiry.filter(|_| before.expiry != now.expiry) {
             context.cancel(expiry.timer);
         }
@@ -66,6 +91,7 @@ impl Store {
             }
             self.forget_empty_part(before.session);
         }
+        retired
     }
 
     /// Removes a key. Returns the version that it had.
@@ -84,8 +110,12 @@ impl Store {
         let Some(record) = self.keys.remove(key) else { return };
         context.touch(&[b"k", key]);
         self.watches.tell(key, change, &self.parts, context);
-        self.changes.0.note(key, change, context);
-        self.forget(&record, Meta::default(), context);
+        let before = self.forget(&record, Meta::default(), context);
+        let kind = match change {
+            Change::Expire { .. } => ChangeKind::Expired,
+            _ => ChangeKind::Deleted,
+        };
+        self.record_change(kind, Some(before), None, context);
         self.removed.note(key.into(), context.index());
         self.defrag.0.note(self.keys.len());
     }

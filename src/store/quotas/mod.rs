@@ -151,7 +151,7 @@ impl Store {
         let bytes = upkeep.memory?;
         let is_wanted = match self.quotas.memory {
             Some(logged) => bytes < logged || bytes > logged && upkeep.knows_all_memory,
-            None => self.memory() >= LOGGED_FROM,
+            None => self.memory() + self.history.summary().bytes >= LOGGED_FROM,
         };
         is_wanted.then_some(Command::SetMemory { bytes })
     }

@@ -31,8 +31,10 @@ impl<D: Disk> Engine<D> {
             return Ok(());
         }
         leader.upkeep.at = now.monotonic + interval;
+        let term_start = leader.initialize;
         // Released entries free space only after a snapshot, which they may make larger.
         let is_full = leader.progress.values().any(|member| member.is_full) || self.room.is_full;
+        let lag_ms = now.wall.checked_signed_diff(self.leader_time(now)).unwrap_or(0);
         // Damage is left to the snapshots, which read the held entries in turn.
         let resolve = |index| operation(&self.storage.get(index).ok()??);
         let commands = self.state().upkeep(&Upkeep {
@@ -42,6 +44,9 @@ impl<D: Disk> Engine<D> {
             event_bytes: self.within_memory(self.options.event_bytes),
             memory: self.least_memory(),
             knows_all_memory: self.memory_limits().all(|limit| limit.is_some()),
+            is_full,
+            term_start,
+            lag_ms,
             sessions: self.state().sessions(),
             resolve: &resolve,
         });

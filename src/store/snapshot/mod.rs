@@ -10,20 +10,18 @@
 //! During an upgrade, servers of the release before read these snapshots. So the state that only
 //! newer commands create comes last, and the version says whether there is any.
 
+pub(crate) mod records;
+
 use super::Target;
 use super::locks::{Lock, More, Wait};
-use super::{Authors, Batches, Expiry, Keys, Meta, Part, Record, Sizes, Store};
+use super::{Keys, Part, Store};
 use crate::history::removed::{FrozenRemoved, Local, Removed};
-use crate::keys::puts::{single, values};
-use crate::keys::record::{Author, Contents};
+use crate::history::{History, snapshot::FrozenHistory};
 use crate::quotas::Quotas;
-use copycat_engine::machine::{
-    Frozen, Held, SnapshotError, SnapshotReader, SnapshotWriter, TimerId, decode_operation,
-};
-use copycat_engine::{Payload, SessionId};
+use copycat_engine::SessionId;
+use copycat_engine::machine::{Frozen, SnapshotError, SnapshotReader, SnapshotWriter};
 use imbl::OrdMap;
 use serde_bytes::{ByteBuf, Bytes};
-use std::borrow::Cow;
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::take;
 
@@ -31,8 +29,8 @@ use std::mem::take;
 /// before the waits for locks. Those with a 2 end after them. From 4 on, keys have authors.
 /// Those with a 5 end with the bound on the events of an entry. With a 6, which is feature level 5,
 /// that bound is optional, and the quotas, the absences of members and the requests of each waiter
-/// follow.
-const VERSION: u8 = 6;
+/// follow, and then the history.
+pub(crate) const VERSION: u8 = 6;
 
 /// The store at the time of a snapshot.
 #[derive(Clone)]
@@ -47,6 +45,7 @@ pub(super) struct FrozenStore {
     last_watch: u64,
     is_extended: bool,
     quotas: Quotas,
+    history: Option<FrozenHistory>,
     absences: BTreeMap<u64, u64>,
 }
 
@@ -62,6 +61,7 @@ impl FrozenStore {
             last_token: store.last_token,
             last_watch: store.last_watch,
             is_extended: store.is_extended,
+            history: store.history.freeze(),
             quotas: store.quotas.clone(),
             absences: store.absences.clone(),
         }
@@ -93,9 +93,6 @@ impl FrozenStore {
     }
 }
 
-/// A record without its value.
-type Head<'a> = (&'a str, u64, u64, SessionId, Option<(u64, TimerId)>, bool);
-
 impl Frozen for FrozenStore {
     fn write(&self, writer: &mut SnapshotWriter) {
         Box::new(self.clone()).write_and_drop(writer);
@@ -108,23 +105,9 @@ impl Frozen for FrozenStore {
             None if self.has_authors => 4,
             None => 2 + u8::from(self.has_more()),
         };
-        let has_authors = version >= 4;
         writer.write(&(version, self.last_token, self.last_watch, self.keys.len() as u64));
         take(&mut self.keys).consume(|record| {
-            let meta @ Meta { version, created_index, in_log, place, session, .. } = record.meta();
-            let expiry = meta.expiry.map(|Expiry { ttl_ms, timer }| (ttl_ms, timer));
-            let head: Head<'_> =
-                (record.content_type(), version, created_index, session, expiry, in_log);
-            writer.write(&(Bytes::new(record.key()), head));
-            if has_authors {
-                writer.write(&record.author());
-            }
-            if let Some(held) = &meta.held() {
-                writer.write_reference(held);
-            } else {
-                writer.write(&Bytes::new(record.value()));
-            }
-            writer.write(&place);
+            records::write(&record, version, writer);
         });
         writer.write(&(self.locks.len() as u64));
         for (name, lock) in &self.locks {
@@ -156,6 +139,7 @@ impl Frozen for FrozenStore {
         if version >= 6 {
             writer.write(&(self.event_bound, &self.quotas, &self.absences));
             self.locks.values().for_each(|lock| lock.write_requests(writer));
+            self.history.iter().for_each(|history| history.write(writer));
         } else if let Some(bound) = self.event_bound {
             writer.write(&bound);
         }
@@ -170,148 +154,21 @@ pub fn keys(bytes: &[u8]) -> Option<u64> {
     (1..=VERSION).contains(&version).then_some(keys)
 }
 
-/// A record as it stands in a snapshot, without its value.
-struct Stored<'a> {
-    key: &'a [u8],
-    content_type: &'a str,
-    meta: Meta,
-    author: Option<Author>,
-}
-
-impl<'a> Stored<'a> {
-    /// Reads a record and its value, which is empty if it is in the log. `authors` is `None` if the
-    /// snapshot has none.
-    fn read(
-        reader: &mut SnapshotReader<'a>,
-        authors: Option<&mut Authors>,
-    ) -> Result<(Self, &'a [u8]), SnapshotError> {
-        let (key, head): (&[u8], Head<'_>) = reader.read()?;
-        let (content_type, version, created_index, session, expiry, in_log) = head;
-        let author = match authors {
-            Some(authors) => reader.read::<Option<&str>>()?.map(|name| authors.named(name)),
-            None => None,
-        };
-        if in_log && reader.read_reference()?.index() != version {
-            return Err(SnapshotError::Malformed("a value is not of its key's version".into()));
-        }
-        let value: &[u8] = if in_log { &[] } else { reader.read()? };
-        let expiry = expiry.map(|(ttl_ms, timer)| Expiry { ttl_ms, timer });
-        let meta = Meta { version, created_index, in_log, place: reader.read()?, session, expiry };
-        Ok((Self { key, content_type, meta, author }, value))
-    }
-
-    /// Creates the record, which takes the author with it.
-    fn restore(&mut self, value: Cow<'_, [u8]>, tally: &mut Tally) -> Record {
-        let Self { key, content_type, meta, ref mut author } = *self;
-        let value = Contents::new(value, Payload::copied);
-        let record = Record::new(key, value, content_type, meta, author.take());
-        if meta.session != 0 {
-            tally.bound.push(record.clone());
-        }
-        tally.sizes.add(&record);
-        tally.batches.add(&record);
-        record
-    }
-}
-
-/// The part of a store that follows from some of its records.
-#[derive(Default)]
-struct Tally {
-    sizes: Sizes,
-    batches: Batches,
-    /// The records that are bound to a session.
-    bound: Vec<Record>,
-}
-
-impl Tally {
-    fn add_to(self, store: &mut Store) {
-        store.sizes.merge(self.sizes);
-        store.batches.merge(self.batches);
-        for record in self.bound {
-            store.part(record.meta().session).keys.insert(record);
-        }
-    }
-}
-
-/// The number of consecutive entries whose records are created together. They fit into the cache of
-/// a core, and the next records take the memory that they leave. Tests have short logs.
-const PIECE: u64 = if cfg!(any(test, feature = "planted-bugs")) { 4 } else { 4096 };
-
-/// Things with their positions in the order of the keys.
-type Placed<T> = Vec<(usize, T)>;
-
-/// Reads the records. Those whose values are in the log are created afterwards, a piece of the log
-/// at a time, so that each entry is read once and each record is allocated once.
-fn read_records(
+/// Decodes a store. `history` is empty, and has this server's options.
+pub(super) fn read(
     reader: &mut SnapshotReader<'_>,
-    count: u64,
-    has_authors: bool,
-    store: &mut Store,
-) -> Result<Vec<Record>, SnapshotError> {
-    let (mut records, mut last) = (Vec::new(), None);
-    let (mut pieces, mut tally) = (BTreeMap::<u64, Placed<Stored<'_>>>::new(), Tally::default());
-    for _ in 0..count {
-        let (mut stored, value) =
-            Stored::read(reader, has_authors.then_some(&mut store.authors.0))?;
-        if last.replace(stored.key).is_some_and(|last| last >= stored.key) {
-            return Err(SnapshotError::Malformed("keys out of order".into()));
-        }
-        if let Some(held) = stored.meta.held() {
-            pieces.entry(held.index() / PIECE).or_default().push((records.len(), stored));
-            records.push(None);
-        } else {
-            records.push(Some(stored.restore(value.into(), &mut tally)));
-        }
-    }
-    tally.add_to(store);
-    for fetched in reader.in_parallel(pieces.into_values(), |piece| fetch(reader, piece)) {
-        let (placed, tally) = fetched?;
-        placed.into_iter().for_each(|(at, record)| records[at] = Some(record));
-        tally.add_to(store);
-    }
-    Ok(records.into_iter().map(|record| record.expect("each value was fetched")).collect())
-}
-
-/// Creates the records of a piece, with the values from the log.
-fn fetch(
-    reader: &SnapshotReader<'_>,
-    mut piece: Placed<Stored<'_>>,
-) -> Result<(Placed<Record>, Tally), SnapshotError> {
-    let (mut records, mut tally) = (Vec::with_capacity(piece.len()), Tally::default());
-    let mut wanted: Vec<(Held, &mut (usize, Stored<'_>))> =
-        piece.iter_mut().filter_map(|one| Some((one.1.meta.held()?, one))).collect();
-    wanted.sort_unstable_by_key(|(held, _)| held.index());
-    for same in wanted.chunk_by_mut(|a, b| a.0 == b.0) {
-        let (operation, index) = (reader.operation(&same[0].0)?, same[0].0.index());
-        let malformed = || SnapshotError::Malformed(format!("entry {index} holds no such put"));
-        let (mut only, mut carried) = (single(&operation), Vec::new());
-        if only.is_none() {
-            let command = decode_operation(&operation).ok_or_else(malformed)?;
-            tally.batches.begin(index, &command);
-            values(command, index, &mut carried);
-        }
-        for (_, (at, stored)) in same {
-            let place = stored.meta.place as usize;
-            let value = match (only.take(), carried.get_mut(place)) {
-                (Some((key, value)), _) if (key, place) == (stored.key, 0) => value.into(),
-                (_, Some((key, value))) if key == stored.key => take(value).into(),
-                _ => return Err(malformed()),
-            };
-            records.push((*at, stored.restore(value, &mut tally)));
-        }
-        tally.batches.end(index);
-    }
-    Ok((records, tally))
-}
-
-/// Decodes a store.
-pub(super) fn read(reader: &mut SnapshotReader<'_>) -> Result<Store, SnapshotError> {
+    history: History,
+) -> Result<Store, SnapshotError> {
     let (version, last_token, last_watch, count): (u8, u64, u64, u64) = reader.read()?;
     if !(1..=VERSION).contains(&version) {
         return Err(SnapshotError::Version(version));
     }
-    let mut store = Store { last_token, last_watch, ..Store::default() };
-    let records = read_records(reader, count, version >= 4, &mut store)?;
+    let mut store = Store { last_token, last_watch, history, ..Store::default() };
+    let (records, tallies) = records::read(reader, count, version, &mut store.authors.0)?;
+    if tallies.iter().any(|tally| tally.is_unsorted) {
+        return Err(SnapshotError::Malformed("keys out of order".into()));
+    }
+    tallies.into_iter().for_each(|tally| tally.add_to(&mut store));
     store.keys = Keys::of_sorted(records, reader);
     for _ in 0..reader.read::<u64>()? {
         let (name, mut lock): (ByteBuf, Lock) = reader.read()?;
@@ -361,6 +218,7 @@ pub(super) fn read(reader: &mut SnapshotReader<'_>) -> Result<Store, SnapshotErr
         store.is_extended = true;
         (store.watches.resyncs.bound, store.quotas, store.absences) = reader.read()?;
         store.read_requests(reader)?;
+        store.read_history(reader)?;
     } else if version == 5 {
         store.watches.resyncs.bound = Some(reader.read()?);
     }

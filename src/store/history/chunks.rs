@@ -1,0 +1,78 @@
+//! A queue whose clones share their items, so that freezing the history is cheap.
+
+use std::collections::VecDeque;
+use std::ops::Index;
+use std::sync::Arc;
+
+/// The number of items in a chunk. Tests have few changes.
+const CHUNK: usize = if cfg!(any(test, feature = "planted-bugs")) { 4 } else { 512 };
+
+/// Invariant: no chunk is empty, and all but the first and the last are full.
+#[derive(Clone, Debug)]
+pub(super) struct Chunks<T> {
+    chunks: VecDeque<Arc<VecDeque<T>>>,
+    len: usize,
+}
+
+impl<T> Default for Chunks<T> {
+    fn default() -> Self {
+        Self { chunks: VecDeque::new(), len: 0 }
+    }
+}
+
+impl<T: Clone> Chunks<T> {
+    pub(super) fn len(&self) -> usize {
+        self.len
+    }
+
+    pub(super) fn first(&self) -> Option<&T> {
+        self.chunks.front()?.front()
+    }
+
+    pub(super) fn last(&self) -> Option<&T> {
+        self.chunks.back()?.back()
+    }
+
+    pub(super) fn push(&mut self, item: T) {
+        self.len += 1;
+        match self.chunks.back_mut() {
+            Some(last) if last.len() < CHUNK => Arc::make_mut(last).push_back(item),
+            _ => self.chunks.push_back(Arc::new([item].into())),
+        }
+    }
+
+    /// Removes the first item.
+    pub(super) fn pop(&mut self) -> Option<T> {
+        let first = Arc::make_mut(self.chunks.front_mut()?);
+        let item = first.pop_front();
+        if first.is_empty() {
+            self.chunks.pop_front();
+        }
+        self.len -= 1;
+        item
+    }
+
+    /// Returns the items from a position on.
+    pub(super) fn from(&self, first: usize) -> impl Iterator<Item = &T> + Clone {
+        (first..self.len).map(|at| &self[at])
+    }
+
+    /// Works like [`slice::partition_point`].
+    pub(super) fn partition_point(&self, is_before: impl Fn(&T) -> bool) -> usize {
+        let begun = self.chunks.partition_point(|chunk| is_before(&chunk[0]));
+        let Some(at) = begun.checked_sub(1) else { return 0 };
+        let start = if at == 0 { 0 } else { self.chunks[0].len() + (at - 1) * CHUNK };
+        start + self.chunks[at].partition_point(is_before)
+    }
+}
+
+impl<T> Index<usize> for Chunks<T> {
+    type Output = T;
+
+    fn index(&self, at: usize) -> &T {
+        match at.checked_sub(self.chunks[0].len()) {
+            None => &self.chunks[0][at],
+            Some(rest) => &self.chunks[1 + rest / CHUNK][rest % CHUNK],
+        }
+    }
+}

@@ -1,0 +1,134 @@
+//! The bounds of the history: its budget, the quotas, and full disks.
+
+use super::{History, Totals};
+use crate::{Context, Event, Store};
+use copycat_engine::Index;
+use copycat_engine::machine::Upkeep;
+#[allow(unused_imports)] // without planted bugs the macro expands to `false`
+use copycat_engine::planted_here;
+use copycat_extension::history::{Command, Summary};
+use copycat_extension::quotas::share_of;
+
+/// The history yields to data down to this fraction of a quota, so that watchers can keep up.
+const LEAST_SHARE: u64 = 16;
+/// The stored bytes that are not worth clearing for a full disk.
+const LITTLE: u64 = 64 * 1024;
+/// The error of wall-clock times that is not worth an entry, in milliseconds.
+const LAG_TOLERANCE: u64 = 1000;
+
+impl History {
+    fn budget(&self) -> u64 {
+        match self.is_replicated {
+            true => self.extent.budget.unwrap_or(self.extent.default_budget),
+            false => self.own_budget,
+        }
+    }
+
+    /// Returns the bytes of the changes at the oldest index, which must be complete.
+    fn bytes_of_oldest(&mut self, index: Index) -> u64 {
+        if self.oldest.0 != index {
+            let changes = self.kept.from(0).take_while(|change| change.index == index);
+            self.oldest = (index, changes.map(|change| change.totals().bytes).sum());
+        }
+        self.oldest.1
+    }
+
+    /// Returns whether the oldest index has to go. However large it is, it stays until newer
+    /// changes take half of the budget: a huge delete is the one that most needs an undo.
+    fn is_over(&mut self, oldest: Index, room: Totals) -> bool {
+        let (Totals { bytes, stored, .. }, budget) = (self.totals, self.budget());
+        if !self.is_replicated || budget == 0 {
+            return bytes > budget;
+        }
+        self.kept.last().is_some_and(|newest| newest.index > oldest)
+            && (bytes > room.bytes
+                || stored > room.stored
+                || bytes > budget && bytes - self.bytes_of_oldest(oldest) > budget / 2)
+    }
+
+    fn drop_oldest(&mut self, context: &mut Context<Event>) {
+        let Some(change) = self.kept.pop() else { return };
+        self.hashes.pop_front();
+        self.totals.combine(change.totals(), u64::strict_sub);
+        if let Some(held) = change.before.and_then(|record| record.meta().held()) {
+            context.release(held);
+        }
+        if !planted_here!(context, TrimmedSilently) {
+            self.extent.floor = self.extent.floor.max(change.index);
+        }
+        self.extent.floor_time = change.time;
+        self.extent.dropped += 1;
+    }
+
+    /// Makes the states before an index unreadable. The next trim drops their changes.
+    pub(crate) fn raise_floor(&mut self, index: Index) {
+        self.extent.floor = self.extent.floor.max(index);
+    }
+
+    pub(super) fn set_lag(&mut self, from: Index, ms: i64) {
+        let (floor, at_floor) = (self.extent.floor, self.lag(self.extent.floor));
+        self.extent.lags.retain(|&index, _| index > floor && index < from);
+        self.extent.lags.extend([(floor.min(from), at_floor), (from, ms)]);
+    }
+
+    pub(crate) fn summary(&self) -> Summary {
+        let oldest = self.extent.floor;
+        Summary {
+            oldest,
+            oldest_time: self.extent.floor_time.saturating_add_signed(self.lag(oldest + 1)),
+            changes: self.count_after(oldest),
+            bytes: self.totals.bytes,
+            stored_bytes: self.totals.stored,
+            budget: self.budget(),
+            is_set: self.extent.budget.is_some(),
+        }
+    }
+
+    /// Returns the figures for monitoring.
+    pub(crate) fn figures(&self) -> impl Iterator<Item = (&'static str, u64)> {
+        let Summary { oldest, oldest_time, bytes, budget, .. } = self.summary();
+        let figures = [
+            ("history_bytes", bytes),
+            ("history_budget_bytes", budget),
+            ("history_oldest_index", oldest),
+            ("history_oldest_timestamp_seconds", oldest_time / 1000),
+        ];
+        figures.into_iter().filter(|_| self.is_replicated)
+    }
+
+    /// Returns the commands that a leader should log.
+    pub(crate) fn upkeep(&self, upkeep: &Upkeep<'_>) -> impl Iterator<Item = Command> {
+        let (from, ms) = (upkeep.term_start, upkeep.lag_ms);
+        let is_misdated = self.kept.last().is_some_and(|newest| {
+            newest.index >= from && self.lag(newest.index).abs_diff(ms) > LAG_TOLERANCE
+        });
+        let (own, logged) = (self.own_budget, self.extent.default_budget);
+        let differs = self.extent.budget.is_none() && own != logged;
+        let wanted = [
+            differs.then_some(Command::SetDefaultBudget(own)),
+            is_misdated.then_some(Command::SetLag { from, ms }),
+            (upkeep.is_full && self.totals.stored > LITTLE).then_some(Command::Clear),
+        ];
+        wanted.into_iter().flatten()
+    }
+}
+
+impl Store {
+    /// Drops the oldest indexes until the history is within its bounds.
+    pub(crate) fn trim_history(&mut self, context: &mut Context<Event>) {
+        let left = |quota: Option<u64>, used| {
+            quota.map_or(u64::MAX, |most| most.saturating_sub(used).max(most / LEAST_SHARE))
+        };
+        let room = Totals {
+            bytes: left(self.quotas.memory.map(share_of), self.memory()),
+            stored: left(self.quotas.bytes, self.sizes.weight.bytes),
+            held: u64::MAX,
+        };
+        let history = &mut self.history;
+        while let Some(oldest) = history.kept.first().map(|change| change.index)
+            && (oldest <= history.extent.floor || history.is_over(oldest, room))
+        {
+            history.drop_oldest(context);
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! Lists of a key's versions, and the differences between two states.
+
+use super::Kept;
+use crate::keys::list::{ITEMS, PAGE_BYTES};
+use crate::{ChangeKind, Item, KeyRange, Record, Store};
+use copycat_engine::Index;
+use copycat_extension::history::{Answer, Diff, Difference, Version, Versions};
+use copycat_protocol::access::Visible;
+use std::collections::BTreeMap;
+
+/// The records of a key before and after several changes.
+pub(crate) type Net<'a> = [Option<&'a Record>; 2];
+
+/// Returns the net effect of changes on each of the first `most` keys that they concern.
+pub(super) fn net<'a>(
+    changes: impl Iterator<Item = &'a Kept>,
+    most: u64,
+) -> BTreeMap<&'a [u8], Net<'a>> {
+    let mut net = BTreeMap::<&[u8], Net<'_>>::new();
+    for change in changes {
+        let is_full = net.len() as u64 >= most;
+        if is_full && net.last_key_value().is_some_and(|(&last, _)| last < change.key()) {
+            continue;
+        }
+        net.entry(change.key()).or_insert([change.before.as_ref(), None])[1] =
+            change.after.as_ref();
+        if net.len() as u64 > most {
+            net.pop_last();
+        }
+    }
+    net
+}
+
+/// Returns whether a key has the same value and media type in two states, or is in neither.
+pub(super) fn is_same(net: Net<'_>) -> bool {
+    let [before, after] = net.map(|record| record.map(|it| (it.value(), it.content_type())));
+    before == after
+}
+
+/// A touch makes no version, so the TTL that a version had is not known.
+fn item(record: &Record, values: bool) -> Item {
+    Item { ttl_ms: 0, ..record.item(values) }
+}
+
+fn size(item: &Item) -> u64 {
+    (item.key.len() + item.value.len() + item.content_type.len()) as u64
+}
+
+/// Describes the put of a record, whose time is unknown.
+fn put_of(record: &Record, values: bool) -> Version {
+    let item = item(record, values);
+    let is_new = item.version == item.created_index;
+    Version {
+        index: item.version,
+        time: None,
+        kind: if is_new { ChangeKind::Created } else { ChangeKind::Replaced },
+        author: record.author().map(String::from),
+        size: record.value().len() as u64,
+        item,
+    }
+}
+
+impl Store {
+    pub(super) fn versions(&self, query: &Versions, visible: &Visible<'_>) -> Answer {
+        let &Versions { ref range, cursor, limit, values, only_deleted } = query;
+        let history = &self.history;
+        let (oldest, dropped) = (history.extent.floor, history.extent.dropped);
+        let end = cursor.and_then(|it| usize::try_from(it.saturating_sub(dropped)).ok());
+        let end = end.unwrap_or(usize::MAX).min(history.kept.len());
+        let key = Some(&range.prefix).filter(|&key| *range == KeyRange::of_key(key.clone()));
+        let hash = key.map(|key| crc32c::crc32c(key));
+        let positions = (history.position_after(oldest)..end).rev();
+        let positions = positions.filter(|&at| hash.is_none_or(|it| it == history.hashes[at]));
+        let changes = positions.filter_map(|at| {
+            let change = &history.kept[at];
+            let is_gone = || change.after.is_none() && !self.keys.contains_key(change.key());
+            let is_wanted = (!only_deleted || is_gone())
+                && range.contains(change.key())
+                && visible.has(change.key());
+            is_wanted.then(|| {
+                let (time, author) = (history.time_of(change), change.author().map(String::from));
+                let (Kept { index, kind, .. }, put) = (change, put_of(change.record(), values));
+                (at + 1, Version { index: *index, time: Some(time), kind: *kind, author, ..put })
+            })
+        });
+        let base = key.filter(|_| !only_deleted).and_then(|key| self.record_at(key, oldest));
+        let (mut versions, mut bytes) = (Vec::new(), 0);
+        for (end, version) in changes.chain(base.into_iter().map(|it| (0, put_of(it, values)))) {
+            if versions.len() as u64 >= limit.clamp(1, ITEMS) || bytes >= PAGE_BYTES {
+                return Answer::Versions { versions, next: Some(dropped + end as u64), oldest };
+            }
+            bytes += size(&version.item);
+            versions.push(version);
+        }
+        Answer::Versions { versions, next: None, oldest }
+    }
+
+    /// Compares the states at two readable indexes.
+    pub(super) fn diff(&self, query: &Diff, to: Index, visible: &Visible<'_>) -> Answer {
+        let (from, limit) = (query.from, query.limit.clamp(1, ITEMS));
+        let changes = self.history.after(from.min(to)).take_while(|it| it.index <= from.max(to));
+        let changes = changes.filter(|it| query.range.contains(it.key()) && visible.has(it.key()));
+        let (mut differences, mut bytes) = (Vec::new(), 0);
+        for (count, (key, mut records)) in (0..).zip(net(changes, limit + 1)) {
+            if count >= limit || bytes >= PAGE_BYTES {
+                return Answer::Diff { differences, next: Some(key.to_vec()) };
+            }
+            if is_same(records) {
+                continue;
+            }
+            if to < from {
+                records.reverse();
+            }
+            let [from, to] = records.map(|record| record.map(|it| item(it, query.values)));
+            bytes += from.iter().chain(&to).map(size).sum::<u64>();
+            differences.push(Difference { from, to });
+        }
+        Answer::Diff { differences, next: None }
+    }
+}
