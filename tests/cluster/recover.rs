@@ -307,6 +307,8 @@ fn killed_server_keeps_a_write_that_an_older_copy_forgot() {
     cluster.servers[leader].kill();
     cluster.servers[older].kill();
     copy(&kept, &data);
+    // Without its stamp, the copy goes undetected like a disk image.
+    fs::remove_file(data.join("LOCK")).unwrap();
     cluster.servers[older].start();
     cluster.servers[behind].start();
     put_many(cluster.servers[cluster.leader()].http, 0..10);
