@@ -106,6 +106,21 @@ pub enum Error {
     /// The client has no live token, or the token lacks a right. Not applied.
     #[error("{0}")]
     Access(AccessError),
+    /// The state at the requested index has left the history.
+    #[error("the state at this index is not kept: the oldest readable index is {oldest}")]
+    Trimmed {
+        /// The oldest readable index.
+        oldest: Index,
+    },
+    /// The cluster has not reached the requested index.
+    #[error("this index is in the future: the latest index is {latest}")]
+    FutureIndex {
+        /// The last applied index.
+        latest: Index,
+    },
+    /// The cluster keeps no history, because it does not use feature level 5.
+    #[error("history needs feature level 5: run `copycat cluster level --finalize`")]
+    NoHistory,
 }
 
 /// The reason why a session was lost.

@@ -180,7 +180,7 @@ impl Keys {
             separator: None,
             values: true,
         };
-        List { keys: self, scan, consistency: Consistency::Linearizable }
+        List { keys: self, scan, at: None, consistency: Consistency::Linearizable }
     }
 
     /// Executes `then` if the condition holds, else `otherwise`, atomically.
@@ -353,6 +353,7 @@ impl<'a> IntoFuture for Delete<'a> {
 pub struct List<'a> {
     keys: &'a Keys,
     scan: Scan,
+    at: Option<u64>,
     consistency: Consistency,
 }
 
@@ -388,6 +389,13 @@ impl List<'_> {
         self
     }
 
+    /// Lists the keys as they were at an index, with the errors of [`Keys::get_at`]. Pass the
+    /// `index` of the first page to read all later pages from the same state.
+    pub fn at(mut self, index: u64) -> Self {
+        self.at = Some(index);
+        self
+    }
+
     /// Leaves the values out.
     pub fn without_values(mut self) -> Self {
         self.scan.values = false;
@@ -407,11 +415,10 @@ impl<'a> IntoFuture for List<'a> {
 
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
-            let answer = self.keys.client.query(Query::list(self.scan), self.consistency).await?;
-            match answer.output {
-                crate::store::Answer::Page { items, next } => {
-                    Ok(Page { items, next, index: answer.index })
-                }
+            let (answer, index) =
+                self.keys.read(Query::list(self.scan), self.at, self.consistency).await?;
+            match answer {
+                crate::store::Answer::Page { items, next } => Ok(Page { items, next, index }),
                 _ => Err(Error::Unexpected),
             }
         })

@@ -37,6 +37,7 @@ mod keys;
 mod link;
 mod locks;
 mod observer;
+mod past;
 mod run;
 mod shared;
 mod sharing;

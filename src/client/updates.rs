@@ -97,11 +97,19 @@ impl Keys {
     /// # Errors
     /// See [`Client::query`](super::Client::query).
     pub async fn count(&self, range: KeyRange, consistency: Consistency) -> Result<u64, Error> {
+        self.count_in(range, None, consistency).await
+    }
+
+    pub(super) async fn count_in(
+        &self,
+        range: KeyRange,
+        at: Option<u64>,
+        consistency: Consistency,
+    ) -> Result<u64, Error> {
         let (mut total, mut from) = (0, None);
         loop {
             let query = Query::Count { range: range.clone(), from };
-            let Answer::Count { count, next } = self.client.query(query, consistency).await?.output
-            else {
+            let Answer::Count { count, next } = self.read(query, at, consistency).await?.0 else {
                 return Err(Error::Unexpected);
             };
             total += count;
