@@ -20,6 +20,8 @@ use std::process::ExitCode;
 use std::time::Duration;
 use ureq::http::HeaderValue;
 
+const DEFAULT_ENDPOINT: &str = "127.0.0.1:8700";
+
 /// A replicated key-value and lock service.
 #[derive(Parser)]
 #[command(name = "copycat", version, about, max_term_width = 100)]
@@ -54,6 +56,14 @@ enum Command {
     Touch(commands::update::Touch),
     /// Lists keys
     List(commands::list::List),
+    /// Lists the versions of a key, or recently deleted keys
+    History(commands::history::History),
+    /// Compares the keys of two states
+    Diff(commands::history::Diff),
+    /// Reverts a write, or returns keys to a past state
+    Undo(commands::history::Undo),
+    /// Forgets the history before an index
+    Compact(commands::history::Compact),
     /// Runs an atomic if/then/else transaction
     Txn(commands::txn::Txn),
     /// Writes keys to a file
@@ -158,7 +168,7 @@ impl Target {
 struct Endpoints {
     /// HTTP address of a server; with several, the next one is tried when one is down
     #[arg(long = "endpoint", env = "COPYCAT_ENDPOINT", value_delimiter = ',',
-        default_value = "127.0.0.1:8700",
+        default_value = DEFAULT_ENDPOINT,
           value_parser = client::checked)]
     endpoints: Vec<String>,
     #[command(flatten)]
@@ -286,6 +296,10 @@ fn carry_out(command: Command) -> ExitCode {
         Command::Add(c) => c.run(),
         Command::Touch(c) => c.run(),
         Command::List(c) => c.run(),
+        Command::History(c) => c.run(),
+        Command::Diff(c) => c.run(),
+        Command::Undo(c) => c.run(),
+        Command::Compact(c) => c.run(),
         Command::Txn(c) => c.run(),
         Command::Export(c) => c.run(),
         Command::Import(c) => c.run(),

@@ -7,38 +7,38 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 /// A cluster of a single server.
-struct Alone(Cluster);
+pub struct Alone(pub Cluster);
 
 impl Alone {
-    fn start() -> Self {
+    pub fn start() -> Self {
         Self(Cluster::start_some(1, &[], |_, _, _| {}))
     }
 
-    fn run(&self, arguments: &[&str]) -> Said {
+    pub fn run(&self, arguments: &[&str]) -> Said {
         let endpoint = format!("http://{}", self.0.servers[0].http);
         copycat(&[arguments, &["--endpoint", &endpoint]].concat())
     }
 
     /// Runs a command that succeeds. Returns its output.
-    fn fine(&self, arguments: &[&str]) -> String {
+    pub fn fine(&self, arguments: &[&str]) -> String {
         let said = self.run(arguments);
         assert!(said.status.success(), "{arguments:?}: {}{}", said.out, said.err);
         said.out
     }
 
     /// Runs a command that fails with this exit code. Returns its error.
-    fn fails(&self, code: i32, arguments: &[&str]) -> String {
+    pub fn fails(&self, code: i32, arguments: &[&str]) -> String {
         let said = self.run(arguments);
         assert_eq!(said.status.code(), Some(code), "{arguments:?}: {}{}", said.out, said.err);
         said.err
     }
 
-    fn parsed(&self, arguments: &[&str]) -> Value {
+    pub fn parsed(&self, arguments: &[&str]) -> Value {
         let out = self.fine(&[arguments, &["--output", "json"]].concat());
         serde_json::from_str(&out).unwrap_or_else(|e| panic!("{arguments:?}: {e}: {out}"))
     }
 
-    fn post(&self, method: &str, path: &str, body: &str) -> Value {
+    pub fn post(&self, method: &str, path: &str, body: &str) -> Value {
         json(&ask(self.0.servers[0].http, method, path, &[], body.as_bytes()))
     }
 }

@@ -125,7 +125,8 @@ fn answering_once(body: &'static str) -> String {
     std::thread::spawn(move || {
         let (mut stream, _) = { listener }.accept().unwrap();
         BufReader::new(&stream).lines().map(Result::unwrap).find(String::is_empty);
-        let head = "HTTP/1.1 200 OK\r\nCopycat-Served-By: 1\r\nConnection: close";
+        let head =
+            "HTTP/1.1 200 OK\r\nCopycat-Served-By: 1\r\nCopycat-Index: 1\r\nConnection: close";
         write!(stream, "{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
     });
     endpoint
@@ -135,10 +136,10 @@ fn answering_once(body: &'static str) -> String {
 fn export_is_not_resumed_with_a_wider_prefix() {
     let (_turn, directory) = (beside(), Directory::new());
     let file = directory.join("keys").display().to_string();
-    let endpoint = answering_once(r#"{"items":[{"key":"ab","value":""}],"next":"more"}"#);
+    let endpoint = answering_once("{\"key\":\"ab\",\"value\":\"\"}\n");
     let words = ["export", &file, "--prefix", "ab", "--endpoint", &endpoint].map(String::from);
     let first = Process::start(directory.join("log"), &words);
-    wait_for("a page", || fs::read(format!("{file}.part")).ok()?.pop());
+    wait_for("an answer", || fs::read(format!("{file}.part.state")).ok()?.pop());
     drop(first);
     let (_server, http) = server(&directory);
     let resume = |prefix| {

@@ -1,38 +1,38 @@
 //! `copycat export`
 
-use super::keys::{PATH, shown};
-use crate::cli::http::client::{Call, Client};
-use crate::cli::http::lease::{ATTEMPT, PATIENCE};
+use super::keys::shown;
+use crate::cli::http::client::Client;
+use crate::cli::http::lease::PATIENCE;
+use crate::cli::http::listing::{Listing, Wanted, key};
+use crate::cli::http::moment::At;
+use crate::cli::output::ahead::{self, Sink};
 use crate::cli::output::{destination, out};
 use crate::cli::{Failure, Target};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
+use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::ffi::OsString;
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader, Seek, Write};
-use std::os::unix::ffi::OsStringExt;
+use std::io::{BufRead, BufReader, BufWriter, Seek, Write};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
-/// The number of keys in a page.
-const PAGE: usize = 1000;
 /// The size in bytes up to which text is always written as text.
 const LONG: usize = 4096;
-/// The time for which a page is asked for again when there is no leader.
-const PAGE_PATIENCE: Duration = Duration::from_secs(30);
 
 #[derive(Args)]
 #[command(after_help = "Each key is one line of JSON, as `copycat import` and the `put` of POST \
                   /v1/commands take it: key, value, content_type and ttl (the original TTL, not \
                   the remaining time). Ephemeral keys are left out, since they are deleted with \
-                  their sessions. Each page of 1,000 keys is one consistent read; for the state \
-                  of one moment, with locks and sessions, use `copycat snapshot save`.\n\nThe \
-                  keys are written to FILE.part, which is renamed at the end. If the export is \
-                  interrupted, --resume continues after the last key in it.\n\nExamples:\n  \
+                  their sessions. All keys are of one state; to save locks and sessions as well, \
+                  use `copycat snapshot save`.\n\nThe keys are written to FILE.part, which is \
+                  renamed at the end. If the export is interrupted, --resume continues after the \
+                  last key in it, or starts over if its state has left the history.\n\n\
+                  Examples:\n  copycat export before.ndjson --at 10m\n  \
                   copycat export keys.ndjson\n  copycat export keys.ndjson --prefix app/ \
                   --resume\n  copycat export - | gzip >keys.ndjson.gz")]
 pub(in crate::cli) struct Export {
@@ -41,60 +41,24 @@ pub(in crate::cli) struct Export {
     /// Export only keys with this prefix
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: OsString,
-    /// Continue an interrupted export; give the same --prefix
+    /// Continue an interrupted export; give the same --prefix and --at
     #[arg(long)]
     resume: bool,
     /// Replace the file if it exists
     #[arg(long)]
     force: bool,
     #[command(flatten)]
+    at: At,
+    #[command(flatten)]
     target: Target,
 }
 
-/// The pages of a list of keys.
-struct Pages {
-    client: Client,
-    prefix: Vec<u8>,
-    cursor: Option<String>,
-    patience: Duration,
-}
-
-impl Pages {
-    /// Returns the page at the cursor, with or without values, and the next cursor.
-    fn read(&self, values: bool) -> Result<(Vec<Value>, Option<String>), Failure> {
-        let mut query =
-            vec![("prefix", self.prefix.clone()), ("limit", PAGE.to_string().into_bytes())];
-        if !values {
-            query.push(("values", b"none".to_vec()));
-        }
-        query.extend(self.cursor.clone().map(|cursor| ("cursor", cursor.into_bytes())));
-        let call = Call { query, ..Call::new("GET", PATH) };
-        let answer = self.client.insist(&call, ATTEMPT * 6, Instant::now() + self.patience)?;
-        let page = answer.expect(&[200])?.json()?;
-        let items = page["items"].as_array().cloned().unwrap_or_default();
-        Ok((items, page["next"].as_str().map(str::to_string)))
-    }
-
-    /// Goes to the page with the first key behind `last`.
-    fn go_behind(&mut self, last: &[u8]) -> Result<(), Failure> {
-        loop {
-            let (items, next) = self.read(false)?;
-            let is_here = items.last().is_none_or(|item| key(item).as_slice() > last);
-            if is_here || next.is_none() {
-                return Ok(());
-            }
-            self.cursor = next;
-        }
-    }
-}
-
-/// Returns the bytes of the key of an item.
-fn key(item: &Value) -> Vec<u8> {
-    let text = item["key"].as_str().unwrap_or_default();
-    if item["key_encoding"] == "base64" {
-        return STANDARD.decode(text).unwrap_or_default();
-    }
-    text.into()
+/// The state that an unfinished export shows.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+struct State {
+    index: u64,
+    /// True if `--at` has named it, so that no other state will do.
+    is_chosen: bool,
 }
 
 /// Returns the line for an item of a list, or `None` for a key that belongs to a session.
@@ -143,19 +107,75 @@ fn reopen(part: &Path) -> std::io::Result<(File, Option<Vec<u8>>)> {
     Ok((file, last))
 }
 
+/// Creates a file that only its owner can read.
+fn create(path: &Path) -> std::io::Result<File> {
+    File::options().write(true).create_new(true).mode(0o600).open(path)
+}
+
+/// Replaces one of the small files beside an unfinished export.
+fn note(path: &Path, text: &[u8]) -> std::io::Result<()> {
+    let _ = fs::remove_file(path);
+    create(path)?.write_all(text)
+}
+
 impl Export {
+    fn wanted(&self, at: Option<u64>, after: Option<Vec<u8>>) -> Wanted {
+        let bounds = vec![("prefix", self.prefix.as_bytes().to_vec())];
+        Wanted { bounds, values: true, at, after, ..Wanted::default() }
+    }
+
+    fn start<'a>(&self, client: &'a Client, at: Option<u64>) -> Result<Listing<'a>, Failure> {
+        let wanted = self.wanted(at, None);
+        let answer = wanted.insist(client, PATIENCE)?;
+        Listing::new(client, wanted, answer)
+    }
+
+    /// Returns the keys that a file lacks behind its last one, from the state in the file `noted`.
+    /// If that state cannot be continued, empties the file and notes a new one.
+    fn rest<'a>(
+        &self,
+        client: &'a Client,
+        file: &mut File,
+        last: Option<Vec<u8>>,
+        noted: &Path,
+    ) -> Result<Listing<'a>, Failure> {
+        let at = self.at.index(client)?;
+        if let Some(last) = last {
+            let state = fs::read(noted).ok().and_then(|it| serde_json::from_slice(&it).ok());
+            if let Some(State { index, is_chosen }) = state
+                && at.is_none_or(|at| at == index)
+            {
+                let name = shown(&String::from_utf8_lossy(&last).into());
+                let wanted = self.wanted(Some(index), Some(last));
+                let answer = wanted.insist(client, PATIENCE)?;
+                let is_gone = ["changes_trimmed", "level_too_low", "bad_request"]
+                    .contains(&answer.code().as_str());
+                if is_chosen || !is_gone {
+                    out::note(format_args!("continuing behind {name}, at index {index}"));
+                    return Listing::new(client, wanted, answer);
+                }
+            }
+            out::note("starting over, since the keys so far are of another state");
+        }
+        let listing = self.start(client, at)?;
+        let state = json!(State { index: listing.index, is_chosen: at.is_some() }).to_string();
+        // No crash may leave keys of one state beside the note of another.
+        let emptied = file.set_len(0).and_then(|()| file.rewind()).and_then(|()| file.sync_all());
+        emptied
+            .and_then(|()| note(noted, state.as_bytes()))
+            .and_then(|()| destination::sync_name(noted))
+            .map_err(|e| Failure::new(format!("{}: {e}", self.file.display())))?;
+        Ok(listing)
+    }
+
     pub(in crate::cli) fn run(self) -> Result<(), Failure> {
-        let pages = Pages {
-            client: self.target.client(),
-            prefix: self.prefix.clone().into_vec(),
-            cursor: None,
-            patience: PATIENCE,
-        };
+        let (client, prefix) = (self.target.client(), self.prefix.as_bytes());
         if self.file == Path::new("-") {
             if self.resume {
                 return Err(Failure::with_code("--resume needs a file that it can continue", 2));
             }
-            let (keys, left_out) = write(pages, None, out::raw)?;
+            let listing = self.start(&client, self.at.index(&client)?)?;
+            let (keys, left_out) = ahead::write(|to| write(listing, to))?;
             out::note(counted(keys, left_out));
             return Ok(());
         }
@@ -174,14 +194,11 @@ impl Export {
         let (mut file, last) = if self.resume && part.exists() {
             reopen(&part).map_err(failed)?
         } else {
-            let mut private = File::options();
-            private.write(true).create_new(true).mode(0o600);
-            let _ = fs::remove_file(&noted);
-            private.open(&noted).and_then(|mut it| it.write_all(&pages.prefix)).map_err(failed)?;
-            (private.open(&part).map_err(failed)?, None)
+            note(&noted, prefix).map_err(failed)?;
+            (create(&part).map_err(failed)?, None)
         };
-        if last.as_ref().is_some_and(|last| !last.starts_with(&pages.prefix))
-            || fs::read(&noted).is_ok_and(|prefix| prefix != pages.prefix)
+        if last.as_ref().is_some_and(|last| !last.starts_with(prefix))
+            || fs::read(&noted).is_ok_and(|noted| noted != prefix)
         {
             let text = format!(
                 "{} was exported with another --prefix: use that prefix, or delete it",
@@ -189,20 +206,25 @@ impl Export {
             );
             return Err(Failure::with_code(text, 2));
         }
-        let written = write(pages, last.as_deref(), |lines| file.write_all(lines).map_err(failed));
-        let (keys, left_out) = written.map_err(|failure| {
+        let state = part.with_added_extension("state");
+        let written = self.rest(&client, &mut file, last, &state).and_then(|listing| {
+            let (index, mut to) = (listing.index, BufWriter::new(&file));
+            let counts = write(listing, &mut |line| to.write_all(line).map_err(failed))?;
+            to.flush().map(|()| (index, counts)).map_err(failed)
+        });
+        let (index, (keys, left_out)) = written.map_err(|failure| {
             if file.metadata().is_ok_and(|part| part.len() == 0) {
-                let _ = [&part, &noted].map(fs::remove_file);
+                let _ = [&part, &noted, &state].map(fs::remove_file);
                 return failure;
             }
             let text = format!("{}; continue it with --resume", failure.text);
             Failure { text, ..failure }
         })?;
         file.sync_all().and_then(|()| fs::rename(&part, &self.file)).map_err(failed)?;
-        let _ = fs::remove_file(&noted);
+        let _ = [&noted, &state].map(fs::remove_file);
         destination::sync_name(&self.file).map_err(failed)?;
-        let told =
-            json!({ "file": self.file.to_string_lossy(), "keys": keys, "left_out": left_out });
+        let name = self.file.to_string_lossy();
+        let told = json!({ "file": name, "keys": keys, "left_out": left_out, "index": index });
         self.target.print_done(&told, |_| format!("{place}: {}", counted(keys, left_out)))
     }
 }
@@ -216,41 +238,24 @@ fn counted(keys: u64, left_out: u64) -> String {
     }
 }
 
-/// Passes the lines of all keys behind `last` to `to`. Returns their number, and that of the keys
-/// that were left out.
-fn write(
-    mut pages: Pages,
-    last: Option<&[u8]>,
-    mut to: impl FnMut(&[u8]) -> Result<(), Failure>,
-) -> Result<(u64, u64), Failure> {
+/// Passes the lines of all keys to `to`. Returns their number, and that of the keys that were left
+/// out.
+fn write(mut listing: Listing<'_>, to: Sink<'_>) -> Result<(u64, u64), Failure> {
     let style = ProgressStyle::with_template("{spinner} {pos} keys, {per_sec}");
     let bar = ProgressBar::new_spinner()
         .with_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
     let (mut keys, mut left_out) = (0, 0);
-    if let Some(last) = last {
-        out::note(format_args!(
-            "continuing behind {}",
-            shown(&String::from_utf8_lossy(last).into())
-        ));
-        pages.go_behind(last)?;
-    }
-    loop {
-        let (items, next) = pages.read(true)?;
-        // From now on, the cluster is known to be there.
-        pages.patience = PAGE_PATIENCE;
-        let new = items.iter().filter(|item| last.is_none_or(|last| key(item).as_slice() > last));
-        let lines: Vec<Option<String>> = new.map(line).collect();
-        left_out += lines.iter().filter(|line| line.is_none()).count() as u64;
-        let lines: Vec<String> = lines.into_iter().flatten().collect();
-        to(lines.concat().as_bytes())?;
-        keys += lines.len() as u64;
+    while let Some(item) = listing.next()? {
+        let Some(line) = line(&item) else {
+            left_out += 1;
+            continue;
+        };
+        to(line.as_bytes())?;
+        keys += 1;
         bar.set_position(keys);
-        pages.cursor = next;
-        if pages.cursor.is_none() {
-            bar.finish_and_clear();
-            return Ok((keys, left_out));
-        }
     }
+    bar.finish_and_clear();
+    Ok((keys, left_out))
 }
 
 #[cfg(test)]

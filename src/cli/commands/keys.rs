@@ -1,11 +1,16 @@
 //! `copycat get`, `put`, `delete`
 
-use crate::cli::http::client::Call;
-use crate::cli::http::lease;
+use super::history::Deletion;
+use super::list;
+use crate::cli::http::answer::UNKNOWN;
+use crate::cli::http::client::{Call, Query, number};
+use crate::cli::http::listing::Wanted;
+use crate::cli::http::moment::At;
+use crate::cli::http::{lease, range};
 use crate::cli::output::out;
 use crate::cli::{Failure, Format, Target, duration, input};
 use clap::{ArgGroup, Args, ValueEnum};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::time::Duration;
@@ -29,7 +34,7 @@ impl Consistency {
 }
 
 #[derive(Args)]
-#[command(after_help = "Example:\n  copycat get greeting")]
+#[command(after_help = "Examples:\n  copycat get greeting\n  copycat get greeting --at 10m")]
 pub(in crate::cli) struct Get {
     key: OsString,
     /// Required consistency of the read
@@ -38,6 +43,8 @@ pub(in crate::cli) struct Get {
     /// Print version and type as JSON instead of the bare value
     #[arg(long)]
     meta: bool,
+    #[command(flatten)]
+    at: At,
     #[command(flatten)]
     target: Target,
 }
@@ -94,11 +101,12 @@ pub(in crate::cli) struct Put {
     after_help = "Examples:\n  copycat delete greeting\n  copycat delete greeting --if-version \
                   17\n  copycat delete --prefix config/\n  copycat delete --prefix jobs/ --limit 1 \
                   --return\n\nMany keys are deleted in steps of up to 10,000, each of which is \
-                  atomic."
+                  atomic. The command that undoes them is printed on standard error, except when \
+                  --limit and --return take items from a queue."
 )]
 pub(in crate::cli) struct Delete {
     /// Key to delete
-    #[arg(conflicts_with_all = ["prefix", "start", "end", "all", "limit"])]
+    #[arg(conflicts_with_all = ["prefix", "start", "end", "all", "limit", "dry_run"])]
     key: Option<OsString>,
     /// Delete all keys with this prefix
     #[arg(long, conflicts_with = "if_version")]
@@ -115,6 +123,10 @@ pub(in crate::cli) struct Delete {
     /// Delete at most this many keys, the first ones
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     limit: Option<u64>,
+    /// Only print the keys that would be deleted; the right to write, --session and --lock are not
+    /// checked
+    #[arg(long)]
+    dry_run: bool,
     /// Print the deleted keys with their values
     #[arg(long = "return")]
     returns: bool,
@@ -191,8 +203,10 @@ impl Get {
         if self.meta || self.target.output == Format::Json {
             query.push(("meta", b"true".to_vec()));
         }
-        let call = Call { query, ..Call::new("GET", PATH) };
-        out::value(&self.target.client().call(&call)?.expect(&[200])?.body)
+        let client = self.target.client();
+        let at = self.at.index(&client)?;
+        query.extend(at.map(|at| number("at", at)));
+        out::value(&client.call(&Call { query, ..Call::new("GET", PATH) })?.expect_at(at)?.body)
     }
 }
 
@@ -242,17 +256,42 @@ impl Delete {
         })
     }
 
+    /// Prints the keys that a delete would remove.
+    fn preview(&self, bounds: Query) -> Result<(), Failure> {
+        let (client, values, limit) = (self.target.client(), self.returns, self.limit);
+        let mut listing = Wanted { bounds, values, limit, ..Wanted::default() }.open(&client)?;
+        if self.target.output == Format::Text {
+            return out::line(format_args!("would delete keys: {}", list::print(listing)?));
+        }
+        let (items, index) = (list::all(&mut listing)?, listing.index);
+        out::line(
+            json!({ "dry_run": true, "deleted": items.len(), "items": items, "index": index }),
+        )
+    }
+
     /// Deletes the keys with a prefix or in a range, or all.
     fn many(self) -> Result<(), Failure> {
-        let mut query = self.writer.parameters();
         // It may come from a variable that is not set.
         if self.prefix.as_ref().is_some_and(|prefix| prefix.is_empty()) {
             let text = "--prefix is empty: pass --all to delete every key; nothing was sent";
             return Err(Failure::with_code(text, 2));
         }
-        let bounds = [("prefix", self.prefix), ("start", self.start), ("end", self.end)];
-        let given = bounds.into_iter().filter_map(|(name, key)| Some((name, key?.into_vec())));
-        query.extend(given);
+        let bounds = range::bounds([&self.prefix, &self.start, &self.end].map(Clone::clone));
+        if self.dry_run {
+            return self.preview(bounds);
+        }
+        let mut deletion = Deletion { bounds, steps: Vec::new(), is_in_doubt: false };
+        let result = self.in_steps(&mut deletion);
+        let takes_from_queue = self.returns && self.limit.is_some();
+        if !takes_from_queue || result.is_err() {
+            deletion.print_hint(&self.target.cluster);
+        }
+        result
+    }
+
+    fn in_steps(&self, deletion: &mut Deletion) -> Result<(), Failure> {
+        let mut query = self.writer.parameters();
+        query.extend(deletion.bounds.clone());
         query.extend(self.all.then(|| ("all", b"true".to_vec())));
         query.extend(self.returns.then(|| ("return", b"true".to_vec())));
         let client = self.target.client();
@@ -268,20 +307,23 @@ impl Delete {
                 Ok(answer) => answer,
                 Err(failure) if deleted == 0 => return Err(failure),
                 Err(Failure { text, code }) => {
+                    deletion.is_in_doubt = code == UNKNOWN;
                     let text = format!("{text}; {deleted} keys were deleted before");
                     // The code 1 promises that nothing was done.
                     let failure = Failure::with_code(text, if code == 1 { 5 } else { code });
-                    break (serde_json::json!({ "more": true }), Err(failure));
+                    break (json!({ "more": true }), Err(failure));
                 }
             };
             let step = answer["deleted"].as_u64().unwrap_or(0);
             deleted += step;
+            deletion.steps.extend(answer["index"].as_u64().filter(|_| step > 0).zip(Some(step)));
             items.extend(answer["items"].as_array().into_iter().flatten().cloned());
             if answer["more"] != true || deleted >= most || step == 0 {
                 break (answer, Ok(()));
             }
         };
         answer["deleted"] = deleted.into();
+        answer["indexes"] = deletion.steps.iter().map(|&(index, _)| index).collect();
         if !self.returns {
             ended?;
             return self.target.print_done(&answer, |_| format!("deleted keys: {deleted}"));

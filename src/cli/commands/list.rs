@@ -1,20 +1,23 @@
 //! `copycat list`
 
 use super::keys::{PATH, line};
-use crate::cli::http::client::Call;
-use crate::cli::output::out;
+use crate::cli::http::client::{Call, number};
+use crate::cli::http::listing::{Listing, Wanted};
+use crate::cli::http::moment::At;
+use crate::cli::http::range;
+use crate::cli::output::{ahead, out};
 use crate::cli::{Failure, Format, Target};
 use clap::Args;
 use serde_json::Value;
 use std::ffi::OsString;
-use std::os::unix::ffi::OsStringExt;
 
 #[derive(Args)]
 #[command(
     after_help = "Each key is one line; with --values, a tab and the value follow. JSON has \
-                        everything about each key.\n\nExamples:\n  copycat list config/\n  copycat \
+                        everything about each key. All keys are of one state.\n\n\
+                        Examples:\n  copycat list config/\n  copycat \
                         list --prefix config/ --values\n  copycat list --start 2026-01 --end \
-                        2026-02 --desc --limit 10\n  copycat list jobs/ --count"
+                        2026-02 --desc --limit 10\n  copycat list jobs/ --count --at 10m"
 )]
 pub(in crate::cli) struct List {
     /// List only keys with this prefix
@@ -39,7 +42,9 @@ pub(in crate::cli) struct List {
     count: bool,
     /// Maximum number of keys; without it, all are listed
     #[arg(long)]
-    limit: Option<usize>,
+    limit: Option<u64>,
+    #[command(flatten)]
+    at: At,
     #[command(flatten)]
     target: Target,
 }
@@ -47,47 +52,39 @@ pub(in crate::cli) struct List {
 impl List {
     pub(in crate::cli) fn run(self) -> Result<(), Failure> {
         let client = self.target.client();
-        let bounds = [
-            ("prefix", Some(self.prefix.or(self.named).unwrap_or_default())),
-            ("start", self.start),
-            ("end", self.end),
-        ];
-        let given = bounds.into_iter().filter_map(|(name, key)| Some((name, key?.into_vec())));
-        let mut range: Vec<_> = given.collect();
+        let bounds = range::bounds([self.prefix.or(self.named), self.start, self.end]);
+        let at = self.at.index(&client)?;
         if self.count {
-            range.push(("count", b"true".to_vec()));
-            let call = Call { query: range, ..Call::new("GET", PATH) };
-            let answer = client.call(&call)?.expect(&[200])?.json()?;
+            let mut query = range::listed(bounds);
+            query.push(("count", b"true".to_vec()));
+            query.extend(at.map(|at| number("at", at)));
+            let call = Call { query, ..Call::new("GET", PATH) };
+            let answer = client.call(&call)?.expect_at(at)?.json()?;
             return self.target.print(&answer, |answer| answer["count"].to_string());
         }
-        range.extend(self.desc.then(|| ("order", b"desc".to_vec())));
         let is_json = self.target.output == Format::Json;
-        let mut left = self.limit.unwrap_or(usize::MAX);
-        let (mut cursor, mut all): (Option<String>, Vec<Value>) = (None, Vec::new());
-        while left > 0 {
-            let mut query = range.clone();
-            query.push(("limit", left.min(1000).to_string().into_bytes()));
-            if !self.values && !is_json {
-                query.push(("values", b"none".to_vec()));
-            }
-            query.extend(cursor.take().map(|c| ("cursor", c.into_bytes())));
-            let page =
-                client.call(&Call { query, ..Call::new("GET", PATH) })?.expect(&[200])?.json()?;
-            let items = page["items"].as_array().cloned().unwrap_or_default();
-            left -= items.len().min(left);
-            if is_json {
-                all.extend(items);
-            } else {
-                let lines: String = items.iter().map(|item| line(item) + "\n").collect();
-                out::raw(lines.as_bytes())?;
-            }
-            cursor = page["next"].as_str().map(str::to_string);
-            if cursor.is_none() {
-                break;
-            }
-        }
-        if is_json { out::line(Value::Array(all)) } else { Ok(()) }
+        let (values, descending, limit) = (self.values || is_json, self.desc, self.limit);
+        let wanted = Wanted { bounds, values, descending, limit, at, after: None };
+        let mut listing = wanted.open(&client)?;
+        if is_json { out::line(Value::Array(all(&mut listing)?)) } else { print(listing).map(drop) }
     }
+}
+
+/// Returns all items of a list.
+pub(super) fn all(listing: &mut Listing<'_>) -> Result<Vec<Value>, Failure> {
+    std::iter::from_fn(|| listing.next().transpose()).collect()
+}
+
+/// Prints a line for each item of a list. Returns their number.
+pub(super) fn print(mut listing: Listing<'_>) -> Result<u64, Failure> {
+    ahead::write(|to| {
+        let mut count = 0;
+        while let Some(item) = listing.next()? {
+            to((line(&item) + "\n").as_bytes())?;
+            count += 1;
+        }
+        Ok(count)
+    })
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ pub(super) mod doctor;
 pub(super) mod elect;
 pub(super) mod export;
 pub(super) mod guarded;
+pub(super) mod history;
 pub(super) mod import;
 pub(super) mod keys;
 pub(super) mod list;

@@ -89,7 +89,8 @@ pub(in crate::cli) struct Tuning {
         default_value_t = copycat_storage::Options::default().segment_size,
           value_parser = clap::value_parser!(u32).range(2 * 1024 * 1024..=1024 * 1024 * 1024))]
     segment_size: u32,
-    /// Memory for the latest changes of keys in bytes, from which clients can follow them
+    /// Size of the history in bytes, which serves past reads, undo and watches. The leader's value
+    /// applies to all servers, unless `cluster settings --history-bytes` sets one
     /// [default: 64 MiB, or a 32nd of the available memory if less]
     #[arg(long, env = "COPYCAT_CHANGES", value_name = "BYTES",
         value_parser = clap::value_parser!(u64).range(64 * 1024..))]

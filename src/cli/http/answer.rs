@@ -1,10 +1,13 @@
 //! The answer to an HTTP call, and the failure that it means for a command.
 
 use crate::cli::Failure;
+use crate::cli::commands::keys::shown;
 use serde_json::Value;
 
 /// A header that every answer of a server's API has.
 pub(in crate::cli) const SERVED_BY: &str = "copycat-served-by";
+/// The media type of a streamed list.
+pub(super) const LINES: &str = "application/x-ndjson";
 /// The exit code of a command that may or may not have been carried out.
 pub(in crate::cli) const UNKNOWN: u8 = 5;
 
@@ -12,13 +15,21 @@ pub(in crate::cli) struct Answer {
     pub(in crate::cli) status: u16,
     pub(in crate::cli) headers: ureq::http::HeaderMap,
     pub(in crate::cli) body: Vec<u8>,
+    /// The unread body of a successful answer to a call that accepts [`LINES`].
+    pub(super) stream: Option<ureq::Body>,
     /// True if an earlier attempt at the same call may have had an effect.
     pub(super) is_in_doubt: bool,
 }
 
 impl Answer {
     pub(super) fn new(parts: ureq::http::response::Parts, body: Vec<u8>) -> Self {
-        Self { status: parts.status.as_u16(), headers: parts.headers, body, is_in_doubt: false }
+        Self {
+            status: parts.status.as_u16(),
+            headers: parts.headers,
+            body,
+            stream: None,
+            is_in_doubt: false,
+        }
     }
 
     /// Returns this answer if it comes from a Copycat server and has one of the expected statuses.
@@ -38,8 +49,22 @@ impl Answer {
         self.headers.get(name).and_then(|v| v.to_str().ok())
     }
 
+    /// Returns the index of the state that was read.
+    pub(super) fn index(&self) -> Option<u64> {
+        self.header("copycat-index")?.parse().ok()
+    }
+
+    /// Returns this answer if it is a successful read, of the state at `at` if that is given.
+    pub(in crate::cli) fn expect_at(self, at: Option<u64>) -> Result<Self, Failure> {
+        let answer = self.expect(&[200])?;
+        if at.is_some() && answer.index() != at {
+            return Err(Failure::new("the server cannot read past states: upgrade it"));
+        }
+        Ok(answer)
+    }
+
     /// Returns the problem in this answer, or null if there is none or it is not JSON.
-    fn problem(&self) -> Value {
+    pub(in crate::cli) fn problem(&self) -> Value {
         if self.status < 400 {
             Value::Null
         } else {
@@ -112,6 +137,8 @@ impl Answer {
             Some((why, _)) => &format!("{why}: set COPYCAT_TOKEN, or give --token"),
             None => detail,
         };
+        // It may name a key that another client has written.
+        let detail = shown(&detail.replace('\n', " ").into());
         Failure::with_code(format!("{} {}: {detail}", self.status, text("code")), code)
     }
 }

@@ -1,6 +1,6 @@
 //! HTTP calls to a cluster. If an endpoint cannot be reached, the next one is tried.
 
-use super::answer::{Answer, SERVED_BY, UNKNOWN, stranger};
+use super::answer::{Answer, LINES, SERVED_BY, UNKNOWN, stranger};
 use super::trust::Trust;
 use crate::cli::output::out;
 use crate::cli::{Endpoints, Failure};
@@ -113,6 +113,9 @@ impl Connector for Connecting {
     }
 }
 
+/// Query parameters, not yet encoded.
+pub(in crate::cli) type Query = Vec<(&'static str, Vec<u8>)>;
+
 pub(in crate::cli) struct Call<'a> {
     pub(in crate::cli) method: &'a str,
     pub(in crate::cli) path: &'a str,
@@ -136,6 +139,11 @@ impl<'a> Call<'a> {
         let headers = vec![("Idempotency-Key", format!("cli:{:x}", u128::from_le_bytes(random)))];
         Ok(Self { headers, body: Some(body.to_string().into_bytes()), ..Self::new("POST", path) })
     }
+}
+
+/// Returns a query parameter with a number.
+pub(in crate::cli) fn number(name: &'static str, value: u64) -> (&'static str, Vec<u8>) {
+    (name, value.to_string().into_bytes())
 }
 
 /// Encodes bytes for a URL. Slashes are kept.
@@ -364,11 +372,20 @@ impl Client {
         for (name, value) in &call.headers {
             request = request.header(*name, value);
         }
+        let is_streamed = call.headers.iter().any(|(name, it)| *name == "Accept" && it == LINES);
         let response = match &call.body {
+            None if is_streamed => {
+                let request = self.agent.configure_request(request.body(())?).timeout_global(None);
+                let request = request.timeout_resolve(Some(time)).timeout_send_request(Some(time));
+                self.agent.run(request.timeout_per_read(Some(time)).build())
+            }
             Some(body) => self.agent.run(self.within(request.body(body.as_slice())?, time)),
             None => self.agent.run(self.within(request.body(())?, time)),
         }?;
         let (parts, mut body) = response.into_parts();
+        if is_streamed && parts.status == 200 {
+            return Ok(Answer { stream: Some(body), ..Answer::new(parts, Vec::new()) });
+        }
         let body = body.with_config().limit(ANSWER_LIMIT).read_to_vec()?;
         Ok(Answer::new(parts, body))
     }

@@ -1,7 +1,7 @@
 //! Following the changes of keys over any of the servers.
 
 use super::answer::Answer;
-use super::client::{Call, Client};
+use super::client::{Call, Client, Query};
 use super::lease::{ATTEMPT, PATIENCE, text};
 use crate::cli::Failure;
 use serde_json::Value;
@@ -11,8 +11,6 @@ use std::time::{Duration, Instant};
 const WAIT: Duration = Duration::from_secs(10);
 /// The patience with a cluster that has answered before, and is expected to come back.
 const FOREVER: Duration = Duration::from_secs(365 * 24 * 3600);
-
-type Query = Vec<(&'static str, Vec<u8>)>;
 
 /// A position in the changes of a range of keys.
 pub(in crate::cli) struct Follower {

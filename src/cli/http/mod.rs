@@ -4,4 +4,7 @@ pub(super) mod answer;
 pub(super) mod client;
 pub(super) mod follow;
 pub(super) mod lease;
+pub(super) mod listing;
+pub(super) mod moment;
+pub(super) mod range;
 pub(super) mod trust;

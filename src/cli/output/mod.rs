@@ -1,5 +1,6 @@
 //! Output to terminals, logs and files.
 
+pub(super) mod ahead;
 pub(super) mod destination;
 pub(super) mod logging;
 pub(super) mod out;

@@ -1,6 +1,7 @@
 //! Tokens, roles and the audit log, on real processes.
 
 mod audit;
+mod history;
 mod life;
 mod matrix;
 mod native;

@@ -156,6 +156,9 @@ impl Stage {
         put("{session}", &|| {
             json(&ask(self.http, "POST", "/v1/sessions", &[], b"{}"))["session"].to_string()
         });
+        put("{oldest}", &|| {
+            json(&ask(self.http, "GET", "/v1/history", &[], b""))["oldest"].to_string()
+        });
         put("{new}", &|| self.new_path().display().to_string());
         put("{certs}", &|| {
             let path = self.new_path().display().to_string();

@@ -10,7 +10,7 @@ mod view;
 use crate::cli::Failure;
 use clap::{Args, Subcommand};
 pub(in crate::cli) use status::Status;
-pub(in crate::cli) use view::cell;
+pub(in crate::cli) use view::{cell, columns};
 
 #[derive(Args)]
 #[command(after_help = "Examples:\n  copycat cluster status\n  copycat cluster transfer 2")]

@@ -2,7 +2,7 @@
 
 use super::cell;
 use crate::cli::http::client::Call;
-use crate::cli::{Failure, Target, duration};
+use crate::cli::{Failure, Target, duration, size};
 use clap::Args;
 use copycat::engine::Setting;
 use serde_json::{Map, Value};
@@ -56,6 +56,17 @@ struct New {
     /// Time for which the answer to a request with an idempotency key is kept
     #[arg(long, value_parser = duration, value_name = "TIME")]
     idempotency_window: Option<Duration>,
+    /// Size of the history, such as 256MiB; 0 turns it off, and `default` returns to the leader's
+    /// --changes
+    #[arg(long, value_parser = budget, value_name = "SIZE")]
+    history_bytes: Option<Value>,
+}
+
+/// The name of a setting that the store keeps, and that is therefore no [`Setting`].
+const HISTORY_BYTES: &str = "history_bytes";
+
+fn budget(text: &str) -> Result<Value, String> {
+    if text == "default" { Ok(Value::Null) } else { size(text).map(Value::from) }
 }
 
 impl New {
@@ -77,15 +88,16 @@ impl New {
             Setting::KeyBytes => number(self.idempotency_key_bytes),
             Setting::IdempotencyWindow => time(self.idempotency_window),
         };
-        Setting::ALL.into_iter().filter_map(|s| Some((s.name().to_string(), value(s)?))).collect()
+        let given = Setting::ALL.into_iter().filter_map(|s| Some((s.name().into(), value(s)?)));
+        given.chain(self.history_bytes.clone().map(|it| (HISTORY_BYTES.into(), it))).collect()
     }
 }
 
 /// Formats one line for each setting.
 fn table(settings: &Value) -> String {
     let mut text = format!("configuration {}", cell(&settings["configuration"]));
-    for setting in Setting::ALL {
-        let _ = write!(text, "\n{:<22} {}", setting.name(), cell(&settings[setting.name()]));
+    for name in Setting::ALL.map(Setting::name).into_iter().chain([HISTORY_BYTES]) {
+        let _ = write!(text, "\n{name:<22} {}", cell(&settings[name]));
     }
     text
 }

@@ -2,6 +2,7 @@
 
 use super::usage;
 use super::view::{self, cell};
+use crate::cli::commands::history;
 use crate::cli::http::client::{Call, Client};
 use crate::cli::output::out;
 use crate::cli::{Failure, Format, Target};
@@ -77,6 +78,9 @@ impl Seen {
             // An older server has no quotas, nor has one with another state machine.
             if let (Some(fields), Ok(quotas)) = (cluster.as_object_mut(), usage::read(client)) {
                 fields.insert("quotas".into(), quotas);
+            }
+            if let (Some(fields), Ok(extent)) = (cluster.as_object_mut(), history::extent(client)) {
+                fields.insert("history".into(), extent);
             }
             return Ok(Self { by: cluster["leader"].as_u64(), cluster, whose: Whose::Leader });
         }
@@ -197,6 +201,9 @@ impl Seen {
         }
         if let Some(quotas) = told.get("quotas") {
             let _ = writeln!(text, "quota usage: {}", usage::summary(quotas));
+        }
+        if let Some(extent) = told.get("history") {
+            let _ = writeln!(text, "history: {}", history::summary(extent));
         }
         let tolerance = view::Tolerance::of(&self.cluster);
         match self.whose {

@@ -17,7 +17,7 @@ pub(in crate::cli) fn cell(value: &Value) -> String {
 }
 
 /// Returns the lines of a table whose columns are as wide as their longest cells.
-pub(super) fn columns<const N: usize>(rows: &[[String; N]]) -> String {
+pub(in crate::cli) fn columns<const N: usize>(rows: &[[String; N]]) -> String {
     let width = |at: usize| rows.iter().map(|row| row[at].chars().count()).max().unwrap_or(0);
     let line = |row: &[String; N]| {
         let cells: String = (0..N).map(|at| format!("  {:1$}", row[at], width(at))).collect();

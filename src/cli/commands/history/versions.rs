@@ -1,0 +1,83 @@
+//! `copycat history`
+
+use super::{items, join_pages};
+use crate::cli::commands::cluster::{cell, columns};
+use crate::cli::commands::keys::{name, shown, value};
+use crate::cli::http::moment::HISTORY;
+use crate::cli::{Failure, Format, Target};
+use clap::Args;
+use serde_json::Value;
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt;
+
+/// The number of characters of a value that the table shows.
+const EXCERPT: usize = 40;
+
+#[derive(Args)]
+#[command(
+    after_help = "The newest change comes first. AUTHOR is the name of its token. The table \
+    shortens long values: JSON and `copycat get KEY --at INDEX` have them whole.\n\nExamples:\n  \
+    copycat history greeting\n  copycat history --deleted --prefix config/"
+)]
+pub(in crate::cli) struct History {
+    /// Key whose versions are listed
+    #[arg(required_unless_present = "deleted", conflicts_with_all = ["deleted", "prefix"])]
+    key: Option<OsString>,
+    /// List the recently deleted keys that are still absent
+    #[arg(long)]
+    deleted: bool,
+    /// With --deleted, list only keys with this prefix
+    #[arg(long, requires = "deleted")]
+    prefix: Option<OsString>,
+    /// Maximum number of changes; without it, all are listed
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    limit: Option<u64>,
+    #[command(flatten)]
+    target: Target,
+}
+
+/// Formats the beginning of the value that a change has put.
+fn excerpt(version: &Value) -> String {
+    let is_put = version["kind"] == "created" || version["kind"] == "replaced";
+    let text = value(version).filter(|_| is_put).unwrap_or_default();
+    match text.char_indices().nth(EXCERPT) {
+        Some((end, _)) => format!("{}… ({} bytes)", &text[..end], version["size"]),
+        None => text,
+    }
+}
+
+fn table(versions: &[Value], title: &str, last: fn(&Value) -> String) -> String {
+    let head = ["INDEX", "TIME", "CHANGE", "AUTHOR", title].map(String::from);
+    let rows = versions.iter().map(|version| {
+        let field = |name: &str| shown(&cell(&version[name]).into());
+        [field("index"), field("time"), field("kind"), field("author"), last(version)]
+    });
+    columns(&std::iter::once(head).chain(rows).collect::<Vec<_>>()).trim_end().into()
+}
+
+impl History {
+    pub(in crate::cli) fn run(self) -> Result<(), Failure> {
+        let key = self.key.or(self.prefix).unwrap_or_default().into_vec();
+        let (path, query) = if self.deleted {
+            let mut query = vec![("prefix", key)];
+            query.extend((self.target.output == Format::Text).then(|| ("values", "none".into())));
+            ("/v1/deleted", query)
+        } else if key.is_empty() {
+            return Err(Failure::with_code("the key is empty; nothing was sent", 2));
+        } else {
+            (HISTORY, vec![("key", key)])
+        };
+        let limit = self.limit.unwrap_or(u64::MAX);
+        let answer = join_pages(&self.target.client(), (path, query), "versions", limit)?;
+        let (versions, oldest) = (items(&answer["versions"]), &answer["oldest"]);
+        if versions.is_empty() && !self.deleted {
+            let text = format!("no such key in the history, which begins at index {oldest}");
+            return Err(Failure::with_code(text, 3));
+        }
+        self.target.print(&answer, |_| match self.deleted {
+            true if versions.is_empty() => format!("no deleted keys since index {oldest}"),
+            true => table(versions, "KEY", name),
+            false => table(versions, "VALUE", excerpt),
+        })
+    }
+}

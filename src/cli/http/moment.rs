@@ -1,0 +1,62 @@
+//! Past states, named by an index, a time or an age.
+
+use super::client::{Call, Client};
+use crate::cli::Failure;
+use clap::Args;
+use std::str::FromStr;
+
+pub(in crate::cli) const HISTORY: &str = "/v1/history";
+
+/// The name of a state. The server interprets times and ages, since its clock dates the changes.
+#[derive(Clone)]
+pub(in crate::cli) enum Moment {
+    Index(u64),
+    Time(String),
+    Age(String),
+}
+
+impl FromStr for Moment {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        if let Ok(index) = text.parse() {
+            Ok(Self::Index(index))
+        } else if copycat_http::parse_duration(text).is_some() {
+            Ok(Self::Age(text.into()))
+        } else if text.get(..19).is_some_and(|it| humantime::parse_rfc3339_weak(it).is_ok()) {
+            Ok(Self::Time(text.into()))
+        } else {
+            Err("give an index such as 1234, a time such as 2026-05-01T12:00:00Z, or an age such \
+                 as 10m")
+        }
+    }
+}
+
+impl Moment {
+    /// Returns the index of the state.
+    pub(in crate::cli) fn index(&self, client: &Client) -> Result<u64, Failure> {
+        let query = match self {
+            Self::Index(index) => return Ok(*index),
+            Self::Time(time) => vec![("time", time.clone().into_bytes())],
+            Self::Age(age) => vec![("age", age.clone().into_bytes())],
+        };
+        let answer = client.call(&Call { query, ..Call::new("GET", HISTORY) })?.expect(&[200])?;
+        let index = answer.json()?["index"].as_u64();
+        index.ok_or_else(|| Failure::new("the server's answer has no index"))
+    }
+}
+
+/// The flag `--at` of a read.
+#[derive(Args)]
+pub(in crate::cli) struct At {
+    /// Read a past state: an index, a time such as 2026-05-01T12:00:00Z, or an age such as 10m
+    #[arg(long, value_name = "WHEN")]
+    at: Option<Moment>,
+}
+
+impl At {
+    /// Returns the index to read at, or `None` for the current state.
+    pub(in crate::cli) fn index(&self, client: &Client) -> Result<Option<u64>, Failure> {
+        self.at.as_ref().map(|at| at.index(client)).transpose()
+    }
+}
