@@ -54,13 +54,13 @@ describe("the pages", { timeout: 600_000 }, () => {
   });
 
   test("a key's history has what was applied, and restores it", async () => {
-    const first = await cluster.put("h/🐈", "one\ntwo", `&session=${sessions[2]}`);
+    const first = await cluster.put("h/🐈", "one\ntwo");
     await cluster.call(1, "PUT", "/v1/kv/h/🐈", "never", { "If-Match": '"1"' });
     await cluster.call(1, "PUT", "/v1/kv/h/🐈", "one\n2", { "If-Match": `"${first.version}"` });
     const { index } = (await cluster.call(1, "DELETE", "/v1/kv/h/🐈")).json;
     await cluster.call(id, "GET", `/v1/kv/h/🐈?consistency=sequential&index=${index}`);
     await visit(page, "keys?key=h/🐈&history=1");
-    await says(".versions li:last-child", `put · session ${sessions[2]}`);
+    await says(".versions li:last-child", "created");
     assert.equal(await page.locator(".versions li").count(), 3);
     await page.locator(".versions a").nth(1).click();
     await says(".diff", "one− two+ 2");

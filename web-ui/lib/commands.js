@@ -5,18 +5,16 @@ import { bytes, number, visible } from "./format.js";
 import { hasKeys } from "./live.js";
 
 /**
- * Returns the single operations of a command. The log does not say whether a condition held, so
- * an operation is `sure` only if it has none.
- * @param {any} command @returns {{verb: string, of: any, sure: boolean}[]}
+ * Returns the single operations of a command.
+ * @param {any} command @returns {{verb: string, of: any}[]}
  */
-export function operations(command, sure = true) {
-  if (Array.isArray(command)) return command.flatMap((one) => operations(one, sure));
-  if (command?.arguments) return [{ verb: command.name, of: command.arguments, sure: false }];
+function operations(command) {
+  if (Array.isArray(command)) return command.flatMap(operations);
+  if (command?.arguments) return [{ verb: command.name, of: command.arguments }];
   const [verb, of] = Object.entries(command ?? {})[0] ?? [];
-  if (verb === "guarded") return operations(of.command, false);
-  if (verb === "transaction")
-    return [...operations(of.then, sure && !of.if), ...operations(of.else, false)];
-  return verb ? [{ verb, of, sure: sure && !of.if }] : [];
+  if (verb === "guarded") return operations(of.command);
+  if (verb === "transaction") return operations([of.then, of.else]);
+  return verb ? [{ verb, of }] : [];
 }
 
 /** Says who has sent an entry. @param {any} entry */

@@ -44,11 +44,14 @@ export function Dialog({ title, children, onClose, wide }) {
  * @param {typeof ask} [props.send] sends the call, if that takes more than one request
  * @param {string} props.verb
  * @param {boolean} [props.danger]
+ * @param {boolean} [props.disabled] for a reason that the children give
  * @param {string | null} [props.refused] why it cannot be done now
  * @param {() => void} props.onClose
  * @param {(answer: import("./api.js").Answer) => void} [props.onDone]
  */
-export function Confirm({ title, children, call, send, verb, danger, refused, onClose, onDone }) {
+export function Confirm(props) {
+  const { title, children, call, send, verb, danger, disabled, onClose, onDone } = props;
+  let { refused } = props;
   const [busy, setBusy] = useState(false);
   const [problem, setProblem] = useState(/** @type {Problem | null} */ (null));
   if (isFolded(call)) refused = "A browser cannot send this name. Use the command.";
@@ -90,7 +93,7 @@ export function Confirm({ title, children, call, send, verb, danger, refused, on
         <button
           type="button"
           class=${danger ? "danger" : "primary"}
-          disabled=${busy || Boolean(refused)}
+          disabled=${busy || disabled || Boolean(refused)}
           onClick=${run}
         >
           ${busy ? "…" : verb}

@@ -3,11 +3,19 @@
 /** Maximum number of lines. Longer texts lose their common ends, or are compared as a whole. */
 const LINES = 2000;
 
+/** @param {"out" | "in"} kind @param {string} whole */
+function alone(kind, whole) {
+  const lines = whole.split("\n");
+  return (lines.length > LINES ? [whole] : lines).map((text) => ({ kind, text }));
+}
+
 /**
- * @param {string} before @param {string} after
+ * @param {string | null} before @param {string | null} after `null` has no lines
  * @returns {{kind: "same" | "out" | "in", text: string}[]}
  */
 export function diff(before, after) {
+  if (before === null) return after === null ? [] : alone("in", after);
+  if (after === null) return alone("out", before);
   const a = before.split("\n");
   const b = after.split("\n");
   if (a.length > LINES || b.length > LINES) {

@@ -9,6 +9,7 @@ import { forbidden, mayAll, maySome } from "../lib/rights.js";
 import { change, here, route } from "../lib/route.js";
 import { Table } from "../lib/table.js";
 import { KeyCount, Life, Preview } from "./keys/cells.js";
+import { Deleted } from "./keys/deleted.js";
 import { Editor } from "./keys/key.js";
 
 const PAGE = 500;
@@ -20,7 +21,8 @@ const MOST = 200000;
 export default function Keys({ say }) {
   const { params } = route();
   const prefix = percent(unpercent(params.get("prefix") || ""));
-  const tree = params.get("view") !== "list";
+  const view = ["list", "deleted"].find((name) => name === params.get("view")) ?? "tree";
+  const tree = view === "tree";
   const key = percent(unpercent(params.get("key") || ""));
   const [typed, type] = useState("");
   const [round, again] = useState(0);
@@ -29,13 +31,16 @@ export default function Keys({ say }) {
   // Without a leader, the server can only offer its own state.
   const stale = live.state.cluster.leader ? "" : "&consistency=sequential";
   const base = `/v1/kv?prefix=${prefix}&values=none&limit=${PAGE}${separator}${stale}`;
-  const list = useListing(base, round, prefix);
+  const isDeleted = view === "deleted" && maySome("read", "keys", prefix);
+  const path = isDeleted ? `/v1/deleted?prefix=${prefix}&values=none&limit=${PAGE}` : base;
+  const list = useListing(isDeleted ? "" : base, round, prefix);
   const search = (/** @type {Event} */ e) => {
     e.preventDefault();
     change({ prefix: typed === typedOf(prefix) ? prefix : fromTyped(typed), key: null });
   };
+  const unset = { create: null, version: null, against: null };
   const link = (/** @type {any} */ row) =>
-    here(row.folder ? { prefix: row.name.id } : { key: row.name.id, create: null, before: null });
+    here(row.folder ? { prefix: row.name.id } : { key: row.name.id, ...unset });
   const show = (/** @type {any} */ name) =>
     tree && name.isText
       ? name.text.slice((utf8(unpercent(prefix)) || "").length) || name.text
@@ -77,8 +82,9 @@ export default function Keys({ say }) {
   const rest = !list.next ? "" : list.rows.length < MOST ? ", more below" : ", the first of more";
   const whole = mayAll("read", "keys", prefix);
   const none = whole ? "No key begins so." : "No key that you may read begins so.";
-  const said =
+  const names =
     list.busy && list.rows.length === 0 ? "asking…" : count(list.rows.length, "name") + rest;
+  const said = isDeleted ? "deleted keys, newest first" : names;
   return html`
     <h1>Keys</h1>
     <div class=${`split ${key || params.has("create") ? "open" : ""}`}>
@@ -110,14 +116,15 @@ export default function Keys({ say }) {
           <button type="submit">Find</button>
           <${Choice}
             label="How keys are listed"
-            value=${tree ? "tree" : "list"}
+            value=${view}
             options=${[
               ["tree", "Tree"],
               ["list", "List"],
+              ["deleted", "Recently deleted"],
             ]}
-            onChange=${(/** @type {string} */ v) => change({ view: v === "list" ? "list" : null })}
+            onChange=${(/** @type {string} */ v) => change({ view: v === "tree" ? null : v })}
           />
-          <${Curl} call=${{ path: base }} />
+          <${Curl} call=${{ path }} />
         </form>
         ${tree && html`<${Crumbs} prefix=${prefix} />`}
         ${stale && html`
@@ -136,16 +143,20 @@ export default function Keys({ say }) {
             </button>
           </p>
         `}
-        <${Table}
-          label="Keys"
-          columns=${columns}
-          rows=${rows}
-          rowKey=${(/** @type {any} */ r) => `${r.folder}${r.name.id}`}
-          link=${link}
-          onEnd=${list.more}
-          selected=${key ? `false${key}` : null}
-          empty=${list.busy ? "Asking…" : html`<${Empty} call=${example}>${none}</${Empty}>`}
-        />
+        ${isDeleted ? html`
+          <${Deleted} path=${path} prefix=${prefix} selected=${key} round=${round} say=${say} />
+        ` : html`
+          <${Table}
+            label="Keys"
+            columns=${columns}
+            rows=${rows}
+            rowKey=${(/** @type {any} */ r) => `${r.folder}${r.name.id}`}
+            link=${link}
+            onEnd=${list.more}
+            selected=${key ? `false${key}` : null}
+            empty=${list.busy ? "Asking…" : html`<${Empty} call=${example}>${none}</${Empty}>`}
+          />
+        `}
       </${Panel}>
       ${(key || params.has("create")) && html`
         <${Editor}
@@ -188,7 +199,7 @@ function Crumbs({ prefix }) {
 
 /**
  * Loads a list page by page as it is scrolled. A single page is kept up to date; a longer list is
- * only marked as outdated.
+ * only marked as outdated. An empty `base` loads nothing.
  * @param {string} base @param {number} round @param {string} prefix
  */
 function useListing(base, round, prefix) {
@@ -209,6 +220,7 @@ function useListing(base, round, prefix) {
   const length = useRef(0);
   length.current = state.rows.length;
   const load = async (/** @type {string | null} */ cursor) => {
+    if (!base) return;
     const mine = current.current;
     busy.current = true;
     try {

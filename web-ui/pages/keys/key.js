@@ -71,12 +71,15 @@ function Existing({ id, say, onChanged }) {
       from: asked.data,
     });
   };
+  const changed = (/** @type {string} */ report) => {
+    say(report);
+    asked.refresh();
+    onChanged();
+  };
   const saved = (/** @type {any} */ answer) => {
     setDraft(null);
     setConflict(null);
-    say(`Key ${visible(name.text)} is at version ${answer.json.version ?? "–"}.`);
-    asked.refresh();
-    onChanged();
+    changed(`Key ${visible(name.text)} is at version ${answer.json.version ?? "–"}.`);
   };
   const gone = asked.problem?.code === "key_not_found";
   const latest = gone ? undefined : asked.data?.item;
@@ -121,8 +124,8 @@ function Existing({ id, say, onChanged }) {
         <p class="caution" role="status">It was deleted while you edit. Saving makes it again.</p>
       `}
       ${draft && latest?.version > draft.version && html`<${Changed} item=${latest} />`}
-      ${!draft && (latest || gone) && mayCluster("admin") && html`
-        <${Versions} id=${id} item=${latest} onRestored=${saved} />
+      ${!draft && (latest || gone) && html`
+        <${Versions} id=${id} item=${latest} onRestored=${saved} onUndone=${changed} />
       `}
       ${draft && html`
         <${Draft}

@@ -107,7 +107,7 @@ export function Value({ bytes, text, view, onView }) {
   `;
 }
 
-/** The lines in which two texts differ. @param {{from: string, to: string}} props */
+/** The lines in which two texts differ. @param {{from: string | null, to: string | null}} props */
 export function Diff({ from, to }) {
   const lines = useMemo(() => diff(from, to), [from, to]);
   const signs = { same: " ", out: "−", in: "+" };

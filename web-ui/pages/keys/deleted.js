@@ -1,0 +1,88 @@
+// The keys that were deleted or have expired within the history, and are still absent.
+
+import { named } from "../../lib/api.js";
+import { bytes, indexWidth, number, time, timeWidth, visible } from "../../lib/format.js";
+import { html, useState } from "../../lib/html.js";
+import { NameText } from "../../lib/parts.js";
+import { here } from "../../lib/route.js";
+import { Table } from "../../lib/table.js";
+import { Extent, useHistory } from "./history.js";
+import { mayUndo, Undo } from "./undo.js";
+
+const idOf = (/** @type {any} */ row) => named(row, "key").id;
+const link = (/** @type {any} */ row) =>
+  here({ key: idOf(row), history: "1", create: null, version: null, against: null });
+
+/**
+ * @param {object} props
+ * @param {string} props.path
+ * @param {string} props.prefix
+ * @param {string} props.selected
+ * @param {number} props.round reloads the list when it changes
+ * @param {(text: string) => void} props.say
+ */
+export function Deleted({ path, prefix, selected, round, say }) {
+  const history = useHistory(path, idOf, round);
+  const [undoing, setUndoing] = useState(/** @type {any} */ (null));
+  const rows = history.data?.versions ?? [];
+  /** @type {import("../../lib/table.js").Column[]} */
+  const columns = [
+    { title: "Key", cell: (r) => html`<${NameText} name=${named(r, "key")} show=${visible} />` },
+    { title: "Deleted", width: timeWidth(rows.at(-1)?.time_ms), cell: (r) => time(r.time_ms) },
+    {
+      title: "Author",
+      width: "minmax(0, 0.4fr)",
+      from: 480,
+      cell: (r) =>
+        r.kind === "expired" ? html`<span class="tag">expired</span>` : visible(r.author ?? "–"),
+    },
+    { title: "Size", width: "4.5rem", align: "end", from: 800, cell: (r) => bytes(r.size) },
+    {
+      title: "Index",
+      width: indexWidth(rows[0]?.index ?? 0),
+      align: "end",
+      from: 560,
+      cell: (r) => number(r.index),
+    },
+  ];
+  const action = (/** @type {any} */ row) =>
+    mayUndo(row)
+      ? html`<button type="button" class="small" onClick=${() => setUndoing(row)}>Undo</button>`
+      : row.session && html`<span class="tag">ephemeral</span>`;
+  if (rows.some(action))
+    columns.push({ title: "Actions", width: "5rem", align: "end", cell: action });
+  const undone = (/** @type {string} */ report) => {
+    say(report);
+    history.reload();
+  };
+  return html`
+    ${history.data && !history.data.isOff && html`
+      <${Table}
+        label="Recently deleted keys"
+        columns=${columns}
+        rows=${rows}
+        rowKey=${idOf}
+        link=${link}
+        selected=${selected}
+        height=${34}
+        empty=${`The history has no deleted keys${prefix ? " with this prefix" : ""}.`}
+      />
+    `}
+    <div class="row extent">
+      <${Extent} history=${history} />
+      <span class="spring"></span>
+      ${history.data && html`
+        <span class="note">As of index ${number(history.data.index)}</span>
+        <button type="button" onClick=${history.reload}>Refresh</button>
+      `}
+    </div>
+    ${undoing && html`
+      <${Undo}
+        change=${undoing}
+        prefix=${prefix}
+        onClose=${() => setUndoing(null)}
+        onDone=${undone}
+      />
+    `}
+  `;
+}
