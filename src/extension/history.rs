@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 pub enum Command {
     /// Reverts changes. The output is [`Output::Undone`](crate::Output::Undone).
     Undo(Undo),
-    /// Forgets the states before an index.
+    /// Forgets the states before an index, and makes all servers rewrite their files without them.
     Compact(Index),
     /// Sets the size of the history in bytes. With `None`, the leader's own option applies.
     SetBudget(Option<u64>),
@@ -21,7 +21,7 @@ pub enum Command {
     SetDefaultBudget(u64),
     /// Records how far log time is behind the wall clock. Only a leader logs this.
     SetLag {
-        /// The first index of the leader's term.
+        /// The first index with this lag.
         from: Index,
         /// The lag in milliseconds.
         ms: i64,

@@ -195,6 +195,10 @@ impl Extension<Store> for Extended {
         history.chain(store.wanted_memory(upkeep)).map(|command| encode(&command)).collect()
     }
 
+    fn erased(&self, store: &Store) -> u64 {
+        store.history.erased()
+    }
+
     fn upgrade(&self, store: &mut Store, context: &mut Context<Event>) {
         if !std::mem::replace(&mut store.is_extended, true) {
             store.convert_waiters();

@@ -75,7 +75,7 @@ impl<D: Disk> Engine<D> {
         let is_full = lacks_bytes || self.room.is_denied;
         self.set_full(is_full);
         if is_full
-            && self.room.frees
+            && (self.room.frees || self.has_shrunk())
             && now.monotonic >= self.room.snapshot_at
             && !self.is_working()
         {

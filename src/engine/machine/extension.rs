@@ -73,6 +73,10 @@ pub trait Extension<M: StateMachine>: Sync {
     /// Works like [`StateMachine::upkeep`], and returns encoded commands.
     fn upkeep(&self, machine: &M, upkeep: &Upkeep<'_>) -> Vec<Vec<u8>>;
 
+    /// Returns the index up to which all that the machine has released or forgotten must leave the
+    /// disks soon, or 0.
+    fn erased(&self, machine: &M) -> Index;
+
     /// Is called when [`Context::level`] has risen.
     fn upgrade(&self, machine: &mut M, context: &mut Context<M::Event>);
 

@@ -32,6 +32,8 @@ pub(crate) trait Replica: Any + Send {
     fn effort(&self, entry: &EntryRef<'_>) -> u64;
     fn command_effort(&self, command: &[u8]) -> u64;
     fn query_effort(&self, token: TokenId, query: &[u8]) -> u64;
+    /// See [`Extension::erased`](super::Extension::erased).
+    fn erased(&self) -> Index;
     fn event_index(&self, ask: &Ask) -> Option<Index>;
     /// See [`StateMachine::figures`].
     fn figures(&self) -> Vec<(&'static str, u64)>;
@@ -100,6 +102,9 @@ impl<M: StateMachine> Replica for Executor<M> {
     }
     fn query_effort(&self, token: TokenId, query: &[u8]) -> u64 {
         Self::query_effort(self, token, query)
+    }
+    fn erased(&self) -> Index {
+        M::extension().map_or(0, |extension| extension.erased(self.machine()))
     }
     fn event_index(&self, ask: &Ask) -> Option<Index> {
         Self::event_index(self, ask)

@@ -19,12 +19,12 @@ pub struct Upkeep<'a> {
     pub memory: Option<u64>,
     /// True if all members that keep the state have reported their memory limits.
     pub knows_all_memory: bool,
-    /// True if the disk of a member is full.
+    /// True if the disk of an available member is full.
     pub is_full: bool,
-    /// The first index of the leader's term.
-    pub term_start: Index,
-    /// The milliseconds by which log time is behind the leader's wall clock.
-    pub lag_ms: i64,
+    /// The first index of the leader's term that was not applied at its last upkeep.
+    pub first_new: Index,
+    /// The milliseconds by which log time is behind the leader's wall clock, if that is set.
+    pub lag_ms: Option<i64>,
     /// The client sessions.
     pub sessions: &'a Sessions,
     pub(crate) resolve: &'a Resolve<'a>,

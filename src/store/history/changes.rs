@@ -39,7 +39,7 @@ impl History {
     /// Answers a query.
     pub(crate) fn page(&self, follow: &Follow, visible: &Visible<'_>) -> Changes {
         let after = follow.after.unwrap_or(u64::MAX);
-        if after < self.extent.floor {
+        if after < self.extent.floor && !self.loses_floor {
             return Changes::Trimmed { oldest: self.extent.floor };
         }
         let (mut changes, mut bytes, mut last) = (Vec::<KeyChange>::new(), 0, after);

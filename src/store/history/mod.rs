@@ -9,6 +9,7 @@
 
 pub(crate) mod changes;
 mod chunks;
+mod erasure;
 pub(crate) mod operations;
 pub(crate) mod past;
 pub(crate) mod removed;
@@ -115,6 +116,9 @@ struct Extent {
     default_budget: u64,
     /// The milliseconds by which log time is behind the wall clock, from each of these indexes on.
     lags: BTreeMap<Index, i64>,
+    /// See [`History::erasing`] and [`History::erased`].
+    erasing: Option<Index>,
+    erased: Index,
 }
 
 /// The latest changes.
@@ -130,8 +134,9 @@ pub(crate) struct History {
     oldest: (Index, u64),
     /// The budget in this server's options, in bytes.
     own_budget: u64,
-    /// A planted bug, which a query cannot ask a context for.
+    /// Planted bugs, which a query cannot ask a context for.
     splits: bool,
+    loses_floor: bool,
 }
 
 impl Default for History {
@@ -162,6 +167,7 @@ impl History {
             oldest: (0, 0),
             own_budget,
             splits: false,
+            loses_floor: false,
         }
     }
 
@@ -278,9 +284,9 @@ impl Store {
         if planted_here!(context, ExpiryNotInChanges) && kind == ChangeKind::Expired {
             return;
         }
-        if planted_here!(context, ChangesOverSnapshot) && history.oldest.0 == 0 {
-            history.extent.floor = 0;
-        }
+        history.loses_floor |= planted_here!(context, ChangesOverSnapshot)
+            && history.oldest.0 == 0
+            && history.extent.floor > 0;
         history.splits = planted_here!(context, PageSplitsIndex);
         let replaced = before.as_ref().map_or(0, Record::version);
         if !history.is_replicated {

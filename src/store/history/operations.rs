@@ -90,7 +90,7 @@ impl Store {
             Command::Compact(index) if index > latest => {
                 return Output::HistoryError(Error::Future { latest });
             }
-            Command::Compact(index) => self.history.raise_floor(index),
+            Command::Compact(index) => self.compact(index, context.index()),
             Command::Clear => {
                 self.history.raise_floor(self.history.kept.last().map_or(0, |last| last.index));
             }

@@ -43,7 +43,7 @@ impl History {
         self.kept.last().is_some_and(|newest| newest.index > oldest)
             && (bytes > room.bytes
                 || stored > room.stored
-                || bytes > budget && bytes - self.bytes_of_oldest(oldest) > budget / 2)
+                || bytes > budget && bytes > self.bytes_of_oldest(oldest) + budget / 2)
     }
 
     fn drop_oldest(&mut self, context: &mut Context<Event>) {
@@ -75,7 +75,7 @@ impl History {
         let oldest = self.extent.floor;
         Summary {
             oldest,
-            oldest_time: self.extent.floor_time.saturating_add_signed(self.lag(oldest + 1)),
+            oldest_time: self.extent.floor_time.saturating_add_signed(self.lag(oldest.max(1))),
             changes: self.count_after(oldest),
             bytes: self.totals.bytes,
             stored_bytes: self.totals.stored,
@@ -98,15 +98,16 @@ impl History {
 
     /// Returns the commands that a leader should log.
     pub(crate) fn upkeep(&self, upkeep: &Upkeep<'_>) -> impl Iterator<Item = Command> {
-        let (from, ms) = (upkeep.term_start, upkeep.lag_ms);
-        let is_misdated = self.kept.last().is_some_and(|newest| {
-            newest.index >= from && self.lag(newest.index).abs_diff(ms) > LAG_TOLERANCE
-        });
+        // Older changes keep their times, since log time also falls behind while a leader sleeps.
+        let from = upkeep.first_new;
+        let newest = self.kept.last().map_or(self.extent.floor, |newest| newest.index);
+        let is_misdated =
+            |&ms: &i64| newest >= from && self.lag(newest).abs_diff(ms) > LAG_TOLERANCE;
         let (own, logged) = (self.own_budget, self.extent.default_budget);
         let differs = self.extent.budget.is_none() && own != logged;
         let wanted = [
             differs.then_some(Command::SetDefaultBudget(own)),
-            is_misdated.then_some(Command::SetLag { from, ms }),
+            upkeep.lag_ms.filter(is_misdated).map(|ms| Command::SetLag { from, ms }),
             (upkeep.is_full && self.totals.stored > LITTLE).then_some(Command::Clear),
         ];
         wanted.into_iter().flatten()

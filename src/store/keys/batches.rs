@@ -24,6 +24,8 @@ const FRAMING: u64 = 8;
 struct Fill {
     all: u64,
     live: u64,
+    /// The number of puts that do not hold it.
+    others: u32,
 }
 
 impl Fill {
@@ -67,9 +69,9 @@ fn put_bytes(command: &Command) -> u64 {
 impl Batches {
     /// Begins the command of an entry. It counts as live until [`end`](Self::end).
     pub(crate) fn begin(&mut self, index: u64, command: &Command) {
-        if puts::puts(command) > 1 {
+        if let others @ 2.. = puts::puts(command) {
             let all = put_bytes(command);
-            self.fills.insert(index, Fill { all, live: all });
+            self.fills.insert(index, Fill { all, live: all, others });
         }
     }
 
@@ -79,19 +81,30 @@ impl Batches {
 
     pub(crate) fn add(&mut self, record: &Record) {
         if record.is_in_log() {
-            self.change(record.version(), |fill| fill.live += record.bytes());
+            self.change(record.version(), |fill| {
+                fill.live += record.bytes();
+                fill.others -= 1;
+            });
         }
     }
 
     pub(crate) fn remove(&mut self, record: &Record) {
         if record.is_in_log() {
-            self.change(record.version(), |fill| fill.live -= record.bytes());
+            self.change(record.version(), |fill| {
+                fill.live -= record.bytes();
+                fill.others += 1;
+            });
         }
     }
 
     /// Returns whether a held entry has several puts.
     pub(crate) fn has(&self, index: u64) -> bool {
         self.fills.contains_key(&index)
+    }
+
+    /// Returns the entries up to an index that may contain a dead value.
+    pub(crate) fn partial(&self, last: u64) -> impl Iterator<Item = u64> {
+        self.fills.range(..=last).filter(|(_, fill)| fill.others > 0).map(|(&index, _)| index)
     }
 
     /// Adds the batches of other entries.
@@ -120,11 +133,18 @@ impl Batches {
 }
 
 impl Store {
-    /// Returns the commands that release the oldest sparse entries, if there is too much waste.
+    /// Returns the commands that release the entries for which a compact waits, and the oldest
+    /// sparse ones if there is too much waste. A command without keys ends that wait.
     pub(crate) fn wanted_inlines(&self, upkeep: &Upkeep<'_>) -> Vec<Command> {
+        if self.can_erase() {
+            return vec![Command::Inline { keys: Vec::new() }];
+        }
         let (mut keys, mut read) = (Vec::new(), 0);
-        for &index in &self.batches.sparse {
-            if self.batches.waste <= upkeep.dead_bytes || read >= READ_BYTES {
+        let last = self.history.erasing().filter(|_| !upkeep.is_full).unwrap_or(0);
+        let sparse = self.batches.sparse.range(last + 1..).copied();
+        let sparse = sparse.take_while(|_| self.batches.waste > upkeep.dead_bytes);
+        for index in self.batches.partial(last).chain(sparse) {
+            if read >= READ_BYTES {
                 break;
             }
             let Some(command) = upkeep.command::<Self>(index) else { continue };
@@ -158,6 +178,9 @@ impl Store {
 
     /// Releases the entries that these keys hold.
     pub(crate) fn inline(&mut self, keys: &[ByteBuf], context: &mut Context<Event>) -> Output {
+        if keys.is_empty() {
+            self.try_erasure(context.index());
+        }
         for key in keys {
             let Some(record) = self.keys.get(key).cloned() else { continue };
             let meta = record.meta();

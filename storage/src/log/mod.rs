@@ -255,8 +255,9 @@ impl<D: Disk> Log<D> {
         Ok(())
     }
 
-    /// Continues in a new segment because the next entry does not fit.
-    fn roll(&mut self) -> Result<(), AppendError> {
+    /// Continues in a new segment.
+    pub(crate) fn roll(&mut self) -> Result<(), AppendError> {
+        self.check()?;
         // An active segment without an entry was created by an earlier open with a smaller segment
         // size. No chain may lead through an empty segment, so it is replaced.
         let keep =

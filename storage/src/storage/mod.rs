@@ -306,6 +306,17 @@ impl<D: Disk> Storage<D> {
         Ok(())
     }
 
+    /// Continues in a new segment, so that the entries so far can be compacted after a flush.
+    ///
+    /// # Errors
+    /// As [`Storage::append`]; nothing has changed then.
+    #[doc(hidden)]
+    pub fn end_segment(&mut self) -> Result<(), AppendError> {
+        self.log.roll().inspect_err(|error| self.note_failure(error))?;
+        self.sequence += 1;
+        Ok(())
+    }
+
     /// Drops every entry above `last`, in memory. The log continues in a new segment. Does nothing
     /// if there is no such entry.
     ///

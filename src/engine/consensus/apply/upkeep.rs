@@ -10,6 +10,8 @@ use std::time::Duration;
 
 /// Dead parts of held entries may take this fraction of the bytes between two snapshots.
 const DEAD_SHARE: u64 = 4;
+/// A wall clock before this time in 2001 has not been set since the boot.
+const CLOCK_SET: u64 = 1_000_000_000_000;
 
 /// The conditions for a leader's next upkeep.
 #[derive(Clone, Copy, Debug, Default)]
@@ -17,6 +19,8 @@ pub(in crate::consensus) struct NextUpkeep {
     at: Duration,
     /// The entry that must be applied first. Until then, the state still asks for it.
     after: Index,
+    /// The applied index at the last upkeep.
+    seen: Index,
 }
 
 impl<D: Disk> Engine<D> {
@@ -26,15 +30,19 @@ impl<D: Disk> Engine<D> {
         let (applied, interval) = (self.applied(), self.heartbeat_interval());
         let is_ready = self.can_check_sessions();
         let Some(leader) = self.leading() else { return Ok(()) };
-        let NextUpkeep { at, after } = leader.upkeep;
+        let NextUpkeep { at, after, seen } = leader.upkeep;
         if !is_ready || leader.successor().is_some() || now.monotonic < at || applied < after {
             return Ok(());
         }
         leader.upkeep.at = now.monotonic + interval;
-        let term_start = leader.initialize;
+        leader.upkeep.seen = applied;
+        let first_new = leader.initialize.max(seen + 1);
         // Released entries free space only after a snapshot, which they may make larger.
-        let is_full = leader.progress.values().any(|member| member.is_full) || self.room.is_full;
-        let lag_ms = now.wall.checked_signed_diff(self.leader_time(now)).unwrap_or(0);
+        let full = leader.progress.iter().filter(|(_, member)| member.is_full);
+        let full: Vec<_> = full.map(|(&id, _)| id).collect();
+        let is_full =
+            self.room.is_full || full.into_iter().any(|id| self.configuration().is_available(id));
+        let lag_ms = now.wall.checked_signed_diff(self.leader_time(now));
         // Damage is left to the snapshots, which read the held entries in turn.
         let resolve = |index| operation(&self.storage.get(index).ok()??);
         let commands = self.state().upkeep(&Upkeep {
@@ -45,8 +53,8 @@ impl<D: Disk> Engine<D> {
             memory: self.least_memory(),
             knows_all_memory: self.memory_limits().all(|limit| limit.is_some()),
             is_full,
-            term_start,
-            lag_ms,
+            first_new,
+            lag_ms: lag_ms.filter(|_| now.wall >= CLOCK_SET),
             sessions: self.state().sessions(),
             resolve: &resolve,
         });

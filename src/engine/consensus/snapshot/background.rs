@@ -127,6 +127,7 @@ pub(in crate::consensus) struct Background {
     /// On a full disk, the next compaction waits until this write is durable, because its flush
     /// deletes the files that the last compaction replaced.
     compact_after: u64,
+    pub(super) erasure: super::erasure::Erasure,
 }
 
 impl Background {
@@ -158,7 +159,8 @@ impl<D: Disk> Engine<D> {
         if self.background.busy || self.discard {
             return None;
         }
-        let work = self.staging().or_else(|| self.snapshotting()).or_else(|| self.compacting());
+        let work = self.staging().or_else(|| self.snapshotting());
+        let work = work.or_else(|| self.erasing(self.background.now)).or_else(|| self.compacting());
         self.background.busy = work.is_some();
         work
     }
@@ -195,6 +197,12 @@ impl<D: Disk> Engine<D> {
     /// Returns the failure of the last snapshot or compaction, if it failed.
     pub fn work_failed(&self) -> Option<Failed> {
         self.background.failed
+    }
+
+    /// Returns whether the machine expects a smaller snapshot than the last one that was tried.
+    pub(in crate::consensus) fn has_shrunk(&self) -> bool {
+        let state = self.executor_slot.resident();
+        state.is_some_and(|state| state.snapshot_size() < self.background.frozen_size)
     }
 
     fn snapshotting(&mut self) -> Option<Work<D>> {
@@ -308,6 +316,7 @@ impl<D: Disk> Engine<D> {
                 }
                 let laggards = self.laggards().collect();
                 let ended = self.storage.compacted(compacted);
+                self.background.erasure.note_compacted(ended.is_ok() && !is_cut);
                 self.report_left_behind(laggards);
                 self.background.compact_after = self.storage.write_sequence();
                 match ended {

@@ -2,6 +2,7 @@
 
 pub(super) mod background;
 pub(super) mod damage;
+mod erasure;
 pub(super) mod installing;
 pub(super) mod laggards;
 pub(super) mod loading;

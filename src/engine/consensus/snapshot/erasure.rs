@@ -1,0 +1,79 @@
+//! The removal from the disk of all that the state machine has forgotten up to an index.
+//!
+//! A server ends the segment with that index, takes a snapshot that covers it, and runs a major
+//! compaction. The next step follows from the storage, so a crash loses nothing. Only the end is
+//! not stored: each start repeats the compaction.
+
+use crate::consensus::{Engine, Work};
+use copycat_protocol::Index;
+use copycat_storage::{Bounds, Disk};
+use std::time::Duration;
+
+/// The least time between two steps.
+const PAUSE: Duration = Duration::from_millis(500);
+/// The same after a snapshot or a compaction has failed.
+const RETRY: Duration = Duration::from_secs(10);
+
+/// The progress of a server's erasures.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Erasure {
+    /// The index of the current one. Later ones wait, so that they cannot put it off for ever.
+    target: Index,
+    /// The index of the last complete one.
+    done: Index,
+    stepped_at: Duration,
+    is_compacting: bool,
+}
+
+impl Erasure {
+    /// Records the end of any compaction.
+    pub(super) fn note_compacted(&mut self, is_complete: bool) {
+        if std::mem::take(&mut self.is_compacting) && is_complete {
+            self.done = self.target;
+        }
+    }
+}
+
+impl<D: Disk> Engine<D> {
+    /// Takes the next step of an erasure, if one is due. Returns the job of the last step.
+    pub(super) fn erasing(&mut self, now: Duration) -> Option<Work<D>> {
+        let pause = if self.work_failed().is_some() { RETRY } else { PAUSE };
+        let erasure = &mut self.background.erasure;
+        if erasure.target <= erasure.done {
+            erasure.target = self.executor_slot.resident()?.erased();
+        }
+        let Erasure { target, done, stepped_at, .. } = *erasure;
+        if target <= done || now < stepped_at + pause || self.storage.is_snapshot_pending() {
+            return None;
+        }
+        erasure.stepped_at = now;
+        let segments = self.storage.segments();
+        let at = segments.iter().position(|segment| segment.last >= target)?;
+        if at + 1 == segments.len() {
+            let size = u64::from(self.storage.options().segment_size);
+            if self.storage.has_room(size).unwrap_or(true)
+                && let Err(error) = self.storage.end_segment()
+            {
+                self.background.erasure.stepped_at += RETRY;
+                self.complain("a segment was not created", error);
+            }
+            return None;
+        }
+        let last = segments[at].last;
+        if self.storage.snapshot().is_none_or(|snapshot| snapshot.index < last) {
+            if self.applied() >= last {
+                self.request_snapshot();
+            }
+            return None;
+        }
+        let is_sealed = segments[..=at].iter().all(|segment| segment.sealed);
+        if !is_sealed || self.compaction_bound() < last || self.storage.is_pinned() {
+            return None;
+        }
+        // Tombstones go too. A member that lacks one gets a snapshot, as for any other hole.
+        let bounds = Bounds { through: last, global: last, machine_snapshots: self.seen().freezes };
+        let job = self.storage.plan_major(bounds)?;
+        self.background.erasure.is_compacting = true;
+        Some(Work::Compact(job))
+    }
+}
