@@ -7,6 +7,7 @@ mod effort;
 mod encoded;
 mod figures;
 mod hidden;
+mod history;
 mod locks;
 mod queues;
 mod ranges;
