@@ -1,12 +1,15 @@
 //! A cluster of stores whose requests carry numbers.
 
-use copycat_engine::machine::{CompactionMode, MachineType, encode_operation};
+use copycat_engine::machine::{
+    Ask, CompactionMode, Executor, MachineType, Outcome, encode_operation,
+};
 use copycat_engine::node::{Caller, Request};
 use copycat_engine::sessions::Submit;
 use copycat_engine::{Options, Refusal, Reply};
+use copycat_extension::history;
 use copycat_sim::{Cluster, News, Node};
 use copycat_storage::MemDisk;
-use copycat_store::{Command, Condition, Store};
+use copycat_store::{Command, Condition, KeyRange, Scan, Store};
 
 pub(crate) type Lab = Cluster<MemDisk, Number, ()>;
 
@@ -66,4 +69,23 @@ pub(crate) fn put(key: u64) -> Submit {
 pub(crate) fn session(lab: &mut Lab) -> u64 {
     let register = Submit::Register { timeout_ms: 300_000, name: String::new(), key: None };
     call(lab, register).expect("a session").index
+}
+
+/// Answers a query of a store's history.
+pub(crate) fn ask_history(
+    state: &Executor<Store>,
+    query: history::Query,
+) -> Result<history::Answer, history::Error> {
+    let query = copycat_extension::encode(&copycat_extension::Query::History(query));
+    let Some(Outcome::Output(bytes)) = state.ask(&Ask::Machine(query)) else { panic!("no output") };
+    match copycat_extension::decode(&bytes) {
+        Some(copycat_extension::Answer::History(answer)) => answer,
+        other => panic!("{other:?}"),
+    }
+}
+
+/// Returns a scan of all keys with their values.
+pub(crate) fn scan_all() -> Scan {
+    let (range, limit, max_bytes) = (KeyRange::default(), u64::MAX, u64::MAX);
+    Scan { range, from: None, descending: false, limit, max_bytes, separator: None, values: true }
 }

@@ -10,6 +10,7 @@ mod divergence;
 mod expiry;
 #[cfg(feature = "planted-bugs")] // it copies engines, which needs this feature
 mod explorer;
+mod history;
 mod lab;
 mod level;
 mod quotas;

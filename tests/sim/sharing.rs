@@ -23,7 +23,12 @@ fn start(seed: u64) -> Lab {
     let options = Options { snapshot_bytes: 3 << 20, ..Options::default() };
     let node = |id| Node {
         segment_size: 2 << 20,
-        ..Node::new(id, MemDisk::new(), options.clone(), MachineType::new(Store::default))
+        ..Node::new(
+            id,
+            MemDisk::new(),
+            options.clone(),
+            MachineType::new(|| Store::with_changes(2 << 20)),
+        )
     };
     let mut lab = Lab::new(seed, (1..=3).map(node).collect());
     pass(&mut lab, 3 * SECOND);

@@ -17,13 +17,14 @@ mod time;
 mod traffic;
 mod unreached;
 
-use copycat_engine::machine::{Ask, MachineType, StateMachine, encode_operation};
+use copycat_engine::machine::{Ask, Executor, MachineType, StateMachine, encode_operation};
 use copycat_engine::sessions::Submit;
 use copycat_engine::{
-    Change, Consistency, Engine, Input, MemberType, Message, Now, Options, Output, Query, Unserved,
+    Change, Consistency, Engine, Input, Kind, MemberType, Message, Now, Options, Output, Query,
+    Unserved,
 };
 use copycat_sim::{Node, bootstrap};
-use copycat_storage::MemDisk;
+use copycat_storage::{Entry, MemDisk};
 use copycat_store::{Command, Condition, Store};
 use describe::{describe, describe_output};
 use std::collections::BTreeMap;
@@ -55,7 +56,7 @@ impl Lab {
 
     /// Adds a server with an empty disk, which is down.
     fn add(&mut self, id: u64) {
-        let machine = MachineType::new(Store::default);
+        let machine = MachineType::new(without_history);
         let mut node = Node::new(id, MemDisk::new(), self.options.clone(), machine);
         node.segment_size = self.small.get(&id).copied().unwrap_or(SEGMENT);
         self.nodes.insert(id, node);
@@ -208,6 +209,17 @@ impl Lab {
 }
 
 const SEGMENT: u32 = 16384;
+
+/// Returns a store whose overwrites free the log at once, without an entry for that setting.
+fn without_history() -> Store {
+    let off = copycat_extension::history::Command::SetBudget(Some(0));
+    let data = copycat_extension::encode(&copycat_extension::Command::History(off));
+    let entry = Entry { index: 1, kind: Kind::Command as u8, data, ..Entry::default() };
+    let mut executor = Executor::new(Store::default());
+    executor.raise_level(copycat_extension::LEVEL);
+    executor.apply((&entry).into()).expect("a command");
+    executor.machine().clone()
+}
 
 fn put(key: &str, value: &str, ttl_ms: u64, condition: Condition) -> Command {
     let content_type = "text/plain".into();

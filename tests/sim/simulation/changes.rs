@@ -1,8 +1,10 @@
 //! The changes of all keys, taken from the differences between the states after committed entries,
-//! and each server's window of changes against them.
+//! and each server's changes and past states against them.
 
+use crate::lab::{ask_history, scan_all};
 use copycat_engine::Index;
 use copycat_engine::machine::{Executor, StateMachine};
+use copycat_extension::history as past;
 use copycat_store::{
     Answer, ChangeKind, Changes, Follow, Item, KeyChange, KeyRange, Listed, Query, Scan, Store,
 };
@@ -17,22 +19,23 @@ pub(crate) struct History {
     keys: BTreeMap<Vec<u8>, Item>,
     /// Ordered by index and key. No entry of the workload changes a key twice.
     changes: Vec<KeyChange>,
+    /// Each key from each of its changes on.
+    versions: BTreeMap<Vec<u8>, BTreeMap<Index, Option<Item>>>,
+    /// The oldest readable index after each entry, once the history is replicated.
+    floors: BTreeMap<Index, Index>,
+    /// The last index at which the history began, or was cleared for a full disk.
+    emptied: Index,
+}
+
+/// Leaves out the TTL, which a touch changes without a new version.
+fn timeless(item: Item) -> Item {
+    Item { ttl_ms: 0, ..item }
 }
 
 impl History {
-    /// Records the changes of the entry that was applied last.
-    pub(crate) fn record(&mut self, reference: &Executor<Store>) {
-        let (range, limit, max_bytes) = (KeyRange::default(), u64::MAX, u64::MAX);
-        let scan = Scan {
-            range,
-            from: None,
-            descending: false,
-            limit,
-            max_bytes,
-            separator: None,
-            values: true,
-        };
-        let Answer::Page { items, .. } = reference.machine().query(Query::Scan(scan)) else {
+    /// Records the changes of the entry that was applied last, which had this data.
+    pub(crate) fn record(&mut self, reference: &Executor<Store>, data: &[u8]) {
+        let Answer::Page { items, .. } = reference.machine().query(Query::Scan(scan_all())) else {
             panic!("no page")
         };
         let (index, first) = (reference.applied(), self.changes.len());
@@ -61,6 +64,73 @@ impl History {
             self.changes.push(KeyChange { index, kind, key, version, value: None });
         }
         self.changes[first..].sort_by(|a, b| a.key.cmp(&b.key));
+        for KeyChange { key, .. } in &self.changes[first..] {
+            let item = self.keys.get(key).cloned().map(timeless);
+            self.versions.entry(key.clone()).or_default().insert(index, item);
+        }
+        if let Ok(past::Answer::Summary(summary)) = ask_history(reference, past::Query::Summary) {
+            let clear = copycat_extension::Command::History(past::Command::Clear);
+            if self.floors.is_empty() || copycat_extension::decode(data) == Some(clear) {
+                self.emptied = index;
+            }
+            self.floors.insert(index, summary.oldest);
+        }
+    }
+
+    fn item(&self, key: &[u8], at: Index) -> Option<&Item> {
+        self.versions.get(key)?.range(..=at).next_back()?.1.as_ref()
+    }
+
+    /// Checks a server's answer to a get, a count or a scan at an index.
+    fn check_past(
+        &self,
+        state: &Executor<Store>,
+        (at, range): (Index, KeyRange),
+        rng: &mut Rng,
+    ) -> Result<(), String> {
+        let Some(&oldest) = self.floors.get(&state.applied()) else { return Ok(()) };
+        let at =
+            if rng.chance(1, 4) { at } else { oldest + rng.below(state.applied() + 1 - oldest) };
+        let keys: Vec<_> = self.versions.keys().filter(|key| range.contains(key)).collect();
+        let items = keys.iter().filter_map(|key| self.item(key, at));
+        let (query, due) = match rng.below(4) {
+            0 if !keys.is_empty() => {
+                let key = keys[rng.below(keys.len() as u64) as usize].clone();
+                let item = self.item(&key, at).cloned();
+                let changed = item.as_ref().map_or(at, |item| item.version);
+                (Query::Get { key }, Answer::Value { item, changed })
+            }
+            1 => {
+                let count = items.count() as u64;
+                (Query::Count { range, from: None }, Answer::Count { count, next: None })
+            }
+            kind => {
+                let (descending, limit) = (kind == 2, rng.range(1, 12));
+                let all: Vec<_> = if descending { items.rev().collect() } else { items.collect() };
+                let next = all.get(limit as usize).map(|item| item.key.clone());
+                let items = all.into_iter().take(limit as usize).cloned().map(Listed::Key);
+                let scan = Scan { range, descending, limit, ..scan_all() };
+                (Query::Scan(scan), Answer::Page { items: items.collect(), next })
+            }
+        };
+        let mut answer = ask_history(state, past::Query::Past(at, query));
+        match &mut answer {
+            Ok(past::Answer::Past(Answer::Value { item, .. })) => *item = item.take().map(timeless),
+            Ok(past::Answer::Past(Answer::Page { items, .. })) => {
+                for listed in items {
+                    if let Listed::Key(item) = listed {
+                        item.ttl_ms = 0;
+                    }
+                }
+            }
+            _ => {}
+        }
+        let due = (at >= oldest).then_some(past::Answer::Past(due));
+        let due = due.ok_or(past::Error::Trimmed { oldest });
+        if answer != due {
+            return Err(format!("WRONG PAST: at {at}: {answer:?}, not {due:?}"));
+        }
+        Ok(())
     }
 
     fn between(&self, after: Index, through: Index) -> &[KeyChange] {
@@ -68,8 +138,8 @@ impl History {
         &self.changes[at(after)..at(through.max(after))]
     }
 
-    /// Asks a server for some changes, and checks its answer. `snapshot` is the index of its latest
-    /// snapshot.
+    /// Asks a server for some changes and a past state, and checks its answers. `snapshot` is the
+    /// index of its latest snapshot.
     pub(crate) fn check(
         &self,
         state: &Executor<Store>,
@@ -92,14 +162,19 @@ impl History {
                 }
             }
             Answer::Changes(Changes::Trimmed { oldest }) => {
-                let size = |c: &KeyChange| 300 + c.value.as_ref().map_or(0, |v| v.0.len() as u64);
+                let size = |change: &KeyChange| {
+                    let both = [0, 1].map(|back| self.item(&change.key, change.index - back));
+                    300 + both.iter().flatten().map(|item| item.value.len() as u64).sum::<u64>()
+                };
+                let begun =
+                    if self.floors.contains_key(&applied) { self.emptied } else { snapshot };
                 let bytes: u64 = self.between(oldest - 1, applied).iter().map(size).sum();
-                if oldest <= after || oldest > snapshot && bytes <= WINDOW {
+                if oldest <= after || oldest > begun && bytes <= WINDOW {
                     return Err(format!("TRIMMED EARLY: to {oldest} at {applied}, {bytes} bytes"));
                 }
             }
             other => return Err(format!("MALFORMED: {other:?}")),
         }
-        Ok(())
+        self.check_past(state, (after, KeyRange::of_prefix(prefix.into())), rng)
     }
 }

@@ -144,7 +144,7 @@ impl Invariants {
             if let Some(Outcome::Output(output)) = applied.answers.pop().map(|a| a.outcome) {
                 self.model.check_output(entry, &output)?;
             }
-            self.history.record(&self.reference);
+            self.history.record(&self.reference, entry.data);
             self.check_brief(entry)?;
             self.check_shape(entry)?;
             let appended = self.appended.get(&(index, term)).copied().unwrap_or_default();
