@@ -12,7 +12,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 const SEGMENT: u64 = 2 << 20;
-const SMALL: &[&str] = &["--segment-size", "2097152", "--largest-entry", "1500000"];
+const SMALL: &[&str] =
+    &["--segment-size", "2097152", "--largest-entry", "1500000", "--changes", "262144"];
 
 /// Overwrites `keys` keys with values of 256 bytes, `writes` times in total.
 fn overwrite(servers: &[SocketAddr], keys: usize, writes: usize) {

@@ -66,6 +66,10 @@ fn restore_onto(disk: &Path, backup: &str) {
 pub fn leave_behind(cluster: &mut Cluster, at: usize) {
     cluster.servers[at].kill();
     let others = [(at + 1) % 3, (at + 2) % 3].map(|other| cluster.servers[other].http);
+    // The history may hold all values, but no delete.
+    wait_for("a delete", || {
+        attempt(others[0], "DELETE", "/v1/kv/junk", b"").filter(|it| *it < 500)
+    });
     for _ in 0..4 {
         wait_for("a large write", || {
             attempt(others[0], "PUT", "/v1/kv/junk", &[7; 900_000]).filter(|status| *status < 300)

@@ -61,7 +61,7 @@ fn carried(cluster: &Cluster) -> Vec<u64> {
 #[test]
 fn member_catches_up_while_its_snapshot_grows_old() {
     let _turn = turn();
-    let flags = ["--segment-size", "2097152", "--largest-entry", "1048576"];
+    let flags = ["--segment-size", "2097152", "--largest-entry", "1048576", "--changes", "65536"];
     let mut cluster = Cluster::start_with(&flags, |_, _, _| {});
     cluster.wait_until_caught_up();
     cluster.servers[0].kill();
@@ -100,7 +100,7 @@ fn member_catches_up_while_its_snapshot_grows_old() {
 #[test]
 fn member_catches_up_by_a_snapshot() {
     let _turn = turn();
-    let mut cluster = Cluster::start();
+    let mut cluster = Cluster::start_with(&["--changes", "65536"], |_, _, _| {});
     cluster.wait_until_caught_up();
     cluster.servers[0].kill();
     let others = &cluster.addresses()[1..];

@@ -88,11 +88,18 @@ fn put_long_keys(c: &mut Insistent, hundreds: u64) {
     }
 }
 
+/// Deletes the keys, and pushes them out of the smallest history. Returns the index of that.
+fn delete_and_forget(c: &mut Insistent) -> u64 {
+    c.ok("DELETE /v1/kv?prefix=k", "");
+    c.index("PUT /v1/kv/newer", &"x".repeat(40_000))
+}
+
 #[test]
 fn snapshot_follows_deletes_also_after_a_restart() {
     let _turn = turn();
     for restarts in [false, true] {
-        let mut cluster = Cluster::start_some(1, &SMALL, |_, _, _| {});
+        let mut cluster =
+            Cluster::start_some(1, &[&SMALL[..], &["--changes", "65536"]].concat(), |_, _, _| {});
         let mut c = Insistent::new(&cluster.addresses(), 0);
         put_long_keys(&mut c, 10);
         c.ok("POST /v1/snapshots", "");
@@ -100,7 +107,7 @@ fn snapshot_follows_deletes_also_after_a_restart() {
             cluster.servers[0].kill();
             cluster.servers[0].start();
         }
-        let deleted = c.ok("DELETE /v1/kv?prefix=k", "")["index"].as_u64().unwrap();
+        let deleted = delete_and_forget(&mut c);
         wait_for("a snapshot", || {
             c.ok("GET /v1/server", "")["snapshot"]["index"].as_u64().filter(|&at| at >= deleted)
         });
@@ -134,7 +141,7 @@ fn events_of_one_entry_are_bounded() {
 fn idle_server_returns_the_memory_of_deleted_keys() {
     let _turn = turn();
     // A snapshot would give the allocator work.
-    let flags = ["--changes", "1048576", "--snapshot-bytes", "1000000000"];
+    let flags = ["--changes", "65536", "--snapshot-bytes", "1000000000"];
     let cluster = Cluster::start_some(1, &flags, |_, _, _| {});
     let mut c = Insistent::new(&cluster.addresses(), 0);
     let memory = || cluster.servers[0].process().usage().1;
@@ -143,7 +150,7 @@ fn idle_server_returns_the_memory_of_deleted_keys() {
     assert!(memory() > before + 100_000_000);
     // The server looks at its memory every three seconds.
     std::thread::sleep(Duration::from_secs(7));
-    c.ok("DELETE /v1/kv?prefix=k", "");
+    delete_and_forget(&mut c);
     wait_for("the memory to shrink", || (memory() < before + 70_000_000).then_some(()));
     let status = format!("/proc/{}/status", cluster.servers[0].process().pid().as_raw_nonzero());
     let may_regrow = || std::fs::read_to_string(&status).unwrap().contains("THP_enabled:\t1");

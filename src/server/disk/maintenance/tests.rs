@@ -24,12 +24,15 @@ impl Alone {
     fn start(disk: &MemDisk, segment_size: u32, options: Options) -> Self {
         let seed = Seed { identity: 1, salt: 1, now_ms: 1 };
         let storage = Storage::open(disk.clone(), copycat_storage::Options { segment_size }, seed);
-        let (storage, machine) = (storage.expect("it opens"), MachineType::new(Store::default));
+        let storage = storage.expect("it opens");
+        let machine = MachineType::new(|| Store::with_changes(0));
         let members = Configuration::bootstrap([(1, "s1:1".into())]);
         let now = Now { monotonic: Duration::ZERO, wall: 1000 };
         let engine = Engine::new(1, options, 1, now, storage, machine, members).expect("it starts");
         let mut alone = Self { engine, now };
         alone.wait(10);
+        // The leader turns the history off, which would hold the overwritten values.
+        (0..2).for_each(|_| alone.wait(1));
         alone
     }
 
