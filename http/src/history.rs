@@ -58,7 +58,10 @@ impl Kind {
             "sessions" if rest.ends_with("/events") => Self::Wait,
             "kv" | "locks" | "sessions" if read => Self::Read(asked(uri)),
             "queries" => Self::Read(Consistency::Linearizable),
-            "kv" => Self::Write,
+            // The extent of the history is polled for monitoring.
+            "history" if rest.is_empty() => return None,
+            "history" | "deleted" | "diff" => Self::Read(asked(uri)),
+            "kv" | "undo" => Self::Write,
             "transactions" => Self::Transaction,
             "commands" => Self::Command,
             "locks" => Self::Lock,

@@ -12,8 +12,7 @@
 //!   So is a `%` that is not followed by two hexadecimal digits.
 //! - A plus sign is a space in a query string, as in forms, and a plus sign in a path.
 //! - A list that is streamed line by line consists of pages. `limit` and `max_bytes` apply to each
-//!   page. `Copycat-Index` is the index of the first page, `index` in the last line that of the
-//!   last page.
+//!   page. `Copycat-Index` is the index of the state that they show.
 //! - `wait` takes one version in `If-None-Match`, and no `If-Match`. ETags that this API did not
 //!   issue name no version.
 //! - In JSON, `"if": {"version": 0}` means that the key does not exist, as in a transaction;
@@ -69,6 +68,8 @@ mod slow;
 mod status;
 mod timing;
 
+#[doc(hidden)]
+pub use backend::KeyView;
 pub use backend::{
     Answer, Auth, Backend, Backup, Batch, Caller, Change, ClusterEvent, Command, Compaction,
     Condition, ConfigurationError, Consistency, DelayState, Distribution, EndReason, EntryView,

@@ -311,6 +311,18 @@ impl Scrape {
                 "memory_bytes" => "Estimated memory of the keys, locks and watches.",
                 "memory_quota_bytes" => "The quota that follows from the smallest member's memory.",
                 "fullest_prefix_percent" => "The highest usage of a prefix's quota.",
+                "history_bytes" => "Size of the history of keys.",
+                "history_budget_bytes" => "The budget of the history.",
+                "history_oldest_index" => "The oldest readable index.",
+                "history_oldest_timestamp_seconds" => {
+                    let age = since_epoch(SystemTime::now()).as_secs().saturating_sub(value);
+                    self.gauge(
+                        "copycat_history_age_seconds",
+                        "The time that the history spans.",
+                        age,
+                    );
+                    "Unix time since which all states are readable."
+                }
                 _ => "A figure of the state.",
             };
             self.gauge(format!("copycat_{name}"), help, value);

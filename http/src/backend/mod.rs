@@ -70,6 +70,15 @@ pub enum Unanswered {
     Failed(Refusal),
 }
 
+/// A range of keys in one state, which outlasts the history.
+#[doc(hidden)]
+pub trait KeyView: Send + Sync {
+    /// Returns the index of the state.
+    fn index(&self) -> u64;
+    /// Returns a page with the caller's current rights, or `None` once the view has expired.
+    fn scan(&self, scan: Scan) -> Option<Result<Answer, Refusal>>;
+}
+
 /// The interface to keys and locks. The rules of [`Backend`] apply here too.
 #[async_trait]
 pub trait Keys: Send + Sync {
@@ -169,6 +178,18 @@ pub trait Keys: Send + Sync {
         _timeout: Duration,
     ) -> Result<Reply<extension::Output>, Failure> {
         Err(UNSUPPORTED.into())
+    }
+
+    /// Returns a view at the index `at`, or else at or after that of a sequential read. Returns
+    /// `None` if this server lacks that state, or has too many views.
+    #[doc(hidden)]
+    async fn view(
+        &self,
+        _range: KeyRange,
+        _at: Option<u64>,
+        _read: Read,
+    ) -> Option<Box<dyn KeyView>> {
+        None
     }
 
     /// Answers a query of feature level 5 or above.

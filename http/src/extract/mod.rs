@@ -1,5 +1,6 @@
 //! Readers for the parts of a request: its path, parameters, headers and body.
 
+pub(super) mod at;
 pub(super) mod caller;
 pub(super) mod conditions;
 pub(super) mod cursor;

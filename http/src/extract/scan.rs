@@ -1,8 +1,8 @@
 //! Ranges of keys, and lists of them: the checks that URLs and JSON share.
 
-use super::cursor;
-use super::key::KEY_BYTES;
+use super::key::{self, KEY_BYTES};
 use super::params::Params;
+use super::{at, cursor};
 use crate::backend::{KeyRange, Scan};
 use crate::problem::Problem;
 
@@ -49,6 +49,25 @@ pub(crate) fn range_of(params: &Params) -> Result<KeyRange, Wrong> {
     range(bytes("prefix").unwrap_or_default(), bytes("start"), bytes("end"))
 }
 
+/// Reads the query parameter `key` as a range, or else the range of [`range_of`].
+pub(crate) fn key_or_range(params: &Params) -> Result<KeyRange, Problem> {
+    let bound = ["prefix", "start", "end"].into_iter().find(|name| params.bytes(name).is_some());
+    match (params.bytes("key"), bound) {
+        (Some(_), Some(name)) => Err(Problem::bad_request(name, "cannot be combined with key")),
+        (Some(key), None) => Ok(KeyRange::of_key(key::checked(key.to_vec())?)),
+        (None, _) => range_of(params).map_err(refused),
+    }
+}
+
+/// Returns false if the query parameters ask for items without values.
+pub(crate) fn wants_values(params: &Params) -> Result<bool, Problem> {
+    match params.bytes("values") {
+        None => Ok(true),
+        Some(b"none") => Ok(false),
+        Some(_) => Err(Problem::bad_request("values", "give none, or leave it out")),
+    }
+}
+
 /// The parameters of a list, before they are checked.
 #[derive(Default)]
 pub(crate) struct Wanted<'a> {
@@ -69,14 +88,10 @@ impl Wanted<'_> {
             Some(b"desc") => true,
             Some(_) => return Err(Problem::bad_request("order", "give asc or desc")),
         };
-        let no_values = match params.bytes("values") {
-            None => false,
-            Some(b"none") => true,
-            Some(_) => return Err(Problem::bad_request("values", "give none, or leave it out")),
-        };
+        let no_values = !wants_values(params)?;
         let wanted = Wanted {
             range: range_of(params).map_err(refused)?,
-            cursor: params.bytes("cursor"),
+            cursor: params.bytes("cursor").map(|cursor| at::unpin(cursor).0),
             descending,
             limit: params.number("limit")?,
             max_bytes: params.number("max_bytes")?,

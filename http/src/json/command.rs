@@ -425,4 +425,8 @@ pub(crate) struct QueryRequest {
     pub(crate) consistency: Option<String>,
     /// The lowest index to answer from.
     pub(crate) index: Option<u64>,
+    /// `openapi::shapes` has its schema.
+    #[serde(default)]
+    #[schema(value_type = Option<u64>)]
+    pub(crate) at: crate::extract::at::At,
 }

@@ -3,13 +3,14 @@
 
 use super::text;
 use copycat_extension::Command;
+use copycat_extension::history::{self, Scope, Undo};
 use copycat_extension::quotas::Quota;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use utoipa::ToSchema;
 
 /// The fields that hold bytes, which serde does not tell from a list of numbers.
-const BYTES: [&str; 4] = ["key", "lock", "prefix", "value"];
+const BYTES: [&str; 6] = ["key", "lock", "prefix", "start", "end", "value"];
 
 /// A command that `/v1/commands` does not take. Later releases may add names and arguments.
 #[derive(Serialize, ToSchema)]
@@ -22,7 +23,11 @@ pub(crate) struct ExtendedCommand {
 
 impl From<&Command> for ExtendedCommand {
     fn from(command: &Command) -> Self {
-        let (variant, fields) = match json!(command) {
+        let tagged = match command {
+            Command::History(command) => of_history(command),
+            other => json!(other),
+        };
+        let (variant, fields) = match tagged {
             Value::Object(tagged) => tagged.into_iter().next().unwrap_or_default(),
             unit => (unit.as_str().unwrap_or_default().into(), json!({})),
         };
@@ -55,5 +60,29 @@ fn of_quota(quota: &Quota) -> Value {
         }
         Quota::Sessions { token: None, most } => json!({ "sessions": most }),
         Quota::Sessions { token, most } => json!({ "token": token, "sessions": most }),
+    }
+}
+
+/// Returns a command on the history by the names that its route uses.
+fn of_history(command: &history::Command) -> Value {
+    use history::Command as C;
+    match command {
+        C::Undo(Undo { range, scope }) => {
+            let mut fields = match scope {
+                Scope::Index(index) => json!({ "index": index }),
+                Scope::To { index, unchanged_since } => {
+                    json!({ "to": index, "unchanged_since": unchanged_since })
+                }
+            };
+            fields["prefix"] = json!(range.prefix);
+            fields["start"] = json!(Some(&range.start).filter(|start| !start.is_empty()));
+            fields["end"] = json!(range.end);
+            json!({ "undo": fields })
+        }
+        C::Compact(index) => json!({ "compact": { "index": index } }),
+        C::SetBudget(bytes) => json!({ "set_history_bytes": { "bytes": bytes } }),
+        C::SetDefaultBudget(bytes) => json!({ "set_default_history_bytes": { "bytes": bytes } }),
+        C::Clear => json!("clear_history"),
+        C::SetLag { .. } => json!(command),
     }
 }

@@ -155,7 +155,7 @@ pub(crate) struct Key<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     changed_by: Option<String>,
-    /// Size of the whole value in bytes. Only in a preview.
+    /// Size of the whole value in bytes. Only in a preview and in the history.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     size: Option<usize>,
@@ -165,7 +165,12 @@ pub(crate) struct Key<'a> {
     expires_at_ms: Option<u64>,
 }
 
-impl Key<'_> {
+impl<'a> Key<'a> {
+    /// Creates a key that includes its value only with `values`.
+    pub(super) fn listed(item: &'a Item, values: bool) -> Self {
+        if values { item.into() } else { Self { value: None, encoding: None, ..item.into() } }
+    }
+
     pub(crate) fn previewed(self, size: usize, expires_at_ms: Option<u64>) -> Self {
         Self { size: Some(size), expires_at_ms, ..self }
     }
@@ -218,8 +223,7 @@ impl<'a> ListItem<'a> {
     /// Creates an item. A key includes its value only with `values`.
     pub(crate) fn new(listed: &'a Listed, values: bool) -> Self {
         match listed {
-            Listed::Key(item) if values => Self::Key(item.into()),
-            Listed::Key(item) => Self::Key(Key { value: None, encoding: None, ..item.into() }),
+            Listed::Key(item) => Self::Key(Key::listed(item, values)),
             Listed::Prefix(prefix) => {
                 let (prefix, prefix_encoding) = text::key(prefix);
                 Self::Prefix(Folded { prefix, prefix_encoding })

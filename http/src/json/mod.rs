@@ -18,6 +18,7 @@ mod log;
 mod machine;
 mod members;
 mod object;
+pub(crate) mod past;
 pub(crate) mod quotas;
 mod ranges;
 mod read;
@@ -26,6 +27,7 @@ mod settings;
 mod slow;
 mod snapshots;
 mod text;
+pub(crate) mod undo;
 mod view;
 
 pub(crate) use answers::{
@@ -51,7 +53,7 @@ pub(crate) use read::{is_array, parse, parse_or_default};
 pub(crate) use sessions::{
     Acknowledged, Alive, Begun, Ended, NewSession, Session, Sessions, Unwatched, Watching,
 };
-pub(crate) use settings::NewSettings;
+pub(crate) use settings::{NewSettings, Settings};
 pub(crate) use slow::{SlowRequest, SlowRequests, StageTimes};
 pub(crate) use snapshots::{Compaction, CompactionKind, NewCompaction, Snapshot};
 pub(crate) use view::{ClusterReport, ServerReport, with_fields_of_cluster};

@@ -4,6 +4,7 @@ use super::auth::name;
 use super::text::{self, Encoding};
 use crate::extract::key::KEY_BYTES;
 use crate::problem::Problem;
+use copycat_extension::history::Summary;
 use copycat_extension::quotas::{Gauge, Quota, Usage};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -54,10 +55,20 @@ pub(crate) struct Quotas {
     sessions: QuotaUsage,
     prefixes: Vec<PrefixQuota>,
     tokens: Vec<TokenQuota>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    history: Option<HistoryUsage>,
 }
 
-impl From<&Usage> for Quotas {
-    fn from(usage: &Usage) -> Self {
+/// The history's share of two quotas, beside their `used`. It shrinks when the data needs it.
+#[derive(Serialize, ToSchema)]
+struct HistoryUsage {
+    bytes: u64,
+    memory: u64,
+}
+
+impl Quotas {
+    pub(crate) fn new(usage: &Usage, history: Option<Summary>) -> Self {
         let prefixes = usage.prefixes.iter().map(|it| {
             let (prefix, prefix_encoding) = text::owned(&it.prefix);
             PrefixQuota { prefix, prefix_encoding, bytes: it.bytes.into(), keys: it.keys.into() }
@@ -69,6 +80,7 @@ impl From<&Usage> for Quotas {
             sessions: usage.sessions.into(),
             prefixes: prefixes.collect(),
             tokens: usage.tokens.iter().cloned().map(token).collect(),
+            history: history.map(|it| HistoryUsage { bytes: it.stored_bytes, memory: it.bytes }),
         }
     }
 }

@@ -62,6 +62,7 @@ macro_rules! with_range {
         }
     };
 }
+pub(super) use with_range;
 
 with_range! {
     /// A command that deletes the first keys with a prefix or in a range, all at once.
@@ -140,6 +141,16 @@ with_range! {
         /// `none`: lists keys without their values.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         pub(super) values: Option<Values>,
+    }
+}
+
+impl ListQuery {
+    /// Takes the index that the cursor carries.
+    pub(crate) fn take_pin(&mut self) -> Option<u64> {
+        let cursor = self.cursor.as_mut()?;
+        let (position, index) = crate::extract::at::unpin(cursor.as_bytes());
+        cursor.truncate(position.len());
+        index
     }
 }
 

@@ -3,7 +3,8 @@
 use crate::backend::{NamedSettings, Setting};
 use crate::extract::duration::parse_duration;
 use crate::problem::Problem;
-use serde::Deserialize;
+use crate::status::SettingsView;
+use serde::{Deserialize, Deserializer, Serialize};
 use utoipa::ToSchema;
 
 /// Settings to change. Settings that are left out keep their values.
@@ -48,6 +49,29 @@ pub(crate) struct NewSettings {
     /// Time for which the reply to a request with an idempotency key is kept; 1s to 24h.
     #[schema(nullable = false, example = "10m")]
     idempotency_window: Option<String>,
+    /// Size of the history of keys in bytes. 0 turns it off; null returns to the leader's
+    /// `--changes`. It is set by a second entry, after the other settings.
+    #[serde(default, deserialize_with = "given")]
+    #[schema(value_type = Option<u64>)]
+    pub(crate) history_bytes: Option<Budget>,
+}
+
+/// A size in bytes, or `None` for the default.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Budget(pub(crate) Option<u64>);
+
+/// Tells null from a field that is left out.
+fn given<'de, D: Deserializer<'de>>(json: D) -> Result<Option<Budget>, D::Error> {
+    Ok(Some(Budget(Option::deserialize(json)?)))
+}
+
+/// The settings of the configuration, and the one that the store keeps.
+#[derive(Serialize)]
+pub(crate) struct Settings {
+    #[serde(flatten)]
+    pub(crate) view: SettingsView,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) history_bytes: Option<u64>,
 }
 
 fn time(field: &str, text: &str) -> Result<u64, Problem> {

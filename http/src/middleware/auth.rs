@@ -20,7 +20,11 @@ use std::sync::Arc;
 fn need(method: &Method, path: &str) -> ClusterRight {
     let path = path.strip_prefix("/v1/").unwrap_or(path);
     match (path.split('/').next().unwrap_or_default(), path) {
-        ("kv" | "changes" | "transactions" | "commands" | "queries" | "sessions" | "locks", _)
+        (
+            "kv" | "changes" | "transactions" | "commands" | "queries" | "sessions" | "locks"
+            | "history" | "deleted" | "diff" | "undo",
+            _,
+        )
         | (_, "auth/self") => ClusterRight::None,
         ("cluster" | "quotas", _) | (_, "server" | "server/history" | "dashboard" | "/metrics")
             if method.is_safe() =>

@@ -70,7 +70,9 @@ pub(super) const OPERATIONS: &[Code] = &[Code::TooManyOperations, Code::ValueToo
 pub(super) const MEMBERS: &[Code] = &[Code::MemberNotFound, Code::ConfigurationConflict];
 /// Errors of changes that an older server may not know.
 pub(super) const LEVELLED: &[Code] = &[Code::LevelTooLow];
-pub(super) const SETTINGS: &[Code] = &[Code::ConfigurationConflict];
+/// Errors of requests that name a past state.
+pub(super) const PAST: &[Code] = &[Code::ChangesTrimmed, Code::LevelTooLow];
+pub(super) const SETTINGS: &[Code] = &[Code::ConfigurationConflict, Code::LevelTooLow];
 pub(super) const READY: &[Code] = &[Code::NotReady];
 
 /// Returns the description of an error response with this status and these codes.
@@ -98,7 +100,7 @@ pub(super) fn answer(status: u16, codes: &[Code]) -> Value {
 
 /// Returns the schema of errors: RFC 9457, with additional fields for programs.
 pub(super) fn schema() -> Value {
-    json!({
+    let mut schema = json!({
         "type": "object",
         "description": "An error.",
         "required": ["type", "title", "status", "detail", "code", "retryable", "outcome"],
@@ -170,7 +172,16 @@ pub(super) fn schema() -> Value {
                 "description": "Members that the server cannot reach, where, and why.",
             },
         },
-    })
+    });
+    for (name, kind, description) in [
+        ("latest", "integer", "The latest index, if a later one was asked for."),
+        ("key", "string", "The key whose change prevents an undo."),
+        ("key_encoding", "string", "`base64`, unless it is text."),
+        ("index", "integer", "The index of that change."),
+    ] {
+        schema["properties"][name] = json!({ "type": kind, "description": description });
+    }
+    schema
 }
 
 #[cfg(test)]

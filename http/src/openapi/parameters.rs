@@ -37,17 +37,36 @@ type Meaning = (&'static str, Value);
 
 /// Returns a query parameter of the operation with this id.
 pub(super) fn query(name: &str, operation: &str) -> Value {
-    let (description, schema) = of_keys(name, operation)
+    let (description, schema) = of_past(name, operation)
+        .or_else(|| of_keys(name, operation))
         .or_else(|| of_pages(name, operation))
         .or_else(|| of_waits(name, operation))
         .or_else(|| of_commands(name, operation))
         .unwrap_or_else(|| of_all(name));
     let required = matches!(
         (operation, name),
-        ("put_named_key", "key") | ("verify", "token") | ("remove_member", "configuration")
+        ("put_named_key", "key")
+            | ("diff", "from")
+            | ("verify", "token")
+            | ("remove_member", "configuration")
     );
     json!({ "name": name, "in": "query", "required": required, "description": description,
         "schema": schema })
+}
+
+pub(super) const AT: &str = "The index of the state to read, with current rights; `now` pins a \
+                             list to the index of its first page. Cursors carry it. Conditions \
+                             apply to the version then, and `wait` is refused with an index.";
+
+fn of_past(name: &str, operation: &str) -> Option<Meaning> {
+    Some(match (name, operation) {
+        ("at", _) => (AT, json!({ "type": "string", "pattern": "^([0-9]+|now)$" })),
+        ("time", _) => ("A time in RFC 3339.", json!({ "type": "string", "format": "date-time" })),
+        ("age", _) => ("A time, as the duration since then.", duration()),
+        ("from", "diff") => ("The index of the first state.", number()),
+        ("to", _) => ("The index of the second state; the current one if left out.", number()),
+        _ => return None,
+    })
 }
 
 fn of_keys(name: &str, operation: &str) -> Option<Meaning> {
@@ -56,7 +75,7 @@ fn of_keys(name: &str, operation: &str) -> Option<Meaning> {
         ("prefix", "remove_quota") => ("Both limits of this prefix.", text()),
         ("sessions", "remove_quota") => ("The default limit on sessions per token.", flag()),
         ("token", "remove_quota") => ("The limit of the token with this name.", text()),
-        ("key", "poll_changes") => (
+        ("key", "poll_changes" | "diff") => (
             "Only this key; not together with `prefix`, `start` or `end`.",
             json!({ "type": "string", "minLength": 1, "maxLength": 4096 }),
         ),

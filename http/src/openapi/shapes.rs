@@ -1,6 +1,6 @@
 //! The schemas of the JSON shapes.
 
-use super::errors;
+use super::{errors, parameters};
 use crate::json;
 use crate::status::{ClusterView, ServerView, SettingsView};
 use serde_json::{Map, Value, json};
@@ -82,11 +82,20 @@ pub(super) fn all(has_keys: bool) -> Value {
     add::<json::quotas::Quotas>(&mut schemas);
     add::<json::quotas::NewQuota>(&mut schemas);
     add::<json::quotas::QuotaChanged>(&mut schemas);
+    add::<json::past::HistoryExtent>(&mut schemas);
+    add::<json::past::IndexAtTime>(&mut schemas);
+    add::<json::past::VersionPage<'_>>(&mut schemas);
+    add::<json::past::DiffPage<'_>>(&mut schemas);
+    add::<json::undo::UndoRequest>(&mut schemas);
+    add::<json::undo::UndoResult>(&mut schemas);
+    add::<json::undo::CompactRequest>(&mut schemas);
+    add::<json::undo::CompactResult>(&mut schemas);
     schemas.sort_by(|(a, _), (b, _)| a.cmp(b));
     let named = |(name, schema)| (name, serde_json::to_value(schema).unwrap_or_default());
     let mut all: Map<String, Value> = schemas.into_iter().map(named).collect();
     all.values_mut().for_each(unsigned);
     name_events(&mut all);
+    add_history(&mut all);
     if !has_keys {
         let command = json!({ "description": "What a command says, as serde has it; null: the \
                                               entry is none." });
@@ -96,6 +105,18 @@ pub(super) fn all(has_keys: bool) -> Value {
     all.insert("ClusterReport".into(), report);
     all.insert("Problem".into(), errors::schema());
     all.into()
+}
+
+/// Describes the fields of the history that cannot be derived from their shapes.
+fn add_history(all: &mut Map<String, Value>) {
+    let mut number = json!({ "type": "integer", "format": "uint64", "minimum": 0 });
+    all["QueryRequest"]["properties"]["at"] = json!({
+        "description": parameters::AT,
+        "oneOf": [number, { "type": "string", "enum": ["now"] }],
+    });
+    number["description"] =
+        "Size of the history of keys in bytes. Left out if this server knows of none.".into();
+    all["SettingsView"]["properties"]["history_bytes"] = number;
 }
 
 /// Gives each type of event a schema of its own, with its tag among its fields. Some generators of

@@ -2,10 +2,9 @@
 
 use super::sse::{self, Said};
 use super::{Acting, App, accept, stamped, wait};
-use crate::backend::{Changes, Consistency, Follow, KeyChange, KeyRange, Read, Refusal, Reply};
-use crate::extract::key;
+use crate::backend::{Changes, Consistency, Follow, KeyChange, Read, Refusal, Reply};
 use crate::extract::params::Params;
-use crate::extract::scan::{LARGEST_PAGE, Wanted};
+use crate::extract::scan::{LARGEST_PAGE, Wanted, key_or_range};
 use crate::json::{self, ChangePage};
 use crate::problem::Problem;
 use axum::extract::Request;
@@ -32,14 +31,7 @@ pub(crate) const PARAMS: &[&str] = &[
 
 fn parse(params: &Params) -> Result<Follow, Problem> {
     let scan = Wanted::parse(params)?;
-    let bound = ["prefix", "start", "end"].into_iter().find(|name| params.bytes(name).is_some());
-    let range = match (params.bytes("key"), bound) {
-        (Some(_), Some(name)) => {
-            return Err(Problem::bad_request(name, "cannot be combined with key"));
-        }
-        (Some(key), None) => KeyRange::of_key(key::checked(key.to_vec())?),
-        (None, _) => scan.range,
-    };
+    let range = key_or_range(params)?;
     let limit = params.number("limit")?.unwrap_or(LARGEST_PAGE);
     Ok(Follow { range, after: params.number("after")?, limit, values: scan.values })
 }

@@ -1,8 +1,9 @@
 //! `/v1/kv/{key}`, and `/v1/kv?key=…` for keys whose path a client would normalise: single keys.
 
 use super::submit::{at, internal, mismatch, returned, submit};
-use super::{Acting, App, item, list, locate, post, remove, stamped, wait};
+use super::{Acting, App, item, list, locate, past, post, remove, stamped, wait};
 use crate::backend::{Answer, Command, Output, Query};
+use crate::extract::at::At;
 use crate::extract::caller::Claims;
 use crate::extract::conditions::{self, Found, ReadConditions, etag};
 use crate::extract::fence::Fence;
@@ -21,7 +22,7 @@ pub(crate) const PUT: &[&str] =
     &["ttl", "ephemeral", "return", "session", "lock", "token", "timeout"];
 pub(crate) const DELETE: &[&str] = &["return", "session", "lock", "token", "timeout"];
 pub(crate) const READ: &[&str] =
-    &["meta", "preview", "wait", "after", "consistency", "index", "timeout"];
+    &["meta", "preview", "wait", "after", "at", "consistency", "index", "timeout"];
 /// The parameters of `/v1/kv`: those of a single key, and those of many.
 pub(crate) const PUT_NAMED: &[&str] =
     &["key", "ttl", "ephemeral", "return", "session", "lock", "token", "timeout"];
@@ -35,6 +36,7 @@ pub(crate) const READ_NAMED: &[&str] = &[
     "preview",
     "wait",
     "after",
+    "at",
     "prefix",
     "start",
     "end",
@@ -185,7 +187,7 @@ async fn get(
     params: &Params,
     headers: &HeaderMap,
 ) -> Result<Response, Problem> {
-    let read = params.read(headers)?;
+    let (read, index) = (params.read(headers)?, At::parse(params)?.index());
     let preview = params.flag("preview")?;
     let meta = params.flag("meta")? || preview;
     if preview && params.bytes("wait").is_some() {
@@ -199,7 +201,7 @@ async fn get(
     }
     let conditions = ReadConditions::parse(headers)?;
     let query = if meta && app.token.is_some() { Query::Meta { key } } else { Query::Get { key } };
-    let answer = app.keys()?.query(query, read).await.map_err(Problem::of_query)?;
+    let answer = past::query(app, query, index, read).await?;
     let (output, from) = answer.split();
     let (item, changed_by) = match output {
         Answer::Value { item, .. } => (item, None),

@@ -3,6 +3,7 @@
 use super::listing::Listing;
 use super::{App, InFlight, Shared, accept, count, item, stamped, stream, wait};
 use crate::backend::{Changes, Consistency, Follow, Read, Reply, Scan};
+use crate::extract::at::At;
 use crate::extract::params::Params;
 use crate::extract::scan::{self, Wanted};
 use crate::json;
@@ -16,12 +17,12 @@ pub(super) async fn list(
     params: &Params,
     request: &Asked<'_>,
 ) -> Result<Response, Problem> {
-    let read = params.read(request.headers)?;
+    let (read, at) = (params.read(request.headers)?, At::parse(params)?);
     let (after, Some(asked)) = (params.number("after")?, params.wait()?) else {
         if params.bytes("after").is_some() {
             return Err(Problem::bad_request("after", "needs wait"));
         }
-        return at_once(app, params, request, read).await;
+        return at_once(app, params, request, at, read).await;
     };
     if params.flag("count")? {
         count::check(params)?;
@@ -30,7 +31,7 @@ pub(super) async fn list(
     let (changed, from) = hold(app, Wanted::parse(params)?, after, used, read).await?.split();
     let mut response = if changed || after.is_none() {
         let read = Read { consistency: Consistency::Sequential, index: from.index, ..read };
-        at_once(app, params, request, read).await?
+        at_once(app, params, request, at, read).await?
     } else {
         item::not_modified(None, &from)
     };
@@ -50,7 +51,8 @@ async fn hold(
     let range = scan.range.clone();
     app.note_range(&range);
     if after.is_none() {
-        let found = Listing(Scan { limit: 1, values: false, ..scan }).read(app, read).await?;
+        let found =
+            Listing(Scan { limit: 1, values: false, ..scan }, At::Current).read(app, read).await?;
         if !found.items.is_empty() {
             return Ok(found.from.with(true));
         }
@@ -67,16 +69,17 @@ async fn at_once(
     app: &Shared,
     params: &Params,
     request: &Asked<'_>,
+    at: At,
     read: Read,
 ) -> Result<Response, Problem> {
     if params.flag("count")? {
         count::check(params)?;
         let range = scan::range_of(params).map_err(scan::refused)?;
-        let answer = count::count(app, range, read).await?;
+        let answer = count::count(app, range, at.index(), read).await?;
         let body = json::Count { count: answer.output, index: answer.index };
         return Ok(stamped(json::response(StatusCode::OK, &body), &answer));
     }
-    let listing = Listing(Wanted::parse(params)?);
+    let listing = Listing(Wanted::parse(params)?, at);
     app.note_range(&listing.0.range);
     let streamed = accept::names(request.headers, stream::KIND);
     if streamed {
@@ -84,8 +87,7 @@ async fn at_once(
     }
     let found = listing.read(app, read).await?;
     let mut response = if streamed {
-        let from = found.from.clone();
-        stamped(stream::lines(app.clone(), listing, read, found, request.place.clone()), &from)
+        Box::pin(stream::lines(app.clone(), listing, read, found, request.place.clone())).await?
     } else {
         let next = found.cursor;
         let link = next

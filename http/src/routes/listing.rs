@@ -1,8 +1,9 @@
 //! A list of keys: its pages.
 
-use super::App;
 use super::paging::read_again;
+use super::{App, past};
 use crate::backend::{Answer, Listed, Query, Read, Reply, Scan};
+use crate::extract::at::{self, At};
 use crate::extract::cursor;
 use crate::extract::params::Params;
 use crate::extract::scan::PAGE_BYTES;
@@ -10,21 +11,25 @@ use crate::json;
 use crate::problem::Problem;
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
 
-/// A list of keys.
+/// A list of keys, and the state that it shows.
 #[derive(Clone, Debug)]
-pub(super) struct Listing(pub(super) Scan);
+pub(super) struct Listing(pub(super) Scan, pub(super) At);
 
 impl Listing {
     /// Reads one page.
     pub(super) async fn read(&self, app: &App, read: Read) -> Result<Found, Problem> {
-        let (output, from) = app
-            .keys()?
-            .query(Query::list(self.0.clone()), read)
-            .await
-            .map_err(Problem::of_query)?
-            .split();
+        self.found(past::query(app, Query::list(self.0.clone()), self.1.index(), read).await?)
+    }
+
+    /// Converts the answer to the query of one page.
+    pub(super) fn found(&self, reply: Reply<Answer>) -> Result<Found, Problem> {
+        let (output, from) = reply.split();
         let Answer::Page { items, next } = output else { return Err(Problem::internal()) };
         let cursor = next.as_ref().map(|next| cursor::of_keys(next, self.0.descending));
+        let cursor = match self.1 {
+            At::Current => cursor,
+            At::Now | At::Index(_) => cursor.map(|cursor| at::pin(&cursor, from.index)),
+        };
         Ok(Found { items, next, cursor, from })
     }
 
@@ -60,6 +65,9 @@ impl Listing {
         }
         if let Some(separator) = separator {
             add("separator", text(separator));
+        }
+        if self.1 != At::Current {
+            add("at", index.to_string());
         }
         if !values {
             add("values", "none".into());

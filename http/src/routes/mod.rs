@@ -23,6 +23,7 @@ pub(crate) mod machine;
 pub(crate) mod monitoring;
 pub(crate) mod page;
 mod paging;
+pub(crate) mod past;
 pub(crate) mod post;
 pub(crate) mod queries;
 pub(crate) mod quotas;
@@ -116,6 +117,12 @@ fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
         (key::PATH, any(kv::handle)),
         ("/v1/kv/{*key}", any(kv::handle)),
         (changes::PATH, get(changes::changes)),
+        ("/v1/history", get(past::reads::history)),
+        ("/v1/history/{*key}", get(past::reads::of_key)),
+        ("/v1/deleted", get(past::reads::deleted)),
+        ("/v1/diff", get(past::reads::diff)),
+        ("/v1/undo", post(past::writes::undo)),
+        ("/v1/compact", post(past::writes::compact)),
         ("/v1/transactions", post(commands::transactions)),
         ("/v1/commands", post(commands::commands)),
         (queries::PATH, post(queries::queries)),
@@ -139,9 +146,14 @@ fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
 /// Returns true if a path is about keys or locks. A server with another state machine has none of
 /// these.
 pub(crate) fn is_of_keys(path: &str) -> bool {
-    const OF_KEYS: [&str; 6] = [
+    const OF_KEYS: &[&str] = &[
         "/v1/kv",
         changes::PATH,
+        "/v1/history",
+        "/v1/deleted",
+        "/v1/diff",
+        "/v1/undo",
+        "/v1/compact",
         quotas::PATH,
         "/v1/transactions",
         "/v1/locks",

@@ -1,7 +1,7 @@
 //! `POST /v1/queries`: queries as JSON.
 
 use super::listing::Listing;
-use super::{Acting, count, machine, stamped};
+use super::{Acting, count, machine, past, stamped};
 use crate::backend::{Answer, Query};
 use crate::extract::params::Params;
 use crate::extract::value::read_json;
@@ -22,28 +22,26 @@ pub(super) async fn queries(Acting(app): Acting, request: Request) -> Result<Res
     let (parts, body) = request.into_parts();
     let params = Params::parse(parts.uri.query(), PARAMS)?;
     let body = read_json(&app.config, &parts.headers, body).await?;
-    let Object(QueryRequest { query, consistency, index }) =
+    let Object(QueryRequest { query, consistency, index, at }) =
         json::parse(&body, app.config.json_depth)?;
     let read = params.read_as(consistency.as_deref(), index, &parts.headers)?;
     match query {
         json::Query::Get(name) => {
             let key = decode::key_of(name).map_err(|fault| fault.within("query.get"))?;
             app.note(|subjects| subjects.add("key", &key));
-            let answer = app
-                .keys()?
-                .query(Query::Get { key: key.clone() }, read)
-                .await
-                .map_err(Problem::of_query)?;
+            let answer =
+                past::query(&app, Query::Get { key: key.clone() }, at.index(), read).await?;
             let Answer::Value { item, .. } = &answer.output else {
                 return Err(Problem::internal());
             };
             let body = QueryAnswer::got(&key, item.as_ref(), answer.index);
             Ok(stamped(json::response(StatusCode::OK, &body), &answer))
         }
-        json::Query::List(list) => {
+        json::Query::List(mut list) => {
+            let at = at.with_cursor(list.take_pin())?;
             let scan = decode::list(list).map_err(|fault| fault.within("query.list"))?;
             app.note_range(&scan.range);
-            let listing = Listing(scan);
+            let listing = Listing(scan, at);
             let found = listing.read(&app, read).await?;
             let body =
                 QueryAnswer::listed(listing.items(&found.items), found.cursor, found.from.index);
@@ -51,7 +49,7 @@ pub(super) async fn queries(Acting(app): Acting, request: Request) -> Result<Res
         }
         json::Query::Count(mut shape) => {
             let range = decode::range(shape.take_range()).map_err(|f| f.within("query.count"))?;
-            let answer = count::count(&app, range, read).await?;
+            let answer = count::count(&app, range, at.index(), read).await?;
             let body = QueryAnswer::counted(answer.output, answer.index);
             Ok(stamped(json::response(StatusCode::OK, &body), &answer))
         }

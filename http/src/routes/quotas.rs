@@ -2,7 +2,7 @@
 
 use super::cluster::read;
 use super::submit::internal;
-use super::{Acting, App, stamped};
+use super::{Acting, App, past, stamped};
 use crate::backend::Caller;
 use crate::extract::params::Params;
 use crate::json::{self, Object, quotas as shapes};
@@ -26,7 +26,8 @@ pub(super) async fn usage(
     let read = Params::parse(uri.query(), READ)?.read(&headers)?;
     let reply = app.keys()?.query_extended(Query::Quotas, read).await.map_err(Problem::of_query)?;
     let Answer::Quotas(usage) = &reply.output else { return Err(Problem::internal()) };
-    Ok(stamped(json::response(StatusCode::OK, &shapes::Quotas::from(usage)), &reply))
+    let body = shapes::Quotas::new(usage, past::summary(&app, reply.index).await);
+    Ok(stamped(json::response(StatusCode::OK, &body), &reply))
 }
 
 pub(super) async fn set(Acting(app): Acting, request: Request) -> Result<Response, Problem> {

@@ -406,6 +406,10 @@ impl Backend for Fake {
                 ("memory_bytes", 720),
                 ("memory_quota_bytes", 4096),
                 ("fullest_prefix_percent", 50),
+                ("history_bytes", 300),
+                ("history_budget_bytes", 1000),
+                ("history_oldest_index", 2),
+                ("history_oldest_timestamp_seconds", 1_700_000_000),
             ]
         };
         Figures {

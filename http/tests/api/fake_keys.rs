@@ -62,10 +62,16 @@ impl Keys for Fake {
 
     async fn query_extended(
         &self,
-        _: extension::Query,
-        _: Read,
+        query: extension::Query,
+        read: Read,
     ) -> Result<Reply<extension::Answer>, Refusal> {
         let mut state = self.state();
+        if let extension::Query::History(query) = query {
+            state.past_queries.push((query, read));
+            let none = extension::Answer::History(Err(extension::history::Error::NotFinalized));
+            let answer = state.past_answers.pop_front().unwrap_or(none);
+            return Ok(state.answer(answer));
+        }
         state.failing().map_or(Ok(()), Err)?;
         Ok(state.answer(extension::Answer::Quotas(state.usage.clone())))
     }

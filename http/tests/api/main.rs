@@ -23,6 +23,7 @@ mod machine;
 mod metrics;
 mod numbers;
 mod openapi;
+mod past;
 mod queues;
 mod quotas;
 mod ranges;

@@ -53,6 +53,9 @@ pub(crate) struct State {
     /// The quotas that were set or removed, in order.
     pub(crate) quotas: Vec<copycat_extension::quotas::Quota>,
     pub(crate) usage: copycat_extension::quotas::Usage,
+    /// The queries of the history, and their answers in order. After those, there is no history.
+    pub(crate) past_queries: Vec<(copycat_extension::history::Query, Read)>,
+    pub(crate) past_answers: std::collections::VecDeque<copycat_extension::Answer>,
     /// The quota that commands exceed, if any.
     pub(crate) exceeded: Option<copycat_extension::quotas::Exceeded>,
 }

@@ -85,8 +85,8 @@ impl<M: StateMachine> Builder<M> {
 }
 
 impl Builder<Store> {
-    /// Sets the size in bytes of this server's window of changes, from which `/v1/changes` is
-    /// answered. The default is 64 MiB.
+    /// Sets the size in bytes of the history of keys. The leader's value applies, unless the
+    /// cluster has the setting `history_bytes`. The default is 64 MiB.
     pub fn changes(mut self, bytes: u64) -> Self {
         self.machine = MachineType::new(move || Store::with_changes(bytes));
         self

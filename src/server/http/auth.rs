@@ -30,6 +30,7 @@ impl Auth for ServerBackend {
         let keys = self.keys.as_ref().map(|keys| StoreKeys {
             port: Typed::new(port.clone()),
             followers: keys.followers.clone(),
+            views: keys.views.clone(),
         });
         Ok(Arc::new(Self {
             operations: self.operations.on(port.clone()),

@@ -16,11 +16,14 @@ impl StoreKeys {
         }
     }
 
-    /// Reads a page from the window of this server or that of the leader. One of them may have been
-    /// restarted, and lack changes that the other has.
+    /// Reads a page at this server or at the leader. Until the history is replicated, one of them
+    /// may have been restarted, and lack changes that the other has.
     async fn page_of_either(&self, follow: &Follow, read: Read) -> Result<Reply<Changes>, Refusal> {
         let first = self.page(follow, read).await?;
         let Changes::Trimmed { oldest } = first.output else { return Ok(first) };
+        if self.port.view().configuration.feature_level.used >= copycat_extension::LEVEL {
+            return Ok(first);
+        }
         let consistency = match read.consistency {
             Consistency::Sequential => Consistency::Lease,
             _ => Consistency::Sequential,

@@ -1,21 +1,24 @@
 //! Keys and locks over HTTP. Requests are converted into commands and queries of the store.
 
 use super::followers::Followers;
+use super::frozen::VIEWS;
 use crate::engine::machine::{Topic, decode_operation};
 use crate::engine::{Configuration, ConfigurationError};
 use crate::server::clock;
 use crate::server::port::Typed;
 use crate::store::large::without_value;
 use crate::store::{Changes, Follow, Item, Listed, Store};
+use async_lock::Semaphore;
 use async_trait::async_trait;
 use copycat_extension::{self as extension, Failure};
 use copycat_http::{
-    Answer, Caller, Command, Consistency, Keys, LockOutput, LockRequest, Output, Query, Read,
-    Refusal, Reply, Told, Watched, WatchedLock,
+    Answer, Caller, Command, Consistency, KeyRange, KeyView, Keys, LockOutput, LockRequest, Output,
+    Query, Read, Refusal, Reply, Told, Watched, WatchedLock,
 };
 use copycat_protocol::access::{Right, Rights, Space};
 use copycat_runtime as runtime;
 use serde::de::DeserializeOwned;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The maximum number of locks, and of keys, in the view of a session.
@@ -27,11 +30,13 @@ const LONG_VALUE: usize = 4096;
 pub(super) struct StoreKeys {
     pub(super) port: Typed<Store>,
     pub(super) followers: Followers,
+    /// The permits for views of keys.
+    pub(super) views: Arc<Semaphore>,
 }
 
 impl StoreKeys {
     pub(super) fn new(port: Typed<Store>) -> Self {
-        Self { followers: Followers::new(port.clone()), port }
+        Self { followers: Followers::new(port.clone()), port, views: Semaphore::new(VIEWS).into() }
     }
 
     /// Returns a session's locks and ephemeral keys.
@@ -170,6 +175,10 @@ impl Keys for StoreKeys {
         read: Read,
     ) -> Result<Reply<extension::Answer>, Refusal> {
         self.port.query_extended(&query, read).await
+    }
+
+    async fn view(&self, range: KeyRange, at: Option<u64>, read: Read) -> Option<Box<dyn KeyView>> {
+        self.freeze(range, at, read).await
     }
 
     async fn lock(

@@ -5,6 +5,7 @@ mod auth;
 mod changes;
 mod feed;
 mod followers;
+mod frozen;
 mod inspect;
 mod keys;
 mod large;

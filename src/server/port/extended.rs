@@ -9,6 +9,7 @@ use crate::store::{self, Store};
 use copycat_extension::quotas::Exceeded;
 use copycat_extension::waits::Host;
 use copycat_extension::{Answer, Command, Failure, LEVEL, Output, Query, decode, encode};
+use copycat_protocol::access::{Access, AccessError, Rights};
 use copycat_protocol::{Refusal, Reply};
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
@@ -61,6 +62,17 @@ impl Typed<Store> {
         let submit = Self::encoded_submission(encode(&command), CompactionMode::Default, caller);
         drop(command);
         Ok(decoded(Self::within_quota(self.submit(submit, timeout).await?)?)?)
+    }
+
+    /// Reads with this port's current rights. The gate may not have the table `known` yet.
+    pub(crate) fn with_rights<T>(
+        &self,
+        known: &Access,
+        read: impl FnOnce(Rights<'_>) -> Result<T, AccessError>,
+    ) -> Result<T, Refusal> {
+        let (table, time) = self.gate.table();
+        let newer = if known.index() > table.index() { known } else { &table };
+        newer.rights(self.token, time).and_then(read).map_err(Refusal::Access)
     }
 
     /// Answers an extended query.

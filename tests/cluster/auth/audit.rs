@@ -11,7 +11,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 /// Waits for a line with these fields, and returns it.
-fn line(file: &Path, fields: &Value) -> Value {
+pub(super) fn line(file: &Path, fields: &Value) -> Value {
     let fits = |line: &Value| fields.as_object().unwrap().iter().all(|(k, v)| line[k] == *v);
     wait_for(&format!("a line with {fields}"), || {
         let text = fs::read_to_string(file).ok()?;

@@ -10,9 +10,9 @@ pub(super) fn follow() -> Operation {
         .about(
             "Every change of a key, below a prefix or in a range after the index `after`, in \
              order. Go on with the answer's `index` as `after`, at any server. The changes of one \
-             index are never split. A `touch` is no change.\n\nEach server keeps a window of the \
-             latest changes (`--changes`), which begins at its snapshot when it is started. If \
-             neither its own window nor the leader's reaches back to `after`, the cluster has not \
+             index are never split. A `touch` is no change.\n\nThey come from the history. \
+             Below feature level 5, each server has its own, which begins at its snapshot when it \
+             is started. If it does not reach back to `after`, the cluster has not \
              reached `after` or was restored since, or a single index \
              has more than 16 MiB of changes, the answer is 410: list the keys again, and go on \
              from the `index` of the list.\n\nWith `Accept: text/event-stream`, Server-Sent \

@@ -1,7 +1,7 @@
 //! The operations of `/v1/kv`.
 
 use super::super::errors::{
-    BACKEND, BY_PATH, CONDITIONAL, FENCED, LEVELLED, MISSING, NO_BODY, NUMBERED, NUMBERS, RAW_BODY,
+    BACKEND, BY_PATH, CONDITIONAL, FENCED, MISSING, NO_BODY, NUMBERED, NUMBERS, PAST, RAW_BODY,
     READ, RETURNS, TIMED,
 };
 use super::{ANY, JSON, LINES, OF_COMMAND, Operation, bytes, shape, text};
@@ -57,7 +57,7 @@ pub(super) fn one_key() -> Vec<Operation> {
             .answers(200, "The value, or all about it.", vec![(ANY, bytes()), (JSON, shape("Key"))])
             .answers(304, "The caller has this version already.", vec![])
             .stamped(&["Copycat-Consistency", "ETag", "Copycat-Wait"])
-            .fails(&[BACKEND, TIMED, READ, MISSING, CONDITIONAL, BY_PATH]),
+            .fails(&[BACKEND, TIMED, READ, MISSING, CONDITIONAL, BY_PATH, PAST]),
         put(PATH, "put_key").takes(kv::PUT, WRITE).fails(&[BY_PATH]),
         Operation::new("delete", PATH, "delete_key", "Deletes a key")
             .about("It is no error that the key does not exist.")
@@ -87,12 +87,14 @@ pub(super) fn keys() -> Vec<Operation> {
         Operation::new("get", PATH, "list_keys", "Lists keys in order; with `key`, reads that one")
             .about(
                 "A page, and `next`, the cursor of the one behind it, which `Link` holds as a \
-                 whole. Each page is one consistent read at its index. With `Accept: \
-                 application/x-ndjson`, all items, one a line, over as many pages as it takes, \
-                 those after the first read sequentially and none older than the one before; the \
-                 last line is `{\"end\": true, \"index\": N}`, or `{\"error\": …}` with a problem. \
-                 `Copycat-Index` is then the first page's index. With `count`, only the number of \
-                 keys, which is one consistent read up to a million keys. With `key`, the \
+                 whole. Each page is one consistent read; with `at`, all are of one state. With \
+                 `Accept: application/x-ndjson`, all items of one state, one a line; the last line \
+                 is `{\"end\": true, \"index\": N}`, or `{\"error\": …}` with a problem. A server \
+                 keeps that state for 32 streams, 15 minutes each. Beyond that, and at a reserve \
+                 or lagging member, the stream reads the history and fails if that is trimmed; \
+                 below feature level 5 it reads current pages, and may end with `\"consistent\": \
+                 false`. With `count`, only the number of keys, which above a million is of one \
+                 state only while the history has it. With `key`, the \
                  parameters and answers are those of `/v1/kv/{key}`.",
             )
             .takes(kv::READ_NAMED, &["If-Match", "If-None-Match", "Copycat-Index"])
@@ -103,7 +105,7 @@ pub(super) fn keys() -> Vec<Operation> {
             )
             .answers(304, "The caller has this version already.", vec![])
             .stamped(&["Copycat-Consistency", "ETag", "Copycat-Wait", "Link"])
-            .fails(&[BACKEND, TIMED, READ, MISSING, CONDITIONAL, LEVELLED]),
+            .fails(&[BACKEND, TIMED, READ, MISSING, CONDITIONAL, PAST]),
         put(PATH, "put_named_key").takes(kv::PUT_NAMED, WRITE),
         Operation::new(
             "delete",

@@ -4,6 +4,7 @@ mod auth;
 mod changes;
 mod keys;
 mod locks;
+mod past;
 mod posted;
 mod quotas;
 mod sessions;
@@ -130,6 +131,7 @@ pub(super) fn all(has_keys: bool) -> Vec<Operation> {
     let mut all = keys::one_key();
     all.extend(keys::keys());
     all.push(changes::follow());
+    all.extend(past::all());
     all.extend(if has_keys { posted::all() } else { posted::of_machine() });
     all.extend(sessions::all());
     all.extend(locks::all());

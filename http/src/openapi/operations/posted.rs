@@ -1,8 +1,8 @@
 //! The operations that take JSON by POST: transactions, commands and queries.
 
 use super::super::errors::{
-    BACKEND, CONDITIONAL, FENCED, HELD, JSON_BODY, LEVELLED, MISSING, NO_LOCK, NUMBERED, NUMBERS,
-    OPERATIONS, READ, TIMED,
+    BACKEND, CONDITIONAL, FENCED, HELD, JSON_BODY, MISSING, NO_LOCK, NUMBERED, NUMBERS, OPERATIONS,
+    PAST, READ, TIMED,
 };
 use super::{COMMAND, JSON, OF_COMMAND, OF_READ, Operation, shape};
 use crate::routes::{commands, machine, queries};
@@ -88,7 +88,7 @@ pub(super) fn all() -> Vec<Operation> {
             .body(JSON, shape("QueryRequest"))
             .answers(200, "The answer.", vec![(JSON, shape("QueryAnswer"))])
             .stamped(OF_READ)
-            .fails(&[BACKEND, TIMED, READ, JSON_BODY, LEVELLED]),
+            .fails(&[BACKEND, TIMED, READ, JSON_BODY, PAST]),
     ]
 }
 

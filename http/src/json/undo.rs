@@ -1,0 +1,139 @@
+//! Shapes of `/v1/undo` and `/v1/compact`.
+
+use super::command::KeyName;
+use super::decode;
+use super::ranges::{RangeFields, with_range};
+use super::text::{self, Encoding};
+use crate::backend::KeyRange;
+use crate::extract::scan::{LARGEST_PAGE, PAGE};
+use crate::problem::Problem;
+use copycat_extension::history::{Scope, Step, Undo, Undone};
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+with_range! {
+    /// The changes to revert: those of `index`, or all after `to`.
+    UndoRequest {
+        /// Only this key. Not together with `prefix`, `start` or `end`.
+        #[schema(min_length = 1, max_length = 4096)]
+        key: Option<String>,
+        key_encoding: Option<Encoding>,
+        /// The index whose changes are reverted.
+        index: Option<u64>,
+        /// The index of the state to return to. It needs a key or a range; an empty prefix is all.
+        to: Option<u64>,
+        /// With `to`: a change in the range after this index, such as a dry run's, is a conflict.
+        unchanged_since: Option<u64>,
+        /// True to see the effect without changing anything.
+        #[serde(default)]
+        dry_run: bool,
+        /// The most keys that a dry run names; 100 by default. It never limits the undo itself.
+        #[schema(maximum = 1000)]
+        limit: Option<u64>,
+    }
+}
+
+impl UndoRequest {
+    /// Returns the number of keys to name, if this is a dry run.
+    pub(crate) fn preview(&self) -> Result<Option<u64>, Problem> {
+        match self.limit.unwrap_or(PAGE) {
+            limit @ ..=LARGEST_PAGE => Ok(self.dry_run.then_some(limit)),
+            _ => Err(Problem::bad_request("limit", format!("give at most {LARGEST_PAGE}"))),
+        }
+    }
+
+    pub(crate) fn checked(mut self) -> Result<Undo, Problem> {
+        let bad = |field, detail| Err(Problem::bad_request(field, detail));
+        let has_range = self.prefix.is_some() || self.start.is_some() || self.end.is_some();
+        let scope = match (self.index, self.to, self.unchanged_since) {
+            (None, None, _) => return bad("index", "missing: give index, or to with a prefix"),
+            (Some(_), Some(_), _) => return bad("to", "cannot be combined with index"),
+            (Some(_), None, Some(_)) => return bad("unchanged_since", "needs to"),
+            (Some(index), None, None) => Scope::Index(index),
+            (None, ..) if !has_range && self.key.is_none() => {
+                return bad("prefix", "missing: to needs a key or a range; an empty prefix is all");
+            }
+            (None, Some(index), unchanged_since) => Scope::To { index, unchanged_since },
+        };
+        let key_encoding = self.key_encoding;
+        let range = match self.key.take() {
+            Some(_) if has_range => return bad("key", "cannot be combined with a range"),
+            Some(key) => KeyRange::of_key(decode::key_of(KeyName { key, key_encoding })?),
+            None => decode::range(self.take_range())?,
+        };
+        Ok(Undo { range, scope })
+    }
+}
+
+/// The effect of an undo on a key. An ephemeral key that has left its session is skipped.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+enum UndoAction {
+    Restore,
+    Delete,
+    Skip,
+}
+
+/// A key of a dry run.
+#[derive(Serialize, ToSchema)]
+struct UndoStep {
+    key: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    key_encoding: Option<Encoding>,
+    action: UndoAction,
+}
+
+/// The number of keys for each action of an undo.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct UndoResult {
+    /// The index of the undo, or of the state that a dry run saw.
+    index: u64,
+    dry_run: bool,
+    restored: u64,
+    deleted: u64,
+    skipped: u64,
+    /// Of a dry run: the first keys in order.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    keys: Option<Vec<UndoStep>>,
+    /// Of a dry run: true if there are further keys.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    more: Option<bool>,
+}
+
+impl UndoResult {
+    pub(crate) fn new(undone: Undone, steps: Option<&[(Vec<u8>, Step)]>, index: u64) -> Self {
+        let Undone { restored, deleted, skipped } = undone;
+        let shown = |(key, step): &(Vec<u8>, Step)| {
+            let (key, key_encoding) = text::owned(key);
+            let action = match step {
+                Step::Restore => UndoAction::Restore,
+                Step::Delete => UndoAction::Delete,
+                Step::Skip => UndoAction::Skip,
+            };
+            UndoStep { key, key_encoding, action }
+        };
+        let keys = steps.map(|steps| steps.iter().map(shown).collect());
+        let more = steps.map(|steps| (steps.len() as u64) < restored + deleted + skipped);
+        Self { index, dry_run: steps.is_some(), restored, deleted, skipped, keys, more }
+    }
+}
+
+/// The history to forget.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct CompactRequest {
+    /// The states before this index become unreadable.
+    pub(crate) index: u64,
+}
+
+/// The result of forgetting history.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct CompactResult {
+    /// The index of this command.
+    pub(crate) index: u64,
+    /// No state before this index is readable.
+    pub(crate) oldest: u64,
+}

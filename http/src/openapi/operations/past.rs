@@ -1,0 +1,57 @@
+//! The operations on the history of keys.
+
+use super::{COMMAND, JSON, OF_READ, Operation, shape};
+use crate::openapi::errors::{
+    BACKEND, BY_PATH, CONDITIONAL, JSON_BODY, LEVELLED, MISSING, NUMBERED, PAST, READ, TIMED,
+};
+use crate::routes::cluster;
+use crate::routes::past::reads;
+use serde_json::json;
+
+pub(super) fn all() -> Vec<Operation> {
+    let read = |path, id, summary, query| {
+        Operation::new("get", path, id, summary)
+            .takes(query, &["Copycat-Index"])
+            .stamped(OF_READ)
+            .fails(&[BACKEND, TIMED, READ, LEVELLED])
+    };
+    let write = |path, id, summary| {
+        Operation::new("post", path, id, summary).fails(&[BACKEND, TIMED, JSON_BODY, LEVELLED])
+    };
+    let any = json!({ "anyOf": (["HistoryExtent", "VersionPage", "IndexAtTime"].map(shape)) });
+    vec![
+        read("/v1/history", "describe_history", "The extent of the history", reads::HISTORY)
+            .about(
+                "With `time` or `age`, the index whose state was current then. With `key`, the \
+                 answer of `/v1/history/{key}`. Only the extent needs `cluster:read`.",
+            )
+            .answers(200, "The extent, the versions or the index.", vec![(JSON, any)])
+            .fails(&[PAST]),
+        read("/v1/history/{key}", "list_versions", "The versions of a key", reads::OF_KEY)
+            .about("They end with the version that the key had at the oldest readable index.")
+            .answers(200, "The versions, perhaps none.", vec![(JSON, shape("VersionPage"))])
+            .fails(&[BY_PATH]),
+        read("/v1/deleted", "list_deleted", "Removed keys that are still absent", reads::DELETED)
+            .answers(200, "The removals.", vec![(JSON, shape("VersionPage"))]),
+        read("/v1/diff", "diff", "Compares the keys at two indexes", reads::DIFF)
+            .answers(200, "The differences.", vec![(JSON, shape("DiffPage"))])
+            .fails(&[PAST]),
+        write("/v1/undo", "undo", "Reverts changes by one new, atomic write")
+            .about(
+                "With `index`, a key that has changed since is a 412, and an index without \
+                 changes a 404. With `to`, later changes are overwritten. A restored key gets its \
+                 whole TTL again. The caller needs the right to write the keys, or with `to` the \
+                 whole range.",
+            )
+            .takes(cluster::CHANGE, COMMAND)
+            .body(JSON, shape("UndoRequest"))
+            .answers(200, "The effect.", vec![(JSON, shape("UndoResult"))])
+            .stamped(&["Copycat-Event-Index", "Copycat-Consistency"])
+            .fails(&[PAST, NUMBERED, MISSING, CONDITIONAL]),
+        write("/v1/compact", "compact_history", "Forgets the states before an index")
+            .about("Their values stay on disk until each server compacts its log.")
+            .takes(cluster::CHANGE, &[])
+            .body(JSON, shape("CompactRequest"))
+            .answers(200, "Forgotten.", vec![(JSON, shape("CompactResult"))]),
+    ]
+}

@@ -1,0 +1,113 @@
+//! `/v1/undo`, `/v1/compact`, and the budget of the history.
+
+use super::{ask, problem, summary};
+use crate::app::{Acting, App};
+use crate::backend::{Caller, Consistency, Read, Reply};
+use crate::extract::caller::{Claims, is_known};
+use crate::extract::conditions;
+use crate::extract::params::Params;
+use crate::extract::value::read_json;
+use crate::json::{self, Object, undo as shapes};
+use crate::problem::Problem;
+use crate::routes::submit::{at, internal};
+use crate::routes::{cluster, stamped};
+use axum::extract::Request;
+use axum::http::StatusCode;
+use axum::response::Response;
+use copycat_extension::history::{Answer, Command, Query, Scope};
+use copycat_extension::{self as extension, Failure, LEVEL, Output};
+use copycat_protocol::access::{Need, Right};
+use std::time::Duration;
+
+fn fresh(timeout: Duration) -> Read {
+    Read { consistency: Consistency::Linearizable, index: 0, timeout }
+}
+
+/// Checks that the cluster keeps a history, by a query that the caller may make. A command would
+/// finalize the feature level, and so prevent a downgrade, even if it failed.
+pub(crate) async fn check_level(app: &App, probe: Query, timeout: Duration) -> Result<(), Problem> {
+    if app.backend.used_level() < Some(LEVEL.into()) {
+        ask(app, probe, fresh(timeout), "index").await?;
+    }
+    Ok(())
+}
+
+/// Carries out a command. `field` has the index that it names.
+async fn execute(
+    app: &App,
+    command: Command,
+    caller: Caller,
+    timeout: Duration,
+    field: &str,
+) -> Result<Reply<Output>, Problem> {
+    let (known, harmless) = (is_known(&caller), !matches!(command, Command::Undo(_)));
+    let reply = app.keys()?.execute_extended(extension::Command::History(command), caller, timeout);
+    let reply = reply.await.map_err(|failure| match failure {
+        Failure::Refused(refusal) if known => Problem::of_known_command(refusal),
+        failure => Problem::of_failure(failure, harmless),
+    })?;
+    match &reply.output {
+        Output::HistoryError(error) => Err(at(problem(error.clone(), field), &reply)),
+        _ => Ok(reply),
+    }
+}
+
+pub(crate) async fn undo(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
+    let (parts, body) = request.into_parts();
+    let params = Params::parse(parts.uri.query(), cluster::CHANGE)?;
+    let (timeout, caller) = (params.timeout()?, Claims::parse(&params, &parts.headers)?.caller()?);
+    conditions::refuse(&parts.headers, "not supported by an undo: use unchanged_since")?;
+    let body = read_json(&app.config, &parts.headers, body).await?;
+    let Object::<shapes::UndoRequest>(request) = json::parse(&body, app.config.json_depth)?;
+    let (preview, undo) = (request.preview()?, request.checked()?);
+    let (field, subject, index) = match undo.scope {
+        Scope::Index(index) => ("index", "undo", index),
+        Scope::To { index, .. } => ("to", "undo_to", index),
+    };
+    app.note(|subjects| {
+        subjects.add(subject, index.to_string().as_bytes());
+        subjects.add_need(Need::Range(&undo.range, Right::Write));
+    });
+    if let Some(limit) = preview {
+        app.note(|subjects| subjects.add("dry_run", b"true"));
+        if caller.sequence.is_some() {
+            return Err(Problem::bad_request("Copycat-Sequence", "a dry run is no command"));
+        }
+        app.check_room()?;
+        let reply = ask(&app, Query::Preview(undo, limit), fresh(timeout), field).await?;
+        let Answer::Preview(undone, steps) = &reply.output else { return Err(Problem::internal()) };
+        let body = shapes::UndoResult::new(*undone, Some(steps), reply.index);
+        return Ok(stamped(json::response(StatusCode::OK, &body), &reply));
+    }
+    check_level(&app, Query::IndexAt(u64::MAX), timeout).await?;
+    let reply = execute(&app, Command::Undo(undo), caller, timeout, field).await?;
+    let Output::Undone(undone) = reply.output else { return Err(internal()) };
+    let body = shapes::UndoResult::new(undone, None, reply.index);
+    Ok(stamped(json::response(StatusCode::OK, &body), &reply))
+}
+
+pub(crate) async fn compact(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
+    let (timeout, Object(shapes::CompactRequest { index })) = cluster::read(&app, request).await?;
+    app.note(|subjects| subjects.add("compact", index.to_string().as_bytes()));
+    check_level(&app, Query::Summary, timeout).await?;
+    let reply = execute(&app, Command::Compact(index), Caller::default(), timeout, "index").await?;
+    let oldest = summary(&app, reply.index).await.map_or(index, |summary| summary.oldest);
+    let body = shapes::CompactResult { index: reply.index, oldest };
+    Ok(stamped(json::response(StatusCode::OK, &body), &reply))
+}
+
+/// Sets the budget of the history, after a change of the other settings.
+pub(crate) async fn set_budget(
+    app: &App,
+    bytes: Option<u64>,
+    timeout: Duration,
+) -> Result<Reply<()>, Problem> {
+    let text = bytes.map_or("default".into(), |bytes| bytes.to_string());
+    app.note(|subjects| subjects.add("history_bytes", text.as_bytes()));
+    match execute(app, Command::SetBudget(bytes), Caller::default(), timeout, "body").await {
+        Ok(reply) => Ok(reply.with(())),
+        Err(problem) => Err(problem.final_for_a_repeat().with("field", "history_bytes").about(
+            "history_bytes may not be set, but the other settings are: read them, and try again",
+        )),
+    }
+}

@@ -1,0 +1,98 @@
+//! Views of this server's keys, from which a long list shows one state.
+
+use super::keys::StoreKeys;
+use crate::engine::MemberType;
+use crate::server::inbox::{Event, Inspector};
+use crate::server::port::Typed;
+use crate::store::{RangeView, Store};
+use async_channel::Sender;
+use copycat_http::{Answer, KeyRange, KeyView, Query, Read, Refusal, Scan};
+use copycat_protocol::access::Access;
+use copycat_runtime as runtime;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+/// The maximum number of views of a server, and their lifetime. A view keeps the records that are
+/// replaced meanwhile in memory. A list without a view reads the history.
+pub(super) const VIEWS: usize = 32;
+const LIFETIME: Duration = Duration::from_secs(15 * 60);
+/// The time for which a list waits for a free view, and for a server that lags or is busy.
+const PATIENCE: Duration = Duration::from_secs(3);
+const RETRY: Duration = Duration::from_millis(20);
+
+struct Frozen {
+    port: Typed<Store>,
+    /// A task owns the view, so that it expires even if the client stops reading.
+    view: Weak<RangeView>,
+    index: u64,
+    /// The roles and tokens when the view was taken.
+    access: Arc<Access>,
+    /// Dropping this ends that task.
+    _in_use: Sender<()>,
+}
+
+impl KeyView for Frozen {
+    fn index(&self) -> u64 {
+        self.index
+    }
+
+    fn scan(&self, scan: Scan) -> Option<Result<Answer, Refusal>> {
+        let view = self.view.upgrade()?;
+        Some(self.port.with_rights(&self.access, |rights| view.scan(scan, rights)))
+    }
+}
+
+impl StoreKeys {
+    /// See [`copycat_http::Keys::view`].
+    pub(super) async fn freeze(
+        &self,
+        range: KeyRange,
+        at: Option<u64>,
+        read: Read,
+    ) -> Option<Box<dyn KeyView>> {
+        self.port.view().status.member_type.filter(|&kind| kind != MemberType::Reserve)?;
+        let take = async {
+            let permit = self.views.acquire_arc().await;
+            loop {
+                match self.try_view(range.clone(), at, read).await {
+                    Some(taken) => return (permit, taken),
+                    None => runtime::sleep(RETRY).await,
+                }
+            }
+        };
+        let (permit, (view, index, access)) =
+            runtime::timeout(read.timeout.min(PATIENCE), take).await.ok()?;
+        let (owned, (in_use, unused)) = (Arc::new(view?), async_channel::bounded(1));
+        let view = Arc::downgrade(&owned);
+        drop(runtime::spawn(async move {
+            let _ = runtime::timeout(LIFETIME, unused.recv()).await;
+            // This may free millions of records.
+            runtime::compute(move || drop((owned, permit))).await;
+        }));
+        Some(Box::new(Frozen { port: self.port.clone(), view, index, access, _in_use: in_use }))
+    }
+
+    /// Returns a view, unless its state is trimmed, with its index and the current roles. Returns
+    /// `None` if this server cannot answer the read itself at the moment.
+    async fn try_view(
+        &self,
+        range: KeyRange,
+        at: Option<u64>,
+        read: Read,
+    ) -> Option<(Option<RangeView>, u64, Arc<Access>)> {
+        // This query needs no rights. A server that lags or distrusts its state forwards it.
+        let (seen, _) = self.port.look(&Query::LockDelay { session: 0 }, read).await.ok()?;
+        let least = (seen.served_by == self.port.id()).then_some(seen.index)?;
+        let event = |reply: Sender<_>| {
+            Event::InspectState(Inspector(Box::new(move |engine| {
+                let store = engine.executor::<Store>().filter(|store| store.applied() >= least);
+                drop(reply.try_send(store.map(|store| {
+                    let index = at.unwrap_or(store.applied());
+                    let view = store.machine().view(&range, index, store.applied());
+                    (view.ok(), index, store.access().clone())
+                })));
+            })))
+        };
+        self.port.hear(PATIENCE, event).await.ok()?
+    }
+}
