@@ -5,6 +5,7 @@
 //! variants. The operations here use the same log entries and requests, behind a first byte that no
 //! released operation has. Commands and outputs are stored: only add variants at the end.
 
+pub mod etcd;
 pub mod history;
 pub mod quotas;
 pub mod waits;
@@ -58,6 +59,8 @@ pub enum Command {
     EndOrphans(Host),
     /// Changes the history, or undoes a part of it.
     History(history::Command),
+    /// A write of the etcd API.
+    Etcd(etcd::Command),
 }
 
 /// The output of a [`Command`].
@@ -71,6 +74,8 @@ pub enum Output {
     Undone(history::Undone),
     /// A command on the history had no effect.
     HistoryError(history::Error),
+    /// The reply to a write of the etcd API.
+    Etcd(etcd::Reply),
 }
 
 /// A query of the store.
@@ -98,6 +103,8 @@ pub enum Query {
     HasOrphans(Host),
     /// Reads the history.
     History(history::Query),
+    /// A read of the etcd API.
+    Etcd(etcd::Query),
 }
 
 /// The answer to a [`Query`].
@@ -116,6 +123,8 @@ pub enum Answer {
     HasOrphans(bool),
     /// A part of the history.
     History(Result<history::Answer, history::Error>),
+    /// The reply to a read of the etcd API.
+    Etcd(etcd::Reply),
 }
 
 /// The reason why a command failed.

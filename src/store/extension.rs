@@ -23,7 +23,7 @@ pub(crate) fn accept(command: &[u8]) -> Option<(CompactionMode, u32)> {
         }
         Command::SetQuota(Quota::Prefix { prefix, .. }) => bounds::is_put_small(&prefix, ""),
         Command::SetQuota(Quota::Sessions { token, .. }) => token.as_deref().is_none_or(is_name),
-        Command::SetMemory { .. } => false,
+        Command::SetMemory { .. } | Command::Etcd(_) => false,
         Command::History(command) => history::accepts(&command),
     };
     is_valid.then_some((CompactionMode::Snapshot, LEVEL))
@@ -124,7 +124,7 @@ impl Extension<Store> for Extended {
             Some(Command::Wait { request, .. }) => lock_request(&request)
                 .map_or(Ok(()), |(lock, _)| rights.check(Space::Locks, &lock, Right::Write)),
             Some(Command::History(command)) => store.authorize_history(&command, rights),
-            Some(Command::SetMemory { .. }) | None => Ok(()),
+            Some(Command::SetMemory { .. } | Command::Etcd(_)) | None => Ok(()),
         }
     }
 
@@ -151,6 +151,7 @@ impl Extension<Store> for Extended {
                 store.quotas.memory = Some(bytes);
                 Output::Done
             }
+            Command::Etcd(_) => return None,
             Command::History(command) => store.apply_history(command, context),
         };
         store.trim_history(context);
@@ -179,6 +180,7 @@ impl Extension<Store> for Extended {
                 Some(answer) => Answer::History(answer),
                 None => return Ok(None),
             },
+            Query::Etcd(_) => return Ok(None),
             Query::Quotas => {
                 context.rights.check_cluster(ClusterRight::Read)?;
                 Answer::Quotas(store.usage(context))

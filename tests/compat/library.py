@@ -13,7 +13,7 @@ from facts import Fact, Facts, Json
 from signatures import Printer, variant
 
 # Items of these crates count only where another crate exports them.
-PRIVATE = {"copycat_extension", "copycat_runtime", "copycat_sim", "copycat_testkit"}
+PRIVATE = {f"copycat_{name}" for name in ("etcd", "extension", "runtime", "sim", "testkit")}
 # Programs cannot make use of these traits.
 IGNORED = {"Drop", "Freeze", "StructuralPartialEq", "TrivialClone", "UnsafeUnpin"}
 # These modules of the standard library have names that others have too, such as `Error`.
