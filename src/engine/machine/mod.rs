@@ -7,6 +7,7 @@ mod effort;
 mod executor;
 mod extension;
 mod frozen;
+mod leases;
 mod live;
 mod principals;
 mod queries;

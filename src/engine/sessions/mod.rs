@@ -75,6 +75,8 @@ pub struct Sessions {
     /// contains it.
     tally: [u64; 4],
     notes: notes::Notes,
+    /// The index of the last command that opened or renewed a session. No snapshot contains it.
+    pub(crate) renewed_by: Index,
 }
 
 /// Returns a hash that tells a repeat of a command from a different command.
@@ -195,7 +197,7 @@ impl Sessions {
         Outcome::Registered { session: index, timeout_ms }
     }
 
-    fn touch(&mut self, id: SessionId, index: Index, time: u64) {
+    pub(crate) fn touch(&mut self, id: SessionId, index: Index, time: u64) {
         let Some(session) = self.open.get_mut(&id).map(Arc::make_mut) else { return };
         self.by_deadline.remove(&(session.deadline(), id));
         (session.kept_at, session.kept_by) = (time, index);

@@ -68,11 +68,12 @@ impl Expiry {
     }
 
     /// Records an entry that is applied at this log time.
-    pub(in crate::consensus) fn note_applied(&mut self, entry: &EntryRef<'_>, time: u64) {
-        if time.saturating_sub(entry.time) >= LATE_MS
-            && let Some(Kind::KeepAlive | Kind::Register | Kind::Initialize) =
-                Kind::from_byte(entry.kind)
-        {
+    pub(super) fn note_applied(&mut self, entry: &EntryRef<'_>, sessions: &Sessions, time: u64) {
+        let renews = || match Kind::from_byte(entry.kind) {
+            Some(Kind::KeepAlive | Kind::Register | Kind::Initialize) => true,
+            _ => sessions.renewed_by == entry.index,
+        };
+        if time.saturating_sub(entry.time) >= LATE_MS && renews() {
             self.note_late((entry.index, entry.time));
         }
     }

@@ -41,10 +41,10 @@ impl<D: Disk> Engine<D> {
             if effort >= self.options.lent_effort {
                 return Ok(false);
             }
-            if let RoleState::Leader(leader) = &mut self.role {
-                leader.expiry.note_applied(&entry, self.clock.last().0);
-            }
             let applied = executor.apply(entry, recent.and_then(shared))?;
+            if let RoleState::Leader(leader) = &mut self.role {
+                leader.expiry.note_applied(&entry, executor.sessions(), self.clock.last().0);
+            }
             left = left.saturating_sub(bytes + applied.work.max(effort * (BYTES / GREAT_EFFORT)));
             self.note_applied(bytes, &applied);
             self.answer_commands(applied);

@@ -1,0 +1,50 @@
+//! Sessions that a command opens, renews and ends. They expire like any other. Only the store has
+//! such commands, so this interface is internal.
+
+use super::Context;
+use crate::sessions::{EndReason, Register, Unregister};
+use copycat_protocol::SessionId;
+
+impl<E> Context<E> {
+    /// Returns the number of open sessions of the current command's token.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn own_sessions(&self) -> u64 {
+        self.principals.open_sessions(self.token, &self.sessions)
+    }
+
+    /// Opens a session for the current command's token, without a callback. Returns `None` if the
+    /// cluster has reached its limit, or this entry has already opened one.
+    #[doc(hidden)]
+    pub fn open_session(&mut self, name: String, timeout_ms: u64) -> Option<SessionId> {
+        let (session, settings) = (self.index(), self.settings.unwrap_or_default());
+        if self.sessions.len() as u64 >= settings.sessions || self.is_open(session) {
+            return None;
+        }
+        let limits = settings.session_limits;
+        let register =
+            Register { timeout_ms, name, key: None, limits, window_ms: 0, lock_delay_ms: 0 };
+        self.principals.add_session(session, self.token);
+        self.sessions.register(session, self.time(), register);
+        self.sessions.renewed_by = session;
+        self.touch_session(session);
+        Some(session)
+    }
+
+    /// Restarts the timeout of a session.
+    #[doc(hidden)]
+    pub fn renew_session(&mut self, session: SessionId) {
+        self.sessions.touch(session, self.index(), self.time());
+        self.sessions.renewed_by = self.index();
+    }
+
+    /// Ends a session without a callback. The machine must drop what the session had.
+    #[doc(hidden)]
+    pub fn end_session(&mut self, session: SessionId) {
+        let item = Unregister { session, reason: EndReason::Closed, judged_by: 0 };
+        if self.sessions.end(self.time(), &item, false, false) {
+            self.principals.remove_session(session);
+            self.touch_session(session);
+        }
+    }
+}
