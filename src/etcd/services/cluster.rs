@@ -1,0 +1,203 @@
+//! The Cluster, Maintenance, Auth and Health services.
+
+use super::context::CHECK;
+use super::errors::{self, etcd, of_refusal, unexpected};
+use super::outgoing::{JSON, response};
+use super::{Context, Incoming, Outgoing, Result};
+use crate::messages::*;
+use axum::body::Body;
+use axum::http;
+use copycat_extension::etcd::{Query, Response};
+use copycat_protocol::Refusal;
+use serde_json::json;
+use tonic::{Code, Status};
+
+/// The version of etcd whose API this is. Clients choose their features and URLs by it.
+const VERSION: &str = "3.5.16";
+const CLUSTER_VERSION: &str = "3.5.0";
+
+const GET: i32 = 0;
+const DEACTIVATE: i32 = 2;
+const NO_ALARM: i32 = 0;
+const NOSPACE: i32 = 1;
+
+const SERVING: i32 = 1;
+const NOT_SERVING: i32 = 2;
+const SERVICE_UNKNOWN: i32 = 3;
+
+pub(super) async fn members(
+    cx: &Context,
+    request: MemberListRequest,
+) -> Result<MemberListResponse> {
+    if request.linearizable {
+        let index = cx.linearizable(Query::Status).await.map_err(of_refusal)?.index;
+        cx.local(Query::Status, index).await.map_err(of_refusal)?;
+    }
+    let members = cx.call.backend.members().await.map_err(of_refusal)?;
+    let members = members.into_iter().map(|member| Member {
+        id: member.id,
+        name: format!("copycat-{}", member.id),
+        peer_urls: [member.peer_url].into_iter().filter(|url| !url.is_empty()).collect(),
+        client_urls: member.client_url.into_iter().collect(),
+        is_learner: member.is_learner,
+    });
+    Ok(MemberListResponse { header: cx.header(0), members: members.collect() })
+}
+
+/// Returns a header, the size of the data, and whether a quota or the disk is full.
+async fn usage(cx: &Context) -> Result<(Option<ResponseHeader>, i64, bool)> {
+    match cx.open(cx.serializable(Query::Status).await)? {
+        (header, Response::Status { bytes, is_full }) => {
+            Ok((header, bytes.cast_signed(), is_full || cx.standing().is_full))
+        }
+        _ => Err(unexpected()),
+    }
+}
+
+pub(super) async fn status(cx: &Context, _: Empty) -> Result<StatusResponse> {
+    let (header, bytes, is_full) = usage(cx).await?;
+    let members = cx.call.backend.members().await.map_err(of_refusal)?;
+    let standing = cx.standing();
+    let no_leader = standing.leader.is_none().then(|| errors::no_leader().message().to_owned());
+    let no_space = is_full.then(|| format!("memberID:{} alarm:NOSPACE ", standing.id));
+    // etcd's database is never empty, and tools divide by its size.
+    let bytes = bytes.max(1);
+    Ok(StatusResponse {
+        header,
+        version: VERSION.into(),
+        db_size: bytes,
+        leader: standing.leader.unwrap_or_default(),
+        raft_index: standing.commit,
+        raft_term: standing.term,
+        raft_applied_index: standing.applied,
+        errors: no_leader.into_iter().chain(no_space).collect(),
+        db_size_in_use: bytes,
+        is_learner: members.iter().any(|member| member.id == standing.id && member.is_learner),
+    })
+}
+
+/// Lists the alarms. NOSPACE follows from the data, so a client can neither raise nor disarm it.
+pub(super) async fn alarm(cx: &Context, request: AlarmRequest) -> Result<AlarmResponse> {
+    let (header, _, is_full) = usage(cx).await?;
+    let alarms = match (request.action, request.alarm) {
+        (GET, NO_ALARM | NOSPACE) if is_full => {
+            vec![AlarmMember { member_id: cx.standing().id, alarm: NOSPACE }]
+        }
+        (GET, _) | (_, NO_ALARM) => Vec::new(),
+        (DEACTIVATE, alarm) if alarm != NOSPACE || !is_full => Vec::new(),
+        _ => return Err(errors::replaced_by("quota set")),
+    };
+    Ok(AlarmResponse { header, alarms })
+}
+
+pub(super) async fn move_leader(
+    cx: &Context,
+    request: MoveLeaderRequest,
+) -> Result<HeaderResponse> {
+    let standing = cx.standing();
+    if standing.leader != Some(standing.id) {
+        return Err(etcd(Code::FailedPrecondition, "not leader"));
+    }
+    match cx.call.backend.transfer(request.target_id, cx.timeout()).await {
+        Ok(()) => Ok(HeaderResponse::default()),
+        Err(Refusal::Configuration(_)) => {
+            Err(etcd(Code::FailedPrecondition, "bad leader transferee"))
+        }
+        Err(refusal) => Err(of_refusal(refusal)),
+    }
+}
+
+/// Has no effect, because a server compacts its files by itself.
+pub(super) async fn defragment(_: &Context, _: Empty) -> Result<HeaderResponse> {
+    Ok(HeaderResponse::default())
+}
+
+/// Returns a header for a caller who may not be allowed to learn the revision.
+async fn public_header(cx: &Context) -> Option<ResponseHeader> {
+    cx.header(cx.local(Query::Status, 0).await.map_or(0, |answer| answer.revision))
+}
+
+/// Takes a token as the password, and ignores the name.
+pub(super) async fn authenticate(
+    cx: &Context,
+    AuthenticateRequest { password: token, .. }: AuthenticateRequest,
+) -> Result<AuthenticateResponse> {
+    match cx.call.backend.authenticate(&token).await {
+        Ok(true) => Ok(AuthenticateResponse { header: public_header(cx).await, token }),
+        Ok(false) => Err(etcd(Code::FailedPrecondition, "authentication is not enabled")),
+        Err(Refusal::Access(_)) => {
+            Err(etcd(Code::InvalidArgument, "authentication failed, invalid user ID or password"))
+        }
+        Err(refusal) => Err(of_refusal(refusal)),
+    }
+}
+
+pub(super) async fn auth_status(cx: &Context, _: Empty) -> Result<AuthStatusResponse> {
+    let enabled = match cx.call.backend.authenticate("").await {
+        Err(Refusal::Access(_)) => true,
+        other => other.map_err(of_refusal)?,
+    };
+    Ok(AuthStatusResponse { header: public_header(cx).await, enabled, auth_revision: 1 })
+}
+
+fn serving(cx: &Context, request: &HealthCheckRequest) -> i32 {
+    match (request.service.is_empty(), cx.standing().is_cut_off) {
+        (false, _) => SERVICE_UNKNOWN,
+        (true, true) => NOT_SERVING,
+        (true, false) => SERVING,
+    }
+}
+
+pub(super) async fn check_health(
+    cx: &Context,
+    request: HealthCheckRequest,
+) -> Result<HealthCheckResponse> {
+    match serving(cx, &request) {
+        SERVICE_UNKNOWN => Err(Status::not_found("unknown service")),
+        status => Ok(HealthCheckResponse { status }),
+    }
+}
+
+pub(super) async fn watch_health(
+    cx: Context,
+    mut input: Incoming,
+    mut output: Outgoing,
+) -> Result<()> {
+    let (mut request, mut last) = (input.only::<HealthCheckRequest>().await?, None);
+    // The call needs no token, so it must not keep a long request in the budget.
+    request.service = request.service.chars().take(1).collect();
+    drop(input);
+    loop {
+        let status = serving(&cx, &request);
+        if last.replace(status) != Some(status) {
+            output.send(&HealthCheckResponse { status }).await;
+        }
+        copycat_runtime::sleep(CHECK).await;
+    }
+}
+
+pub(super) fn version() -> http::Response<Body> {
+    let versions = json!({"etcdserver": VERSION, "etcdcluster": CLUSTER_VERSION});
+    response(Code::Ok, JSON, versions.to_string())
+}
+
+pub(super) async fn health(cx: &Context, query: &str) -> http::Response<Body> {
+    let has = |parameter: &str| query.split('&').any(|one| one == parameter);
+    let standing = cx.standing();
+    let is_full = usage(cx).await.map_or(standing.is_full, |(_, _, is_full)| is_full);
+    let (code, reason) = if is_full && !has("exclude=NOSPACE") {
+        (Code::Unavailable, "ALARM NOSPACE")
+    } else if !standing.is_ready && !has("serializable=true") {
+        (Code::Unavailable, "RAFT NO LEADER")
+    } else {
+        (Code::Ok, "")
+    };
+    let health = json!({"health": reason.is_empty().to_string(), "reason": reason});
+    response(code, JSON, health.to_string())
+}
+
+/// Answers `/readyz` or `/livez`.
+pub(super) fn probe(is_ok: bool) -> http::Response<Body> {
+    let (code, text) = if is_ok { (Code::Ok, "ok\n") } else { (Code::Unavailable, "not ready\n") };
+    response(code, "text/plain; charset=utf-8", text)
+}

@@ -1,0 +1,250 @@
+//! The state of a call, and its access to the store.
+
+use super::errors::{self, is_transient, of_error, of_refusal};
+use super::{Method, Protocol, Result};
+use crate::messages::ResponseHeader;
+use crate::{Backend, Standing};
+use axum::http::HeaderMap;
+use copycat_extension::etcd::{self, Command, Query, Response};
+use copycat_protocol::{Consistency, Index, Read, Refusal, Reply};
+use copycat_runtime::budget::{Budget, Share};
+use copycat_runtime::{sleep, timeout};
+use futures_lite::{FutureExt, future};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::time::{Duration, Instant};
+use tonic::Status;
+
+/// The maximum time of one command or query, as in etcd.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(7);
+/// The pause before a retry.
+pub(super) const PAUSE: Duration = Duration::from_millis(100);
+/// The interval at which a stream checks the state of its server.
+pub(super) const CHECK: Duration = Duration::from_millis(500);
+/// The memory of all watches, observers and waiters for locks. Further ones are refused.
+const WATCHES_BYTES: usize = 64 << 20;
+/// The memory that each of them counts as, besides its keys.
+const WATCH_BYTES: usize = 1024;
+
+/// The resources that the listener provides for a request.
+#[derive(Clone)]
+pub struct Call {
+    /// The server, with the caller's rights.
+    pub backend: Arc<dyn Backend>,
+    /// The state of the listener's services.
+    pub shared: Arc<Shared>,
+    /// The memory for requests.
+    pub requests: Budget,
+    /// The memory for responses.
+    pub replies: Budget,
+}
+
+/// The state that all calls of a listener share.
+#[derive(Debug)]
+pub struct Shared {
+    pub(super) progress_interval: Duration,
+    watches: AtomicUsize,
+    memory: Budget,
+    /// The highest index of a reply. A follower may pass one on before it has applied that index.
+    replied: AtomicU64,
+}
+
+impl Shared {
+    /// Creates the state. Idle watches that ask for progress get it at this interval.
+    #[must_use]
+    pub fn new(progress_interval: Duration) -> Self {
+        let memory = Budget::new(WATCHES_BYTES);
+        Self { progress_interval, watches: 0.into(), memory, replied: 0.into() }
+    }
+
+    /// Returns the number of watches, observers and waiters for locks.
+    pub fn watches(&self) -> usize {
+        self.watches.load(Relaxed)
+    }
+
+    /// Admits one more of them, whose keys have this size.
+    pub(super) fn admit(self: &Arc<Self>, key_bytes: usize) -> Result<Slot> {
+        // The stream, its wait and the server each have a copy of the keys.
+        let bytes = WATCH_BYTES + 3 * key_bytes;
+        if !self.memory.has_room(bytes) {
+            return Err(errors::overloaded());
+        }
+        let mut share = self.memory.share();
+        share.add(bytes);
+        self.watches.fetch_add(1, Relaxed);
+        Ok(Slot { shared: self.clone(), _share: share })
+    }
+}
+
+impl Default for Shared {
+    fn default() -> Self {
+        Self::new(Duration::from_secs(5))
+    }
+}
+
+/// An admission, which ends when it is dropped.
+pub(super) struct Slot {
+    shared: Arc<Shared>,
+    _share: Share,
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        self.shared.watches.fetch_sub(1, Relaxed);
+    }
+}
+
+/// A reply of the store.
+pub(super) struct Answer {
+    /// The index of the command, or of the state that answered the query.
+    pub(super) index: Index,
+    pub(super) revision: i64,
+    pub(super) result: Result<Response, etcd::Error>,
+}
+
+/// One call.
+#[derive(Clone)]
+pub(super) struct Context {
+    pub(super) call: Call,
+    pub(super) protocol: Protocol,
+    pub(super) method: Method,
+    deadline: Option<Instant>,
+    needs_leader: bool,
+}
+
+impl Context {
+    pub(super) fn new(
+        call: Call,
+        protocol: Protocol,
+        method: Method,
+        headers: &HeaderMap,
+    ) -> Result<Self> {
+        let name = if protocol == Protocol::Grpc { "hasleader" } else { "grpc-metadata-hasleader" };
+        let needs_leader = headers.get(name).is_some_and(|value| value == "true");
+        if needs_leader && call.backend.standing().leader.is_none() {
+            return Err(errors::no_leader());
+        }
+        let time = headers.get("grpc-timeout").map(|value| parse_timeout(value.to_str().ok()?));
+        let deadline = match time {
+            Some(None) => return Err(Status::invalid_argument("malformed grpc-timeout")),
+            Some(Some(time)) => Instant::now().checked_add(time),
+            None => None,
+        };
+        Ok(Self { call, protocol, method, deadline, needs_leader })
+    }
+
+    /// Returns a context for work that outlives the call.
+    pub(super) fn detached(&self) -> Self {
+        Self { deadline: None, ..self.clone() }
+    }
+
+    pub(super) fn standing(&self) -> Standing {
+        self.call.backend.standing()
+    }
+
+    pub(super) fn header(&self, revision: i64) -> Option<ResponseHeader> {
+        let Standing { cluster, id, term, .. } = self.standing();
+        Some(ResponseHeader { cluster_id: cluster, member_id: id, revision, raft_term: term })
+    }
+
+    fn time_left(&self) -> Option<Duration> {
+        self.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()))
+    }
+
+    /// Returns the time that the next command or query may take.
+    pub(super) fn timeout(&self) -> Duration {
+        self.time_left().map_or(TIMEOUT, |left| left.min(TIMEOUT))
+    }
+
+    /// Runs a long call until its deadline, or until it has lost the leader that it requires.
+    pub(super) async fn supervise<T>(&self, work: impl Future<Output = Result<T>>) -> Result<T> {
+        let work = work.or(async {
+            if !self.needs_leader {
+                return future::pending().await;
+            }
+            loop {
+                sleep(CHECK).await;
+                if self.standing().is_cut_off {
+                    return Err(errors::no_leader());
+                }
+            }
+        });
+        let Some(left) = self.time_left() else { return work.await };
+        let late = |_| Status::deadline_exceeded("context deadline exceeded");
+        timeout(left, work).await.map_err(late)?
+    }
+
+    pub(super) async fn execute(&self, command: Command) -> Result<Answer, Refusal> {
+        Ok(self.note(self.call.backend.execute(command, self.timeout()).await?))
+    }
+
+    pub(super) async fn linearizable(&self, query: Query) -> Result<Answer, Refusal> {
+        self.query(query, Consistency::Linearizable, 0).await
+    }
+
+    /// Reads this server's state, at an index or later.
+    pub(super) async fn local(&self, query: Query, index: Index) -> Result<Answer, Refusal> {
+        self.query(query, Consistency::Sequential, index).await
+    }
+
+    /// Reads this server's state. While it has a leader, that includes all writes that it has
+    /// acknowledged, as in etcd.
+    pub(super) async fn serializable(&self, query: Query) -> Result<Answer, Refusal> {
+        let index = self.standing().leader.map_or(0, |_| self.call.shared.replied.load(Relaxed));
+        self.local(query, index).await
+    }
+
+    async fn query(
+        &self,
+        query: Query,
+        consistency: Consistency,
+        index: Index,
+    ) -> Result<Answer, Refusal> {
+        let read = Read { consistency, index, timeout: self.timeout() };
+        Ok(self.note(self.call.backend.query(query, read).await?))
+    }
+
+    fn note(&self, reply: Reply<etcd::Reply>) -> Answer {
+        self.call.shared.replied.fetch_max(reply.index, Relaxed);
+        Answer { index: reply.index, revision: reply.output.revision, result: reply.output.result }
+    }
+
+    /// Splits an answer into its header and its response, or returns its error.
+    pub(super) fn open(
+        &self,
+        answer: Result<Answer, Refusal>,
+    ) -> Result<(Option<ResponseHeader>, Response)> {
+        let answer = answer.map_err(of_refusal)?;
+        Ok((self.header(answer.revision), answer.result.map_err(of_error)?))
+    }
+}
+
+/// Retries an idempotent request after transient refusals, for about this long.
+pub(super) async fn retry<T, F: Future<Output = Result<T, Refusal>>>(
+    limit: Duration,
+    attempt: impl Fn() -> F,
+) -> Result<T, Refusal> {
+    let begun = Instant::now();
+    loop {
+        match attempt().await {
+            Err(refusal) if is_transient(&refusal) && begun.elapsed() < limit => {}
+            result => return result,
+        }
+        sleep(PAUSE).await;
+    }
+}
+
+fn parse_timeout(text: &str) -> Option<Duration> {
+    let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
+    let unit = match unit {
+        "H" => Duration::from_secs(3600),
+        "M" => Duration::from_secs(60),
+        "S" => Duration::from_secs(1),
+        "m" => Duration::from_millis(1),
+        "u" => Duration::from_micros(1),
+        "n" => Duration::from_nanos(1),
+        _ => return None,
+    };
+    unit.checked_mul(number.parse().ok()?)
+}

@@ -1,0 +1,174 @@
+//! The KV service.
+
+use super::errors::{self, of_error, unexpected};
+use super::{Context, Result};
+use crate::messages::*;
+use copycat_extension::etcd::{
+    self, Command, Error, Keys, Operation, Outcome, Query, Relation, Response, SortOrder,
+    SortTarget, Target,
+};
+use tonic::{Code, Status};
+
+pub(super) async fn range(cx: &Context, request: RangeRequest) -> Result<RangeResponse> {
+    let is_serializable = request.serializable;
+    run(cx, of_range(request)?, is_serializable).await?.response_range.ok_or_else(unexpected)
+}
+
+pub(super) async fn put(cx: &Context, request: PutRequest) -> Result<PutResponse> {
+    run(cx, of_put(request), false).await?.response_put.ok_or_else(unexpected)
+}
+
+pub(super) async fn delete(
+    cx: &Context,
+    request: DeleteRangeRequest,
+) -> Result<DeleteRangeResponse> {
+    run(cx, of_delete(request), false).await?.response_delete_range.ok_or_else(unexpected)
+}
+
+pub(super) async fn txn(cx: &Context, request: TxnRequest) -> Result<TxnResponse> {
+    let operations = || request.success.iter().chain(&request.failure);
+    let is_serializable = operations().next().is_some()
+        && operations().all(|one| one.request_range.as_ref().is_some_and(|one| one.serializable));
+    run(cx, of_txn(request)?, is_serializable).await?.response_txn.ok_or_else(unexpected)
+}
+
+pub(super) async fn compact(cx: &Context, request: CompactionRequest) -> Result<HeaderResponse> {
+    let (header, _) = cx.open(cx.execute(Command::Compact(request.revision)).await)?;
+    Ok(HeaderResponse { header })
+}
+
+/// Carries out an operation as one command or query.
+pub(super) async fn run(
+    cx: &Context,
+    operation: Operation,
+    is_serializable: bool,
+) -> Result<ResponseOp> {
+    operation.validate().map_err(of_error)?;
+    let answer = match (operation.is_read_only(), is_serializable) {
+        (true, true) => cx.serializable(Query::Kv(operation)).await,
+        (true, false) => cx.linearizable(Query::Kv(operation)).await,
+        (false, _) => cx.execute(Command::Kv(operation)).await,
+    };
+    let (header, Response::Kv(outcome)) = cx.open(answer)? else { return Err(unexpected()) };
+    Ok(of_outcome(outcome, header))
+}
+
+fn of_range(request: RangeRequest) -> Result<Operation> {
+    let invalid = || errors::etcd(Code::InvalidArgument, "invalid sort option");
+    Ok(Operation::Range(etcd::Range {
+        keys: Keys { key: request.key, range_end: request.range_end },
+        limit: request.limit,
+        revision: request.revision,
+        sort_order: match request.sort_order {
+            0 => SortOrder::None,
+            1 => SortOrder::Ascend,
+            2 => SortOrder::Descend,
+            _ => return Err(invalid()),
+        },
+        sort_target: match request.sort_target {
+            0 => SortTarget::Key,
+            1 => SortTarget::Version,
+            2 => SortTarget::Create,
+            3 => SortTarget::Mod,
+            4 => SortTarget::Value,
+            _ => return Err(invalid()),
+        },
+        keys_only: request.keys_only,
+        count_only: request.count_only,
+        min_mod_revision: request.min_mod_revision,
+        max_mod_revision: request.max_mod_revision,
+        min_create_revision: request.min_create_revision,
+        max_create_revision: request.max_create_revision,
+    }))
+}
+
+fn of_put(request: PutRequest) -> Operation {
+    let PutRequest { key, value, lease, prev_kv, ignore_value, ignore_lease } = request;
+    Operation::Put(etcd::Put { key, value, lease, prev_kv, ignore_value, ignore_lease })
+}
+
+fn of_delete(request: DeleteRangeRequest) -> Operation {
+    let DeleteRangeRequest { key, range_end, prev_kv } = request;
+    Operation::Delete { keys: Keys { key, range_end }, prev_kv }
+}
+
+fn of_txn(request: TxnRequest) -> Result<Operation> {
+    Ok(Operation::Txn {
+        compare: request.compare.into_iter().map(of_compare).collect::<Result<_>>()?,
+        success: request.success.into_iter().map(of_operation).collect::<Result<_>>()?,
+        failure: request.failure.into_iter().map(of_operation).collect::<Result<_>>()?,
+    })
+}
+
+fn of_operation(one: RequestOp) -> Result<Operation> {
+    match (one.request_range, one.request_put, one.request_delete_range, one.request_txn) {
+        (Some(range), None, None, None) => of_range(range),
+        (None, Some(put), None, None) => Ok(of_put(put)),
+        (None, None, Some(delete), None) => Ok(of_delete(delete)),
+        (None, None, None, Some(txn)) => of_txn(txn),
+        (None, None, None, None) => Err(of_error(Error::KeyNotFound)),
+        _ => Err(Status::invalid_argument("copycat: an operation has more than one request")),
+    }
+}
+
+fn of_compare(compare: Compare) -> Result<etcd::Compare> {
+    Ok(etcd::Compare {
+        keys: Keys { key: compare.key, range_end: compare.range_end },
+        result: match compare.result {
+            0 => Relation::Equal,
+            1 => Relation::Greater,
+            2 => Relation::Less,
+            3 => Relation::NotEqual,
+            _ => return Err(Status::invalid_argument("copycat: invalid compare result")),
+        },
+        target: match compare.target {
+            0 => Target::Version(compare.version.unwrap_or_default()),
+            1 => Target::Create(compare.create_revision.unwrap_or_default()),
+            2 => Target::Mod(compare.mod_revision.unwrap_or_default()),
+            3 => Target::Value(compare.value.unwrap_or_default()),
+            4 => Target::Lease(compare.lease.unwrap_or_default()),
+            _ => return Err(Status::invalid_argument("copycat: invalid compare target")),
+        },
+    })
+}
+
+/// Converts an outcome. Only the outermost response has a whole header.
+fn of_outcome(outcome: Outcome, outermost: Option<ResponseHeader>) -> ResponseOp {
+    let header = |revision| outermost.or(Some(ResponseHeader { revision, ..Default::default() }));
+    let convert = |kvs: Vec<etcd::KeyValue>| kvs.into_iter().map(Into::into).collect();
+    let mut response = ResponseOp::default();
+    match outcome {
+        Outcome::Range { revision, kvs, more, count } => {
+            let (header, kvs) = (header(revision), convert(kvs));
+            response.response_range = Some(RangeResponse { header, kvs, more, count });
+        }
+        Outcome::Put { revision, prev_kv } => {
+            let (header, prev_kv) = (header(revision), prev_kv.map(Into::into));
+            response.response_put = Some(PutResponse { header, prev_kv });
+        }
+        Outcome::Delete { revision, deleted, prev_kvs } => {
+            let (header, prev_kvs) = (header(revision), convert(prev_kvs));
+            response.response_delete_range =
+                Some(DeleteRangeResponse { header, deleted, prev_kvs });
+        }
+        Outcome::Txn { succeeded, responses } => {
+            let responses = responses.into_iter().map(|one| of_outcome(one, None)).collect();
+            response.response_txn = Some(TxnResponse { header: header(0), succeeded, responses });
+        }
+    }
+    response
+}
+
+impl From<etcd::KeyValue> for KeyValue {
+    fn from(kv: etcd::KeyValue) -> Self {
+        let etcd::KeyValue { key, create_revision, mod_revision, version, value, lease } = kv;
+        Self { key, create_revision, mod_revision, version, value, lease }
+    }
+}
+
+impl From<etcd::Event> for Event {
+    fn from(event: etcd::Event) -> Self {
+        let etcd::Event { is_delete, kv, prev_kv } = event;
+        Self { r#type: is_delete.into(), kv: Some(kv.into()), prev_kv: prev_kv.map(Into::into) }
+    }
+}
