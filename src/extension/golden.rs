@@ -51,3 +51,64 @@ fn history_commands_keep_their_bytes() {
     let conflict = Output::HistoryError(Error::Conflict { key: vec![7], index: 8 });
     assert_eq!(encode(&conflict), [0xf0, 3, 4, 1, 7, 8]);
 }
+
+#[test]
+fn etcd_commands_keep_their_bytes() {
+    use crate::etcd::{Command as Etcd, *};
+    let keys = || Keys { key: vec![7], range_end: vec![8] };
+    let put = Put { key: vec![7], value: vec![8], lease: 3, prev_kv: true, ..Put::default() };
+    let range = Range {
+        keys: keys(),
+        limit: 1,
+        revision: 2,
+        sort_order: SortOrder::Descend,
+        sort_target: SortTarget::Value,
+        keys_only: true,
+        count_only: false,
+        min_mod_revision: 3,
+        max_mod_revision: 4,
+        min_create_revision: 5,
+        max_create_revision: 6,
+    };
+    let txn = Operation::Txn {
+        compare: vec![Compare { keys: keys(), result: Relation::Less, target: Target::Lease(3) }],
+        success: Vec::new(),
+        failure: vec![Operation::Delete { keys: keys(), prev_kv: true }],
+    };
+    for (command, bytes) in [
+        (Etcd::Kv(Operation::Put(put)), &[0, 1, 1, 7, 1, 8, 6, 1, 0, 0][..]),
+        (Etcd::Kv(Operation::Range(range)), &[0, 0, 1, 7, 1, 8, 2, 4, 2, 4, 1, 0, 6, 8, 10, 12]),
+        (Etcd::Kv(txn), &[0, 3, 1, 1, 7, 1, 8, 2, 4, 6, 0, 1, 2, 1, 7, 1, 8, 1]),
+        (Etcd::Compact(3), &[1, 6]),
+        (Etcd::Grant { id: -1, ttl: 3 }, &[2, 1, 6]),
+        (Etcd::Revoke(3), &[3, 6]),
+        (Etcd::KeepAlive(3), &[4, 6]),
+    ] {
+        assert_eq!(encode(&crate::Command::Etcd(command)), [&[0xf0, 6], bytes].concat());
+    }
+}
+
+#[test]
+fn etcd_replies_keep_their_bytes() {
+    use crate::etcd::{Error, KeyValue, Outcome, Reply, Response};
+    let (key, value) = (vec![7], vec![8]);
+    let kvs =
+        vec![KeyValue { key, create_revision: 1, mod_revision: 2, version: 3, value, lease: 4 }];
+    let range = Outcome::Range { revision: 2, kvs, more: true, count: 3 };
+    let responses = vec![
+        Outcome::Put { revision: 2, prev_kv: None },
+        Outcome::Delete { revision: 2, deleted: 3, prev_kvs: Vec::new() },
+    ];
+    let txn = Outcome::Txn { succeeded: true, responses };
+    for (result, bytes) in [
+        (Ok(Response::Done), &[0, 0][..]),
+        (Ok(Response::Kv(range)), &[0, 1, 0, 4, 1, 1, 7, 2, 4, 6, 1, 8, 8, 1, 6]),
+        (Ok(Response::Kv(txn)), &[0, 1, 3, 1, 2, 1, 4, 0, 2, 4, 6, 0]),
+        (Ok(Response::Lease { id: 3, ttl: 4 }), &[0, 2, 6, 8]),
+        (Err(Error::Compacted { oldest: 3 }), &[1, 0, 6]),
+        (Err(Error::TooManyKeys), &[1, 15]),
+    ] {
+        let output = Output::Etcd(Reply { revision: 1, result });
+        assert_eq!(encode(&output), [&[0xf0, 4, 2], bytes].concat());
+    }
+}

@@ -19,7 +19,7 @@ const COUNTED: u64 = 64;
 const LISTED: u64 = 8;
 
 /// Returns the effort of copying a record into an answer.
-fn of_read(record: &Record) -> u64 {
+pub(super) fn of_read(record: &Record) -> u64 {
     1 + record.value().len() as u64 / 1024
 }
 
@@ -174,7 +174,7 @@ impl Store {
         self.of_key(key) + self.defrag.0.copies(self.keys.len())
     }
 
-    fn of_range(&self, range: &KeyRange, limit: u64) -> u64 {
+    pub(super) fn of_range(&self, range: &KeyRange, limit: u64) -> u64 {
         let records = (0..limit).zip(list::within(&self.keys, range));
         1 + total_effort(records.map(|(_, record)| self.of_delete(record.key())))
     }

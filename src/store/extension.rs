@@ -1,8 +1,9 @@
 //! The dispatch of the operations in [`copycat_extension`].
 
+use crate::etcd::PlainPut;
 use crate::history::operations as history;
 use crate::locks::hosts::lock_request;
-use crate::{Context, Event, Store, bounds};
+use crate::{Context, Event, Store, bounds, etcd};
 use copycat_engine::machine::{
     Commit, CompactionMode, Extension, GREAT_EFFORT, QueryContext, Task, Upkeep,
 };
@@ -14,6 +15,9 @@ use copycat_protocol::audit::Subjects;
 
 /// Returns the compaction mode and the feature level of a command, if clients may send it.
 pub(crate) fn accept(command: &[u8]) -> Option<(CompactionMode, u32)> {
+    if PlainPut::of(command).is_some() {
+        return Some((CompactionMode::Release, LEVEL));
+    }
     let is_valid = match decode(command)? {
         Command::SetQuota(Quota::Bytes(_)) | Command::EndWait { .. } | Command::EndOrphans(_) => {
             true
@@ -23,7 +27,8 @@ pub(crate) fn accept(command: &[u8]) -> Option<(CompactionMode, u32)> {
         }
         Command::SetQuota(Quota::Prefix { prefix, .. }) => bounds::is_put_small(&prefix, ""),
         Command::SetQuota(Quota::Sessions { token, .. }) => token.as_deref().is_none_or(is_name),
-        Command::SetMemory { .. } | Command::Etcd(_) => false,
+        Command::SetMemory { .. } => false,
+        Command::Etcd(command) => return Some((etcd::accept(&command)?, LEVEL)),
         Command::History(command) => history::accepts(&command),
     };
     is_valid.then_some((CompactionMode::Snapshot, LEVEL))
@@ -31,6 +36,9 @@ pub(crate) fn accept(command: &[u8]) -> Option<(CompactionMode, u32)> {
 
 /// Estimates the cost of a command.
 pub(crate) fn effort(store: &Store, command: &[u8]) -> u64 {
+    if let Some(put) = PlainPut::of(command) {
+        return store.of_key(put.key);
+    }
     match decode(command) {
         // It counts the keys with its prefix.
         Some(Command::SetQuota(Quota::Prefix { .. })) => GREAT_EFFORT.min(store.len() as u64),
@@ -40,6 +48,7 @@ pub(crate) fn effort(store: &Store, command: &[u8]) -> u64 {
         Some(Command::EndWait { lock, .. }) => store.of_release(&lock),
         Some(Command::EndOrphans(_)) => store.waiting.len() as u64,
         Some(Command::History(command)) => store.effort_of_history(&command),
+        Some(Command::Etcd(command)) => store.effort_of_etcd(&command),
         _ => 1,
     }
 }
@@ -48,6 +57,7 @@ pub(crate) fn effort(store: &Store, command: &[u8]) -> u64 {
 pub(crate) fn query_effort(store: &Store, query: &[u8]) -> u64 {
     match decode(query) {
         Some(Query::History(query)) => store.effort_of_history_query(query),
+        Some(Query::Etcd(query)) => store.effort_of_etcd_query(&query),
         _ => 1,
     }
 }
@@ -61,7 +71,7 @@ impl Extension<Store> for Extended {
     }
 
     fn is_command(&self, command: &[u8]) -> bool {
-        decode::<Command>(command).is_some()
+        PlainPut::of(command).is_some() || decode::<Command>(command).is_some()
     }
 
     fn is_query(&self, query: &[u8]) -> bool {
@@ -73,6 +83,7 @@ impl Extension<Store> for Extended {
             // An operator must be able to stop the client that fills the disk.
             Some(Command::SetQuota(_) | Command::EndWait { .. } | Command::EndOrphans(_)) => true,
             Some(Command::History(command)) => history::frees(&command),
+            Some(Command::Etcd(command)) => etcd::frees(&command),
             _ => false,
         }
     }
@@ -89,6 +100,7 @@ impl Extension<Store> for Extended {
             }
             Some(Command::EndWait { lock, .. }) => subjects.add("lock", &lock),
             Some(Command::History(command)) => history::add_subjects(&command, subjects),
+            Some(Command::Etcd(command)) => command.add_subjects(subjects),
             _ => {}
         }
     }
@@ -96,8 +108,11 @@ impl Extension<Store> for Extended {
     fn add_query_subjects(&self, query: &[u8], subjects: &mut Subjects) {
         if let Some(query) = crate::decode_operation(query) {
             crate::access::add_subjects(&query, subjects);
-        } else if let Some(Query::History(query)) = decode(query) {
-            history::add_query_subjects(&query, subjects);
+        }
+        match decode(query) {
+            Some(Query::History(query)) => history::add_query_subjects(&query, subjects),
+            Some(Query::Etcd(query)) => query.add_subjects(subjects),
+            _ => {}
         }
     }
 
@@ -124,7 +139,8 @@ impl Extension<Store> for Extended {
             Some(Command::Wait { request, .. }) => lock_request(&request)
                 .map_or(Ok(()), |(lock, _)| rights.check(Space::Locks, &lock, Right::Write)),
             Some(Command::History(command)) => store.authorize_history(&command, rights),
-            Some(Command::SetMemory { .. } | Command::Etcd(_)) | None => Ok(()),
+            Some(Command::Etcd(command)) => store.authorize_etcd(&command, rights),
+            Some(Command::SetMemory { .. }) | None => Ok(()),
         }
     }
 
@@ -134,6 +150,9 @@ impl Extension<Store> for Extended {
         commit: Commit<&[u8]>,
         context: &mut Context<Event>,
     ) -> Option<Vec<u8>> {
+        if let Some(put) = PlainPut::of(commit.operation) {
+            return Some(encode(&Output::Etcd(store.apply_plain_put(put, context))));
+        }
         let output = match decode(commit.operation)? {
             Command::SetQuota(quota) => store.quotas.set(quota, &store.keys),
             Command::Wait { ticket, request } => {
@@ -151,7 +170,7 @@ impl Extension<Store> for Extended {
                 store.quotas.memory = Some(bytes);
                 Output::Done
             }
-            Command::Etcd(_) => return None,
+            Command::Etcd(command) => Output::Etcd(store.apply_etcd(&command, context)),
             Command::History(command) => store.apply_history(command, context),
         };
         store.trim_history(context);
@@ -180,7 +199,10 @@ impl Extension<Store> for Extended {
                 Some(answer) => Answer::History(answer),
                 None => return Ok(None),
             },
-            Query::Etcd(_) => return Ok(None),
+            Query::Etcd(query) => match store.query_etcd(&query, context)? {
+                Some(reply) => Answer::Etcd(reply),
+                None => return Ok(None),
+            },
             Query::Quotas => {
                 context.rights.check_cluster(ClusterRight::Read)?;
                 Answer::Quotas(store.usage(context))

@@ -13,6 +13,7 @@ mod bounds;
 mod commands;
 mod coordination;
 mod effort;
+mod etcd;
 mod extension;
 mod history;
 mod keys;
@@ -33,6 +34,8 @@ pub use copycat_protocol::locks::{
     LockWaiter, Permits, WaiterState,
 };
 pub use copycat_protocol::ranges::{KeyRange, Scan};
+#[doc(hidden)]
+pub use etcd::EtcdView;
 pub use history::changes::{ANY_KEY, CHANGES_BYTES};
 #[doc(hidden)]
 pub use history::past::RangeView;
@@ -170,6 +173,7 @@ pub struct Store {
     /// True once feature level 5 is in use.
     is_extended: bool,
     quotas: quotas::Quotas,
+    leases: etcd::Leases,
 }
 
 impl Store {
@@ -355,7 +359,7 @@ impl StateMachine for Store {
         if let Err(why) = self.check_command(&commit.operation, commit.index, self.quotas.memory) {
             return decline(&why, context);
         }
-        self.batches.begin(commit.index, &commit.operation);
+        self.batches.begin(commit.index, keys::batches::load(&commit.operation));
         let output = self.command(commit.operation, commit.session, &mut 0, context);
         self.batches.end(commit.index);
         self.defragment();
@@ -424,6 +428,7 @@ impl StateMachine for Store {
     /// Removes everything that the session had. Its watches go first, so that it gets no events
     /// about the rest.
     fn close(&mut self, session: SessionId, context: &mut Context<Event>) {
+        self.leases.forget(session);
         let Some(Part { keys, locks, watches, .. }) = self.parts.remove(&session) else { return };
         self.unwatch_all(session, watches.values().map(|(target, _)| target));
         keys.consume(|record| {

@@ -41,6 +41,13 @@ impl Upkeep<'_> {
     /// that is asked.
     #[must_use]
     pub fn command<M: StateMachine>(&self, index: Index) -> Option<M::Command> {
-        M::Codec::decode(&(self.resolve)(index)?)
+        M::Codec::decode(&self.operation(index)?)
+    }
+
+    /// Works like [`command`](Self::command), but does not decode it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn operation(&self, index: Index) -> Option<Vec<u8>> {
+        (self.resolve)(index)
     }
 }

@@ -14,6 +14,7 @@ pub(crate) mod operations;
 pub(crate) mod past;
 pub(crate) mod removed;
 mod retention;
+mod revisions;
 pub(crate) mod snapshot;
 mod undo;
 mod versions;
@@ -119,6 +120,7 @@ struct Extent {
     /// See [`History::erasing`] and [`History::erased`].
     erasing: Option<Index>,
     erased: Index,
+    revisions: revisions::Revisions,
 }
 
 /// The latest changes.
@@ -251,6 +253,7 @@ impl Store {
         let never_had_keys = self.keys.len() == 0 && self.removed.is_empty();
         self.history = self.history.restarted(if never_had_keys { 0 } else { context.index() });
         self.history.is_replicated = true;
+        self.history.restart_revisions();
         self.history.extent.floor_time = context.time();
     }
 
@@ -294,6 +297,7 @@ impl Store {
         }
         let remover = context.author().filter(|_| kind == ChangeKind::Deleted);
         let remover = remover.map(|name| self.authors.0.named(name));
+        history.extent.revisions.latest = index;
         history.push(Kept { index, time, kind, replaced, before, after, remover });
         self.trim_history(context);
     }

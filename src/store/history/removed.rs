@@ -77,6 +77,14 @@ impl Removed {
         Self { index: gone.map(|(index, key)| (Arc::clone(key), *index)).collect(), order, floor }
     }
 
+    /// Returns the keys that were removed from an index on and are still gone, the latest first.
+    /// Returns `None` unless all of them are remembered.
+    pub(crate) fn since(&self, first: u64) -> Option<impl Iterator<Item = &[u8]>> {
+        let latest = self.order.iter().rev().take_while(move |(index, _)| *index >= first);
+        let gone = latest.map(|(_, key)| &**key).filter(|&key| self.index.contains_key(key));
+        (self.floor < first).then_some(gone)
+    }
+
     /// Forgets the removal of a key that exists again.
     pub(crate) fn forget(&mut self, key: &[u8]) {
         self.index.remove(key);

@@ -57,6 +57,7 @@ impl History {
             self.extent.floor = self.extent.floor.max(change.index);
         }
         self.extent.floor_time = change.time;
+        self.extent.revisions.lost = self.extent.revisions.lost.max(change.index);
         self.extent.dropped += 1;
     }
 

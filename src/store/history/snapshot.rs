@@ -90,6 +90,7 @@ impl Store {
         changes.into_iter().for_each(|(_, change)| self.history.push(change));
         if reader.is_restored() {
             self.history.raise_floor(reader.index());
+            self.history.restart_revisions();
         }
         Ok(())
     }

@@ -66,11 +66,17 @@ fn put_bytes(command: &Command) -> u64 {
     }
 }
 
+/// The number of a command's puts, and the size of their keys and values in bytes.
+pub(crate) type Load = (u32, u64);
+
+pub(crate) fn load(command: &Command) -> Load {
+    (puts::puts(command), put_bytes(command))
+}
+
 impl Batches {
     /// Begins the command of an entry. It counts as live until [`end`](Self::end).
-    pub(crate) fn begin(&mut self, index: u64, command: &Command) {
-        if let others @ 2.. = puts::puts(command) {
-            let all = put_bytes(command);
+    pub(crate) fn begin(&mut self, index: u64, (others, all): Load) {
+        if others > 1 {
             self.fills.insert(index, Fill { all, live: all, others });
         }
     }
@@ -147,10 +153,9 @@ impl Store {
             if read >= READ_BYTES {
                 break;
             }
-            let Some(command) = upkeep.command::<Self>(index) else { continue };
+            let carried = upkeep.operation(index).and_then(|it| puts::carried(&it, index));
+            let Some((_, puts)) = carried else { continue };
             read += self.batches.fills[&index].all;
-            let mut puts = Vec::new();
-            puts::values(command, index, &mut puts);
             let holds = |record: &Record, place| {
                 record.is_in_log() && (record.version(), record.meta().place) == (index, place)
             };

@@ -1,7 +1,8 @@
 //! The puts of a command. They are numbered from 0 in the order in which they stand in it, whether
 //! they are executed or not.
 
-use crate::{Command, Condition, Operation};
+use super::batches::{self, Load};
+use crate::{Command, Condition, Operation, decode_operation, etcd};
 use copycat_engine::machine::CompactionMode;
 use copycat_protocol::limited;
 use std::borrow::Cow;
@@ -58,10 +59,10 @@ pub(crate) fn puts(command: &Command) -> u32 {
     }
 }
 
-/// Returns the key and the value in an encoded command, if that is a [`Command::Put`]. Unlike the
+/// Returns the key and the value in an encoded command, if that is a single put. Unlike the
 /// decoding of the command, this allocates nothing, and does not check the other fields.
 pub(crate) fn single(operation: &[u8]) -> Option<(&[u8], &[u8])> {
-    let [PUT, fields @ ..] = operation else { return None };
+    let fields = operation.strip_prefix(&[PUT]).or_else(|| operation.strip_prefix(etcd::PUT))?;
     limited::take(fields).ok().map(|(put, _)| put)
 }
 
@@ -83,9 +84,25 @@ pub(crate) fn borrowed(operation: &[u8]) -> Option<(Option<Guard<'_>>, Put<'_>)>
     Some((guard, Put { key, value, content_type, ttl_ms, ephemeral, condition }))
 }
 
+/// Keys with their values.
+type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
+
+/// Returns the puts of the encoded command at an index, in the order of their numbers.
+pub(crate) fn carried(operation: &[u8], index: u64) -> Option<(Load, Pairs)> {
+    let mut pairs = Vec::new();
+    if let Some(operation) = etcd::operation_in(operation) {
+        etcd::each_put(&operation, |put| pairs.push((put.key.clone(), put.value.clone())));
+        return Some((etcd::load(&operation), pairs));
+    }
+    let command = decode_operation(operation)?;
+    let load = batches::load(&command);
+    values(command, index, &mut pairs);
+    Some((load, pairs))
+}
+
 /// Collects the key and value of each put of the command at an index, in the order of their
 /// numbers.
-pub(crate) fn values(command: Command, index: u64, to: &mut Vec<(Vec<u8>, Vec<u8>)>) {
+fn values(command: Command, index: u64, to: &mut Pairs) {
     match command {
         Command::Put { key, value, .. } => to.push((key, value)),
         Command::Create { prefix, value, .. } => {

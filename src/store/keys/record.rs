@@ -53,6 +53,10 @@ pub(crate) struct Meta {
     /// The session that the key is bound to; 0 if there is none.
     pub(crate) session: SessionId,
     pub(crate) expiry: Option<Expiry>,
+    /// The number of puts that have replaced the key's value, from feature level 5 on.
+    pub(crate) rewrites: u64,
+    /// The id of the etcd lease that the session stands for; 0 if there is none.
+    pub(crate) lease: i64,
 }
 
 impl Meta {
@@ -148,7 +152,7 @@ impl Record {
         key: &[u8],
         small: &[u8],
         content_type: &str,
-        Meta { version, created_index, in_log, place, session, expiry }: Meta,
+        Meta { version, created_index, in_log, place, session, expiry, rewrites, lease }: Meta,
         outside: Option<Arc<Outside>>,
     ) -> Self {
         let (kind, own) = match COMMON.iter().position(|&common| common == content_type) {
@@ -157,9 +161,11 @@ impl Record {
         };
         let (ttl_ms, timer) = expiry.map_or((0, 0), |expiry| (expiry.ttl_ms, expiry.timer));
         let (length, kind) = (key.len() as u64, kind as u64 * 2 + u64::from(in_log));
-        let numbers = [length, kind, version, created_index, place.into(), session, ttl_ms, timer];
+        let (place, lease) = (place.into(), lease.cast_unsigned());
+        let numbers =
+            [length, kind, version, created_index, rewrites, place, session, ttl_ms, timer, lease];
         let count = numbers.iter().rposition(|&number| number > 0).map_or(0, |last| last + 1);
-        let mut head = [0; 1 + 8 * 10];
+        let mut head = [0; 1 + 10 * 10];
         let end = numbers[..count].iter().fold(1, |at, n| at + n.encode_var(&mut head[at..]));
         head[0] = u8::try_from(end).expect("a head is short");
         Self::joined(outside, [&head[..end], key, own.as_bytes(), small])
@@ -259,9 +265,11 @@ impl Record {
     }
 
     pub(crate) fn meta(&self) -> Meta {
-        let ([_, kind, version, created_index, place, session, ttl_ms, timer], _) = self.unpacked();
+        let [_, kind, version, created_index, rewrites, place, session, ttl_ms, timer, lease] =
+            self.unpacked().0;
         let (in_log, expiry) = (kind % 2 == 1, (ttl_ms > 0).then_some(Expiry { ttl_ms, timer }));
-        Meta { version, created_index, in_log, place: narrow(place), session, expiry }
+        let (place, lease) = (narrow(place), lease.cast_signed());
+        Meta { version, created_index, in_log, place, session, expiry, rewrites, lease }
     }
 
     /// Returns the key for an answer, with or without its value.
@@ -290,7 +298,8 @@ mod tests {
         let parts = (prop::array::uniform5(number), any::<bool>(), select(vec![0, 1, u32::MAX]));
         parts.prop_map(|([version, created_index, session, ttl_ms, timer], in_log, place)| {
             let expiry = (ttl_ms > 0).then_some(Expiry { ttl_ms, timer });
-            Meta { version, created_index, in_log, place, session, expiry }
+            let (rewrites, lease) = (timer ^ version, (session ^ ttl_ms).cast_signed());
+            Meta { version, created_index, in_log, place, session, expiry, rewrites, lease }
         })
     }
 

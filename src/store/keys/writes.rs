@@ -48,7 +48,9 @@ impl Store {
             Life::Kept => there.and_then(|there| there.expiry),
         };
         let created_index = there.map_or(version, |there| there.created_index);
-        let meta = Meta { version, created_index, in_log, place, session, expiry };
+        let rewrites = there.filter(|_| self.is_extended).map_or(0, |there| there.rewrites + 1);
+        let lease = self.leases.id_of(session);
+        let meta = Meta { version, created_index, in_log, place, session, expiry, rewrites, lease };
         let author = context.author().map(|name| self.authors.0.named(name));
         let record = Record::new(key, value, content_type, meta, author);
         let change = Change::Put { record: &record, created: there.is_none() };

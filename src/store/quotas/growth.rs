@@ -284,6 +284,9 @@ impl Store {
         if self.memory() + command.len() as u64 * EXPANSION <= share_of(memory) {
             return Ok(());
         }
+        if let Some(operation) = crate::etcd::operation_in(command) {
+            return self.check_etcd(&operation, memory);
+        }
         bounds::decode(command).map_or(Ok(()), |it| self.check_command(&it, 0, Some(memory)))
     }
 }

@@ -15,6 +15,7 @@ pub(crate) mod records;
 use super::Target;
 use super::locks::{Lock, More, Wait};
 use super::{Keys, Part, Store};
+use crate::etcd::Leases;
 use crate::history::removed::{FrozenRemoved, Local, Removed};
 use crate::history::{History, snapshot::FrozenHistory};
 use crate::quotas::Quotas;
@@ -29,7 +30,7 @@ use std::mem::take;
 /// before the waits for locks. Those with a 2 end after them. From 4 on, keys have authors.
 /// Those with a 5 end with the bound on the events of an entry. With a 6, which is feature level 5,
 /// that bound is optional, and the quotas, the absences of members and the requests of each waiter
-/// follow, and then the history.
+/// follow, and then the history and the leases.
 pub(crate) const VERSION: u8 = 6;
 
 /// The store at the time of a snapshot.
@@ -45,6 +46,7 @@ pub(super) struct FrozenStore {
     last_watch: u64,
     is_extended: bool,
     quotas: Quotas,
+    leases: Leases,
     history: Option<FrozenHistory>,
     absences: BTreeMap<u64, u64>,
 }
@@ -63,6 +65,7 @@ impl FrozenStore {
             is_extended: store.is_extended,
             history: store.history.freeze(),
             quotas: store.quotas.clone(),
+            leases: store.leases.clone(),
             absences: store.absences.clone(),
         }
     }
@@ -140,6 +143,7 @@ impl Frozen for FrozenStore {
             writer.write(&(self.event_bound, &self.quotas, &self.absences));
             self.locks.values().for_each(|lock| lock.write_requests(writer));
             self.history.iter().for_each(|history| history.write(writer));
+            self.leases.write(writer);
         } else if let Some(bound) = self.event_bound {
             writer.write(&bound);
         }
@@ -219,6 +223,7 @@ pub(super) fn read(
         (store.watches.resyncs.bound, store.quotas, store.absences) = reader.read()?;
         store.read_requests(reader)?;
         store.read_history(reader)?;
+        store.leases = Leases::read(reader)?;
     } else if version == 5 {
         store.watches.resyncs.bound = Some(reader.read()?);
     }

@@ -1,11 +1,9 @@
 //! The encoding of records in a snapshot.
 
-use crate::keys::puts::{single, values};
+use crate::keys::puts::{self, single};
 use crate::keys::record::{Author, Contents};
 use crate::{Authors, Batches, Expiry, Meta, Record, Sizes, Store};
-use copycat_engine::machine::{
-    Held, SnapshotError, SnapshotReader, SnapshotWriter, TimerId, decode_operation,
-};
+use copycat_engine::machine::{Held, SnapshotError, SnapshotReader, SnapshotWriter, TimerId};
 use copycat_engine::{Payload, SessionId};
 use serde_bytes::Bytes;
 use std::borrow::Cow;
@@ -14,6 +12,8 @@ use std::mem::take;
 
 /// The version of the snapshot from which records have authors.
 const AUTHORS: u8 = 4;
+/// The version from which they end with their number of rewrites and their lease.
+const REWRITES: u8 = 6;
 
 /// A record without its value.
 type Head<'a> = (&'a str, u64, u64, SessionId, Option<(u64, TimerId)>, bool);
@@ -33,6 +33,9 @@ pub(crate) fn write(record: &Record, format: u8, writer: &mut SnapshotWriter) {
         writer.write(&Bytes::new(record.value()));
     }
     writer.write(&place);
+    if format >= REWRITES {
+        writer.write(&(meta.rewrites, meta.lease));
+    }
 }
 
 /// A record as it stands in a snapshot, without its value.
@@ -44,24 +47,26 @@ struct Stored<'a> {
 }
 
 impl<'a> Stored<'a> {
-    /// Reads a record and its value, which is empty if it is in the log. `authors` is `None` if the
-    /// snapshot has none.
+    /// Reads a record and its value, which is empty if it is in the log.
     fn read(
         reader: &mut SnapshotReader<'a>,
-        authors: Option<&mut Authors>,
+        format: u8,
+        authors: &mut Authors,
     ) -> Result<(Self, &'a [u8]), SnapshotError> {
         let (key, head): (&[u8], Head<'_>) = reader.read()?;
         let (content_type, version, created_index, session, expiry, in_log) = head;
-        let author = match authors {
-            Some(authors) => reader.read::<Option<&str>>()?.map(|name| authors.named(name)),
-            None => None,
+        let author = match format {
+            AUTHORS.. => reader.read::<Option<&str>>()?.map(|name| authors.named(name)),
+            _ => None,
         };
         if in_log && reader.read_reference()?.index() != version {
             return Err(SnapshotError::Malformed("a value is not of its key's version".into()));
         }
         let value: &[u8] = if in_log { &[] } else { reader.read()? };
         let expiry = expiry.map(|(ttl_ms, timer)| Expiry { ttl_ms, timer });
-        let meta = Meta { version, created_index, in_log, place: reader.read()?, session, expiry };
+        let place = reader.read()?;
+        let (rewrites, lease) = if format >= REWRITES { reader.read()? } else { (0, 0) };
+        let meta = Meta { version, created_index, in_log, place, session, expiry, rewrites, lease };
         Ok((Self { key, content_type, meta, author }, value))
     }
 
@@ -118,8 +123,7 @@ pub(crate) fn read(
     let (mut records, mut last) = (Vec::new(), None);
     let (mut pieces, mut tally) = (BTreeMap::<u64, Placed<Stored<'_>>>::new(), Tally::default());
     for _ in 0..count {
-        let (mut stored, value) =
-            Stored::read(reader, (format >= AUTHORS).then_some(&mut *authors))?;
+        let (mut stored, value) = Stored::read(reader, format, authors)?;
         tally.is_unsorted |= last.replace(stored.key).is_some_and(|last| last >= stored.key);
         if let Some(held) = stored.meta.held() {
             pieces.entry(held.index() / PIECE).or_default().push((records.len(), stored));
@@ -152,9 +156,9 @@ fn fetch(
         let malformed = || SnapshotError::Malformed(format!("entry {index} holds no such put"));
         let (mut only, mut carried) = (single(&operation), Vec::new());
         if only.is_none() {
-            let command = decode_operation(&operation).ok_or_else(malformed)?;
-            tally.batches.begin(index, &command);
-            values(command, index, &mut carried);
+            let (load, pairs) = puts::carried(&operation, index).ok_or_else(malformed)?;
+            tally.batches.begin(index, load);
+            carried = pairs;
         }
         for (_, (at, stored)) in same {
             let place = stored.meta.place as usize;

@@ -1,6 +1,7 @@
 //! The replicated history.
 
 mod cases;
+mod etcd;
 mod model;
 
 use crate::{Answer as KeyAnswer, Command as KeyCommand, Query as KeyQuery};

@@ -2,6 +2,9 @@
 //! revision is a log index.
 #![allow(missing_docs)]
 
+mod checks;
+mod needs;
+
 use copycat_protocol::ranges::KeyRange;
 use serde::{Deserialize, Serialize};
 
@@ -102,6 +105,8 @@ pub enum Error {
     ResponseTooLarge,
     /// The cluster does not use feature level 5.
     NotFinalized,
+    /// The operation would delete or examine too many keys.
+    TooManyKeys,
 }
 
 /// One key if `range_end` is empty, all from `key` on if it is a zero byte, or else those between.

@@ -1,0 +1,90 @@
+//! Estimates of the costs of etcd's operations.
+
+use super::ranges::{reads_all, select};
+use crate::Store;
+use crate::effort::of_read;
+use copycat_engine::machine::{GREAT_EFFORT, Task, total_effort};
+use copycat_extension::etcd::{Command, Keys, Operation, Query, Range};
+
+/// The number of keys that are counted, or changes that are searched, in a step.
+const SEARCHED: u64 = 32;
+
+impl Store {
+    pub(crate) fn effort_of_etcd(&self, command: &Command) -> u64 {
+        1 + match command {
+            Command::Kv(operation) => self.of_etcd_operation(operation),
+            Command::Compact(at) => {
+                (self.history.count_after(0) - self.history.count_after(at.cast_unsigned())) / 8
+            }
+            Command::Revoke(id) => {
+                self.leases.session_of(*id).map_or(0, |it| self.estimate(Task::Close(it)))
+            }
+            Command::Grant { .. } | Command::KeepAlive(_) => 0,
+        }
+    }
+
+    pub(crate) fn effort_of_etcd_query(&self, query: &Query) -> u64 {
+        match query {
+            Query::Kv(operation) => self.of_etcd_operation(operation),
+            Query::Events { start: 0, .. }
+            | Query::TimeToLive { keys: false, .. }
+            | Query::Status => 1,
+            Query::Events { keys, start, .. } => match (*start).max(1).cast_unsigned() {
+                start if start == self.history.revisions().lost => self.of_keys(keys, u64::MAX),
+                start => 1 + self.history.count_after(start - 1) / 4,
+            },
+            Query::TimeToLive { id, .. } => self.keys_of_lease(*id).map_or(1, |it| it.len() as u64),
+            Query::Leases => 1 + self.leases.count(),
+        }
+    }
+
+    pub(super) fn is_costly(&self, operation: &Operation) -> bool {
+        self.of_etcd_operation(operation) >= GREAT_EFFORT
+    }
+
+    /// Returns the cost of counting some keys, and of reading up to `limit` of them.
+    fn of_keys(&self, keys: &Keys, limit: u64) -> u64 {
+        let mut records = select(&self.keys, keys);
+        let read = total_effort((0..limit).zip(&mut records).map(|(_, it)| of_read(it)));
+        let rest = (0..GREAT_EFFORT).zip(records).count() as u64;
+        read.max(1) + if rest < GREAT_EFFORT { rest } else { self.len() as u64 } / SEARCHED
+    }
+
+    fn of_etcd_range(&self, range: &Range) -> u64 {
+        let limit = match range.limit {
+            _ if range.count_only => 0,
+            1.. if !reads_all(range) => range.limit.cast_unsigned(),
+            _ => u64::MAX,
+        };
+        let later = match range.revision {
+            at @ 1.. => self.history.count_after(at.cast_unsigned()),
+            _ => 0,
+        };
+        let restored = if range.keys.range_end.is_empty() { 0 } else { later.min(limit) };
+        self.of_keys(&range.keys, limit) + later / SEARCHED + restored
+    }
+
+    fn of_etcd_operation(&self, operation: &Operation) -> u64 {
+        // A range may also return all that the transaction has put before it.
+        let (mut sum, mut written) = (0, 0);
+        operation.visit(&mut |part| {
+            sum += match part {
+                _ if sum >= GREAT_EFFORT => 0,
+                Operation::Range(range) => self.of_etcd_range(range) + written,
+                Operation::Put(put) => {
+                    written += 1 + put.value.len() as u64 / 1024;
+                    let previous = put.prev_kv.then(|| self.keys.get(&put.key)).flatten();
+                    self.of_key(&put.key) + previous.map_or(0, of_read)
+                }
+                Operation::Delete { keys, prev_kv } => {
+                    let read = if *prev_kv { self.of_keys(keys, u64::MAX) } else { 0 };
+                    read + self.of_range(&keys.range(), u64::MAX)
+                }
+                Operation::Txn { compare, .. } => {
+                    total_effort(compare.iter().map(|it| self.of_keys(&it.keys, u64::MAX))).max(1)
+                }
+            };
+        });
+        sum
+    }
+}

@@ -1,0 +1,182 @@
+//! The etcd v3 API over the store's keys, history and sessions.
+
+mod effort;
+mod events;
+mod leases;
+mod plan;
+mod ranges;
+mod rights;
+mod writes;
+
+pub(crate) use leases::Leases;
+pub(crate) use writes::{PUT, PlainPut, each_put, load, operation_in};
+
+use crate::{Context, Event, Record, Store};
+use copycat_engine::machine::{CompactionMode, QueryContext};
+use copycat_extension::etcd::{Command, Error, KeyValue, Operation, Query, Reply, Response};
+use copycat_extension::quotas::{Exceeded, share_of};
+use copycat_protocol::access::{AccessError, Rights};
+use plan::Plan;
+
+/// The maximum size of a response in bytes, so that it fits into a message between servers. It
+/// decides outcomes, so a change needs a new feature level.
+const RESPONSE_BYTES: u64 = 16 * 1024 * 1024;
+/// The size in bytes above which keys and events are read from an [`EtcdView`].
+const READ_BYTES: u64 = 4 * 1024 * 1024;
+/// The bytes that a key takes in a response beside its name and its value.
+const FRAMING: u64 = 64;
+
+/// Returns the compaction mode of a command, if it is valid.
+pub(crate) fn accept(command: &Command) -> Option<CompactionMode> {
+    Some(match command {
+        Command::Kv(operation) => {
+            operation.validate().ok()?;
+            if deletes(operation) { CompactionMode::Tombstone } else { CompactionMode::Release }
+        }
+        Command::Revoke(_) => CompactionMode::Tombstone,
+        Command::Compact(_) | Command::Grant { .. } | Command::KeepAlive(_) => {
+            CompactionMode::Snapshot
+        }
+    })
+}
+
+fn deletes(operation: &Operation) -> bool {
+    let mut found = false;
+    operation.visit(&mut |it| found |= matches!(it, Operation::Delete { .. }));
+    found
+}
+
+/// Returns whether a command is logged even if the disks are full.
+pub(crate) fn frees(command: &Command) -> bool {
+    match command {
+        Command::Kv(operation) => deletes(operation) && load(operation).0 == 0,
+        Command::Compact(_) | Command::Revoke(_) | Command::KeepAlive(_) => true,
+        Command::Grant { .. } => false,
+    }
+}
+
+/// Declines the command being applied. Nobody sees the returned response.
+fn decline(why: &Exceeded, context: &mut Context<Event>) -> Response {
+    context.decline(why.encode());
+    Response::Done
+}
+
+/// Returns the numbers of a record, without its key and value.
+fn numbers(record: &Record) -> KeyValue {
+    let meta = record.meta();
+    KeyValue {
+        create_revision: meta.created_index.cast_signed(),
+        mod_revision: meta.version.cast_signed(),
+        version: meta.rewrites.cast_signed() + 1,
+        lease: leases::shown(&meta),
+        ..KeyValue::default()
+    }
+}
+
+fn key_value(record: &Record, has_value: bool) -> KeyValue {
+    let value = if has_value { record.value().to_vec() } else { Vec::new() };
+    KeyValue { key: record.key().to_vec(), value, ..numbers(record) }
+}
+
+/// The keys and their history at one index, for large reads on another thread.
+#[derive(Debug)]
+pub struct EtcdView(Store);
+
+impl EtcdView {
+    /// Answers a query of keys or events whose response has at most `max_bytes`. Any other query
+    /// gets [`Error::ResponseTooLarge`].
+    ///
+    /// # Errors
+    /// Returns the right that the caller lacks.
+    pub fn query(
+        &self,
+        query: &Query,
+        rights: Rights<'_>,
+        max_bytes: u64,
+    ) -> Result<Reply, AccessError> {
+        self.0.authorize_etcd_query(query, rights)?;
+        Ok(self.0.reply(self.0.read_keys(query, max_bytes).unwrap_or(Err(Error::ResponseTooLarge))))
+    }
+}
+
+impl Store {
+    /// Returns a view that shares the store's records.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn etcd_view(&self) -> EtcdView {
+        EtcdView(Self {
+            keys: self.keys.clone(),
+            history: self.history.clone(),
+            removed: self.removed.clone(),
+            is_extended: self.is_extended,
+            ..Self::default()
+        })
+    }
+
+    /// Returns the revision for a response's header.
+    fn revision(&self) -> i64 {
+        self.history.revisions().latest.max(1).cast_signed()
+    }
+
+    /// Returns the revision of the last compaction, which is -1 in a new etcd.
+    fn compacted(&self) -> i64 {
+        self.history.revisions().compacted.map_or(-1, u64::cast_signed)
+    }
+
+    fn reply(&self, result: Result<Response, Error>) -> Reply {
+        Reply { revision: self.revision(), result }
+    }
+
+    /// Applies a command. The caller trims the history afterwards.
+    pub(crate) fn apply_etcd(&mut self, command: &Command, context: &mut Context<Event>) -> Reply {
+        let result = match *command {
+            Command::Kv(ref operation) => self.transact(operation, context),
+            Command::Compact(at) if at <= self.compacted() => Err(self.compacted_error()),
+            Command::Compact(at) if at > self.revision() => Err(Error::FutureRevision),
+            Command::Compact(at) => {
+                self.history.compact_revisions(at.cast_unsigned());
+                Ok(Response::Done)
+            }
+            Command::Grant { id, ttl } => self.grant_lease(id, ttl, context),
+            Command::Revoke(id) => self.revoke_lease(id, context),
+            Command::KeepAlive(id) => self.leases.renew(id, context),
+        };
+        self.reply(result)
+    }
+
+    /// Answers a query. Returns `None` if it could write.
+    pub(crate) fn query_etcd(
+        &self,
+        query: &Query,
+        context: &QueryContext<'_>,
+    ) -> Result<Option<Reply>, AccessError> {
+        self.authorize_etcd_query(query, context.rights)?;
+        let result = match *query {
+            Query::Kv(_) | Query::Events { .. } => self.read_keys(query, READ_BYTES),
+            Query::TimeToLive { id, keys } => Some(self.time_to_live(id, keys, context.sessions)),
+            Query::Leases => Some(self.leases.list(context.sessions)),
+            Query::Status => {
+                let bytes = self.sizes.weight.bytes;
+                let is_full = self.quotas.bytes.is_some_and(|most| bytes >= most)
+                    || self.quotas.memory.is_some_and(|it| self.memory() >= share_of(it));
+                Some(Ok(Response::Status { bytes, is_full }))
+            }
+        };
+        Ok(result.map(|result| self.reply(result)))
+    }
+
+    /// Answers a query with at most `room` bytes, if it only reads keys or events.
+    fn read_keys(&self, query: &Query, room: u64) -> Option<Result<Response, Error>> {
+        Some(match query {
+            _ if !self.is_extended => Err(Error::NotFinalized),
+            Query::Kv(operation) if operation.is_read_only() => operation
+                .validate()
+                .and_then(|()| Plan::make(self, operation, 0, room))
+                .map(|(outcome, _)| Response::Kv(outcome)),
+            Query::Events { keys, start, prev_kv, bytes } => {
+                self.events(&keys.range().span(), *start, *prev_kv, (*bytes, room))
+            }
+            _ => return None,
+        })
+    }
+}

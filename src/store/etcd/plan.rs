@@ -1,0 +1,201 @@
+//! The outcome and the writes of an operation. They are worked out before anything changes, so an
+//! operation that fails has no effect.
+
+use super::load;
+use super::ranges::{Reader, select};
+use crate::keys::record::Contents;
+use crate::{Keys as Tree, Meta, Record, SessionId, Store};
+use copycat_engine::{Index, Payload};
+use copycat_extension::etcd::{Error, Keys, Operation, Outcome, Put, Range};
+use std::borrow::Cow;
+
+/// The maximum number of keys that an operation changes, which takes about a second. It decides
+/// outcomes, so a change needs a new feature level.
+const CHANGED: usize = 1_000_000;
+
+/// The change of one key.
+pub(super) enum Write<'a> {
+    /// `place` is the put's number in its entry. `kept` has the value for `ignore_value`.
+    Put {
+        put: &'a Put,
+        place: u32,
+        session: SessionId,
+        kept: Option<Record>,
+    },
+    Delete(Record),
+}
+
+/// An operation whose comparisons are decided.
+enum Step<'a> {
+    Range(&'a Range),
+    Put(&'a Put, u32),
+    Delete(&'a Keys, bool),
+    Txn(bool, Vec<Step<'a>>),
+}
+
+impl Step<'_> {
+    fn check(&self, check: &impl Fn(&Self) -> Result<(), Error>) -> Result<(), Error> {
+        match self {
+            Self::Txn(_, steps) => steps.iter().try_for_each(|step| step.check(check)),
+            _ => check(self),
+        }
+    }
+}
+
+pub(super) struct Plan<'s, 'a> {
+    store: &'s Store,
+    reader: Reader<'s>,
+    index: Index,
+    writes: Vec<Write<'a>>,
+    /// The keys after the first `drafted` writes. They are copied only if a read follows a write.
+    draft: Cow<'s, Tree>,
+    drafted: usize,
+}
+
+impl<'s, 'a> Plan<'s, 'a> {
+    /// Plans the operation of the entry at an index. Its response may have `room` bytes.
+    pub(super) fn make(
+        store: &'s Store,
+        operation: &'a Operation,
+        index: Index,
+        room: u64,
+    ) -> Result<(Outcome, Vec<Write<'a>>), Error> {
+        let (reader, draft) = (Reader::new(store, room), Cow::Borrowed(&store.keys));
+        let mut plan = Self { store, reader, index, writes: Vec::new(), draft, drafted: 0 };
+        let step = plan.decide(operation, &mut 0)?;
+        if let Step::Txn(..) = step {
+            plan.check_transaction(&step)?;
+        }
+        Ok((plan.run(&step)?, plan.writes))
+    }
+
+    /// Chooses the branches. `place` counts the puts, also those of the other branches.
+    fn decide(&mut self, operation: &'a Operation, place: &mut u32) -> Result<Step<'a>, Error> {
+        Ok(match operation {
+            Operation::Range(range) => Step::Range(range),
+            Operation::Put(put) => Step::Put(put, std::mem::replace(place, *place + 1)),
+            Operation::Delete { keys, prev_kv } => Step::Delete(keys, *prev_kv),
+            Operation::Txn { compare, success, failure } => {
+                let (succeeded, mut steps) = (self.reader.holds(compare)?, Vec::new());
+                for (at, operation) in success.iter().chain(failure).enumerate() {
+                    if (at < success.len()) == succeeded {
+                        steps.push(self.decide(operation, place)?);
+                    } else {
+                        *place += load(operation).0;
+                    }
+                }
+                Step::Txn(succeeded, steps)
+            }
+        })
+    }
+
+    /// Finds the error that etcd reports for a transaction: one of a put comes before one of a
+    /// range. Only here does a negative revision count as compacted.
+    fn check_transaction(&self, whole: &Step<'_>) -> Result<(), Error> {
+        let store = self.store;
+        whole.check(&|step| {
+            let Step::Put(put, _) = step else { return Ok(()) };
+            if (put.ignore_value || put.ignore_lease) && !store.keys.contains_key(&put.key) {
+                return Err(Error::KeyNotFound);
+            }
+            store.leases.session_of(put.lease).map(drop)
+        })?;
+        whole.check(&|step| match step {
+            Step::Range(range) if range.revision != 0 => self.check_revision(range.revision),
+            _ => Ok(()),
+        })
+    }
+
+    fn check_revision(&self, at: i64) -> Result<(), Error> {
+        let lost = self.store.history.revisions().lost.cast_signed();
+        if at > self.store.revision() {
+            Err(Error::FutureRevision)
+        } else if at < self.store.compacted() || (1..lost).contains(&at) {
+            Err(self.store.compacted_error())
+        } else {
+            Ok(())
+        }
+    }
+
+    fn revision(&self) -> i64 {
+        if self.writes.is_empty() { self.store.revision() } else { self.index.cast_signed() }
+    }
+
+    fn run(&mut self, step: &Step<'a>) -> Result<Outcome, Error> {
+        match *step {
+            Step::Range(range) => {
+                let (kvs, more, count) = if range.revision > 0 {
+                    self.check_revision(range.revision)?;
+                    self.reader.past(range, range.revision.cast_unsigned())?
+                } else {
+                    self.update_draft();
+                    self.reader.current(range, &self.draft)?
+                };
+                Ok(Outcome::Range { revision: self.revision(), kvs, more, count })
+            }
+            Step::Put(put, place) => self.put(put, place),
+            Step::Delete(keys, prev_kv) => self.delete(keys, prev_kv),
+            Step::Txn(succeeded, ref steps) => {
+                let responses = steps.iter().map(|it| self.run(it)).collect::<Result<_, _>>()?;
+                Ok(Outcome::Txn { succeeded, responses })
+            }
+        }
+    }
+
+    fn put(&mut self, put: &'a Put, place: u32) -> Result<Outcome, Error> {
+        let mut session = self.store.leases.session_of(put.lease)?;
+        let (mut prev_kv, mut kept) = (None, None);
+        if put.prev_kv || put.ignore_value || put.ignore_lease {
+            self.update_draft();
+            let before = self.draft.get(&put.key);
+            if put.ignore_value {
+                kept = Some(before.ok_or(Error::KeyNotFound)?.clone());
+            }
+            if put.ignore_lease {
+                session = before.ok_or(Error::KeyNotFound)?.meta().session;
+            }
+            if put.prev_kv {
+                prev_kv = self.reader.copy(before.as_slice(), true)?.pop();
+            }
+        }
+        self.writes.push(Write::Put { put, place, session, kept });
+        Ok(Outcome::Put { revision: self.revision(), prev_kv })
+    }
+
+    fn delete(&mut self, keys: &Keys, prev_kv: bool) -> Result<Outcome, Error> {
+        self.update_draft();
+        let found: Vec<_> = select(&self.draft, keys).take(CHANGED + 1).collect();
+        if self.writes.len() + found.len() > CHANGED {
+            return Err(Error::TooManyKeys);
+        }
+        let prev_kvs = if prev_kv { self.reader.copy(&found, true)? } else { Vec::new() };
+        let deleted = (found.len() as u64).cast_signed();
+        self.writes.extend(found.into_iter().cloned().map(Write::Delete));
+        Ok(Outcome::Delete { revision: self.revision(), deleted, prev_kvs })
+    }
+
+    /// Makes the draft show all writes so far.
+    fn update_draft(&mut self) {
+        for write in &self.writes[self.drafted..] {
+            let draft = self.draft.to_mut();
+            match write {
+                Write::Delete(record) => draft.remove(record.key()),
+                Write::Put { put, session, kept, .. } => {
+                    let before = draft.get(&put.key).map(Record::meta);
+                    let meta = Meta {
+                        version: self.index,
+                        created_index: before.map_or(self.index, |it| it.created_index),
+                        rewrites: before.map_or(0, |it| it.rewrites + 1),
+                        session: *session,
+                        lease: self.store.leases.id_of(*session),
+                        ..Meta::default()
+                    };
+                    let own = || Contents::new(put.value[..].into(), Payload::copied);
+                    let value = kept.as_ref().map_or_else(own, Record::contents);
+                    draft.insert(Record::new(&put.key, value, "", meta, None))
+                }
+            };
+        }
+        self.drafted = self.writes.len();
+    }
+}

@@ -1,0 +1,197 @@
+//! Ranges and comparisons, within the budget of their request.
+
+use super::{FRAMING, key_value, numbers};
+use crate::keys::list::directed;
+use crate::{Keys as Tree, Record, Store};
+use copycat_engine::Index;
+use copycat_extension::etcd::{
+    Compare, Error, KeyValue, Keys, Range, Relation, SortOrder, SortTarget, Target,
+};
+use copycat_protocol::access::Visible;
+use std::cmp::Ordering;
+
+/// A request may examine all keys and changes this many times, and [`EXAMINED`] more. Both decide
+/// outcomes, so a change needs a new feature level.
+const PASSES: u64 = 4;
+const EXAMINED: u64 = 4_000_000;
+
+/// The keys that a range returns, whether it has more, and its count.
+pub(super) type Page = (Vec<KeyValue>, bool, i64);
+
+/// Returns the records of some keys.
+pub(super) fn select<'a>(
+    tree: &'a Tree,
+    Keys { key, range_end }: &Keys,
+) -> impl DoubleEndedIterator<Item = &'a Record> + use<'a> {
+    let (one, many) = match &range_end[..] {
+        [] => (tree.get(key), None),
+        [0] => (None, Some(tree.between(key, None))),
+        end => (None, Some(tree.between(key, Some(end)))),
+    };
+    one.into_iter().chain(many.into_iter().flatten())
+}
+
+fn is_filtered(range: &Range) -> bool {
+    [range.min_mod_revision, range.max_mod_revision] != [0; 2]
+        || [range.min_create_revision, range.max_create_revision] != [0; 2]
+}
+
+/// Returns whether a range may read records beyond its limit. Given a sort target but no order and
+/// no filter, etcd sorts only the first `limit + 1` keys.
+pub(super) fn reads_all(range: &Range) -> bool {
+    is_filtered(range)
+        || range.sort_target != SortTarget::Key && range.sort_order != SortOrder::None
+}
+
+fn is_backwards(range: &Range) -> bool {
+    (range.sort_target, range.sort_order) == (SortTarget::Key, SortOrder::Descend)
+}
+
+fn passes(range: &Range, record: &Record) -> bool {
+    let is_within = |it, min, max| it >= min && (max == 0 || it <= max);
+    let KeyValue { mod_revision, create_revision, .. } = numbers(record);
+    is_within(mod_revision, range.min_mod_revision, range.max_mod_revision)
+        && is_within(create_revision, range.min_create_revision, range.max_create_revision)
+}
+
+/// Orders two records. Equal ones are in the order of their keys.
+fn order(range: &Range, a: &Record, b: &Record) -> Ordering {
+    let (x, y) = if range.sort_order == SortOrder::Descend { (b, a) } else { (a, b) };
+    let by_target = match range.sort_target {
+        SortTarget::Key => x.key().cmp(y.key()),
+        SortTarget::Version => x.meta().rewrites.cmp(&y.meta().rewrites),
+        SortTarget::Create => x.meta().created_index.cmp(&y.meta().created_index),
+        SortTarget::Mod => x.version().cmp(&y.version()),
+        SortTarget::Value => x.value().cmp(y.value()),
+    };
+    by_target.then_with(|| a.key().cmp(b.key()))
+}
+
+/// Compares one key. A missing one has zero for all numbers, and fails any comparison of values.
+fn satisfies(compare: &Compare, record: Option<&Record>) -> bool {
+    let found = record.map(numbers).unwrap_or_default();
+    let ordering = match (&compare.target, record) {
+        (Target::Version(version), _) => found.version.cmp(version),
+        (Target::Create(revision), _) => found.create_revision.cmp(revision),
+        (Target::Mod(revision), _) => found.mod_revision.cmp(revision),
+        (Target::Lease(id), _) => found.lease.cmp(id),
+        (Target::Value(value), Some(record)) => record.value().cmp(value),
+        (Target::Value(_), None) => return false,
+    };
+    match compare.result {
+        Relation::Equal => ordering.is_eq(),
+        Relation::Greater => ordering.is_gt(),
+        Relation::Less => ordering.is_lt(),
+        Relation::NotEqual => ordering.is_ne(),
+    }
+}
+
+/// Reads for one request, and bounds its work and its response.
+pub(super) struct Reader<'a> {
+    store: &'a Store,
+    /// The bytes that are left for the response.
+    room: u64,
+    examined: u64,
+}
+
+impl<'a> Reader<'a> {
+    pub(super) fn new(store: &'a Store, room: u64) -> Self {
+        Self { store, room, examined: 0 }
+    }
+
+    fn examine(&mut self, count: u64) -> Result<(), Error> {
+        self.examined += count;
+        let all = || self.store.len() as u64 + self.store.history.count_after(0);
+        match self.examined.checked_sub(EXAMINED) {
+            Some(more) if more > PASSES * all() => Err(Error::TooManyKeys),
+            _ => Ok(()),
+        }
+    }
+
+    /// Copies records for the response, if they all fit.
+    pub(super) fn copy(&mut self, all: &[&Record], values: bool) -> Result<Vec<KeyValue>, Error> {
+        for record in all {
+            let bytes = if values { record.bytes() } else { record.key().len() as u64 };
+            self.room = self.room.checked_sub(FRAMING + bytes).ok_or(Error::ResponseTooLarge)?;
+        }
+        Ok(all.iter().map(|record| key_value(record, values)).collect())
+    }
+
+    /// Returns whether all comparisons hold in the state before the request.
+    pub(super) fn holds(&mut self, all: &[Compare]) -> Result<bool, Error> {
+        for compare in all {
+            let mut count = 0;
+            let records = select(&self.store.keys, &compare.keys);
+            let holds = records.inspect(|_| count += 1).all(|it| satisfies(compare, Some(it)));
+            self.examine(count)?;
+            if !holds || count == 0 && !satisfies(compare, None) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Reads a range from these keys.
+    pub(super) fn current(&mut self, range: &Range, tree: &Tree) -> Result<Page, Error> {
+        if range.keys.range_end.is_empty() {
+            return self.single(range, tree.get(&range.keys.key));
+        }
+        let count = select(tree, &range.keys).count() as u64;
+        self.examine(count)?;
+        let records = directed(select(tree, &range.keys), is_backwards(range));
+        self.page(range, records, count.cast_signed())
+    }
+
+    /// Reads a range at a revision that is kept.
+    pub(super) fn past(&mut self, range: &Range, at: Index) -> Result<Page, Error> {
+        let (store, later) = (self.store, self.store.history.count_after(at));
+        if range.keys.range_end.is_empty() {
+            // This search compares only hashes.
+            self.examine(later / 64)?;
+            return self.single(range, store.record_at(&range.keys.key, at));
+        }
+        let (span, backwards) = (range.keys.range().span(), is_backwards(range));
+        let present = select(&store.keys, &range.keys).count() as u64;
+        self.examine(present + later)?;
+        let count = present.cast_signed() + store.surplus_at(&span, at, &Visible::ALL);
+        let first = match range.limit {
+            _ if range.count_only => return Ok((Vec::new(), false, count)),
+            1.. if !reads_all(range) => range.limit.cast_unsigned(),
+            _ => u64::MAX,
+        };
+        let view = store.view_of_first(&span, at, (first, backwards));
+        self.page(range, view.records(&span, backwards), count)
+    }
+
+    fn single(&mut self, range: &Range, record: Option<&Record>) -> Result<Page, Error> {
+        self.page(range, record.into_iter(), record.is_some().into())
+    }
+
+    /// Filters, sorts and limits records, which are in order if the sort target is the key.
+    fn page<'r>(
+        &mut self,
+        range: &Range,
+        records: impl Iterator<Item = &'r Record>,
+        count: i64,
+    ) -> Result<Page, Error> {
+        if range.count_only {
+            return Ok((Vec::new(), false, count));
+        }
+        let limit = if range.limit > 0 { range.limit.cast_unsigned() } else { u64::MAX };
+        // One key more than can fit is enough for a refusal.
+        let limit = usize::try_from(limit.min(self.room / FRAMING + 1)).unwrap_or(usize::MAX);
+        let (sorts, filters) = (range.sort_target != SortTarget::Key, is_filtered(range));
+        let taken = if sorts && reads_all(range) { usize::MAX } else { limit.saturating_add(1) };
+        let mut found: Vec<_> =
+            records.filter(|record| !filters || passes(range, record)).take(taken).collect();
+        let more = found.len() > limit;
+        if sorts && more {
+            found.select_nth_unstable_by(limit, |a, b| order(range, a, b));
+        }
+        found.truncate(limit);
+        if sorts {
+            found.sort_unstable_by(|a, b| order(range, a, b));
+        }
+        Ok((self.copy(&found, !range.keys_only)?, more, count))
+    }
+}

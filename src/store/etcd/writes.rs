@@ -1,0 +1,137 @@
+//! The writes of the etcd API: their places in an entry, their quotas, and their execution.
+
+use super::plan::{Plan, Write};
+use super::{RESPONSE_BYTES, decline};
+use crate::keys::batches::Load;
+use crate::quotas::Weight;
+use crate::{Context, Event, Life, Store, Value, bounds};
+use copycat_extension::etcd::{Command, Error, Operation, Outcome, Put, Reply, Response};
+use copycat_extension::quotas::Exceeded;
+use copycat_protocol::limited;
+use std::collections::BTreeMap;
+
+/// The first bytes of an encoded command that is a single put.
+pub(crate) const PUT: &[u8] = &[0xf0, 6, 0, 1];
+
+/// A valid put without options, which stays in the bytes of its entry.
+#[derive(Clone, Copy)]
+pub(crate) struct PlainPut<'a> {
+    pub(crate) key: &'a [u8],
+    value: &'a [u8],
+    lease: i64,
+}
+
+impl<'a> PlainPut<'a> {
+    pub(crate) fn of(command: &'a [u8]) -> Option<Self> {
+        let ((key, value, lease), options) = limited::take(command.strip_prefix(PUT)?).ok()?;
+        let put = Self { key, value, lease };
+        (options == [0; 3] && !put.key.is_empty() && bounds::is_put_small(key, "")).then_some(put)
+    }
+}
+
+/// Decodes a command, if it is an etcd operation on keys.
+pub(crate) fn operation_in(command: &[u8]) -> Option<Operation> {
+    match copycat_extension::decode(command)? {
+        copycat_extension::Command::Etcd(Command::Kv(operation)) => Some(operation),
+        _ => None,
+    }
+}
+
+/// Visits the puts of all branches in the order of their numbers.
+pub(crate) fn each_put(operation: &Operation, mut visit: impl FnMut(&Put)) {
+    operation.visit(&mut |part| {
+        if let Operation::Put(put) = part {
+            visit(put);
+        }
+    });
+}
+
+pub(crate) fn load(operation: &Operation) -> Load {
+    let (mut count, mut bytes) = (0, 0);
+    each_put(operation, |put| {
+        count += 1;
+        bytes += (put.key.len() + put.value.len()) as u64;
+    });
+    (count, bytes)
+}
+
+impl Write<'_> {
+    fn weight(&self) -> (&[u8], Weight) {
+        match self {
+            Self::Put { kept: Some(record), .. } => (record.key(), Weight::of(record)),
+            Self::Put { put, .. } => (&put.key, Weight::new(&put.key, put.value.len(), "")),
+            Self::Delete(record) => (record.key(), Weight::default()),
+        }
+    }
+}
+
+impl Store {
+    fn check_planned(&self, writes: &[Write<'_>], memory: Option<u64>) -> Result<(), Exceeded> {
+        if writes.iter().all(|write| matches!(write, Write::Delete(_))) {
+            return Ok(());
+        }
+        let mut last = BTreeMap::new();
+        last.extend(writes.iter().map(Write::weight));
+        self.check_writes(last.iter().map(|(&key, &weight)| (key, weight)), memory)
+    }
+
+    /// Checks an operation on the leader. `memory` is the limit of the smallest member.
+    pub(crate) fn check_etcd(&self, operation: &Operation, memory: u64) -> Result<(), Exceeded> {
+        // A costly operation must not hold up the leader. It is checked when it is applied.
+        if load(operation).0 == 0 || self.is_costly(operation) {
+            return Ok(());
+        }
+        let plan = Plan::make(self, operation, self.history.revisions().latest + 1, RESPONSE_BYTES);
+        plan.map_or(Ok(()), |(_, writes)| self.check_planned(&writes, Some(memory)))
+    }
+
+    pub(super) fn transact(
+        &mut self,
+        operation: &Operation,
+        context: &mut Context<Event>,
+    ) -> Result<Response, Error> {
+        let (outcome, writes) = Plan::make(self, operation, context.index(), RESPONSE_BYTES)?;
+        if let Err(why) = self.check_planned(&writes, self.quotas.memory) {
+            return Ok(decline(&why, context));
+        }
+        self.batches.begin(context.index(), load(operation));
+        for write in writes {
+            match write {
+                Write::Put { kept: Some(record), session, .. } => {
+                    self.put_again(&record, session, context);
+                }
+                Write::Put { put, place, session, kept: None } => {
+                    let life = if put.ignore_lease { Life::Kept } else { Life::New(0) };
+                    let (value, content_type) = (put.value[..].into(), "");
+                    self.put(
+                        &put.key,
+                        Value { value, content_type, life, session, place },
+                        context,
+                    );
+                }
+                Write::Delete(record) => drop(self.remove(record.key(), context)),
+            }
+        }
+        self.batches.end(context.index());
+        self.defragment();
+        Ok(Response::Kv(outcome))
+    }
+
+    /// Has the effect of [`transact`](Self::transact), without decoding and planning.
+    pub(crate) fn apply_plain_put(
+        &mut self,
+        PlainPut { key, value, lease }: PlainPut<'_>,
+        context: &mut Context<Event>,
+    ) -> Reply {
+        let result = self.leases.session_of(lease).map(|session| {
+            let write = (key, Weight::new(key, value.len(), ""));
+            if let Err(why) = self.check_writes([write].into_iter(), self.quotas.memory) {
+                return decline(&why, context);
+            }
+            let (value, life) = (value.into(), Life::New(0));
+            self.put(key, Value { value, content_type: "", life, session, place: 0 }, context);
+            Response::Kv(Outcome::Put { revision: self.revision(), prev_kv: None })
+        });
+        self.reply(result)
+    }
+}

@@ -1,0 +1,36 @@
+//! The extent of the history for the etcd API, whose revisions are the indexes that changed a key.
+
+use super::History;
+use copycat_engine::Index;
+use serde::{Deserialize, Serialize};
+
+/// Snapshots contain this type. Invariant: no field is above `latest`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Revisions {
+    /// The index of the last change, or else the one at which the history began.
+    pub(crate) latest: Index,
+    /// The last index whose changes are not kept. The floor may be higher, but no key changed
+    /// between the two.
+    pub(crate) lost: Index,
+    /// The revision of the last compaction through the etcd API.
+    pub(crate) compacted: Option<Index>,
+}
+
+impl History {
+    pub(crate) fn revisions(&self) -> Revisions {
+        self.extent.revisions
+    }
+
+    /// Makes the floor a revision without events, before which no watch can start.
+    pub(super) fn restart_revisions(&mut self) {
+        let revisions = &mut self.extent.revisions;
+        revisions.latest = self.extent.floor.max(1);
+        revisions.lost = revisions.latest - 1;
+    }
+
+    /// Lets the next trim drop the changes before a revision.
+    pub(crate) fn compact_revisions(&mut self, revision: Index) {
+        self.extent.revisions.compacted = Some(revision);
+        self.raise_floor(revision.saturating_sub(1));
+    }
+}
