@@ -315,6 +315,26 @@ fn session_whose_keep_alive_was_answered_late_is_spared_for_a_while() {
 }
 
 #[test]
+fn lease_whose_keep_alive_waited_for_the_disk_is_spared_for_a_while() {
+    use copycat_extension::etcd::Command::{Grant, KeepAlive};
+    let mut server = Server::start();
+    server.wait(1000, true);
+    let [renewed, dead] = [1, 2].map(|id| {
+        server.submit(crate::etcd::submit(Grant { id, ttl: 2 }));
+        server.turn(true).remove(0).expect("a lease").index
+    });
+    server.submit(crate::etcd::submit(KeepAlive(1)));
+    for _ in 0..15 {
+        server.now += Duration::from_millis(100);
+        server.poll();
+    }
+    assert!(matches!(server.wait(1200, true)[..], [Ok(_)]));
+    assert!(server.is_open(renewed) && !server.is_open(dead));
+    server.wait(1000, true);
+    assert!(!server.is_open(renewed));
+}
+
+#[test]
 fn requested_snapshot_waits_until_a_committed_configuration_is_applied() {
     let mut server = Server::with(Options { lent_effort: 1, ..Options::default() });
     let delete = Command::Delete { key: vec![1], condition: Condition::Always };

@@ -19,7 +19,7 @@ type State = BTreeMap<Vec<u8>, Vec<u8>>;
 const MARK: &str = "value-";
 const HEAD: usize = MARK.len() + 8;
 
-fn value(number: u64, padding: usize) -> Vec<u8> {
+pub(crate) fn value(number: u64, padding: usize) -> Vec<u8> {
     format!("{MARK}{number:08}{:padding$}", "").into()
 }
 
@@ -32,13 +32,13 @@ fn delete_all() -> Submit {
     command(&Command::DeletePrefix { prefix: Vec::new(), limit: 10_000 })
 }
 
-fn extended(command: history::Command) -> Submit {
+pub(crate) fn extended(command: history::Command) -> Submit {
     let command = copycat_extension::Command::History(command);
     Submit::command(copycat_extension::encode(&command), CompactionMode::Default)
 }
 
 /// Retries a command until it is applied once. Returns its index.
-fn insist(lab: &mut Lab, mut submit: Submit) -> u64 {
+pub(crate) fn insist(lab: &mut Lab, mut submit: Submit) -> u64 {
     if let Submit::Command { key, .. } = &mut submit {
         *key = Some(lab.time.to_string());
     }
@@ -54,7 +54,7 @@ fn past(lab: &Lab, id: u64, at: u64) -> Result<State, Error> {
 }
 
 /// Returns the heads of all values in the files of a disk.
-fn heads(disk: &MemDisk) -> BTreeSet<Vec<u8>> {
+pub(crate) fn heads(disk: &MemDisk) -> BTreeSet<Vec<u8>> {
     let files: Vec<_> = disk.list().unwrap().iter().map(|name| disk.get(name).unwrap()).collect();
     let windows = files.iter().flat_map(|file| file.windows(HEAD));
     windows.filter(|it| it.starts_with(MARK.as_bytes())).map(<[u8]>::to_vec).collect()

@@ -7,6 +7,7 @@ mod costly;
 mod crowds;
 mod desk;
 mod divergence;
+mod etcd;
 mod expiry;
 #[cfg(feature = "planted-bugs")] // it copies engines, which needs this feature
 mod explorer;
