@@ -18,6 +18,8 @@ pub enum Target {
     /// Copycat with one native client at the leader. It keeps as many operations outstanding as the
     /// other targets have clients.
     CopycatNative,
+    /// Copycat's etcd port, with the client of [`Self::EtcdGrpc`].
+    CopycatGrpc,
     /// An earlier build of Copycat.
     Before,
     EtcdJson,
@@ -28,11 +30,12 @@ pub enum Target {
 }
 
 impl Target {
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Copycat,
         Self::Before,
         Self::CopycatLeader,
         Self::CopycatNative,
+        Self::CopycatGrpc,
         Self::EtcdJson,
         Self::EtcdGrpc,
         Self::ZooKeeper,
@@ -41,7 +44,14 @@ impl Target {
 
     /// Returns true for Copycat, whichever client is used.
     pub fn is_copycat(self) -> bool {
-        matches!(self, Self::Copycat | Self::CopycatLeader | Self::CopycatNative)
+        matches!(
+            self,
+            Self::Copycat | Self::CopycatLeader | Self::CopycatNative | Self::CopycatGrpc
+        )
+    }
+
+    pub fn is_grpc(self) -> bool {
+        matches!(self, Self::CopycatGrpc | Self::EtcdGrpc)
     }
 
     pub fn name(self) -> &'static str {
@@ -49,6 +59,7 @@ impl Target {
             Self::Copycat => "copycat",
             Self::CopycatLeader => "copycat, at the leader",
             Self::CopycatNative => "copycat, one native client",
+            Self::CopycatGrpc => "copycat, gRPC",
             Self::Before => "the build before",
             Self::EtcdJson => "etcd, JSON gateway",
             Self::EtcdGrpc => "etcd, gRPC",
@@ -62,6 +73,8 @@ impl Target {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Operation {
     Put,
+    /// A transaction that replaces the client's own key if its revision is the expected one.
+    Swap,
     /// A read that sees all earlier writes (ZooKeeper: sync, then get).
     Linearizable,
     /// Copycat's read under the leader's lease.
@@ -73,12 +86,13 @@ pub enum Operation {
 }
 
 impl Operation {
-    pub const ALL: [Self; 5] =
-        [Self::Put, Self::Linearizable, Self::Lease, Self::Local, Self::Mixed];
+    pub const ALL: [Self; 6] =
+        [Self::Put, Self::Swap, Self::Linearizable, Self::Lease, Self::Local, Self::Mixed];
 
     pub fn name(self) -> &'static str {
         match self {
             Self::Put => "put",
+            Self::Swap => "compare-and-swap",
             Self::Linearizable => "linearizable get",
             Self::Lease => "lease get",
             Self::Local => "sequential / serializable / local get",
@@ -89,7 +103,8 @@ impl Operation {
     /// Returns true if the system supports this operation.
     pub fn exists(self, target: Target) -> bool {
         match self {
-            Self::Lease => target.is_copycat(),
+            Self::Swap => target.is_grpc(),
+            Self::Lease => target.is_copycat() && !target.is_grpc(),
             Self::Local => true,
             _ => target != Target::Bare,
         }
@@ -140,7 +155,7 @@ impl Client {
             }
             Target::CopycatNative => Self::Native(native(address).await?),
             Target::EtcdJson => Self::EtcdJson(Http::new(address)),
-            Target::EtcdGrpc => Self::EtcdGrpc(Etcd::connect(address).await?),
+            Target::EtcdGrpc | Target::CopycatGrpc => Self::EtcdGrpc(Etcd::connect(address).await?),
             Target::ZooKeeper => Self::ZooKeeper(ZooKeeper::connect(address).await?),
         })
     }
@@ -213,6 +228,10 @@ impl Client {
         let key = key((random >> 8) % keys);
         match operation {
             Operation::Put => self.put(&key).await,
+            Operation::Swap => match self {
+                Self::EtcdGrpc(etcd) => etcd.swap(random, &VALUE).await,
+                _ => Err(io::ErrorKind::Unsupported.into()),
+            },
             Operation::Mixed if random.is_multiple_of(5) => self.put(&key).await,
             _ => self.get(&key, operation).await,
         }

@@ -103,6 +103,41 @@ async fn follow(
     Err(io::ErrorKind::UnexpectedEof.into())
 }
 
+/// Returns the median time in milliseconds from the start of a put to its last event.
+pub async fn fan_out(
+    target: Target,
+    cluster: &Cluster,
+    watchers: usize,
+    seconds: u64,
+) -> io::Result<f64> {
+    let mut writer = Client::connect(target, &addresses(target, cluster, 1).await?[0]).await?;
+    writer.create(WATCHED).await?;
+    tokio::time::sleep(Duration::from_millis(200)).await;
+    let (ready, mut readied) = mpsc::channel(watchers);
+    let (events, mut arrived) = mpsc::channel(watchers);
+    let mut all = JoinSet::new();
+    for address in addresses(target, cluster, watchers).await? {
+        let (ready, events) = (ready.clone(), events.clone());
+        match target {
+            Target::Copycat => all.spawn_local(follow(address, ready, events)),
+            _ => all.spawn_local(watch(target, address, WATCHED.into(), ready, events)),
+        };
+        readied.recv().await;
+    }
+    let (begin, mut times) = (Instant::now(), Vec::new());
+    while begin.elapsed().as_secs() < seconds {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+        let (put, mut last) = (Instant::now(), None);
+        writer.put(WATCHED).await?;
+        for _ in 0..watchers {
+            last = last.max(arrived.recv().await);
+            readied.recv().await;
+        }
+        times.extend(last.map(|last| (last - put).as_secs_f64() * 1000.0));
+    }
+    Ok(spread(times.into_iter()).0)
+}
+
 impl Coordinate {
     /// Returns the steps per second of all clients together.
     async fn contend(&self, target: Target, cluster: &Cluster, task: Task) -> io::Result<f64> {
@@ -126,36 +161,6 @@ impl Coordinate {
         Ok(steps? / begin.elapsed().as_secs_f64())
     }
 
-    /// Returns the median time in milliseconds from the start of a put to its last event.
-    async fn fan_out(&self, target: Target, cluster: &Cluster) -> io::Result<f64> {
-        let mut writer = Client::connect(target, &addresses(target, cluster, 1).await?[0]).await?;
-        writer.create(WATCHED).await?;
-        tokio::time::sleep(Duration::from_millis(200)).await;
-        let (ready, mut readied) = mpsc::channel(self.watchers);
-        let (events, mut arrived) = mpsc::channel(self.watchers);
-        let mut all = JoinSet::new();
-        for address in addresses(target, cluster, self.watchers).await? {
-            let (ready, events) = (ready.clone(), events.clone());
-            match target {
-                Target::Copycat => all.spawn_local(follow(address, ready, events)),
-                _ => all.spawn_local(watch(target, address, WATCHED.into(), ready, events)),
-            };
-            readied.recv().await;
-        }
-        let (begin, mut times) = (Instant::now(), Vec::new());
-        while begin.elapsed().as_secs() < self.seconds {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-            let (put, mut last) = (Instant::now(), None);
-            writer.put(WATCHED).await?;
-            for _ in 0..self.watchers {
-                last = last.max(arrived.recv().await);
-                readied.recv().await;
-            }
-            times.extend(last.map(|last| (last - put).as_secs_f64() * 1000.0));
-        }
-        Ok(spread(times.into_iter()).0)
-    }
-
     async fn measure(&self) -> io::Result<BTreeMap<(Target, Task), Vec<f64>>> {
         let Common { copycat, data, .. } = &self.common;
         let (mut clusters, mut cells) = (BTreeMap::new(), BTreeMap::<_, Vec<f64>>::new());
@@ -174,7 +179,7 @@ impl Coordinate {
                 let Some(cluster) = clusters.get(&Kind::of(target)) else { continue };
                 let cell = async {
                     match task {
-                        Task::Watch => self.fan_out(target, cluster).await,
+                        Task::Watch => fan_out(target, cluster, self.watchers, self.seconds).await,
                         _ => self.contend(target, cluster, task).await,
                     }
                 };

@@ -98,7 +98,15 @@ struct TxnRequest {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
+struct Header {
+    #[prost(int64, tag = "3")]
+    revision: i64,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
 struct TxnResponse {
+    #[prost(message, optional, tag = "1")]
+    header: Option<Header>,
     #[prost(bool, tag = "2")]
     succeeded: bool,
     #[prost(message, optional, tag = "3")]
@@ -135,7 +143,11 @@ struct LockResponse {
 /// The target of a comparison with the revision of a key's last change.
 const MODIFIED: i32 = 2;
 
-pub struct Etcd(tonic::client::Grpc<Channel>);
+pub struct Etcd {
+    grpc: tonic::client::Grpc<Channel>,
+    /// The key of [`Self::swap`], and its revision.
+    own: Option<(String, i64)>,
+}
 
 /// An open watch. It keeps the sender, because dropping that would close the watch.
 pub struct Watch {
@@ -151,7 +163,8 @@ impl Etcd {
     pub async fn connect(address: &str) -> io::Result<Self> {
         let endpoint =
             Endpoint::from_shared(format!("http://{address}")).map_err(failure)?.tcp_nodelay(true);
-        Ok(Self(tonic::client::Grpc::new(endpoint.connect().await.map_err(failure)?)))
+        let grpc = tonic::client::Grpc::new(endpoint.connect().await.map_err(failure)?);
+        Ok(Self { grpc, own: None })
     }
 
     async fn unary<Q, A>(&mut self, path: &'static str, message: Q) -> io::Result<A>
@@ -159,10 +172,10 @@ impl Etcd {
         Q: prost::Message + Default + Send + Sync + 'static,
         A: prost::Message + Default + Send + Sync + 'static,
     {
-        self.0.ready().await.map_err(failure)?;
+        self.grpc.ready().await.map_err(failure)?;
         let path = PathAndQuery::from_static(path);
         let codec: ProstCodec<Q, A> = ProstCodec::default();
-        Ok(self.0.unary(Request::new(message), path, codec).await.map_err(failure)?.into_inner())
+        Ok(self.grpc.unary(Request::new(message), path, codec).await.map_err(failure)?.into_inner())
     }
 
     pub async fn put(&mut self, key: &str, value: &[u8]) -> io::Result<()> {
@@ -176,26 +189,39 @@ impl Etcd {
         if found.count == 1 { Ok(()) } else { Err(failure("no such key")) }
     }
 
+    /// Writes a key if it has this revision, and reads it otherwise, as Kubernetes does.
+    async fn put_if(
+        &mut self,
+        key: &str,
+        revision: i64,
+        value: Vec<u8>,
+    ) -> io::Result<TxnResponse> {
+        let range = RangeRequest { key: key.into(), serializable: false };
+        let put = PutRequest { key: key.into(), value };
+        let txn = TxnRequest {
+            compare: Some(Compare { target: MODIFIED, key: key.into(), revision: Some(revision) }),
+            success: Some(RequestOp { range: None, put: Some(put) }),
+            failure: Some(RequestOp { range: Some(range), put: None }),
+        };
+        self.unary("/etcdserverpb.KV/Txn", txn).await
+    }
+
+    /// Replaces a key that no other client writes. The first call names it after `random`.
+    pub async fn swap(&mut self, random: u64, value: &[u8]) -> io::Result<()> {
+        let (key, revision) = self.own.take().unwrap_or_else(|| (crate::client::key(random), 0));
+        let done = self.put_if(&key, revision, value.to_vec()).await?;
+        self.own = Some((key, done.header.unwrap_or_default().revision));
+        if done.succeeded { Ok(()) } else { Err(failure("an uncontended swap failed")) }
+    }
+
     /// Adds one to a counter. A transaction that fails returns the value for the next attempt.
     pub async fn increment(&mut self, key: &str) -> io::Result<()> {
         let range = RangeRequest { key: key.into(), serializable: false };
-        let mut read: RangeResponse = self.unary("/etcdserverpb.KV/Range", range.clone()).await?;
+        let mut read: RangeResponse = self.unary("/etcdserverpb.KV/Range", range).await?;
         loop {
             let KeyValue { revision, value } = read.found.pop().unwrap_or_default();
             let value = (value.try_into().map_or(0, u64::from_be_bytes) + 1).to_be_bytes().into();
-            let txn = TxnRequest {
-                compare: Some(Compare {
-                    target: MODIFIED,
-                    key: key.into(),
-                    revision: Some(revision),
-                }),
-                success: Some(RequestOp {
-                    range: None,
-                    put: Some(PutRequest { key: key.into(), value }),
-                }),
-                failure: Some(RequestOp { range: Some(range.clone()), put: None }),
-            };
-            let done: TxnResponse = self.unary("/etcdserverpb.KV/Txn", txn).await?;
+            let done = self.put_if(key, revision, value).await?;
             if done.succeeded {
                 return Ok(());
             }
@@ -218,13 +244,14 @@ impl Etcd {
     }
 
     pub async fn watch(&mut self, key: &str) -> io::Result<Watch> {
-        self.0.ready().await.map_err(failure)?;
+        self.grpc.ready().await.map_err(failure)?;
         let (requests, stream) = mpsc::channel(1);
         let create = Some(WatchCreate { key: key.into() });
         requests.send(WatchRequest { create }).await.map_err(failure)?;
         let path = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
         let codec: ProstCodec<WatchRequest, WatchResponse> = ProstCodec::default();
-        let opened = self.0.streaming(Request::new(ReceiverStream::new(stream)), path, codec).await;
+        let opened =
+            self.grpc.streaming(Request::new(ReceiverStream::new(stream)), path, codec).await;
         let mut responses = opened.map_err(failure)?.into_inner();
         responses.message().await.map_err(failure)?;
         Ok(Watch { _requests: requests, responses })

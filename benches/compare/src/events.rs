@@ -31,7 +31,7 @@ pub async fn watch(
     // The writer waits for `ready` before every write.
     let told = |sent: Result<(), mpsc::error::SendError<()>>| sent.map_err(io::Error::other);
     match target {
-        Target::EtcdGrpc => {
+        Target::EtcdGrpc | Target::CopycatGrpc => {
             let mut watch = Etcd::connect(&address).await?.watch(&key).await?;
             loop {
                 told(ready.send(()).await)?;

@@ -80,8 +80,8 @@ struct Arguments {
     /// Only systems whose name ends with one of these, such as copycat, before, gRPC
     #[arg(long, value_delimiter = ',')]
     systems: Vec<String>,
-    /// Only operations whose name contains one of these; `delivery` and `failover` count as
-    /// operations
+    /// Only operations whose name contains one of these; `delivery`, `fan-out` and `failover`
+    /// count as operations
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// Print JSON instead of the table
@@ -183,6 +183,14 @@ async fn measure(arguments: &Arguments, report: &mut Report) -> io::Result<()> {
                 );
                 report.rows.entry((operation, clients, target)).or_default().push(sample);
             }
+        }
+        for &target in targets.iter().filter(|t| t.is_grpc() && arguments.wants("fan-out")) {
+            let (cluster, seconds) = (&clusters[&Kind::of(target)], arguments.seconds);
+            let cell = coordinate::fan_out(target, cluster, report::WATCHERS, seconds);
+            let cell = tokio::time::timeout(Duration::from_secs(seconds + 60), cell);
+            let time = tokio::task::LocalSet::new().run_until(cell).await??;
+            eprintln!("round {round}: fan-out, {}: {time:.1} ms", target.name());
+            report.fan_out.entry(target).or_default().push(time);
         }
         for &target in
             targets.iter().filter(|&&t| !matches!(t, Target::Bare | Target::CopycatLeader))

@@ -6,6 +6,9 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
+/// The number of watchers in [`Report::fan_out`], each with its own connection.
+pub const WATCHERS: usize = 1000;
+
 /// All measurements.
 #[derive(Default)]
 pub struct Report {
@@ -13,6 +16,8 @@ pub struct Report {
     pub rows: BTreeMap<(Operation, usize, Target), Vec<Sample>>,
     /// p50 and p99 of each round in milliseconds.
     pub delivery: BTreeMap<Target, Vec<(f64, f64)>>,
+    /// Milliseconds from the start of a put to its last watcher, for each round.
+    pub fan_out: BTreeMap<Target, Vec<f64>>,
     /// Outages in seconds.
     pub failover: BTreeMap<Target, Vec<f64>>,
     /// Memory of each member after all loads, in bytes.
@@ -130,6 +135,32 @@ impl Report {
         out
     }
 
+    /// Compares Copycat's etcd port with etcd.
+    fn grpc_ratios(&self) -> String {
+        let mut out = String::new();
+        for (&(operation, clients, target), ours) in &self.rows {
+            let theirs = self.rows.get(&(operation, clients, Target::EtcdGrpc));
+            let (Target::CopycatGrpc, Some(theirs)) = (target, theirs) else { continue };
+            if out.is_empty() {
+                out += "\nCopycat's etcd port relative to etcd, with the same gRPC client:\n\n\
+                        | operation | clients | rate | p99 |\n|---|---:|---:|---:|\n";
+            }
+            let ratio = |of: fn(&Sample) -> f64| median(ours, of) / median(theirs, of);
+            let (name, rate, p99) = (operation.name(), ratio(|s| s.rate), ratio(|s| s.p99));
+            let _ = writeln!(out, "| {name} | {clients} | **{rate:.2}×** | {p99:.2}× |");
+        }
+        let time = |target| Some(spread(self.fan_out.get(&target)?.iter().copied()).0);
+        if let (Some(ours), Some(theirs)) = (time(Target::CopycatGrpc), time(Target::EtcdGrpc)) {
+            let _ = writeln!(
+                out,
+                "\nA put reaches {WATCHERS} gRPC watchers in {ours:.1} ms, **{:.2}×** etcd's \
+                 {theirs:.1} ms.",
+                ours / theirs
+            );
+        }
+        out
+    }
+
     fn rest(&self) -> String {
         let mut out = String::from(
             "| system | event after the write's answer, p50 / p99 ms | fail-over s (lowest to \
@@ -182,7 +213,7 @@ impl Report {
              strain`.\n{}",
             self.machine,
             kept(NOTES),
-            self.ratios(),
+            self.ratios() + &self.grpc_ratios(),
             self.table(),
             self.rest(),
             kept(CURVE),
@@ -210,6 +241,8 @@ impl Report {
         json!({
             "machine": self.machine, "skipped": self.skipped, "rows": rows,
             "delivery_ms": self.delivery.iter().map(|(t, v)| (of(t),
+            json!(v))).collect::<serde_json::Map<_, _>>(),
+            "fan_out_ms": self.fan_out.iter().map(|(t, v)| (of(t),
             json!(v))).collect::<serde_json::Map<_, _>>(),
             "failover_s": self.failover.iter().map(|(t, v)| (of(t),
             json!(v))).collect::<serde_json::Map<_, _>>(),

@@ -32,6 +32,8 @@ pub enum Kind {
     Yardstick,
     /// A single Copycat server, which is its own majority.
     Alone,
+    /// A Copycat cluster that is used through its etcd port.
+    EtcdPort,
     Etcd,
     ZooKeeper,
     Bare,
@@ -41,6 +43,7 @@ impl Kind {
     pub fn of(target: Target) -> Self {
         match target {
             Target::Copycat | Target::CopycatLeader | Target::CopycatNative => Self::Copycat,
+            Target::CopycatGrpc => Self::EtcdPort,
             Target::EtcdJson | Target::EtcdGrpc => Self::Etcd,
             Target::ZooKeeper => Self::ZooKeeper,
             Target::Before => Self::Yardstick,
@@ -57,6 +60,7 @@ impl Kind {
             Self::Copycat => 18700 + member,
             Self::Yardstick => 18720 + member,
             Self::Alone => 18740,
+            Self::EtcdPort => 18760 + member,
             Self::Etcd => 18800 + 10 * member,
             Self::ZooKeeper => 18900 + member,
             Self::Bare => 18600,
@@ -72,7 +76,9 @@ impl Kind {
             })
         };
         match self {
-            Self::Copycat | Self::Yardstick | Self::Alone | Self::Bare if !program.is_file() => {
+            Self::Copycat | Self::Yardstick | Self::Alone | Self::EtcdPort | Self::Bare
+                if !program.is_file() =>
+            {
                 Some(format!("{} is not built", program.display()))
             }
             Self::Etcd if !on_path("etcd") => Some("etcd is not installed".into()),
@@ -142,10 +148,11 @@ impl Cluster {
         let directory = self.data(member);
         let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("peers");
         let mut command = match self.kind {
-            Kind::Copycat | Kind::Yardstick | Kind::Alone => {
+            Kind::Copycat | Kind::Yardstick | Kind::Alone | Kind::EtcdPort => {
                 let first = match self.kind {
                     Kind::Copycat => 19700,
                     Kind::Yardstick => 19720,
+                    Kind::EtcdPort => 19760,
                     _ => 19740,
                 };
                 let peer = |i: usize| format!("127.0.0.1:{}", first + i);
@@ -157,9 +164,12 @@ impl Cluster {
                     true => command.args(["--bootstrap", &list.join(",")]),
                     false => command.args(["--join", &peer(0), "--type", "passive"]),
                 };
-                command
-                    .args(["--http", &self.kind.address(member), "--peer", &peer(member), "--data"])
-                    .arg(&directory);
+                let mut http = self.kind.address(member);
+                if self.kind == Kind::EtcdPort {
+                    command.args(["--etcd", &http]);
+                    http = format!("127.0.0.1:{}", 18780 + member);
+                }
+                command.args(["--http", &http, "--peer", &peer(member), "--data"]).arg(&directory);
                 command.args(&self.flags).env("COPYCAT_LOG", "warn");
                 command
             }
@@ -223,7 +233,7 @@ impl Cluster {
                     if a.status == 200)
             }
             Kind::Bare => Http::new(&address).call("GET", "/v1/kv", b"").await.is_ok(),
-            Kind::Etcd => {
+            Kind::Etcd | Kind::EtcdPort => {
                 matches!(Http::new(&address).call("GET", "/health", b"").await, Ok(a)
                     if a.status == 200)
             }
@@ -246,7 +256,7 @@ impl Cluster {
                         String::from_utf8_lossy(&a.body).contains(r#""role":"leader""#)
                     })
                 }
-                Kind::Etcd => {
+                Kind::Etcd | Kind::EtcdPort => {
                     let answer =
                         Http::new(&address).call("POST", "/v3/maintenance/status", b"{}").await;
                     let status: serde_json::Value = answer
