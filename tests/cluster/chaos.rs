@@ -23,7 +23,7 @@ fn etag(answer: &Answer) -> Option<u64> {
 }
 
 /// Removes a whole padding. With a part of one, the value is none that was ever written.
-fn unpadded(value: &[u8]) -> Vec<u8> {
+pub fn unpadded(value: &[u8]) -> Vec<u8> {
     value.strip_suffix(&[b' '; LARGE]).unwrap_or(value).to_vec()
 }
 
@@ -89,14 +89,30 @@ fn send(client: &mut Client, key: &str, op: &Op, padding: usize) -> (Outcome, bo
     }
 }
 
-fn one_client(number: u64, servers: &[SocketAddr], start: Instant, stop: &AtomicBool) -> History {
+/// A connection in any protocol, which is called like [`send`].
+pub type Sender = Box<dyn FnMut(&str, &Op, usize) -> (Outcome, bool)>;
+/// Connects to a server, with a time limit for each reply.
+type Protocol = fn(SocketAddr, Duration) -> Sender;
+
+fn http(server: SocketAddr, timeout: Duration) -> Sender {
+    let mut client = Client::new(server, timeout);
+    Box::new(move |key, op, padding| send(&mut client, key, op, padding))
+}
+
+fn one_client(
+    protocol: Protocol,
+    number: u64,
+    servers: &[SocketAddr],
+    start: Instant,
+    stop: &AtomicBool,
+) -> History {
     let mut rng = Rng::new(1000 + number);
     let mut history = History::new();
     let mut versions: BTreeMap<String, u64> = BTreeMap::new();
     let now = || u64::try_from(start.elapsed().as_nanos()).expect("a short run");
     let connect = |rng: &mut Rng| {
         let at = usize::try_from(rng.below(servers.len() as u64)).expect("small");
-        Client::new(servers[at], Duration::from_millis(1500))
+        protocol(servers[at], Duration::from_millis(1500))
     };
     let mut client = connect(&mut rng);
     let mut next = 0;
@@ -117,7 +133,7 @@ fn one_client(number: u64, servers: &[SocketAddr], start: Instant, stop: &Atomic
             _ => Op::Get,
         };
         let id = history.invoke(number, now(), key.as_bytes(), op.clone());
-        let (outcome, fine) = send(&mut client, &key, &op, if number == 0 { LARGE } else { 0 });
+        let (outcome, fine) = client(&key, &op, if number == 0 { LARGE } else { 0 });
         match &outcome {
             Outcome::Ok(
                 Written::Put { version }
@@ -201,11 +217,20 @@ pub fn fault(cluster: &mut Cluster, rng: &mut Rng, counts: &mut BTreeMap<&'stati
 /// Runs clients against `addresses` while `during` runs. Then reads every key from each server in
 /// `left`. Returns the history.
 pub fn watched(addresses: &[SocketAddr], left: &[SocketAddr], during: impl FnOnce()) -> History {
+    watched_over(http, addresses, left, during)
+}
+
+fn watched_over(
+    protocol: Protocol,
+    addresses: &[SocketAddr],
+    left: &[SocketAddr],
+    during: impl FnOnce(),
+) -> History {
     let (start, stop) = (Instant::now(), AtomicBool::new(false));
     let mut history = thread::scope(|scope| {
         let stop = &stop;
         let clients: Vec<_> = (0..CLIENTS)
-            .map(|c| scope.spawn(move || one_client(c, addresses, start, stop)))
+            .map(|c| scope.spawn(move || one_client(protocol, c, addresses, start, stop)))
             .collect();
         let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(during));
         // Stop the clients even after a panic, or the test would hang.
@@ -219,11 +244,11 @@ pub fn watched(addresses: &[SocketAddr], left: &[SocketAddr], during: impl FnOnc
     });
     // Every server must answer now, and agree with the history.
     for (reader, &server) in (100..).zip(left) {
-        let mut client = Client::new(server, Duration::from_secs(10));
+        let mut client = protocol(server, Duration::from_secs(10));
         for key in (0..KEYS).map(|k| format!("chaos-{k}")) {
             let now = || u64::try_from(start.elapsed().as_nanos()).expect("a short run");
             let id = history.invoke(reader, now(), key.as_bytes(), Op::Get);
-            let (outcome, fine) = send(&mut client, &key, &Op::Get, 0);
+            let (outcome, fine) = client(&key, &Op::Get, 0);
             assert!(fine, "server {server} does not serve {key} after all is done: {outcome:?}");
             history.complete(id, now(), outcome);
         }
@@ -234,14 +259,19 @@ pub fn watched(addresses: &[SocketAddr], left: &[SocketAddr], during: impl FnOnc
 #[test]
 fn a_run_of_kills_pauses_and_cuts_is_linearizable() {
     let _turn = alone();
+    let cluster = Cluster::start();
+    let addresses = cluster.addresses();
+    assert_linearizable(cluster, &addresses, http);
+}
+
+/// Injects faults while clients call `addresses`, and checks their history.
+pub fn assert_linearizable(mut cluster: Cluster, addresses: &[SocketAddr], protocol: Protocol) {
     let time = Duration::from_secs(if long() { 60 } else { 20 });
     let seed = std::env::var("COPYCAT_CHAOS_SEED").ok().and_then(|s| s.parse().ok()).unwrap_or(1);
     let mut rng = Rng::new(seed);
-    let mut cluster = Cluster::start();
-    let addresses = cluster.addresses();
     let mut counts = BTreeMap::new();
     let start = Instant::now();
-    let history = watched(&addresses, &addresses, || {
+    let history = watched_over(protocol, addresses, addresses, || {
         while start.elapsed() < time {
             fault(&mut cluster, &mut rng, &mut counts);
             thread::sleep(Duration::from_millis(rng.range(100, 1200)));

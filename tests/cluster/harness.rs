@@ -352,7 +352,7 @@ impl Cluster {
     }
 
     /// Like [`Self::start_as`], for clients that speak TLS with these certificates. In `more`,
-    /// `{id}` stands for a server's id.
+    /// `{id}` stands for a server's id, and the word `{free}` for an unused address.
     pub fn start_for(
         tls: Option<&Tls>,
         program: &str,
@@ -371,7 +371,10 @@ impl Cluster {
             let data = directory.join(&format!("server-{id}"));
             prepare(id, &data, &bootstrap);
             let mut arguments = server_arguments(id, &data, http, peer, &bootstrap);
-            arguments.extend(more.iter().map(|word| word.replace("{id}", &id.to_string())));
+            arguments.extend(more.iter().map(|&word| match word {
+                "{free}" => local(free_ports(1)).to_string(),
+                _ => word.replace("{id}", &id.to_string()),
+            }));
             let log = directory.join(&format!("server-{id}.log"));
             let proxy = Proxy::start(listed(i), peer).unwrap();
             Server {

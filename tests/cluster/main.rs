@@ -26,6 +26,8 @@ mod docs;
 mod elections;
 mod erasure;
 mod errors;
+#[cfg(feature = "etcd")]
+mod etcd;
 mod examples;
 mod failing;
 mod failover;

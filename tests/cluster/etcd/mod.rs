@@ -1,0 +1,37 @@
+//! The etcd v3 port, on real processes.
+
+mod chaos;
+mod client;
+mod differential;
+mod etcdctl;
+mod protection;
+mod services;
+
+use crate::harness::{Cluster, Server};
+use std::net::SocketAddr;
+use std::process::Command;
+
+/// The flags that give each server of a [`Cluster`] an etcd port.
+const FLAGS: [&str; 2] = ["--etcd", "{free}"];
+
+/// Starts servers with an etcd port and more flags, and waits until they are ready.
+fn start(count: u16, more: &[&str]) -> Cluster {
+    Cluster::start_some(count, &[&FLAGS, more].concat(), |_, _, _| {})
+}
+
+impl Server {
+    /// Returns the address of the etcd port.
+    fn etcd(&self) -> SocketAddr {
+        let mut rest = self.arguments().iter().skip_while(|word| *word != "--etcd");
+        rest.nth(1).expect("--etcd").parse().unwrap()
+    }
+}
+
+/// Returns whether a tool is installed, and reports a skip if it is not.
+fn is_installed(tool: &str) -> bool {
+    let is_found = Command::new(tool).arg("--help").output().is_ok();
+    if !is_found {
+        copycat_testkit::skip(&format!("{tool} is not installed"));
+    }
+    is_found
+}
