@@ -2,7 +2,7 @@
 # and its last lines list the checks that it had to skip. If CI is set, a skip is a failure.
 #
 # Written outside of target/: the files that `fix`, `seeds` and the benchmarks are for;
-# copycat-data/ by `run`; node_modules/ in tests/browser and tests/clients; Cargo's bin directory by
+# copycat-data/ by `run`; node_modules/ in three folders below tests/; Cargo's bin directory by
 # `tools`; and Debian packages, if root runs the tests.
 
 SHELL := /bin/bash
@@ -31,7 +31,7 @@ DIST = "$${CARGO_TARGET_DIR:-target}/dist/copycat"
 PROGRAM = "$${CARGO_TARGET_DIR:-target}/quick/copycat"
 
 .PHONY: help run test verify build unit simulate seeds cluster browser screenshots cost fuzz clients upgrade campaign long-seeds long-explorer long-cluster long-fuzz long-browser stranger proxies idle site compare curve restart coordinate strain bench tuned dist fix tools
-.PHONY: check prepare style lint audit compat long-soak dist-cluster overheads mutants
+.PHONY: check prepare style lint audit compat long-soak dist-cluster overheads mutants etcd-programs
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 15
@@ -47,7 +47,7 @@ check: ## for the inner loop: format, lints, and the tests without processes or 
 	@.ci/stages check
 
 prepare: ## installs the tools that the tests use, where it can
-	@.ci/install curl jq ip nft mkfs.ext4 chromium terraform cargo-deny shellcheck ruff mypy biome tsc
+	@.ci/install curl jq ip nft mkfs.ext4 etcd etcdctl chromium terraform cargo-deny shellcheck ruff mypy biome tsc
 
 style: ## rustfmt and Clippy
 	@$(CARGO) fmt --all -- --check
@@ -117,7 +117,7 @@ mutants: ## one-line slips that unit tests and scripts miss; hours, needs cargo-
 	CARGO_PROFILE_TEST_DEBUG=0 PROPTEST_CASES=8 $(CARGO) mutants --workspace --config .ci/mutants.toml --output target $(MUTANTS)
 
 cluster: build ## real processes: kills, pauses, cut connections, members that come and go
-	@.ci/install curl jq ip nft mkfs.ext4
+	@.ci/install curl jq ip nft mkfs.ext4 etcd etcdctl
 	$(CLUSTER)
 
 browser: build ## the dashboard in Chromium, against real processes; needs Node, installs Chromium where it may
@@ -142,7 +142,7 @@ upgrade: build ## rolling upgrades from the commits in tests/upgrade, and back, 
 	export COPYCAT_PREVIOUS COPYCAT_LATEST
 	$(TEST) --test cluster -- --nocapture --ignored upgrade::
 
-campaign: ## the long versions, some five hours: upgrade and the ten below
+campaign: ## the long versions, some five hours: upgrade and the eleven below
 	@.ci/stages campaign
 
 SIMULATE = $(CARGO) test --profile dist -p copycat-sim --features planted-bugs -- --nocapture
@@ -159,11 +159,11 @@ long-explorer: ## an hour of the explorer
 	@COPYCAT_TEST_LONG=1 $(SIMULATE) explorer::no_order
 
 long-cluster: build ## real processes: more rounds, more clients, every damaged directory
-	@.ci/install curl jq ip nft mkfs.ext4
+	@.ci/install curl jq ip nft mkfs.ext4 etcd etcdctl
 	COPYCAT_TEST_LONG=1 $(CLUSTER) --skip upgrade:: --skip fuzz::
 
 dist-cluster: ## `cluster` with the program of the packages, and with more threads
-	@.ci/install curl jq ip nft mkfs.ext4
+	@.ci/install curl jq ip nft mkfs.ext4 etcd etcdctl
 	$(CARGO) build --profile dist
 	COPYCAT_TEST_PROGRAM=$$(realpath $(DIST)) ASYNC_STD_THREAD_COUNT=3 $(CLUSTER)
 
@@ -176,6 +176,9 @@ long-fuzz: build ## an hour of changed frames for each protocol, the codec, and 
 
 long-browser: build ## the dashboard with axe at all sizes, 200,000 keys, and its memory over 30 minutes
 	@COPYCAT_TEST_LONG=1 .ci/browser $(PROGRAM) test
+
+etcd-programs: build ## kube-apiserver, Patroni, Traefik, CoreDNS and npm's etcd3 on the etcd port; needs root
+	@tests/system/etcd/run $(PROGRAM)
 
 stranger: ## the .deb in a fresh Debian: the tour, systemd, Prometheus, an alert; needs root
 proxies: ## the snippets of docs/proxies.md, with servers that are killed behind them; needs root
@@ -190,6 +193,7 @@ COMPARE_TARGET ?= $(CURDIR)/target/compare
 compare: ## the same load on this, etcd and ZooKeeper; writes docs/benchmarks.md (COMPARE="--rounds 1 --seconds 1" for a look)
 	@benches/compare/peers/install.sh
 	$(CARGO) build --profile dist --target-dir $(COMPARE_TARGET)
+	ulimit -n hard
 	cd benches/compare
 	$(CARGO) build --release --workspace --target-dir $(COMPARE_TARGET)
 	$(COMPARE_TARGET)/release/compare peers --copycat $(COMPARE_TARGET)/dist/copycat --bare $(COMPARE_TARGET)/release/bare \
