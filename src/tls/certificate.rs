@@ -20,6 +20,7 @@ pub struct Certificate {
     pub(crate) for_server: bool,
     /// The texts behind [`MEMBER`] in its names.
     members: Vec<String>,
+    common_name: Option<String>,
 }
 
 /// Returns the time at which the first of these certificates ends, if all can be read.
@@ -59,7 +60,19 @@ impl Certificate {
             _ => None,
         });
         let members = members.collect();
-        Some(Self { chain: chain.to_vec(), end: first_end(chain)?, for_server, members })
+        let common_name = match own.subject().iter_common_name().collect::<Vec<_>>()[..] {
+            [only] => only.as_str().ok().map(String::from),
+            _ => None,
+        };
+        let end = first_end(chain)?;
+        Some(Self { chain: chain.to_vec(), end, for_server, members, common_name })
+    }
+
+    /// Returns the holder's common name, if it has exactly one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn common_name(&self) -> Option<&str> {
+        self.common_name.as_deref()
     }
 
     /// Returns whether this is a certificate of the member `id`, or of any member, at `address`.

@@ -264,8 +264,21 @@ impl Tls {
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
+        self.accept_offering(stream, &[]).await
+    }
+
+    /// Works like [`accept`](Self::accept), and selects the first of these protocols that the
+    /// client speaks (ALPN).
+    #[doc(hidden)]
+    pub async fn accept_offering<S>(&self, stream: S, protocols: &[&str]) -> io::Result<Stream<S>>
+    where
+        S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    {
         let (tls, loaded) = (self.clone(), self.loaded());
-        let config = loaded.server.clone().ok_or(io::ErrorKind::Unsupported)?;
+        let mut config = loaded.server.clone().ok_or(io::ErrorKind::Unsupported)?;
+        for &protocol in protocols {
+            Arc::make_mut(&mut config).alpn_protocols.push(protocol.into());
+        }
         let handshake = async move {
             let mut stream = TlsAcceptor::from(config).accept(stream).await?;
             stream.get_mut().1.set_buffer_limit(Some(UNSENT));
