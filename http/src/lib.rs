@@ -68,8 +68,6 @@ mod slow;
 mod status;
 mod timing;
 
-#[doc(hidden)]
-pub use backend::KeyView;
 pub use backend::{
     Answer, Auth, Backend, Backup, Batch, Caller, Change, ClusterEvent, Command, Compaction,
     Condition, ConfigurationError, Consistency, DelayState, Distribution, EndReason, EntryView,
@@ -82,12 +80,16 @@ pub use backend::{
 };
 pub use backend::{BudgetUse, Inspection, SessionNote, Troubles};
 pub use backend::{ChangeKind, Changes, Follow, KeyChange};
+#[doc(hidden)]
+pub use backend::{EtcdFigures, KeyView};
 pub use compat::*;
 pub use config::HttpConfig;
 pub use extract::duration::parse_duration;
 #[doc(hidden)]
 pub use json::show_extended;
 pub use public::PublicUrl;
+#[doc(hidden)]
+pub use serve::other_port;
 pub use serve::{Incident, serve};
 pub use status::{
     Checks, ClusterView, LogView, MemberView, SegmentView, ServerView, SettingsView, SnapshotView,

@@ -3,7 +3,7 @@
 //! A scrape reads values that are counted anyway, so it costs the same whatever the server holds.
 //! `docs/operations.md` lists the metrics; a test compares that list with what is served.
 
-use crate::backend::{Backend, BudgetUse, Distribution, Figures, Process};
+use crate::backend::{Backend, BudgetUse, Distribution, EtcdFigures, Figures, Process};
 use crate::history::History;
 use crate::status::{ClusterView, ServerView};
 use prometheus_client::collector::Collector;
@@ -329,13 +329,28 @@ impl Scrape {
         }
     }
 
-    fn connections(&mut self, http: u64, figures: &Figures) {
+    fn etcd(&mut self, etcd: &EtcdFigures) {
+        let calls = etcd.calls.iter().map(|&(method, ref code, count)| {
+            (vec![("method", method.into()), ("code", code.clone())], count.into())
+        });
+        let help = "Finished calls of the etcd API.";
+        self.add("copycat_etcd_requests", help, Values::Counter(calls.collect()));
+        let times = etcd.times.iter().map(|&(name, times)| (vec![("method", name.into())], times));
+        let help = "Time from a call's head to its response, without calls that wait.";
+        self.add("copycat_etcd_request_seconds", help, Values::Histogram(times.collect()));
+        self.gauge("copycat_etcd_streams", "Open streams, and calls that wait.", etcd.streams);
+        self.gauge("copycat_etcd_watches", "Watches of the etcd API.", etcd.watches);
+    }
+
+    fn connections(&mut self, http: u64, etcd: Option<u64>, figures: &Figures) {
         let [peers, clients] = figures.connections;
         self.gauges(
             "copycat_connections",
             "Open connections that others have made.",
             "port",
             [("http", http), ("peer", peers), ("client", clients)]
+                .into_iter()
+                .chain(etcd.map(|count| ("etcd", count)))
                 .map(|(port, count)| (port.into(), count)),
         );
         self.gauges(
@@ -412,8 +427,9 @@ pub(crate) fn text(
     scrape.gauge("copycat_ready", "1 if /readyz answers 200, else 0.", u64::from(is_ready));
     scrape.storage(figures);
     scrape.state(&server, figures, backend.keys().is_some());
-    scrape.connections(history.connections(), figures);
-    scrape.budgets(&figures.budgets);
+    let etcd = backend.etcd_figures().inspect(|etcd| scrape.etcd(etcd));
+    scrape.connections(history.connections(), etcd.as_ref().map(|it| it.connections), figures);
+    scrape.budgets(&[&figures.budgets[..], &etcd.unwrap_or_default().budgets].concat());
     let commit = figures.commit.unwrap_or("unknown").to_string();
     let build = vec![("version", server.version.to_string()), ("commit", commit)];
     let help = "The program's version, and the commit that it was built from.";

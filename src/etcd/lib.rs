@@ -4,5 +4,8 @@
 //! their outcomes.
 
 mod backend;
+pub mod listener;
+pub mod messages;
+pub mod services;
 
 pub use backend::{Backend, Member, Standing};

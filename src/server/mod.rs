@@ -15,6 +15,8 @@ mod descriptors;
 mod disk;
 mod driver;
 mod error;
+#[cfg(feature = "etcd")]
+mod etcd;
 #[cfg(test)]
 pub(crate) mod fuzzed;
 mod gate;

@@ -48,6 +48,7 @@ pub(super) struct Parts {
     pub(super) port: Arc<Port>,
     pub(super) inbox: Inbox,
     pub(super) http: Option<SocketAddr>,
+    pub(super) etcd: Option<SocketAddr>,
     pub(super) http_done: Option<Receiver<()>>,
     pub(super) feeds: Feeds,
     /// The timeout of a call by the embedding program.
@@ -101,6 +102,12 @@ impl<M: StateMachine> Server<M> {
     #[must_use]
     pub fn http(&self) -> Option<SocketAddr> {
         self.parts.http
+    }
+
+    /// Returns the address at which the server serves the etcd API, if it does.
+    #[must_use]
+    pub fn etcd(&self) -> Option<SocketAddr> {
+        self.parts.etcd
     }
 
     /// Returns the server's role and term, the leader, and the committed and applied indexes, as of

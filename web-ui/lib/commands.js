@@ -10,6 +10,9 @@ import { hasKeys } from "./live.js";
  */
 function operations(command) {
   if (Array.isArray(command)) return command.flatMap(operations);
+  if (command?.name === "etcd_txn") {
+    return operations([command.arguments.success, command.arguments.failure]);
+  }
   if (command?.arguments) return [{ verb: command.name, of: command.arguments }];
   const [verb, of] = Object.entries(command ?? {})[0] ?? [];
   if (verb === "guarded") return operations(of.command);
@@ -25,7 +28,8 @@ export function author(entry) {
 
 /** Describes the arguments of an extended command, except its subject. @param {object} all */
 function argumentsInWords(all) {
-  const shown = Object.entries(all).filter(([name]) => !/^(key|lock|prefix|value)$/.test(name));
+  const hidden = /^(key|lock|prefix|value|value_encoding)$/;
+  const shown = Object.entries(all).filter(([name]) => !hidden.test(name));
   return shown.map(([name, value]) => {
     if (name === "bytes" && value !== null) return bytes(value);
     return `${name.replaceAll("_", " ")} ${value === null ? "none" : JSON.stringify(value)}`;
@@ -37,11 +41,11 @@ export function entryInWords(entry) {
   if (entry.kind === "access") return "a change of roles or tokens";
   if (entry.command && !hasKeys()) return JSON.stringify(entry.command);
   const [first, ...rest] = operations(entry.command);
-  const { key, lock, prefix, value } = first?.of ?? {};
+  const { key, lock, prefix, value, value_encoding: encoding } = first?.of ?? {};
   const parts = [
     `${(first?.verb ?? entry.kind).replaceAll("_", " ")} ${visible(key ?? lock ?? prefix ?? "")}`,
-    typeof value === "string" && bytes(valueOf(first.of).length),
-    ...argumentsInWords(entry.command?.arguments ?? {}),
+    typeof value === "string" && bytes(valueOf({ encoding, ...first.of }).length),
+    ...argumentsInWords(entry.command?.arguments ? (first?.of ?? {}) : {}),
     rest.length > 0 && `and ${number(rest.length)} more`,
     author(entry),
   ];

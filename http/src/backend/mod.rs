@@ -24,8 +24,8 @@ pub use copycat_protocol::{
 };
 pub use locks::{LockOutput, LockRequest, WatchedLock};
 pub use monitoring::{
-    BudgetUse, Distribution, Figures, FollowerStages, Inspection, Process, Report, SessionNote,
-    Stages, Troubles,
+    BudgetUse, Distribution, EtcdFigures, Figures, FollowerStages, Inspection, Process, Report,
+    SessionNote, Stages, Troubles,
 };
 pub use sessions::{EventPage, KeptAlive, Registered, SessionPage, SessionView};
 pub use snapshots::{Backup, Compaction, SnapshotTaken};
@@ -400,6 +400,18 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Returns the feature level in use, below which the cluster cannot go back, if it is known.
     fn used_level(&self) -> Option<u64> {
+        None
+    }
+
+    /// Returns the URL of this server's etcd port, if it has one.
+    #[doc(hidden)]
+    fn etcd_url(&self) -> Option<String> {
+        None
+    }
+
+    /// Returns the measurements of that port.
+    #[doc(hidden)]
+    fn etcd_figures(&self) -> Option<EtcdFigures> {
         None
     }
 

@@ -59,6 +59,20 @@ pub struct BudgetUse {
     pub full: u64,
 }
 
+/// The measurements of the etcd port.
+#[doc(hidden)]
+#[derive(Clone, Debug, Default)]
+pub struct EtcdFigures {
+    /// Finished calls by method and gRPC code.
+    pub calls: Vec<(&'static str, String, u64)>,
+    /// Durations by method, of calls that do not wait.
+    pub times: Vec<(&'static str, Distribution)>,
+    pub connections: u64,
+    pub streams: u64,
+    pub watches: u64,
+    pub budgets: Vec<BudgetUse>,
+}
+
 /// The distribution of durations, by powers of two.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Distribution {

@@ -25,6 +25,7 @@ impl From<&Command> for ExtendedCommand {
     fn from(command: &Command) -> Self {
         let tagged = match command {
             Command::History(command) => of_history(command),
+            Command::Etcd(command) => super::etcd::command(command),
             other => json!(other),
         };
         let (variant, fields) = match tagged {

@@ -9,6 +9,7 @@ mod cond;
 mod dashboard;
 pub(crate) mod decode;
 mod encode;
+pub(crate) mod etcd;
 mod events;
 mod extended;
 mod history;
@@ -56,7 +57,7 @@ pub(crate) use sessions::{
 pub(crate) use settings::{NewSettings, Settings};
 pub(crate) use slow::{SlowRequest, SlowRequests, StageTimes};
 pub(crate) use snapshots::{Compaction, CompactionKind, NewCompaction, Snapshot};
-pub(crate) use view::{ClusterReport, ServerReport, with_fields_of_cluster};
+pub(crate) use view::{ClusterReport, Server, ServerReport, with_fields_of_cluster};
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};

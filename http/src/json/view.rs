@@ -51,3 +51,12 @@ pub(crate) fn with_fields_of_cluster(mut report: Value, cluster: &Value) -> Valu
     add("required");
     report
 }
+
+/// A server with the URL of its etcd port.
+#[derive(Serialize)]
+pub(crate) struct Server<'a> {
+    #[serde(flatten)]
+    pub(crate) view: &'a ServerView,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) etcd: Option<String>,
+}

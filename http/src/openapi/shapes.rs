@@ -96,6 +96,8 @@ pub(super) fn all(has_keys: bool) -> Value {
     all.values_mut().for_each(unsigned);
     name_events(&mut all);
     add_history(&mut all);
+    let etcd = "The URL of the server's etcd port, if it has one. Only in `GET /v1/server`.";
+    all["ServerView"]["properties"]["etcd"] = json!({ "type": "string", "description": etcd });
     if !has_keys {
         let command = json!({ "description": "What a command says, as serde has it; null: the \
                                               entry is none." });

@@ -133,5 +133,6 @@ pub(super) async fn cluster(Acting(app): Acting, uri: Uri) -> Result<Response, P
 pub(super) async fn server(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     Params::parse(uri.query(), READ)?.timeout()?;
     let view = app.backend.server();
-    Ok(of_server(json::response(StatusCode::OK, &view), &view))
+    let server = json::Server { view: &view, etcd: app.backend.etcd_url() };
+    Ok(of_server(json::response(StatusCode::OK, &server), &view))
 }

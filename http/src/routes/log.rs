@@ -77,7 +77,11 @@ async fn list(app: &App, from: u64, limit: u64) -> Result<Page, Refusal> {
 
 /// Returns true if an entry asks to change a key. Its condition may have failed.
 fn writes(entry: &EntryView, key: &[u8]) -> bool {
-    let Some(Told::Keys(command)) = &entry.command else { return false };
+    let command = match &entry.command {
+        Some(Told::Keys(command)) => command,
+        Some(Told::Other(shown)) => return json::etcd::writes(shown, key),
+        None => return false,
+    };
     let mut found = false;
     command.needs(&mut |need| {
         found |= match need {

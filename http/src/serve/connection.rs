@@ -102,33 +102,46 @@ fn answer(
 pub(super) async fn run(stream: Socket, api: Arc<Api>, stack: Stack, place: Place) {
     let (watched, _connected) = (&place.watched, api.app.history.connect());
     let stream = match open(stream, &api, &api.app.config, watched).await {
-        Ok(stream) => WatchedStream::new(stream, watched.clone(), api.clone()),
+        Ok(stream) => WatchedStream::new(stream, watched.clone(), Some(api.clone())),
         Err(e) => return debug!("a connection ended before it began: {e}"),
     };
     let service = service_fn(|request| answer(request, (&api, &stack), watched));
-    let mut connection = http1::Builder::new()
+    let connection = http1(watched).serve_connection(stream, service);
+    drive(watched, connection, http1::Connection::graceful_shutdown).await;
+}
+
+/// Returns hyper's settings for a connection.
+pub(super) fn http1(watched: &Arc<Watched>) -> http1::Builder {
+    let mut builder = http1::Builder::new();
+    builder
         .timer(HeadTimer(watched.clone()))
         // The timer has the limits; this only switches it on.
         .header_read_timeout(Duration::from_secs(1))
         .max_buf_size(READ_BUFFER)
         // Otherwise hyper copies responses into a buffer, which stays as long as the longest
         // one for as long as the connection is open.
-        .writev(true)
-        .serve_connection(stream, service);
+        .writev(true);
+    builder
+}
+
+/// Polls hyper's connection until it ends or is cut off. Calls `finish` when the server stops.
+pub(super) fn drive<C: Future<Output = hyper::Result<()>> + Unpin>(
+    watched: &Watched,
+    mut connection: C,
+    finish: impl Fn(Pin<&mut C>),
+) -> impl Future<Output = ()> {
     let mut finishing = false;
-    let served = poll_fn(|cx| {
+    poll_fn(move |cx| {
         watched.waker.register(cx.waker());
         match watched.ordered() {
-            Order::Cut => return Poll::Ready(Ok(())),
+            Order::Cut => return Poll::Ready(()),
             Order::Finish if !finishing => {
                 finishing = true;
-                Pin::new(&mut connection).graceful_shutdown();
+                finish(Pin::new(&mut connection));
             }
             Order::Finish | Order::Serve => {}
         }
-        Pin::new(&mut connection).poll(cx)
-    });
-    if let Err(e) = served.await {
-        debug!("a connection ended: {e}");
-    }
+        let polled = Pin::new(&mut connection).poll(cx);
+        polled.map(|ended| ended.unwrap_or_else(|e| debug!("a connection ended: {e}")))
+    })
 }

@@ -3,6 +3,7 @@
 mod body;
 mod connection;
 mod detach;
+pub mod other_port;
 mod owed;
 mod refusal;
 mod replay;
@@ -30,7 +31,7 @@ use std::os::fd::{AsFd, AsRawFd};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tracing::{debug, warn};
-use watch::Connections;
+use watch::{Connections, Place};
 
 /// Longest and shortest wait before the next attempt to accept a connection, after the system could
 /// not provide one (no more file descriptors).
@@ -59,16 +60,31 @@ pub async fn serve(
     let listener = runtime::Listener::new(listener)?;
     let app = Arc::new(App::new(backend, config, openapi::text));
     let connections = Arc::new(Connections::new(&app.config, app.budget.clone()));
-    let HttpConfig {
-        connections: limit,
-        connections_per_address: per_address,
-        drain,
-        descriptors,
-        ..
-    } = *app.config;
     let api = Arc::new(Api::new(app.clone(), local));
     let (stack, refusals) = (api.stack(), Refusals::new(api.clone(), app.config.tls.clone()));
     let recording = runtime::spawn(app.recorder().run());
+    accept(listener, &app.config, connections, &stop, |stream, _, place| match place {
+        Ok(place) => {
+            let served = connection::run(stream, api.clone(), stack.clone(), place);
+            runtime::spawn(runtime::in_line(served));
+        }
+        Err(why) => refusals.refuse(stream, why),
+    })
+    .await;
+    recording.cancel().await;
+    Ok(())
+}
+
+/// Passes each new connection to `take`, with its registration or the limit that it exceeds. After
+/// `stop`, it ends the registered ones.
+async fn accept(
+    listener: runtime::Listener,
+    config: &HttpConfig,
+    connections: Arc<Connections>,
+    stop: &Receiver<()>,
+    mut take: impl FnMut(Socket, IpAddr, Result<Place, Refusal>),
+) {
+    let HttpConfig { drain, descriptors, .. } = *config;
     let ticking = {
         let connections = connections.clone();
         runtime::spawn(async move {
@@ -79,27 +95,20 @@ pub async fn serve(
             }
         })
     };
-    while let Some((stream, address)) = next(&listener, &stop).await {
+    while let Some((stream, address)) = next(&listener, stop).await {
         let above =
             u64::try_from(stream.as_fd().as_raw_fd()).unwrap_or(u64::MAX).checked_sub(descriptors);
         if above.is_some_and(|above| above >= REFUSED_ABOVE) {
             continue;
         }
-        if above.is_some() || connections.len() >= limit {
-            refusals.refuse(stream, Refusal::Server);
-            continue;
-        }
-        if connections.from(address) >= per_address {
-            refusals.refuse(stream, Refusal::Address);
-            continue;
-        }
-        let place = connections.begin(address);
-        runtime::spawn(runtime::in_line(connection::run(
-            stream,
-            api.clone(),
-            stack.clone(),
-            place,
-        )));
+        let place = if above.is_some() || connections.len() >= config.connections {
+            Err(Refusal::Server)
+        } else if connections.from(address) >= config.connections_per_address {
+            Err(Refusal::Address)
+        } else {
+            Ok(connections.begin(address))
+        };
+        take(stream, address, place);
     }
     drop(listener);
     connections.finish();
@@ -107,8 +116,6 @@ pub async fn serve(
     connections.cut();
     all_gone(&connections, LAST_LOOK).await;
     ticking.cancel().await;
-    recording.cancel().await;
-    Ok(())
 }
 
 /// Returns the next connection, or `None` once the server must stop.

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 /// Maximum number of concurrent refusals. Beyond that, connections are closed without a response.
-const REFUSALS: usize = 64;
+pub(super) const REFUSALS: usize = 64;
 /// Time limit for a client to receive a refusal.
 const PATIENCE: Duration = Duration::from_secs(1);
 
@@ -23,6 +23,15 @@ pub(super) enum Refusal {
     Server,
     /// That of the client's address.
     Address,
+}
+
+impl Refusal {
+    pub(super) fn text(self) -> &'static str {
+        match self {
+            Self::Server => "too many connections",
+            Self::Address => "too many connections from this address",
+        }
+    }
 }
 
 pub(super) struct Refusals {
@@ -44,10 +53,8 @@ impl Refusals {
             return;
         }
         let answer = self.api.whole(match why {
-            Refusal::Server => Problem::overloaded("too many connections"),
-            Refusal::Address => {
-                Problem::too_many_requests("too many connections from this address")
-            }
+            Refusal::Server => Problem::overloaded(why.text()),
+            Refusal::Address => Problem::too_many_requests(why.text()),
         });
         let tls = self.tls.clone();
         runtime::spawn(async move {

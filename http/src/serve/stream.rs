@@ -21,13 +21,17 @@ pub(super) const READ_BUFFER: usize = 64 * 1024;
 const LINGER_PIECES: usize = 512;
 const PIECE: usize = 16 * 1024;
 
+/// A function that may change bytes before hyper reads them.
+pub(super) type Rewrite = Box<dyn FnMut(&mut [u8]) + Send>;
+
 /// A stream that keeps to the deadlines of its connection.
 pub(super) struct WatchedStream {
     inner: Box<dyn Duplex>,
     watched: Arc<Watched>,
     /// Set once our side is closed: the number of pieces that may still be discarded.
     closing: Option<usize>,
-    api: Arc<Api>,
+    /// `None` on another port, where hyper's own replies are sent as they are.
+    api: Option<Arc<Api>>,
     /// A problem document that is being sent instead of hyper's reply to an unreadable request.
     instead: Option<Instead>,
     /// True while the end of the client's stream is hidden from hyper.
@@ -35,11 +39,16 @@ pub(super) struct WatchedStream {
     /// True if hyper waits for bytes, and so notices the end of the stream by itself.
     is_awaited: bool,
     /// Bytes that hyper has not asked for yet, up to about [`READ_BUFFER`].
-    ahead: Vec<u8>,
+    pub(super) ahead: Vec<u8>,
+    pub(super) rewrite: Option<Rewrite>,
 }
 
 impl WatchedStream {
-    pub(super) fn new(inner: Box<dyn Duplex>, watched: Arc<Watched>, api: Arc<Api>) -> Self {
+    pub(super) fn new(
+        inner: Box<dyn Duplex>,
+        watched: Arc<Watched>,
+        api: Option<Arc<Api>>,
+    ) -> Self {
         Self {
             inner,
             watched,
@@ -49,6 +58,7 @@ impl WatchedStream {
             hides_end: false,
             is_awaited: false,
             ahead: Vec::new(),
+            rewrite: None,
         }
     }
 
@@ -103,14 +113,17 @@ impl hyper::rt::Read for WatchedStream {
     /// Reads by way of a buffer of the thread. hyper's own would have to be filled with zeros at
     /// every poll, which costs more than copying the few bytes of a request.
     fn poll_read(
-        self: Pin<&mut Self>,
+        mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         mut cursor: ReadBufCursor<'_>,
     ) -> Poll<io::Result<()>> {
         thread_local!(static BUFFER: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_BUFFER]));
         BUFFER.with_borrow_mut(|buffer| {
             let room = &mut buffer[..cursor.remaining().min(READ_BUFFER)];
-            let bytes = ready!(AsyncRead::poll_read(self, cx, room))?;
+            let bytes = ready!(AsyncRead::poll_read(self.as_mut(), cx, room))?;
+            if let Some(rewrite) = &mut self.rewrite {
+                rewrite(&mut room[..bytes]);
+            }
             cursor.put_slice(&room[..bytes]);
             Poll::Ready(Ok(()))
         })
@@ -147,7 +160,7 @@ impl WatchedStream {
     ) -> Option<Poll<io::Result<usize>>> {
         if self.instead.is_none() {
             let status = self.watched.owed.status(bytes)?;
-            self.instead = Some(Instead::new(self.api.whole(unreadable(status))));
+            self.instead = Some(Instead::new(self.api.as_ref()?.whole(unreadable(status))));
             // More bytes of that request may still arrive.
             self.watched.unread.store(true, Ordering::Relaxed);
         }

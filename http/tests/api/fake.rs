@@ -520,6 +520,11 @@ impl Backend for Fake {
         }
     }
 
+    fn etcd_figures(&self) -> Option<copycat_http::EtcdFigures> {
+        let (calls, times) = (vec![("Put", "OK".into(), 1)], vec![("Put", Default::default())]);
+        Some(copycat_http::EtcdFigures { calls, times, ..Default::default() })
+    }
+
     fn checks(&self) -> Checks {
         let leader =
             if self.state().unready { Err("no leader is known".to_string()) } else { Ok(()) };

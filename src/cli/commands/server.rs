@@ -40,6 +40,9 @@ pub(in crate::cli) struct Server {
     /// Address to listen on for native clients [default: that of --peer]
     #[arg(long, env = "COPYCAT_CLIENT", value_name = "ADDR")]
     client: Option<String>,
+    /// Address to listen on for etcd v3 clients, over gRPC and JSON [default: none]
+    #[arg(long, value_name = "ADDR", value_parser = addresses::etcd)]
+    etcd: Option<String>,
     /// All initial members and their peer addresses; the same list on each server
     #[arg(long, env = "COPYCAT_BOOTSTRAP", value_name = "1=ADDR,2=ADDR,…", value_parser = bootstrap,
           required_unless_present = "join", conflicts_with = "join")]
@@ -62,6 +65,10 @@ pub(in crate::cli) struct Server {
     #[arg(long, env = "COPYCAT_ADVERTISE_HTTP", value_name = "ADDR",
         value_parser = addresses::reachable)]
     advertise_http: Option<String>,
+    /// Address that etcd clients find in the member list [default: that of --etcd]
+    #[arg(long, value_name = "ADDR", requires = "etcd",
+        value_parser = |text: &str| addresses::reachable(&addresses::etcd(text)?))]
+    advertise_etcd: Option<String>,
     /// Peer address that other servers are given [default: that of --peer]
     #[arg(long, env = "COPYCAT_ADVERTISE_PEER", value_name = "ADDR",
         value_parser = addresses::reachable)]
@@ -286,12 +293,19 @@ impl Server {
     /// Checks the addresses and the certificates. Returns the peer address that other servers are
     /// given, and the certificates.
     pub(in crate::cli) fn check(&self) -> Result<(String, Option<Tls>), Failure> {
-        let tls = self.ports.protect(&self.http, &self.peer, self.client.as_deref())?;
+        let tls = self.ports.protect(
+            &self.http,
+            &self.peer,
+            self.client.as_deref(),
+            self.etcd.as_deref(),
+        )?;
         let advertised = Addresses {
             id: self.id,
             http: &self.http,
             peer: &self.peer,
             client: self.client.as_deref(),
+            etcd: self.etcd.as_deref(),
+            advertise_etcd: self.advertise_etcd.as_deref(),
             advertise_http: self.advertise_http.as_deref(),
             advertise_peer: self.advertise_peer.as_deref(),
             bootstrap: self.bootstrap.as_ref(),
@@ -330,13 +344,19 @@ impl Server {
         if let Some(advertised) = self.advertise_http {
             server = server.advertise_http(advertised);
         }
+        if let Some(etcd) = &self.etcd {
+            server = server.etcd_address(etcd);
+        }
+        if let Some(advertised) = self.advertise_etcd {
+            server = server.advertise_etcd(advertised);
+        }
         let server = match self.bootstrap {
             Some(Members(members)) => server.bootstrap(members)?,
             None => server.join(self.join)?,
         };
         allocator::purge_now_and_then();
         signals::serve(hangups, vec![server.stopper()], reload.on_hangup())?;
-        self.ports.warn(&self.http, &self.peer, self.client.as_deref());
+        self.ports.warn(&self.http, &self.peer, self.client.as_deref(), self.etcd.as_deref());
         self.tuning.tokens.enable(&server);
         service::attend(&server);
         Ok(server.wait()?)

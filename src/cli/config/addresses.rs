@@ -64,6 +64,14 @@ pub(in crate::cli) fn reachable(text: &str) -> Result<String, String> {
     Ok(text.to_string())
 }
 
+/// Parses an etcd address. etcd's own flags take URLs, so that mistake gets its own message.
+pub(in crate::cli) fn etcd(text: &str) -> Result<String, String> {
+    if text.contains(['/', ',']) {
+        return Err("give one HOST:PORT, such as 127.0.0.1:2379; --tls decides the scheme".into());
+    }
+    Ok(text.trim().to_string())
+}
+
 /// The members of a new cluster and their peer addresses.
 #[derive(Clone)]
 pub(in crate::cli) struct Members(pub(in crate::cli) Vec<(u64, String)>);
@@ -98,6 +106,8 @@ pub(in crate::cli) struct Addresses<'a> {
     pub(in crate::cli) http: &'a str,
     pub(in crate::cli) peer: &'a str,
     pub(in crate::cli) client: Option<&'a str>,
+    pub(in crate::cli) etcd: Option<&'a str>,
+    pub(in crate::cli) advertise_etcd: Option<&'a str>,
     pub(in crate::cli) advertise_http: Option<&'a str>,
     pub(in crate::cli) advertise_peer: Option<&'a str>,
     pub(in crate::cli) bootstrap: Option<&'a Members>,
@@ -137,7 +147,9 @@ impl Addresses<'_> {
             ));
         }
         for (id, listed) in members.iter().filter(|(id, _)| *id != self.id) {
-            for (flag, own) in [("--http", Some(self.http)), ("--client", self.client)] {
+            for (flag, own) in
+                [("--http", Some(self.http)), ("--client", self.client), ("--etcd", self.etcd)]
+            {
                 if let Some(own) = own.filter(|own| are_same(own, listed)) {
                     return wrong(format!(
                         "{flag} {own} is where --bootstrap lists server {id}: give each its own"
@@ -162,11 +174,23 @@ impl Addresses<'_> {
                 self.http
             ));
         }
+        if let Some(etcd) = self.etcd.filter(|etcd| port(etcd).is_none()) {
+            return wrong(format!("--etcd {etcd}: give HOST:PORT, such as 127.0.0.1:2379"));
+        }
+        if let Some(etcd) = self.etcd.filter(|at| self.advertise_etcd.is_none() && is_wildcard(at))
+        {
+            return wrong(format!(
+                "--etcd {etcd} is what the member list would tell clients, and it is not a \
+                 dialable address: pass --advertise-etcd HOST:PORT"
+            ));
+        }
         let http =
             [Some(("--http", self.http)), self.advertise_http.map(|at| ("--advertise-http", at))];
         let peer =
             [Some(("--peer", self.peer)), self.advertise_peer.map(|at| ("--advertise-peer", at))];
-        let own = [&http[..], &peer, &[self.client.map(|client| ("--client", client))]];
+        let etcd = [("--etcd", self.etcd), ("--advertise-etcd", self.advertise_etcd)]
+            .map(|(flag, address)| Some((flag, address?)));
+        let own = [&http[..], &peer, &etcd, &[self.client.map(|client| ("--client", client))]];
         for (at, port_of_one) in own.iter().enumerate() {
             let others = || own[..at].iter().flat_map(|port| port.iter().flatten());
             for (flag, address) in port_of_one.iter().flatten() {
@@ -209,6 +233,8 @@ mod tests {
             http: "127.0.0.1:8700",
             peer: "127.0.0.1:9700",
             client: None,
+            etcd: None,
+            advertise_etcd: None,
             advertise_http: None,
             advertise_peer: None,
             bootstrap: Some(&list),

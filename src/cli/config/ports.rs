@@ -33,6 +33,9 @@ pub(in crate::cli) struct Ports {
     /// Without TLS, allow an address for native clients that other machines can reach
     #[arg(long, value_name = "BOOL")]
     insecure_clients: Option<bool>,
+    /// Without TLS, allow an etcd address that other machines can reach
+    #[arg(long, value_name = "BOOL")]
+    insecure_etcd: Option<bool>,
     /// Without TLS, imply each --insecure-* flag that is not set to false
     #[arg(long, env = "COPYCAT_INSECURE")]
     insecure: bool,
@@ -62,19 +65,26 @@ impl Ports {
         http: &str,
         peer: &str,
         client: Option<&str>,
+        etcd: Option<&str>,
     ) -> Result<Option<Tls>, Failure> {
         if let Some(files) = self.files()? {
             let load =
                 if self.tls_require_client { Tls::server_requiring_clients } else { Tls::server };
             return load(files).map(Some).map_err(wrong);
         }
-        self.risks(http, peer, client).map(|_| None)
+        self.risks(http, peer, client, etcd).map(|_| None)
     }
 
     /// Warns of the ports that are open without TLS.
-    pub(in crate::cli) fn warn(&self, http: &str, peer: &str, client: Option<&str>) {
+    pub(in crate::cli) fn warn(
+        &self,
+        http: &str,
+        peer: &str,
+        client: Option<&str>,
+        etcd: Option<&str>,
+    ) {
         if matches!(self.files(), Ok(None))
-            && let Ok(risks) = self.risks(http, peer, client)
+            && let Ok(risks) = self.risks(http, peer, client, etcd)
             && !risks.is_empty()
         {
             tracing::warn!("there is no TLS: {}; give --tls DIR", risks.join("; "));
@@ -82,7 +92,13 @@ impl Ports {
     }
 
     /// Returns the risks of these addresses without TLS. Fails if a risk was not accepted.
-    fn risks(&self, http: &str, peer: &str, client: Option<&str>) -> Result<Vec<String>, Failure> {
+    fn risks(
+        &self,
+        http: &str,
+        peer: &str,
+        client: Option<&str>,
+        etcd: Option<&str>,
+    ) -> Result<Vec<String>, Failure> {
         let overheard = "the network can read and change all requests and tokens";
         let taken = "anybody who reaches it can act as a member, and read and change all data";
         let mut risks = Vec::new();
@@ -90,6 +106,7 @@ impl Ports {
             ("--http", Some(http), "--insecure-http", self.insecure_http, overheard),
             ("--peer", Some(peer), "--insecure-peers", self.insecure_peers, taken),
             ("--client", client, "--insecure-clients", self.insecure_clients, overheard),
+            ("--etcd", etcd, "--insecure-etcd", self.insecure_etcd, overheard),
         ] {
             let Some(address) = address else { continue };
             if address.to_socket_addrs().into_iter().flatten().all(|a| a.ip().is_loopback()) {

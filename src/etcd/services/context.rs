@@ -38,6 +38,8 @@ pub struct Call {
     pub requests: Budget,
     /// The memory for responses.
     pub replies: Budget,
+    /// The time in which a message must arrive once it has begun.
+    pub body_timeout: Duration,
 }
 
 /// The state that all calls of a listener share.

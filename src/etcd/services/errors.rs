@@ -2,6 +2,7 @@
 
 use copycat_extension::etcd::Error;
 use copycat_protocol::Refusal;
+use copycat_protocol::access::AccessError;
 use copycat_protocol::code::Code as Native;
 use tonic::{Code, Status};
 
@@ -60,6 +61,9 @@ pub fn status_of(refusal: &Refusal) -> Status {
         (_, Native::Overloaded | Native::TooManyRequests) => overloaded(),
         (_, Native::ValueTooLarge) => too_large(),
         (_, Native::StorageFull) => no_space(),
+        (Refusal::Access(AccessError::NoToken), _) => {
+            etcd(Code::InvalidArgument, "user name is empty")
+        }
         (_, Native::Unauthenticated) => etcd(Code::Unauthenticated, "invalid auth token"),
         (_, Native::Forbidden) => etcd(Code::PermissionDenied, "permission denied"),
         (_, Native::LevelTooLow) => of_error(Error::NotFinalized),

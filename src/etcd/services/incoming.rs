@@ -22,14 +22,13 @@ const JSON_BYTES: usize = 3 << 20;
 const PARTS: usize = 8192;
 /// The maximum depth of nested messages. A transaction takes two levels.
 const DEPTH: usize = 96;
-/// The time in which a message must arrive once it has begun.
-const ARRIVAL: Duration = Duration::from_secs(30);
 /// The size of the compression flag and the length that precede a gRPC message.
 const PREFIX: usize = 5;
 
 /// The requests of a call. The last one counts towards the budget until the next is read.
 pub(super) struct Incoming {
     body: Body,
+    arrival: Duration,
     has_ended: bool,
     protocol: Protocol,
     method: Method,
@@ -39,13 +38,20 @@ pub(super) struct Incoming {
 }
 
 impl Incoming {
-    pub(super) fn new(body: Body, protocol: Protocol, method: Method, share: Share) -> Self {
+    pub(super) fn new(
+        body: Body,
+        protocol: Protocol,
+        method: Method,
+        share: Share,
+        arrival: Duration,
+    ) -> Self {
         let (buffer, scanner) = Default::default();
-        Self { body, has_ended: false, protocol, method, buffer, scanner, share }
+        Self { body, arrival, has_ended: false, protocol, method, buffer, scanner, share }
     }
 
     /// Reads the only request. The gateway takes an empty body for an empty message.
     pub(super) async fn only<M: Message>(&mut self) -> Result<M> {
+        let arrival = self.arrival;
         let read = async {
             let bytes = if self.begins().await? { Some(self.rest().await?) } else { None };
             if self.begins().await? {
@@ -57,7 +63,7 @@ impl Incoming {
                 None => Err(truncated()),
             }
         };
-        timeout(ARRIVAL, read).await.map_err(|_| errors::timed_out())?
+        timeout(arrival, read).await.map_err(|_| errors::timed_out())?
     }
 
     /// Returns all requests. Any time may pass between two of them.
@@ -70,7 +76,8 @@ impl Incoming {
             if !this.begins().await? {
                 return Ok(None);
             }
-            let bytes = timeout(ARRIVAL, this.rest()).await.map_err(|_| errors::timed_out())??;
+            let bytes =
+                timeout(this.arrival, this.rest()).await.map_err(|_| errors::timed_out())??;
             Ok(Some((this.decode(&bytes)?, this)))
         };
         stream::try_unfold(self, next).boxed()

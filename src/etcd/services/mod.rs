@@ -14,6 +14,7 @@ mod watch;
 pub use context::{Call, Shared};
 pub use errors::status_of;
 pub use methods::{Method, method};
+pub(crate) use outgoing::{stream_error, trailers};
 
 use crate::messages::json::Json;
 use axum::body::Body;
@@ -73,7 +74,7 @@ async fn route(request: Request<Body>, protocol: Protocol, call: Call) -> Result
     if !is_allowed {
         return Err(Status::unimplemented("Method Not Allowed"));
     }
-    let input = Incoming::new(body, protocol, method, call.requests.share());
+    let input = Incoming::new(body, protocol, method, call.requests.share(), call.body_timeout);
     let cx = Context::new(call, protocol, method, &head.headers)?;
     let response = match method {
         M::Range => unary(&cx, input, kv::range).boxed(),

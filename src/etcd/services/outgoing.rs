@@ -65,7 +65,7 @@ fn frame(bytes: &mut Vec<u8>, message: &impl Message, more: usize) {
     message.encode(bytes).expect("a vector grows");
 }
 
-fn trailers(status: &Status) -> Frame<Bytes> {
+pub(crate) fn trailers(status: &Status) -> Frame<Bytes> {
     let mut headers = HeaderMap::new();
     status.add_header(&mut headers).expect("the message is percent-encoded");
     Frame::trailers(headers)
@@ -84,7 +84,7 @@ pub(super) fn error(protocol: Protocol, status: Status) -> Response<Body> {
 }
 
 /// Returns the last line of a JSON stream that failed, with the fields of both gateway versions.
-fn stream_error(status: &Status) -> Bytes {
+pub(crate) fn stream_error(status: &Status) -> Bytes {
     let (code, http) = (status.code() as i32, http_status(status.code()));
     let error = json!({"error": {
         "grpc_code": code,

@@ -1,6 +1,7 @@
 //! The builder of a server: its storage, its addresses and its limits.
 
 pub(super) mod cores;
+mod etcd;
 pub(super) mod plan;
 pub(super) mod start;
 #[cfg(feature = "http")]
@@ -80,6 +81,8 @@ impl<M: StateMachine> Builder<M> {
             client_bytes_out: budgets::BYTES,
             http: None,
             advertise_http: None,
+            etcd: None,
+            advertise_etcd: None,
             given: NamedSettings::default(),
             await_tokens: false,
             token_connections: super::gate::CONNECTIONS,
@@ -348,10 +351,17 @@ impl<M: StateMachine> Builder<M> {
     }
 
     fn start(self) -> Result<Server<M>, ServerError> {
+        #[cfg(feature = "etcd")]
+        let etcd = Some(crate::server::etcd::prepare(
+            self.web.limits(&self.settings),
+            self.settings.etcd.clone(),
+        ));
+        #[cfg(not(feature = "etcd"))]
+        let etcd = None;
         #[cfg(feature = "http")]
         let serve = Some(self.web.serve(&self.settings));
         #[cfg(not(feature = "http"))]
         let serve = None;
-        start::start(self.settings, self.machine, serve).map(Server::new)
+        start::start(self.settings, self.machine, serve, etcd).map(Server::new)
     }
 }

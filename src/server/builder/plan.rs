@@ -43,6 +43,8 @@ pub(in crate::server) struct Settings {
     pub(in crate::server) client_bytes_out: usize,
     pub(in crate::server) http: Option<String>,
     pub(in crate::server) advertise_http: Option<String>,
+    pub(in crate::server) etcd: Option<String>,
+    pub(in crate::server) advertise_etcd: Option<String>,
     /// The cluster settings that are named explicitly.
     pub(in crate::server) given: NamedSettings,
     pub(in crate::server) await_tokens: bool,
@@ -63,3 +65,8 @@ pub(in crate::server) struct Settings {
 /// returned channel is closed when it has finished.
 pub(in crate::server) type Serve =
     Box<dyn FnOnce(TcpListener, Arc<Port>, Receiver<()>) -> Receiver<()>>;
+
+/// A function that advertises an address, and serves the etcd API until the channel is closed.
+pub(in crate::server) type ServeEtcd = Box<
+    dyn FnOnce(TcpListener, String, Arc<Port>, Receiver<()>) -> copycat_runtime::JoinHandle<()>,
+>;

@@ -1,6 +1,6 @@
 //! The start of a server: its storage, its addresses, its cluster and its threads.
 
-use super::plan::{Serve, Settings};
+use super::plan::{Serve, ServeEtcd, Settings};
 use crate::engine::consensus::record_join;
 use crate::engine::machine::MachineType;
 use crate::engine::{
@@ -49,29 +49,28 @@ const OWN_ENTRY: u64 = 48 * 1024;
 /// The listeners at the addresses of a server.
 struct Doors {
     http: Option<(TcpListener, SocketAddr)>,
+    etcd: Option<(TcpListener, SocketAddr)>,
     peer: Box<dyn Listener>,
     client: Option<Box<dyn Listener>>,
 }
 
 impl Doors {
     fn open(settings: &Settings, peer: &str) -> Result<Self, ServerError> {
-        let http = settings.http.as_ref().map(|at| {
+        let tcp = |what, at: &String| {
             let bound = runtime::block_on(TcpListener::bind(at));
-            listening(
-                "the HTTP address",
-                at,
-                bound.and_then(|l| l.local_addr().map(|local| (l, local))),
-            )
-        });
+            listening(what, at, bound.and_then(|l| l.local_addr().map(|local| (l, local))))
+        };
+        let http = settings.http.as_ref().map(|at| tcp("the HTTP address", at)).transpose()?;
+        let etcd = settings.etcd.as_ref().map(|at| tcp("the etcd address", at)).transpose()?;
         let bind = |what, at| listening(what, at, runtime::block_on(settings.transport.listen(at)));
         let client = settings.client.as_ref().map(|at| bind("the client address", at)).transpose();
-        Ok(Self { http: http.transpose()?, peer: bind("the peer address", peer)?, client: client? })
+        Ok(Self { http, etcd, peer: bind("the peer address", peer)?, client: client? })
     }
 
     /// Fails if other machines can reach one of the addresses.
     fn require_loopback(&self) -> Result<(), ServerError> {
         let native = self.client.iter().chain([&self.peer]).flat_map(|it| it.address().parse());
-        let mut all = native.chain(self.http.as_ref().map(|&(_, at)| at));
+        let mut all = native.chain(self.http.iter().chain(&self.etcd).map(|&(_, at)| at));
         let Some(open) = all.find(|at| !at.ip().is_loopback()) else { return Ok(()) };
         let text = format!(
             "{open} is reachable from other machines: give the builder `tls`, use a loopback \
@@ -348,7 +347,12 @@ pub(in crate::server) fn start(
     mut settings: Settings,
     machine: MachineType,
     serve: Option<Serve>,
+    serve_etcd: Option<ServeEtcd>,
 ) -> Result<Parts, ServerError> {
+    if settings.etcd.is_some() && serve_etcd.is_none() {
+        let text = "this build has no etcd API: enable the Cargo feature `etcd`";
+        return Err(ServerError::of_kind(ServerErrorKind::Parameters, text));
+    }
     if let Some(setting) = settings.given.out_of_range() {
         return Err(ServerError::new(ConfigurationError::OutOfRange(setting)));
     }
@@ -453,11 +457,16 @@ pub(in crate::server) fn start(
         .http
         .zip(serve)
         .map(|((listener, _), serve)| serve(listener, port.clone(), ended.clone()));
+    let etcd = doors.etcd.zip(serve_etcd).map(|((listener, at), serve)| {
+        let told = settings.advertise_etcd.clone().unwrap_or_else(|| told_http(at, &door.me.peer));
+        tasks.push(serve(listener, told, port.clone(), ended.clone()));
+        at
+    });
     let drive = async move {
         let _running = running;
         driver::run(driver, events, watchdog).await
     };
     let driving = runtime::spawn(drive);
     let timeout = settings.timeout;
-    Ok(Parts { port, inbox, http, http_done, feeds, timeout, driving, tasks })
+    Ok(Parts { port, inbox, http, etcd, http_done, feeds, timeout, driving, tasks })
 }

@@ -25,15 +25,21 @@ impl Web {
         Self { limits: HttpConfig::default(), backend }
     }
 
+    /// Returns the limits and certificates of the HTTP port, which the etcd port has too.
+    pub(super) fn limits(&self, settings: &Settings) -> HttpConfig {
+        let mut limits = self.limits.clone();
+        limits.tls = limits.tls.or(settings.tls.clone());
+        limits.descriptors = limits.descriptors.min(Descriptors::of_process().clients());
+        limits
+    }
+
     /// Returns the function that serves HTTP.
     pub(super) fn serve(self, settings: &Settings) -> Serve {
-        let Self { mut limits, backend } = self;
-        limits.tls = limits.tls.or(settings.tls.clone());
+        let (mut limits, backend) = (self.limits(settings), self.backend);
         limits.names.extend(settings.http.iter().chain(&settings.advertise_http).cloned());
         if let Some(Storage::Mapped(directory)) = &settings.storage {
             limits.history.get_or_insert(copycat_storage::HISTORY.map(|name| directory.join(name)));
         }
-        limits.descriptors = limits.descriptors.min(Descriptors::of_process().clients());
         Box::new(move |listener, port, ended| run(listener, backend(port), limits, ended))
     }
 }

@@ -1,4 +1,4 @@
-//! The reports of this server's memory limit.
+//! The reports of this server's memory limit and etcd URL.
 
 use super::Driver;
 use crate::server::peer::frame::Frame;
@@ -8,12 +8,17 @@ use std::time::Duration;
 const INTERVAL: Duration = Duration::from_secs(5);
 
 impl Driver {
-    /// Tells the engine and all members the limit, if that is due.
+    /// Tells the engine and all members the limit, and the members the URL, if that is due.
     pub(super) fn report_memory(&mut self, now: Duration) {
         if now < self.state.memory_at {
             return;
         }
         self.state.memory_at = now + INTERVAL;
+        let (etcd, members) = (&self.door.monitor.etcd, &self.engine.configuration().members);
+        etcd.retain(|id| id == self.id || members.contains_key(&id));
+        for &member in members.keys() {
+            self.links.send(member, Frame::EtcdUrl(etcd.url(self.id)));
+        }
         let Some(bytes) = self.memory.bytes() else { return };
         self.engine.set_memory(self.id, bytes);
         for &member in self.engine.configuration().members.keys() {

@@ -35,7 +35,7 @@ fn stem(range: &KeyRange) -> &[u8] {
     if common > range.prefix.len() { &range.start[..common] } else { &range.prefix }
 }
 
-/// The registered followers. Each is an HTTP request, so the limit of those bounds their number.
+/// The registered followers. The limits of requests and of etcd watches bound their number.
 #[derive(Default)]
 struct Table {
     /// The index up to which the task has read; `None` while it does not run.
@@ -106,14 +106,14 @@ impl Table {
 
 /// All followers of a server. Clones share them.
 #[derive(Clone)]
-pub(super) struct Followers {
+pub(crate) struct Followers {
     /// The port of the task, which reads all keys on behalf of the server itself.
     port: Typed<Store>,
     table: Arc<Mutex<Table>>,
 }
 
 impl Followers {
-    pub(super) fn new(port: Typed<Store>) -> Self {
+    pub(crate) fn new(port: Typed<Store>) -> Self {
         Self { port, table: Arc::default() }
     }
 
@@ -125,7 +125,7 @@ impl Followers {
     ///
     /// # Errors
     /// Returns an error if the server has too many waiters.
-    pub(super) fn register(&self, range: KeyRange, seen: Index) -> Result<Follower<'_>, Refusal> {
+    pub(crate) fn register(&self, range: KeyRange, seen: Index) -> Result<Follower<'_>, Refusal> {
         let mut table = self.lock();
         if table.position.is_none() {
             let waiter = self.port.wait(Topic::Machine(ANY_KEY.to_vec()))?;
@@ -197,19 +197,19 @@ async fn wake(due: Vec<(Group, Index)>) {
 }
 
 /// A registered follower, until it is dropped.
-pub(super) struct Follower<'a> {
+pub(crate) struct Follower<'a> {
     followers: &'a Followers,
     range: KeyRange,
     id: u64,
     /// Only changes above this index wake the follower.
-    pub(super) since: Index,
+    pub(crate) since: Index,
     woken: Receiver<Index>,
 }
 
 impl Follower<'_> {
     /// Waits until the range may have changed, but at most for `time`. Returns an index up to which
     /// it has not changed after `since`.
-    pub(super) async fn wait(self, time: Duration) -> Index {
+    pub(crate) async fn wait(self, time: Duration) -> Index {
         if let Ok(woken) = runtime::timeout(time, self.woken.recv()).await {
             return woken.unwrap_or(self.since);
         }

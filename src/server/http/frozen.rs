@@ -2,11 +2,11 @@
 
 use super::keys::StoreKeys;
 use crate::engine::MemberType;
-use crate::server::inbox::{Event, Inspector};
+use crate::engine::machine::Executor;
 use crate::server::port::Typed;
 use crate::store::{RangeView, Store};
 use async_channel::Sender;
-use copycat_http::{Answer, KeyRange, KeyView, Query, Read, Refusal, Scan};
+use copycat_http::{Answer, KeyRange, KeyView, Read, Refusal, Scan};
 use copycat_protocol::access::Access;
 use copycat_runtime as runtime;
 use std::sync::{Arc, Weak};
@@ -80,19 +80,11 @@ impl StoreKeys {
         at: Option<u64>,
         read: Read,
     ) -> Option<(Option<RangeView>, u64, Arc<Access>)> {
-        // This query needs no rights. A server that lags or distrusts its state forwards it.
-        let (seen, _) = self.port.look(&Query::LockDelay { session: 0 }, read).await.ok()?;
-        let least = (seen.served_by == self.port.id()).then_some(seen.index)?;
-        let event = |reply: Sender<_>| {
-            Event::InspectState(Inspector(Box::new(move |engine| {
-                let store = engine.executor::<Store>().filter(|store| store.applied() >= least);
-                drop(reply.try_send(store.map(|store| {
-                    let index = at.unwrap_or(store.applied());
-                    let view = store.machine().view(&range, index, store.applied());
-                    (view.ok(), index, store.access().clone())
-                })));
-            })))
+        let take = move |store: &Executor<Store>| {
+            let index = at.unwrap_or(store.applied());
+            let view = store.machine().view(&range, index, store.applied());
+            (view.ok(), index, store.access().clone())
         };
-        self.port.hear(PATIENCE, event).await.ok()?
+        self.port.inspect(read, take).await
     }
 }

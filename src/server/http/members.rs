@@ -5,19 +5,9 @@ use crate::engine::machine::Outcome;
 use crate::engine::{Change, Configuration, ConfigurationError, NamedSettings, ServerId, decode};
 use crate::server::requests::Request;
 use copycat_http::{ClusterView, Refusal, Reply, SettingsView};
-use copycat_protocol::access::ClusterRight;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 impl ServerBackend {
-    /// Sends a request that carries no token, if the leader's table makes the caller an
-    /// administrator. This server's own may be old, and the request would wait for a leader.
-    async fn administer(&self, request: Request, timeout: Duration) -> Result<Reply, Refusal> {
-        let begun = Instant::now();
-        self.port.refresh(timeout).await?;
-        self.port.check(ClusterRight::Admin)?;
-        self.port.ask(request, timeout.saturating_sub(begun.elapsed())).await
-    }
-
     pub(super) async fn set(
         &self,
         named: NamedSettings,
@@ -29,7 +19,7 @@ impl ServerBackend {
             return Err(Refusal::Configuration(ConfigurationError::OutOfRange(setting)));
         }
         let change = Change::Settings { named, configuration };
-        let reply = self.administer(Request::Change(change), timeout).await?;
+        let reply = self.port.administer(Request::Change(change), timeout).await?;
         let Outcome::Output(bytes) = &reply.output else { return Err(Refusal::Internal) };
         let configuration = decode::<Configuration>(bytes).map_err(|_| Refusal::Internal)?;
         let settings = configuration.settings.ok_or(Refusal::Internal)?;
@@ -41,7 +31,7 @@ impl ServerBackend {
         change: Change,
         timeout: Duration,
     ) -> Result<Reply<ClusterView>, Refusal> {
-        let reply = self.administer(Request::Change(change), timeout).await?;
+        let reply = self.port.administer(Request::Change(change), timeout).await?;
         let Outcome::Output(bytes) = &reply.output else { return Err(Refusal::Internal) };
         let configuration = decode::<Configuration>(bytes).map_err(|_| Refusal::Internal)?;
         // This server may not know the new configuration yet, so the one in the reply is used.
@@ -54,7 +44,7 @@ impl ServerBackend {
         member: u64,
         timeout: Duration,
     ) -> Result<Reply<u64>, Refusal> {
-        let reply = self.administer(Request::Transfer(member), timeout).await?;
+        let reply = self.port.administer(Request::Transfer(member), timeout).await?;
         let Outcome::Output(bytes) = &reply.output else { return Err(Refusal::Internal) };
         let leader = decode::<ServerId>(bytes).map_err(|_| Refusal::Internal)?;
         Ok(reply.with(leader))

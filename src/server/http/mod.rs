@@ -4,7 +4,7 @@
 mod auth;
 mod changes;
 mod feed;
-mod followers;
+pub(super) mod followers;
 mod frozen;
 mod inspect;
 mod keys;
@@ -340,6 +340,15 @@ impl Backend for ServerBackend {
 
     fn used_level(&self) -> Option<u64> {
         Some(self.port.view().configuration.feature_level.used.into())
+    }
+
+    fn etcd_url(&self) -> Option<String> {
+        self.port.monitor().etcd.url(self.port.id())
+    }
+
+    #[cfg(feature = "etcd")]
+    fn etcd_figures(&self) -> Option<copycat_http::EtcdFigures> {
+        self.port.monitor().etcd.meter.get().map(|meter| meter.figures())
     }
 
     fn notes(&self) -> Vec<String> {

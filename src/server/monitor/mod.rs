@@ -4,6 +4,7 @@
 //! Only a reader adds anything up. Without the HTTP API there is no reader.
 
 mod copies;
+mod etcd;
 pub(super) mod feed;
 pub(super) mod lag;
 pub(crate) mod timeline;
@@ -50,6 +51,7 @@ pub(crate) struct Monitor {
     pub(crate) clients: Arc<AtomicU64>,
     pub(crate) budgets: Budgets,
     pub(crate) copies: copies::Copies,
+    pub(crate) etcd: etcd::EtcdPorts,
     pub(crate) timeline: Timeline,
     round_trips: Mutex<BTreeMap<ServerId, Duration>>,
     reporter: OnceLock<Reporter>,

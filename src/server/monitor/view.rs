@@ -184,6 +184,13 @@ impl Views {
         self.lock().1.status.clock
     }
 
+    /// Reads the latest view without copying it, and whether there is an [outage](Self::outage).
+    #[cfg(feature = "etcd")]
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&View, bool) -> T) -> T {
+        let slot = self.lock();
+        read(&slot.1, slot.3.signal.0.is_closed())
+    }
+
     /// Returns whether a leader is known.
     pub(crate) fn has_leader(&self) -> bool {
         self.lock().1.status.leader.is_some()

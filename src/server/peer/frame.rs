@@ -291,6 +291,8 @@ pub(crate) enum Frame {
     Forget { number: u64 },
     /// The sender's memory limit in bytes. From here on, the frames are of version 9.
     Memory(u64),
+    /// The URL of the sender's etcd port, if it has one.
+    EtcdUrl(Option<String>),
 }
 
 /// The place in a frame of the chunks with a number.
@@ -327,7 +329,7 @@ impl Frame {
             Self::Consensus(_) | Self::Request { .. } | Self::Reply { .. } | Self::Ping => true,
             Self::Question { .. } | Self::Answer { .. } | Self::Stages { .. } => version >= 7,
             Self::Last => version >= 7,
-            Self::Memory(_) => version >= 9,
+            Self::Memory(_) | Self::EtcdUrl(_) => version >= 9,
             Self::Chunk { .. } | Self::Spliced { .. } | Self::Forget { .. } => false,
         }
     }

@@ -342,7 +342,8 @@ impl Hall {
                 Frame::Answer { id, answer } => {
                     inbox.offer(Event::Answered { from, id, answer: Some(answer) });
                 }
-                Frame::Memory(_) if !guest.member => {}
+                Frame::Memory(_) | Frame::EtcdUrl(_) if !guest.member => {}
+                Frame::EtcdUrl(url) => door.monitor.etcd.set_url(from, url),
                 Frame::Memory(bytes) => {
                     inbox.offer(Event::Memory { from, bytes });
                 }

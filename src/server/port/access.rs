@@ -161,12 +161,25 @@ impl Port {
     /// A caller with a token is refused only after a look at the leader's table.
     pub(crate) async fn admit(&self, secret: Option<&str>, need: ClusterRight) -> Verdict {
         let hash = secret.map(secret::hash);
+        let is_ours = secret.is_some_and(|secret| secret.starts_with(SECRET_PREFIX));
+        let find = hash.map(|hash| move |access: &Access, _| access.find(&hash).cloned());
+        self.admit_by(find, is_ours, need).await
+    }
+
+    /// Works like [`admit`](Self::admit) for any credential. `find` looks up its token at a log
+    /// time, and `is_ours` is true if a newer table could have one.
+    pub(crate) async fn admit_by(
+        &self,
+        find: Option<impl Fn(&Access, u64) -> Option<Arc<Token>>>,
+        is_ours: bool,
+        need: ClusterRight,
+    ) -> Verdict {
         let judge = || {
             let (access, time) = self.gate.table();
-            let token = hash.and_then(|hash| access.find(&hash)).cloned();
+            let token = find.as_ref().and_then(|find| find(&access, time));
             let rights = match &token {
                 None if self.gate.awaits_tokens() => Err(AccessError::NoToken),
-                None if hash.is_some() && access.is_enabled() => Err(AccessError::BadToken),
+                None if find.is_some() && access.is_enabled() => Err(AccessError::BadToken),
                 _ => access.rights(token.as_ref().map_or(ANONYMOUS, |token| token.id), time),
             };
             (token, rights.and_then(|rights| rights.check_cluster(need)))
@@ -175,7 +188,6 @@ impl Port {
         if let Some(Err(error)) = token.as_ref().map(|it| self.gate.count(it, clock::monotonic())) {
             return (token, Err(Refusal::Access(error)));
         }
-        let is_ours = secret.is_some_and(|secret| secret.starts_with(SECRET_PREFIX));
         let doubted = token.is_none() || verdict.is_err() || need == ClusterRight::Admin;
         // Tokens may have been turned on while this server was away, and its log has values.
         let insists = need == ClusterRight::Admin
@@ -198,6 +210,20 @@ impl Port {
             }
         }
         (token, verdict.map_err(Refusal::Access))
+    }
+
+    /// Sends a request that carries no token, if the leader's table makes the caller an
+    /// administrator. This server's own may be old, and the request would wait for a leader.
+    #[cfg(feature = "http")]
+    pub(crate) async fn administer(
+        &self,
+        request: Request,
+        timeout: Duration,
+    ) -> Result<Reply, Refusal> {
+        let begun = std::time::Instant::now();
+        self.refresh(timeout).await?;
+        self.check(ClusterRight::Admin)?;
+        self.ask(request, timeout.saturating_sub(begun.elapsed())).await
     }
 
     /// Changes roles or tokens. This server's table has the change when the reply arrives, unless

@@ -1,9 +1,10 @@
 //! The port for the operations of [`copycat_extension`], and for errors that name a quota.
 
 use super::{Caller, Read, Typed};
-use crate::engine::machine::{Ask, CompactionMode, Outcome};
+use crate::engine::machine::{Ask, CompactionMode, Executor, Outcome};
 use crate::engine::{Configuration, ConfigurationError};
 use crate::server::attendance::Attendance;
+use crate::server::inbox::{Event, Inspector};
 use crate::server::memory;
 use crate::store::{self, Store};
 use copycat_extension::quotas::Exceeded;
@@ -73,6 +74,25 @@ impl Typed<Store> {
         let (table, time) = self.gate.table();
         let newer = if known.index() > table.index() { known } else { &table };
         newer.rights(self.token, time).and_then(read).map_err(Refusal::Access)
+    }
+
+    /// Reads this server's state in the driver, without a check of rights. Returns `None` if this
+    /// server cannot answer the sequential `read` itself at the moment.
+    pub(crate) async fn inspect<T: Send + 'static>(
+        &self,
+        read: Read,
+        take: impl FnOnce(&Executor<Store>) -> T + Send + Sync + 'static,
+    ) -> Option<T> {
+        // This query needs no rights. A server that lags or distrusts its state forwards it.
+        let (seen, _) = self.look(&store::Query::LockDelay { session: 0 }, read).await.ok()?;
+        let least = (seen.served_by == self.id()).then_some(seen.index)?;
+        let event = |reply: async_channel::Sender<_>| {
+            Event::InspectState(Inspector(Box::new(move |engine| {
+                let store = engine.executor::<Store>().filter(|store| store.applied() >= least);
+                drop(reply.try_send(store.map(take)));
+            })))
+        };
+        self.hear(read.timeout, event).await.ok()?
     }
 
     /// Answers an extended query.

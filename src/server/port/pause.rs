@@ -38,7 +38,7 @@ impl Port {
     }
 
     /// Waits until the caller lacks a right that it had at the index `seen`.
-    async fn loss_of_right(
+    pub(crate) async fn loss_of_right(
         &self,
         seen: Index,
         needs: impl Fn(Rights<'_>) -> Result<(), AccessError>,

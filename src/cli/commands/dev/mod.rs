@@ -42,11 +42,16 @@ pub(in crate::cli) struct Dev {
     /// ports above
     #[arg(long, env = "COPYCAT_HTTP", default_value = "127.0.0.1:8700", value_name = "ADDR")]
     http: SocketAddr,
+    /// Serve the etcd v3 API too, at this address or loopback port for the first server, and at the
+    /// next ports for the others [without ADDR: 127.0.0.1:2379]
+    #[arg(long, value_name = "ADDR", num_args = 0..=1, default_missing_value = "2379",
+        value_parser = etcd_address)]
+    etcd: Option<SocketAddr>,
     /// Delete the data of earlier runs, and begin with an empty cluster
     #[arg(long)]
     reset: bool,
     /// Start no servers, and show an incident that a dashboard has saved
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["servers", "reset", "tls"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["servers", "reset", "tls", "etcd"])]
     replay: Option<PathBuf>,
     #[command(flatten)]
     tuning: Tuning,
@@ -61,6 +66,24 @@ struct Place {
     id: u64,
     http: SocketAddr,
     peer: SocketAddr,
+    etcd: Option<SocketAddr>,
+}
+
+/// Parses the etcd address of the first server, which leaves a port for each of the others.
+fn etcd_address(text: &str) -> Result<SocketAddr, String> {
+    let local = |port: u16| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+    let (address, last) = (text.parse().map(local).or_else(|_| text.parse()), u16::MAX - MOST);
+    let address = address.ok().filter(|at| (1..=last).contains(&at.port()));
+    address.ok_or_else(|| format!("give a port from 1 to {last}, or IP:PORT as in 127.0.0.1:2379"))
+}
+
+/// Returns the address at which a listener is reached. Nobody can dial `0.0.0.0`.
+fn dialable(at: SocketAddr) -> SocketAddr {
+    match at.ip() {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => (Ipv4Addr::LOCALHOST, at.port()).into(),
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => (Ipv6Addr::LOCALHOST, at.port()).into(),
+        _ => at,
+    }
 }
 
 impl Dev {
@@ -87,7 +110,9 @@ impl Dev {
         };
         let place = |id: u64| {
             let http = SocketAddr::new(self.http.ip(), port(id, 0)?);
-            Some(Place { id, http, peer: self.dialled(port(id, PEER_PORTS)?) })
+            let offset = http.port() - self.http.port();
+            let etcd = self.etcd.map(|first| SocketAddr::new(first.ip(), first.port() + offset));
+            Some(Place { id, http, etcd, peer: self.dialled(port(id, PEER_PORTS)?) })
         };
         let places: Option<Vec<Place>> = ids.iter().map(|&id| place(id)).collect();
         places.ok_or_else(|| {
@@ -96,13 +121,9 @@ impl Dev {
         })
     }
 
-    /// Returns the address at which a port is reached. Nobody can dial `0.0.0.0`.
+    /// Returns the address at which a port on the host of `--http` is reached.
     fn dialled(&self, port: u16) -> SocketAddr {
-        match self.http.ip() {
-            IpAddr::V4(Ipv4Addr::UNSPECIFIED) => (Ipv4Addr::LOCALHOST, port).into(),
-            IpAddr::V6(Ipv6Addr::UNSPECIFIED) => (Ipv6Addr::LOCALHOST, port).into(),
-            host => (host, port).into(),
-        }
+        dialable(SocketAddr::new(self.http.ip(), port))
     }
 
     /// Returns the options of the log.
@@ -117,7 +138,8 @@ impl Dev {
             cert::init(directory, &hosts, None).map_err(Failure::new)?;
         }
         let peer = self.dialled(self.http.port().saturating_add(PEER_PORTS));
-        self.ports.protect(&self.http.to_string(), &peer.to_string(), None)
+        let etcd = self.etcd.map(|at| at.to_string());
+        self.ports.protect(&self.http.to_string(), &peer.to_string(), None, etcd.as_deref())
     }
 
     pub(in crate::cli) fn run(self) -> Result<(), Failure> {
@@ -144,7 +166,7 @@ impl Dev {
         // Made first, so that signals are handled as soon as a server runs.
         let reload = Reload::new(tls.clone());
         let mut servers = Vec::new();
-        for Place { id, http, peer } in &places {
+        for Place { id, http, peer, etcd } in &places {
             let mut server = Server::<Store>::builder(*id)
                 .storage(Storage::Mapped(kept::directory(&self.data, *id)))
                 .transport(moved.clone())
@@ -158,6 +180,10 @@ impl Dev {
             if let Some(tls) = &tls {
                 server = server.tls(tls.clone());
             }
+            if let Some(at) = *etcd {
+                server =
+                    server.etcd_address(at.to_string()).advertise_etcd(dialable(at).to_string());
+            }
             let server = self.tuning.apply(server, places.len() as u64);
             servers.push(server.bootstrap(members.clone())?);
         }
@@ -165,21 +191,26 @@ impl Dev {
         allocator::purge_now_and_then();
         signals::serve(hangups, stoppers, reload.on_hangup())?;
         if let Some(Place { http, peer, .. }) = places.first() {
-            self.ports.warn(&http.to_string(), &peer.to_string(), None);
+            let etcd = self.etcd.map(|at| at.to_string());
+            self.ports.warn(&http.to_string(), &peer.to_string(), None, etcd.as_deref());
         }
-        let (scheme, curl) = match self.ports.files()? {
-            Some(files) => ("https", format!("curl --cacert {}", files.ca.display())),
-            None => ("http", "curl".into()),
+        let (scheme, ca) = match self.ports.files()? {
+            Some(files) => ("https", format!(" --cacert {}", files.ca.display())),
+            None => ("http", String::new()),
         };
         let first = places.first().map_or(self.http, |place| place.http);
         let url = format!("{scheme}://{}", self.dialled(first.port()));
         // The servers run whether or not anybody reads this.
         let _ = out::line(format_args!(
-            "{} servers, data in {}. Ctrl-C stops them.\nOpen  {url}/\nTry   {curl} -X PUT \
-             {url}/v1/kv/hello -d world\n      {curl} {url}/v1/kv/hello",
+            "{} servers, data in {}. Ctrl-C stops them.\nOpen  {url}/\nTry   curl{ca} -X PUT \
+             {url}/v1/kv/hello -d world\n      curl{ca} {url}/v1/kv/hello",
             places.len(),
             self.data.display()
         ));
+        if let Some(at) = places.first().and_then(|place| place.etcd).map(dialable) {
+            let _ =
+                out::line(format_args!("      etcdctl{ca} --endpoints {scheme}://{at} get hello"));
+        }
         servers.iter().take(1).for_each(|server| self.tuning.tokens.enable(server));
         let mut result = Ok(());
         for server in servers {
@@ -210,11 +241,12 @@ fn are_free(places: &[Place]) -> Result<(), Failure> {
     // Kept open until all addresses were tried.
     let mut bound = Vec::new();
     for place in places {
-        for (what, at) in [("HTTP", place.http), ("peer", place.peer)] {
+        let own = [("HTTP", place.http, "--http"), ("peer", place.peer, "--http")];
+        for (what, at, flag) in own.into_iter().chain(place.etcd.map(|at| ("etcd", at, "--etcd"))) {
             bound.push(TcpListener::bind(at).map_err(|e| {
                 Failure::new(format!(
                     "cannot listen on the {what} address {at} of server {}: {e}; stop what listens \
-                     there, or choose another --http",
+                     there, or choose another {flag}",
                     place.id
                 ))
             })?);

@@ -1,0 +1,105 @@
+//! The writes of the etcd API as the log shows them. Lease ids are hexadecimal, as in etcdctl.
+
+use super::text;
+use copycat_extension::etcd::{Command, Compare, Keys, Operation, Relation, Target};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+fn with_bytes(mut fields: Value, name: &str, bytes: &[u8]) -> Value {
+    let (text, encoding) = text::owned(bytes);
+    fields[name] = text.into();
+    if let Some(encoding) = encoding {
+        fields[format!("{name}_encoding")] = json!(encoding);
+    }
+    fields
+}
+
+fn lease(id: i64) -> Value {
+    json!((id != 0).then(|| format!("{id:016x}")))
+}
+
+fn keys(Keys { key, range_end }: &Keys) -> Value {
+    let fields = with_bytes(json!({}), "key", key);
+    if range_end.is_empty() { fields } else { with_bytes(fields, "range_end", range_end) }
+}
+
+fn comparison(compare: &Compare) -> Value {
+    let mut fields = keys(&compare.keys);
+    fields["result"] = json!(match compare.result {
+        Relation::Equal => "=",
+        Relation::Greater => ">",
+        Relation::Less => "<",
+        Relation::NotEqual => "!=",
+    });
+    match &compare.target {
+        Target::Version(version) => fields["version"] = json!(version),
+        Target::Create(revision) => fields["create_revision"] = json!(revision),
+        Target::Mod(revision) => fields["mod_revision"] = json!(revision),
+        Target::Lease(id) => fields["lease"] = lease(*id),
+        Target::Value(value) => return with_bytes(fields, "value", value),
+    }
+    fields
+}
+
+fn branch(operations: &[Operation]) -> Value {
+    let named = operations.iter().map(operation);
+    named.map(|(name, all)| Value::from_iter([("name", name.into()), ("arguments", all)])).collect()
+}
+
+/// Returns the name and the arguments of an operation.
+fn operation(operation: &Operation) -> (&'static str, Value) {
+    match operation {
+        Operation::Range(range) => ("etcd_range", keys(&range.keys)),
+        Operation::Delete { keys: deleted, .. } => ("etcd_delete", keys(deleted)),
+        Operation::Put(put) => {
+            let mut fields = with_bytes(json!({}), "key", &put.key);
+            if put.ignore_value {
+                fields["ignore_value"] = true.into();
+            } else {
+                fields = with_bytes(fields, "value", &put.value);
+            }
+            if put.ignore_lease {
+                fields["ignore_lease"] = true.into();
+            } else if put.lease != 0 {
+                fields["lease"] = lease(put.lease);
+            }
+            ("etcd_put", fields)
+        }
+        Operation::Txn { compare, success, failure } => {
+            let parts =
+                [compare.iter().map(comparison).collect(), branch(success), branch(failure)];
+            ("etcd_txn", ["compare", "success", "failure"].into_iter().zip(parts).collect())
+        }
+    }
+}
+
+/// Returns an object with one field: the command's name, and its arguments.
+pub(super) fn command(command: &Command) -> Value {
+    Value::from_iter([match *command {
+        Command::Kv(ref kv) => operation(kv),
+        Command::Compact(revision) => ("etcd_compact", json!({ "revision": revision })),
+        Command::Grant { id: 0, ttl } => ("etcd_lease_grant", json!({ "ttl": ttl })),
+        Command::Grant { id, ttl } => ("etcd_lease_grant", json!({"lease": lease(id), "ttl": ttl})),
+        Command::Revoke(id) => ("etcd_lease_revoke", json!({ "lease": lease(id) })),
+        Command::KeepAlive(id) => ("etcd_lease_keep_alive", json!({ "lease": lease(id) })),
+    }])
+}
+
+/// Returns true if a command, as it is shown, is one of these and asks to change a key.
+pub(crate) fn writes(shown: &Value, key: &[u8]) -> bool {
+    let fields = &shown["arguments"];
+    let bytes = |name: &str| {
+        let encoding = Deserialize::deserialize(&fields[format!("{name}_encoding")]).ok();
+        text::bytes(fields[name].as_str().unwrap_or_default().into(), encoding).unwrap_or_default()
+    };
+    match shown["name"].as_str() {
+        Some("etcd_put" | "etcd_delete") => {
+            Keys { key: bytes("key"), range_end: bytes("range_end") }.range().contains(key)
+        }
+        Some("etcd_txn") => {
+            let branches = ["success", "failure"].map(|name| fields[name].as_array());
+            branches.into_iter().flatten().flatten().any(|inner| writes(inner, key))
+        }
+        _ => false,
+    }
+}

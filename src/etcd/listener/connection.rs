@@ -1,0 +1,61 @@
+//! One connection, of either version of HTTP.
+
+use super::authority::Mask;
+use super::visit::{Visit, Visitor};
+use super::{Port, http2, layers};
+use axum::body::Body;
+use copycat_http::other_port::{Accepted, Opened};
+use copycat_runtime::{self as runtime, Socket};
+use futures_lite::future::{or, pending};
+use hyper::Request;
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+use tonic::Status;
+
+/// The time that a refused connection has for its handshake, and then to learn the reason.
+const PATIENCE: Duration = Duration::from_secs(1);
+
+/// Serves a connection until the client or the server ends it.
+pub(super) async fn run(port: Arc<Port>, socket: Socket, accepted: Accepted) {
+    let _counted = port.meter.connections.take(usize::MAX);
+    let stopped = async {
+        let _ = port.stop.recv().await;
+        Err(io::Error::other("the server stops"))
+    };
+    let mut mask = Mask::new();
+    let rewrite = Box::new(move |bytes: &mut [u8]| mask.apply(bytes));
+    let opening = or(accepted.open(socket, port.config.tls.as_ref(), rewrite), stopped);
+    let limit = accepted.refusal.map_or(port.config.header_timeout, |_| PATIENCE);
+    let Opened { stream, is_http2, lacks_tls, common_name } =
+        match runtime::io_timeout(limit, opening).await {
+            Ok(opened) => opened,
+            Err(e) => return tracing::debug!("an etcd connection ended before it began: {e}"),
+        };
+    let plain = "this port speaks TLS: use https:// and the certificate of the CA (--cacert)";
+    let refusal = accepted.refusal.map(Status::unavailable);
+    let refusal = refusal.or_else(|| lacks_tls.then(|| Status::failed_precondition(plain)));
+    let (address, (streams, acting, unsent)) = (accepted.address, Default::default());
+    let visitor = Visitor { port, address, common_name, refusal, streams, acting, unsent };
+    let visitor = Arc::new(visitor);
+    let client = visitor.clone();
+    let service = service_fn(move |request: Request<Incoming>| {
+        let mut request = request.map(Body::new);
+        Visit::begin(client.clone(), &mut request);
+        layers::respond(request)
+    });
+    let dismissed = async {
+        if visitor.refusal.is_some() { runtime::sleep(PATIENCE).await } else { pending().await }
+    };
+    if is_http2 {
+        or(dismissed, http2::serve(&accepted, &visitor, stream, service)).await;
+    } else {
+        let is_served = visitor.refusal.is_none();
+        let connection = accepted.http1().keep_alive(is_served).serve_connection(stream, service);
+        let served = accepted.drive(connection, http1::Connection::graceful_shutdown);
+        or(dismissed, runtime::in_line(served)).await;
+    }
+}

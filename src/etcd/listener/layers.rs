@@ -1,0 +1,185 @@
+//! The tower layers that every call passes on its way to the services.
+
+use super::body::{Interruptible, Tracked};
+use super::visit::Visit;
+use crate::services::{self, Call, refuse, status_of};
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::{HeaderMap, HeaderValue, Method, Version, header};
+use axum::middleware::{Next, from_fn};
+use axum::response::Response;
+use copycat_protocol::access::AccessError;
+use copycat_protocol::{Code, Refusal};
+use futures_lite::FutureExt;
+use futures_lite::future::{Boxed, or};
+use std::convert::Infallible;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+use std::time::Instant;
+use tonic::Status;
+use tower::{ServiceBuilder, ServiceExt};
+
+/// The maximum number of streams and waiting calls of one connection. Further ones are refused.
+pub(super) const STREAMS: u16 = 2048;
+
+/// The future of a response.
+pub(super) type Responding = Boxed<Result<Response, Infallible>>;
+
+/// Passes a request with a [`Visit`] through the layers, from the top.
+pub(super) fn respond(request: Request) -> Responding {
+    let stack = ServiceBuilder::new()
+        .layer(from_fn(observe))
+        .layer(from_fn(guard))
+        .layer(from_fn(limit))
+        .layer(from_fn(authorize))
+        .service_fn(call);
+    stack.oneshot(request).boxed()
+}
+
+fn is_grpc(kind: Option<&HeaderValue>) -> bool {
+    kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+}
+
+/// Refuses a request of which only the content type is left.
+fn refuse_as(kind: Option<HeaderValue>, status: Status) -> Response {
+    refuse(&HeaderMap::from_iter(kind.map(|kind| (header::CONTENT_TYPE, kind))), status)
+}
+
+/// Measures a call, and turns a panic into an error.
+async fn observe(request: Request, next: Next) -> Response {
+    let (visit, begun) = (Visit::of(&request), Instant::now());
+    let kind = request.headers().get(header::CONTENT_TYPE).cloned();
+    let response = AssertUnwindSafe(next.run(request)).catch_unwind().await.unwrap_or_else(|_| {
+        tracing::error!("the etcd call {} panicked; please report it", visit.name());
+        refuse_as(kind, status_of(&Refusal::Internal))
+    });
+    visit.took.get_or_init(|| begun.elapsed());
+    if let Some(code) = visit.final_code(&response) {
+        visit.code.get_or_init(|| code);
+    }
+    response.map(|inner| Body::new(Tracked { inner, visit }))
+}
+
+/// Refuses requests that a page of another site may have sent.
+async fn guard(request: Request, next: Next) -> Response {
+    let (visit, headers) = (Visit::of(&request), request.headers());
+    let port = &visit.visitor.port;
+    // gRPC clients name any of their endpoints as the authority, or something else. A browser
+    // cannot pass for one, because it adds `Origin` to each POST.
+    let is_program = request.version() == Version::HTTP_2
+        && request.method() == Method::POST
+        && is_grpc(headers.get(header::CONTENT_TYPE))
+        && !headers.contains_key(header::ORIGIN);
+    if !is_program && let Err((code, why)) = port.guard.check(&request, || port.server.addresses())
+    {
+        if !matches!(code, Code::ForeignHost | Code::ForeignOrigin) {
+            return refuse(headers, Status::invalid_argument(why));
+        }
+        visit.audit(None, code);
+        return refuse(headers, Status::permission_denied(why));
+    }
+    next.run(request).await
+}
+
+/// Refuses calls beyond the limits of their connection and of the port.
+async fn limit(request: Request, next: Next) -> Response {
+    match take_slots(&Visit::of(&request), request.method()) {
+        Ok(()) => next.run(request).await,
+        Err(status) => refuse(request.headers(), status),
+    }
+}
+
+fn take_slots(visit: &Visit, method: &Method) -> Result<(), Status> {
+    let (visitor, port) = (&visit.visitor, &visit.visitor.port);
+    if let Some(refusal) = &visitor.refusal {
+        return Err(refusal.clone());
+    }
+    // The sender of a probe would take a busy server for a dead one.
+    if visit.is_public() && method.is_safe() {
+        return Ok(());
+    }
+    let full = || status_of(&Refusal::Overloaded);
+    let slots = if visit.admits_strangers() {
+        (port.meter.public.take(port.config.requests).ok_or_else(full)?, None)
+    } else if visit.is_long() {
+        let own = visitor.streams.take(STREAMS.into()).ok_or_else(|| {
+            Status::resource_exhausted(format!("a connection may have {STREAMS} open streams"))
+        })?;
+        (port.meter.streams.take(port.config.requests).ok_or_else(full)?, Some(own))
+    } else {
+        (port.meter.calls.take(port.config.requests).ok_or_else(full)?, None)
+    };
+    visit.slots.get_or_init(|| slots);
+    Ok(())
+}
+
+/// Returns the secret of a request. Other schemes than `Bearer` are meant for a proxy.
+fn secret(headers: &HeaderMap) -> Option<&str> {
+    ["token", "authorization"].into_iter().find_map(|name| {
+        let given = headers.get(name)?.to_str().ok().filter(|given| !given.is_empty())?;
+        let (scheme, secret) = given.split_once(' ').unwrap_or(("bearer", given));
+        scheme.eq_ignore_ascii_case("bearer").then(|| secret.trim())
+    })
+}
+
+/// Recognises the caller. Its backend checks the rights to keys and to the cluster.
+async fn authorize(request: Request, next: Next) -> Response {
+    let (visit, secret) = (Visit::of(&request), secret(request.headers()));
+    let visitor = &visit.visitor;
+    let (token, mut verdict) = match visit.is_public() {
+        true => (None, Ok(())),
+        false => visitor.port.server.admit(secret, visitor.common_name.as_deref()).await,
+    };
+    if verdict == Err(Refusal::Access(AccessError::NoToken)) && visit.admits_strangers() {
+        verdict = Ok(());
+    }
+    match verdict.and_then(|()| visitor.caller(token.as_ref())) {
+        Ok(caller) => {
+            visit.caller.get_or_init(|| caller);
+            next.run(request).await
+        }
+        Err(refusal) => {
+            visit.audit(token, refusal.code());
+            refuse(request.headers(), status_of(&refusal))
+        }
+    }
+}
+
+/// Waits until a long call must end, because the server stops or the caller loses its token.
+async fn interruption(visit: Arc<Visit>) -> Status {
+    let stopped = async {
+        let _ = visit.visitor.port.stop.recv().await;
+        Refusal::ShuttingDown
+    };
+    let status = status_of(&match visit.caller.get().filter(|_| !visit.is_public()) {
+        Some(caller) => or(stopped, caller.revoked()).await,
+        None => stopped.await,
+    });
+    visit.code.get_or_init(|| status.code());
+    status
+}
+
+/// Runs the service of a call.
+async fn call(request: Request) -> Result<Response, Infallible> {
+    let visit = Visit::of(&request);
+    let meter = &visit.visitor.port.meter;
+    let call = Call {
+        backend: visit.caller.get().cloned().expect("the caller was admitted"),
+        shared: meter.services.clone(),
+        requests: meter.requests.clone(),
+        replies: meter.replies.clone(),
+        body_timeout: visit.visitor.port.config.body_timeout,
+    };
+    let kind = request.headers().get(header::CONTENT_TYPE).cloned();
+    let responding = services::respond(request, call).boxed();
+    if !visit.is_long() {
+        return Ok(responding.await);
+    }
+    let (is_grpc, mut end) = (is_grpc(kind.as_ref()), interruption(visit.clone()).boxed());
+    let response = or(async { Ok(responding.await) }, async { Err((&mut end).await) }).await;
+    Ok(match response {
+        Err(status) => refuse_as(kind, status),
+        Ok(whole) if visit.final_code(&whole).is_some() => whole,
+        Ok(open) => open.map(|inner| Body::new(Interruptible { inner, end: Some(end), is_grpc })),
+    })
+}

@@ -1,0 +1,86 @@
+//! The etcd port: HTTP/1 and HTTP/2 on one socket, with the protection of the HTTP port.
+
+mod authority;
+mod body;
+mod connection;
+mod http2;
+mod layers;
+mod meter;
+mod visit;
+
+pub use meter::Meter;
+
+use crate::Backend;
+use async_channel::Receiver;
+use async_std::net::TcpListener;
+use async_trait::async_trait;
+use copycat_http::HttpConfig;
+use copycat_http::other_port::{self, Guard};
+use copycat_protocol::Refusal;
+use copycat_protocol::access::Token;
+use copycat_protocol::audit::Record;
+use copycat_runtime as runtime;
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// A server, before the caller is known.
+#[async_trait]
+pub trait Server: Send + Sync + 'static {
+    /// Recognises a caller by its secret, or else by the common name of its certificate, and checks
+    /// its rate. Returns its token, if that is known, and the verdict.
+    async fn admit(
+        &self,
+        secret: Option<&str>,
+        common_name: Option<&str>,
+    ) -> (Option<Arc<Token>>, Result<(), Refusal>);
+
+    /// Returns the backend of a caller. It counts as a connection of the token until it is dropped.
+    fn connect(
+        &self,
+        token: Option<Arc<Token>>,
+        address: IpAddr,
+    ) -> Result<Arc<dyn Caller>, Refusal>;
+
+    /// Adds a record to the audit log, if there is one, and gives it a request id.
+    fn audit(&self, record: Record);
+
+    /// Returns the etcd addresses that the members advertise, each as `HOST:PORT`.
+    fn addresses(&self) -> Vec<String>;
+}
+
+/// The backend of a caller that was admitted.
+#[async_trait]
+pub trait Caller: Backend {
+    /// Waits until the caller would not be admitted again, and returns the reason.
+    async fn revoked(&self) -> Refusal;
+}
+
+/// The state that all connections share.
+struct Port {
+    server: Box<dyn Server>,
+    config: HttpConfig,
+    guard: Guard,
+    meter: Arc<Meter>,
+    stop: Receiver<()>,
+}
+
+/// Serves until `stop` is closed. It then ends all streams, and lets running calls finish.
+///
+/// # Errors
+/// Returns an error if the listener cannot be used.
+pub async fn serve(
+    listener: TcpListener,
+    server: Box<dyn Server>,
+    config: HttpConfig,
+    meter: Arc<Meter>,
+    stop: Receiver<()>,
+) -> io::Result<()> {
+    let guard = Guard::new(listener.local_addr()?, &config);
+    let port = Arc::new(Port { server, config, guard, meter, stop });
+    let serve = |socket, accepted| {
+        runtime::spawn(connection::run(port.clone(), socket, accepted));
+    };
+    other_port::accept(runtime::Listener::new(listener)?, &port.config, &port.stop, serve).await;
+    Ok(())
+}

@@ -1,0 +1,118 @@
+//! The state of one connection and of one call, which the layers share.
+
+use super::meter::{Slot, Slots, lock};
+use super::{Caller, Port};
+use crate::services::{self, Method};
+use axum::extract::Request;
+use axum::response::Response;
+use copycat_protocol::Refusal;
+use copycat_protocol::access::{Token, TokenId};
+use copycat_protocol::audit::Record;
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::{Duration, Instant};
+use tonic::{Code, Status};
+
+/// A backend, and the token with which it acts.
+type Acting = (Option<TokenId>, Arc<dyn Caller>);
+
+/// The client at the other end of a connection.
+pub(super) struct Visitor {
+    pub(super) port: Arc<Port>,
+    pub(super) address: IpAddr,
+    pub(super) common_name: Option<String>,
+    /// The answer to all calls of a connection that is not served.
+    pub(super) refusal: Option<Status>,
+    pub(super) streams: Slots,
+    /// The backend of the last call.
+    pub(super) acting: Mutex<Option<Acting>>,
+    /// The messages that the client has not accepted: the deadline of each, and whether it is part
+    /// of a stream.
+    pub(super) unsent: Mutex<BTreeMap<u64, (Instant, bool)>>,
+}
+
+impl Visitor {
+    /// Returns the backend for a token.
+    pub(super) fn caller(&self, token: Option<&Arc<Token>>) -> Result<Arc<dyn Caller>, Refusal> {
+        let (id, mut acting) = (token.map(|token| token.id), lock(&self.acting));
+        if let Some((_, caller)) = acting.as_ref().filter(|(last, _)| *last == id) {
+            return Ok(caller.clone());
+        }
+        let caller = self.port.server.connect(token.cloned(), self.address)?;
+        // The connection stays one of its token during calls without any.
+        if id.is_some() || acting.is_none() {
+            *acting = Some((id, caller.clone()));
+        }
+        Ok(caller)
+    }
+}
+
+/// One call. It is counted when the last byte of its response is sent, or the client leaves.
+pub(super) struct Visit {
+    pub(super) visitor: Arc<Visitor>,
+    pub(super) method: Option<Method>,
+    pub(super) caller: OnceLock<Arc<dyn Caller>>,
+    pub(super) slots: OnceLock<(Slot, Option<Slot>)>,
+    pub(super) code: OnceLock<Code>,
+    pub(super) took: OnceLock<Duration>,
+}
+
+impl Visit {
+    /// Adds a visit to the extensions of a request.
+    pub(super) fn begin(visitor: Arc<Visitor>, request: &mut Request) {
+        let method = services::method(request.uri().path());
+        let (caller, slots, code, took) = Default::default();
+        let visit = Self { visitor, method, caller, slots, code, took };
+        request.extensions_mut().insert(Arc::new(visit));
+    }
+
+    pub(super) fn of(request: &Request) -> Arc<Self> {
+        request.extensions().get().cloned().expect("the connection has begun a visit")
+    }
+
+    pub(super) fn name(&self) -> &'static str {
+        self.method.map_or("Unknown", Method::name)
+    }
+
+    pub(super) fn is_long(&self) -> bool {
+        self.method.is_some_and(Method::is_long)
+    }
+
+    pub(super) fn is_public(&self) -> bool {
+        self.method.is_some_and(Method::is_public)
+    }
+
+    /// Returns true if the call needs no token. Patroni lists the members before it authenticates,
+    /// and is then shown only this server.
+    pub(super) fn admits_strangers(&self) -> bool {
+        self.is_public() || matches!(self.method, Some(Method::MemberList))
+    }
+
+    /// Returns the code of a response, unless it begins a stream.
+    pub(super) fn final_code(&self, response: &Response) -> Option<Code> {
+        let is_unary =
+            !self.is_long() || matches!(self.method, Some(Method::Lock | Method::Campaign));
+        response.extensions().get().copied().filter(|&code| is_unary || code != Code::Ok)
+    }
+
+    /// Audits that the call was refused before it reached a service.
+    pub(super) fn audit(&self, token: Option<Arc<Token>>, code: copycat_protocol::Code) {
+        self.visitor.port.server.audit(Record {
+            token,
+            address: self.visitor.address.to_string(),
+            operation: format!("etcd {}", self.name()),
+            outcome: "not_applied",
+            code: Some(code),
+            ..Record::default()
+        });
+    }
+}
+
+impl Drop for Visit {
+    fn drop(&mut self) {
+        let code = self.code.take().unwrap_or(Code::Cancelled);
+        let took = self.took.take().filter(|_| !self.is_long());
+        self.visitor.port.meter.count(self.name(), code, took);
+    }
+}

@@ -1,0 +1,181 @@
+//! The backend of one caller of the etcd API.
+
+use super::EtcdServer;
+use super::audit::{describe_command, describe_query};
+use crate::engine::MemberType;
+use crate::server::clock;
+use crate::server::monitor::view::Views;
+use crate::server::port::Typed;
+use crate::server::requests::Request;
+use crate::store::Store;
+use async_trait::async_trait;
+use copycat_etcd::{Backend, Member, Standing, listener};
+use copycat_extension::{Command, Failure, LEVEL, Output, Query, etcd};
+use copycat_protocol::access::{ClusterRight, Token};
+use copycat_protocol::ranges::KeyRange;
+use copycat_protocol::{Caller, Consistency, Index, Read, Refusal, Reply, ServerId};
+use copycat_runtime as runtime;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The interval at which a keep-alive above its token's rate tries again.
+const THROTTLE: Duration = Duration::from_millis(50);
+
+pub(super) struct EtcdBackend {
+    pub(super) server: EtcdServer,
+    /// The port, which acts with the token.
+    pub(super) port: Typed<Store>,
+    pub(super) views: Views,
+    pub(super) token: Option<Arc<Token>>,
+    pub(super) address: IpAddr,
+}
+
+impl EtcdBackend {
+    /// Delays a message of a stream until the token's rate allows it. A refusal would end the
+    /// stream for all leases.
+    async fn throttle(&self, timeout: Duration) -> Result<(), Refusal> {
+        let Some(token) = &self.token else { return Ok(()) };
+        let end = clock::monotonic() + timeout;
+        loop {
+            match self.port.gate.count(token, clock::monotonic()) {
+                Err(_) if clock::monotonic() < end => runtime::sleep(THROTTLE).await,
+                counted => return counted.map_err(Refusal::Access),
+            }
+        }
+    }
+
+    async fn submit(
+        &self,
+        command: etcd::Command,
+        timeout: Duration,
+    ) -> Result<Reply<etcd::Reply>, Failure> {
+        // A logged command would finalize the feature level, and so prevent a downgrade.
+        if self.views.read(|view, _| view.configuration.feature_level.used < LEVEL) {
+            let read = Read { consistency: Consistency::Linearizable, index: 0, timeout };
+            let (compare, success, failure) = Default::default();
+            let nothing = etcd::Query::Kv(etcd::Operation::Txn { compare, success, failure });
+            let probe = Box::pin(self.ask(&Query::Etcd(nothing), read)).await?;
+            if probe.output.result.is_err() {
+                return Ok(probe);
+            }
+        }
+        if let etcd::Command::KeepAlive(_) = command {
+            self.throttle(timeout).await?;
+        }
+        let reply = self.port.execute_extended(Command::Etcd(command), Caller::default(), timeout);
+        match reply.await?.split() {
+            (Output::Etcd(output), reply) => Ok(reply.with(output)),
+            _ => Err(Refusal::Internal.into()),
+        }
+    }
+}
+
+#[async_trait]
+impl Backend for EtcdBackend {
+    async fn execute(
+        &self,
+        command: etcd::Command,
+        timeout: Duration,
+    ) -> Result<Reply<etcd::Reply>, Failure> {
+        let mutates = !matches!(command, etcd::Command::KeepAlive(_));
+        let record = self.audit(mutates, |subjects| describe_command(&command, subjects));
+        let result = self.submit(command, timeout).await;
+        if let Some(record) = record {
+            record.end_command(&result);
+        }
+        result
+    }
+
+    async fn query(&self, query: etcd::Query, read: Read) -> Result<Reply<etcd::Reply>, Refusal> {
+        let extended = Query::Etcd(query);
+        let mut result = self.ask(&extended, read).await;
+        let Query::Etcd(query) = &extended else { return result };
+        if let Ok(reply) = &result
+            && reply.output.result == Err(etcd::Error::ResponseTooLarge)
+        {
+            result = Box::pin(self.read_copy(query, reply.clone(), read.timeout)).await;
+        }
+        if let Err(refusal) = result
+            && let Some(record) = self.audit(false, |subjects| describe_query(query, subjects))
+        {
+            record.end(Err(refusal));
+        }
+        result
+    }
+
+    async fn changed(
+        &self,
+        range: KeyRange,
+        after: Index,
+        wait: Duration,
+    ) -> Result<Index, Refusal> {
+        self.wait_for_change(range, after, wait).await
+    }
+
+    async fn authenticate(&self, secret: &str) -> Result<bool, Refusal> {
+        let (token, verdict) = self.port.admit(Some(secret), ClusterRight::None).await;
+        // An empty secret only asks whether tokens are on.
+        if let Err(refusal) = verdict
+            && !secret.is_empty()
+            && let Some(record) = self.audit(false, |_| "Authenticate")
+        {
+            record.end(Err(refusal));
+        }
+        verdict.map(|()| token.is_some())
+    }
+
+    async fn members(&self) -> Result<Vec<Member>, Refusal> {
+        let (etcd, own) = (&self.port.monitor().etcd, self.port.id());
+        let knows_all = self.port.may_know_members() && !self.port.gate.awaits_tokens();
+        let url = etcd.url(own).unwrap_or_default();
+        let (scheme, _) = url.split_once(':').unwrap_or_default();
+        let members = self.port.view().configuration.members.into_iter();
+        let shown = members.filter(|&(id, _)| knows_all || id == own).map(|(id, member)| Member {
+            id,
+            peer_url: if knows_all { format!("{scheme}://{}", member.peer) } else { String::new() },
+            client_url: etcd.url(id),
+            is_learner: member.member_type != MemberType::Active,
+        });
+        Ok(shown.collect())
+    }
+
+    async fn transfer(&self, member: ServerId, timeout: Duration) -> Result<(), Refusal> {
+        let record = self.audit(true, |subjects| {
+            subjects.add("member", member.to_string().as_bytes());
+            "MoveLeader"
+        });
+        let reply = self.port.administer(Request::Transfer(member), timeout).await;
+        let result = reply.map(|reply| reply.index);
+        if let Some(record) = record {
+            record.end(result);
+        }
+        result.map(drop)
+    }
+
+    fn standing(&self) -> Standing {
+        let (s, is_cut_off) = self.views.read(|view, is_out| (view.status.clone(), is_out));
+        // Some clients read the id as a signed number.
+        let folded = (s.cluster ^ (s.cluster >> 64)) & u128::from(u64::MAX >> 1);
+        Standing {
+            cluster: u64::try_from(folded).unwrap_or_default(),
+            id: s.id,
+            leader: s.leader,
+            term: s.term,
+            commit: s.commit,
+            applied: s.applied,
+            time: self.port.log_time(),
+            is_ready: s.leader.is_some() && s.ready && !(s.lost_log || s.is_disputed || s.is_hung),
+            is_cut_off,
+            is_full: s.is_full,
+        }
+    }
+}
+
+#[async_trait]
+impl listener::Caller for EtcdBackend {
+    async fn revoked(&self) -> Refusal {
+        // This server's own table has admitted the caller, so none is too old to count.
+        Refusal::Access(self.port.loss_of_right(0, |_| Ok(())).await)
+    }
+}

@@ -1,0 +1,129 @@
+//! The server's side of the etcd port: its start, and the recognition of its callers.
+
+mod audit;
+mod backend;
+mod reads;
+
+use super::builder::plan::ServeEtcd;
+use super::clock;
+use super::http::followers::Followers;
+use super::port::{Port, Typed};
+use async_lock::Semaphore;
+use async_trait::async_trait;
+use backend::EtcdBackend;
+use copycat_etcd::listener::{self, Caller, Meter};
+use copycat_http::HttpConfig;
+use copycat_protocol::Refusal;
+use copycat_protocol::access::{Access, AccessError, ClusterRight, Token};
+use copycat_protocol::audit::Record;
+use copycat_runtime as runtime;
+use socket2::{SockRef, TcpKeepalive};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+/// A certificate acts as the token that is named this and its common name. The prefix keeps it
+/// from the rights of a token that has its name by chance, such as `admin`.
+const CERTIFICATE: &str = "cert@";
+
+/// The probes that find the dead client of an idle watch over HTTP/1, which has no pings.
+const KEEP_ALIVE: TcpKeepalive =
+    TcpKeepalive::new().with_time(Duration::from_secs(60)).with_interval(Duration::from_secs(5));
+
+/// Returns the function that starts the port. `address` is the one to listen on, as it was given.
+pub(super) fn prepare(mut config: HttpConfig, address: Option<String>) -> ServeEtcd {
+    Box::new(move |socket, advertised, port, ended| {
+        let (id, scheme) = (port.id(), if config.tls.is_some() { "https" } else { "http" });
+        tracing::info!("server {id}: etcd API at {scheme}://{advertised}");
+        let etcd = &port.monitor().etcd;
+        etcd.set_url(id, Some(format!("{scheme}://{advertised}")));
+        let meter = etcd.meter.get_or_init(|| Meter::new(&config).into()).clone();
+        config.names.extend(address.into_iter().chain([advertised]));
+        // Accepted connections inherit this.
+        if let Err(e) = SockRef::from(&socket).set_tcp_keepalive(&KEEP_ALIVE) {
+            tracing::debug!("server {id}: the etcd port has no TCP keep-alive: {e}");
+        }
+        let server = Box::new(EtcdServer {
+            followers: Followers::new(Typed::new(port.clone())),
+            copies: Semaphore::new(reads::COPIES).into(),
+            response_bytes: config.bytes_out as u64,
+            records: AtomicU64::new(clock::wall_ms() << 16).into(),
+            port,
+        });
+        runtime::spawn(async move {
+            if let Err(e) = listener::serve(socket, server, config, meter, ended).await {
+                tracing::error!("the etcd listener ended: {e}");
+            }
+        })
+    })
+}
+
+/// The state that all callers share.
+#[derive(Clone)]
+struct EtcdServer {
+    port: Arc<Port>,
+    followers: Followers,
+    /// The permits for frozen copies of the keys.
+    copies: Arc<Semaphore>,
+    /// The maximum size of a response from such a copy.
+    response_bytes: u64,
+    /// The next request id of the audit log. It starts from the time, so runs do not share any.
+    records: Arc<AtomicU64>,
+}
+
+#[async_trait]
+impl listener::Server for EtcdServer {
+    async fn admit(
+        &self,
+        secret: Option<&str>,
+        common_name: Option<&str>,
+    ) -> (Option<Arc<Token>>, Result<(), Refusal>) {
+        if secret.is_none() && self.port.gate.is_open() {
+            return (None, Ok(()));
+        }
+        if secret.is_some() || common_name.is_none() {
+            return self.port.admit(secret, ClusterRight::None).await;
+        }
+        let newest = |access: &Access, time| {
+            let named =
+                access.tokens().filter(|it| it.name.strip_prefix(CERTIFICATE) == common_name);
+            named.filter(|token| token.is_live(time)).last().cloned()
+        };
+        match self.port.admit_by(Some(newest), true, ClusterRight::None).await {
+            (None, Err(Refusal::Access(_))) => (None, Err(Refusal::Access(AccessError::NoToken))),
+            verdict => verdict,
+        }
+    }
+
+    fn connect(
+        &self,
+        token: Option<Arc<Token>>,
+        address: IpAddr,
+    ) -> Result<Arc<dyn Caller>, Refusal> {
+        let port = Typed::new(match &token {
+            Some(token) => self.port.acting(token.id)?,
+            None => self.port.clone(),
+        });
+        Ok(Arc::new(EtcdBackend {
+            views: port.views(),
+            port,
+            server: self.clone(),
+            token,
+            address,
+        }))
+    }
+
+    fn audit(&self, record: Record) {
+        if let Some(audit) = &self.port.audit {
+            let request_id = format!("etcd-{:x}", self.records.fetch_add(1, Ordering::Relaxed));
+            audit.write(&Record { request_id, ..record });
+        }
+    }
+
+    fn addresses(&self) -> Vec<String> {
+        let members = self.port.view().configuration.members.into_keys();
+        let urls = members.filter_map(|id| self.port.monitor().etcd.url(id));
+        urls.filter_map(|url| Some(url.split_once("://")?.1.into())).collect()
+    }
+}

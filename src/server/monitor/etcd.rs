@@ -1,0 +1,35 @@
+//! The etcd ports of the members. Each tells the others its URL, which is not replicated.
+
+use crate::engine::ServerId;
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+/// The maximum length of a URL: a scheme, a DNS name and a port. A longer one is ignored.
+const URL_BYTES: usize = 300;
+
+/// The known URLs, and the measurements of this server's port.
+#[derive(Default)]
+pub(crate) struct EtcdPorts {
+    urls: Mutex<BTreeMap<ServerId, Option<String>>>,
+    #[cfg(feature = "etcd")]
+    pub(crate) meter: std::sync::OnceLock<std::sync::Arc<copycat_etcd::listener::Meter>>,
+}
+
+impl EtcdPorts {
+    fn urls(&self) -> MutexGuard<'_, BTreeMap<ServerId, Option<String>>> {
+        self.urls.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn url(&self, member: ServerId) -> Option<String> {
+        self.urls().get(&member)?.clone()
+    }
+
+    pub(crate) fn set_url(&self, member: ServerId, url: Option<String>) {
+        self.urls().insert(member, url.filter(|url| url.len() <= URL_BYTES));
+    }
+
+    /// Forgets the servers that have left.
+    pub(crate) fn retain(&self, is_member: impl Fn(ServerId) -> bool) {
+        self.urls().retain(|&id, _| is_member(id));
+    }
+}
