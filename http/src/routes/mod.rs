@@ -29,6 +29,7 @@ pub(crate) mod queries;
 pub(crate) mod quotas;
 mod remove;
 pub(crate) mod sessions;
+mod settings;
 pub(crate) mod snapshots;
 mod sse;
 mod stream;
@@ -101,7 +102,7 @@ fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
             post(cluster::change).patch(cluster::prefer).delete(cluster::remove),
         ),
         ("/v1/cluster/level", get(cluster::level).put(cluster::set_level)),
-        ("/v1/cluster/settings", get(cluster::settings).put(cluster::set)),
+        ("/v1/cluster/settings", get(settings::settings).put(settings::set)),
         ("/v1/cluster/leader", post(cluster::transfer)),
         ("/v1/server", get(cluster::server)),
         ("/v1/server/history", get(history::history)),

@@ -1,11 +1,11 @@
 //! `copycat export`
 
-use super::keys::shown;
 use crate::cli::http::client::Client;
 use crate::cli::http::lease::PATIENCE;
 use crate::cli::http::listing::{Listing, Wanted, key};
 use crate::cli::http::moment::At;
 use crate::cli::output::ahead::{self, Sink};
+use crate::cli::output::items::shown;
 use crate::cli::output::{destination, out};
 use crate::cli::{Failure, Target};
 use base64::Engine;

@@ -6,7 +6,9 @@ use crate::cli::http::answer::UNKNOWN;
 use crate::cli::http::client::{Call, Query, number};
 use crate::cli::http::listing::Wanted;
 use crate::cli::http::moment::At;
+use crate::cli::http::range::PATH;
 use crate::cli::http::{lease, range};
+use crate::cli::output::items::{line, name, value};
 use crate::cli::output::out;
 use crate::cli::{Failure, Format, Target, duration, input};
 use clap::{ArgGroup, Args, ValueEnum};
@@ -176,7 +178,6 @@ impl Writer {
     }
 }
 
-pub(in crate::cli) const PATH: &str = "/v1/kv";
 /// The maximum number of keys that one call deletes.
 const STEP: u64 = 10_000;
 /// The maximum size of a value in bytes, which no server can raise.
@@ -338,52 +339,5 @@ impl Delete {
             answer["items"].as_array().into_iter().flatten().map(line).collect()
         };
         self.target.print_done(&answer, |answer| lines(answer).join("\n")).and(ended)
-    }
-}
-
-/// Formats a key from its fields `key` and `key_encoding`. A prefix marks a key that is not text.
-pub(in crate::cli) fn name(item: &Value) -> String {
-    marked(&item["key"], &item["key_encoding"])
-}
-
-/// Formats the value of a key like its name, if there is one.
-pub(in crate::cli) fn value(item: &Value) -> Option<String> {
-    item["value"].is_string().then(|| marked(&item["value"], &item["encoding"]))
-}
-
-/// Formats a key, and its value if the item has one. Neither contains a tab of its own, since
-/// control characters are escaped.
-pub(in crate::cli) fn line(item: &Value) -> String {
-    match value(item) {
-        Some(value) => format!("{}\t{value}", name(item)),
-        None => name(item),
-    }
-}
-
-fn marked(text: &Value, encoding: &Value) -> String {
-    let base64 = if encoding == "base64" { "base64:" } else { "" };
-    format!("{base64}{}", shown(text))
-}
-
-/// Formats a key for a terminal, with control characters escaped.
-pub(in crate::cli) fn shown(key: &Value) -> String {
-    let key = key.as_str().unwrap_or_default();
-    key.chars()
-        .flat_map(|c| if c.is_control() { c.escape_default().collect::<Vec<_>>() } else { vec![c] })
-        .collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_key_that_is_no_text_is_marked() {
-        assert_eq!(name(&serde_json::json!({ "key": "AP8=" })), "AP8=");
-        assert_eq!(
-            name(&serde_json::json!({ "key": "AP8=", "key_encoding": "base64" })),
-            "base64:AP8="
-        );
-        assert_eq!(name(&serde_json::json!({ "key": "a\u{1b}[1m" })), "a\\u{1b}[1m");
     }
 }

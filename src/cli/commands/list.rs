@@ -1,10 +1,11 @@
 //! `copycat list`
 
-use super::keys::{PATH, line};
 use crate::cli::http::client::{Call, number};
 use crate::cli::http::listing::{Listing, Wanted};
 use crate::cli::http::moment::At;
 use crate::cli::http::range;
+use crate::cli::http::range::PATH;
+use crate::cli::output::items::line;
 use crate::cli::output::{ahead, out};
 use crate::cli::{Failure, Format, Target};
 use clap::Args;

@@ -1,10 +1,10 @@
 //! `copycat session`
 
 use super::cluster::cell;
-use super::keys::shown;
 use crate::cli::http::answer::Answer;
 use crate::cli::http::client::{Call, Client};
 use crate::cli::http::lease;
+use crate::cli::output::items::shown;
 use crate::cli::output::out;
 use crate::cli::{Failure, Format, Target};
 use clap::{Args, Subcommand};

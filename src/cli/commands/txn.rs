@@ -1,7 +1,8 @@
 //! `copycat txn`
 
-use super::keys::{Writer, line as item_line, name, value};
+use super::keys::Writer;
 use crate::cli::http::client::Call;
+use crate::cli::output::items::{line as item_line, name, value};
 use crate::cli::{Failure, Target, input};
 use clap::Args;
 use serde_json::Value;
@@ -70,7 +71,7 @@ fn line(result: &Value) -> String {
     }
     if let Some(items) = done["items"].as_array() {
         let lines = items.iter().map(|item| match item["prefix"].is_string() {
-            true => format!("\n  {}", super::keys::shown(&item["prefix"])),
+            true => format!("\n  {}", crate::cli::output::items::shown(&item["prefix"])),
             false => format!("\n  {}", item_line(item)),
         });
         return format!("list {}{}", items.len(), lines.collect::<String>());

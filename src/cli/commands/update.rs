@@ -1,8 +1,9 @@
 //! `copycat add`, `touch`
 
-use super::keys::{Condition, PATH, Writer, key};
+use super::keys::{Condition, Writer, key};
 use crate::cli::http::client::Call;
 use crate::cli::http::lease;
+use crate::cli::http::range::PATH;
 use crate::cli::{Failure, Target, duration};
 use clap::Args;
 use std::ffi::OsString;

@@ -1,8 +1,8 @@
 //! `copycat watch`
 
-use super::keys::{name, value};
 use super::template::Template;
 use crate::cli::http::follow::{Followed, Follower};
+use crate::cli::output::items::{name, value};
 use crate::cli::output::out;
 use crate::cli::{Failure, Format, Target, signals};
 use clap::{ArgGroup, Args};

@@ -1,7 +1,7 @@
 //! The answer to an HTTP call, and the failure that it means for a command.
 
 use crate::cli::Failure;
-use crate::cli::commands::keys::shown;
+use crate::cli::output::items::shown;
 use serde_json::Value;
 
 /// A header that every answer of a server's API has.

@@ -4,6 +4,9 @@ use super::client::Query;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 
+/// The path of all keys.
+pub(in crate::cli) const PATH: &str = "/v1/kv";
+
 /// Returns the query parameters for the bounds that are given.
 pub(in crate::cli) fn bounds([prefix, start, end]: [Option<OsString>; 3]) -> Query {
     let all = [("prefix", prefix), ("start", start), ("end", end)];

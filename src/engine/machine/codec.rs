@@ -1,7 +1,7 @@
 //! Encodings for the operations of a state machine in the log, on the wire and in snapshots.
 
 use super::StateMachine;
-use super::extension::claiming;
+use super::claiming;
 use crate::consensus::membership::configuration::Configuration;
 use crate::sessions::{KeepAlive, Keyed, Register, Unregister};
 use bincode::enc::write::SizeWriter;

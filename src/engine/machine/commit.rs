@@ -1,6 +1,5 @@
 //! The input of a state machine's callbacks, and the operations that they may use.
 
-use super::extension::UNRECORDED_LEVEL;
 use super::principals::{Principal, Principals};
 use crate::sessions::{CommandName, Published, Sessions};
 use copycat_protocol::access::{ANONYMOUS, AccessError, Right, Space, TokenId};
@@ -15,6 +14,10 @@ pub type TimerId = u64;
 /// The bit in the id of a timer that repeats. Its stored data begins with its interval, in 8 bytes.
 /// So a snapshot has the same format with and without such timers.
 const REPEATS: TimerId = 1 << 63;
+
+/// The highest feature level that snapshots do not record. Up to it, the effect of a command never
+/// depends on the level.
+pub(super) const UNRECORDED_LEVEL: u32 = 4;
 
 /// A committed operation.
 #[derive(Debug)]

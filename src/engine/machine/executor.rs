@@ -10,11 +10,11 @@
 //!   that a snapshot contains.
 
 use super::commit::{Commit, Context, Later, TimerId, Topic};
-use super::extension::{Extension, claiming};
 use super::live::{Live, Origin};
 use super::principals::{Principal, changed_access};
 use super::timers::Timers;
 use super::{Codec, CompactionMode, StateMachine};
+use super::{Extension, claiming};
 use crate::consensus::membership::configuration::Configuration;
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use crate::planted_here;

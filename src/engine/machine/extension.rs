@@ -7,10 +7,6 @@ use copycat_protocol::access::{Access, AccessError, Rights};
 use copycat_protocol::audit::Subjects;
 use copycat_protocol::{Index, SessionId};
 
-/// The highest feature level that snapshots do not record. Up to it, the effect of a command never
-/// depends on the level.
-pub(super) const UNRECORDED_LEVEL: u32 = 4;
-
 /// The further operations of the machine `M`, and its right to decline any command.
 ///
 /// [`StateMachine::accept_encoded`] and [`StateMachine::effort`] work on bytes, and cover these
@@ -27,6 +23,11 @@ pub trait Extension<M: StateMachine>: Sync {
 
     /// See [`StateMachine::frees`].
     fn frees(&self, command: &[u8]) -> bool;
+
+    /// Returns whether a command only renews a session. A leader reserves places for these.
+    fn keeps_alive(&self, _command: &[u8]) -> bool {
+        false
+    }
 
     /// Adds the keys and locks of a command to an audit record.
     fn add_subjects(&self, command: &[u8], subjects: &mut Subjects);
@@ -96,11 +97,6 @@ pub trait Extension<M: StateMachine>: Sync {
 
     /// Returns whether an output is such a reason, or one of [`Context::decline`].
     fn is_declined(&self, output: &[u8]) -> bool;
-}
-
-/// Returns the extension of `M` if an operation is meant for it.
-pub(super) fn claiming<M: StateMachine>(operation: &[u8]) -> Option<&'static dyn Extension<M>> {
-    M::extension().filter(|extension| extension.claims(operation))
 }
 
 /// The state beside the machine that a query of an [`Extension`] may read.

@@ -10,8 +10,7 @@
 //!
 //! Derived data is not included: the order of deadlines, and additional indexes of the same data.
 
-use super::commit::{Commit, TimerId};
-use super::extension::UNRECORDED_LEVEL;
+use super::commit::{Commit, TimerId, UNRECORDED_LEVEL};
 use super::live::{Live, Origin};
 use super::principals::Principals;
 use super::snapshot::{Frozen, INDEXES, Resolve, SnapshotError, SnapshotReader, SnapshotWriter};

@@ -329,3 +329,8 @@ pub trait StateMachine: Send + 'static {
         Err(SnapshotError::NotSupported)
     }
 }
+
+/// Returns the extension of `M` if an operation is meant for it.
+fn claiming<M: StateMachine>(operation: &[u8]) -> Option<&'static dyn Extension<M>> {
+    M::extension().filter(|extension| extension.claims(operation))
+}

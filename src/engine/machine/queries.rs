@@ -2,8 +2,8 @@
 //! submit something.
 
 use super::executor::Executor;
-use super::extension::{QueryContext, claiming};
 use super::{Codec, StateMachine, Task};
+use super::{QueryContext, claiming};
 use crate::sessions::Session;
 use copycat_protocol::access::{Access, AccessError, ClusterRight, Right, Rights, Space, TokenId};
 use copycat_protocol::codec::Encoder;

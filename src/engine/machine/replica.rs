@@ -1,7 +1,7 @@
 //! An executor without its machine's type. The engine and the server work on bytes, so they are
 //! compiled once, and not again for each state machine.
 
-use super::extension::claiming;
+use super::claiming;
 use super::{
     Applied, ApplyError, Codec, CompactionMode, Executor, FrozenExecutor, Live, Resolve,
     SnapshotError, StateMachine, Threads, Topic, Upkeep, is_query,
@@ -178,6 +178,7 @@ pub struct MachineType {
     create: Arc<dyn Fn() -> Box<dyn Replica> + Send + Sync>,
     mode: fn(&[u8]) -> Option<(CompactionMode, u32)>,
     frees: fn(&[u8]) -> bool,
+    keeps_alive: fn(&[u8]) -> bool,
     subjects: fn(&[u8], &mut Subjects),
     query_subjects: fn(&[u8], &mut Subjects),
     is_query: fn(&[u8]) -> bool,
@@ -202,6 +203,7 @@ impl MachineType {
                 Box::new(executor)
             }),
             mode: M::accept_encoded,
+            keeps_alive: |command| claiming::<M>(command).is_some_and(|it| it.keeps_alive(command)),
             frees: |operation| match claiming::<M>(operation) {
                 Some(extension) => extension.frees(operation),
                 None => M::Codec::decode(operation).is_some_and(|command| M::frees(&command)),
@@ -242,6 +244,11 @@ impl MachineType {
     #[must_use]
     pub fn frees(&self, operation: &[u8]) -> bool {
         (self.frees)(operation)
+    }
+
+    /// Returns whether a command only renews a session.
+    pub(crate) fn keeps_alive(&self, operation: &[u8]) -> bool {
+        (self.keeps_alive)(operation)
     }
 
     /// Adds the keys and locks that a command is about, if the machine accepts it.

@@ -1,6 +1,6 @@
 //! Applies the entries of sessions, and the commands whose repeats must have no effect.
 
-use super::extension::UNRECORDED_LEVEL;
+use super::commit::UNRECORDED_LEVEL;
 use super::{Codec, Executor, StateMachine};
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use crate::planted_here;

@@ -6,16 +6,6 @@ use std::collections::BTreeMap;
 /// The approximate memory of a queued event beside its bytes.
 const OVERHEAD: u64 = 64;
 
-impl super::Session {
-    /// Returns whether the queue, with so many further events and bytes, has `most` events or is
-    /// half full.
-    pub(crate) fn has_backlog(&self, (events, bytes): (u64, u64), most: u64) -> bool {
-        let queued = self.events.depth();
-        queued.events + events >= most.min(self.limits.events / 2)
-            || queued.bytes + bytes >= self.limits.event_bytes / 2
-    }
-}
-
 /// The size of an event queue.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Depth {

@@ -87,6 +87,14 @@ impl Session {
         self.events.last()
     }
 
+    /// Returns whether the queue, with so many further events and bytes, has `most` events or is
+    /// half full.
+    pub(crate) fn has_backlog(&self, (events, bytes): (u64, u64), most: u64) -> bool {
+        let queued = self.events.depth();
+        queued.events + events >= most.min(self.limits.events / 2)
+            || queued.bytes + bytes >= self.limits.event_bytes / 2
+    }
+
     /// Returns the number of kept answers and their total size in bytes.
     pub(crate) fn kept(&self) -> (usize, u64) {
         (self.answers.len(), self.answer_bytes)

@@ -12,9 +12,7 @@ use copycat_runtime as runtime;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-/// The maximum number of views of a server, and their lifetime. A view keeps the records that are
-/// replaced meanwhile in memory. A list without a view reads the history.
-pub(super) const VIEWS: usize = 32;
+/// The lifetime of a view. It keeps the records that are replaced meanwhile in memory.
 const LIFETIME: Duration = Duration::from_secs(15 * 60);
 /// The time for which a list waits for a free view, and for a server that lags or is busy.
 const PATIENCE: Duration = Duration::from_secs(3);

@@ -1,7 +1,6 @@
 //! Keys and locks over HTTP. Requests are converted into commands and queries of the store.
 
 use super::followers::Followers;
-use super::frozen::VIEWS;
 use crate::engine::machine::{Topic, decode_operation};
 use crate::engine::{Configuration, ConfigurationError};
 use crate::server::clock;
@@ -21,6 +20,8 @@ use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// The maximum number of views for lists. A list without a view reads the history.
+const VIEWS: usize = 32;
 /// The maximum number of locks, and of keys, in the view of a session.
 const SHOWN: u64 = 100;
 /// The size in bytes from which a value costs more than a second query.

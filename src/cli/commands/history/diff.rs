@@ -1,10 +1,11 @@
 //! `copycat diff`
 
 use super::{items, join_pages};
-use crate::cli::commands::keys::{key, line, shown};
+use crate::cli::commands::keys::key;
 use crate::cli::http::client::number;
 use crate::cli::http::moment::Moment;
 use crate::cli::http::range;
+use crate::cli::output::items::{line, shown};
 use crate::cli::output::out;
 use crate::cli::{Failure, Format, Target};
 use clap::Args;

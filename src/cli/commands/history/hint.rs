@@ -3,10 +3,10 @@
 //! It names the index of each step. A return to the state before the first one would also revert
 //! the writes of other clients.
 
-use crate::cli::commands::keys::PATH;
 use crate::cli::http::client::{Call, Client, Query, number};
 use crate::cli::http::lease::ATTEMPT;
 use crate::cli::http::range;
+use crate::cli::http::range::PATH;
 use crate::cli::output::out;
 use crate::cli::{DEFAULT_ENDPOINT, Endpoints};
 use std::env;

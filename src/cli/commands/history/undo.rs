@@ -1,12 +1,13 @@
 //! `copycat undo`
 
 use super::{PAGE, items};
-use crate::cli::commands::keys::{key, name, shown};
+use crate::cli::commands::keys::key;
 use crate::cli::http::answer::UNKNOWN;
 use crate::cli::http::client::{Call, Client};
 use crate::cli::http::lease::{ATTEMPT, PATIENCE};
 use crate::cli::http::moment::Moment;
 use crate::cli::http::range;
+use crate::cli::output::items::{name, shown};
 use crate::cli::{Failure, Target};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;

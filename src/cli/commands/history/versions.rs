@@ -2,8 +2,8 @@
 
 use super::{items, join_pages};
 use crate::cli::commands::cluster::{cell, columns};
-use crate::cli::commands::keys::{name, shown, value};
 use crate::cli::http::moment::HISTORY;
+use crate::cli::output::items::{name, shown, value};
 use crate::cli::{Failure, Format, Target};
 use clap::Args;
 use serde_json::Value;

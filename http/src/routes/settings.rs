@@ -1,0 +1,41 @@
+//! `/v1/cluster/settings`: the settings in the configuration, and the budget of the history.
+
+use super::cluster::{READ, read};
+use super::{Acting, of_server, past, stamped};
+use crate::extract::params::Params;
+use crate::json;
+use crate::problem::Problem;
+use axum::extract::Request;
+use axum::http::{StatusCode, Uri};
+use axum::response::Response;
+use copycat_extension::history::Query;
+
+pub(super) async fn settings(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
+    Params::parse(uri.query(), READ)?.timeout()?;
+    let history_bytes = past::summary(&app, 0).await.map(|summary| summary.budget);
+    let (server, view) = (app.backend.server(), app.backend.settings());
+    Ok(of_server(json::response(StatusCode::OK, &json::Settings { view, history_bytes }), &server))
+}
+
+pub(super) async fn set(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
+    let (timeout, new) = read::<json::NewSettings>(&app, request).await?;
+    let (named, configuration) = new.named()?;
+    if new.history_bytes.is_some() {
+        if app.backend.keys().is_none() {
+            return Err(Problem::bad_request("history_bytes", "this state machine has no keys"));
+        }
+        past::writes::check_level(&app, Query::Summary, timeout).await?;
+    }
+    let answer = app.backend.change_settings(named, configuration, timeout).await;
+    // The change is based on one configuration, so a repeat is refused.
+    let answer = answer.map_err(|failure| Problem::of_command(failure, true))?;
+    let (view, mut from) = answer.split();
+    if let Some(budget) = new.history_bytes {
+        from = past::writes::set_budget(&app, budget.0, timeout).await?;
+    }
+    let history_bytes = match new.history_bytes.and_then(|budget| budget.0) {
+        None => past::summary(&app, from.index).await.map(|summary| summary.budget),
+        set => set,
+    };
+    Ok(stamped(json::response(StatusCode::OK, &json::Settings { view, history_bytes }), &from))
+}
