@@ -88,6 +88,11 @@ impl Extension<Store> for Extended {
         }
     }
 
+    fn keeps_alive(&self, command: &[u8]) -> bool {
+        use copycat_extension::etcd::Command::KeepAlive;
+        matches!(decode(command), Some(Command::Etcd(KeepAlive(_))))
+    }
+
     fn add_subjects(&self, command: &[u8], subjects: &mut Subjects) {
         match decode(command) {
             Some(Command::SetQuota(Quota::Prefix { prefix, .. })) => {

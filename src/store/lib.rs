@@ -174,6 +174,7 @@ pub struct Store {
     is_extended: bool,
     quotas: quotas::Quotas,
     leases: etcd::Leases,
+    alarms: etcd::Alarms,
 }
 
 impl Store {
@@ -359,7 +360,7 @@ impl StateMachine for Store {
         if let Err(why) = self.check_command(&commit.operation, commit.index, self.quotas.memory) {
             return decline(&why, context);
         }
-        self.batches.begin(commit.index, keys::batches::load(&commit.operation));
+        self.batches.begin(commit.index, puts::load(&commit.operation));
         let output = self.command(commit.operation, commit.session, &mut 0, context);
         self.batches.end(commit.index);
         self.defragment();

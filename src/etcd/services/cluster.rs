@@ -7,7 +7,7 @@ use super::{Context, Incoming, Outgoing, Result};
 use crate::messages::*;
 use axum::body::Body;
 use axum::http;
-use copycat_extension::etcd::{Query, Response};
+use copycat_extension::etcd::{Alarm, AlarmKind, Command, Query, Response};
 use copycat_protocol::Refusal;
 use serde_json::json;
 use tonic::{Code, Status};
@@ -17,9 +17,11 @@ const VERSION: &str = "3.5.16";
 const CLUSTER_VERSION: &str = "3.5.0";
 
 const GET: i32 = 0;
+const ACTIVATE: i32 = 1;
 const DEACTIVATE: i32 = 2;
 const NO_ALARM: i32 = 0;
 const NOSPACE: i32 = 1;
+const CORRUPT: i32 = 2;
 
 const SERVING: i32 = 1;
 const NOT_SERVING: i32 = 2;
@@ -44,22 +46,31 @@ pub(super) async fn members(
     Ok(MemberListResponse { header: cx.header(0), members: members.collect() })
 }
 
-/// Returns a header, the size of the data, and whether a quota or the disk is full.
-async fn usage(cx: &Context) -> Result<(Option<ResponseHeader>, i64, bool)> {
+/// Returns the alarm that a full quota or disk causes.
+fn own_alarm(cx: &Context) -> Alarm {
+    Alarm { kind: AlarmKind::NoSpace, member: cx.standing().id }
+}
+
+/// Returns a header, the size of the data, and the alarms.
+async fn usage(cx: &Context) -> Result<(Option<ResponseHeader>, i64, Vec<Alarm>)> {
     match cx.open(cx.serializable(Query::Status).await)? {
-        (header, Response::Status { bytes, is_full }) => {
-            Ok((header, bytes.cast_signed(), is_full || cx.standing().is_full))
+        (header, Response::Status { bytes, is_full, mut alarms }) => {
+            if (is_full || cx.standing().is_full) && !alarms.contains(&own_alarm(cx)) {
+                alarms.push(own_alarm(cx));
+            }
+            Ok((header, bytes.cast_signed(), alarms))
         }
         _ => Err(unexpected()),
     }
 }
 
 pub(super) async fn status(cx: &Context, _: Empty) -> Result<StatusResponse> {
-    let (header, bytes, is_full) = usage(cx).await?;
+    let (header, bytes, alarms) = usage(cx).await?;
     let members = cx.call.backend.members().await.map_err(of_refusal)?;
     let standing = cx.standing();
     let no_leader = standing.leader.is_none().then(|| errors::no_leader().message().to_owned());
-    let no_space = is_full.then(|| format!("memberID:{} alarm:NOSPACE ", standing.id));
+    let alarms =
+        alarms.iter().map(|it| format!("memberID:{} alarm:{} ", it.member, it.kind.name()));
     // etcd's database is never empty, and tools divide by its size.
     let bytes = bytes.max(1);
     Ok(StatusResponse {
@@ -70,24 +81,44 @@ pub(super) async fn status(cx: &Context, _: Empty) -> Result<StatusResponse> {
         raft_index: standing.commit,
         raft_term: standing.term,
         raft_applied_index: standing.applied,
-        errors: no_leader.into_iter().chain(no_space).collect(),
+        errors: no_leader.into_iter().chain(alarms).collect(),
         db_size_in_use: bytes,
         is_learner: members.iter().any(|member| member.id == standing.id && member.is_learner),
     })
 }
 
-/// Lists the alarms. NOSPACE follows from the data, so a client can neither raise nor disarm it.
+/// Lists, raises or disarms alarms. That of a full quota or disk cannot be disarmed.
 pub(super) async fn alarm(cx: &Context, request: AlarmRequest) -> Result<AlarmResponse> {
-    let (header, _, is_full) = usage(cx).await?;
-    let alarms = match (request.action, request.alarm) {
-        (GET, NO_ALARM | NOSPACE) if is_full => {
-            vec![AlarmMember { member_id: cx.standing().id, alarm: NOSPACE }]
-        }
-        (GET, _) | (_, NO_ALARM) => Vec::new(),
-        (DEACTIVATE, alarm) if alarm != NOSPACE || !is_full => Vec::new(),
-        _ => return Err(errors::replaced_by("quota set")),
+    let kind = match request.alarm {
+        NO_ALARM => None,
+        NOSPACE => Some(AlarmKind::NoSpace),
+        CORRUPT => Some(AlarmKind::Corrupt),
+        _ => return Err(Status::invalid_argument("copycat: unknown alarm type")),
     };
-    Ok(AlarmResponse { header, alarms })
+    // The next read then includes the alarms that were raised through other servers.
+    cx.linearizable(Query::Status).await.map_err(of_refusal)?;
+    let (header, _, mut alarms) = usage(cx).await?;
+    match (request.action, kind) {
+        (GET, _) => alarms.retain(|alarm| kind.is_none_or(|kind| kind == alarm.kind)),
+        (ACTIVATE | DEACTIVATE, None) => alarms.clear(),
+        (ACTIVATE | DEACTIVATE, Some(kind)) => {
+            let alarm = Alarm { kind, member: request.member_id };
+            let command = Command::Alarm { alarm, is_raised: request.action == ACTIVATE };
+            let (_, Response::Alarm(changed)) = cx.open(cx.execute(command).await)? else {
+                return Err(unexpected());
+            };
+            if changed.is_none() && alarm == own_alarm(cx) && usage(cx).await?.2.contains(&alarm) {
+                return Err(errors::replaced_by("quota set"));
+            }
+            alarms = changed.into_iter().collect();
+        }
+        _ => return Err(Status::invalid_argument("copycat: unknown alarm action")),
+    }
+    let alarms = alarms.into_iter().map(|Alarm { kind, member }| AlarmMember {
+        member_id: member,
+        alarm: if kind == AlarmKind::NoSpace { NOSPACE } else { CORRUPT },
+    });
+    Ok(AlarmResponse { header, alarms: alarms.collect() })
 }
 
 pub(super) async fn move_leader(
@@ -184,13 +215,15 @@ pub(super) fn version() -> http::Response<Body> {
 pub(super) async fn health(cx: &Context, query: &str) -> http::Response<Body> {
     let has = |parameter: &str| query.split('&').any(|one| one == parameter);
     let standing = cx.standing();
-    let is_full = usage(cx).await.map_or(standing.is_full, |(_, _, is_full)| is_full);
-    let (code, reason) = if is_full && !has("exclude=NOSPACE") {
-        (Code::Unavailable, "ALARM NOSPACE")
+    let known = |_| standing.is_full.then(|| own_alarm(cx)).into_iter().collect();
+    let alarms = usage(cx).await.map_or_else(known, |(_, _, alarms)| alarms);
+    let alarm = alarms.iter().map(|it| it.kind.name()).find(|it| !has(&format!("exclude={it}")));
+    let (code, reason) = if let Some(name) = alarm {
+        (Code::Unavailable, format!("ALARM {name}"))
     } else if !standing.is_ready && !has("serializable=true") {
-        (Code::Unavailable, "RAFT NO LEADER")
+        (Code::Unavailable, "RAFT NO LEADER".into())
     } else {
-        (Code::Ok, "")
+        (Code::Ok, String::new())
     };
     let health = json!({"health": reason.is_empty().to_string(), "reason": reason});
     response(code, JSON, health.to_string())

@@ -1,6 +1,6 @@
 //! etcd's errors. Clients match their codes and their exact texts.
 
-use copycat_extension::etcd::Error;
+use copycat_extension::etcd::{AlarmKind, Error};
 use copycat_protocol::Refusal;
 use copycat_protocol::access::AccessError;
 use copycat_protocol::code::Code as Native;
@@ -88,7 +88,9 @@ pub(super) fn of_error(error: Error) -> Status {
         Error::LeaseNotFound => etcd(NotFound, "requested lease not found"),
         Error::LeaseExists => etcd(FailedPrecondition, "lease already exists"),
         Error::LeaseTtlTooLarge => etcd(OutOfRange, "too large lease TTL"),
-        Error::TooManyLeases => no_space(),
+        Error::TooManyLeases | Error::Alarmed(AlarmKind::NoSpace) => no_space(),
+        Error::Alarmed(AlarmKind::Corrupt) => etcd(Code::DataLoss, "corrupt cluster"),
+        Error::TooManyAlarms => Status::resource_exhausted("copycat: too many alarms"),
         Error::TooManyKeys => Status::resource_exhausted("copycat: request covers too many keys"),
         Error::EmptyKey => etcd(InvalidArgument, "key is not provided"),
         Error::KeyTooLong => Status::invalid_argument("copycat: key is longer than 4096 bytes"),

@@ -20,6 +20,37 @@ pub enum Command {
     },
     Revoke(i64),
     KeepAlive(i64),
+    /// Raises or disarms an alarm.
+    Alarm {
+        alarm: Alarm,
+        is_raised: bool,
+    },
+}
+
+/// An alarm. It affects the whole cluster, whichever member it names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Alarm {
+    pub kind: AlarmKind,
+    pub member: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum AlarmKind {
+    /// Refuses puts and grants.
+    NoSpace,
+    /// Refuses all writes but keep-alives.
+    Corrupt,
+}
+
+impl AlarmKind {
+    /// Returns etcd's name for it.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::NoSpace => "NOSPACE",
+            Self::Corrupt => "CORRUPT",
+        }
+    }
 }
 
 /// A read.
@@ -79,7 +110,11 @@ pub enum Response {
     Status {
         bytes: u64,
         is_full: bool,
+        /// The alarms that clients have raised.
+        alarms: Vec<Alarm>,
     },
+    /// The alarm that a command has raised or disarmed.
+    Alarm(Option<Alarm>),
 }
 
 /// The reason why an operation had no effect.
@@ -107,6 +142,9 @@ pub enum Error {
     NotFinalized,
     /// The operation would delete or examine too many keys.
     TooManyKeys,
+    /// A raised alarm forbids the write.
+    Alarmed(AlarmKind),
+    TooManyAlarms,
 }
 
 /// One key if `range_end` is empty, all from `key` on if it is a zero byte, or else those between.

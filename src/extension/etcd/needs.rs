@@ -41,7 +41,7 @@ impl Command {
     pub fn add_subjects(&self, subjects: &mut Subjects) {
         match self {
             Self::Kv(operation) => operation.needs(&mut |need| subjects.add_need(need)),
-            Self::Compact(_) | Self::Grant { id: 0, .. } => {}
+            Self::Compact(_) | Self::Alarm { .. } | Self::Grant { id: 0, .. } => {}
             Self::Grant { id, .. } | Self::Revoke(id) | Self::KeepAlive(id) => {
                 add_lease(*id, subjects);
             }

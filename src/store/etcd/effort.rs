@@ -19,7 +19,7 @@ impl Store {
             Command::Revoke(id) => {
                 self.leases.session_of(*id).map_or(0, |it| self.estimate(Task::Close(it)))
             }
-            Command::Grant { .. } | Command::KeepAlive(_) => 0,
+            Command::Grant { .. } | Command::KeepAlive(_) | Command::Alarm { .. } => 0,
         }
     }
 

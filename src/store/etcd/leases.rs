@@ -1,6 +1,6 @@
 //! Leases. Each is a session of the engine, which keeps its deadline and expires it.
 
-use super::{FRAMING, RESPONSE_BYTES, decline};
+use super::{Alarms, FRAMING, RESPONSE_BYTES, decline};
 use crate::{Context, Event, Keys, Meta, SessionId, StateMachine, Store};
 use copycat_engine::machine::{Sessions, SnapshotError, SnapshotReader, SnapshotWriter};
 use copycat_extension::etcd::{Error, Response};
@@ -13,6 +13,8 @@ const LONGEST: i64 = 9_000_000_000;
 const ASSIGNED: i64 = 1 << 62;
 /// The bit of the ids that are shown for native sessions. No request can use such a lease.
 const NATIVE: i64 = 1 << 61;
+/// The bit in a snapshot's number of leases that says that alarms follow them.
+const HAS_ALARMS: u64 = 1 << 63;
 
 /// Returns the lease id that a key shows.
 pub(super) fn shown(meta: &Meta) -> i64 {
@@ -91,19 +93,25 @@ impl Leases {
         Ok(Response::Leases(all.into_iter().map(|(_, &id)| id).collect()))
     }
 
-    pub(crate) fn write(&self, writer: &mut SnapshotWriter) {
-        writer.write(&(self.last_assigned, self.count()));
+    pub(crate) fn write(&self, alarms: &Alarms, writer: &mut SnapshotWriter) {
+        let flag = if alarms.0.is_empty() { 0 } else { HAS_ALARMS };
+        writer.write(&(self.last_assigned, self.count() | flag));
         self.by_id.iter().for_each(|lease| writer.write(&lease));
+        if flag != 0 {
+            writer.write(&alarms.0);
+        }
     }
 
-    pub(crate) fn read(reader: &mut SnapshotReader<'_>) -> Result<Self, SnapshotError> {
+    pub(crate) fn read(reader: &mut SnapshotReader<'_>) -> Result<(Self, Alarms), SnapshotError> {
         let (last_assigned, count): (i64, u64) = reader.read()?;
         let mut leases = Self { last_assigned, ..Self::default() };
-        for _ in 0..count {
+        for _ in 0..count & !HAS_ALARMS {
             let (id, (session, ttl)) = reader.read()?;
             leases.insert(id, session, ttl);
         }
-        Ok(leases)
+        let alarms =
+            if count & HAS_ALARMS == 0 { Alarms::default() } else { Alarms(reader.read()?) };
+        Ok((leases, alarms))
     }
 }
 

@@ -1,15 +1,19 @@
 //! The etcd v3 API over the store's keys, history and sessions.
 
+mod alarms;
 mod effort;
 mod events;
 mod leases;
 mod plan;
+mod puts;
 mod ranges;
 mod rights;
 mod writes;
 
+pub(crate) use alarms::Alarms;
 pub(crate) use leases::Leases;
-pub(crate) use writes::{PUT, PlainPut, each_put, load, operation_in};
+pub(crate) use puts::{PUT, each_put, load, operation_in};
+pub(crate) use writes::PlainPut;
 
 use crate::{Context, Event, Record, Store};
 use copycat_engine::machine::{CompactionMode, QueryContext};
@@ -34,9 +38,10 @@ pub(crate) fn accept(command: &Command) -> Option<CompactionMode> {
             if deletes(operation) { CompactionMode::Tombstone } else { CompactionMode::Release }
         }
         Command::Revoke(_) => CompactionMode::Tombstone,
-        Command::Compact(_) | Command::Grant { .. } | Command::KeepAlive(_) => {
-            CompactionMode::Snapshot
-        }
+        Command::Compact(_)
+        | Command::Alarm { .. }
+        | Command::Grant { .. }
+        | Command::KeepAlive(_) => CompactionMode::Snapshot,
     })
 }
 
@@ -50,7 +55,10 @@ fn deletes(operation: &Operation) -> bool {
 pub(crate) fn frees(command: &Command) -> bool {
     match command {
         Command::Kv(operation) => deletes(operation) && load(operation).0 == 0,
-        Command::Compact(_) | Command::Revoke(_) | Command::KeepAlive(_) => true,
+        Command::Compact(_)
+        | Command::Alarm { .. }
+        | Command::Revoke(_)
+        | Command::KeepAlive(_) => true,
         Command::Grant { .. } => false,
     }
 }
@@ -129,6 +137,9 @@ impl Store {
 
     /// Applies a command. The caller trims the history afterwards.
     pub(crate) fn apply_etcd(&mut self, command: &Command, context: &mut Context<Event>) -> Reply {
+        if let Err(error) = self.alarms.check(command) {
+            return self.reply(Err(error));
+        }
         let result = match *command {
             Command::Kv(ref operation) => self.transact(operation, context),
             Command::Compact(at) if at <= self.compacted() => Err(self.compacted_error()),
@@ -140,6 +151,7 @@ impl Store {
             Command::Grant { id, ttl } => self.grant_lease(id, ttl, context),
             Command::Revoke(id) => self.revoke_lease(id, context),
             Command::KeepAlive(id) => self.leases.renew(id, context),
+            Command::Alarm { alarm, is_raised } => self.alarms.set(alarm, is_raised),
         };
         self.reply(result)
     }
@@ -159,7 +171,8 @@ impl Store {
                 let bytes = self.sizes.weight.bytes;
                 let is_full = self.quotas.bytes.is_some_and(|most| bytes >= most)
                     || self.quotas.memory.is_some_and(|it| self.memory() >= share_of(it));
-                Some(Ok(Response::Status { bytes, is_full }))
+                let alarms = self.alarms.0.iter().copied().collect();
+                Some(Ok(Response::Status { bytes, is_full, alarms }))
             }
         };
         Ok(result.map(|result| self.reply(result)))

@@ -49,6 +49,7 @@ impl Store {
             Command::Compact(_) => rights
                 .check_range(&KeyRange::default(), Right::Write)
                 .or_else(|_| rights.check_cluster(ClusterRight::Admin)),
+            Command::Alarm { .. } => rights.check_cluster(ClusterRight::Admin),
             Command::Grant { .. } => rights.sessions().then_some(()).ok_or(AccessError::Sessions),
             Command::Revoke(id) | Command::KeepAlive(id) => {
                 if !rights.sessions() && self.keys_of_lease(*id).is_none_or(|it| it.len() == 0) {

@@ -1,17 +1,14 @@
-//! The writes of the etcd API: their places in an entry, their quotas, and their execution.
+//! The writes of the etcd API: their quotas and their execution.
 
 use super::plan::{Plan, Write};
+use super::puts::{PUT, load};
 use super::{RESPONSE_BYTES, decline};
-use crate::keys::batches::Load;
 use crate::quotas::Weight;
 use crate::{Context, Event, Life, Store, Value, bounds};
-use copycat_extension::etcd::{Command, Error, Operation, Outcome, Put, Reply, Response};
+use copycat_extension::etcd::{Error, Operation, Outcome, Reply, Response};
 use copycat_extension::quotas::Exceeded;
 use copycat_protocol::limited;
 use std::collections::BTreeMap;
-
-/// The first bytes of an encoded command that is a single put.
-pub(crate) const PUT: &[u8] = &[0xf0, 6, 0, 1];
 
 /// A valid put without options, which stays in the bytes of its entry.
 #[derive(Clone, Copy)]
@@ -27,32 +24,6 @@ impl<'a> PlainPut<'a> {
         let put = Self { key, value, lease };
         (options == [0; 3] && !put.key.is_empty() && bounds::is_put_small(key, "")).then_some(put)
     }
-}
-
-/// Decodes a command, if it is an etcd operation on keys.
-pub(crate) fn operation_in(command: &[u8]) -> Option<Operation> {
-    match copycat_extension::decode(command)? {
-        copycat_extension::Command::Etcd(Command::Kv(operation)) => Some(operation),
-        _ => None,
-    }
-}
-
-/// Visits the puts of all branches in the order of their numbers.
-pub(crate) fn each_put(operation: &Operation, mut visit: impl FnMut(&Put)) {
-    operation.visit(&mut |part| {
-        if let Operation::Put(put) = part {
-            visit(put);
-        }
-    });
-}
-
-pub(crate) fn load(operation: &Operation) -> Load {
-    let (mut count, mut bytes) = (0, 0);
-    each_put(operation, |put| {
-        count += 1;
-        bytes += (put.key.len() + put.value.len()) as u64;
-    });
-    (count, bytes)
 }
 
 impl Write<'_> {
@@ -123,7 +94,8 @@ impl Store {
         PlainPut { key, value, lease }: PlainPut<'_>,
         context: &mut Context<Event>,
     ) -> Reply {
-        let result = self.leases.session_of(lease).map(|session| {
+        let session = self.alarms.check_put().and_then(|()| self.leases.session_of(lease));
+        let result = session.map(|session| {
             let write = (key, Weight::new(key, value.len(), ""));
             if let Err(why) = self.check_writes([write].into_iter(), self.quotas.memory) {
                 return decline(&why, context);

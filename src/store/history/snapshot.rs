@@ -32,11 +32,11 @@ impl History {
 }
 
 impl FrozenHistory {
-    pub(crate) fn write(&self, writer: &mut SnapshotWriter) {
+    pub(crate) fn write(&self, format: u8, writer: &mut SnapshotWriter) {
         let Self(extent, kept) = self;
         let replaced = kept.from(0).filter_map(|change| change.before.as_ref());
         writer.write(&(extent, replaced.clone().count() as u64, kept.len() as u64));
-        replaced.for_each(|record| records::write(record, crate::snapshot::VERSION, writer));
+        replaced.for_each(|record| records::write(record, format, writer));
         let (mut index, mut time) = (0, 0);
         for change in kept.from(0) {
             let new_key = Bytes::new(if change.before.is_none() { change.key() } else { &[] });
@@ -57,12 +57,12 @@ impl Store {
     /// Reads the history. The keys must have been read before.
     pub(crate) fn read_history(
         &mut self,
+        format: u8,
         reader: &mut SnapshotReader<'_>,
     ) -> Result<(), SnapshotError> {
         let missing = || SnapshotError::Malformed("a change in the history lacks a record".into());
         let (extent, replaced, count): (Extent, u64, u64) = reader.read()?;
-        let (replaced, _) =
-            records::read(reader, replaced, crate::snapshot::VERSION, &mut self.authors.0)?;
+        let (replaced, _) = records::read(reader, replaced, format, &mut self.authors.0)?;
         let (mut replaced, mut changes) = (replaced.iter(), Vec::new());
         let (mut index, mut time) = (0_u64, 0_u64);
         for _ in 0..count {

@@ -2,8 +2,8 @@
 //! once more than half of an entry is dead, the leader moves its other values into the snapshots,
 //! by [`Command::Inline`].
 
-use super::puts;
-use crate::{Command, Context, Event, Meta, Operation, Output, Record, Store};
+use super::puts::{self, Load};
+use crate::{Command, Context, Event, Meta, Output, Record, Store};
 use copycat_engine::machine::Upkeep;
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use copycat_engine::planted_here;
@@ -43,34 +43,6 @@ pub(crate) struct Batches {
     fills: BTreeMap<u64, Fill>,
     sparse: BTreeSet<u64>,
     waste: u64,
-}
-
-/// Returns the size of the keys and values of a command's puts, in bytes.
-fn put_bytes(command: &Command) -> u64 {
-    let of_operation = |operation: &Operation| match operation {
-        Operation::Put { key, value, .. } | Operation::PutEphemeral { key, value, .. } => {
-            (key.len() + value.len()) as u64
-        }
-        _ => 0,
-    };
-    match command {
-        Command::Put { key, value, .. } | Command::Create { prefix: key, value, .. } => {
-            (key.len() + value.len()) as u64
-        }
-        Command::Transaction { then, otherwise, .. } => {
-            then.iter().chain(otherwise).map(of_operation).sum()
-        }
-        Command::Batch(commands) => commands.iter().map(put_bytes).sum(),
-        Command::Guarded { command, .. } | Command::Returning { command, .. } => put_bytes(command),
-        _ => 0,
-    }
-}
-
-/// The number of a command's puts, and the size of their keys and values in bytes.
-pub(crate) type Load = (u32, u64);
-
-pub(crate) fn load(command: &Command) -> Load {
-    (puts::puts(command), put_bytes(command))
 }
 
 impl Batches {

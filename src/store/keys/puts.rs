@@ -1,7 +1,6 @@
 //! The puts of a command. They are numbered from 0 in the order in which they stand in it, whether
 //! they are executed or not.
 
-use super::batches::{self, Load};
 use crate::{Command, Condition, Operation, decode_operation, etcd};
 use copycat_engine::machine::CompactionMode;
 use copycat_protocol::limited;
@@ -84,6 +83,34 @@ pub(crate) fn borrowed(operation: &[u8]) -> Option<(Option<Guard<'_>>, Put<'_>)>
     Some((guard, Put { key, value, content_type, ttl_ms, ephemeral, condition }))
 }
 
+/// Returns the size of the keys and values of a command's puts, in bytes.
+fn put_bytes(command: &Command) -> u64 {
+    let of_operation = |operation: &Operation| match operation {
+        Operation::Put { key, value, .. } | Operation::PutEphemeral { key, value, .. } => {
+            (key.len() + value.len()) as u64
+        }
+        _ => 0,
+    };
+    match command {
+        Command::Put { key, value, .. } | Command::Create { prefix: key, value, .. } => {
+            (key.len() + value.len()) as u64
+        }
+        Command::Transaction { then, otherwise, .. } => {
+            then.iter().chain(otherwise).map(of_operation).sum()
+        }
+        Command::Batch(commands) => commands.iter().map(put_bytes).sum(),
+        Command::Guarded { command, .. } | Command::Returning { command, .. } => put_bytes(command),
+        _ => 0,
+    }
+}
+
+/// The number of a command's puts, and the size of their keys and values in bytes.
+pub(crate) type Load = (u32, u64);
+
+pub(crate) fn load(command: &Command) -> Load {
+    (puts(command), put_bytes(command))
+}
+
 /// Keys with their values.
 type Pairs = Vec<(Vec<u8>, Vec<u8>)>;
 
@@ -95,7 +122,7 @@ pub(crate) fn carried(operation: &[u8], index: u64) -> Option<(Load, Pairs)> {
         return Some((etcd::load(&operation), pairs));
     }
     let command = decode_operation(operation)?;
-    let load = batches::load(&command);
+    let load = load(&command);
     values(command, index, &mut pairs);
     Some((load, pairs))
 }

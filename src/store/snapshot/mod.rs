@@ -15,7 +15,7 @@ pub(crate) mod records;
 use super::Target;
 use super::locks::{Lock, More, Wait};
 use super::{Keys, Part, Store};
-use crate::etcd::Leases;
+use crate::etcd::{Alarms, Leases};
 use crate::history::removed::{FrozenRemoved, Local, Removed};
 use crate::history::{History, snapshot::FrozenHistory};
 use crate::quotas::Quotas;
@@ -30,8 +30,8 @@ use std::mem::take;
 /// before the waits for locks. Those with a 2 end after them. From 4 on, keys have authors.
 /// Those with a 5 end with the bound on the events of an entry. With a 6, which is feature level 5,
 /// that bound is optional, and the quotas, the absences of members and the requests of each waiter
-/// follow, and then the history and the leases.
-pub(crate) const VERSION: u8 = 6;
+/// follow, and then the history, the leases and any alarms.
+const VERSION: u8 = 6;
 
 /// The store at the time of a snapshot.
 #[derive(Clone)]
@@ -47,6 +47,7 @@ pub(super) struct FrozenStore {
     is_extended: bool,
     quotas: Quotas,
     leases: Leases,
+    alarms: Alarms,
     history: Option<FrozenHistory>,
     absences: BTreeMap<u64, u64>,
 }
@@ -66,6 +67,7 @@ impl FrozenStore {
             history: store.history.freeze(),
             quotas: store.quotas.clone(),
             leases: store.leases.clone(),
+            alarms: store.alarms.clone(),
             absences: store.absences.clone(),
         }
     }
@@ -110,7 +112,7 @@ impl Frozen for FrozenStore {
         };
         writer.write(&(version, self.last_token, self.last_watch, self.keys.len() as u64));
         take(&mut self.keys).consume(|record| {
-            records::write(&record, version, writer);
+            records::write(record, version, writer);
         });
         writer.write(&(self.locks.len() as u64));
         for (name, lock) in &self.locks {
@@ -142,8 +144,8 @@ impl Frozen for FrozenStore {
         if version >= 6 {
             writer.write(&(self.event_bound, &self.quotas, &self.absences));
             self.locks.values().for_each(|lock| lock.write_requests(writer));
-            self.history.iter().for_each(|history| history.write(writer));
-            self.leases.write(writer);
+            self.history.iter().for_each(|history| history.write(version, writer));
+            self.leases.write(&self.alarms, writer);
         } else if let Some(bound) = self.event_bound {
             writer.write(&bound);
         }
@@ -222,8 +224,8 @@ pub(super) fn read(
         store.is_extended = true;
         (store.watches.resyncs.bound, store.quotas, store.absences) = reader.read()?;
         store.read_requests(reader)?;
-        store.read_history(reader)?;
-        store.leases = Leases::read(reader)?;
+        store.read_history(version, reader)?;
+        (store.leases, store.alarms) = Leases::read(reader)?;
     } else if version == 5 {
         store.watches.resyncs.bound = Some(reader.read()?);
     }

@@ -9,6 +9,7 @@ mod figures;
 mod hidden;
 mod history;
 mod locks;
+mod overload;
 mod queues;
 mod ranges;
 mod resync;

@@ -59,6 +59,7 @@ impl Model {
                 Ok(Response::Done)
             }
             Command::KeepAlive(_) | Command::Revoke(_) => Err(Error::LeaseNotFound),
+            Command::Alarm { .. } => unreachable!("the workload raises no alarms"),
         };
         if result.is_ok() {
             self.states.insert(draft.revision, draft.state);

@@ -97,7 +97,11 @@ impl<D: Disk> Engine<D> {
             {
                 true
             }
-            _ => uncommitted >= self.options.uncommitted_entries,
+            _ if uncommitted < self.options.uncommitted_entries => false,
+            Submit::Command { operation, .. } if self.machine.keeps_alive(operation) => {
+                uncommitted >= self.options.uncommitted_entries.saturating_mul(2)
+            }
+            _ => true,
         };
         full.then_some(Refusal::Overloaded.into())
     }

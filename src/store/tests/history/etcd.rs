@@ -221,6 +221,7 @@ fn rights_cover_all_branches_and_the_keys_of_leases() {
         Command::Grant { id: 0, ttl: 9 },
         Command::KeepAlive(other),
         Command::Revoke(other),
+        Command::Alarm { alarm: Alarm { kind: AlarmKind::NoSpace, member: 0 }, is_raised: true },
     ] {
         assert_eq!(m.etcd(command.clone()), None, "{command:?}");
     }
@@ -247,7 +248,7 @@ fn quotas_decline_whole_commands() {
         assert_eq!((m.etcd(command), m.revision()), (None, last));
     }
     m.must(each([put("b", 100, 0), delete("a")]));
-    let status = Response::Status { bytes: 101, is_full: true };
+    let status = Response::Status { bytes: 101, is_full: true, alarms: Vec::new() };
     assert_eq!(m.read(Query::Status).map(|it| it.result), Some(Ok(status)));
     let large = extension::encode(&extension::Command::Etcd(each([put("a", 9000, 0)])));
     let checks = [9000, 1 << 40].map(|it| Store::default().check_before_log(&large, it).is_ok());
@@ -296,4 +297,26 @@ fn leader_accepts_only_valid_commands() {
         let command = extension::encode(&extension::Command::Etcd(Command::Kv(operation)));
         assert_eq!(Store::accept_encoded(&command), None);
     }
+}
+
+#[test]
+fn alarms_survive_a_snapshot_and_refuse_their_kinds_of_writes() {
+    use AlarmKind::{Corrupt, NoSpace};
+    let set = |kind, is_raised| Command::Alarm { alarm: Alarm { kind, member: 3 }, is_raised };
+    let mut m = Logged::at_level(5);
+    m.grant(1);
+    m.must(set(NoSpace, true));
+    let (bytes, _) = m.executor.freeze().write();
+    m.executor.install(&bytes, &|_| None).expect("a state");
+    let grant = Command::Grant { id: 2, ttl: 9 };
+    for command in [Command::Kv(put("a", 1, 0)), each([put("a", 1, 0)]), grant] {
+        assert_eq!(m.etcd(command), Some(Err(Error::Alarmed(NoSpace))));
+    }
+    m.must(Command::Kv(delete("a")));
+    m.must(set(Corrupt, true));
+    assert_eq!(m.etcd(Command::Kv(delete("a"))), Some(Err(Error::Alarmed(Corrupt))));
+    m.must(Command::KeepAlive(1));
+    m.must(set(Corrupt, false));
+    m.must(set(NoSpace, false));
+    m.must(Command::Kv(put("a", 1, 1)));
 }

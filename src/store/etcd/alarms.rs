@@ -1,0 +1,40 @@
+//! The alarms that administrators raise. They stop writes of the etcd API only.
+
+use super::load;
+use copycat_extension::etcd::{Alarm, AlarmKind, Command, Error, Response};
+use std::collections::BTreeSet;
+
+/// The maximum number of raised alarms. Further ones are refused.
+const ALARMS: usize = 256;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Alarms(pub(super) BTreeSet<Alarm>);
+
+impl Alarms {
+    pub(super) fn set(&mut self, alarm: Alarm, is_raised: bool) -> Result<Response, Error> {
+        if !is_raised {
+            return Ok(Response::Alarm(self.0.take(&alarm)));
+        }
+        if self.0.len() >= ALARMS && !self.0.contains(&alarm) {
+            return Err(Error::TooManyAlarms);
+        }
+        self.0.insert(alarm);
+        Ok(Response::Alarm(Some(alarm)))
+    }
+
+    /// Returns the error of the gravest alarm, since each kind forbids a put.
+    pub(super) fn check_put(&self) -> Result<(), Error> {
+        self.0.last().map_or(Ok(()), |alarm| Err(Error::Alarmed(alarm.kind)))
+    }
+
+    pub(super) fn check(&self, command: &Command) -> Result<(), Error> {
+        let Some(&Alarm { kind, .. }) = self.0.last() else { return Ok(()) };
+        let is_forbidden = match command {
+            Command::KeepAlive(_) | Command::Alarm { .. } => false,
+            Command::Grant { .. } => true,
+            Command::Kv(operation) if load(operation).0 > 0 => true,
+            Command::Kv(_) | Command::Compact(_) | Command::Revoke(_) => kind == AlarmKind::Corrupt,
+        };
+        if is_forbidden { Err(Error::Alarmed(kind)) } else { Ok(()) }
+    }
+}

@@ -1,0 +1,33 @@
+//! The puts inside of an etcd command, whose values may stay in the log.
+
+use copycat_extension::etcd::{Command, Operation, Put};
+
+/// The first bytes of an encoded command that is a single put.
+pub(crate) const PUT: &[u8] = &[0xf0, 6, 0, 1];
+
+/// Decodes a command, if it is an etcd operation on keys.
+pub(crate) fn operation_in(command: &[u8]) -> Option<Operation> {
+    match copycat_extension::decode(command)? {
+        copycat_extension::Command::Etcd(Command::Kv(operation)) => Some(operation),
+        _ => None,
+    }
+}
+
+/// Visits the puts of all branches in the order of their numbers.
+pub(crate) fn each_put(operation: &Operation, mut visit: impl FnMut(&Put)) {
+    operation.visit(&mut |part| {
+        if let Operation::Put(put) = part {
+            visit(put);
+        }
+    });
+}
+
+/// Returns the number of puts, and the size of their keys and values in bytes.
+pub(crate) fn load(operation: &Operation) -> (u32, u64) {
+    let (mut count, mut bytes) = (0, 0);
+    each_put(operation, |put| {
+        count += 1;
+        bytes += (put.key.len() + put.value.len()) as u64;
+    });
+    (count, bytes)
+}
