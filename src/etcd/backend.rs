@@ -4,9 +4,14 @@ use async_trait::async_trait;
 use copycat_extension::{Failure, etcd};
 use copycat_protocol::ranges::KeyRange;
 use copycat_protocol::{Index, Read, Refusal, Reply, ServerId, Term};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// A server, as one caller may use it. Each future ends by itself, and may be dropped earlier.
+/// The progress of a wait, once it has begun. The function returns an index up to which the range
+/// has not changed, or `None` if the wait is ending.
+pub type Cursor = Arc<OnceLock<Box<dyn Fn() -> Option<Index> + Send + Sync>>>;
+
+/// A server, as one caller may use it. Each future may be dropped before it ends.
 #[async_trait]
 pub trait Backend: Send + Sync + 'static {
     /// Logs and applies a write, and audits it.
@@ -28,6 +33,10 @@ pub trait Backend: Send + Sync + 'static {
         after: Index,
         wait: Duration,
     ) -> Result<Index, Refusal>;
+
+    /// Works like [`changed`](Self::changed) without a time limit, and fills in `cursor`.
+    async fn follow(&self, range: KeyRange, after: Index, cursor: Cursor)
+    -> Result<Index, Refusal>;
 
     /// Checks the secret of a token. Returns false if the cluster has no tokens.
     async fn authenticate(&self, secret: &str) -> Result<bool, Refusal>;

@@ -3,42 +3,9 @@
 use super::backend::EtcdBackend;
 use copycat_etcd::listener::Server;
 use copycat_extension::Failure;
-use copycat_extension::etcd::{self, Command, Operation, Query};
+use copycat_extension::etcd;
 use copycat_protocol::audit::{Record, Subjects};
 use copycat_protocol::{Refusal, Reply};
-
-fn method(operation: &Operation) -> &'static str {
-    match operation {
-        Operation::Range(_) => "Range",
-        Operation::Put(_) => "Put",
-        Operation::Delete { .. } => "DeleteRange",
-        Operation::Txn { .. } => "Txn",
-    }
-}
-
-/// Adds the subjects of a command, and returns its method.
-pub(super) fn describe_command(command: &Command, subjects: &mut Subjects) -> &'static str {
-    command.add_subjects(subjects);
-    match command {
-        Command::Kv(operation) => method(operation),
-        Command::Compact(_) => "Compact",
-        Command::Grant { .. } => "LeaseGrant",
-        Command::Revoke(_) => "LeaseRevoke",
-        Command::KeepAlive(_) => "LeaseKeepAlive",
-    }
-}
-
-/// Adds the subjects of a query, and returns its method.
-pub(super) fn describe_query(query: &Query, subjects: &mut Subjects) -> &'static str {
-    query.add_subjects(subjects);
-    match query {
-        Query::Kv(operation) => method(operation),
-        Query::Events { .. } => "Watch",
-        Query::TimeToLive { .. } => "LeaseTimeToLive",
-        Query::Leases => "LeaseLeases",
-        Query::Status => "Status",
-    }
-}
 
 /// A record that is written when it is dropped, so a client does not escape the log by hanging up.
 pub(super) struct Pending<'a> {
@@ -82,7 +49,7 @@ impl Pending<'_> {
             Ok((index, Ok(response))) => {
                 // The store may have chosen the id.
                 if let etcd::Response::Lease { id, ttl } = *response {
-                    Command::Grant { id, ttl }.add_subjects(&mut self.record.subjects);
+                    etcd::Command::Grant { id, ttl }.add_subjects(&mut self.record.subjects);
                 }
                 self.end(Ok(index));
             }

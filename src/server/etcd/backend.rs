@@ -1,7 +1,7 @@
 //! The backend of one caller of the etcd API.
 
 use super::EtcdServer;
-use super::audit::{describe_command, describe_query};
+use super::describe::{describe_command, describe_query};
 use crate::engine::MemberType;
 use crate::server::clock;
 use crate::server::monitor::view::Views;
@@ -9,7 +9,7 @@ use crate::server::port::Typed;
 use crate::server::requests::Request;
 use crate::store::Store;
 use async_trait::async_trait;
-use copycat_etcd::{Backend, Member, Standing, listener};
+use copycat_etcd::{Backend, Cursor, Member, Standing, listener};
 use copycat_extension::{Command, Failure, LEVEL, Output, Query, etcd};
 use copycat_protocol::access::{ClusterRight, Token};
 use copycat_protocol::ranges::KeyRange;
@@ -88,6 +88,9 @@ impl Backend for EtcdBackend {
     }
 
     async fn query(&self, query: etcd::Query, read: Read) -> Result<Reply<etcd::Reply>, Refusal> {
+        if let Some(reply) = self.shared_page(&query, read) {
+            return Ok(reply);
+        }
         let extended = Query::Etcd(query);
         let mut result = self.ask(&extended, read).await;
         let Query::Etcd(query) = &extended else { return result };
@@ -95,6 +98,9 @@ impl Backend for EtcdBackend {
             && reply.output.result == Err(etcd::Error::ResponseTooLarge)
         {
             result = Box::pin(self.read_copy(query, reply.clone(), read.timeout)).await;
+        }
+        if let Ok(reply) = &result {
+            self.share_page(query, reply);
         }
         if let Err(refusal) = result
             && let Some(record) = self.audit(false, |subjects| describe_query(query, subjects))
@@ -110,7 +116,20 @@ impl Backend for EtcdBackend {
         after: Index,
         wait: Duration,
     ) -> Result<Index, Refusal> {
-        self.wait_for_change(range, after, wait).await
+        self.wait_for_change(range, after, |follower| follower.wait(wait)).await
+    }
+
+    async fn follow(
+        &self,
+        range: KeyRange,
+        after: Index,
+        cursor: Cursor,
+    ) -> Result<Index, Refusal> {
+        let wait = self.wait_for_change(range, after, |follower| {
+            cursor.get_or_init(|| Box::new(follower.cursor()));
+            follower.woken()
+        });
+        wait.await
     }
 
     async fn authenticate(&self, secret: &str) -> Result<bool, Refusal> {

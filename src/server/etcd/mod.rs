@@ -2,6 +2,8 @@
 
 mod audit;
 mod backend;
+mod describe;
+mod pages;
 mod reads;
 
 use super::builder::plan::ServeEtcd;
@@ -46,6 +48,7 @@ pub(super) fn prepare(mut config: HttpConfig, address: Option<String>) -> ServeE
         }
         let server = Box::new(EtcdServer {
             followers: Followers::new(Typed::new(port.clone())),
+            pages: Arc::default(),
             copies: Semaphore::new(reads::COPIES).into(),
             response_bytes: config.bytes_out as u64,
             records: AtomicU64::new(clock::wall_ms() << 16).into(),
@@ -64,6 +67,7 @@ pub(super) fn prepare(mut config: HttpConfig, address: Option<String>) -> ServeE
 struct EtcdServer {
     port: Arc<Port>,
     followers: Followers,
+    pages: Arc<pages::Pages>,
     /// The permits for frozen copies of the keys.
     copies: Arc<Semaphore>,
     /// The maximum size of a response from such a copy.

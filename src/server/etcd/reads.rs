@@ -3,6 +3,7 @@
 use super::backend::EtcdBackend;
 use crate::engine::MemberType;
 use crate::engine::machine::Executor;
+use crate::server::http::followers::Follower;
 use crate::server::port::Typed;
 use crate::store::{self, Changes, Follow, Store};
 use copycat_extension::{Answer, Query, etcd};
@@ -86,11 +87,11 @@ impl EtcdBackend {
     }
 
     /// See [`copycat_etcd::Backend::changed`].
-    pub(super) async fn wait_for_change(
-        &self,
+    pub(super) async fn wait_for_change<'a, F: Future<Output = Index>>(
+        &'a self,
         range: KeyRange,
         after: Index,
-        wait: Duration,
+        wait: impl FnOnce(Follower<'a>) -> F,
     ) -> Result<Index, Refusal> {
         let seen = self.reached(after).await?;
         let follower = self.server.followers.register(range.clone(), seen)?;
@@ -107,6 +108,6 @@ impl EtcdBackend {
         }
         let needs = |rights: Rights<'_>| rights.check_range(&range, Right::Read);
         let at = (Consistency::Sequential, seen.min(after));
-        Ok(self.port.pause(at, needs, follower.wait(wait)).await?.max(after))
+        Ok(self.port.pause(at, needs, wait(follower)).await?.max(after))
     }
 }

@@ -207,6 +207,21 @@ pub(crate) struct Follower<'a> {
 }
 
 impl Follower<'_> {
+    /// Returns a function that tells up to which index the range has not changed after `since`,
+    /// until the follower is woken or dropped.
+    pub(crate) fn cursor(&self) -> impl Fn() -> Option<Index> + use<> {
+        let (followers, range, id) = (self.followers.clone(), self.range.clone(), self.id);
+        move || {
+            let (table, stem) = (followers.lock(), stem(&range));
+            table.by_length.get(&stem.len())?.get(stem)?.get(&range)?.get(&id).and(table.position)
+        }
+    }
+
+    /// Works like [`wait`](Self::wait) without a time limit.
+    pub(crate) async fn woken(self) -> Index {
+        self.woken.recv().await.unwrap_or(self.since)
+    }
+
     /// Waits until the range may have changed, but at most for `time`. Returns an index up to which
     /// it has not changed after `since`.
     pub(crate) async fn wait(self, time: Duration) -> Index {
@@ -217,7 +232,7 @@ impl Follower<'_> {
         match position {
             Some(position) => position,
             // The task is about to wake this follower.
-            None => self.woken.recv().await.unwrap_or(self.since),
+            None => self.woken().await,
         }
     }
 }

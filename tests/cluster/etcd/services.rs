@@ -359,3 +359,45 @@ fn both_apis_share_keys_events_and_undo() {
     assert_eq!(list(&client, "a")[0].value, b"native");
     assert_eq!(watches.drain(), "0:>native 0:native>etcd 0:etcd>native");
 }
+
+#[test]
+fn raised_alarm_refuses_puts_on_all_servers_until_it_is_disarmed() {
+    let cluster = start(3, &[]);
+    let [first, second] = [0, 1].map(|at| connect(&cluster, at));
+    let alarm = |client: &Grpc, action| {
+        let request = AlarmRequest { action, member_id: 9, alarm: 1 };
+        client.call::<AlarmResponse>("Maintenance/Alarm", &request).unwrap().alarms
+    };
+    let raised = [AlarmMember { member_id: 9, alarm: 1 }];
+    assert_eq!(alarm(&first, 1), raised);
+    assert_eq!(alarm(&second, 0), raised);
+    let no_space = status(8, "etcdserver: mvcc: database space exceeded");
+    assert_eq!(try_put(&second, "a/1", ""), Err(no_space));
+    assert_eq!(get(cluster.servers[1].etcd(), "/health").status, 503);
+    assert_eq!(alarm(&second, 2), raised);
+    assert_eq!((alarm(&first, 2), alarm(&first, 0)), (vec![], vec![]));
+    put(&first, "a/1", "");
+}
+
+#[test]
+fn streams_of_one_range_outlast_compactions_and_get_their_own_events() {
+    let (_cluster, client) = alone();
+    put(&client, "a/1", "0");
+    let mut streams = [false, true, false, true].map(|prev_kv| {
+        let mut watches = Watches::open(&client);
+        watches.create(WatchCreateRequest { prev_kv, ..below("a") });
+        (watches, prev_kv)
+    });
+    for round in 1..10 {
+        streams.iter_mut().for_each(|(watches, _)| assert_eq!(watches.drain(), ""));
+        put(&client, "b", "");
+        let request = CompactionRequest { revision: put(&client, "b", ""), ..Default::default() };
+        client.call::<Empty>("KV/Compact", &request).unwrap();
+        assert_eq!(streams[0].0.drain(), "");
+        put(&client, "a/1", &round.to_string());
+        for (watches, prev_kv) in &mut streams {
+            let previous = if *prev_kv { (round - 1).to_string() } else { String::new() };
+            assert_eq!(watches.drain(), format!("0:{previous}>{round}"));
+        }
+    }
+}

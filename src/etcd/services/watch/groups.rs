@@ -2,6 +2,7 @@
 
 use super::page::Page;
 use super::{Stream, Watch, reason};
+use crate::Cursor;
 use crate::messages::WatchResponse;
 use crate::services::Result;
 use crate::services::context::{PAUSE, TIMEOUT};
@@ -22,9 +23,8 @@ const PAGE_BYTES: usize = 1 << 20;
 /// The number of responses up to which a page is sent revision by revision, as etcd does for
 /// watches that keep up. Beyond it, revisions share a response.
 const SINGLE_RESPONSES: usize = 128;
-/// The bounds on the duration of a wait. Between them it is a millisecond for each watch of the
-/// server, which bounds the work for idle watches.
-const WAIT: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+/// The pause of a group whose wait has not yet passed the compacted revisions.
+const LAG: Duration = Duration::from_millis(5);
 
 /// The options that the watches of a group have in common.
 #[derive(PartialEq, Eq, Hash)]
@@ -53,6 +53,24 @@ impl Group {
         self.watches.values().map(|watch| watch.after).min().unwrap_or(i64::MAX)
     }
 
+    /// Moves the watches that the wait covers to an index up to which it has seen no change.
+    /// Returns whether any has moved.
+    fn skip_to(&mut self, quiet: i64) -> bool {
+        let Some(wait) = &self.wait else { return false };
+        let mut has_moved = false;
+        for watch in self.watches.values_mut().filter(|it| (wait.after..quiet).contains(&it.after))
+        {
+            (watch.after, has_moved) = (quiet, true);
+        }
+        has_moved
+    }
+
+    /// Skips to the cursor of the wait, which goes on.
+    fn skip_quiet(&mut self) -> bool {
+        let quiet = self.wait.as_ref().and_then(|wait| wait.cursor.get()?());
+        quiet.is_some_and(|quiet| self.skip_to(quiet.cast_signed()))
+    }
+
     fn schedule(&mut self, subject: &Arc<Subject>, due: &mut VecDeque<Arc<Subject>>) {
         if !std::mem::replace(&mut self.is_due, true) {
             due.push_back(subject.clone());
@@ -60,10 +78,11 @@ impl Group {
     }
 }
 
-/// A wait for a change after an index. Its result moves quiet watches past other keys' history,
+/// A wait for a change after an index. Its cursor moves quiet watches past other keys' history,
 /// even if that has been compacted meanwhile.
 struct Wait {
     after: i64,
+    cursor: Cursor,
     handle: AbortHandle,
 }
 
@@ -93,7 +112,6 @@ impl Stream {
             group.watches.remove(&id);
             if group.watches.is_empty() {
                 self.groups.remove(&subject);
-                self.stalled.take_if(|stalled| *stalled == subject);
             }
         }
         true
@@ -105,13 +123,9 @@ impl Stream {
             Err(refusal) if is_transient(&refusal) || refusal.code() == Code::Forbidden => 0,
             other => other.map_err(of_refusal)?.cast_signed(),
         };
-        self.stalled.take_if(|stalled| *stalled == subject);
-        if let Some(group) = self.groups.get_mut(&subject)
-            && let Some(wait) = group.wait.take()
-        {
-            for watch in group.watches.values_mut().filter(|watch| watch.after >= wait.after) {
-                watch.after = watch.after.max(quiet);
-            }
+        if let Some(group) = self.groups.get_mut(&subject) {
+            group.skip_to(quiet);
+            group.wait = None;
             group.schedule(&subject, &mut self.due);
         }
         Ok(())
@@ -141,7 +155,7 @@ impl Stream {
     }
 
     /// Sends a group its next page, without revisions above `limit`. Returns false if the group
-    /// cannot go on before its wait ends.
+    /// cannot go on before its wait has.
     pub(super) async fn advance(&mut self, subject: &Arc<Subject>, limit: i64) -> Result<bool> {
         let Some(group) = self.groups.get(subject) else { return Ok(true) };
         let bytes =
@@ -160,7 +174,12 @@ impl Stream {
                     }
                     Ok(_) => return Err(unexpected()),
                     Err(Error::Compacted { oldest }) => {
-                        if !self.cancel_behind(subject, oldest).await {
+                        if !self.cancel_behind(subject, oldest).await
+                            && let Some(group) = self.groups.get_mut(subject)
+                            && !group.skip_quiet()
+                        {
+                            group.schedule(subject, &mut self.due);
+                            sleep(LAG).await;
                             return Ok(false);
                         }
                     }
@@ -218,17 +237,17 @@ impl Stream {
             return;
         };
         let (backend, subject, after) = (self.cx.call.backend.clone(), subject.clone(), self.index);
-        let time =
-            Duration::from_millis(self.cx.call.shared.watches() as u64).clamp(WAIT.0, WAIT.1);
+        let cursor = Cursor::default();
+        let filled = cursor.clone();
         let wait = async move {
-            let quiet = backend.changed(subject.keys.range(), after, time).await;
+            let quiet = backend.follow(subject.keys.range(), after, filled).await;
             if quiet.is_err() {
                 sleep(PAUSE).await;
             }
             (subject, quiet)
         };
         let (wait, handle) = abortable(wait.boxed());
-        group.wait = Some(Wait { after: after.cast_signed(), handle });
+        group.wait = Some(Wait { after: after.cast_signed(), cursor, handle });
         self.waits.push(wait);
     }
 

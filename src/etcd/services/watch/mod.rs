@@ -64,8 +64,6 @@ struct Stream {
     revision: i64,
     /// The number of progress requests without a response.
     progress_requests: usize,
-    /// The group for whose wait those responses have to wait.
-    stalled: Option<Arc<Subject>>,
 }
 
 pub(super) async fn serve(cx: Context, input: Incoming, output: Outgoing) -> Result<()> {
@@ -81,7 +79,6 @@ pub(super) async fn serve(cx: Context, input: Incoming, output: Outgoing) -> Res
         index: 0,
         revision: 0,
         progress_requests: 0,
-        stalled: None,
     };
     let (mut requests, mut tick) = (Some(input.all()), sleep(interval).boxed());
     // Watches go on after the client has closed its half of the stream.
@@ -108,7 +105,7 @@ pub(super) async fn serve(cx: Context, input: Incoming, output: Outgoing) -> Res
         if let Some(request) = request.await? {
             stream.handle(request).boxed().await?;
         }
-        if stream.progress_requests > 0 && stream.stalled.is_none() {
+        if stream.progress_requests > 0 {
             stream.report_progress().boxed().await?;
         }
         stream.take_turn().await?;
@@ -248,7 +245,7 @@ impl Stream {
         for subject in subjects {
             while self.groups.get(&subject).is_some_and(|group| group.after() < revision) {
                 if !self.advance(&subject, revision).await? {
-                    self.stalled = Some(subject);
+                    // The group is due, so the stream tries again.
                     return Ok(());
                 }
             }
