@@ -31,7 +31,7 @@ DIST = "$${CARGO_TARGET_DIR:-target}/dist/copycat"
 PROGRAM = "$${CARGO_TARGET_DIR:-target}/quick/copycat"
 
 .PHONY: help run test verify build unit simulate seeds cluster browser screenshots cost fuzz clients upgrade campaign long-seeds long-explorer long-cluster long-fuzz long-browser stranger proxies idle site compare curve restart coordinate strain bench tuned dist fix tools
-.PHONY: check prepare style lint audit compat long-soak dist-cluster overheads mutants etcd-programs
+.PHONY: check prepare style lint audit compat long-soak dist-cluster overheads history mutants etcd-programs
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 15
@@ -226,6 +226,10 @@ strain: ## the tail, large values, many keys, memory, more members, bursts, into
 overheads: ## the cost of TLS, tokens, waiting and stalled clients, as ratios (OVERHEADS="--rounds 1" for a look)
 	@$(CARGO) build --profile dist
 	benches/overheads.py $(DIST) $(OVERHEADS)
+
+history: ## memory and disk over ten million overwrites, past reads and long listings
+	@$(CARGO) build --profile dist
+	PYTHONDONTWRITEBYTECODE=1 benches/history.py $(DIST)
 
 bench: ## benchmarks
 	@$(CARGO) bench --profile dist --workspace
