@@ -209,6 +209,7 @@ pub(crate) struct Follower<'a> {
 impl Follower<'_> {
     /// Returns a function that tells up to which index the range has not changed after `since`,
     /// until the follower is woken or dropped.
+    #[cfg(feature = "etcd")]
     pub(crate) fn cursor(&self) -> impl Fn() -> Option<Index> + use<> {
         let (followers, range, id) = (self.followers.clone(), self.range.clone(), self.id);
         move || {

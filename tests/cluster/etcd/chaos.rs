@@ -51,7 +51,9 @@ fn send(client: &Grpc, key: &str, op: &Op, padding: usize) -> Result<Written, St
             return Ok(put(client.call::<PutResponse>("KV/Put", request)?.header));
         }
         (Require::Nothing, None) => {
-            return client.call("KV/DeleteRange", &write.request_delete_range.unwrap()).map(deleted);
+            return client
+                .call("KV/DeleteRange", &write.request_delete_range.unwrap())
+                .map(deleted);
         }
         (Require::Absent, _) => (EQUAL, 0),
         (Require::Exists, _) => (GREATER, 0),

@@ -36,7 +36,7 @@ enum Command {
     /// Sets the priority of a member as a leader
     Priority(change::Priority),
     /// Prints or changes the settings that all members share, such as the election timeout
-    Settings(settings::Settings),
+    Settings(Box<settings::Settings>),
     /// Prints or sets the feature level, or finalizes it after an upgrade
     Level(level::Level),
 }
