@@ -1,0 +1,113 @@
+import { type CallOptions, Keys, writeOf } from "./keys.js";
+import { Lease } from "./lease.js";
+import { acquire, type Lock, type LockOptions, lockPath } from "./lock.js";
+import { readPages } from "./reads.js";
+import { Session, type SessionOptions } from "./session.js";
+import { type ClientOptions, settingsOf } from "./settings.js";
+import { endOf, now } from "./time.js";
+import { Transport } from "./transport.js";
+import { bytes, checked, decodeItem, decodeKey, decodeValue, digits } from "./values.js";
+import type { Data, Difference, Holder, Revision, WireItem, WireKey, WireValue } from "./values.js";
+import { type Update, type WatchOptions, watch } from "./watch.js";
+
+/** A client of one cluster. It fails over, and a write that it retries is applied once. */
+export class Client extends Keys {
+  readonly #transport: Transport;
+
+  /** The endpoints default to COPYCAT_ENDPOINT, which separates them by commas. */
+  constructor(endpoints?: string | readonly string[], options: ClientOptions = {}) {
+    const transport = new Transport(settingsOf(endpoints, options));
+    super(transport);
+    this.#transport = transport;
+  }
+
+  /** Opens a session for ephemeral keys. */
+  async session(options: SessionOptions = {}): Promise<Session> {
+    return new Session(await Lease.open(this.#transport, options));
+  }
+
+  /** Waits for a lock, and keeps it until it is released or lost. It is not reentrant. */
+  async lock(name: Data, options: LockOptions & { shared?: boolean } = {}): Promise<Lock> {
+    const params = { mode: options.shared ? "shared" : undefined };
+    return acquire(this.#transport, name, options, { params });
+  }
+
+  /** Waits for some of `limit` permits, one by default. All users must name the same limit. */
+  async semaphore(
+    name: Data,
+    limit: number,
+    options: LockOptions & { permits?: number } = {},
+  ): Promise<Lock> {
+    const params = { limit: digits(limit), permits: options.permits };
+    return acquire(this.#transport, name, options, { params });
+  }
+
+  /** Waits to become the leader, and announces `value` to callers of `leader`. */
+  async elect(name: Data, value: Data, options: LockOptions = {}): Promise<Lock> {
+    return acquire(this.#transport, name, options, { body: bytes(value) });
+  }
+
+  /** Returns the first holder of a lock, or null if there is none within `waitMs`. */
+  async leader(
+    name: Data,
+    { waitMs = 0, signal }: CallOptions & { waitMs?: number } = {},
+  ): Promise<Holder | null> {
+    type Found = { holders: (Omit<Holder, "value"> & WireValue)[] } | null;
+    const [path, end] = [lockPath(name), endOf(waitMs)];
+    do {
+      const call = { missing: "lock_not_found", waitMs: end - now(), signal };
+      const first = (await this.#transport.request<Found>("GET", path, call)).body?.holders[0];
+      if (first) return { session: first.session, token: first.token, value: decodeValue(first) };
+    } while (now() < end);
+    return null;
+  }
+
+  /**
+   * Yields the keys with a prefix, and then their changes, until the client closes. It lists them
+   * again after a trim or a restore. Only its first list gives up in an outage.
+   */
+  watch(prefix: Data, options: WatchOptions = {}): AsyncGenerator<Update, void> {
+    return watch(this.#transport, checked(prefix), options);
+  }
+
+  /** Returns the retained changes of a key, the newest first. */
+  async history(
+    key: Data,
+    { limit, signal }: CallOptions & { limit?: number } = {},
+  ): Promise<Revision[]> {
+    type Found = WireItem & Omit<Revision, "item">;
+    const call = { params: { key: checked(key) }, signal };
+    const found = await readPages<Found>(this.#transport, "history", "versions", call, limit);
+    return found.map((it) => ({ index: it.index, kind: it.kind, item: decodeItem(it) }));
+  }
+
+  /** Compares the keys at the index `since` with those at `to`, or with the current ones. */
+  async diff(
+    prefix: Data,
+    since: number,
+    { to, signal }: CallOptions & { to?: number } = {},
+  ): Promise<Difference[]> {
+    type Found = WireKey & { from: WireItem | null; to: WireItem | null };
+    const call = { params: { prefix: checked(prefix), from: since, to }, signal };
+    return (await readPages<Found>(this.#transport, "diff", "differences", call)).map((it) => ({
+      key: decodeKey(it),
+      before: it.from && decodeItem(it.from),
+      after: it.to && decodeItem(it.to),
+    }));
+  }
+
+  /** Reverts the write at an index, unless its keys have changed. Returns the new index. */
+  async undo(index: number, options: CallOptions = {}): Promise<number> {
+    const call = writeOf({}, options, `{"index":${digits(index)}}`);
+    return (await this.send<{ index: number }>("POST", "undo", call)).index;
+  }
+
+  /** Ends the client's calls, watches, sessions and locks, and closes its connections. */
+  close(): Promise<void> {
+    return this.#transport.close();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+}

@@ -1,0 +1,59 @@
+// The options of a client, and their defaults from the environment.
+
+export interface ClientOptions {
+  /** The access token. Defaults to COPYCAT_TOKEN. */
+  token?: string;
+  /** In Node, the PEM file of the only CAs to trust. Defaults to COPYCAT_CA. */
+  ca?: string;
+  /** A request is retried for this long, 30 s by default. Keep it below the idempotency window. */
+  timeoutMs?: number;
+  /** A request moves to the next server after this much silence, 2 s by default. */
+  attemptTimeoutMs?: number;
+  /** Replaces `fetch`, for example to present a client certificate. Excludes `ca`. */
+  fetch?: Fetch;
+}
+
+export type Fetch = (url: string, init: RequestInit) => Promise<Response>;
+export type Connector = { fetch: Fetch; close?: () => Promise<void> };
+export type Settings = ReturnType<typeof settingsOf>;
+
+// This is half of the time for which servers recognise a retry by default.
+const LONGEST_TIMEOUT_MS = 300_000;
+const isNode = Boolean(globalThis.process?.versions?.node);
+
+export function settingsOf(given: string | readonly string[] | undefined, options: ClientOptions) {
+  const env = isNode ? process.env : {};
+  const { fetch, timeoutMs = 30_000, attemptTimeoutMs = 2000 } = options;
+  for (const ms of [timeoutMs, attemptTimeoutMs]) {
+    if (!(Number.isFinite(ms) && ms > 0 && ms <= LONGEST_TIMEOUT_MS)) {
+      throw new RangeError(`a timeout must be above 0 and at most ${LONGEST_TIMEOUT_MS}: ${ms}`);
+    }
+  }
+  if (options.ca && (fetch || !isNode)) throw new TypeError("`ca` needs Node, and no `fetch`");
+  const ca = options.ca ?? env.COPYCAT_CA;
+  const token = (options.token ?? env.COPYCAT_TOKEN ?? "").trim();
+  if (/[^!-~]/.test(token)) throw new TypeError("the token has invalid characters");
+
+  const list = given ?? env.COPYCAT_ENDPOINT ?? "127.0.0.1:8700";
+  const names = typeof list === "string" ? list.split(",") : list;
+  if (!names.length) throw new TypeError("expected at least one endpoint");
+  const endpoints = names.map((name) => endpointOf(name.trim(), ca ? "https" : "http"));
+  if (ca && token && endpoints.some((endpoint) => endpoint.startsWith("http:"))) {
+    throw new TypeError("with a CA, the token is sent only to https:// endpoints");
+  }
+  return { endpoints, token, ca, fetch, timeoutMs, attemptTimeoutMs };
+}
+
+function endpointOf(name: string, scheme: string): string {
+  if (name.includes("@")) throw new TypeError("an endpoint cannot hold credentials: use `token`");
+  const whole = name.includes("://") ? name : `${scheme}://${name}`;
+  if (!/^https?:\/\/[^/\s?#][^\s?#]*$/i.test(whole) || !URL.canParse(whole)) {
+    throw new TypeError(`expected an endpoint like http://host:8700, not ${JSON.stringify(name)}`);
+  }
+  return new URL(whole).href.replace(/\/+$/, "");
+}
+
+export async function connect(settings: Settings): Promise<Connector> {
+  if (settings.fetch || !isNode) return { fetch: settings.fetch ?? fetch };
+  return (await import("./node.js")).connect(settings.ca);
+}

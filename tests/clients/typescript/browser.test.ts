@@ -1,0 +1,56 @@
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+import { chromium } from "playwright-core";
+import { cluster, forward, serve } from "./harness.js";
+
+const PAGE = '<script type="importmap">{"imports":{"copycat-client":"/index.js"}}</script>';
+
+test("the package works in Chromium from another origin, without a bundler", async () => {
+  using site = await serve(({ url = "" }, response) => {
+    if (url.startsWith("/v1/")) return response.writeHead(302, { location: "/" }).end();
+    const isScript = /^\/\w+\.js$/.test(url);
+    response.setHeader("content-type", isScript ? "text/javascript" : "text/html");
+    return response.end(isScript ? readFileSync(`node_modules/copycat-client/dist${url}`) : PAGE);
+  });
+  await using server = await cluster(`--allow-origin=${site.url}`);
+  using caching = await serve((...exchange) =>
+    forward(server.url, exchange, ({ headers }) => {
+      headers["cache-control"] = "max-age=3600";
+    }),
+  );
+  await using browser = await chromium.launch({ executablePath: process.env.COPYCAT_CHROMIUM });
+  const page = await browser.newPage();
+  await page.goto(site.url);
+
+  const inPage = async (endpoints: string[]) => {
+    const { Client } = await import("copycat-client");
+    const [client, cached, moved] = endpoints.map((endpoint) => new Client(endpoint));
+    const key = Uint8Array.of(255, 0, 47);
+    const reads = [];
+    for (const byte of [200, 201]) {
+      await client.put(key, Uint8Array.of(byte));
+      reads.push((await cached.get(key))?.value.join());
+    }
+    const watch = client.watch(key);
+    await watch.next();
+    const lock = await client.elect("tab", "first");
+    await lock.put(key, key);
+    const watched = (await watch.next()).value?.changes[0].value?.join();
+    const sum = `${await lock.add("sum", 2n ** 63n - 1n)}`;
+    const rival = await client.lock("tab", { waitMs: 0 }).catch((error) => error.name);
+    const redirect = await moved.put(key, "").catch((error) => error.code);
+    await client.close();
+    const leader = await cached.leader("tab");
+    return { reads, watched, sum, rival, redirect, leader, lost: lock.lost.aborted };
+  };
+  assert.deepEqual(await page.evaluate(inPage, [server.url, caching.url, site.url]), {
+    reads: ["200", "201"],
+    watched: "255,0,47",
+    sum: "9223372036854775807",
+    rival: "LockHeld",
+    redirect: "redirect",
+    leader: null,
+    lost: true,
+  });
+});
