@@ -46,6 +46,10 @@ test("keys and values are exact bytes", async () => {
       assert.deepEqual([item?.key, item?.value], [bytes, bytes]);
     }
   }
+  for (const contentType of ["text/html", "application/json", "application/x-ndjson"]) {
+    await client.put("typed", ALL_BYTES, { contentType });
+    assert.deepEqual([await client.get("typed")], await client.list("typed"));
+  }
   for (const large of [Buffer.alloc(2 ** 20, ALL_BYTES), Buffer.from("€".repeat(100_000))]) {
     const reused = Buffer.from(large);
     await Promise.all([client.put("large", reused), reused.fill(0)]);

@@ -48,9 +48,8 @@ export class Keys {
   }
 
   /** Reads a key, now or `at` a past index. Returns null if it does not exist. */
-  async get(key: Data, { at, signal }: CallOptions & { at?: number } = {}): Promise<Item | null> {
-    const { body } = await readKey(this.#transport, { params: { key: checked(key), at }, signal });
-    return body && decodeItem(body);
+  async get(key: Data, options: CallOptions & { at?: number } = {}): Promise<Item | null> {
+    return (await readKey(this.#transport, checked(key), options)).items[0] ?? null;
   }
 
   /** Lists the keys of one state in order. With only `limit`, each page has its own state. */
@@ -58,8 +57,10 @@ export class Keys {
     prefix: Data = "",
     { at, limit, signal }: CallOptions & { at?: number; limit?: number } = {},
   ): Promise<Item[]> {
+    if (limit === undefined) {
+      return (await readPrefix(this.#transport, checked(prefix), { at, signal })).items;
+    }
     const call = { params: { prefix: checked(prefix), at }, signal };
-    if (limit === undefined) return (await readPrefix(this.#transport, call)).body.map(decodeItem);
     return (await readPages<WireItem>(this.#transport, "kv", "items", call, limit)).map(decodeItem);
   }
 

@@ -2,19 +2,25 @@
 
 import { NDJSON } from "./reply.js";
 import type { Call, Transport } from "./transport.js";
-import type { WireItem } from "./values.js";
+import { bytes, type Data, decodeItem, type Item, type WireItem } from "./values.js";
 
 const PAGE = 1000;
 
-export function readKey(transport: Transport, { params, signal }: Call) {
-  const call = { params: { ...params, meta: "" }, missing: "key_not_found", signal };
-  return transport.request<WireItem | null>("GET", "kv", call);
+type Options = { at?: number; signal?: AbortSignal };
+type Found = { items: Item[]; index: number };
+
+export async function readKey(transport: Transport, key: Data, options: Options): Promise<Found> {
+  const { at, signal } = options;
+  const call = { params: { key, at }, raw: true, missing: "key_not_found", signal };
+  const { body, index } = await transport.request<Omit<Item, "key"> | null>("GET", "kv", call);
+  return { items: body ? [{ key: bytes(key), ...body }] : [], index };
 }
 
 /** Reads a stream of keys, which is of one state however long it is. */
-export function readPrefix(transport: Transport, { params, signal }: Call) {
-  const call = { params: { ...params, limit: PAGE }, headers: { accept: NDJSON }, signal };
-  return transport.request<WireItem[]>("GET", "kv", call);
+export async function readPrefix(transport: Transport, prefix: Data, { at, signal }: Options) {
+  const call = { params: { prefix, at, limit: PAGE }, headers: { accept: NDJSON }, signal };
+  const { body, index } = await transport.request<WireItem[]>("GET", "kv", call);
+  return { items: body.map(decodeItem), index };
 }
 
 export async function readPages<T>(

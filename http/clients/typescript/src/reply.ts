@@ -11,6 +11,14 @@ import {
 
 export const NDJSON = "application/x-ndjson";
 
+export interface Expected {
+  /** This error code gives a body of null. */
+  missing?: string;
+  /** A success is the bytes of a value, and not JSON. */
+  raw?: boolean;
+}
+
+const decoder = new TextDecoder();
 const TRANSIENT = [408, 429, 502, 503, 504];
 const BY_CODE = new Map<string, typeof CopycatError>([
   ["version_mismatch", ConditionFailed],
@@ -30,8 +38,8 @@ function parse(json: string) {
   }
 }
 
-/** Returns the body of a success, or else the error. The error code `missing` gives null. */
-export function interpret(endpoint: string, response: Response, content: string, missing?: string) {
+/** Returns the body of a success, or else the error. */
+export function interpret(endpoint: string, response: Response, data: Uint8Array, call: Expected) {
   const { status, headers } = response;
   const header = headers.get("copycat-index");
   const index = Number(header);
@@ -40,7 +48,15 @@ export function interpret(endpoint: string, response: Response, content: string,
     return new CopycatError("bad_reply", `the index ${header} is not a safe integer`, "unknown");
   }
   if (isOurs && status === 304) return { body: null, index };
-  if (isOurs && headers.get("content-type")?.startsWith(NDJSON)) {
+  const contentType = headers.get("content-type") ?? "";
+  if (isOurs && response.ok && call.raw) {
+    // A proxy that compresses may weaken the tag, or add a suffix.
+    const version = Number(/^(?:W\/)?"(\d+)["-]/.exec(headers.get("etag") ?? "")?.[1]);
+    if (version) return { body: { value: data, version, contentType }, index };
+    return new CopycatError("bad_reply", `${endpoint} sent a value without its version as ETag`);
+  }
+  const content = decoder.decode(data);
+  if (isOurs && contentType.startsWith(NDJSON)) {
     const items = content.trimEnd().split("\n").map(parse);
     const last = items.pop();
     if (last?.end && items.every(Boolean)) return { body: items, index };
@@ -53,7 +69,7 @@ export function interpret(endpoint: string, response: Response, content: string,
   const Kind = isTransient ? Unavailable : CopycatError;
   let error: CopycatError;
   if (status >= 400 && body?.code && body.outcome) {
-    if (body.code === missing) return { body: null, index };
+    if (body.code === call.missing) return { body: null, index };
     error = new (BY_CODE.get(body.code) ?? Kind)(body.code, `${body.detail}`, body.outcome);
     error.problem = body;
   } else if (response.type === "opaqueredirect" || (status >= 300 && status < 400)) {

@@ -1,21 +1,19 @@
 // The path of every request: failover, retries, and the outcome of a failure.
 
 import { AbortError, CopycatError, Unavailable } from "./errors.js";
-import { interpret, unanswered } from "./reply.js";
+import { type Expected, interpret, unanswered } from "./reply.js";
 import { type Connector, connect, type Fetch, type Settings } from "./settings.js";
 import { now, onAbort, type Signals, sleep } from "./time.js";
-import { base64, type Data, duration, percent } from "./values.js";
+import { base64, concat, type Data, duration, percent } from "./values.js";
 
 export type Params = Record<string, Data | number | undefined>;
 
-export interface Call {
+export interface Call extends Expected {
   params?: Params;
   body?: Data;
   headers?: Record<string, string>;
   /** A write gets an idempotency key. Any other request must be harmless to repeat. */
   write?: boolean;
-  /** This error code gives a body of null. */
-  missing?: string;
   waitMs?: number;
   timeoutMs?: number;
   attemptTimeoutMs?: number;
@@ -92,7 +90,7 @@ export class Transport {
       try {
         const limits = { silenceMs: waitMs + turn.patience, deadline, signals };
         const [response, content] = await exchange(fetch, server.endpoint + target, init, limits);
-        const result = interpret(server.endpoint, response, content, call.missing);
+        const result = interpret(server.endpoint, response, content, call);
         if (error && !(result instanceof Unavailable)) server.failed = 0;
         if (!(result instanceof CopycatError)) return { ...result, sent };
         error = result;
@@ -144,7 +142,7 @@ async function exchange(
   url: string,
   init: RequestInit,
   limits: { silenceMs: number; deadline: number; signals: Signals },
-): Promise<[Response, string]> {
+): Promise<[Response, Uint8Array]> {
   const attempt = new AbortController();
   const unsubscribe = onAbort(limits.signals, () => attempt.abort());
   let heard = now();
@@ -164,9 +162,7 @@ async function exchange(
       chunks.push(part.value);
       heard = now();
     }
-    const decoder = new TextDecoder();
-    const options = { stream: chunks.length > 1 };
-    return [response, chunks.map((chunk) => decoder.decode(chunk, options)).join("")];
+    return [response, concat(chunks)];
   } finally {
     clearTimeout(timer);
     unsubscribe();

@@ -59,6 +59,16 @@ export function bytes(data: Data): Uint8Array {
   return typeof valid === "string" ? encoder.encode(valid) : valid;
 }
 
+export function concat(chunks: Uint8Array[]): Uint8Array {
+  const whole = new Uint8Array(chunks.reduce((sum, chunk) => sum + chunk.length, 0));
+  let at = 0;
+  for (const chunk of chunks) {
+    whole.set(chunk, at);
+    at += chunk.length;
+  }
+  return whole;
+}
+
 export function percent(data: Data | number): string {
   if (typeof data !== "object") return encodeURIComponent(data);
   return Array.from(data, (byte) =>

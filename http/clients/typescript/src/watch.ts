@@ -46,7 +46,7 @@ export async function* watch(transport: Transport, prefix: Data, options: WatchO
     let update: Update;
     try {
       const changes = after === undefined ? null : await poll(transport, call, after);
-      update = changes ?? (await list(transport, call, exact));
+      update = changes ?? (await list(transport, prefix, options));
     } catch (error) {
       if (transport.closing.aborted) return;
       if (after === undefined || !(error instanceof Unavailable)) throw error;
@@ -58,11 +58,9 @@ export async function* watch(transport: Transport, prefix: Data, options: WatchO
   }
 }
 
-async function list(transport: Transport, call: Call, exact = false): Promise<Update> {
-  const { body, index } = await (exact ? readKey : readPrefix)(transport, call);
-  const changes = [body ?? []]
-    .flat()
-    .map((it) => ({ key: decodeKey(it), value: decodeValue(it), index: it.version }));
+async function list(transport: Transport, prefix: Data, { exact, signal }: WatchOptions) {
+  const { items, index } = await (exact ? readKey : readPrefix)(transport, prefix, { signal });
+  const changes = items.map(({ key, value, version }) => ({ key, value, index: version }));
   return new Update(index, true, changes);
 }
 
