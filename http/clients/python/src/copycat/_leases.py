@@ -1,0 +1,181 @@
+"""Sessions and locks: keep-alives, the local deadline, and fencing."""
+
+from collections.abc import Callable
+from typing import Generic, TypeVar
+
+from ._errors import CopycatError, LockHeld, LockLost, SessionLost, Unavailable
+from ._keys import Keys, end_of, if_version
+from ._plan import Expiry, Plan, Sleep, now, operation
+from ._transport import Transport, log
+from ._values import Data, Json, duration, lock_path, raw
+
+E = TypeVar("E", bound=Expiry)
+
+# These are shares of the TTL. The server starts counting after a keep-alive arrives and the client
+# before it is sent, so the last tenth is left for clock drift and for stopping the work.
+_TRUSTED = 0.9
+_INTERVAL = 0.25
+_PATIENCE = 0.2
+
+
+class Lease(Generic[E]):
+    """A session that is kept alive from `_enter` to `_exit`."""
+
+    _event: Callable[[float], E]
+
+    def __init__(self, transport: Transport, ttl: float, options: Json) -> None:
+        self._transport, self._ttl = transport, ttl
+        self._options = options | {"timeout": duration(ttl)}
+        self._patience = min(ttl * _PATIENCE, transport.settings.attempt_timeout)
+        self._session = 0
+        self._used = False
+        self.lost: E = self._event(0)
+        """Set before the server can expire the session, and at the end of the `with` block."""
+
+    def _claim(self) -> None:
+        if self._used:
+            raise RuntimeError("a session or lock can be entered only once: ask for a new one")
+        self._used = True
+
+    def _enter(self) -> Plan[None]:
+        return self._register()
+
+    def _register(self) -> Plan[None]:
+        # With an idempotency key, a retry could return a session that has already expired. Without
+        # one, a lost reply leaves an empty session to expire.
+        reply = yield from self._transport.request(
+            "POST", "sessions", body=self._options, patience=self._patience
+        )
+        if self._transport.closing:
+            raise CopycatError("closed", "the client is closed")
+        self._session, self._ttl = reply.body["session"], reply.body["timeout_ms"] / 1000
+        self.lost = self._event(reply.sent + self._ttl * _TRUSTED)
+        self._transport.cleanups.add(self._exit)
+        self._transport.spawn(self._renew(self._session, self.lost, reply.sent))
+
+    def _renew(self, session: int, lost: E, sent: float) -> Plan[None]:
+        while True:
+            yield Sleep(sent + self._ttl * _INTERVAL - now(), lost)
+            if lost.is_set():
+                return
+            try:
+                body, _, sent = yield from self._transport.request(
+                    "POST", f"sessions/{session}/keep-alive",
+                    timeout=self._ttl, patience=self._patience, until=lost,
+                )
+                yield from self._verify(body["event_index"], lost)
+                # A late reply must not revive a session whose deadline has passed.
+                if not lost.is_set():
+                    lost.deadline = sent + self._ttl * _TRUSTED
+            except (SessionLost, LockLost):
+                lost.set()
+            except Unavailable as error:
+                log.info("session %d cannot be renewed before its deadline: %s", session, error)
+                return
+            except CopycatError as error:
+                log.info("a keep-alive of session %d was refused: %s", session, error)
+                sent = now()
+
+    def _verify(self, event_index: int, lost: E) -> Plan[None]:
+        """Raises `LockLost` if the session's events include a revocation."""
+        yield from ()
+
+    def _exit(self) -> Plan[None]:
+        self.lost.set()
+        if self._exit not in self._transport.cleanups:
+            return
+        try:
+            yield from self._transport.request(
+                "DELETE", f"sessions/{self._session}", missing="session_expired",
+                timeout=min(self._ttl, self._transport.settings.timeout), patience=self._patience,
+            )
+        except CopycatError as error:
+            log.info("session %d is left to expire: %s", self._session, error)
+        self._transport.cleanups.discard(self._exit)
+
+
+class BaseSession(Lease[E]):
+    @property
+    def id(self) -> int:
+        """The session's id."""
+        return self._session
+
+    @operation
+    def put(self, key: Data, value: Data, *, version: int | None = None) -> Plan[int]:
+        """Sets a key that is deleted when the session ends. Returns its version."""
+        if self.lost.is_set():
+            raise SessionLost("session_expired", "the session is not open")
+        params = {"key": raw(key), "session": self._session, "ephemeral": ""}
+        try:
+            reply = yield from self._transport.request(
+                "PUT", "kv", params, raw(value), if_version(version), write=True
+            )
+        except SessionLost:
+            self.lost.set()
+            raise
+        return int(reply.body["version"])
+
+
+class BaseLock(Lease[E], Keys):
+    """A lock with a session of its own, so that ending the session undoes any pending request."""
+
+    def __init__(
+        self, transport: Transport, name: Data, ttl: float, wait: float | None,
+        lock_delay: float | None, params: Json, value: Data = b"",
+    ) -> None:
+        super().__init__(transport, ttl, {"lock_delay": duration(lock_delay)})
+        self.name = raw(name)
+        self.token = 0
+        """The fencing token, for resources outside of the cluster."""
+        self._path, self._params, self._value = lock_path(name), params, raw(value)
+        self._wait = wait
+        self._verified = 0
+
+    def _enter(self) -> Plan[None]:
+        end = end_of(self._wait)
+        yield from self._register()
+        while True:
+            try:
+                if self.lost.is_set():
+                    yield from self._exit()
+                    yield from self._register()
+                # With `queue`, the session keeps its place between polls and across servers.
+                queue = None if self._wait == 0 else ""
+                params = self._params | {"session": self._session, "queue": queue}
+                reply = yield from self._transport.request(
+                    "PUT", self._path, params, self._value,
+                    wait=min(end - now(), self._ttl / 2), until=self.lost,
+                )
+                if "token" in reply.body and not self.lost.is_set():
+                    self.token = reply.body["token"]
+                    return
+            except (SessionLost, Unavailable) as error:
+                if now() >= end:
+                    raise
+                log.warning("still waiting for the lock %r: %s", self.name, error)
+                if isinstance(error, SessionLost):
+                    self.lost.set()
+                yield Sleep(min(max(error.retry_after, 0.2), end - now()))
+            if now() >= end:
+                raise LockHeld("lock_held", f"{self.name!r} was not granted in {self._wait} s")
+
+    def _verify(self, event_index: int, lost: E) -> Plan[None]:
+        if self.token and event_index > self._verified:
+            yield from self._transport.request(
+                "GET", f"{self._path}/verify", {"token": self.token},
+                timeout=self._ttl, patience=self._patience, until=lost,
+            )
+            self._verified = event_index
+
+    def _write(
+        self, method: str, path: str, params: Json,
+        body: bytes | Json | None = None, headers: dict[str, str] | None = None,
+    ) -> Plan[Json]:
+        if self.lost.is_set():
+            raise LockLost("lock_token_stale", f"the lock {self.name!r} is not held")
+        fenced = params | {"lock": self.name, "token": self.token}
+        try:
+            return (yield from super()._write(method, path, fenced, body, headers))
+        except LockLost:
+            self.lost.set()
+            raise
