@@ -1,0 +1,24 @@
+"""Checked by `mypy --strict`, which also reports an `ignore` that hides no error."""
+
+import asyncio
+import threading
+
+import copycat
+from typing_extensions import assert_type
+
+
+def blocking(client: copycat.Client) -> threading.Event:
+    assert_type(client.get("k"), copycat.Item | None)
+    assert_type(client.history("k"), list[copycat.Revision])
+    client.put("k", 1)  # type: ignore[arg-type]
+    with client.lock("job") as lock:
+        assert_type(lock.add("n"), int)
+        return lock.lost
+
+
+async def awaiting(client: copycat.AsyncClient) -> asyncio.Event:
+    assert_type(await client.list("k"), list[copycat.Item])
+    client.put("k", "v")  # type: ignore[unused-coroutine]
+    async with client.lock("job") as lock:
+        assert_type(await lock.add("n"), int)
+        return lock.lost
