@@ -1,191 +1,110 @@
-"""The recipes of docs/recipes.md. COPYCAT names the servers, separated by spaces."""
+"""The recipes of docs/recipes.md on the Python package. COPYCAT_ENDPOINT names the servers."""
 
-import itertools
-import os
 import threading
-import time
 import uuid
-from base64 import b64decode
-from contextlib import contextmanager, suppress
-from urllib.parse import quote
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from typing import TypeVar
 
-import requests
+import copycat
+from copycat import Client, txn
 
-SERVERS = os.environ.get("COPYCAT", "http://127.0.0.1:8700").split()
-
-
-def call(method, path, data=None, json=None, headers=None, accept=(), keyed=True, **params):
-    """Repeats a request at one server after the other, for a minute. It takes effect once."""
-    headers = dict(headers or {})
-    if keyed and method != "GET":
-        headers["Idempotency-Key"] = f"recipes:{uuid.uuid4()}"
-    end, timeout = time.monotonic() + 60, 15 if "wait" in params else 5
-    for server in itertools.cycle(SERVERS):
-        try:
-            answer = requests.request(method, f"{server}/v1/{path}", params=params, data=data,
-                                      json=json, headers=headers, timeout=timeout)
-            if answer.status_code < 500:
-                break
-        except requests.RequestException:
-            pass
-        if time.monotonic() > end:
-            raise TimeoutError(f"{method} {path}: no server has answered")
-        time.sleep(0.1)
-    if not answer.ok and answer.status_code not in accept:
-        raise RuntimeError(answer.text)
-    return answer
+T = TypeVar("T")
 
 
-def value_of(item):
-    """Returns a value as text, or as bytes if it is no text."""
-    return b64decode(item["value"]) if item.get("encoding") == "base64" else item["value"]
+def lead(client: Client, name: str, address: str, step: Callable[[copycat.Lock], bool]) -> None:
+    """Leader-elected worker: repeats a step while it leads, until the step returns false."""
+    while True:
+        with suppress(copycat.LockLost, copycat.Unavailable), client.elect(name, address) as lock:
+            while not lock.lost.is_set():
+                if not step(lock):
+                    return
 
 
-@contextmanager
-def renewing(renew):
-    """Calls a function every 7 s while the block runs, also after an outage."""
-    over = threading.Event()
-
-    def repeat():
-        while not over.wait(7):
-            with suppress(TimeoutError):
-                renew()
-
-    threading.Thread(target=repeat, daemon=True).start()
-    try:
-        yield
-    finally:
-        over.set()
-
-
-@contextmanager
-def session():
-    """Yields a session that is kept alive."""
-    number = call("POST", "sessions", json={"timeout": "30s"}).json()["session"]
-    try:
-        with renewing(lambda: call("POST", f"sessions/{number}/keep-alive", keyed=False)):
-            yield number
-    finally:
-        call("DELETE", f"sessions/{number}", keyed=False, accept=[410])
-
-
-@contextmanager
-def holding(lock, value=None, **params):
-    """Election: waits for a lock, and yields the fence for writes. With `limit`, a semaphore."""
-    with session() as number:
-        held = {}
-        while "token" not in held:
-            held = call("PUT", "locks/" + quote(lock, safe=""), value, session=number, wait="10s",
-                        queue="", **params).json()
-        yield {"lock": lock, "token": held["token"]}
-
-
-def work(queue, do):
-    """Work queue: does the oldest job that nobody has. Returns whether its result counts."""
-    for job in call("GET", "kv", prefix=queue, wait="10s").json()["items"]:
-        key, lease = job["key"], "leases/" + job["key"]
-        claim = call("PUT", "kv", key=lease, ttl="1m", headers={"If-None-Match": "*"}, accept=[412])
-        if claim.ok:
-            version = claim.json()["version"]
-            with renewing(lambda: call("POST", "kv", key=lease, touch="", ttl="1m",
-                                       headers={"If-Match": f'"{version}"'})):
-                result = do(value_of(job))
-            ours = [{"key": lease, "version": version}, {"key": key, "exists": True}]
-            then = [{"delete": {"key": key}}, {"put": {"key": "done/" + key, "value": result}}]
-            done = call("POST", "transactions", json={"if": {"all": ours}, "then": then})
-            return done.json()["succeeded"]
-    time.sleep(1)  # While others have all jobs, the list does not wait.
+def work(client: Client, queue: str, do: Callable[[bytes], bytes]) -> bool:
+    """Work queue: does the oldest job that nobody has. Returns false if there is none."""
+    for job in client.list(queue, limit=100):
+        with suppress(copycat.LockHeld, copycat.LockLost), client.lock(job.key, wait=0) as lease:
+            if lease.get(job.key):
+                result = txn.put(b"done/" + job.key, do(job.value))
+                lease.transaction(then=[txn.delete(job.key), result])
+                return True
     return False
 
 
-def barrier(key):
+def barrier(client: Client, key: str) -> None:
     """Counts down, and waits until all parties have. The key begins with their number."""
-    left = call("POST", "kv", key=key, add=-1).json()
-    while int(left["value"]) > 0:
-        answer = call("GET", "kv", key=key, meta="", after=left["version"], wait="10s")
-        if answer.status_code == 200:
-            left = answer.json()
+    client.add(key, -1)
+    for update in client.watch(key, exact=True):
+        if any(int(change.value or 0) <= 0 for change in update.changes):
+            return
 
 
-@contextmanager
-def registered(key, address, healthy=lambda: True):
-    """Service registry: the key exists while this instance runs and is healthy."""
-    def announce():
-        if healthy() and not call("POST", "kv", key=key, touch="", ttl="30s", accept=[404]).ok:
-            call("PUT", "kv", address, key=key, ttl="30s")
-
-    call("PUT", "kv", address, key=key, ttl="30s")
-    try:
-        with renewing(announce):
-            yield
-    finally:
-        call("DELETE", "kv", key=key, accept=[404])
+def register(client: Client, key: str, address: str, serving: Callable[[], bool]) -> None:
+    """Service registry: the key exists while this instance serves, and returns after an outage."""
+    while serving():
+        with suppress(copycat.SessionLost, copycat.Unavailable), client.session() as session:
+            session.put(key, address)
+            while serving() and not session.lost.wait(1):
+                pass
 
 
-def watch(prefix):
+def configuration(client: Client, prefix: str) -> Iterator[dict[bytes, bytes]]:
     """Configuration watch: yields the values below a prefix, and again after each change."""
-    while True:
-        page = call("GET", "kv", prefix=prefix).json()
-        after, items = page["index"], page["items"]
-        while page["next"]:
-            page = call("GET", "kv", prefix=prefix, cursor=page["next"]).json()
-            items += page["items"]
-        values, changed = {item["key"]: value_of(item) for item in items}, True
-        while True:
-            answer = call("GET", "changes", prefix=prefix, after=after, accept=[410],
-                          wait="0s" if changed else "10s")
-            if not answer.ok:
-                break
-            page = answer.json()
-            for change in page["changes"]:
-                values.pop(change["key"], None)
-                if change["type"] == "put":
-                    values[change["key"]] = value_of(change)
-            after, changed = page["index"], changed or page["changes"]
-            if changed and not page["more"]:
-                changed = False
-                yield dict(values)
+    values: dict[bytes, bytes] = {}
+    for update in client.watch(prefix):
+        update.apply(values)
+        yield dict(values)
 
 
-def admits(key, limit, window):
+def admits(client: Client, key: str, limit: int, window: float) -> bool:
     """Rate limiter: counts a request, and returns whether it is within the limit."""
-    return call("POST", "kv", key=key, add=1, ttl=window).json()["value"] <= limit
+    return client.add(key, ttl=window) <= limit
 
 
-def main():
-    from concurrent.futures import ThreadPoolExecutor
+def together(count: int, task: Callable[[], T]) -> list[T]:
+    with ThreadPoolExecutor(count) as pool:
+        return list(pool.map(lambda _: task(), range(count)))
 
-    def together(count, task):
-        with ThreadPoolExecutor(count) as pool:
-            return list(pool.map(lambda _: task(), range(count)))
 
+def main(client: Client) -> None:
     run = uuid.uuid4().hex
-    with holding(f"{run}#mail", "host-a") as fence:
-        assert call("GET", f"locks/{run}%23mail").json()["holders"][0]["value"] == "host-a"
-        call("PUT", f"kv/{run}/cursor", "17", **fence)
-    assert not call("PUT", f"kv/{run}/cursor", "18", accept=[412], **fence).ok
+    tokens = []
 
-    together(3, lambda: call("POST", "kv", "paint", prefix=f"{run}/jobs/"))
-    assert all(together(3, lambda: work(f"{run}/jobs/", str.upper)))
-    assert list(next(watch(f"done/{run}/")).values()) == ["PAINT"] * 3
+    def send(lock: copycat.Lock) -> bool:
+        tokens.append(lock.token)
+        return lock.add(f"{run}/sent") % 3 != 0
 
-    def download():
-        with holding(f"{run}-downloads", limit=2):
-            return len(call("GET", f"locks/{run}-downloads").json()["holders"])
+    together(2, lambda: lead(client, f"{run}/mail", "host-a", send))
+    assert len(tokens) == 6 and tokens == sorted(tokens)
+
+    together(3, lambda: client.push(f"{run}/jobs/", "paint"))
+    assert all(together(3, lambda: work(client, f"{run}/jobs/", bytes.upper)))
+    assert [item.value for item in client.list(f"done/{run}/")] == [b"PAINT"] * 3
+
+    def download() -> int:
+        with client.semaphore(f"{run}/downloads", limit=2) as permit:
+            running = permit.add(f"{run}/running")
+            permit.add(f"{run}/running", -1)
+            return running
 
     assert max(together(5, download)) <= 2
 
-    call("PUT", f"kv/{run}/left", "3")
-    together(3, lambda: barrier(f"{run}/left"))
+    client.put(f"{run}/left", "3")
+    together(3, lambda: barrier(client, f"{run}/left"))
 
-    instances = watch(f"{run}/web/")
+    instances, stop = configuration(client, f"{run}/web/"), threading.Event()
     assert next(instances) == {}
-    with registered(f"{run}/web/1", "10.0.0.1:80"):
-        assert next(instances) == {f"{run}/web/1": "10.0.0.1:80"}
+    instance = (client, f"{run}/web/1", "10.0.0.1:80", lambda: not stop.is_set())
+    threading.Thread(target=register, args=instance, daemon=True).start()
+    assert list(next(instances).values()) == [b"10.0.0.1:80"]
+    stop.set()
     assert next(instances) == {}
 
-    assert sum(together(5, lambda: admits(f"{run}/rate", 3, "10m"))) == 3
+    assert sum(together(5, lambda: admits(client, f"{run}/rate", 3, 600))) == 3
 
 
 if __name__ == "__main__":
-    main()
+    with Client() as connected:
+        main(connected)
