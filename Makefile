@@ -31,7 +31,7 @@ DIST = "$${CARGO_TARGET_DIR:-target}/dist/copycat"
 PROGRAM = "$${CARGO_TARGET_DIR:-target}/quick/copycat"
 
 .PHONY: help run test verify build unit simulate seeds cluster browser screenshots cost fuzz clients upgrade campaign long-seeds long-explorer long-cluster long-fuzz long-browser stranger proxies idle site compare curve restart coordinate strain bench tuned dist fix tools
-.PHONY: check prepare style lint audit compat long-soak dist-cluster overheads history mutants etcd-programs
+.PHONY: check prepare style lint audit compat long-soak dist-cluster overheads history mutants etcd-programs client-rates
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 15
@@ -133,7 +133,7 @@ cost: ## what an open dashboard costs its server, and what its first page weighs
 fuzz: build ## all endpoints as /openapi.json has them, and as it has not, on a running cluster
 	@.ci/fuzz $(PROGRAM)
 
-clients: build ## the recipes in Python and TypeScript, generated clients, Terraform
+clients: build ## the Python and TypeScript packages under faults, their recipes, generated clients, Terraform
 	@.ci/clients $(PROGRAM)
 
 upgrade: build ## rolling upgrades from the commits in tests/upgrade, and back, under load
@@ -231,6 +231,17 @@ history: ## memory and disk over ten million overwrites, past reads and long lis
 	@$(CARGO) build --profile dist
 	PYTHONDONTWRITEBYTECODE=1 benches/history.py $(DIST)
 
+client-rates: ## the packages against their bare HTTP libraries, and with a frozen endpoint, as ratios
+	@$(CARGO) build --profile dist
+	work=$$(mktemp -d)
+	trap 'rm -rf "$$work"' EXIT
+	.ci/packages "$$work"
+	python3 -m venv "$$work/venv"
+	"$$work/venv/bin/pip" install --quiet httpx==0.28.1 "$$work"/*.whl
+	tests/clients/typescript/run $(DIST) "$$work"/*.tgz "$$work/node" install
+	PYTHONPATH=tests/clients/scenarios "$$work/venv/bin/python" -B benches/clients.py $(DIST) \
+		--also "node '$$work/node/clients.js'"
+
 bench: ## benchmarks
 	@$(CARGO) bench --profile dist --workspace
 	$(SIMULATE) --ignored --test-threads 1 replay::measure
@@ -238,9 +249,10 @@ bench: ## benchmarks
 tuned: ## the program, built with profile-guided optimisation, into target/tuned; needs rustup's llvm-tools
 	@.ci/tune target/tuned
 
-dist: ## a tarball and a .deb with man pages, completions and a systemd unit, into target/packages
+dist: ## a tarball and a .deb with man pages, completions and a systemd unit, and the wheel and npm tarball, into target/packages
 	@$(CARGO) build --profile dist --locked
 	.ci/dist $(DIST) target/packages
+	.ci/packages target/packages
 
 site: ## the documentation as a site with a search, into target/site; installs mdBook if needed
 	@.ci/site
