@@ -98,10 +98,10 @@ pub(in crate::cli) struct Tuning {
     segment_size: u32,
     /// Size of the history in bytes, which serves past reads, undo and watches. The leader's value
     /// applies to all servers, unless `cluster settings --history-bytes` sets one
-    /// [default: 64 MiB, or a 32nd of the available memory if less]
     #[arg(long, env = "COPYCAT_CHANGES", value_name = "BYTES",
+        default_value_t = copycat::store::CHANGES_BYTES,
         value_parser = clap::value_parser!(u64).range(64 * 1024..))]
-    changes: Option<u64>,
+    changes: u64,
     /// Memory that this process may use, such as 2GiB; the data may take a quarter of the smallest
     /// member's [default: the lowest of the cgroup's limit, the resource limits and the RAM]
     #[arg(long, value_name = "SIZE", value_parser = limits::memory)]
@@ -269,7 +269,7 @@ impl Tuning {
             .apply(self.requests.apply_native(self.tokens.apply(server), buffer))
             .durability(self.durability)
             .segment_size(self.segment_size)
-            .changes(self.changes.unwrap_or(copycat::store::CHANGES_BYTES.min(buffer as u64)))
+            .changes(self.changes)
             .auto_replace(self.auto_replace)
             .trust_copy(self.trust_copy)
             .http_limits(limits);
