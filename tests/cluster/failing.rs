@@ -1,7 +1,7 @@
 //! Disks that fail under a running server.
 
 use crate::disks::put;
-use crate::harness::{Directory, ask, beside, get, is_ready, wait_for};
+use crate::harness::{Directory, ask, beside, get, is_ready, json, wait_for};
 use crate::shape::Shape;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -22,7 +22,10 @@ fn only_voter_outlives_damage_that_it_finds_while_sending() {
     shape.join(2, &[1], "passive");
     wait_for_line(&shape, "cannot be sent what it lacks");
     assert!(get(at, "/v1/kv/key").body == value);
-    put(at, "key", &value);
+    let index = json(&ask(at, "PUT", "/v1/kv/key", &[], &value))["index"].take();
+    // The history keeps the replaced value.
+    let compact = format!(r#"{{"index":{index}}}"#);
+    assert_eq!(ask(at, "POST", "/v1/compact", &[], compact.as_bytes()).status, 200);
     assert!(ask(at, "POST", "/v1/snapshots", &[], b"").status < 300);
     shape.wait_until_ready(2);
     shape.wait_until_caught_up(2);

@@ -5,7 +5,8 @@ const ADVICE: [(&str, &str); 13] = [
     (
         "cannot be sent what it lacks",
         "its memory may have the only good copy, so do not stop it: save the keys by copycat \
-         export; once the damaged value is written again, take a snapshot",
+         export; once the damaged value is written again, drop it from the history by copycat \
+         compact, and take a snapshot",
     ),
     (
         "has diverged",
