@@ -418,9 +418,12 @@ fn responses_count_until_clients_accept_them() {
     slow.send(&request("GET", "/v1/kv/a", &[], b""));
     assert_eq!(slow.head().status, 200);
     assert_eq!(transact(json!({"get": {"key": "b"}})), 200, "it was carried out");
-    let mut lines = Client::connect(&server);
-    lines.send(&request("GET", "/v1/kv", &[("Accept", "application/x-ndjson")], b""));
-    assert!(lines.closed(), "a stream breaks off");
+    // The answer above may still count for a moment, and a list is then refused outright.
+    until("a stream breaks off", || {
+        let mut lines = Client::connect(&server);
+        lines.send(&request("GET", "/v1/kv", &ndjson, b""));
+        lines.closed()
+    });
     drop(slow);
     until("there is room again", || server.get("/v1/kv/a").status == 200);
 }
