@@ -84,7 +84,7 @@ fn check(gauge: Gauge, growth: u64, limit: impl FnOnce() -> Limit) -> Result<(),
 }
 
 /// The weight of each key that a command writes. It is exact for a single command or transaction.
-/// Where a condition depends on earlier commands of a batch, the heavier outcome counts.
+/// If a condition depends on earlier commands of a batch, the heavier outcome counts.
 struct Plan<'a> {
     store: &'a Store,
     index: u64,
