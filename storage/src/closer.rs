@@ -17,9 +17,10 @@ use std::sync::{Arc, LazyLock};
 use std::thread;
 use std::time::Duration;
 
-use rustix::fs::{FallocateFlags, fallocate, fstatvfs};
+use rustix::fs::fstatvfs;
 
 use crate::mapping::Mapping;
+use crate::platform;
 
 /// Maximum number of files that wait. Further ones are closed by their owners.
 const FILES: usize = 32;
@@ -99,12 +100,11 @@ pub(crate) fn free(file: Arc<File>, mut rest: impl FnMut() -> bool) -> io::Resul
     }
     // A crash must not bring the file back with holes in it.
     file.sync_all()?;
-    let hole = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
     for step in 0..metadata.len() / STEP {
         if !may_wait(&file) {
             break;
         }
-        fallocate(&file, hole, step * STEP, STEP)?;
+        platform::punch_hole(&file, step * STEP, STEP)?;
         if !rest() {
             break;
         }

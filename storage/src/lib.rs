@@ -25,6 +25,7 @@ mod log;
 mod mapping;
 mod meta;
 mod names;
+mod platform;
 mod snapshot;
 mod storage;
 

@@ -6,7 +6,9 @@ use std::io;
 use std::ops::Range;
 
 use memmap2::{Advice, Mmap, MmapMut, UncheckedAdvice};
-use rustix::mm::{Advice::LinuxDontNeed, madvise};
+use rustix::mm::madvise;
+
+use crate::platform;
 
 /// The size of a huge page in bytes, which is a multiple of that of all other pages.
 const HUGE: usize = 2 << 20;
@@ -21,7 +23,7 @@ pub(crate) fn discard(bytes: &mut [u8]) {
     if length > 0 {
         // SAFETY: these are whole pages within a slice that nobody else can access. They stay
         // mapped, and any contents are valid bytes. An error leaves them as they are.
-        let _ = unsafe { madvise(aligned.as_mut_ptr().cast(), length, LinuxDontNeed) };
+        let _ = unsafe { madvise(aligned.as_mut_ptr().cast(), length, platform::DISCARD) };
     }
 }
 
@@ -105,7 +107,7 @@ impl Mapping {
     /// Maps all pages, and reads those that the system's cache lacks. Returns false if one cannot
     /// be read, and on systems before Linux 5.14.
     pub(crate) fn populate(&self) -> bool {
-        matches!(self, Mapping::Write(map) if map.advise(Advice::PopulateRead).is_ok())
+        matches!(self, Mapping::Write(map) if platform::populate(map))
     }
 
     /// Returns all bytes for writing, or `None` if the mapping is read-only.
@@ -118,7 +120,7 @@ impl Mapping {
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, target_os = "linux"))]
 mod tests {
     use super::*;
 

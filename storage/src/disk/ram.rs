@@ -5,11 +5,10 @@ use std::fs::File;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use rustix::fs::{FallocateFlags, fallocate};
-
 use super::file::{FileDisk, MappedFile};
 use crate::disk::Disk;
 use crate::mapping::Mapping;
+use crate::platform;
 
 /// Length and handle of each file, by name.
 type Names = BTreeMap<String, (u64, Arc<File>)>;
@@ -43,26 +42,6 @@ impl RamDisk {
     }
 }
 
-/// Creates an empty file that exists only in memory.
-#[cfg(any(target_os = "linux", target_os = "android", target_os = "freebsd"))]
-fn nameless() -> io::Result<File> {
-    use rustix::fs::{MemfdFlags, memfd_create};
-    Ok(File::from(memfd_create("copycat", MemfdFlags::CLOEXEC)?))
-}
-
-/// Creates an empty temporary file and removes its name at once, so that it disappears with its
-/// last user. For systems that have no files in memory.
-#[cfg(not(any(target_os = "linux", target_os = "android", target_os = "freebsd")))]
-fn nameless() -> io::Result<File> {
-    use std::sync::atomic::{AtomicU64, Ordering};
-    static NEXT: AtomicU64 = AtomicU64::new(0);
-    let number = NEXT.fetch_add(1, Ordering::Relaxed);
-    let path = std::env::temp_dir().join(format!("copycat-{}-{number}", std::process::id()));
-    let file = std::fs::OpenOptions::new().read(true).write(true).create_new(true).open(&path)?;
-    std::fs::remove_file(&path)?;
-    Ok(file)
-}
-
 fn missing(name: &str) -> io::Error {
     io::Error::new(io::ErrorKind::NotFound, format!("no file {name}"))
 }
@@ -82,10 +61,10 @@ impl Disk for RamDisk {
         if used(&names).saturating_add(len) > self.capacity {
             return Err(io::Error::from(io::ErrorKind::StorageFull));
         }
-        let file = Arc::new(nameless()?);
+        let file = Arc::new(platform::nameless()?);
         if len > 0 {
             // Allocate real pages, so that no later write runs out of memory.
-            fallocate(&*file, FallocateFlags::empty(), 0, len)?;
+            platform::allocate(&file, len)?;
         }
         let mapping = Mapping::new(&file, true)?;
         names.insert(name.to_owned(), (len, file.clone()));

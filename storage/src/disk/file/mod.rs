@@ -3,17 +3,17 @@
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, BufReader};
 use std::ops::Range;
-use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rustix::fs::{Advice, FallocateFlags, OFlags, fadvise, fallocate, fstatvfs};
+use rustix::fs::{OFlags, fstatvfs};
 use rustix::io::Errno;
 
 use crate::closer;
 use crate::disk::{Disk, DiskFile, Flush};
 use crate::mapping::Mapping;
-use crate::names;
+use crate::{names, platform};
 
 /// Permissions of new files. Only the owner may read them, because they contain keys and values.
 const FILE_MODE: u32 = 0o600;
@@ -155,7 +155,7 @@ impl FileDisk {
                 closer::keep(&file)?;
             }
             if write {
-                fill_holes(&file)?;
+                platform::fill_holes(&file)?;
             }
             Ok(file)
         };
@@ -312,23 +312,14 @@ pub fn create_directory(path: &Path) -> io::Result<()> {
     File::open(parent)?.sync_all()
 }
 
-/// Allocates the holes of a sparse copy. On a full disk, a write to one would end in SIGBUS.
-fn fill_holes(file: &File) -> io::Result<()> {
-    let found = file.metadata()?;
-    if found.blocks() * 512 < found.len() {
-        fallocate(file, FallocateFlags::empty(), 0, found.len())?;
-    }
-    Ok(())
-}
-
 /// Reads a file to its end. If a *mapped* page cannot be read, the system ends the process by a
 /// signal (SIGBUS), without a word about the file. So a bad sector must be found before that.
 fn read_all(file: &File) -> io::Result<()> {
     // Read-ahead would leave large folios in the page cache, and flushing one page would then write
     // two mebibytes.
-    fadvise(file, 0, None, Advice::Random).map_err(io::Error::from)?;
+    platform::read_ahead(file, false)?;
     match io::copy(&mut BufReader::with_capacity(PIECE, file), &mut io::sink()) {
-        Ok(_) => fadvise(file, 0, None, Advice::Normal).map_err(io::Error::from),
+        Ok(_) => platform::read_ahead(file, true),
         Err(error) if error.raw_os_error() == Some(Errno::IO.raw_os_error()) => {
             Err(io::Error::new(io::ErrorKind::InvalidData, error))
         }
@@ -345,15 +336,7 @@ impl Disk for FileDisk {
         let file = new_file().create_new(true).open(&path)?;
         // Never allocate by writing zeros: that leaves large folios in the page cache, and flushing
         // one page then writes a mebibyte.
-        let made = fallocate(&file, FallocateFlags::empty(), 0, len)
-            .map_err(|error| match error {
-                Errno::OPNOTSUPP => io::Error::new(
-                    io::ErrorKind::Unsupported,
-                    "this file system cannot allocate blocks ahead of use (fallocate): choose ext4 \
-                     or XFS",
-                ),
-                error => io::Error::from(error),
-            })
+        let made = platform::allocate(&file, len)
             .and_then(|()| closer::keep(&file))
             .and_then(|()| Mapping::new(&file, true));
         match made {
@@ -372,9 +355,9 @@ impl Disk for FileDisk {
         // After a failed flush the page cache holds bytes that are marked clean but are not on the
         // disk. Write out the dirty pages, then drop the cache, so that the disk itself is read.
         if writable {
-            file.sync_data()?;
+            platform::flush(&file)?;
         }
-        fadvise(&file, 0, None, Advice::DontNeed).map_err(io::Error::from)?;
+        platform::drop_cache(&file)?;
         read_all(&file)?;
         let mapping = Mapping::new(&file, writable)?;
         Ok(MappedFile::new(Arc::new(file), mapping))
@@ -386,7 +369,7 @@ impl Disk for FileDisk {
             return self.open(name);
         }
         let file = self.open_file(name, true)?;
-        file.sync_data()?;
+        platform::flush(&file)?;
         let mapping = Mapping::new(&file, true)?;
         // This copies no bytes, but only a read tells the cause of a failure.
         if !mapping.populate() {
@@ -529,8 +512,6 @@ impl DiskFile for MappedFile {
     }
 
     fn flusher(&self, _range: Range<u64>) -> FileFlush {
-        // One fdatasync writes every dirty page of the file, including those dirtied through the
-        // mapping. It costs as much as one msync, however many ranges are dirty.
         FileFlush { file: Arc::clone(&self.file) }
     }
 }
@@ -543,7 +524,7 @@ pub struct FileFlush {
 
 impl Flush for FileFlush {
     fn run(&self) -> io::Result<()> {
-        self.file.sync_data()
+        platform::flush(&self.file)
     }
 }
 

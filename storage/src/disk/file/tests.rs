@@ -1,6 +1,7 @@
 //! Appends and reads on a real file system.
 
 use super::*;
+use std::os::unix::fs::MetadataExt;
 
 /// Returns the number of bytes that this thread has made the disk write, if the system counts.
 fn dirtied() -> Option<u64> {
