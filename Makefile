@@ -31,7 +31,7 @@ DIST = "$${CARGO_TARGET_DIR:-target}/dist/copycat"
 PROGRAM = "$${CARGO_TARGET_DIR:-target}/quick/copycat"
 
 .PHONY: help run test verify build unit simulate seeds cluster browser screenshots cost fuzz clients upgrade campaign long-seeds long-explorer long-cluster long-fuzz long-browser stranger proxies idle site compare curve restart coordinate strain bench tuned dist fix tools
-.PHONY: check prepare style lint audit compat long-soak dist-cluster overheads history mutants etcd-programs client-rates
+.PHONY: check prepare style lint audit compat long-soak dist-cluster overheads history mutants etcd-programs client-rates macos
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 15
@@ -84,6 +84,9 @@ verify: style ## style, and docs, dependencies, imports in circles; writes nothi
 	else
 		.ci/skip "verify: cargo-deny is not installed (make tools)"
 	fi
+
+macos: ## type-checks the library and the program for macOS; needs that Rust target, or micromamba
+	@.ci/macos
 
 audit: ## the dependencies against RustSec's advisories; needs cargo-deny and the internet
 	@.ci/install cargo-deny

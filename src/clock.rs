@@ -21,10 +21,6 @@ pub(crate) fn wall_ms() -> u64 {
 /// Returns the time of the monotonic clock.
 #[must_use]
 pub(crate) fn monotonic() -> Duration {
-    #[cfg(any(target_os = "linux", target_os = "android"))]
-    let id = rustix::time::ClockId::Boottime;
-    #[cfg(not(any(target_os = "linux", target_os = "android")))]
-    let id = rustix::time::ClockId::Monotonic;
-    let t = rustix::time::clock_gettime(id);
+    let t = rustix::time::clock_gettime(crate::platform::CLOCK);
     Duration::new(u64::try_from(t.tv_sec).unwrap_or(0), u32::try_from(t.tv_nsec).unwrap_or(0))
 }

@@ -57,6 +57,7 @@ mod calls;
 pub mod client;
 mod clock;
 mod compat;
+mod platform;
 pub mod prelude;
 mod secret;
 pub mod server;

@@ -4,7 +4,7 @@
 //! it for minutes. And Linux undoes a purge within minutes: it makes a huge page of each 2 MiB in
 //! which a single page is left (`khugepaged`).
 
-use rustix::thread::{disable_transparent_huge_pages, transparent_huge_pages_are_disabled};
+use super::platform;
 use std::hint::black_box;
 use std::thread;
 use std::time::Duration;
@@ -17,27 +17,20 @@ const BLOCK: usize = 1 << 20;
 /// The bytes that are not worth doing without huge pages.
 const LITTLE: usize = 64 << 20;
 
-/// Returns the bytes of resident memory that belong to no file.
-fn anonymous() -> Option<usize> {
-    let text = std::fs::read_to_string("/proc/self/statm").ok()?;
-    let pages = |field| text.split(' ').nth(field)?.parse::<usize>().ok();
-    Some(pages(1)?.saturating_sub(pages(2)?) * rustix::param::page_size())
-}
-
 fn has_shrunk(bytes: usize, peak: usize) -> bool {
     peak - bytes > LITTLE.max(peak / 2)
 }
 
 fn run() {
     // An operator may have switched them off for good.
-    let has_huge_pages = transparent_huge_pages_are_disabled() == Ok(false);
+    let has_huge_pages = platform::has_huge_pages();
     let mut peak = 0;
     loop {
         thread::sleep(PAUSE);
-        if has_huge_pages && let Some(bytes) = anonymous() {
+        if has_huge_pages && let Some(bytes) = platform::anonymous_memory() {
             peak = peak.max(bytes);
             // The huge pages that exist stay.
-            let _ = disable_transparent_huge_pages(has_shrunk(bytes, peak));
+            platform::forbid_huge_pages(has_shrunk(bytes, peak));
         }
         drop(black_box(Vec::<u8>::with_capacity(BLOCK)));
     }

@@ -6,6 +6,7 @@ mod config;
 mod http;
 mod input;
 mod output;
+mod platform;
 mod reload;
 mod service;
 mod signals;

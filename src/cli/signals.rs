@@ -1,7 +1,7 @@
 //! Handling of signals such as Ctrl-C and SIGTERM.
 
 use super::output::out;
-use super::{Failure, service};
+use super::{Failure, platform, service};
 use copycat::server::Stopper;
 pub(super) use signal_hook::consts::{SIGCHLD, SIGHUP, SIGINT, SIGTERM};
 use signal_hook::flag::register_conditional_shutdown;
@@ -19,7 +19,7 @@ pub(super) struct Hangups {
 impl Hangups {
     /// Keeps hangups from ending the process, until [`serve`] handles them.
     pub(super) fn defer() -> Result<Self, Failure> {
-        let belongs_to_terminal = out::is_on_terminal() && !ignores_hangup();
+        let belongs_to_terminal = out::is_on_terminal() && !platform::ignores(SIGHUP);
         let is_starting = Arc::new(AtomicBool::new(true));
         // The first process of a container gets only the signals that it handles.
         for signal in [SIGINT, SIGTERM].into_iter().filter(|_| std::process::id() == 1) {
@@ -75,11 +75,8 @@ pub(super) fn on_each(
     Ok(())
 }
 
-/// Returns whether this process was started with hangups ignored, as by `nohup`. Returns false if
-/// the system does not tell.
-pub(super) fn ignores_hangup() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok())
-        .is_some_and(|mask| mask & 1 << (SIGHUP - 1) != 0)
+/// Returns those of the signals that this process does not ignore, as it does SIGHUP under `nohup`.
+/// A child inherits an ignored signal only if its parent installs no handler for it.
+pub(super) fn heeded(which: &[i32]) -> Vec<i32> {
+    which.iter().copied().filter(|&signal| !platform::ignores(signal)).collect()
 }

@@ -27,7 +27,7 @@ fn connection(stream: Socket, remote: SocketAddr) -> Connection {
 
 fn to_peer(stream: TcpStream) -> Socket {
     // A sandbox may lack this option. The connection is only slower then.
-    let _ = socket2::SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT);
+    let _ = crate::platform::limit_unsent(&stream, UNSENT);
     Socket::new(stream)
 }
 
@@ -58,7 +58,7 @@ impl Listener for Bound {
     }
 }
 
-#[cfg(test)]
+#[cfg(all(test, target_os = "linux"))]
 mod tests {
     use super::*;
 

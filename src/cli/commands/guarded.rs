@@ -2,9 +2,9 @@
 //! command killed if the supervisor dies, because nobody else would end it then. Only a process
 //! itself can request this, so an intermediate step is needed.
 
-use crate::cli::Failure;
+use crate::cli::{Failure, platform};
 use clap::Args;
-use rustix::process::Pid;
+use rustix::process::{Pid, getppid};
 use std::ffi::OsString;
 use std::io::{self, ErrorKind};
 use std::os::unix::process::CommandExt;
@@ -19,23 +19,13 @@ pub(in crate::cli) struct Guarded {
     command: Vec<OsString>,
 }
 
-/// Returns a command that runs this very program, even if its file was replaced in the meantime.
-pub(in crate::cli) fn own_program() -> io::Result<Command> {
-    if cfg!(target_os = "linux") {
-        let mut own = Command::new("/proc/self/exe");
-        own.arg0("copycat");
-        return Ok(own);
-    }
-    std::env::current_exe().map(Command::new)
-}
-
 /// Returns what to start so that `command` runs guarded, if the system supports that.
 ///
 /// It must be started by the main thread: the system watches for the end of the thread that started
 /// it.
 pub(in crate::cli) fn command(command: &[OsString]) -> Command {
-    if cfg!(target_os = "linux")
-        && let Ok(mut guarded) = own_program()
+    if platform::TRACKS_ORPHANS
+        && let Ok(mut guarded) = platform::own_program()
     {
         guarded.args(["guarded", "--parent", &std::process::id().to_string(), "--"]);
         guarded.args(command);
@@ -59,18 +49,12 @@ pub(in crate::cli) fn cannot_run(command: &[OsString], e: &io::Error) -> Failure
 impl Guarded {
     /// Replaces this process with the command. Returns only if the command cannot be run.
     pub(in crate::cli) fn run(self) -> Failure {
-        #[cfg(target_os = "linux")]
-        {
-            use rustix::process::{Signal, getppid, set_parent_process_death_signal};
-            if let Err(e) = set_parent_process_death_signal(Some(Signal::KILL)) {
-                return Failure::with_code(
-                    format!("cannot watch for the end of the parent process: {e}"),
-                    126,
-                );
-            }
-            if getppid() != Pid::from_raw(self.parent) {
-                return Failure::with_code("its parent has gone", 126);
-            }
+        if let Err(e) = platform::die_with_parent() {
+            let text = format!("cannot watch for the end of the parent process: {e}");
+            return Failure::with_code(text, 126);
+        }
+        if getppid() != Pid::from_raw(self.parent) {
+            return Failure::with_code("its parent has gone", 126);
         }
         let mut command = Command::new(self.command.first().cloned().unwrap_or_default());
         let e = command.args(self.command.get(1..).unwrap_or_default()).exec();

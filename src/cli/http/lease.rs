@@ -48,11 +48,7 @@ pub(in crate::cli) enum Polled {
 /// Returns the time of a clock that also runs while the machine sleeps, if there is one. Sessions
 /// may end during that time.
 pub(in crate::cli) fn now() -> Duration {
-    #[cfg(any(target_os = "linux", target_os = "android"))]
-    let id = rustix::time::ClockId::Boottime;
-    #[cfg(not(any(target_os = "linux", target_os = "android")))]
-    let id = rustix::time::ClockId::Monotonic;
-    let t = rustix::time::clock_gettime(id);
+    let t = rustix::time::clock_gettime(crate::cli::platform::CLOCK);
     Duration::new(u64::try_from(t.tv_sec).unwrap_or(0), u32::try_from(t.tv_nsec).unwrap_or(0))
 }
 

@@ -1,9 +1,8 @@
 //! The identity of the page cache that holds the unflushed writes of a directory. It changes when
 //! the machine restarts, and when the file system is mounted anew.
 
+use crate::platform;
 use copycat_storage::Meta;
-use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 #[derive(Clone, Copy, Debug)]
@@ -14,21 +13,10 @@ pub(in crate::server) struct Cache {
     pub(in crate::server) mount: u64,
 }
 
-/// Returns a number that ext4 and XFS get when they are read from their device. The id of the mount
-/// point would also change with each start of a container, which loses nothing.
-fn mount(directory: &Path) -> Option<u64> {
-    let device = fs::metadata(directory).ok()?.dev();
-    let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
-    let link = fs::read_link(format!("/sys/dev/block/{major}:{minor}")).ok()?;
-    let of = |kind| Some(fs::metadata(Path::new(kind).join(link.file_name()?)).ok()?.ino());
-    of("/sys/fs/ext4").or_else(|| of("/sys/fs/xfs"))
-}
-
 impl Cache {
     pub(in crate::server) fn of(directory: Option<&Path>) -> Self {
-        let id = fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
-        let boot = u128::from_str_radix(&id.trim().replace('-', ""), 16).unwrap_or(0);
-        Self { boot, mount: directory.and_then(mount).unwrap_or(0) }
+        let mount = directory.and_then(platform::mount).unwrap_or(0);
+        Self { boot: platform::boot().unwrap_or(0), mount }
     }
 
     /// Returns whether a record names this cache. Earlier releases recorded only the boot, and some

@@ -1,24 +1,13 @@
 //! Figures that the system has about this process, as Linux tells them in `/proc`.
 
-use crate::clock;
+use crate::{clock, platform};
 use copycat_http::Process;
 use rustix::process::{Resource, getrlimit};
-use std::fs;
 use std::sync::OnceLock;
 use std::time::{Duration, SystemTime};
 
 /// The start time is calculated once, because it would differ a little each time.
 static STARTED: OnceLock<SystemTime> = OnceLock::new();
-
-/// Returns the number of open descriptors. Linux 6.2 and later have it as the size of the
-/// directory; before that, its entries are counted.
-fn descriptors() -> Option<u64> {
-    const OPEN: &str = "/proc/self/fd";
-    match fs::metadata(OPEN).ok()?.len() {
-        0 => Some(fs::read_dir(OPEN).ok()?.count() as u64),
-        open => Some(open),
-    }
-}
 
 /// Returns the figures of a line of `/proc/PID/stat`, with `tick` ticks a second and pages of
 /// `page` bytes. The start time is that since the system's start.
@@ -39,7 +28,7 @@ fn parse(stat: &str, tick: u64, page: u64) -> Option<(Process, Duration)> {
 /// Returns the figures of this process.
 pub(super) fn process() -> Process {
     let (tick, page) = (rustix::param::clock_ticks_per_second(), rustix::param::page_size());
-    let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
+    let stat = platform::process_stat();
     let Some((process, started)) = parse(&stat, tick, page as u64) else {
         return Process::default();
     };
@@ -47,7 +36,7 @@ pub(super) fn process() -> Process {
     let started =
         STARTED.get_or_init(|| SystemTime::now().checked_sub(age).unwrap_or(SystemTime::now()));
     let most = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
-    let descriptors = descriptors().map(|open| [open, most]);
+    let descriptors = platform::descriptors().map(|open| [open, most]);
     Process { started: Some(*started), descriptors, ..process }
 }
 

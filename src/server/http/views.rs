@@ -11,9 +11,6 @@ use copycat_http::{
     SettingsView, SnapshotView, Told,
 };
 use copycat_storage::Entry;
-use std::fs::File;
-use std::os::unix::fs::FileExt;
-use std::sync::OnceLock;
 use std::time::Duration;
 
 pub(super) fn cluster(view: &View) -> ClusterView {
@@ -121,7 +118,7 @@ pub(super) fn server(view: &View, started: Duration) -> ServerView {
             bytes: view.log_bytes,
             live: view.live,
         },
-        memory_bytes: memory(),
+        memory_bytes: crate::platform::resident_memory(),
     }
 }
 
@@ -194,17 +191,4 @@ pub(super) fn segment(segment: &Segment) -> SegmentView {
         generation: u64::from(info.version),
         pinned_by: *pinned_by,
     }
-}
-
-/// Returns the resident memory in bytes.
-fn memory() -> Option<u64> {
-    // It stays open: each member asks for this once a second.
-    static STATM: OnceLock<File> = OnceLock::new();
-    if STATM.get().is_none() {
-        let _ = STATM.set(File::open("/proc/self/statm").ok()?);
-    }
-    let mut statm = [b' '; 64];
-    STATM.get()?.read_at(&mut statm, 0).ok()?;
-    let pages: u64 = str::from_utf8(&statm).ok()?.split_whitespace().nth(1)?.parse().ok()?;
-    Some(pages * rustix::param::page_size() as u64)
 }

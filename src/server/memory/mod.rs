@@ -2,9 +2,9 @@
 
 mod cgroup;
 
+use crate::platform;
 use cgroup::Cgroups;
 use rustix::process::{Resource, getrlimit};
-use std::fs::read_to_string;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -21,9 +21,8 @@ fn ram(meminfo: &str) -> Option<u64> {
 #[doc(hidden)]
 pub fn process_memory() -> Option<u64> {
     static SYSTEM: LazyLock<(Option<u64>, Cgroups)> = LazyLock::new(|| {
-        let [meminfo, groups, mounts] = ["meminfo", "self/cgroup", "self/mountinfo"]
-            .map(|name| read_to_string(format!("/proc/{name}")).unwrap_or_default());
-        (ram(&meminfo), Cgroups::find(&groups, &mounts))
+        let [meminfo, groups, mounts] = platform::memory_files();
+        (ram(&meminfo).or_else(platform::ram), Cgroups::find(&groups, &mounts))
     });
     let (ram, cgroups) = &*SYSTEM;
     // Mapped logs and snapshots, stacks and the allocator's reservations take address space too.

@@ -1,7 +1,8 @@
 //! This machine: its disk and its limits.
 
 use super::{Finding, notes};
-use rustix::fs::{StatFs, statfs, statvfs};
+use crate::cli::platform;
+use rustix::fs::statvfs;
 use rustix::process::{Resource, getrlimit};
 use std::fs::File;
 use std::io::{self, Seek, Write};
@@ -40,9 +41,7 @@ pub(super) fn findings(data: Option<&Path>) -> Machine {
     }
     // Before its first start, a server has no directory yet.
     let directory = data.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("."));
-    if let Ok(kind) = statfs(directory) {
-        findings.extend(file_system(directory, &kind));
-    }
+    findings.extend(file_system(directory));
     if let Ok(space) = statvfs(directory) {
         findings.push(room(
             directory,
@@ -72,12 +71,10 @@ fn files(most: Option<u64>) -> Finding {
 }
 
 /// Returns a finding about a file system that does not keep data as a local disk does.
-fn file_system(directory: &Path, found: &StatFs) -> Option<Finding> {
+fn file_system(directory: &Path) -> Option<Finding> {
     let place = directory.display();
     // The numbers of statfs(2).
-    // Its type differs between systems.
-    #[allow(clippy::unnecessary_cast, clippy::cast_possible_truncation, clippy::cast_sign_loss)]
-    let (what, remedy) = match found.f_type as u32 {
+    let (what, remedy) = match platform::file_system(directory)? {
         0x0102_1994 | 0x8584_58f6 => {
             let text = format!("{place} is in memory: nothing there survives a restart");
             return Some(Finding::fault("disk", text, "use a directory on a disk"));
@@ -103,22 +100,9 @@ fn room(directory: &Path, free: u64, all: u64) -> Finding {
     Finding::ok("disk", text)
 }
 
-/// Opens a file without a name, which leaves no trace. A data directory must have no foreign files.
-#[cfg(target_os = "linux")]
-fn unnamed(directory: &Path) -> io::Result<File> {
-    use rustix::fs::{CWD, Mode, OFlags, openat};
-    let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
-    Ok(openat(CWD, directory, flags, Mode::RUSR | Mode::WUSR)?.into())
-}
-
-#[cfg(not(target_os = "linux"))]
-fn unnamed(_: &Path) -> io::Result<File> {
-    Err(io::Error::other("this system has no unnamed files: its speed is not measured"))
-}
-
 /// Returns how long small flushes take, in rising order.
 fn flushes(directory: &Path) -> io::Result<Vec<Duration>> {
-    let (mut file, begun, mut times) = (unnamed(directory)?, Instant::now(), Vec::new());
+    let (mut file, begun, mut times) = (platform::unnamed(directory)?, Instant::now(), Vec::new());
     // As the log does, which is written into space that is there already.
     file.write_all(&vec![0; FLUSHED * 16])?;
     file.sync_all()?;

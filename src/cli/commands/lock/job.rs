@@ -3,9 +3,9 @@
 
 use super::Happening;
 use super::control::{Said, Told, send_stdin};
-use super::processes::{adopt_orphans, kill_all};
+use super::processes::kill_all;
 use super::timing::Timing;
-use crate::cli::commands::guarded;
+use crate::cli::platform::{adopt_orphans, own_program};
 use crate::cli::{Failure, signals};
 use rustix::process::getpgrp;
 use std::ffi::OsString;
@@ -52,7 +52,7 @@ impl Job {
         control.set_write_timeout(Some(TELLING)).map_err(Failure::new)?;
         let stdin = std::io::stdin();
         send_stdin(&control, stdin.as_fd()).map_err(Failure::new)?;
-        let mut supervisor = guarded::own_program().map_err(Failure::new)?;
+        let mut supervisor = own_program().map_err(Failure::new)?;
         supervisor.args(["lock-supervise", "--ttl", &ttl.as_millis().to_string()]);
         supervisor.args(["--until", &until.as_millis().to_string()]);
         if !leads {

@@ -126,10 +126,7 @@ impl Task {
         }
         let (teller, happenings) = channel();
         let to_main = teller.clone();
-        let mut heeded = vec![signals::SIGTERM, signals::SIGINT];
-        if !signals::ignores_hangup() {
-            heeded.push(signals::SIGHUP);
-        }
+        let heeded = signals::heeded(&[signals::SIGTERM, signals::SIGINT, signals::SIGHUP]);
         signals::on_each(&heeded, move |signal| {
             let _ = to_main.send(Happening::Signal(signal));
         })?;

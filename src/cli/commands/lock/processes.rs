@@ -1,10 +1,11 @@
 //! All processes that a process has started, and the means to end them.
 //!
-//! On Linux, a process that calls [`adopt_orphans`] becomes the parent of every process below it
+//! On Linux, a process that calls `adopt_orphans` becomes the parent of every process below it
 //! that loses its own parent. Everything that it ever started stays below it until it is reaped,
 //! whatever sessions and groups were created. On other systems, only a process group can be found
 //! again.
 
+use crate::cli::platform;
 use rustix::io::Errno;
 use rustix::process::{
     Pid, Signal, WaitOptions, WaitStatus, getpid, kill_process, kill_process_group, wait,
@@ -16,38 +17,17 @@ use std::time::Duration;
 /// The first and the longest pause between two attempts to kill what is left.
 const LOOKS: (Duration, Duration) = (Duration::from_millis(2), Duration::from_millis(100));
 
-/// Makes orphans below this process its children from now on, if the system supports that.
-pub(super) fn adopt_orphans() -> std::io::Result<()> {
-    #[cfg(target_os = "linux")]
-    rustix::process::set_child_subreaper(Some(getpid()))?;
-    Ok(())
-}
-
 /// A process below this one.
 struct Below {
     pid: Pid,
     group: i32,
 }
 
-/// Parses the parent and the group from the `stat` file of a process. The name before them may
-/// contain anything, and ends with the last parenthesis.
-fn parent_and_group(stat: &str) -> Option<(i32, i32)> {
-    let (_, rest) = stat.rsplit_once(')')?;
-    let mut fields = rest.split_whitespace().skip(1);
-    Some((fields.next()?.parse().ok()?, fields.next()?.parse().ok()?))
-}
-
 /// Returns all processes below this one, or none if the system does not list them.
 fn below() -> Vec<Below> {
     let mut children: BTreeMap<i32, Vec<(i32, i32)>> = BTreeMap::new();
-    for entry in std::fs::read_dir("/proc").into_iter().flatten().flatten() {
-        let Some(pid) = entry.file_name().to_str().and_then(|name| name.parse::<i32>().ok()) else {
-            continue;
-        };
-        let stat = std::fs::read(entry.path().join("stat")).unwrap_or_default();
-        if let Some((parent, group)) = parent_and_group(&String::from_utf8_lossy(&stat)) {
-            children.entry(parent).or_default().push((pid, group));
-        }
+    for [pid, parent, group] in platform::processes() {
+        children.entry(parent).or_default().push((pid, group));
     }
     let mut found = Vec::new();
     let mut next = vec![getpid().as_raw_nonzero().get()];
@@ -93,18 +73,5 @@ pub(super) fn kill_all(group: Option<Pid>) {
         signal_all(group, Signal::KILL);
         thread::sleep(pause);
         pause = (pause * 2).min(LOOKS.1);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn process_name_may_contain_parentheses_and_blanks() {
-        assert_eq!(parent_and_group("12 (sh) S 4 5 6 0"), Some((4, 5)));
-        assert_eq!(parent_and_group("12 (a) R 1 2 (b) S 4 5 6 0"), Some((4, 5)));
-        assert_eq!(parent_and_group("12 (sh"), None);
-        assert_eq!(parent_and_group("12 (sh) S x"), None);
     }
 }

@@ -7,11 +7,12 @@
 
 use super::control::{Said, Told, receive_stdin};
 use super::job::code;
-use super::processes::{adopt_orphans, reap, signal_all};
+use super::processes::{reap, signal_all};
 use super::timing::Timing;
 use crate::cli::commands::guarded;
 use crate::cli::http::lease;
 use crate::cli::output::out;
+use crate::cli::platform::{TRACKS_ORPHANS, adopt_orphans};
 use crate::cli::{Failure, signals};
 use clap::Args;
 use rustix::process::{Pid, Signal, WaitStatus};
@@ -207,21 +208,17 @@ impl Supervisor {
 
     /// Returns the job's group, as long as its number cannot have been reused.
     fn group(&self) -> Option<Pid> {
-        Some(self.job)
-            .filter(|_| self.leads && (self.ended.is_none() || cfg!(not(target_os = "linux"))))
+        Some(self.job).filter(|_| self.leads && (self.ended.is_none() || !TRACKS_ORPHANS))
     }
 
     /// Returns whether the job's group still exists, on systems that cannot adopt orphans. There,
     /// the group is all that is known of them.
     fn has_group(&self) -> bool {
-        let group = self.group().filter(|_| cfg!(not(target_os = "linux")));
+        let group = self.group().filter(|_| !TRACKS_ORPHANS);
         group.is_some_and(|group| rustix::process::test_kill_process_group(group).is_ok())
     }
 
     fn signal(&self, signal: Signal) {
-        if cfg!(not(target_os = "linux")) && !self.leads && self.ended.is_none() {
-            let _ = rustix::process::kill_process(self.job, signal);
-        }
         signal_all(self.group(), signal);
     }
 }

@@ -2,9 +2,8 @@
 
 mod complete;
 
-use super::guarded;
 use crate::cli::output::out;
-use crate::cli::{Endpoints, Failure, config, input, signals};
+use crate::cli::{Endpoints, Failure, config, input, platform, signals};
 use clap::Args;
 pub(in crate::cli) use complete::Completion;
 use rustyline::error::ReadlineError;
@@ -79,7 +78,7 @@ impl Shell {
             }
             Line::Run(words) => words,
         };
-        let ran = guarded::own_program().and_then(|mut own| {
+        let ran = platform::own_program().and_then(|mut own| {
             // The rest of a script is not the value of a `put`.
             if !out::is_interactive() {
                 own.stdin(input::closed()?);
