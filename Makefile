@@ -47,7 +47,7 @@ check: ## for the inner loop: format, lints, and the tests without processes or 
 	@.ci/stages check
 
 prepare: ## installs the tools that the tests use, where it can
-	@.ci/install curl jq ip nft mkfs.ext4 etcd etcdctl chromium terraform cargo-deny shellcheck ruff mypy biome tsc
+	@.ci/install curl jq openssl strace ip nft mkfs.ext4 etcd etcdctl chromium terraform cargo-deny shellcheck ruff mypy biome tsc
 
 style: ## rustfmt and Clippy
 	@$(CARGO) fmt --all -- --check
@@ -120,7 +120,7 @@ mutants: ## one-line slips that unit tests and scripts miss; hours, needs cargo-
 	CARGO_PROFILE_TEST_DEBUG=0 PROPTEST_CASES=8 $(CARGO) mutants --workspace --config .ci/mutants.toml --output target $(MUTANTS)
 
 cluster: build ## real processes: kills, pauses, cut connections, members that come and go
-	@.ci/install curl jq ip nft mkfs.ext4 etcd etcdctl
+	@.ci/install curl jq openssl strace ip nft mkfs.ext4 etcd etcdctl
 	$(CLUSTER)
 
 browser: build ## the dashboard in Chromium, against real processes; needs Node, installs Chromium where it may
@@ -162,11 +162,11 @@ long-explorer: ## an hour of the explorer
 	@COPYCAT_TEST_LONG=1 $(SIMULATE) explorer::no_order
 
 long-cluster: build ## real processes: more rounds, more clients, every damaged directory
-	@.ci/install curl jq ip nft mkfs.ext4 etcd etcdctl
+	@.ci/install curl jq openssl strace ip nft mkfs.ext4 etcd etcdctl
 	COPYCAT_TEST_LONG=1 $(CLUSTER) --skip upgrade:: --skip fuzz::
 
 dist-cluster: ## `cluster` with the program of the packages, and with more threads
-	@.ci/install curl jq ip nft mkfs.ext4 etcd etcdctl
+	@.ci/install curl jq openssl strace ip nft mkfs.ext4 etcd etcdctl
 	$(CARGO) build --profile dist
 	COPYCAT_TEST_PROGRAM=$$(realpath $(DIST)) ASYNC_STD_THREAD_COUNT=3 $(CLUSTER)
 
