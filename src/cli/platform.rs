@@ -31,6 +31,8 @@ mod linux {
     use rustix::process::{Signal, getpid, set_child_subreaper, set_parent_process_death_signal};
     use std::fs::{self, File};
     use std::io;
+    use std::os::linux::net::SocketAddrExt;
+    use std::os::unix::net::SocketAddr;
     use std::os::unix::process::CommandExt;
     use std::path::Path;
     use std::process::Command;
@@ -40,6 +42,11 @@ mod linux {
         let mut own = Command::new("/proc/self/exe");
         own.arg0("copycat");
         Ok(own)
+    }
+
+    /// Returns the address of a socket in the abstract namespace.
+    pub(crate) fn abstract_socket(name: &[u8]) -> io::Result<SocketAddr> {
+        SocketAddr::from_abstract_name(name)
     }
 
     /// Makes orphans below this process its children.
@@ -118,6 +125,7 @@ mod linux {
 mod portable {
     use std::fs::File;
     use std::io;
+    use std::os::unix::net::SocketAddr;
     use std::path::Path;
     use std::process::{Command, Stdio};
 
@@ -154,6 +162,10 @@ mod portable {
 
     pub(crate) fn has_huge_pages() -> bool {
         false
+    }
+
+    pub(crate) fn abstract_socket(_: &[u8]) -> io::Result<SocketAddr> {
+        Err(io::ErrorKind::Unsupported.into())
     }
 
     pub(crate) fn forbid_huge_pages(_: bool) {}

@@ -5,7 +5,10 @@ use super::Failure;
 use copycat::Role;
 use copycat::server::{Probe, Server};
 use copycat::store::Store;
-use sd_notify::{NotifyState, notify, watchdog_enabled};
+use sd_notify::{NotifyState, watchdog_enabled};
+use std::ffi::OsStr;
+use std::io;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -67,6 +70,21 @@ pub(super) fn finish(result: Result<(), Failure>) -> Result<(), Failure> {
 /// Tells the manager that this process is about to end.
 pub(super) fn stopping() {
     tell(&[NotifyState::Stopping]);
+}
+
+/// Returns the address of the manager. `@` stands for the abstract namespace, which the function
+/// `sd_notify::notify` takes for a path.
+fn address(name: &OsStr) -> io::Result<SocketAddr> {
+    match name.as_encoded_bytes().strip_prefix(b"@") {
+        Some(name) => super::platform::abstract_socket(name),
+        None => SocketAddr::from_pathname(name),
+    }
+}
+
+fn notify(state: &[NotifyState<'_>]) -> io::Result<()> {
+    let Some(name) = std::env::var_os("NOTIFY_SOCKET") else { return Ok(()) };
+    let message: String = state.iter().map(|line| line.to_string() + "\n").collect();
+    UnixDatagram::unbound()?.send_to_addr(message.as_bytes(), &address(&name)?).map(drop)
 }
 
 fn tell(state: &[NotifyState<'_>]) {

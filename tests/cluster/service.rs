@@ -136,3 +136,21 @@ fn config_check_refuses_the_addresses_that_a_start_refuses() {
         assert!(said.status.code() == Some(2) && said.err.contains(why), "{}", said.err);
     }
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn service_manager_is_told_at_an_abstract_socket() {
+    use std::os::linux::net::SocketAddrExt;
+    let (_turn, directory, port) = (beside(), Directory::new(), free_ports(2));
+    let name = format!("@copycat-test-{port}");
+    let address = std::os::unix::net::SocketAddr::from_abstract_name(&name[1..]).unwrap();
+    let socket = UnixDatagram::bind_addr(&address).unwrap();
+    socket.set_nonblocking(true).unwrap();
+    let (http, peer) = (local(port), local(port + 1));
+    let words = server_arguments(1, &directory.join("data"), http, peer, &format!("1={peer}"));
+    let _server = Program::start(BINARY, &words, &[("NOTIFY_SOCKET", &name)]);
+    wait_for("READY=1", || {
+        let mut message = [0; 1024];
+        socket.recv(&mut message).ok().filter(|_| message.starts_with(b"READY=1\n"))
+    });
+}
