@@ -13,15 +13,18 @@ import sys
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.error import HTTPError
 from urllib.parse import parse_qs, urlsplit
-from urllib.request import urlopen
+from urllib.request import ProxyHandler, build_opener
 
-SERVER = os.environ.get("COPYCAT", "http://127.0.0.1:8700")
+SERVER = os.environ.get("COPYCAT", "http://127.0.0.1:8700").rstrip("/")
+# A state holds secrets, so it never goes to the proxy that the environment names.
+DIRECT = build_opener(ProxyHandler({}))
+NO_ID = b"""the unlock names no lock: run curl -X UNLOCK ADDRESS -d '{"ID":"LOCK_ID"}'"""
 
 
 def transact(condition, then, otherwise=()):
     """Returns whether the condition held, and the value that the first operation has read."""
     body = json.dumps({"if": condition, "then": then, "else": otherwise}).encode()
-    with urlopen(f"{SERVER}/v1/transactions", body, timeout=15) as answer:
+    with DIRECT.open(f"{SERVER}/v1/transactions", body, timeout=15) as answer:
         done = json.load(answer)
     first = done["results"][0] if done["results"] else {}
     return done["succeeded"], (first.get("get", {}).get("item") or {}).get("value", "")
@@ -39,8 +42,11 @@ def serve(method, url, body):
         condition = {"any": [free, ours]}
         then = [{"put": ours}, {"put": {**info, "value": body.decode()}}]
     elif method == "UNLOCK":
-        # `terraform force-unlock` may send no body.
-        ours = {**lock, "value": json.loads(body)["ID"]} if body else {**lock, "exists": True}
+        # `terraform force-unlock` omits its ID, and so could break the lock of a running apply.
+        if not body:
+            print(NO_ID.decode(), file=sys.stderr)
+            return 400, NO_ID
+        ours = {**lock, "value": json.loads(body)["ID"]}
         condition, then = {"any": [free, ours]}, [{"delete": lock}, {"delete": info}]
     else:
         named = parse_qs(url.query).get("ID")
@@ -65,6 +71,8 @@ class Handler(BaseHTTPRequestHandler):
             status = 502
             body = error.read() if isinstance(error, HTTPError) else str(error).encode()
             self.log_error("%s", body.decode())
+        except (ValueError, KeyError, TypeError) as error:
+            status, body = 400, f"expected JSON with an ID: {error!r}".encode()
         self.send_response(status)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
