@@ -38,7 +38,6 @@ impl StoreKeys {
         // Permits are always shared.
         let mode = if permits.is_some() { LockMode::Shared } else { mode };
         let Some(wait) = wait else { return self.try_lock(request, caller, timeout).await };
-        let (window, is_extended) = self.terms_of(&caller);
         // A single keep-alive, so that the half-open connection of a lost client does not keep its
         // session alive. It shares a flush with the command if the session's timeout is known here.
         let keep_alive = || self.port.keep_alive(session, 0, 0, timeout);
@@ -50,6 +49,7 @@ impl StoreKeys {
                 _ => return Err(Refusal::Internal.into()),
             },
         };
+        let (window, is_extended) = self.terms_of(&caller, timeout).await?;
         let wait = asked.min(window / 2);
         if wait.is_zero() {
             return self.try_lock(request, caller, timeout).await;
@@ -119,10 +119,24 @@ impl StoreKeys {
 
     /// Returns the time for which a repeat by this caller is recognised, and whether feature level
     /// 5 is in use. A later repeat would be a new request for the lock.
-    fn terms_of(&self, caller: &Caller) -> (Duration, bool) {
-        let view = self.port.view();
+    async fn terms_of(
+        &self,
+        caller: &Caller,
+        timeout: Duration,
+    ) -> Result<(Duration, bool), Refusal> {
+        let end = clock::monotonic() + timeout;
+        // A server learns both with the cluster's id.
+        let view = loop {
+            match self.port.view() {
+                view if view.configuration.cluster != 0 => break view,
+                _ if clock::monotonic() < end => {}
+                _ => return Err(Refusal::Timeout { maybe_applied: false }),
+            }
+            runtime::sleep(AGAIN).await;
+        };
         let window = caller.idempotency_key.as_ref().map(|_| view.settings.idempotency_window);
-        (window.unwrap_or(Duration::MAX), view.configuration.feature_level.used >= extension::LEVEL)
+        let is_extended = view.configuration.feature_level.used >= extension::LEVEL;
+        Ok((window.unwrap_or(Duration::MAX), is_extended))
     }
 
     /// Returns the timeout of a session, if this server can tell it without waiting.
