@@ -40,6 +40,9 @@ pub(crate) fn first_end(all: &[CertificateDer<'_>]) -> Option<SystemTime> {
 pub fn server_name(address: &str) -> io::Result<ServerName<'static>> {
     let host = address.rsplit_once(':').filter(|(_, port)| !port.ends_with(']'));
     let host = host.map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+    // A certificate names neither the zone of an IPv6 address nor the root of the DNS.
+    let host = host.split_once('%').map_or(host, |(host, _)| host);
+    let host = host.strip_suffix('.').unwrap_or(host);
     ServerName::try_from(host.to_string()).map_err(|_| {
         io::Error::new(io::ErrorKind::InvalidInput, format!("no certificate can name {host:?}"))
     })

@@ -3,10 +3,13 @@
 use crate::error::TlsError;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 
 /// The name of the CA bundle in a directory.
 pub(crate) const CA: &str = "ca.crt";
+/// The maximum size of a file in bytes.
+const LARGEST: u64 = 64 << 20;
 
 /// The paths of the PEM files of a server or a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -52,13 +55,17 @@ impl TlsFiles {
     }
 }
 
+/// Reads a PEM file, without the byte order marks and the indentation that would hide a block.
 pub(crate) fn read(file: &Path) -> Result<Vec<u8>, TlsError> {
-    std::fs::read(file).map_err(|e| match e.kind() {
+    let text = File::open(file).and_then(|it| copycat_text::read(it, LARGEST));
+    let text = text.map_err(|e| match e.kind() {
         std::io::ErrorKind::NotFound => {
             TlsError::of(file, "there is no such file; `copycat cert` makes certificates")
         }
         _ => TlsError::of(file, e),
-    })
+    })?;
+    let lines = text.split(|&b| b == b'\n').map(|line| copycat_text::unmarked(line).trim_ascii());
+    Ok(lines.collect::<Vec<_>>().join(&b'\n'))
 }
 
 /// Returns the certificates in the bytes of a file, at least one.

@@ -11,13 +11,14 @@ use crate::certificate::{Certificate, MEMBER, first_end};
 use crate::error::TlsError;
 use crate::files::{CA, certificates, read};
 use crate::loaded::{Side, Trust, unreadable};
+use crate::signer::Signer;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose as Use, IsCa, Issuer,
-    KeyPair, KeyUsagePurpose,
+    KeyPair, KeyUsagePurpose, PublicKeyData,
 };
 use rustls::pki_types::CertificateDer;
 use std::fs::{self, DirBuilder, File, Permissions};
-use std::io::{self, Write};
+use std::io::{self, ErrorKind, Write};
 use std::net::IpAddr;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
@@ -96,7 +97,11 @@ fn write_together(files: &[(&Path, &str, u32)]) -> Result<(), TlsError> {
         fs::rename(part, file).map_err(|e| failed(file, e))?;
     }
     let directory = files[0].0.with_file_name(".");
-    File::open(&directory).and_then(|it| it.sync_all()).map_err(|e| failed(files[0].0, e))
+    File::open(&directory).and_then(|it| it.sync_all()).or_else(|e| match e.kind() {
+        // Some file systems have no fsync for directories, and some directories cannot be read.
+        ErrorKind::InvalidInput | ErrorKind::Unsupported | ErrorKind::PermissionDenied => Ok(()),
+        _ => Err(failed(files[0].0, e)),
+    })
 }
 
 /// Writes the replacement for a file beside it, and returns its name.
@@ -109,6 +114,8 @@ fn write_part(file: &Path, text: &str, mode: u32) -> io::Result<PathBuf> {
     if let Ok(old) = fs::symlink_metadata(file)
         && old.is_file()
         && fchown(&new, Some(old.uid()), Some(old.gid())).is_ok()
+        // FAT and SMB give all files the same mode, and may refuse to change it.
+        && new.metadata()?.mode() != old.mode()
     {
         new.set_permissions(Permissions::from_mode(mode | old.mode() & GROUP_READS))?;
     }
@@ -129,9 +136,9 @@ fn text(file: &Path) -> Result<String, TlsError> {
 /// Returns whether a directory has the key of a certificate. A link to it does not count.
 fn has_key(place: &Path, certificate: &Certificate) -> Option<bool> {
     let file = place.join(if certificate.for_server { "server.key" } else { "client.key" });
-    let key = KeyPair::from_pem(&text(&file).ok()?).ok()?;
+    let key = Signer::read(&file, &certificate.chain[0]).ok()?;
     let (_, own) = parse_x509_certificate(&certificate.chain[0]).ok()?;
-    Some(!file.is_symlink() && own.public_key().subject_public_key.data == key.public_key_raw())
+    Some(!file.is_symlink() && own.public_key().subject_public_key.data == key.der_bytes())
 }
 
 /// Completes a renewal that was interrupted after it had replaced the key of this certificate.
@@ -172,7 +179,7 @@ fn add_ca(directory: &Path, others: &str) -> Result<Authority, TlsError> {
 /// The CA of a directory. All errors name a file that cannot be read or written.
 pub struct Authority {
     directory: PathBuf,
-    issuer: Issuer<'static, KeyPair>,
+    issuer: Issuer<'static, Signer>,
     /// Its own certificate, also in the PEM format.
     own: (CertificateDer<'static>, String),
     /// The certificates of all trusted CAs in the PEM format.
@@ -194,12 +201,12 @@ impl Authority {
     /// Reads the CA of a directory.
     pub fn open(directory: &Path) -> Result<Self, TlsError> {
         let (file, key_file) = (directory.join(CA), directory.join(KEY));
-        let key = KeyPair::from_pem(&text(&key_file)?).map_err(|e| TlsError::of(&key_file, e))?;
         let bundle = text(&file)?;
+        let key = Signer::read(&key_file, &certificates(&file, bundle.as_bytes())?[0])?;
         let own = bundle.split_inclusive("-----END CERTIFICATE-----").find_map(|pem| {
             let der = certificates(&file, pem.as_bytes()).ok()?.pop()?;
             let (_, ca) = parse_x509_certificate(&der).ok()?;
-            let is_own = ca.public_key().subject_public_key.data == key.public_key_raw();
+            let is_own = ca.public_key().subject_public_key.data == key.der_bytes();
             is_own.then(|| (der.clone(), format!("{}\n", pem.trim())))
         });
         let own =
@@ -216,7 +223,10 @@ impl Authority {
         }
         let file = to.join(if holder.is_server { "server.crt" } else { "client.crt" });
         let failed = |e| TlsError::of(&file, e);
-        let mut params = CertificateParams::new(holder.hosts.clone()).map_err(failed)?;
+        // A name with a final dot would match no host.
+        let hosts: Vec<String> =
+            holder.hosts.iter().map(|it| it.trim_end_matches('.').into()).collect();
+        let mut params = CertificateParams::new(hosts).map_err(failed)?;
         describe(&mut params, &holder.name, end);
         params.is_ca = IsCa::ExplicitNoCa;
         params.use_authority_key_identifier_extension = true;

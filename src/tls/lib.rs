@@ -4,12 +4,16 @@
 //! [`Stream`] is a connection that ends as soon as the other side's [`Certificate`] would no longer
 //! be accepted. `docs/tls.md` describes the rules for operators.
 
+mod algorithms;
 mod certificate;
 mod error;
 mod files;
 #[cfg(feature = "issue")]
 pub mod issue;
+mod key;
 mod loaded;
+#[cfg(feature = "issue")]
+mod signer;
 mod stream;
 mod tls;
 

@@ -1,17 +1,18 @@
 //! One version of the files: checked, and made into configurations of rustls.
 
+use crate::algorithms::unsupported;
 use crate::certificate::{Certificate, first_end};
-use crate::error::TlsError;
+use crate::error::{TlsError, flaw};
 use crate::files::{Contents, TlsFiles, certificates};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor};
+use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
+use rustls::sign::SingleCertAndKey;
 use rustls::{
-    ClientConfig, DigitallySignedStruct, Error, RootCertStore, ServerConfig, SignatureScheme,
+    CertificateError, ClientConfig, DigitallySignedStruct, Error, OtherError, RootCertStore,
+    ServerConfig, SignatureScheme,
 };
 use std::path::Path;
 use std::sync::Arc;
@@ -19,10 +20,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use webpki::KeyUsage;
 
 #[allow(deprecated, reason = "ring has no post-quantum key exchange, as docs/tls.md says")]
-fn provider() -> CryptoProvider {
-    // Without P-384, with which a stranger could make each handshake twice as costly.
-    let kx_groups = vec![crypto::ring::kx_group::X25519, crypto::ring::kx_group::SECP256R1];
-    CryptoProvider { kx_groups, ..crypto::ring::default_provider() }
+pub(crate) fn provider() -> CryptoProvider {
+    crypto::ring::default_provider()
 }
 
 /// The side of a connection that shows a certificate.
@@ -43,7 +42,11 @@ pub(crate) enum Role {
 #[derive(Clone, Debug)]
 pub(crate) struct Trust {
     roots: Arc<RootCertStore>,
+    bundle: Arc<[CertificateDer<'static>]>,
     algorithms: WebPkiSupportedAlgorithms,
+    /// False between members. A member may have one of several names, which is checked after the
+    /// handshake.
+    checks_name: bool,
 }
 
 impl Trust {
@@ -53,7 +56,19 @@ impl Trust {
             roots.add(ca.clone()).map_err(|_| unreadable(file))?;
         }
         let algorithms = provider().signature_verification_algorithms;
-        Ok(Self { roots: Arc::new(roots), algorithms })
+        Ok(Self { roots: Arc::new(roots), bundle: bundle.into(), algorithms, checks_name: true })
+    }
+
+    /// Replaces an error by its cause, if that is an unsupported key or signature.
+    fn named(
+        &self,
+        error: Error,
+        own: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+    ) -> Error {
+        unsupported(own, others, &self.bundle).map_or(error, |why| {
+            CertificateError::Other(OtherError(Arc::new(std::io::Error::other(why)))).into()
+        })
     }
 
     /// Checks that a certificate is of a trusted CA, valid now, and allowed for this side.
@@ -80,19 +95,21 @@ impl Trust {
     }
 }
 
-/// Verifies everything except the name. A member may have one of several, which is checked after
-/// the handshake.
 impl ServerCertVerifier for Trust {
     fn verify_server_cert(
         &self,
         own: &CertificateDer<'_>,
         others: &[CertificateDer<'_>],
-        _: &ServerName<'_>,
+        name: &ServerName<'_>,
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let (own, algorithms) = (ParsedCertificate::try_from(own)?, self.algorithms.all);
-        verify_server_cert_signed_by_trust_anchor(&own, &self.roots, others, now, algorithms)?;
+        let (parsed, algorithms) = (ParsedCertificate::try_from(own)?, self.algorithms.all);
+        verify_server_cert_signed_by_trust_anchor(&parsed, &self.roots, others, now, algorithms)
+            .map_err(|e| self.named(e, own, others))?;
+        if self.checks_name {
+            verify_server_name(&parsed, name)?;
+        }
         Ok(ServerCertVerified::assertion())
     }
 
@@ -103,6 +120,7 @@ impl ServerCertVerifier for Trust {
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         crypto::verify_tls12_signature(message, certificate, signature, &self.algorithms)
+            .map_err(|e| self.named(e, certificate, &[]))
     }
 
     fn verify_tls13_signature(
@@ -112,6 +130,7 @@ impl ServerCertVerifier for Trust {
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         crypto::verify_tls13_signature(message, certificate, signature, &self.algorithms)
+            .map_err(|e| self.named(e, certificate, &[]))
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -143,15 +162,26 @@ fn check(own: &Certificate, trust: &Trust, ca: &Path) -> Result<(), String> {
     if !own.for_server {
         return Err(uses.into());
     }
+    let foreign = || {
+        format!(
+            "it was not issued by any CA in {}: add its CA to that file, or append the \
+             intermediate CAs to this one",
+            ca.display()
+        )
+    };
     let verified = trust.verify(own, Side::Server).and_then(|()| trust.verify(own, Side::Client));
     verified.map_err(|e| match e {
         webpki::Error::CertExpired { .. } => "it has expired: see `copycat cert renew`".into(),
         webpki::Error::CertNotValidYet { .. } => "it is not valid yet: check the clock".into(),
         webpki::Error::RequiredEkuNotFoundContext(_) => uses.into(),
-        e => format!(
-            "it was not issued by any CA in {} ({e}): add its CA to that file",
-            ca.display()
-        ),
+        webpki::Error::UnknownIssuer => foreign(),
+        e => {
+            unsupported(&own.chain[0], &own.chain[1..], &trust.bundle).unwrap_or_else(|| match e {
+                webpki::Error::InvalidSignatureForPublicKey
+                | webpki::Error::UnsupportedSignatureAlgorithmForPublicKeyContext(_) => foreign(),
+                e => flaw(&e),
+            })
+        }
     })
 }
 
@@ -180,7 +210,8 @@ impl Loaded {
         let mut client = ClientConfig::builder_with_provider(provider.clone())
             .with_safe_default_protocol_versions()
             .map_err(|e| TlsError::of(ca, e))?
-            .with_root_certificates(trust.roots.clone())
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(trust.clone()))
             .with_no_client_auth();
         client.resumption = Resumption::disabled();
         let (mut own, mut server) = (None, None);
@@ -188,13 +219,7 @@ impl Loaded {
             let chain = certificates(file, chain)?;
             let own = own.insert(Certificate::parse(&chain).ok_or_else(|| unreadable(file))?);
             ends.push((file.display().to_string(), own.end));
-            let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| {
-                TlsError::of(key_file, "it holds no key in the PEM format without a password")
-            })?;
-            let key = CertifiedKey::from_der(chain, key, &provider).map_err(|e| {
-                let why = format!("it is not the key of {} ({e}): replace both", file.display());
-                TlsError::of(key_file, why)
-            })?;
+            let key = crate::key::certified(file, chain, key_file, key)?;
             let key = Arc::new(SingleCertAndKey::from(key));
             client.client_auth_cert_resolver = key.clone();
             if let Role::Server { requires_clients } = role {
@@ -204,7 +229,9 @@ impl Loaded {
             }
         }
         let mut member = client.clone();
-        member.dangerous().set_certificate_verifier(Arc::new(trust.clone()));
+        member
+            .dangerous()
+            .set_certificate_verifier(Arc::new(Trust { checks_name: false, ..trust.clone() }));
         let (client, member) = (Arc::new(client), Arc::new(member));
         Ok(Self { contents, trust, own, ends, server, client, member })
     }

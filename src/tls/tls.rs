@@ -167,7 +167,7 @@ impl Tls {
         }
         let why = format!(
             "it is not a certificate of server {id}, which names {MEMBER}{id}, or the host of \
-             {address} and no member: make one with `copycat cert server`"
+             {address} and no member, as a subjectAltName: make one with `copycat cert server`"
         );
         Err(TlsError::of(file, why))
     }

@@ -88,9 +88,14 @@ struct Hosts {
 
 fn host(text: &str) -> Result<String, String> {
     let text = text.trim().trim_matches(['[', ']']);
-    match ServerName::try_from(text.strip_prefix("*.").unwrap_or(text)) {
-        Ok(_) => Ok(text.into()),
-        Err(_) => Err("give a name or an IP address, without a port".into()),
+    let text = text.strip_suffix('.').unwrap_or(text);
+    let domain = text.strip_prefix("*.");
+    match (ServerName::try_from(domain.unwrap_or(text)), domain) {
+        (Ok(_), None) if !text.ends_with('.') => Ok(text.into()),
+        (Ok(ServerName::DnsName(_)), Some(domain)) if domain.contains('.') => Ok(text.into()),
+        _ if text.contains('*') => Err("clients accept only wildcards like *.example.com".into()),
+        _ if !text.is_ascii() => Err("give an international name in its xn-- form".into()),
+        _ => Err("give a name or an IP address, without a port".into()),
     }
 }
 

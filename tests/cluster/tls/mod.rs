@@ -1,6 +1,7 @@
 //! TLS on all ports: its use, attacks on it, and the replacement of certificates.
 
 mod attacks;
+mod foreign;
 mod fuzz;
 mod rotation;
 mod upkeep;
