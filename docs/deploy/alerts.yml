@@ -61,7 +61,7 @@ groups:
           runbook_url: "docs/operations.md#copycatrequestsfail"
 
       - alert: CopycatOverloaded
-        expr: rate(copycat_refused_total{code="overloaded"}[2m]) > 0
+        expr: rate(copycat_refused_total{code="overloaded"}[3m]) > 0
         for: 5m
         labels: { severity: warning }
         annotations:

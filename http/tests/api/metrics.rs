@@ -151,6 +151,8 @@ fn deployed_queries_and_links_lead_somewhere() {
             count += 1;
         }
         assert!(count > 10, "{file}");
+        // A rate needs two samples, and Prometheus takes one a minute by default.
+        assert!(!["s])", "[1m]", "[2m]"].iter().any(|short| text.contains(short)), "{file}");
     }
     // GitHub's names of headings.
     let page = read("operations.md");
