@@ -159,7 +159,7 @@ fn json_errors_name_line_and_column() {
         (b"{\"then\": [{\"get\": {\"key\": \"\\ud800\"}}]}", 1, 34),
         (b"{} x", 1, 4),
         (b"{\"then\": [", 1, 10),
-        (b"\xef\xbb\xbf{}", 1, 1),
+        (b"\xef\xbb{}", 1, 1),
     ] {
         let answer = post(body);
         answer.bad("body");
