@@ -111,6 +111,19 @@ pub(crate) fn refuse(headers: &HeaderMap, detail: &str) -> Result<(), Problem> {
     Ok(())
 }
 
+/// The reason for refusing a precondition on anything else.
+pub(crate) const KEYS_ONLY: &str = "supported only on a single key, at /v1/kv/{key}";
+
+/// Refuses the preconditions of a read that names no single key. A cache may still revalidate with
+/// its ETags, because a full response to that is never wrong.
+pub(crate) fn refuse_for_read(headers: &HeaderMap) -> Result<(), Problem> {
+    let is_any = headers.get_all(header::IF_NONE_MATCH).iter().any(|tags| tags == "*");
+    if is_any || headers.contains_key(header::IF_MATCH) {
+        return refuse(headers, KEYS_ONLY);
+    }
+    Ok(())
+}
+
 /// Names a weak ETag as the cause of a mismatch: weak ETags never satisfy `If-Match` (RFC 9110,
 /// section 13.1.1).
 pub(crate) fn explained(problem: Problem, headers: &HeaderMap) -> Problem {

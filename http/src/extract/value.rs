@@ -102,8 +102,8 @@ fn refuse_encodings(headers: &HeaderMap) -> Result<(), Problem> {
             Problem::bad_request("Content-Range", "partial bodies are not supported").closing()
         );
     }
-    match headers.get(header::CONTENT_ENCODING) {
-        Some(coding) if coding != "identity" => {
+    match headers.get_all(header::CONTENT_ENCODING).iter().find(|&coding| coding != "identity") {
+        Some(_) => {
             let detail = "not supported: send the body unencoded; to store a compressed value, \
                  describe it with Content-Type";
             Err(Problem::bad_request("Content-Encoding", detail).closing())

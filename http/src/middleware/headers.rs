@@ -3,16 +3,20 @@
 use super::Api;
 use super::visit::{REQUEST_ID, Visit};
 use crate::problem::Problem;
-use crate::routes::{RESOURCE_POLICY, SERVED_BY, is_api};
+use crate::routes::{RESOURCE_POLICY, SERVED_BY, is_api, sse};
 use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
-/// Adds these headers.
+/// Adds these headers. The errors of streams become events here, after they have been counted.
 pub(super) async fn add(request: Request, next: Next) -> Response {
     let (visit, is_api) = (Visit::of(&request), is_api(request.uri().path()));
+    let is_stream = sse::is_wanted(&request);
     let mut response = next.run(request).await;
+    if is_stream {
+        response = Box::pin(sse::survivable(&visit.api.app, response)).await;
+    }
     visit.api.sign(&mut response, &visit.id, is_api);
     response
 }
@@ -29,9 +33,10 @@ impl Api {
         headers.insert(REQUEST_ID, id.try_into().expect("an id is visible ASCII"));
         headers.entry(SERVED_BY).or_insert_with(|| self.app.backend.id().into());
         headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
-        // A cache may keep a value, but must revalidate it each time. A response without a
-        // validator must not be stored.
-        let kept = headers.contains_key(header::ETAG) && status.as_u16() < 400;
+        // Caches may keep only the dashboard's files, whose ETags are hashes. A version does not
+        // cover a lock's queue or a key's remaining time, and a rebuilt cluster uses it again.
+        // Revalidation would also change what a long poll waits for.
+        let kept = !is_api && headers.contains_key(header::ETAG) && status.as_u16() < 400;
         let caching = HeaderValue::from_static(if kept { "no-cache" } else { "no-store" });
         headers.insert(header::CACHE_CONTROL, caching);
         if status == StatusCode::NOT_MODIFIED {

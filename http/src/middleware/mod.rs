@@ -9,9 +9,11 @@ mod limit;
 pub(crate) mod observe;
 mod panic;
 mod proxy;
+mod unsupported;
 pub(crate) mod visit;
 
 use crate::app::{Numbers, Shared};
+use crate::problem::Problem;
 use crate::routes::{self, queries};
 use async_lock::Semaphore;
 use axum::extract::Request;
@@ -55,12 +57,18 @@ impl Api {
             .option_layer(auth.is_audited().then(|| from_fn(audit::record)))
             .layer(from_fn(guard::check))
             .layer(from_fn(limit::admit))
-            .layer(map_request(observe::take_trace))
+            .layer(map_request(prepare))
             .layer(from_fn(auth::authorize))
             .layer(from_fn(panic::catch))
             .service(routes::router(self.app.clone()));
         Stack::new(stack)
     }
+}
+
+/// Handles the headers and parameters that mean the same on every route.
+async fn prepare(request: Request) -> Result<Request, Problem> {
+    unsupported::refuse(&request)?;
+    observe::take_trace(request).await
 }
 
 /// Returns whether a request may change something.

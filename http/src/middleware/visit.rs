@@ -56,7 +56,10 @@ pub(crate) struct Visit {
 impl Visit {
     /// Adds a visit to the extensions of a request.
     pub(crate) fn begin(api: Arc<Api>, visitor: Arc<Visitor>, request: &mut Request) {
-        let headers = request.headers();
+        let headers = request.headers_mut();
+        if headers.get_all(TRACE_PARENT).iter().count() > 1 {
+            headers.remove(TRACE_PARENT);
+        }
         let given = headers.get(REQUEST_ID).and_then(|id| id.to_str().ok());
         let given = given.filter(|id| is_sane(id.as_bytes()));
         let given = given.or_else(|| trace_id(headers.get(TRACE_PARENT)?));
@@ -76,9 +79,12 @@ pub(super) fn trace_id(parent: &HeaderValue) -> Option<&str> {
     let parts: Vec<&[u8]> = parent.as_bytes().split(|&b| b == b'-').collect();
     let is_hex = |part: &&[u8]| part.iter().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'));
     let lengths = parts.iter().map(|part| part.len()).take(4);
-    let id = parts.get(1).filter(|id| id.iter().any(|&b| b != b'0'))?;
+    let nonzero = |place: usize| parts.get(place).filter(|id| id.iter().any(|&b| b != b'0'));
+    let id = nonzero(2).and(nonzero(1))?;
+    // Only later versions may have further fields.
+    let fits_version = parts[0] != b"ff" && (parts[0] != b"00" || parts.len() == 4);
     let is_valid = lengths.eq([2, 32, 16, 2]) && parts.iter().take(4).all(is_hex);
-    str::from_utf8(id).ok().filter(|_| is_valid && parts[0] != b"ff")
+    str::from_utf8(id).ok().filter(|_| is_valid && fits_version)
 }
 
 fn is_sane(id: &[u8]) -> bool {

@@ -21,21 +21,24 @@ pub(super) async fn feed(Acting(app): Acting, request: Request) -> Result<Respon
     let (after, asked) = (kept(params.number("after")?), params.wait()?.unwrap_or_default());
     let mut response = if accept::names(headers, sse::KIND) {
         let after = kept(sse::begins(after, headers)?);
-        let (events, last) = read(app.backend.feed(after, Duration::ZERO).await)?;
+        let first = match app.backend.feed(after, Duration::ZERO).await {
+            // A restart empties the feed, which must not end an `EventSource` for good.
+            Ok(Feed::Trimmed { resume }) if sse::is_reconnecting_browser(headers) => {
+                let gap = sse::message(resume, Code::FeedTrimmed.name(), &trimmed(resume).json());
+                (gap, Some(Some(resume)))
+            }
+            feed => read(feed).map(|(events, last)| said(&events, last, after))?,
+        };
         let next = app.clone();
-        sse::response(
-            said(&events, last, after),
-            request.extensions().get().cloned(),
-            move |after| {
-                let app = next.clone();
-                async move {
-                    match read(app.backend.feed(after, app.config.comment).await) {
-                        Ok((events, last)) => said(&events, last, after),
-                        Err(problem) => (sse::ending(&problem), None),
-                    }
+        sse::response(first, request.extensions().get().cloned(), move |after| {
+            let app = next.clone();
+            async move {
+                match read(app.backend.feed(after, app.config.comment).await) {
+                    Ok((events, last)) => said(&events, last, after),
+                    Err(problem) => (sse::ending(&problem), None),
                 }
-            },
-        )
+            }
+        })
     } else {
         let used = asked.min(app.config.wait);
         let (events, last) = read(app.backend.feed(after, used).await)?;
@@ -58,12 +61,13 @@ fn kept(after: Option<u64>) -> Option<u64> {
 fn read(feed: Result<Feed, Refusal>) -> Result<(Vec<ClusterEvent>, u64), Problem> {
     match feed.map_err(Problem::of_query)? {
         Feed::Events { events, last } => Ok((events, last)),
-        Feed::Trimmed { resume } => {
-            let detail =
-                format!("the events after this number are no longer kept; resume after {resume}");
-            Err(Problem::new(Code::FeedTrimmed, detail).with("resume", resume))
-        }
+        Feed::Trimmed { resume } => Err(trimmed(resume)),
     }
+}
+
+fn trimmed(resume: u64) -> Problem {
+    let detail = format!("the events after this number are no longer kept; resume after {resume}");
+    Problem::new(Code::FeedTrimmed, detail).with("resume", resume)
 }
 
 /// Returns one message per event, and the number after which the next step continues.

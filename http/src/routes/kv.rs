@@ -83,6 +83,7 @@ pub(super) async fn handle(Acting(app): Acting, request: Request) -> Result<Resp
         (&Method::DELETE, None) => remove::remove(app, params, headers).await,
         (&Method::POST, None) => post::create(app, params, request).await,
         (_, None) => {
+            conditions::refuse_for_read(headers)?;
             let place = request.extensions().get().cloned();
             list::list(app, params, &list::Asked { headers, place }).await
         }

@@ -31,7 +31,7 @@ mod remove;
 pub(crate) mod sessions;
 mod settings;
 pub(crate) mod snapshots;
-mod sse;
+pub(crate) mod sse;
 mod stream;
 mod submit;
 mod wait;

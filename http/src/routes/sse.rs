@@ -1,10 +1,11 @@
 //! Server-Sent Events (HTML Standard, section 9.2): a response that continues message by message.
 
-use super::InFlight;
+use super::{App, InFlight, accept, changes, of_server};
 use crate::extract::params;
 use crate::problem::Problem;
 use axum::body::Body;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
+use axum::extract::Request;
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::response::Response;
 use bytes::Bytes;
 use copycat_protocol::Code;
@@ -13,7 +14,7 @@ use serde::Serialize;
 use std::convert::Infallible;
 use std::io::Write;
 
-pub(super) const KIND: &str = "text/event-stream";
+pub(crate) const KIND: &str = "text/event-stream";
 
 /// The header that stops nginx from buffering. A proxy that collects a response before it passes it
 /// on would hold back a stream forever.
@@ -44,6 +45,38 @@ pub(super) fn ending(problem: &Problem) -> Vec<u8> {
         _ => "error",
     };
     format!("event: {event}\ndata: {}\n\n", problem.json()).into_bytes()
+}
+
+/// Returns true if a request asks for a stream at a path that has one.
+pub(crate) fn is_wanted(request: &Request) -> bool {
+    let path = request.uri().path();
+    let has_stream = matches!(path, changes::PATH | "/v1/cluster/events" | "/v1/dashboard")
+        || path.starts_with("/v1/sessions/") && path.ends_with("/events");
+    has_stream && request.method() == Method::GET && accept::names(request.headers(), KIND)
+}
+
+/// Turns a transient error into a stream of one `error` event. An `EventSource` reconnects after
+/// the end of a stream, but never after a status other than 200.
+pub(crate) async fn survivable(app: &App, response: Response) -> Response {
+    if !matches!(response.status().as_u16(), 429 | 503 | 504) {
+        return response;
+    }
+    let (head, problem) = response.into_parts();
+    // A problem is one line, which is in memory.
+    let problem = axum::body::to_bytes(problem, usize::MAX).await.unwrap_or_default();
+    let message = [b"event: error\ndata: ", problem.trim_ascii_end(), b"\n\n"].concat();
+    let mut response = Response::from_parts(head, message.into());
+    *response.status_mut() = StatusCode::OK;
+    response.headers_mut().remove(header::CONTENT_LENGTH);
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(KIND));
+    of_server(response, &app.backend.server())
+}
+
+/// Returns true if the headers are those of an `EventSource` that reconnects. It cannot read the
+/// body of an error.
+pub(super) fn is_reconnecting_browser(headers: &HeaderMap) -> bool {
+    headers.contains_key("last-event-id")
+        && headers.get(header::CACHE_CONTROL).is_some_and(|it| it == "no-cache")
 }
 
 /// Returns the position after which a stream starts. A client that reconnects sends

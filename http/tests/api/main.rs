@@ -16,6 +16,7 @@ mod fake_sessions;
 mod feed;
 mod fences;
 mod guard;
+mod intermediaries;
 mod keys;
 mod lists;
 mod locks;

@@ -57,7 +57,7 @@ fn fits(template: &str, path: &str) -> bool {
 }
 
 /// Returns a path that matches a template.
-fn example(template: &str) -> String {
+pub(crate) fn example(template: &str) -> String {
     template
         .replace("{key}", "a")
         .replace("{name}", "a")
@@ -86,8 +86,9 @@ pub(crate) fn is_documented(method: &str, path: &str, response: &Response) {
     if response.status == 201 {
         assert!(response.header("location").is_some(), "{method} {path}: 201 without Location");
     }
-    // A response without a validator must not be stored.
-    let kept = response.status < 400 && response.header("etag").is_some();
+    // Only the dashboard may be stored.
+    let kept =
+        !path.starts_with("/v1") && response.status < 400 && response.header("etag").is_some();
     let caching = if kept { "no-cache" } else { "no-store" };
     assert_eq!(response.header("cache-control"), Some(caching), "{method} {path}: {status}");
     let Some(kind) = response.header("content-type") else {
@@ -216,13 +217,12 @@ fn responses_without_etag_are_not_cached() {
         let answer = server.call(method, path, headers, b"");
         (answer.status, answer.header("cache-control").map(str::to_string))
     };
-    let no_cache = Some("no-cache".to_string());
+    let no_store = Some("no-store".to_string());
     server.put("/v1/kv/a", b"x");
     let tag = server.get("/v1/kv/a").header("etag").expect("a tag").to_string();
-    assert_eq!(caching("GET", "/v1/kv/a", &[]), (200, no_cache.clone()));
-    assert_eq!(caching("HEAD", "/v1/kv/a", &[]), (200, no_cache.clone()));
-    assert_eq!(caching("GET", "/v1/kv/a", &[("If-None-Match", &tag)]), (304, no_cache));
-    let no_store = Some("no-store".to_string());
+    assert_eq!(caching("GET", "/v1/kv/a", &[]), (200, no_store.clone()));
+    assert_eq!(caching("HEAD", "/v1/kv/a", &[]), (200, no_store.clone()));
+    assert_eq!(caching("GET", "/v1/kv/a", &[("If-None-Match", &tag)]), (304, no_store.clone()));
     assert_eq!(
         caching("GET", "/v1/kv/a", &[("If-Match", "\"1000\"")]),
         (412, no_store.clone()),

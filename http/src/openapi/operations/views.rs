@@ -150,7 +150,7 @@ pub(super) fn all() -> Vec<Operation> {
                  text/event-stream`, Server-Sent Events: a message an event, `id` its number, \
                  `event: event`; `Last-Event-ID` resumes; a comment while nothing happens; an \
                  error is the last message, `event: feed_trimmed` or `event: error`, with a \
-                 problem. A stream takes no notice of `wait`.",
+                 problem. An `EventSource` resumes past a gap. A stream ignores `wait`.",
         )
         .takes(feed::PARAMS, &["Last-Event-ID"])
         .answers(

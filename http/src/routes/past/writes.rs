@@ -4,7 +4,6 @@ use super::{ask, problem, summary};
 use crate::app::{Acting, App};
 use crate::backend::{Caller, Consistency, Read, Reply};
 use crate::extract::caller::{Claims, is_known};
-use crate::extract::conditions;
 use crate::extract::params::Params;
 use crate::extract::value::read_json;
 use crate::json::{self, Object, undo as shapes};
@@ -56,7 +55,6 @@ pub(crate) async fn undo(Acting(app): Acting, request: Request) -> Result<Respon
     let (parts, body) = request.into_parts();
     let params = Params::parse(parts.uri.query(), cluster::CHANGE)?;
     let (timeout, caller) = (params.timeout()?, Claims::parse(&params, &parts.headers)?.caller()?);
-    conditions::refuse(&parts.headers, "not supported by an undo: use unchanged_since")?;
     let body = read_json(&app.config, &parts.headers, body).await?;
     let Object::<shapes::UndoRequest>(request) = json::parse(&body, app.config.json_depth)?;
     let (preview, undo) = (request.preview()?, request.checked()?);
