@@ -9,7 +9,9 @@ let chrome;
 let ui;
 
 before(async () => {
-  [cluster, chrome] = await Promise.all([Cluster.start([], 1), browser()]);
+  // A stall must not end a term before the recording has a frame of it.
+  const flags = ["--election-timeout", "4s"];
+  [cluster, chrome] = await Promise.all([Cluster.start(flags, 1), browser()]);
   ui = dashboard(cluster, chrome, []);
 });
 after(() => Promise.all([chrome.close(), cluster.stop()]));

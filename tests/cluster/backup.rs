@@ -205,10 +205,17 @@ fn every_restore_is_a_new_history_even_if_its_last_server_comes_late() {
         assert_eq!(c.ask(&format!("GET /v1/kv/new?{own}"), "").text(), "new");
         assert_eq!(c.ask(&format!("GET /v1/kv/k?wait=1ms&after={saved}"), "").status, 304);
         for (after, read) in [(undone, ""), (undone, &own), (2 * new, ""), (2 * new, &own)] {
-            let statuses = ["kv/k?", "kv/none?", "locks/l?", "kv?prefix=k&", "changes?"]
-                .map(|path| format!("GET /v1/{path}wait=1s&after={after}&{read}"))
-                .map(|request| c.ask(request.trim_end_matches('&'), "").status);
-            assert_eq!(statuses, [200, 404, 404, 200, 410], "after={after}&{read}");
+            let paths = ["kv/k?", "kv/none?", "locks/l?", "kv?prefix=k&", "changes?"];
+            for (path, expected) in paths.into_iter().zip([200, 404, 404, 200, 410]) {
+                let request = format!("GET /v1/{path}wait=1s&after={after}&{read}");
+                let mut status = || c.ask(request.trim_end_matches('&'), "").status;
+                if read.is_empty() || after == undone {
+                    assert_eq!(status(), expected, "{request}");
+                } else {
+                    // A sequential wait trusts a future position while no leader answers.
+                    wait_for(&request, || (status() == expected).then_some(()));
+                }
+            }
         }
     }
     cluster.servers[0].kill();

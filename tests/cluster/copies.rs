@@ -1,10 +1,24 @@
 //! Servers that start on a copy of their directory.
 
-use crate::disks::{assert_many, put_many};
 use crate::harness::{get, is_ready, peek, turn, wait_for};
+use crate::insistent::Insistent;
 use crate::recover::copy;
 use crate::shape::Shape;
+use std::net::SocketAddr;
+use std::ops::Range;
 use std::path::Path;
+
+fn put_many(at: SocketAddr, keys: Range<u32>) {
+    for key in keys {
+        Insistent::new(&[at], 0).ok(&format!("PUT /v1/kv/many/{key}"), &key.to_string());
+    }
+}
+
+fn assert_many(at: SocketAddr, keys: Range<u32>) {
+    for key in keys {
+        assert_eq!(Insistent::new(&[at], 0).ok(&format!("GET /v1/kv/many/{key}"), ""), key);
+    }
+}
 
 /// Returns whether a server gets a leader within several election timeouts of its first poll.
 fn is_led(shape: &Shape, id: u64) -> bool {
@@ -24,6 +38,8 @@ fn older_copy_elects_no_leader_with_a_member_that_lags() {
     for id in [2, 3] {
         shape.wait_until_caught_up(id);
     }
+    // A follower stamps its directory after a flush, and may apply entries before that.
+    wait_for("the stamp", || std::fs::read(format!("{data}/LOCK")).ok()?.pop());
     (1..=3).for_each(|id| shape.kill(id));
     copy(Path::new(&data), Path::new(&saved));
     (1..=2).for_each(|id| shape.run(id, &how));

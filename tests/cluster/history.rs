@@ -7,7 +7,7 @@ use crate::harness::{
     Cluster, Directory, PATIENCE, Server, beside, get, json, peek, turn, wait_for,
 };
 use crate::insistent::Insistent;
-use crate::shape::{Shape, put};
+use crate::shape::Shape;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -19,6 +19,10 @@ pub(crate) const UNBUFFERED: usize = 12;
 fn client(at: SocketAddr) -> Insistent {
     wait_for("a history", || peek(at, "/v1/history")?["oldest"].as_u64());
     Insistent::new(&[at], 0)
+}
+
+fn put(at: SocketAddr, key: &str, value: &str) -> u64 {
+    Insistent::new(&[at], 0).index(&format!("PUT /v1/kv/{key}"), value)
 }
 
 fn single(flags: &[&str]) -> (Cluster, Insistent) {
@@ -204,7 +208,9 @@ fn undo_is_previewed_applied_once_and_revives_no_ephemeral_key() {
     back["unchanged_since"] = done["index"].clone();
     let index = c.index("POST /v1/undo", &back.to_string());
     assert_eq!(brief(&c.ok("GET /v1/kv", "")["items"], &["key"]), "b;");
-    cluster.wait_until_caught_up();
+    wait_for("the entry", || {
+        c.ok("GET /v1/server", "")["applied_index"].as_u64().filter(|&applied| applied >= index)
+    });
     let log = c.ok(&format!("GET /v1/log/entries?from={index}&limit=1"), "");
     assert_eq!(brief(&log["entries"], &["command/name", "command/arguments/prefix"]), "undo a/;");
 }

@@ -1,11 +1,32 @@
 //! A client that repeats each request, at one server after the other, until it is answered.
 
-use crate::harness::{json, wait_for};
+use crate::harness::{json, peek, wait_for};
 use copycat_testkit::http::{Answer, Client};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+
+/// An election timeout that outlasts the stalls of a busy machine, for tests that cannot retry.
+pub const STEADY: &str = "4s";
+/// The default election timeout.
+pub const BRISK: &str = "500ms";
+
+/// Changes the election timeout, and waits until these servers have applied that. A flag would also
+/// delay their first election.
+pub fn set_election_timeout(servers: &[SocketAddr], timeout: &str) {
+    let mut c = Insistent::new(servers, 0);
+    wait_for("a change of the election timeout", || {
+        let configuration = c.ok("GET /v1/cluster/settings", "")["configuration"].take();
+        let body = json!({ "configuration": configuration, "election_timeout": timeout });
+        (c.send("PUT /v1/cluster/settings", &[], &body.to_string()).status == 200).then_some(())
+    });
+    let index = c.index("GET /v1/kv?count", "");
+    for &at in servers {
+        let applied = || peek(at, "/v1/server")?["applied_index"].as_u64();
+        wait_for("the new election timeout", || applied().filter(|&applied| applied >= index));
+    }
+}
 
 pub struct Insistent {
     clients: Vec<Client>,

@@ -217,7 +217,7 @@ fn poll_from_a_future_index_is_refused() {
     for server in cluster.addresses() {
         let path = format!("/v1/sessions/{}/events?after=1000000000", register(server));
         // A busy server may skip the check, so as not to hold up the keep-alive.
-        let refused = || Some(get(server, &path)).filter(|answer| answer.status != 200);
+        let refused = || Some(get(server, &path)).filter(|it| (400..500).contains(&it.status));
         assert_eq!(code(&wait_for("a refusal", refused)), (409, "events_gap".into()));
     }
 }
@@ -266,13 +266,19 @@ fn only_sequential_waits_outlast_an_outage() {
         statuses(stream)
     };
     let mut stale = open("kv/k?consistency=sequential&");
-    let waits = ["kv/k?", "locks/l?", "kv?prefix=k&", "changes?key=k&", &events].map(open);
-    // The first reads are over by the end of this one.
-    c.ask("GET /v1/kv/k?wait=300ms", "");
     let others = |signal| cluster.servers[1..].iter().for_each(|it| it.process().signal(signal));
-    others(Signal::STOP);
-    assert_eq!(waits.map(|mut wait| wait.next()), [Some(503); 5]);
-    others(Signal::CONT);
+    // A request whose first read or keep-alive meets the outage may time out instead.
+    wait_for("an outage that finds all requests waiting", || {
+        c.ok("PUT /v1/kv/other", "");
+        let waits = ["kv/k?", "locks/l?", "kv?prefix=k&", "changes?key=k&", &events].map(open);
+        c.ask("GET /v1/kv/k?wait=300ms", "");
+        c.ok("PUT /v1/kv/other", "");
+        others(Signal::STOP);
+        let ends = waits.map(|mut wait| wait.next());
+        others(Signal::CONT);
+        assert!(ends.iter().all(|end| matches!(end, Some(503 | 504))), "{ends:?}");
+        (ends == [Some(503); 5]).then_some(())
+    });
     c.ok("PUT /v1/kv/k", "");
     assert_eq!(stale.next(), Some(200));
 }

@@ -223,7 +223,8 @@ class Both:
 
     async def test_outcomes(self):
         proxy = self.proxy()
-        client, hasty = self.connect(proxy.url), self.connect(proxy.url, timeout=0.5)
+        client = self.connect(proxy.url, attempt_timeout=30)
+        hasty = self.connect(proxy.url, timeout=2)
         for body in (b"<html>", b"{}"):
             proxy.inject("", lambda it, body=body: it.answer(200, {}, body))
             await self.fails(client.put(self.key, ""), "bad_reply", outcome="unknown")

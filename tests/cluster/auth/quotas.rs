@@ -2,6 +2,7 @@
 
 use super::{Caller, below, closed, native};
 use crate::harness::{Cluster, Directory, beside, copycat, json, turn, wait_for};
+use crate::insistent::{STEADY, set_election_timeout};
 use async_std::task::block_on;
 use copycat::Error;
 use copycat_testkit::http::Answer;
@@ -19,7 +20,10 @@ fn refused(answer: &Answer, quota: &str) -> Value {
 #[test]
 fn concurrent_writers_at_all_members_fill_a_quota_exactly() {
     let _turn = turn();
-    let (cluster, admin) = closed(3, &[]);
+    let cluster = Cluster::start();
+    set_election_timeout(&cluster.addresses(), STEADY);
+    let follower = cluster.servers[(cluster.leader() + 1) % 3].http;
+    let admin = Caller::anonymous(follower).created(r#"POST /v1/auth {"enabled":true}"#);
     admin.done(r#"PUT /v1/quotas {"prefix":"q/","keys":25}"#);
     let write = |writer: usize, caller: Caller| {
         let answers = (0..6).map(|n| caller.send(&format!("PUT /v1/kv/q/{writer}.{n} v")));
@@ -112,8 +116,9 @@ fn the_smallest_member_limits_the_data() {
     for caller in &callers {
         assert_eq!(refused(&caller.send(&put(3)), "memory")["limit"], 4 << 20);
     }
-    assert!(callers[0].send("GET /metrics").text().contains("_memory_quota_bytes 4194304\n"));
-    callers[0].done("DELETE /v1/kv/0");
+    let metrics = || callers[0].send("GET /metrics").text();
+    wait_for("the metric", || metrics().find("_memory_quota_bytes 4194304\n"));
+    callers[0].done("DELETE /v1/kv?prefix=0");
     callers[0].done(&put(3));
 }
 
@@ -134,6 +139,8 @@ fn a_resource_limit_sets_the_memory_quota() {
 fn the_command_line_sets_shows_and_removes_quotas() {
     let _turn = beside();
     let cluster = Cluster::start_some(1, &[], |_, _, _| {});
+    // The doctor would report an election as a fault.
+    set_election_timeout(&cluster.addresses(), STEADY);
     let run = |line: &str, code| {
         let line = format!("{line} --endpoint {}", cluster.servers[0].http);
         let said = copycat(&line.split(' ').collect::<Vec<_>>());

@@ -2,7 +2,7 @@
 
 use super::client::{Grpc, Status};
 use crate::chaos::{Sender, assert_linearizable, unpadded};
-use crate::harness::{Server, alone};
+use crate::harness::{Cluster, Server, alone};
 use copycat_etcd::messages::{
     Compare, DeleteRangeRequest, DeleteRangeResponse, KeyValue, PutRequest, PutResponse,
     RangeRequest, RangeResponse, RequestOp, ResponseHeader, TxnRequest, TxnResponse,
@@ -98,7 +98,7 @@ fn connect(server: SocketAddr, timeout: Duration) -> Sender {
 #[test]
 fn grpc_calls_under_kills_pauses_and_cuts_are_linearizable() {
     let _turn = alone();
-    let cluster = super::start(3, &[]);
+    let cluster = Cluster::start_with(&super::FLAGS, |_, _, _| {});
     let addresses: Vec<_> = cluster.servers.iter().map(Server::etcd).collect();
     assert_linearizable(cluster, &addresses, connect);
 }

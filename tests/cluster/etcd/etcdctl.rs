@@ -1,7 +1,7 @@
 //! etcd's own command line, against three servers.
 
 use super::{is_installed, start};
-use crate::harness::{Server, ask, get, turn, wait_for};
+use crate::harness::{Server, ask, beside, get, turn, wait_for};
 use crate::program::Program;
 use rustix::process::Signal;
 use serde_json::Value;
@@ -96,7 +96,8 @@ fn an_etcdctl_watch_sees_each_change_once_while_servers_are_killed() {
     if !is_installed("etcdctl") {
         return;
     }
-    let (_turn, mut cluster) = (turn(), start(3, &[]));
+    // etcdctl gives up its watch if it reconnects to a server that knows no leader.
+    let (_turn, mut cluster) = (beside(), start(3, &[]));
     let first = revision(&cluster.servers, "put k start");
     let watch = spawn(&cluster.servers, &format!("watch k --rev {first}"));
     await_output(&watch, "start");

@@ -8,15 +8,19 @@ mod protection;
 mod services;
 
 use crate::harness::{Cluster, Server};
+use crate::insistent::{STEADY, set_election_timeout};
 use std::net::SocketAddr;
 use std::process::Command;
 
 /// The flags that give each server of a [`Cluster`] an etcd port.
 const FLAGS: [&str; 2] = ["--etcd", "{free}"];
 
-/// Starts servers with an etcd port and more flags, and waits until they are ready.
+/// Starts servers with an etcd port and more flags, and waits until they are ready. They keep their
+/// leader through stalls, because etcd's writes cannot be retried.
 fn start(count: u16, more: &[&str]) -> Cluster {
-    Cluster::start_some(count, &[&FLAGS, more].concat(), |_, _, _| {})
+    let cluster = Cluster::start_some(count, &[&FLAGS, more].concat(), |_, _, _| {});
+    set_election_timeout(&cluster.addresses(), STEADY);
+    cluster
 }
 
 impl Server {

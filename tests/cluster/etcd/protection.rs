@@ -7,6 +7,7 @@ use crate::harness::{
     BINARY, Cluster, Directory, PATIENCE, Process, Server, ask, copycat, free_ports, get, json,
     local, server_arguments, turn, wait_for,
 };
+use crate::insistent::{STEADY, set_election_timeout};
 use crate::program::{Program, text};
 use copycat_etcd::messages::{
     HealthCheckResponse, MoveLeaderRequest, PutRequest, RangeRequest, RangeResponse, RequestOp,
@@ -140,6 +141,7 @@ fn dev_serves_at_consecutive_ports_which_all_members_learn() {
     let line = ["dev", "--data", &data, "--http", &at, "--etcd", &first.to_string()];
     let dev = Process::start(directory.join("log"), &line.map(String::from));
     wait_for("the greeting", || dev.output().contains("etcdctl --endpoints").then_some(()));
+    set_election_timeout(&[http, http + 1, http + 2].map(local), STEADY);
     let all = [first, first + 1, first + 2].map(local);
     let urls = json!(all.map(|at| format!("http://{at}")));
     wait_for("all URLs", || all.iter().all(|&at| client_urls(at) == urls).then_some(()));
@@ -226,8 +228,8 @@ fn tokens_are_required_limited_revoked_and_audited() {
     assert_eq!(health.unwrap().status, 1);
     if is_installed("etcdctl") {
         let [right, wrong] = [&secret, "wrong"].map(|password| {
-            let line =
-                format!("--endpoints {at} --dial-timeout 20s --user u:{password} put app/c v");
+            let patience = "--dial-timeout 20s --command-timeout 20s";
+            let line = format!("--endpoints {at} {patience} --user u:{password} put app/c v");
             Program::start("etcdctl", &line.split(' ').collect::<Vec<_>>(), &[]).said()
         });
         assert_eq!(right.out, "OK\n", "{}", right.err);
@@ -315,7 +317,7 @@ fn certificate_acts_only_as_the_token_that_is_named_for_it() {
 #[test]
 fn excess_is_refused_while_an_idle_watch_lasts_until_the_server_stops() {
     let _turn = turn();
-    let limits = "--connections-per-address 8 --header-timeout 1s --body-timeout 1s";
+    let limits = "--connections-per-address 8 --header-timeout 3s --body-timeout 3s";
     let mut cluster = start(1, &limits.split(' ').collect::<Vec<_>>());
     let (server, at) = (&cluster.servers[0], cluster.servers[0].etcd());
     let clients = [(); 8].map(|()| Grpc::connect(at).unwrap());
@@ -327,10 +329,13 @@ fn excess_is_refused_while_an_idle_watch_lasts_until_the_server_stops() {
     let client = clients.into_iter().nth(1).unwrap();
     await_metric(server, "copycat_connections", &[("port", "etcd")], |open| open == 2.0);
 
-    for unfinished in ["PRI * HTTP/2.0\r\n", "POST /v3/kv/put HTTP/1.1\r\n"] {
-        assert_eq!(exchange(at, unfinished), "");
-    }
-    let silent = client.stream("KV/Range").recv_within::<()>(PATIENCE / 2).unwrap();
+    let mut silent = client.stream("KV/Range");
+    std::thread::scope(|scope| {
+        for unfinished in ["PRI * HTTP/2.0\r\n", "POST /v3/kv/put HTTP/1.1\r\n"] {
+            scope.spawn(move || assert_eq!(exchange(at, unfinished), ""));
+        }
+    });
+    let silent = silent.recv_within::<()>(PATIENCE / 2).unwrap();
     assert_eq!(silent.unwrap_err().message, "etcdserver: request timed out");
     let long = "x".repeat(17 * 1024);
     assert!(post_put(at, &[("long", &long)]).text().contains("header block"));
@@ -355,7 +360,7 @@ fn excess_is_refused_while_an_idle_watch_lasts_until_the_server_stops() {
 #[test]
 fn large_responses_come_from_any_member_and_count_until_they_are_read() {
     let _turn = turn();
-    let cluster = start(3, &["--bytes-out", "8000000", "--election-timeout", "2s"]);
+    let cluster = start(3, &["--bytes-out", "8000000"]);
     let follower = &cluster.servers[(cluster.leader() + 1) % 3];
     let [client, deaf] = [(); 2].map(|()| Grpc::connect(follower.etcd()).unwrap());
     let largest = vec![7; 1536 * 1024 - 100];
@@ -396,7 +401,7 @@ fn writes_wait_for_finalization_and_then_show_in_the_log() {
 
 #[test]
 fn only_an_administrator_moves_the_leader() {
-    let (_turn, cluster) = (turn(), start(3, &["--election-timeout", "2s"]));
+    let (_turn, cluster) = (turn(), start(3, &[]));
     let old = cluster.leader();
     let (leader, new) = (&cluster.servers[old], (old + 1) % 3);
     let (admin, client) = (Admin::new(leader.http), Grpc::connect(leader.etcd()).unwrap());

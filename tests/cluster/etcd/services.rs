@@ -2,7 +2,8 @@
 
 use super::client::{Grpc, Status, Stream};
 use super::start;
-use crate::harness::{Cluster, PATIENCE, ask, get, json, wait_for};
+use crate::harness::{Cluster, PATIENCE, ask, beside, get, json, wait_for};
+use crate::insistent::{BRISK, set_election_timeout};
 use copycat_etcd::messages::*;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -120,6 +121,7 @@ impl Watches {
 
 #[test]
 fn watches_have_ids_filters_starts_and_ends() {
+    let _turn = beside();
     let (_cluster, client) = alone();
     let first = put(&client, "a/k", "1");
     let mut watches = Watches::open(&client);
@@ -148,6 +150,7 @@ fn watches_have_ids_filters_starts_and_ends() {
 
 #[test]
 fn progress_divides_the_events_of_all_watches() {
+    let _turn = beside();
     let (_cluster, client) = alone();
     let mut watches = Watches::open(&client);
     watches.create(below("0"));
@@ -170,6 +173,7 @@ fn progress_divides_the_events_of_all_watches() {
 
 #[test]
 fn quiet_watch_outlives_compaction_and_gets_progress() {
+    let _turn = beside();
     let (_cluster, client) = alone();
     let (mut quiet, mut notified) = (Watches::open(&client), Watches::open(&client));
     quiet.create(below("quiet"));
@@ -189,6 +193,7 @@ fn quiet_watch_outlives_compaction_and_gets_progress() {
 
 #[test]
 fn revision_is_only_split_into_requested_fragments() {
+    let _turn = beside();
     let (_cluster, client) = alone();
     for n in 0..5 {
         put(&client, &format!("a/{n}"), &"x".repeat(1 << 20));
@@ -207,6 +212,7 @@ fn revision_is_only_split_into_requested_fragments() {
 
 #[test]
 fn watch_misses_nothing_when_the_leader_is_killed() {
+    let _turn = beside();
     let mut cluster = start(3, &[]);
     let leader = cluster.leader();
     let [old, second, third] = [0, 1, 2].map(|n| connect(&cluster, (leader + n) % 3));
@@ -224,6 +230,7 @@ fn watch_misses_nothing_when_the_leader_is_killed() {
     resumed.create(WatchCreateRequest { start_revision, ..below("a") });
     assert_eq!(resumed.drain(), "0:>2 0:>3");
 
+    set_election_timeout(&[1, 2].map(|n| cluster.servers[(leader + n) % 3].http), BRISK);
     cluster.servers[(leader + 1) % 3].kill();
     let unknown = try_put(&third.with("grpc-timeout", "50m"), "other", "").unwrap_err();
     assert_eq!(unknown.code, 14, "Go clients retry a write on DeadlineExceeded: {unknown:?}");
@@ -234,6 +241,7 @@ fn watch_misses_nothing_when_the_leader_is_killed() {
 
 #[test]
 fn lock_queues_behind_a_client_recipe_and_forgets_cancelled_waiters() {
+    let _turn = beside();
     let (_cluster, client) = alone();
     grant(&client, 10..15);
     put(&client, "l/recipe", "");
@@ -261,6 +269,7 @@ fn lock_queues_behind_a_client_recipe_and_forgets_cancelled_waiters() {
 
 #[test]
 fn election_is_observed_through_proclamations_and_resignation() {
+    let _turn = beside();
     let (_cluster, client) = alone();
     grant(&client, [1, 2]);
     let path = |method: &str| format!("/v3electionpb.Election/{method}");
@@ -291,6 +300,7 @@ fn election_is_observed_through_proclamations_and_resignation() {
 
 #[test]
 fn gateway_takes_all_forms_and_answers_in_etcds() {
+    let _turn = beside();
     let cluster = start(1, &[]);
     let check = |path: &str, body: &str, code: u16, pointer: &str, expected: Value| {
         let answer = ask(cluster.servers[0].etcd(), "POST", path, &[], body.as_bytes());
@@ -318,6 +328,7 @@ fn gateway_takes_all_forms_and_answers_in_etcds() {
 
 #[test]
 fn gateway_streams_both_ways_with_one_chunk_for_each_response() {
+    let _turn = beside();
     let (cluster, client) = alone();
     let address = cluster.servers[0].etcd();
     let socket = TcpStream::connect(address).unwrap();
@@ -347,6 +358,7 @@ fn gateway_streams_both_ways_with_one_chunk_for_each_response() {
 
 #[test]
 fn both_apis_share_keys_events_and_undo() {
+    let _turn = beside();
     let (cluster, client) = alone();
     let http = cluster.servers[0].http;
     let mut watches = Watches::open(&client);
@@ -362,6 +374,7 @@ fn both_apis_share_keys_events_and_undo() {
 
 #[test]
 fn raised_alarm_refuses_puts_on_all_servers_until_it_is_disarmed() {
+    let _turn = beside();
     let cluster = start(3, &[]);
     let [first, second] = [0, 1].map(|at| connect(&cluster, at));
     let alarm = |client: &Grpc, action| {
@@ -381,6 +394,7 @@ fn raised_alarm_refuses_puts_on_all_servers_until_it_is_disarmed() {
 
 #[test]
 fn streams_of_one_range_outlast_compactions_and_get_their_own_events() {
+    let _turn = beside();
     let (_cluster, client) = alone();
     put(&client, "a/1", "0");
     let mut streams = [false, true, false, true].map(|prev_kv| {

@@ -4,7 +4,7 @@
 mod requests;
 
 use super::client::{Grpc, Stream};
-use crate::harness::{Directory, local, long, wait_for};
+use crate::harness::{Directory, local, long, turn, wait_for};
 use copycat_etcd::messages::*;
 use copycat_testkit::ports::free_ports;
 use prost::Message;
@@ -209,6 +209,7 @@ fn random_requests_get_the_replies_and_events_of_etcd() {
     if !super::is_installed(&program) {
         return;
     }
+    let _turn = turn();
     let (seeds, rounds) = if long() { (4, 60) } else { (1, 40) };
     for seed in 0..seeds {
         let (etcd, cluster) = (Etcd::start(&program), super::start(1, &[]));
