@@ -1,9 +1,11 @@
 //! A wait for a lock that has ended is never granted, and the requests of a session do not undo
 //! each other.
 
-use crate::harness::{Cluster, ask, get, json, turn, wait_for};
-use crate::insistent::Insistent;
+use crate::harness::{Cluster, PATIENCE, ask, beside, get, json, turn, wait_for};
+use crate::insistent::{BRISK, Insistent, STEADY, set_election_timeout};
+use crate::shape::Shape;
 use copycat_testkit::http::Answer;
+use rustix::process::Signal;
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpStream};
 
@@ -14,7 +16,7 @@ fn lock(server: SocketAddr, method: &str, session: u64, more: &str) -> Answer {
 /// Returns a session that holds the lock, and another one.
 fn rivals(server: SocketAddr) -> [u64; 2] {
     let sessions = [(); 2].map(|()| Insistent::new(&[server], 0).session());
-    assert_eq!(lock(server, "PUT", sessions[0], "").status, 200);
+    Insistent::new(&[server], 0).ok(&format!("PUT /v1/locks/l?session={}", sessions[0]), "");
     sessions
 }
 
@@ -26,6 +28,7 @@ fn until_waiters(server: SocketAddr, count: usize) {
 /// Begins a wait that outlasts the test, and returns its connection.
 fn wait(server: SocketAddr, session: u64) -> TcpStream {
     let mut stream = TcpStream::connect(server).expect("a connection");
+    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
     let path = format!("/v1/locks/l?session={session}&wait=5m");
     write!(stream, "PUT {path} HTTP/1.1\r\nHost: {server}\r\n\r\n").expect("it is sent");
     until_waiters(server, 1);
@@ -42,35 +45,67 @@ fn wait_ends_with_a_server_that_stops_or_restarts() {
     let mut cluster = Cluster::start_some(1, &[], |_, _, _| {});
     let server = cluster.servers[0].http;
     let [_, waiter] = rivals(server);
-    for is_orderly in [true, false] {
-        let stream = wait(server, waiter);
-        if is_orderly {
-            cluster.servers[0].stop();
-            assert_eq!(status(stream), "503");
-        } else {
-            cluster.servers[0].kill();
-        }
+    let restart = |cluster: &mut Cluster| {
         cluster.servers[0].start();
         cluster.wait_until_ready();
         until_waiters(server, 0);
-    }
+    };
+    // A stop waits only a second for the disk, and then leaves the outcome unknown.
+    wait_for("a wait that a stop withdraws", || {
+        let stream = wait(server, waiter);
+        cluster.servers[0].stop();
+        let status = status(stream);
+        assert!(matches!(&*status, "503" | "504"), "{status}");
+        restart(&mut cluster);
+        (status == "503").then_some(())
+    });
+    let _stream = wait(server, waiter);
+    cluster.servers[0].kill();
+    restart(&mut cluster);
+}
+
+/// Begins a wait while no election can refuse it.
+fn wait_among(running: &[SocketAddr], server: SocketAddr, session: u64) -> TcpStream {
+    set_election_timeout(running, STEADY);
+    let stream = wait(server, session);
+    set_election_timeout(running, BRISK);
+    stream
 }
 
 #[test]
 fn wait_ends_with_a_server_that_dies_or_loses_its_quorum() {
     let _turn = turn();
     let mut cluster = Cluster::start();
-    let leader = cluster.leader();
-    let (server, [dies, last]) = (cluster.servers[leader].http, [1, 2].map(|n| (leader + n) % 3));
+    let (all, leader) = (cluster.addresses(), cluster.leader());
+    let (server, [dies, last]) = (all[leader], [1, 2].map(|n| (leader + n) % 3));
     let [_, waiter] = rivals(server);
-    let _stream = wait(cluster.servers[dies].http, waiter);
+    let _stream = wait_among(&all, all[dies], waiter);
     cluster.servers[dies].kill();
     until_waiters(server, 0);
-    let stream = wait(server, waiter);
+    let stream = wait_among(&[server, all[last]], server, waiter);
     cluster.servers[last].kill();
     assert_eq!(status(stream), "504");
     cluster.servers[last].start();
     until_waiters(server, 0);
+}
+
+#[test]
+fn wait_ends_in_an_outage_at_a_member_that_cannot_read_the_lock() {
+    let _turn = beside();
+    let mut shape = Shape::start(1, &[]);
+    shape.join(2, &[1], "reserve");
+    shape.wait_until_ready(2);
+    let [_, waiter] = rivals(shape.http(1));
+    // The leader would end the wait of a member that it misses during a stall.
+    wait_for("a wait that lasts until the outage", || {
+        let stream = wait_among(&[shape.http(1)], shape.http(2), waiter);
+        shape.signal(1, Signal::STOP);
+        let status = status(stream);
+        shape.signal(1, Signal::CONT);
+        assert!(matches!(&*status, "503" | "504"), "{status}");
+        until_waiters(shape.http(2), 0);
+        (status == "504").then_some(())
+    });
 }
 
 #[test]

@@ -15,7 +15,7 @@ use copycat_extension::{self as extension, Failure};
 use copycat_http::{Caller, Consistency, LockOutput, LockRequest, Read, Refusal, Reply};
 use copycat_protocol::access::{Right, Rights, Space};
 use copycat_runtime as runtime;
-use futures_lite::future::{or, zip};
+use futures_lite::future::{or, poll_once, zip};
 use std::time::Duration;
 
 /// The time after the expected end of a wait before the leader is asked for its outcome.
@@ -169,6 +169,11 @@ impl StoreKeys {
                 return Err(Refusal::Timeout { maybe_applied: true });
             }
             let Ok((seen, place, was_absent)) = looked else {
+                // A member that lags or has no state never reaches the pause below in an outage.
+                let is_out = poll_once(self.port.views().outage()).await.is_some();
+                if is_out && clock::monotonic() < end {
+                    return Err(Refusal::LeaderLost);
+                }
                 runtime::sleep(AGAIN).await;
                 continue;
             };
