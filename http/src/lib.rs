@@ -86,7 +86,9 @@ pub use compat::*;
 pub use config::HttpConfig;
 pub use extract::duration::parse_duration;
 #[doc(hidden)]
-pub use json::show_extended;
+pub use extract::size::parse_size;
+#[doc(hidden)]
+pub use json::{decode::check_put, show_extended};
 pub use public::PublicUrl;
 #[doc(hidden)]
 pub use serve::other_port;

@@ -2,22 +2,40 @@
 
 use std::time::Duration;
 
-/// Parses a duration such as `1500ms`, `30s`, `5m`, `2h` or `7d`: a whole number and its unit.
-/// Returns `None` for anything else.
+/// The units of the OpenAPI pattern. humantime has more, and would read `5M` as five months.
+const UNITS: [&str; 8] = ["ms", "s", "sec", "m", "min", "h", "d", "w"];
+
+/// Parses a duration such as `1500ms`, `1.5s`, `1m30s`, `2h` or `7d`. Returns `None` for anything
+/// else, and for a fraction of a millisecond.
 #[must_use]
 pub fn parse_duration(text: &str) -> Option<Duration> {
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let (number, unit) = text.split_at(digits);
-    let number: u64 = number.parse().ok()?;
-    let ms = match unit {
-        "ms" => 1,
-        "s" => 1000,
-        "m" => 60_000,
-        "h" => 3_600_000,
-        "d" => 86_400_000,
-        _ => return None,
-    };
-    number.checked_mul(ms).map(Duration::from_millis)
+    let (mut rest, mut sum) = (text, 0_u64);
+    // humantime gets one term at a time, because its own sum can panic.
+    loop {
+        let (number, tail) = word(rest, |c| c.is_ascii_digit() || c == '.');
+        let (unit, tail) = word(tail, |c| c.is_ascii_alphabetic());
+        sum = sum.checked_add(milliseconds(number, unit)?)?;
+        if tail.is_empty() {
+            return Some(Duration::from_millis(sum));
+        }
+        rest = tail;
+    }
+}
+
+/// Splits off the leading characters of a class, and drops one space behind them.
+fn word(text: &str, class: fn(char) -> bool) -> (&str, &str) {
+    let (word, rest) = text.split_at(text.find(|c| !class(c)).unwrap_or(text.len()));
+    (word, rest.strip_prefix(' ').unwrap_or(rest))
+}
+
+fn milliseconds(number: &str, unit: &str) -> Option<u64> {
+    // humantime counts these in nanoseconds, which the longest TTLs overflow.
+    if let (Ok(ms), "ms") = (number.parse(), unit) {
+        return Some(ms);
+    }
+    let time = humantime::parse_duration(&[number, unit].concat()).ok()?;
+    let is_valid = UNITS.contains(&unit) && time.subsec_nanos().is_multiple_of(1_000_000);
+    u64::try_from(time.as_millis()).ok().filter(|_| is_valid)
 }
 
 /// Parses a key's time to live into milliseconds. The error says what is wrong with it.
@@ -50,16 +68,23 @@ mod tests {
         assert_eq!(parse_duration("30s"), Some(Duration::from_secs(30)));
         assert_eq!(parse_duration("5m"), Some(Duration::from_secs(300)));
         assert_eq!(parse_duration("0s"), Some(Duration::ZERO));
+        for same in ["1.5m", "1m30s", "1m 30s", "90 s", "1min 29.5sec 500ms", "0.025h"] {
+            assert_eq!(parse_duration(same), Some(Duration::from_secs(90)), "{same}");
+        }
         for bad in [
             "",
             "5",
             "s",
             "-1s",
-            "1.5s",
-            "1 s",
+            "0",
+            "0.5ms",
+            "1,5s",
+            "1 5s",
+            "1m30",
             " 1s",
             "1S",
-            "1w",
+            "5M",
+            "18446744073709551615s1000ms",
             "99999999999999999999s",
             "18446744073709551615h",
         ] {

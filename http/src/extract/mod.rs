@@ -10,4 +10,5 @@ pub(super) mod key;
 pub(super) mod name;
 pub(super) mod params;
 pub(super) mod scan;
+pub(super) mod size;
 pub(super) mod value;

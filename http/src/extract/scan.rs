@@ -2,6 +2,7 @@
 
 use super::key::{self, KEY_BYTES};
 use super::params::Params;
+use super::size::parse_size;
 use super::{at, cursor};
 use crate::backend::{KeyRange, Scan};
 use crate::problem::Problem;
@@ -94,7 +95,10 @@ impl Wanted<'_> {
             cursor: params.bytes("cursor").map(|cursor| at::unpin(cursor).0),
             descending,
             limit: params.number("limit")?,
-            max_bytes: params.number("max_bytes")?,
+            max_bytes: params
+                .text("max_bytes")?
+                .map(|text| parse_size(text).map_err(|why| Problem::bad_request("max_bytes", why)))
+                .transpose()?,
             separator: params.bytes("separator").map(<[u8]>::to_vec),
             no_values,
         };

@@ -40,7 +40,7 @@ pub(crate) struct Put {
     /// Time after which the key expires unless it is put again, such as `30s`. Without it, the key
     /// never expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(pattern = "^[0-9]+(ms|s|m|h|d)$")]
+    #[schema(pattern = "^([0-9]+([.][0-9]+)? ?(ms|s|sec|m|min|h|d|w) ?)+$")]
     pub(super) ttl: Option<String>,
     /// True to delete the key when a session ends.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -71,7 +71,7 @@ pub(crate) struct PutCommand {
     /// Time after which the key expires unless it is put again, such as `30s`. Without it, the key
     /// never expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(pattern = "^[0-9]+(ms|s|m|h|d)$")]
+    #[schema(pattern = "^([0-9]+([.][0-9]+)? ?(ms|s|sec|m|min|h|d|w) ?)+$")]
     pub(super) ttl: Option<String>,
     /// True to delete the key when the session that puts it ends. Needs a session.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -124,7 +124,7 @@ pub(crate) struct AddCommand {
     pub(super) by: i64,
     /// Time after which the key expires if this creates it. An existing key keeps its own.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(pattern = "^[0-9]+(ms|s|m|h|d)$")]
+    #[schema(pattern = "^([0-9]+([.][0-9]+)? ?(ms|s|sec|m|min|h|d|w) ?)+$")]
     pub(super) ttl: Option<String>,
     #[serde(rename = "if", default, skip_serializing_if = "Option::is_none")]
     pub(super) condition: Option<KeyCondition>,
@@ -164,7 +164,7 @@ pub(crate) struct CreateCommand {
     pub(super) content_type: Option<String>,
     /// Time after which the key expires. Without it, it never does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schema(pattern = "^[0-9]+(ms|s|m|h|d)$")]
+    #[schema(pattern = "^([0-9]+([.][0-9]+)? ?(ms|s|sec|m|min|h|d|w) ?)+$")]
     pub(super) ttl: Option<String>,
     /// True to delete the key when the session that creates it ends. Needs a session.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -181,7 +181,7 @@ pub(crate) struct TouchCommand {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) key_encoding: Option<Encoding>,
     /// Time after which the key expires, from now on.
-    #[schema(pattern = "^[0-9]+(ms|s|m|h|d)$")]
+    #[schema(pattern = "^([0-9]+([.][0-9]+)? ?(ms|s|sec|m|min|h|d|w) ?)+$")]
     pub(super) ttl: String,
     #[serde(rename = "if", default, skip_serializing_if = "Option::is_none")]
     pub(super) condition: Option<KeyCondition>,
@@ -284,7 +284,7 @@ pub(crate) struct LockCommand {
     /// Maximum time to wait for the lock; without it, the command only tries. Only for a command
     /// that is sent alone and without a token.
     #[serde(default)]
-    #[schema(pattern = "^[0-9]+(ms|s|m|h|d)$")]
+    #[schema(pattern = "^([0-9]+([.][0-9]+)? ?(ms|s|sec|m|min|h|d|w) ?)+$")]
     pub(super) wait: Option<String>,
     /// True to stay in the queue, and be notified by an event.
     #[serde(default)]

@@ -3,6 +3,7 @@
 use super::auth::name;
 use super::text::{self, Encoding};
 use crate::extract::key::KEY_BYTES;
+use crate::extract::size::{self, Size};
 use crate::problem::Problem;
 use copycat_extension::history::Summary;
 use copycat_extension::quotas::{Gauge, Quota, Usage};
@@ -96,6 +97,8 @@ pub(crate) struct NewQuota {
     #[schema(nullable = false)]
     prefix_encoding: Option<Encoding>,
     /// The limit on the bytes of keys and values.
+    #[serde(default, deserialize_with = "size::optional")]
+    #[schema(value_type = Option<Size>, inline)]
     bytes: Option<u64>,
     /// The limit on the number of keys.
     keys: Option<u64>,

@@ -8,6 +8,7 @@ use serde_json::error::Category;
 
 /// Parses a body, regardless of its `Content-Type`.
 pub(crate) fn parse<T: DeserializeOwned>(body: &[u8], depth: usize) -> Result<T, Problem> {
+    let body = &*copycat_text::decode(body).map_err(|e| Problem::bad_request("body", e))?;
     if body.trim_ascii().is_empty() {
         return Err(Problem::bad_request("body", "empty: send JSON"));
     }
@@ -64,7 +65,8 @@ fn told(e: &serde_json::Error, field: &str) -> Problem {
 
 /// Returns true if the body is an array, judging by its first character.
 pub(crate) fn is_array(body: &[u8]) -> bool {
-    body.trim_ascii_start().first() == Some(&b'[')
+    // This also passes over a byte order mark and the zeros of UTF-16.
+    body.iter().find(|byte| byte.is_ascii_graphic()) == Some(&b'[')
 }
 
 /// Returns true if the body is nested deeper than `bound`. This is checked before anything is

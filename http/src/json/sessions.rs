@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 #[serde(deny_unknown_fields)]
 pub(crate) struct NewSession {
     /// Time after which the session ends without a keep-alive: 1s to 24h; 30s by default.
-    #[schema(pattern = "^[0-9]+(ms|s|m|h|d)$")]
+    #[schema(pattern = "^([0-9]+([.][0-9]+)? ?(ms|s|sec|m|min|h|d|w) ?)+$")]
     pub(crate) timeout: Option<String>,
     /// A name for people to read, at most 255 bytes.
     #[schema(max_length = 255)]
@@ -19,7 +19,7 @@ pub(crate) struct NewSession {
     /// If the session expires, its locks are given to nobody for this long: at most 24h; 0s by
     /// default. Its client may not know yet that it has lost them. A lock that is released, or
     /// whose session is ended, is free at once.
-    #[schema(pattern = "^[0-9]+(ms|s|m|h|d)$")]
+    #[schema(pattern = "^([0-9]+([.][0-9]+)? ?(ms|s|sec|m|min|h|d|w) ?)+$")]
     pub(crate) lock_delay: Option<String>,
 }
 

@@ -2,6 +2,7 @@
 
 use crate::backend::{NamedSettings, Setting};
 use crate::extract::duration::parse_duration;
+use crate::extract::size::{self, Size};
 use crate::problem::Problem;
 use crate::status::SettingsView;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -22,7 +23,8 @@ pub(crate) struct NewSettings {
     #[schema(nullable = false)]
     clock_drift_permille: Option<u64>,
     /// Maximum size of a log entry in bytes, 16 KiB to 28 MiB.
-    #[schema(nullable = false)]
+    #[serde(default, deserialize_with = "size::optional")]
+    #[schema(value_type = Size, inline)]
     largest_entry: Option<u64>,
     /// Maximum number of open sessions.
     #[schema(nullable = false)]
@@ -31,20 +33,23 @@ pub(crate) struct NewSettings {
     #[schema(nullable = false)]
     session_answers: Option<u64>,
     /// Maximum size in bytes of the replies that a session may leave unacknowledged.
-    #[schema(nullable = false)]
+    #[serde(default, deserialize_with = "size::optional")]
+    #[schema(value_type = Size, inline)]
     session_answer_bytes: Option<u64>,
     /// Maximum number of events that a session may leave unacknowledged. Applies to sessions that
     /// are registered from now on.
     #[schema(nullable = false)]
     session_events: Option<u64>,
     /// Maximum size in bytes of the events that a session may leave unacknowledged.
-    #[schema(nullable = false)]
+    #[serde(default, deserialize_with = "size::optional")]
+    #[schema(value_type = Size, inline)]
     session_event_bytes: Option<u64>,
     /// Maximum number of requests with an idempotency key whose replies are kept.
     #[schema(nullable = false)]
     idempotency_keys: Option<u64>,
     /// Maximum size in bytes of the replies to requests with an idempotency key.
-    #[schema(nullable = false)]
+    #[serde(default, deserialize_with = "size::optional")]
+    #[schema(value_type = Size, inline)]
     idempotency_key_bytes: Option<u64>,
     /// Time for which the reply to a request with an idempotency key is kept; 1s to 24h.
     #[schema(nullable = false, example = "10m")]
@@ -52,7 +57,7 @@ pub(crate) struct NewSettings {
     /// Size of the history of keys in bytes. 0 turns it off; null returns to the leader's
     /// `--changes`. It is set by a second entry, after the other settings.
     #[serde(default, deserialize_with = "given")]
-    #[schema(value_type = Option<u64>)]
+    #[schema(value_type = Option<Size>, inline)]
     pub(crate) history_bytes: Option<Budget>,
 }
 
@@ -62,7 +67,7 @@ pub(crate) struct Budget(pub(crate) Option<u64>);
 
 /// Tells null from a field that is left out.
 fn given<'de, D: Deserializer<'de>>(json: D) -> Result<Option<Budget>, D::Error> {
-    Ok(Some(Budget(Option::deserialize(json)?)))
+    Ok(Some(Budget(size::optional(json)?)))
 }
 
 /// The settings of the configuration, and the one that the store keeps.

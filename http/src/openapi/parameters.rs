@@ -29,7 +29,8 @@ fn flag() -> Value {
 }
 
 fn duration() -> Value {
-    json!({ "type": "string", "pattern": "^[0-9]+(ms|s|m|h|d)$", "examples": ["1500ms", "30s"] })
+    json!({ "type": "string", "pattern": "^([0-9]+([.][0-9]+)? ?(ms|s|sec|m|min|h|d|w) ?)+$",
+        "examples": ["1500ms", "30s", "1.5s", "1m30s"] })
 }
 
 /// The description and the schema of a parameter.
@@ -132,8 +133,8 @@ fn of_keys(name: &str, operation: &str) -> Option<Meaning> {
         }
         ("max_bytes", _) => (
             "And, from the second item on, at most this many bytes of keys and values in a page; 1 \
-             MiB if left out.",
-            between(1, 1_048_576),
+             MiB if left out. It may have a unit: `64KiB`.",
+            json!({ "type": ["integer", "string"], "minimum": 1, "maximum": 1_048_576 }),
         ),
         ("separator", _) => (
             "Keys that hold this behind the prefix are folded into one item, `{\"prefix\": …}`, \

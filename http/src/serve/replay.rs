@@ -18,7 +18,7 @@ use hyper::service::service_fn;
 use serde_json::{Value, json};
 use smol_hyper::rt::FuturesIo;
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, Read};
+use std::io::{self, BufRead, BufReader};
 use std::path::Path;
 use std::sync::Arc;
 use tower::ServiceExt;
@@ -37,12 +37,12 @@ impl Incident {
     /// # Errors
     /// Returns an error if the file cannot be read, or is no incident of a known version.
     pub fn read(path: &Path) -> io::Result<Self> {
-        let (mut file, mut text) = (BufReader::new(File::open(path)?), Vec::new());
-        if file.fill_buf()?.starts_with(&[0x1f, 0x8b]) {
-            GzDecoder::new(file).take(LARGEST).read_to_end(&mut text)?;
+        let mut file = BufReader::new(File::open(path)?);
+        let text = if file.fill_buf()?.starts_with(&[0x1f, 0x8b]) {
+            copycat_text::read(GzDecoder::new(file), LARGEST)?
         } else {
-            file.take(LARGEST).read_to_end(&mut text)?;
-        }
+            copycat_text::read(file, LARGEST)?
+        };
         let found: Value = serde_json::from_slice(&text).unwrap_or_default();
         if found["format"] != "copycat-incident" || !found["frames"][0].is_object() {
             return Err(io::Error::other(

@@ -88,7 +88,7 @@ fn timeouts_are_durations_up_to_a_minute() {
     server.put("/v1/kv/a", b"");
     let taken: Vec<_> = server.fake.state().timeouts.iter().map(Duration::as_millis).collect();
     assert_eq!(taken, [1, 1500, 30_000, 60_000, 60_000, 10_000]);
-    for bad in ["61s", "2m", "0s", "5", "", "-1s", "1.5s", "soon"] {
+    for bad in ["61s", "2m", "0s", "5", "", "-1s", "1,5s", "soon"] {
         let answer = server.put(&format!("/v1/kv/a?timeout={bad}"), b"");
         assert_eq!(answer.problem(400, "bad_duration")["field"], "timeout", "{bad}");
     }

@@ -322,6 +322,13 @@ fn of_another(shape: Revoke) -> Result<(Vec<u8>, u64), Fault> {
 
 const NO_SESSION: &str = "needs a session";
 
+/// Validates the fields of a put as a server with these limits would, outside a session.
+pub fn check_put(fields: &serde_json::Value, config: &HttpConfig) -> Result<(), String> {
+    let shape = serde_path_to_error::deserialize(fields).map_err(|e| e.to_string())?;
+    let checked = put(shape, Bounds { config, session: false, read_bytes: 0 });
+    checked.map(drop).map_err(|fault| format!("{}: {}", fault.field, fault.detail))
+}
+
 fn put(shape: PutCommand, bounds: Bounds<'_>) -> Result<backend::Command, Fault> {
     let PutCommand {
         key,
