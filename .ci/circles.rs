@@ -9,12 +9,13 @@ use std::fs::read_to_string;
 use std::path::{Path, PathBuf};
 
 /// The crate roots.
-const ROOTS: [&str; 9] = [
+const ROOTS: [&str; 10] = [
     "src/lib.rs",
     "src/main.rs",
     "src/engine/lib.rs",
     "src/store/lib.rs",
     "src/runtime/lib.rs",
+    "src/text/lib.rs",
     "src/tls/lib.rs",
     "src/protocol/lib.rs",
     "storage/src/lib.rs",

@@ -1,9 +1,37 @@
-//! Input that is sent to a server as a whole.
+//! Files and standard input whose contents are sent to a server.
 
 use super::Failure;
 use super::output::progress;
 use std::fs::File;
 use std::io::{Read, Stdin, stdin};
+use std::os::fd::AsFd;
+use std::path::Path;
+
+/// The maximum size of a JSON request in bytes, which no server can raise.
+pub(super) const JSON_BYTES: u64 = 4 * 1024 * 1024;
+
+/// Returns an error that names its file.
+pub(super) fn failure(path: &Path, why: impl std::fmt::Display) -> Failure {
+    let name = if path == Path::new("-") { Path::new("standard input") } else { path };
+    Failure::new(format!("{}: {why}", name.display()))
+}
+
+/// Opens a file, or standard input for `-`.
+pub(super) fn open(path: &Path, what: &str) -> Result<File, Failure> {
+    let file = match path == Path::new("-") {
+        true => standard(what)?.as_fd().try_clone_to_owned().map(File::from),
+        false => File::open(path),
+    };
+    file.map_err(|e| failure(path, e))
+}
+
+/// Reads a file or standard input as text, and returns at most `limit` bytes of UTF-8.
+pub(super) fn read_text(path: &Path, limit: u64, what: &str) -> Result<Vec<u8>, Failure> {
+    let from = copycat_text::reader(open(path, what)?).map_err(|e| failure(path, e))?;
+    let text = read(from, limit, what).map_err(|e| failure(path, e.text))?;
+    copycat_text::utf8(&text, 1).map_err(|e| failure(path, e))?;
+    Ok(text)
+}
 
 /// Reads at most `limit` bytes. A server would refuse more and close the connection while they are
 /// sent, which would leave the outcome unknown, so more are refused here.

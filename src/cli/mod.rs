@@ -13,12 +13,12 @@ mod signals;
 
 use clap::error::ErrorKind;
 use clap::{Args, FromArgMatches, Parser, Subcommand, ValueEnum};
+use config::values::{duration, size, size_in};
 use copycat::server::{ServerError, ServerErrorKind};
 use http::client;
 use output::{logging, out, progress};
 use serde_json::Value;
 use std::process::ExitCode;
-use std::time::Duration;
 use ureq::http::HeaderValue;
 
 const DEFAULT_ENDPOINT: &str = "127.0.0.1:8700";
@@ -355,22 +355,6 @@ fn usage(e: &clap::Error) -> ExitCode {
     }
 }
 
-/// Parses a duration such as `1500ms`, `30s` or `5m`, as in the HTTP API.
-fn duration(text: &str) -> Result<Duration, String> {
-    copycat_http::parse_duration(text).ok_or_else(|| match text.parse::<u64>() {
-        Ok(number) => format!("a duration has a unit: did you mean {number}s?"),
-        Err(_) => "it is not a duration: write 500ms, 30s or 5m".into(),
-    })
-}
-
-/// Parses a size such as `4096`, `64MiB` or `1.5 GB` into bytes.
-fn size(text: &str) -> Result<u64, String> {
-    // The parser saturates.
-    let bytes = text.trim().parse().ok().map(|bytesize::ByteSize(bytes)| bytes);
-    let hint = "it is not a size: write 4096, 64MiB or 1.5GB";
-    bytes.filter(|&bytes| bytes < u64::MAX).ok_or_else(|| hint.into())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -411,12 +395,5 @@ mod tests {
     #[test]
     fn every_help_has_an_example() {
         assert_eq!(without_example(&Cli::command(), "copycat"), [""; 0]);
-    }
-
-    #[test]
-    fn a_number_is_no_duration_and_gets_a_hint() {
-        assert_eq!(duration("10s"), Ok(Duration::from_secs(10)));
-        assert!(duration("10").expect_err("no unit").contains("did you mean 10s?"));
-        assert!(!duration("soon").expect_err("no number").contains("did you mean"));
     }
 }

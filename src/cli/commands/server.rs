@@ -6,7 +6,7 @@ use crate::cli::config::ports::{self, Ports};
 use crate::cli::config::tokens::Tokens;
 use crate::cli::output::logging::Logs;
 use crate::cli::reload::Reload;
-use crate::cli::{Failure, allocator, duration, service, signals};
+use crate::cli::{Failure, allocator, duration, service, signals, size_in};
 use clap::{Args, ValueEnum};
 use copycat::Tls;
 use copycat::engine::{MemberType, Setting};
@@ -94,13 +94,13 @@ pub(in crate::cli) struct Tuning {
     /// Size of a log file in bytes; larger if the largest entry would not fit
     #[arg(long, env = "COPYCAT_SEGMENT_SIZE",
         default_value_t = copycat_storage::Options::default().segment_size,
-          value_parser = clap::value_parser!(u32).range(2 * 1024 * 1024..=1024 * 1024 * 1024))]
+          value_parser = size_in::<u32>(2 * 1024 * 1024..=1024 * 1024 * 1024))]
     segment_size: u32,
     /// Size of the history in bytes, which serves past reads, undo and watches. The leader's value
     /// applies to all servers, unless `cluster settings --history-bytes` sets one
     #[arg(long, env = "COPYCAT_CHANGES", value_name = "BYTES",
         default_value_t = copycat::store::CHANGES_BYTES,
-        value_parser = clap::value_parser!(u64).range(64 * 1024..))]
+        value_parser = size_in::<u64>(64 * 1024..))]
     changes: u64,
     /// Memory that this process may use, such as 2GiB; the data may take a quarter of the smallest
     /// member's [default: the lowest of the cgroup's limit, the resource limits and the RAM]
@@ -125,7 +125,7 @@ pub(in crate::cli) struct Tuning {
     /// [default: half a segment]; after a snapshot of 16 MiB or more, at least its size, or an
     /// eighth of that while the server is quiet. Above 16 MiB a second, it may be a second late
     #[arg(long, env = "COPYCAT_SNAPSHOT_BYTES",
-        value_parser = clap::value_parser!(u64).range(64 * 1024..))]
+        value_parser = size_in::<u64>(64 * 1024..))]
     snapshot_bytes: Option<u64>,
     /// While this server leads, replace members that it cannot reach with available passive and
     /// reserve ones
@@ -155,7 +155,7 @@ struct OfCluster {
     election_timeout: Option<Duration>,
     /// Maximum size of a log entry in bytes [default: 8 MiB]
     #[arg(long, env = "COPYCAT_LARGEST_ENTRY", value_name = "BYTES",
-          value_parser = clap::value_parser!(u64).range(Setting::LargestEntry.range()))]
+          value_parser = size_in::<u64>(Setting::LargestEntry.range()))]
     largest_entry: Option<u64>,
     /// Maximum number of unacknowledged answers of a session; beyond it, new commands are refused
     /// [default: 1024]
@@ -169,7 +169,7 @@ struct OfCluster {
     session_events: Option<u64>,
     /// Maximum size of the unacknowledged events of a session in bytes [default: 8 MiB]
     #[arg(long, env = "COPYCAT_SESSION_EVENT_BYTES", value_name = "BYTES",
-          value_parser = clap::value_parser!(u64).range(Setting::SessionEventBytes.range()))]
+          value_parser = size_in::<u64>(Setting::SessionEventBytes.range()))]
     session_event_bytes: Option<u64>,
     /// Time for which a retry is recognised by its Idempotency-Key [default: 10m]
     #[arg(long, env = "COPYCAT_IDEMPOTENCY_WINDOW", value_name = "TIME",

@@ -6,7 +6,6 @@ use crate::cli::output::items::{line as item_line, name, value};
 use crate::cli::{Failure, Target, input};
 use clap::Args;
 use serde_json::Value;
-use std::fs::File;
 use std::path::PathBuf;
 
 #[derive(Args)]
@@ -27,22 +26,9 @@ pub(in crate::cli) struct Txn {
     target: Target,
 }
 
-/// The maximum size of a transaction in bytes, which no server can raise.
-const JSON_BYTES: u64 = 4 * 1024 * 1024;
-
 impl Txn {
-    fn read(&self) -> Result<Vec<u8>, Failure> {
-        let what = "a transaction";
-        if self.file.as_os_str() == "-" {
-            return input::read_standard(JSON_BYTES, what);
-        }
-        let place = self.file.display();
-        let file = File::open(&self.file).map_err(|e| Failure::new(format!("{place}: {e}")))?;
-        input::read(file, JSON_BYTES, what)
-    }
-
     pub(in crate::cli) fn run(self) -> Result<(), Failure> {
-        let body = Some(self.read()?);
+        let body = Some(input::read_text(&self.file, input::JSON_BYTES, "a transaction")?);
         let query = self.writer.parameters();
         let call = Call { query, body, ..Call::new("POST", "/v1/transactions") };
         let answer = self.target.client().call(&call)?.expect(&[200])?.json()?;

@@ -1,19 +1,16 @@
 //! The TOML file with the options of a server.
 
+use super::values::{expanded, refusal};
 use super::{SERVERS, options};
 use crate::cli::Failure;
-use clap::builder::ValueParser;
-use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, Command};
-use std::error::Error;
-use std::fs;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 use toml::de::{DeTable, DeValue};
 
 /// The places where a file is looked for, in this order, if none is named.
 pub(super) const PLACES: [&str; 2] = ["./copycat.toml", "/etc/copycat.toml"];
-/// The size in bytes from which a file is refused.
+/// The maximum size of a file in bytes.
 const MOST: u64 = 1024 * 1024;
 
 /// The settings of a file, in its order.
@@ -39,7 +36,7 @@ impl File {
     /// none. `all` tells whether to look at the last place too.
     pub(super) fn find(named: Option<PathBuf>, all: bool) -> Result<Option<Self>, Failure> {
         if let Some(path) = named {
-            return Self::read(path).map(Some);
+            return Self::read(expanded(path)).map(Some);
         }
         let places = &PLACES[..if all { 2 } else { 1 }];
         let found = places.iter().map(Path::new).find(|path| path.exists());
@@ -49,12 +46,7 @@ impl File {
     fn read(path: PathBuf) -> Result<Self, Failure> {
         let place = path.display();
         let wrong = |why: &dyn std::fmt::Display| Failure::with_code(format!("{place}: {why}"), 2);
-        let mut text = String::new();
-        let opened = fs::File::open(&path).map_err(|e| wrong(&e))?;
-        opened.take(MOST).read_to_string(&mut text).map_err(|e| wrong(&e))?;
-        if text.len() as u64 == MOST {
-            return Err(wrong(&"this is not a configuration file: it has 1 MiB or more"));
-        }
+        let text = copycat_text::read_to_string(&path, MOST).map_err(|e| wrong(&e))?;
         let entries = parse(&text).map_err(|(line, why)| wrong(&format!("line {line}: {why}")))?;
         Ok(Self { path, entries })
     }
@@ -97,7 +89,7 @@ impl Entry {
         if self.is_list && !takes_list(arg) {
             return Some(format!("{} has one value, not a list", self.key));
         }
-        let why = refusal(arg, &self.value)?;
+        let why = refusal(arg, self.value.as_ref())?;
         Some(format!("{} = {:?}: {why}", self.key, self.value))
     }
 }
@@ -126,26 +118,6 @@ fn similar(command: &Command, server: &str, key: &str) -> Option<String> {
         }
         _ => None,
     }
-}
-
-/// Returns the reason for which an option refuses a value.
-fn refusal(arg: &Arg, value: &str) -> Option<String> {
-    // Alone, without the options that it depends on.
-    let parser: ValueParser = arg.get_value_parser().clone();
-    let mut bare = Arg::new("value").long("value").value_parser(parser);
-    bare = bare.ignore_case(arg.is_ignore_case_set()).value_delimiter(arg.get_value_delimiter());
-    let matches = Command::new("copycat")
-        .no_binary_name(true)
-        .arg(bare)
-        .try_get_matches_from([format!("--value={value}")]);
-    let error = matches.err()?;
-    if error.kind() == ErrorKind::InvalidValue
-        && let Some(ContextValue::Strings(valid)) = error.get(ContextKind::ValidValue)
-        && !valid.is_empty()
-    {
-        return Some(format!("write one of {}", valid.join(", ")));
-    }
-    Some(error.source().map_or_else(|| "it needs a value".to_string(), ToString::to_string))
 }
 
 /// Parses the text of a file. The error has the number of a line.

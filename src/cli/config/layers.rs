@@ -4,9 +4,8 @@
 //! `--join`, neither `COPYCAT_BOOTSTRAP` nor the file's `bootstrap` counts. The file's settings
 //! that are left are put into the command line, so that clap treats them like all others.
 
-use super::environment;
 use super::file::File;
-use super::{FILE, PRINT, SERVERS, options};
+use super::{FILE, PRINT, SERVERS, environment, options, variables};
 use crate::cli::Failure;
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
@@ -47,26 +46,33 @@ pub(in crate::cli) struct Line {
 /// Completes a command line with the settings of the file.
 ///
 /// # Errors
-/// Returns an error if the file cannot be read, or has an invalid setting.
-pub(in crate::cli) fn complete(command: Command, words: Vec<OsString>) -> Result<Line, Failure> {
-    let command = environment::yielding(command, &words);
+/// Returns an error if the file cannot be read, or if it or a variable has an invalid setting.
+pub(in crate::cli) fn complete(
+    command: Command,
+    mut words: Vec<OsString>,
+) -> Result<Line, Failure> {
+    let mut command = environment::yielding(command, &words);
     // Errors in the line are reported later.
     let given = environment::flags(&command, &words);
     let server = given.as_ref().and_then(ArgMatches::subcommand);
-    let Some((name, given)) = server.filter(|(name, _)| SERVERS.contains(name)) else {
+    let server = server
+        .filter(|(name, _)| SERVERS.contains(name))
+        .and_then(|(name, given)| Some((name, given, command.find_subcommand(name)?.clone())));
+    if let Some(given) = &given {
+        variables::apply(&mut command, given, &mut words, 1)?;
+    }
+    let Some((name, given, server)) = server else {
         return Ok(Line { command, words, settings: Vec::new(), print: false });
     };
-    let variable = |arg: &Arg| arg.get_env().and_then(std::env::var_os);
-    let server = command.find_subcommand(name).cloned().unwrap_or_default();
     let named = given.get_raw(FILE).and_then(|mut values| values.next().map(OsStr::to_os_string));
     let config = server.get_arguments().find(|arg| arg.get_id() == FILE);
-    let named = named.or_else(|| config.and_then(variable)).map(PathBuf::from);
+    let named = named.or_else(|| config.and_then(variables::value)).map(PathBuf::from);
     // The file in /etc is that of this machine's server. `dev` would use its directory.
     let file = File::find(named, name == SERVERS[0])?;
     if let Some(file) = &file {
         file.check(&command)?;
     }
-    let settings = settings(&server, given, file.as_ref(), &variable);
+    let settings = settings(&server, given, file.as_ref(), &variables::value);
     let print = given.value_source(PRINT) == Some(ValueSource::CommandLine);
     let words = with_file(words, name, &settings);
     Ok(Line { command, words, settings, print })

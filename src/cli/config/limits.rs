@@ -1,6 +1,7 @@
 //! The limits that a server sets its clients, and the limit that the operating system sets a
 //! server.
 
+use crate::cli::size_in;
 use clap::Args;
 use copycat::server::Builder;
 use copycat::store::Store;
@@ -18,11 +19,11 @@ const NATIVE_BYTES: usize = 64 << 20;
 pub(in crate::cli) struct Requests {
     /// Maximum size of a value in bytes
     #[arg(long, env = "COPYCAT_VALUE_BYTES", value_name = "BYTES", default_value_t = 1024 * 1024,
-          value_parser = clap::value_parser!(u32).range(1..=1024 * 1024))]
+          value_parser = size_in::<u32>(1..=1024 * 1024))]
     value_bytes: u32,
     /// Maximum size of a JSON body in bytes, also of a batch
     #[arg(long, env = "COPYCAT_JSON_BYTES", value_name = "BYTES", default_value_t = 4 * 1024 * 1024,
-          value_parser = clap::value_parser!(u32).range(1024..=4 * 1024 * 1024))]
+          value_parser = size_in::<u32>(1024..=4 * 1024 * 1024))]
     json_bytes: u32,
     /// Maximum nesting depth of JSON
     #[arg(long, env = "COPYCAT_JSON_DEPTH", value_name = "N", default_value_t = 32,
@@ -38,7 +39,7 @@ pub(in crate::cli) struct Requests {
     commands: u32,
     /// Maximum size of a header block in bytes
     #[arg(long, env = "COPYCAT_HEADER_BYTES", value_name = "BYTES", default_value_t = 16 * 1024,
-          value_parser = clap::value_parser!(u32).range(1024..=32 * 1024))]
+          value_parser = size_in::<u32>(1024..=32 * 1024))]
     header_bytes: u32,
     /// Time limit for a header block
     #[arg(long, env = "COPYCAT_HEADER_TIMEOUT", default_value = "5s", value_parser = patience)]
@@ -56,11 +57,11 @@ pub(in crate::cli) struct Requests {
     connections_per_address: u32,
     /// Memory for the large requests of all clients of a port [default: 128 MiB for HTTP, 64 MiB
     /// for native clients, or a 32nd of the available memory if less]
-    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u32).range(8 << 20..))]
+    #[arg(long, value_name = "BYTES", value_parser = size_in::<u32>(8 << 20..))]
     bytes_in: Option<u32>,
     /// Memory for the answers that the clients of a port have not accepted yet [default: 128 MiB
     /// for HTTP, 64 MiB for native clients, or a 32nd of the available memory if less]
-    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u32).range(1 << 20..))]
+    #[arg(long, value_name = "BYTES", value_parser = size_in::<u32>(1 << 20..))]
     bytes_out: Option<u32>,
 }
 

@@ -12,6 +12,8 @@ pub(super) mod limits;
 pub(super) mod ports;
 mod print;
 pub(super) mod tokens;
+pub(super) mod values;
+mod variables;
 
 use super::output::out;
 use super::{Cli, Failure};
@@ -38,7 +40,7 @@ const RESET: &str = "reset";
 
 /// Returns the program's commands, with the flags of the file.
 pub(super) fn command() -> Command {
-    SERVERS.iter().fold(Cli::command(), |command, name| {
+    SERVERS.iter().fold(values::expanding(Cli::command()), |command, name| {
         command.mut_subcommand(name, |server| {
             server
                 .mut_args(everywhere)
@@ -93,7 +95,8 @@ fn everywhere(arg: Arg) -> Arg {
 /// Returns the value of a server's option in the file of this machine.
 pub(super) fn value(key: &str) -> Result<Option<String>, Failure> {
     let entries = File::find(None, true)?.map(|file| file.entries).unwrap_or_default();
-    Ok(entries.into_iter().find(|entry| entry.key == key).map(|entry| entry.value))
+    let entry = entries.into_iter().find(|entry| entry.key == key);
+    Ok(entry.map(|entry| values::expanded(entry.value.into()).display().to_string()))
 }
 
 /// Returns the options that can stand in a file.

@@ -59,7 +59,7 @@ impl Tokens {
 
 /// Checks the secret of a token. An empty one stands for none.
 pub(in crate::cli) fn secret(text: &str) -> Result<String, &'static str> {
-    let secret = text.trim();
+    let secret = super::variables::bare(text);
     let is_word = secret.len() < 256 && secret.bytes().all(|b| b.is_ascii_graphic());
     if is_word { Ok(secret.into()) } else { Err("a token is one word that begins with ct_") }
 }

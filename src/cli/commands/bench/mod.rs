@@ -67,7 +67,7 @@ pub(in crate::cli) struct Bench {
     keys: u64,
     /// Size of each value in bytes
     #[arg(long, default_value_t = 256,
-        value_parser = clap::value_parser!(u32).range(0..=1024 * 1024))]
+        value_parser = crate::cli::size_in::<u32>(0..=1024 * 1024))]
     value_size: u32,
     /// Prefix of the keys, which are deleted at the end; a custom prefix must be unused
     #[arg(long, default_value = PREFIX)]

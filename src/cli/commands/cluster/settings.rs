@@ -30,7 +30,7 @@ struct New {
     #[arg(long, value_name = "N")]
     clock_drift_permille: Option<u64>,
     /// Maximum size of a log entry in bytes
-    #[arg(long, value_name = "BYTES")]
+    #[arg(long, value_parser = size, value_name = "BYTES")]
     largest_entry: Option<u64>,
     /// Maximum number of open sessions
     #[arg(long, value_name = "N")]
@@ -39,19 +39,19 @@ struct New {
     #[arg(long, value_name = "N")]
     session_answers: Option<u64>,
     /// Maximum size of the unacknowledged answers of a session in bytes
-    #[arg(long, value_name = "BYTES")]
+    #[arg(long, value_parser = size, value_name = "BYTES")]
     session_answer_bytes: Option<u64>,
     /// Maximum number of unacknowledged events of a session; applies to new sessions
     #[arg(long, value_name = "N")]
     session_events: Option<u64>,
     /// Maximum size of the unacknowledged events of a session in bytes; applies to new sessions
-    #[arg(long, value_name = "BYTES")]
+    #[arg(long, value_parser = size, value_name = "BYTES")]
     session_event_bytes: Option<u64>,
     /// Maximum number of requests with an idempotency key whose answers are kept
     #[arg(long, value_name = "N")]
     idempotency_keys: Option<u64>,
     /// Maximum size of these keys and answers in bytes
-    #[arg(long, value_name = "BYTES")]
+    #[arg(long, value_parser = size, value_name = "BYTES")]
     idempotency_key_bytes: Option<u64>,
     /// Time for which the answer to a request with an idempotency key is kept
     #[arg(long, value_parser = duration, value_name = "TIME")]

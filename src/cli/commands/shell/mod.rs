@@ -9,7 +9,7 @@ pub(in crate::cli) use complete::Completion;
 use rustyline::error::ReadlineError;
 use rustyline::history::FileHistory;
 use rustyline::{CompletionType, Config, Editor};
-use std::io::{BufRead, stdin};
+use std::io::stdin;
 use std::path::PathBuf;
 use std::process::ExitStatus;
 
@@ -83,10 +83,8 @@ impl Shell {
             if !out::is_interactive() {
                 own.stdin(input::closed()?);
             }
-            own.args(words)
-                .envs(self.cluster.variables())
-                .envs(self.cluster.trust.variables())
-                .status()
+            super::lock::connect(&mut own, &self.cluster);
+            own.args(words).status()
         });
         match ran {
             Ok(status) => Some(code(status)),
@@ -106,7 +104,9 @@ impl Shell {
     /// Carries out the lines of standard input. Returns the exit code of the last one.
     fn read(&self) -> Result<u8, Failure> {
         let unread = |e| Failure::new(format!("standard input: {e}"));
-        let (mut last, mut lines) = (0, stdin().lock().lines());
+        let mut script = copycat_text::reader(stdin()).map_err(unread)?;
+        let line = |number| copycat_text::line(&mut script, number, input::JSON_BYTES).transpose();
+        let (mut last, mut lines) = (0, (1..).map_while(line));
         while let Some(mut line) = lines.next().transpose().map_err(unread)? {
             // The lines within a quote are data.
             while shlex::split(&line).is_none()
@@ -131,7 +131,7 @@ impl Shell {
     /// Carries out lines that are edited at a prompt. Returns 0, since the user has seen the rest.
     fn prompt(&self) -> Result<u8, Failure> {
         // It ends the command that runs, which also gets it. With a handler, the shell stays.
-        signals::on_each(&[signals::SIGINT], |_| {})?;
+        signals::on_each(&signals::heeded(&[signals::SIGINT]), |_| {})?;
         let settings = Config::builder()
             .history_ignore_space(true)
             .completion_type(CompletionType::List)
