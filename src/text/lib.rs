@@ -100,7 +100,8 @@ pub fn unmarked(line: &[u8]) -> &[u8] {
 pub fn line(from: &mut impl BufRead, number: u64, limit: u64) -> io::Result<Option<String>> {
     let mut bytes = Vec::new();
     if from.take(limit + 1).read_until(b'\n', &mut bytes)? as u64 > limit {
-        return Err(invalid(format!("line {number}: it has more than {limit} bytes")));
+        let why = format!("line {number}: it has more than {limit} bytes");
+        return Err(io::Error::new(ErrorKind::FileTooLarge, why));
     }
     let text = utf8(unmarked(&bytes), number)?;
     Ok(text.lines().next().map(String::from))

@@ -41,6 +41,7 @@ mod harness;
 mod history;
 mod hostile;
 mod hosts;
+mod inputs;
 mod insistent;
 mod large;
 mod level;

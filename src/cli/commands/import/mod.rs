@@ -1,23 +1,29 @@
 //! `copycat import`
 
 mod foreign;
+mod lines;
+mod record;
+mod source;
 
 use crate::cli::http::answer::UNKNOWN;
 use crate::cli::http::client::{Call, Client};
 use crate::cli::http::lease::{ATTEMPT, PATIENCE};
+use crate::cli::output::out;
 use crate::cli::{Failure, Target, input};
 use clap::Args;
+use copycat_http::{HttpConfig, check_put};
 use indicatif::{ProgressBar, ProgressStyle};
-use serde_json::{Map, Value, json};
-use std::fs::File;
-use std::io::{BufRead, BufReader, Cursor, Read};
-use std::path::{Path, PathBuf};
+use record::{Record, Sink, Summary};
+use serde_json::{Value, json};
+use source::Source;
+use std::io::Read;
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// The maximum number of keys in a request, and the size in bytes from which one is sent.
 const BATCH: (usize, usize) = (500, 1024 * 1024);
-/// The maximum size of a line in bytes: no server takes more in one request.
-const LINE: u64 = 4 * 1024 * 1024;
+/// The number of invalid keys at which validation stops.
+const FAULTS: usize = 10;
 /// The time for which a batch is sent again when there is no leader.
 const BATCH_PATIENCE: Duration = Duration::from_secs(30);
 
@@ -25,7 +31,8 @@ const BATCH_PATIENCE: Duration = Duration::from_secs(30);
 #[command(
     after_help = "The file is that of `copycat export`: one JSON object per line, with the fields \
                   of the `put` of POST /v1/commands. A list that was fetched with `Accept: \
-                  application/x-ndjson` is taken too.\n\nKeys that exist are replaced, so an \
+                  application/x-ndjson` is taken too. All input is validated before the first \
+                  write; that of a pipe waits in TMPDIR.\n\nKeys that exist are replaced, so an \
                   import can be repeated. If it is interrupted, it says how many lines are done; \
                   --skip leaves them out the next time.\n\nExamples:\n  copycat import \
                   keys.ndjson\n  copycat import keys.ndjson --create --skip 12000\n  zcat \
@@ -38,64 +45,20 @@ pub(in crate::cli) struct Import {
     /// Read the output of `etcdctl get -w json`; keys with a lease are left out
     #[arg(long, conflicts_with = "from_consul")]
     from_etcd: bool,
+    /// Accept an etcd export in which every value is empty, as it is with --keys-only
+    #[arg(long, requires = "from_etcd")]
+    allow_empty: bool,
     /// Read the output of `consul kv export`; flags are dropped
     #[arg(long)]
     from_consul: bool,
     /// Leave keys that exist as they are
     #[arg(long)]
     create: bool,
-    /// Number of lines at the beginning that are already imported
+    /// Number of lines, or items of etcd or Consul, at the beginning that are already imported
     #[arg(long, value_name = "LINES", default_value_t = 0, hide_default_value = true)]
     skip: u64,
     #[command(flatten)]
     target: Target,
-}
-
-/// The meaning of a line.
-#[derive(Debug, PartialEq)]
-enum Line {
-    /// The fields of a put.
-    Put(Map<String, Value>),
-    /// A key of a session. It ends with the session, so it is not imported.
-    OfSession,
-    /// Nothing, or the end of a list.
-    Nothing,
-}
-
-/// Parses a line of an export, or of a list from the API.
-fn parse(line: &[u8]) -> Result<Line, String> {
-    if line.trim_ascii().is_empty() {
-        return Ok(Line::Nothing);
-    }
-    let Value::Object(mut put) = serde_json::from_slice(line).map_err(|e| e.to_string())? else {
-        return Err("it is not a JSON object".into());
-    };
-    if put.get("end") == Some(&true.into()) && !put.contains_key("key") {
-        return Ok(Line::Nothing);
-    }
-    if let Some(error) = put.get("error") {
-        return Err(format!("the list that was saved here had failed: {error}"));
-    }
-    if put.get("session").is_some_and(|session| !session.is_null()) {
-        return Ok(Line::OfSession);
-    }
-    if !put.contains_key("value") {
-        return Err("it has no value: a list needs them".into());
-    }
-    // Fields of a list that no put has.
-    for field in ["session", "version", "created_index"] {
-        put.remove(field);
-    }
-    if let Some(ms) = put.remove("ttl_ms").and_then(|ms| ms.as_u64()) {
-        put.insert("ttl".into(), format!("{ms}ms").into());
-    }
-    Ok(Line::Put(put))
-}
-
-/// Returns whether a line is an item of a list from the API. Unlike an export, such a list has a
-/// last line that says it is complete.
-fn is_listed(line: &[u8]) -> bool {
-    serde_json::from_slice::<Value>(line).is_ok_and(|item| item.get("version").is_some())
 }
 
 /// The progress of an import.
@@ -106,37 +69,32 @@ struct Done {
     keys: u64,
     /// The number of keys that existed and were to stay.
     existing: u64,
-    of_sessions: u64,
 }
-
-/// Commands that are sent together, each with the number of its line.
-type Batch = [(u64, Value)];
 
 struct Importer {
     client: Client,
-    create: bool,
+    unit: &'static str,
     patience: Duration,
     done: Done,
 }
 
 impl Importer {
     /// Carries out a batch. If it is too large for the servers, sends it in parts.
-    fn send(&mut self, batch: &Batch) -> Result<(), Failure> {
-        if batch.is_empty() {
-            return Ok(());
-        }
-        let commands: Vec<&Value> = batch.iter().map(|(_, command)| command).collect();
+    fn send(&mut self, batch: &[Record]) -> Result<(), Failure> {
+        let Some(last) = batch.last() else { return Ok(()) };
+        let commands: Value =
+            batch.iter().map(|it| json!({ "command": { "put": it.put } })).collect();
         // A second application would undo what others have written since the first.
-        let call = Call::keyed("/v1/commands", &json!(commands))?;
+        let call = Call::keyed("/v1/commands", &commands)?;
         let answer = self.client.insist(&call, ATTEMPT * 6, Instant::now() + self.patience)?;
         if answer.status == 413 && batch.len() > 1 {
             let (first, second) = batch.split_at(batch.len() / 2);
             self.send(first)?;
             return self.send(second);
         }
-        let answer = answer.expect(&[200]).map_err(|failure| {
-            let line = faulty(batch, &failure.text);
-            Failure { text: format!("{line}{}", failure.text), ..failure }
+        let answer = answer.expect(&[200]).map_err(|failure| Failure {
+            text: located(batch, self.unit, &failure.text),
+            ..failure
         })?;
         self.patience = BATCH_PATIENCE;
         let answers = answer.json()?;
@@ -144,104 +102,112 @@ impl Importer {
         let existing = existing.filter(|one| !one["output"]["error"].is_null()).count() as u64;
         self.done.existing += existing;
         self.done.keys += batch.len() as u64 - existing;
-        Ok(())
-    }
-
-    /// Reads and sends all lines.
-    fn run(&mut self, from: impl Read, skip: u64, bar: &ProgressBar) -> Result<(), Failure> {
-        let mut lines = BufReader::new(from);
-        let (mut batch, mut bytes, mut number) = (Vec::new(), 0, 0);
-        let mut is_cut = false;
-        loop {
-            let mut line = Vec::new();
-            let read = lines.by_ref().take(LINE).read_until(b'\n', &mut line);
-            let length = read.map_err(|e| Failure::new(format!("line {}: {e}", number + 1)))?;
-            if length == 0 {
-                break;
-            }
-            number += 1;
-            bar.inc(length as u64);
-            if number <= skip {
-                self.done.lines = number;
-                continue;
-            }
-            if !line.trim_ascii().is_empty() {
-                is_cut = is_listed(&line);
-            }
-            let wrong = |why| Failure::new(format!("line {number}: {why}"));
-            match parse(&line).map_err(wrong)? {
-                Line::Put(mut put) => {
-                    if self.create {
-                        put.insert("if".into(), json!({ "exists": false }));
-                    }
-                    batch.push((number, json!({ "command": { "put": put } })));
-                    bytes += length;
-                }
-                Line::OfSession => self.done.of_sessions += 1,
-                Line::Nothing => {}
-            }
-            if batch.len() >= BATCH.0 || bytes >= BATCH.1 {
-                self.send(&batch)?;
-                batch.clear();
-                (bytes, self.done.lines) = (0, number);
-            }
-        }
-        self.send(&batch)?;
-        self.done.lines = number;
-        if number < skip {
-            return Err(Failure::with_code(format!("--skip {skip}: there are {number} lines"), 2));
-        }
-        if is_cut {
-            return Err(Failure::new(r#"the list is incomplete: it lacks {"end":true}"#));
-        }
+        self.done.lines = last.number;
         Ok(())
     }
 }
 
-/// Returns the line that an error is about, as the beginning of its text. The servers name the
-/// position in the batch: `[3].command.put.ttl: …`.
-fn faulty(batch: &Batch, error: &str) -> String {
-    let position = error.split_once('[').and_then(|(_, rest)| rest.split_once(']'));
-    let line = position.and_then(|(n, _)| batch.get(n.parse::<usize>().ok()?));
-    let line = line.or(if let [one] = batch { Some(one) } else { None });
-    line.map_or_else(String::new, |(number, _)| format!("line {number}: "))
+/// Adds the key to a server's error. That names a position in the batch, which is none in the file:
+/// `[3].command.put.value: …`.
+fn located(batch: &[Record], unit: &str, error: &str) -> String {
+    let named = error.split_once('[').and_then(|(status, rest)| {
+        let (position, why) = rest.split_once("].command.put.")?;
+        Some((batch.get(position.parse::<usize>().ok()?)?, status, why))
+    });
+    match (named, batch) {
+        (Some((record, status, why)), _) => format!("{}: {status}{why}", record.place(unit)),
+        (None, [record]) => format!("{}: {error}", record.place(unit)),
+        (None, _) => error.into(),
+    }
+}
+
+/// Shows the progress of `read` on standard error, if that is a terminal.
+fn with_bar<T>(template: &str, size: u64, read: impl FnOnce(&ProgressBar) -> T) -> T {
+    let style = ProgressStyle::with_template(template);
+    let bar = ProgressBar::new(size).with_style(style.unwrap_or(ProgressStyle::default_bar()));
+    let result = read(&bar);
+    bar.finish_and_clear();
+    result
 }
 
 impl Import {
-    /// Returns the lines to import, and their size in bytes if it is known.
-    fn open(&self) -> Result<(Box<dyn Read>, Option<u64>), Failure> {
-        let (from, size): (Box<dyn Read>, _) = if self.file == Path::new("-") {
-            (Box::new(input::standard("the list of keys")?), None)
-        } else {
-            let wrong = |e| Failure::new(format!("{}: {e}", self.file.display()));
-            let file = File::open(&self.file).map_err(wrong)?;
-            let size = file.metadata().ok().map(|file| file.len());
-            (Box::new(file), size)
-        };
-        let lines = match (self.from_etcd, self.from_consul) {
-            (true, _) => foreign::etcd(from)?,
-            (_, true) => foreign::consul(from)?,
-            _ => return Ok((from, size)),
-        };
-        let size = lines.len() as u64;
-        Ok((Box::new(Cursor::new(lines)), Some(size)))
+    /// Returns the name of the things that `--skip` and errors count.
+    fn unit(&self) -> &'static str {
+        if self.from_etcd || self.from_consul { "item" } else { "line" }
+    }
+
+    fn read(&self, from: impl Read, sink: Sink<'_>) -> Result<Summary, Failure> {
+        let from = copycat_text::reader(from).map_err(Failure::new)?;
+        match (self.from_etcd, self.from_consul) {
+            (true, _) => foreign::etcd(from, self.skip, self.allow_empty, sink),
+            (_, true) => foreign::consul(from, self.skip, sink),
+            _ => lines::read(from, self.skip, sink),
+        }
+    }
+
+    /// Reads all input, and fails with the first keys that every server would refuse.
+    fn validate(&self, from: impl Read) -> Result<Summary, Failure> {
+        // The default limit of a value is also the highest.
+        let (limits, mut faults) = (HttpConfig::default(), Vec::new());
+        let read = self.read(from, &mut |record| {
+            let Err(why) = check_put(&record.put, &limits) else { return Ok(()) };
+            if faults.len() == FAULTS {
+                return Err(Failure::new("more keys are invalid"));
+            }
+            faults.push(format!("{}: {why}", record.place(self.unit())));
+            Ok(())
+        });
+        match read {
+            Ok(summary) if faults.is_empty() => return Ok(summary),
+            read => faults.extend(read.err().map(|failure| failure.text)),
+        }
+        Err(input::failure(&self.file, faults.join("; ") + "; nothing was imported"))
+    }
+
+    fn write(&self, from: impl Read, importer: &mut Importer) -> Result<Summary, Failure> {
+        let (mut batch, mut bytes) = (Vec::new(), 0);
+        let summary = self.read(from, &mut |mut record| {
+            if self.create {
+                record.put["if"] = json!({ "exists": false });
+            }
+            bytes += record.bytes;
+            batch.push(record);
+            if batch.len() >= BATCH.0 || bytes >= BATCH.1 {
+                importer.send(&batch)?;
+                batch.clear();
+                bytes = 0;
+            }
+            Ok(())
+        })?;
+        importer.send(&batch).map(|()| summary)
     }
 
     pub(in crate::cli) fn run(self) -> Result<(), Failure> {
-        let (client, create) = (self.target.client(), self.create);
-        let mut importer = Importer { client, create, patience: PATIENCE, done: Done::default() };
-        let style = |template| {
-            ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar())
-        };
-        let (from, size) = self.open()?;
-        // Drawn on standard error, and only if that is a terminal.
-        let bar = ProgressBar::new(size.unwrap_or(0)).with_style(style(match size {
-            Some(_) => "{wide_bar} {binary_bytes}/{binary_total_bytes} {eta}",
-            None => "{spinner} {binary_bytes}, {binary_bytes_per_sec}",
-        }));
-        let result = importer.run(from, self.skip, &bar);
-        bar.finish_and_clear();
-        let Done { lines, keys, existing, of_sessions } = importer.done;
+        let (client, skip, unit) = (self.target.client(), self.skip, self.unit());
+        let unread = |e| input::failure(&self.file, e);
+        let file = input::open(&self.file, "the list of keys")?;
+        let mut source = Source::new(file).map_err(unread)?;
+        let Summary { lines, of_sessions, warning } =
+            with_bar("{spinner} validating, {binary_bytes}", 0, |bar| {
+                self.validate(bar.wrap_read(&mut source))
+            })?;
+        if lines < skip {
+            return Err(Failure::with_code(format!("--skip {skip}: there are {lines} {unit}s"), 2));
+        }
+        if let Some(warning) = warning {
+            out::note(format_args!("warning: {warning}"));
+        }
+        let (from, size) = source.again().map_err(unread)?;
+        let mut importer = Importer { client, unit, patience: PATIENCE, done: Done::default() };
+        let result = with_bar(
+            "{wide_bar} {binary_bytes}/{binary_total_bytes} {eta}",
+            size,
+            |bar| match self.write(bar.wrap_read(from), &mut importer)?.lines == lines {
+                true => Ok(()),
+                false => Err(input::failure(&self.file, "it changed during the import")),
+            },
+        );
+        let Done { lines: done, keys, existing } = importer.done;
         result.map_err(|failure| {
             if keys + existing == 0 {
                 return failure;
@@ -249,7 +215,7 @@ impl Import {
             let (why, least) =
                 (&failure.text, if failure.code == UNKNOWN { "at least " } else { "" });
             let text =
-                format!("{why}; {least}{lines} lines are done: continue with --skip {lines}");
+                format!("{why}; {least}{done} {unit}s are done: continue with --skip {done}");
             Failure { text, ..failure }
         })?;
         let told = json!({ "lines": lines, "imported": keys, "existing": existing,
@@ -265,42 +231,5 @@ impl Import {
             }
             text
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn lines_of_exports_and_of_lists_are_read() {
-        let put = |line: &str| match parse(line.as_bytes()).expect(line) {
-            Line::Put(put) => Value::Object(put),
-            other => panic!("{line}: {other:?}"),
-        };
-        let exported = r#"{"key":"a","value":"b","content_type":"text/x","ttl":"30s"}"#;
-        assert_eq!(put(exported).to_string(), exported);
-        let listed = r#"{"key":"a","value":"b","encoding":"utf-8","content_type":"text/x",
-            "version":7,"created_index":7,"ttl_ms":1500,"session":null}"#;
-        let same = json!({ "key": "a", "value": "b", "encoding": "utf-8", "content_type": "text/x",
-            "ttl": "1500ms" });
-        assert_eq!(put(listed), same);
-        for nothing in ["\n", r#"{"end":true,"index":9}"#] {
-            assert_eq!(parse(nothing.as_bytes()), Ok(Line::Nothing), "{nothing}");
-        }
-        let of_session = parse(br#"{"key":"a","value":"b","session":9}"#);
-        assert_eq!(of_session, Ok(Line::OfSession));
-        for wrong in ["[]", "{", r#"{"key":"a"}"#, r#"{"error":{"code":"no_leader"}}"#] {
-            assert!(parse(wrong.as_bytes()).is_err(), "{wrong}");
-        }
-    }
-
-    #[test]
-    fn an_error_names_the_line() {
-        let batch = [(7, Value::Null), (9, Value::Null)];
-        let error = "400 bad_request: [1].command.put.ttl: it is no duration";
-        assert_eq!(faulty(&batch, error), "line 9: ");
-        assert_eq!(faulty(&batch, "503 overloaded: later"), "");
-        assert_eq!(faulty(&batch[..1], "413 value_too_large: it is"), "line 7: ");
     }
 }

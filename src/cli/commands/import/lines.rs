@@ -1,0 +1,94 @@
+//! The lines of `copycat export`, and those of a list from the API.
+
+use super::record::{Record, Sink, Summary};
+use crate::cli::Failure;
+use crate::cli::input::JSON_BYTES;
+use serde_json::{Map, Value};
+use std::io::{BufRead, ErrorKind};
+
+const FORMATS: &str = "give one JSON object per line, or use --from-etcd or --from-consul";
+
+/// Passes on the keys behind the first `skip` lines.
+pub(super) fn read(mut from: impl BufRead, skip: u64, sink: Sink<'_>) -> Result<Summary, Failure> {
+    let mut summary = Summary::default();
+    while summary.lines < skip && from.skip_until(b'\n').map_err(Failure::new)? > 0 {
+        summary.lines += 1;
+    }
+    // Unlike an export, a list has a last line that says it is complete.
+    let mut is_cut = false;
+    loop {
+        let number = summary.lines + 1;
+        let line = match copycat_text::line(&mut from, number, JSON_BYTES) {
+            Ok(Some(line)) => line,
+            Ok(None) => break,
+            // A large export of etcd is one long line.
+            Err(e) if number == 1 && e.kind() == ErrorKind::FileTooLarge => {
+                return Err(Failure::new(format!("{e}; {FORMATS}")));
+            }
+            Err(e) => return Err(Failure::new(e)),
+        };
+        summary.lines = number;
+        if line.trim().is_empty() {
+            continue;
+        }
+        let mut put = parse(&line).map_err(|why| Failure::new(format!("line {number}: {why}")))?;
+        is_cut = put.remove("version").is_some();
+        if put.get("end") == Some(&true.into()) && !put.contains_key("key") {
+            continue;
+        }
+        if put.remove("session").is_some_and(|session| !session.is_null()) {
+            summary.of_sessions += 1;
+            continue;
+        }
+        put.remove("created_index");
+        if let Some(ms) = put.remove("ttl_ms").filter(|ms| !ms.is_null()) {
+            let ms = ms.as_str().map_or_else(|| ms.to_string(), String::from);
+            put.insert("ttl".into(), format!("{ms}ms").into());
+        }
+        sink(Record { number, put: put.into(), bytes: line.len() })?;
+    }
+    if is_cut {
+        return Err(Failure::new(r#"the list is incomplete: it lacks {"end":true}"#));
+    }
+    Ok(summary)
+}
+
+fn parse(line: &str) -> Result<Map<String, Value>, String> {
+    let value = serde_json::from_str(line).map_err(|e| {
+        let why = e.to_string().replace(" at line 1 column", " at column");
+        format!("invalid JSON: {why}; {FORMATS}")
+    })?;
+    let Value::Object(fields) = value else {
+        return Err(format!("it is not a JSON object; {FORMATS}"));
+    };
+    if let Some(error) = fields.get("error") {
+        return Err(format!("the list that was saved here had failed: {error}"));
+    }
+    if fields.contains_key("header") && !fields.contains_key("key") {
+        return Err("this looks like an export of etcd: use --from-etcd".into());
+    }
+    Ok(fields)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn items_of_a_list_become_puts() {
+        let list = r#"a skipped line
+            {"key":"a","value":"b","version":7,"created_index":7,"ttl_ms":1500,"session":null}
+
+            {"key":"c","value":"d","version":8,"session":9}
+            {"end":true,"index":9}"#;
+        let mut puts = Vec::new();
+        let mut keep = |record: Record| {
+            puts.push((record.number, record.put));
+            Ok(())
+        };
+        let summary = read(list.as_bytes(), 1, &mut keep).expect("a list");
+        assert_eq!(puts, [(2, json!({ "key": "a", "value": "b", "ttl": "1500ms" }))]);
+        assert_eq!((summary.lines, summary.of_sessions), (5, 1));
+    }
+}

@@ -1,0 +1,48 @@
+//! The keys of an import, whatever its format.
+
+use crate::cli::Failure;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::Value;
+
+/// The number of characters of a key that an error shows.
+const SHOWN: usize = 200;
+
+/// A key to import.
+pub(super) struct Record {
+    /// The number of its line, or its position in a foreign export. The first is 1.
+    pub(super) number: u64,
+    /// The fields of its put, as an object.
+    pub(super) put: Value,
+    /// Its approximate size in a request.
+    pub(super) bytes: usize,
+}
+
+/// The receiver of records. Its failure ends the reading.
+pub(super) type Sink<'a> = &'a mut dyn FnMut(Record) -> Result<(), Failure>;
+
+/// The totals of a whole file.
+#[derive(Default)]
+pub(super) struct Summary {
+    /// The number of lines, or of items in a foreign export.
+    pub(super) lines: u64,
+    /// The number of keys that are left out, since they would outlive their session or lease.
+    pub(super) of_sessions: u64,
+    pub(super) warning: Option<String>,
+}
+
+impl Record {
+    /// Returns the position and the key, for an error. `unit` is "line" or "item".
+    pub(super) fn place(&self, unit: &str) -> String {
+        let place = format!("{unit} {}", self.number);
+        let Some(key) = self.put["key"].as_str() else { return place };
+        let decoded = STANDARD.decode(key).ok().filter(|_| self.put["key_encoding"] == "base64");
+        let key = match decoded.map(String::from_utf8) {
+            None => key.into(),
+            Some(Ok(text)) => text,
+            Some(Err(_)) => format!("base64:{key}"),
+        };
+        let shown: String = key.chars().take(SHOWN).collect();
+        format!("{place}: key {shown:?}{}", if shown == key { "" } else { "…" })
+    }
+}
