@@ -23,6 +23,7 @@ mod contents;
 mod reader;
 mod recover;
 mod restore;
+mod target;
 
 pub use contents::{Contents, has_state};
 pub use reader::{Header, Part, Reader};

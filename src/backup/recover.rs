@@ -2,6 +2,7 @@
 //! directories that are left.
 
 use super::contents::parts;
+use super::target::Target;
 use super::{Encoder, Restore, Restored};
 use crate::engine::machine::{CompactionMode, Executor, operation};
 use crate::engine::{Configuration, Index, Kind, ServerId, Term, decode, encode};
@@ -47,7 +48,7 @@ pub struct Survivor {
     disk: FileDisk,
 }
 
-fn at(path: &Path, error: impl std::fmt::Display) -> ServerError {
+pub(super) fn at(path: &Path, error: impl std::fmt::Display) -> ServerError {
     ServerError::new(format!("{}: {error}", path.display()))
 }
 
@@ -124,7 +125,11 @@ impl Survivor {
         let failed = |e: &dyn std::fmt::Display| at(work, e);
         fs::DirBuilder::new().mode(0o700).create(&copy).map_err(|e| failed(&e))?;
         for name in self.disk.list().map_err(|e| failed(&e))? {
-            fs::copy(self.path.join(&name), copy.join(&name))
+            // Not with its permissions: the original may be read-only.
+            let original = self.path.join(&name);
+            let mut from = File::open(&original).map_err(|e| at(&original, e))?;
+            File::create_new(copy.join(&name))
+                .and_then(|mut to| io::copy(&mut from, &mut to))
                 .map_err(|e| at(&copy.join(&name), e))?;
         }
         let disk = FileDisk::open(&copy).map_err(|e| failed(&e))?;
@@ -285,7 +290,7 @@ impl Remains {
     /// Creates the data directories of a new cluster: `to` itself for one member, `to/server-N` for
     /// each of several. Returns each member with its directory.
     ///
-    /// The log of the best directory is first copied to a place beside `to`, so its disk needs room
+    /// The log of the best directory is first copied to a place inside `to`, so its disk needs room
     /// for twice the log. For `skip`, see [`Restore::skip`].
     ///
     /// # Errors
@@ -297,53 +302,25 @@ impl Remains {
         bootstrap: &[(ServerId, String)],
         skip: u64,
     ) -> Result<Vec<(ServerId, PathBuf, Restored)>, ServerError> {
-        if fs::read_dir(to).is_ok_and(|all| all.flatten().any(|it| it.file_name() != "lost+found"))
-        {
-            return Err(at(to, "it is not empty: name a new directory"));
-        }
-        // Without `.` and `/` at its end, so that the copy gets a place beside it, and not in it.
-        let whole = std::path::absolute(to).map_err(|e| at(to, e))?;
-        let mut name = whole.components().collect::<PathBuf>().into_os_string();
-        name.push(".part");
-        let work = PathBuf::from(name);
-        if let Some(parent) = work.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-            copycat_storage::create_directory(parent).map_err(|e| at(parent, e))?;
-        }
-        fs::DirBuilder::new().mode(0o700).create(&work).map_err(|e| match e.kind() {
-            io::ErrorKind::AlreadyExists => {
-                at(&work, "it is left over from an earlier attempt: delete it")
-            }
-            _ => at(&work, e),
-        })?;
-        let made = self.make(&work, to, bootstrap, skip);
-        // If this fails, the next attempt reports the files that are left.
-        let _ = fs::remove_dir_all(&work);
-        made
-    }
-
-    fn make(
-        &self,
-        work: &Path,
-        to: &Path,
-        bootstrap: &[(ServerId, String)],
-        skip: u64,
-    ) -> Result<Vec<(ServerId, PathBuf, Restored)>, ServerError> {
-        let configuration = Configuration::bootstrap(bootstrap.iter().cloned());
-        let backup = self.survivors[self.best].save(work, &configuration, self.admin)?;
         let place = |id: ServerId| {
             if bootstrap.len() == 1 { to.to_owned() } else { to.join(format!("server-{id}")) }
         };
+        let target = Target::claim(to, bootstrap.iter().map(|&(id, _)| place(id)).collect())?;
+        let configuration = Configuration::bootstrap(bootstrap.iter().cloned());
+        let backup = self.survivors[self.best].save(&target.work(), &configuration, self.admin)?;
         let now_ms = crate::clock::wall_ms();
         let one = |&(id, _): &(ServerId, String)| {
             let restore = Restore {
                 backup: backup.clone(),
-                data: place(id),
+                data: target.staging().unwrap_or_else(|| place(id)),
                 id,
                 bootstrap: bootstrap.to_vec(),
                 skip,
             };
             Ok((id, place(id), restore.run_at(now_ms)?))
         };
-        bootstrap.iter().map(one).collect()
+        let made = bootstrap.iter().map(one).collect::<Result<_, ServerError>>()?;
+        target.complete().map_err(|e| at(to, e))?;
+        Ok(made)
     }
 }
