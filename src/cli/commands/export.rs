@@ -220,9 +220,10 @@ impl Export {
             let text = format!("{}; continue it with --resume", failure.text);
             Failure { text, ..failure }
         })?;
-        file.sync_all().and_then(|()| fs::rename(&part, &self.file)).map_err(failed)?;
+        file.sync_all()
+            .and_then(|()| destination::publish(&part, &self.file, self.force))
+            .map_err(failed)?;
         let _ = [&noted, &state].map(fs::remove_file);
-        destination::sync_name(&self.file).map_err(failed)?;
         let name = self.file.to_string_lossy();
         let told = json!({ "file": name, "keys": keys, "left_out": left_out, "index": index });
         self.target.print_done(&told, |_| format!("{place}: {}", counted(keys, left_out)))

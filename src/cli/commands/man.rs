@@ -20,6 +20,8 @@ pub(in crate::cli) struct Man {
 impl Man {
     pub(in crate::cli) fn run(self) -> Result<(), Failure> {
         let Some(directory) = self.all else { return out::raw(&page(&self.path)?) };
+        std::fs::create_dir_all(&directory)
+            .map_err(|e| Failure::new(format!("{}: {e}", directory.display())))?;
         for path in paths(&config::command()) {
             let name = [vec!["copycat".to_string()], path.clone()].concat().join("-");
             let file = directory.join(name + ".1");

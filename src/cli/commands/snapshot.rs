@@ -187,6 +187,8 @@ impl Save {
             let _ = fs::remove_file(&part);
         }
         let Saved { header, contents, bytes } = done?;
+        destination::publish(&part, &self.file, self.force)
+            .map_err(|e| Failure::new(format!("{}: {e}", part.display())))?;
         let told = serde_json::json!({
             "file": self.file.to_string_lossy(),
             "index": header.index,
@@ -234,13 +236,6 @@ impl Save {
         let to = create(part).map_err(|e| Failure::new(format!("{}: {e}", part.display())))?;
         let copied = self.fetch(to.try_clone().map_err(failed)?, part)?;
         to.sync_all().map_err(failed)?;
-        if self.force {
-            fs::rename(part, &self.file).map_err(failed)?;
-        } else {
-            // Unlike a rename, this never replaces a file that was created in the meantime.
-            fs::hard_link(part, &self.file).and_then(|()| fs::remove_file(part)).map_err(failed)?;
-        }
-        destination::sync_name(&self.file).map_err(failed)?;
         Ok(copied)
     }
 }

@@ -8,6 +8,7 @@ use copycat::engine::{Configuration, Index, Kind, decode};
 use copycat::transport::{Connection, Listener, Tcp, Transport};
 use copycat_storage::{FileDisk, each_entry, stored_configuration};
 use std::collections::BTreeMap;
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -41,6 +42,24 @@ fn configuration(disk: &FileDisk) -> Option<(Index, Configuration)> {
         });
         logged
     })
+}
+
+/// Returns the entries of a directory, without the one that belongs to the file system.
+fn entries(path: &Path) -> io::Result<impl Iterator<Item = fs::DirEntry>> {
+    Ok(path.read_dir()?.flatten().filter(|entry| entry.file_name() != "lost+found"))
+}
+
+/// Deletes a directory. A mount point, or a directory in a read-only parent, is only emptied.
+fn remove(path: &Path) -> io::Result<()> {
+    if path.is_symlink() {
+        return fs::remove_file(path);
+    }
+    for entry in entries(path)? {
+        let delete = if entry.file_type()?.is_dir() { fs::remove_dir_all } else { fs::remove_file };
+        delete(entry.path())?;
+    }
+    let _ = fs::remove_dir(path);
+    Ok(())
 }
 
 impl Kept {
@@ -87,14 +106,14 @@ impl Kept {
     /// Deletes the directories of the servers, and nothing else in `data`.
     pub(super) fn delete(self, data: &Path) -> Result<(), Failure> {
         let paths: Vec<_> = self.there.iter().map(|&id| directory(data, id)).collect();
-        let has_files = |path: &Path| path.read_dir().is_ok_and(|mut all| all.next().is_some());
+        let has_files = |path: &Path| entries(path).is_ok_and(|mut all| all.next().is_some());
         if let Some(path) = paths.iter().find(|path| has_files(path) && !is_of_one_server(path)) {
             let text = format!("{} is not a data directory: nothing was deleted", path.display());
             return Err(Failure::with_code(text, 2));
         }
         paths.iter().try_for_each(|path| {
             let failed = |e| Failure::new(format!("cannot delete {}: {e}", path.display()));
-            std::fs::remove_dir_all(path).map_err(failed)
+            remove(path).map_err(failed)
         })
     }
 
