@@ -17,8 +17,10 @@ pub(in crate::cli) const ATTEMPT: Duration = Duration::from_secs(5);
 pub(in crate::cli) const PATIENCE: Duration = Duration::from_secs(5);
 /// The time for which the session is left to another client that polls it.
 const SUPERSEDED: Duration = Duration::from_secs(1);
-/// The maximum number of keep-alives that wait for their answers.
+/// The maximum number of keep-alives that wait for their answers, at the usual pace.
 const OVERLAPPING: u32 = 4;
+/// The factor by which keep-alives become more frequent when two have failed.
+const HURRY: u32 = 4;
 /// The longest wait of one request.
 pub(in crate::cli) const LONGEST_WAIT: Duration = Duration::from_secs(30);
 
@@ -108,6 +110,11 @@ impl Lease {
         self.ended.load(Ordering::Relaxed)
     }
 
+    /// Returns true if the servers take no keep-alive any more.
+    pub(in crate::cli) fn is_refused(&self) -> bool {
+        self.refusal.get().is_some()
+    }
+
     /// Returns the time until which the session is certain to live, on the clock of [`now`].
     pub(in crate::cli) fn alive_until(&self) -> Duration {
         Duration::from_millis(self.alive_until.load(Ordering::Relaxed))
@@ -159,9 +166,11 @@ impl Lease {
             // If there is no thread to be had, the attempt counts as failed.
             let attempt = move || teller.send(lease.renew(patience * OVERLAPPING).then(alive));
             let _ = thread::Builder::new().spawn(attempt);
-            match outcome.recv_timeout(patience) {
+            // Neither silent servers nor a long `Retry-After` may use up the rest of the time.
+            let is_urgent = self.left() + interval * 5 / 2 < self.timeout && !self.left().is_zero();
+            match outcome.recv_timeout(if is_urgent { patience / HURRY } else { patience }) {
                 Ok(Some(())) => (pause, pauses) = (until_due(), Pauses::new(&self.client)),
-                Ok(None) | Err(Disconnected) => pause = pauses.next().min(interval),
+                Ok(None) | Err(Disconnected) => pause = pauses.next().min(interval / 2),
                 Err(Timeout) => {
                     self.client.leave(at);
                     pause = until_due();
@@ -174,12 +183,13 @@ impl Lease {
     /// Sends a keep-alive. Returns whether it was taken.
     fn renew(&self, time: Duration) -> bool {
         let (path, sent) = (format!("/v1/sessions/{}/keep-alive", self.session), now());
+        let at = self.client.position();
         let Ok(answer) = self.client.attempt(&Call::new("POST", &path), time) else { return false };
         let status = answer.status;
         match status {
             200 => self.was_alive_at(sent),
             401 | 403 | 404 | 410 => drop(self.refusal.set(answer.failure().text)),
-            _ => {}
+            _ => self.client.leave(at),
         }
         status == 200
     }

@@ -17,6 +17,9 @@ const GRACE: Duration = Duration::from_secs(5);
 
 const PAUSE: Duration = Duration::from_millis(100);
 
+/// The number of sessions that are tried even if there is no time left to wait.
+const SESSIONS: u64 = 3;
+
 /// A time that is never reached, for waits without an end.
 const FOREVER: Duration = Duration::from_secs(365 * 24 * 3600);
 
@@ -74,6 +77,7 @@ impl Seeker {
             Patience::Forever => Instant::now() + PATIENCE,
             _ => self.patient(),
         };
+        let mut sessions = 0;
         loop {
             let lease = Lease::begin(&self.client, self.ttl, &self.own_name(), until)
                 .map_err(unavailable)?;
@@ -85,16 +89,23 @@ impl Seeker {
             lease.keep(Timing::of(self.ttl).interval(), alive, move |why| {
                 let _ = teller.send(Happening::Lost(session, why));
             });
+            sessions += 1;
+            let may_retry =
+                || !lease.has_ended() && (sessions < SESSIONS || !self.left().is_zero());
             match self.ask(&lease)? {
-                Ok(token) => {
+                Ok(token) if self.confirm(&lease)? => {
                     let held = Held { lease, token };
                     listen(&self.name, &held, &self.teller);
                     return Ok(held);
                 }
-                // Without contact for too long, the place in the queue is lost. There is still time
-                // for another request.
-                Err(answer)
-                    if answer.status == 410 && !lease.has_ended() && !self.left().is_zero() => {}
+                // The session has expired on the way, or while there was no contact. The job has
+                // not begun, so a new session can ask again.
+                Ok(_) if may_retry() => {}
+                Err(answer) if answer.status == 410 && may_retry() => {}
+                Ok(_) => {
+                    let text = "the session ended before the command could begin";
+                    return Err(Failure::with_code(text, UNAVAILABLE));
+                }
                 Err(answer) if matches!(answer.status, 202 | 409) => {
                     return Err(self.held_by_others(&answer));
                 }
@@ -105,6 +116,24 @@ impl Seeker {
                 Err(answer) => return Err(unavailable(answer.failure())),
             }
         }
+    }
+
+    /// Waits until the session is certain to live long enough for a job to begin, which it is not
+    /// after a slow registration or an outage. Returns false if it has ended.
+    fn confirm(&self, lease: &Lease) -> Result<bool, Failure> {
+        let (timing, until) = (Timing::of(self.ttl), self.patient());
+        while !lease.is_refused() {
+            if timing.may_begin(lease.left()) {
+                return Ok(true);
+            }
+            if Instant::now() >= until {
+                let text = "no server acknowledged a keep-alive in time, so the command was not \
+                            run; on a slow connection, raise --ttl";
+                return Err(Failure::with_code(text, UNAVAILABLE));
+            }
+            thread::sleep(PAUSE / 10);
+        }
+        Ok(false)
     }
 
     fn left(&self) -> Duration {

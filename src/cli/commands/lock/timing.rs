@@ -39,6 +39,12 @@ impl Timing {
         self.ttl.saturating_sub(self.grace + self.margin) / KEEP_ALIVES
     }
 
+    /// Returns true if a session with this much time left can still be renewed before a job would
+    /// be asked to stop.
+    pub(super) fn may_begin(self, left: Duration) -> bool {
+        self.asked_at(left) > self.interval()
+    }
+
     /// Returns the time at which a job is asked to stop if its session lives until `until`.
     pub(super) fn asked_at(self, until: Duration) -> Duration {
         until.saturating_sub(self.grace + self.margin)
