@@ -149,7 +149,7 @@ fn job_ends_when_copycat_lock_ends() {
     let start = |directory: &Directory| {
         let script = stubborn(directory);
         let at = endpoint(http);
-        let mut line = Vec::from_iter(ignores_hangup().then_some("--default-signal=HUP"));
+        let mut line = vec!["--default-signal"];
         line.extend([
             BINARY,
             "lock",
@@ -215,13 +215,6 @@ fn job_ends_when_copycat_lock_ends() {
     assert_no_overlap(&directory.join("marks"));
     old.signal(Signal::CONT);
     assert_eq!(old.said().status.code(), Some(70));
-}
-
-/// Returns true if child processes ignore SIGHUP (signal 1), as they do under `nohup`.
-fn ignores_hangup() -> bool {
-    let status = text(Path::new("/proc/self/status"));
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:")).unwrap();
-    u64::from_str_radix(mask.trim(), 16).unwrap() & 1 != 0
 }
 
 /// Returns the parent of a process.

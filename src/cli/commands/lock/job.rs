@@ -1,20 +1,20 @@
 //! The command that runs while a lock is held. Its supervisor starts it, limits its time, and asks
 //! it to stop.
 
-use super::Happening;
 use super::control::{Said, Told, send_stdin};
+use super::environment::{Invocation, connect};
 use super::processes::kill_all;
 use super::timing::Timing;
+use super::{Happening, LOOK};
 use crate::cli::platform::{adopt_orphans, own_program};
 use crate::cli::{Failure, signals};
 use rustix::process::getpgrp;
-use std::ffi::OsString;
 use std::fs::File;
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::process::{Child, ExitStatus};
-use std::sync::mpsc::Sender;
+use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
 use std::thread;
 use std::time::Duration;
 
@@ -40,17 +40,25 @@ impl Job {
     /// Starts the supervisor, which starts the command. `until` is the time until which the session
     /// is certain to live.
     pub(super) fn start(
-        command: &[OsString],
-        environment: &[(&str, OsString)],
+        invocation: &Invocation<'_>,
+        times: (Duration, Duration),
+        teller: Sender<Happening>,
+    ) -> Result<Self, Failure> {
+        // If the supervisor is killed, its children become children of this process.
+        adopt_orphans().map_err(Failure::new)?;
+        Self::spawn(invocation, times, &[], std::io::stdin(), teller)
+    }
+
+    fn spawn(
+        invocation: &Invocation<'_>,
         (ttl, until): (Duration, Duration),
+        flags: &[&str],
+        stdin: impl AsFd,
         teller: Sender<Happening>,
     ) -> Result<Self, Failure> {
         let leads = !in_foreground();
-        // If the supervisor is killed, its children become children of this process.
-        adopt_orphans().map_err(Failure::new)?;
         let (control, its) = UnixStream::pair().map_err(Failure::new)?;
         control.set_write_timeout(Some(TELLING)).map_err(Failure::new)?;
-        let stdin = std::io::stdin();
         send_stdin(&control, stdin.as_fd()).map_err(Failure::new)?;
         let mut supervisor = own_program().map_err(Failure::new)?;
         supervisor.args(["lock-supervise", "--ttl", &ttl.as_millis().to_string()]);
@@ -58,10 +66,8 @@ impl Job {
         if !leads {
             supervisor.args(["--group", &getpgrp().as_raw_nonzero().to_string()]);
         }
-        supervisor
-            .arg("--")
-            .args(command)
-            .envs(environment.iter().map(|(name, value)| (name, value)));
+        supervisor.args(flags).arg("--").args(invocation.command);
+        connect(supervisor.envs(invocation.variables.iter().cloned()), invocation.cluster);
         let supervisor =
             supervisor.stdin(OwnedFd::from(its)).process_group(0).spawn().map_err(Failure::new)?;
         let listening = control.try_clone().map_err(Failure::new)?;
@@ -99,6 +105,30 @@ impl Job {
     pub(super) fn end(mut self) {
         let _ = self.supervisor.wait();
     }
+}
+
+/// Runs a command without a lock or input, and returns its exit code. The command and its children
+/// are stopped when `must_stop` returns true, or this process dies. A command that ends by itself
+/// may leave a daemon behind.
+pub(in crate::cli) fn run_supervised(
+    invocation: &Invocation<'_>,
+    mut must_stop: impl FnMut() -> bool,
+) -> Result<u8, Failure> {
+    // This ttl gives a grace period of 3 s, and the deadline is never reached.
+    let times = (Duration::from_secs(12), Duration::from_millis(u64::MAX));
+    let (teller, happenings) = channel();
+    let stdin = File::open("/dev/null").map_err(Failure::new)?;
+    let job = Job::spawn(invocation, times, &["--spare-daemons"], stdin, teller)?;
+    let ended = loop {
+        match happenings.recv_timeout(LOOK) {
+            Ok(Happening::Job(Said::Ended(code))) => break Ok(code),
+            Err(RecvTimeoutError::Timeout) if must_stop() => job.stop(),
+            Err(RecvTimeoutError::Timeout) => {}
+            _ => break Err(Failure::new("its supervisor was killed")),
+        }
+    };
+    job.end();
+    ended
 }
 
 /// Returns whether the supervisor should have killed the job by now.

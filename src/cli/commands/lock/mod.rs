@@ -7,6 +7,7 @@
 
 mod ask;
 mod control;
+mod environment;
 mod job;
 mod processes;
 mod supervise;
@@ -20,7 +21,9 @@ use ask::{Held, Seeker};
 pub(in crate::cli) use ask::{Patience, Terms, host};
 use clap::Args;
 use control::Said;
+pub(in crate::cli) use environment::{Invocation, connect};
 use job::Job;
+pub(in crate::cli) use job::run_supervised;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -45,7 +48,8 @@ const LOOK: Duration = Duration::from_millis(100);
 #[derive(Args)]
 #[command(
     after_help = "CMD finds COPYCAT_LOCK_NAME, COPYCAT_LOCK_TOKEN and COPYCAT_SESSION in its \
-                  environment. The fencing token is higher than all before it: send it with \
+                  environment, and inherits the endpoints, the token, the certificates and ignored \
+                  signals. The fencing token is higher than all before it: send it with \
                   CMD's writes, so that others can refuse the writes of an earlier \
                   holder.\n\nCMD, and all that it started, is dead before others can get the \
                   lock. If no server acknowledges a keep-alive in time, CMD gets SIGTERM, and \
@@ -190,12 +194,9 @@ impl Task {
             ("COPYCAT_SESSION", lease.session.to_string().into()),
         ];
         crate::cli::output::progress::end();
-        let mut job = Job::start(
-            &self.work.command,
-            &environment,
-            (self.work.ttl, lease.alive_until()),
-            teller,
-        )?;
+        let Work { command, cluster, ttl } = &self.work;
+        let invocation = Invocation { command, cluster, variables: &environment };
+        let mut job = Job::start(&invocation, (*ttl, lease.alive_until()), teller)?;
         let mut lost = None;
         let ended = loop {
             match happenings.recv_timeout(LOOK) {

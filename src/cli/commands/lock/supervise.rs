@@ -3,7 +3,7 @@
 //!
 //! It leads its own process group, so that no signal from a terminal reaches it, and adopts what
 //! the job leaves behind. Invariant: it reports the end of the job, or ends itself, only when
-//! nothing that the job has started is left.
+//! nothing that the job has started is left. The exception is `--spare-daemons`.
 
 use super::control::{Said, Told, receive_stdin};
 use super::job::code;
@@ -44,6 +44,9 @@ pub(in crate::cli) struct Supervise {
     /// Process group that the job joins; without it, the job leads its own
     #[arg(long)]
     group: Option<i32>,
+    /// Leave the processes of a job that ends by itself running
+    #[arg(long)]
+    spare_daemons: bool,
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
 }
@@ -69,6 +72,7 @@ struct Supervisor {
     job: Pid,
     /// True if the job leads a process group.
     leads: bool,
+    spares_daemons: bool,
     until: Duration,
     /// True if nobody keeps the session alive any more, or not in time.
     lost: bool,
@@ -91,7 +95,7 @@ impl Supervise {
         let to_main = teller.clone();
         // These signals are meant for `copycat lock`, which decides what to do, but may be sent to
         // all of its processes. They have no effect here.
-        let meant_for_it = [signals::SIGTERM, signals::SIGINT, signals::SIGHUP];
+        let meant_for_it = signals::heeded(&[signals::SIGTERM, signals::SIGINT, signals::SIGHUP]);
         signals::on_each(&[&meant_for_it[..], &[signals::SIGCHLD]].concat(), move |signal| {
             if signal == signals::SIGCHLD {
                 let _ = to_main.send(Heard::Child);
@@ -121,8 +125,17 @@ impl Supervise {
         let listening = control.try_clone().map_err(Failure::new)?;
         thread::spawn(move || Told::listen(listening, |told| drop(teller.send(Heard::Told(told)))));
         let (leads, phase) = (self.group.is_none(), Phase::Running);
-        let supervisor =
-            Supervisor { control, timing, job, leads, until, lost: false, phase, ended: None };
+        let supervisor = Supervisor {
+            control,
+            timing,
+            job,
+            leads,
+            spares_daemons: self.spare_daemons,
+            until,
+            lost: false,
+            phase,
+            ended: None,
+        };
         supervisor.supervise(&heard);
         Ok(())
     }
@@ -167,7 +180,10 @@ impl Supervisor {
             }
         });
         self.ended = self.ended.or(ended);
-        if none_left && !self.has_group() {
+        // Higher codes stand for signals, such as a terminal's Ctrl-C.
+        let has_finished =
+            matches!(self.phase, Phase::Running) && self.ended.is_some_and(|code| code < 128);
+        if none_left && !self.has_group() || self.spares_daemons && has_finished {
             return true;
         }
         // The processes that the job leaves behind are no longer protected by the lock, and would
