@@ -1,18 +1,22 @@
 //! `copycat watch`
 
-use super::template::Template;
+mod reactor;
+
+use super::template::{Rendered, Source, Template};
 use crate::cli::http::follow::{Followed, Follower};
 use crate::cli::output::items::{name, value};
 use crate::cli::output::out;
-use crate::cli::{Failure, Format, Target, signals};
+use crate::cli::{Failure, Format, Target, duration, signals};
 use clap::{ArgGroup, Args};
+use reactor::{Inbox, Reactor, Update};
 use serde_json::Value;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
-use std::sync::mpsc::channel;
+use std::sync::Arc;
 use std::thread;
+use std::time::Duration;
 
 #[derive(Args)]
 #[command(group(ArgGroup::new("what").required(true).args(["key", "prefix"])))]
@@ -22,8 +26,14 @@ use std::thread;
                   object with the log index. Changes come in order, each once, none left out; if \
                   the servers no longer keep some, a line on standard error says so.\n\nA template \
                   is in Jinja's syntax. `keys` has the values by key, without the prefix: {{ \
-                  keys.port }}, or {% for name, value in keys|items %}. While a key that it needs \
-                  is missing, the file stays as it is.\n\nCtrl-C and SIGTERM end it, with exit \
+                  keys.port }}, or {% for name, value in keys.items() %}. The filters tojson and \
+                  fromjson write and read JSON. While a key that it needs is missing, the file \
+                  stays as it is; a faulty template ends the watch with exit code 2.\n\nA failed \
+                  --exec is retried after 1 s, then less often, down to every 30 s. With \
+                  --template, a hidden .pending file beside --to makes the next start retry it, \
+                  too. If the last run of --count or --once fails, the exit code is 1. A command \
+                  that still runs when the watch ends gets SIGTERM, with its children, and SIGKILL \
+                  3 s later.\n\nCtrl-C and SIGTERM end the watch, with exit \
                   code 0; a closed output pipe ends it with 141.\n\nExamples:\n  copycat watch \
                   config --values\n  copycat watch --prefix app/ --output json\n  copycat watch \
                   deploy/go --count 1 && ./deploy.sh\n  copycat watch --prefix web/ --template \
@@ -48,10 +58,16 @@ pub(in crate::cli) struct Watch {
     /// whenever the file was rewritten. COPYCAT_WATCH_INDEX is the index
     #[arg(long, value_name = "CMD")]
     exec: Option<OsString>,
+    /// Stop the command after this time, and count it as failed [default: no limit]
+    #[arg(long, value_name = "TIME", value_parser = duration, requires = "exec")]
+    exec_timeout: Option<Duration>,
+    /// End once the template has rendered and the command has run
+    #[arg(long, requires = "template", conflicts_with_all = ["count", "key", "after"])]
+    once: bool,
     /// Template to render with the values below the prefix, at the start and after changes
     #[arg(long, value_name = "FILE", requires = "to", conflicts_with = "key")]
     template: Option<PathBuf>,
-    /// File that the rendered template replaces, atomically
+    /// File that the rendered template replaces, atomically; it keeps its owner, group and mode
     #[arg(long, value_name = "FILE", requires = "template")]
     to: Option<PathBuf>,
     #[command(flatten)]
@@ -60,15 +76,30 @@ pub(in crate::cli) struct Watch {
 
 impl Watch {
     pub(in crate::cli) fn run(self) -> Result<(), Failure> {
-        let (teller, ends) = channel();
-        let to_main = teller.clone();
-        signals::on_each(&[signals::SIGINT, signals::SIGTERM], move |_| {
-            let _ = to_main.send(Ok(()));
-        })?;
-        thread::spawn(move || {
-            let _ = teller.send(self.watch());
-        });
-        ends.recv().unwrap_or(Ok(()))
+        let source = self.template.as_deref().map(Source::read).transpose()?;
+        let paths = self.to.as_ref().zip(self.template.as_ref());
+        let file = paths.map(|(to, from)| Rendered::new(to, from, self.exec.is_some()));
+        let reactor = Reactor {
+            file: file.transpose()?,
+            command: self.exec.clone(),
+            timeout: self.exec_timeout,
+            cluster: self.target.cluster.clone(),
+        };
+        let inbox = Arc::new(Inbox::default());
+        let (of_signals, of_changes) = (Arc::clone(&inbox), Arc::clone(&inbox));
+        let ending = vec![signals::SIGINT, signals::SIGTERM];
+        let ending = if self.exec.is_some() { signals::heeded(&ending) } else { ending };
+        signals::on_each(&ending, move |_| of_signals.interrupt())?;
+        let mut thread = thread::Builder::new();
+        if let Some(source) = &source {
+            thread = thread.stack_size(source.stack());
+        }
+        let follow = move || {
+            let result = catch_unwind(AssertUnwindSafe(|| self.watch(source, &of_changes)));
+            of_changes.end(result.unwrap_or_else(|_| Err(Failure::new("the watch has crashed"))));
+        };
+        thread.spawn(follow).map_err(|e| Failure::new(format!("cannot start a thread: {e}")))?;
+        reactor.run(&inbox)
     }
 
     fn follower(&self) -> Follower {
@@ -82,11 +113,11 @@ impl Watch {
         Follower::new(self.target.client(), query, self.after)
     }
 
-    fn watch(&self) -> Result<(), Failure> {
+    fn watch(&self, source: Option<Source>, inbox: &Inbox) -> Result<(), Failure> {
         let mut follower = self.follower();
         let mut template = None;
-        if let (Some(path), Some(to), Some(prefix)) = (&self.template, &self.to, &self.prefix) {
-            let read = Template::read(path, to.clone(), prefix.to_string_lossy().into())?;
+        if let (Some(source), Some(prefix)) = (source, &self.prefix) {
+            let read = Template::new(source, prefix.to_string_lossy().into())?;
             template.insert(read).reset(&follower.list()?);
         } else if follower.after.is_none() {
             follower.next(false)?;
@@ -116,7 +147,10 @@ impl Watch {
                         }
                     }
                     if !more && std::mem::take(&mut is_due) {
-                        self.react(template.as_ref(), index)?;
+                        let is_rendered = self.publish(template.as_mut(), index, inbox)?;
+                        if is_rendered && self.once {
+                            break;
+                        }
                     }
                 }
             }
@@ -135,27 +169,25 @@ impl Watch {
         })
     }
 
-    /// Rewrites the file and runs the command. The next change may repair a failure of the
-    /// template or of the command, so neither ends the watch.
-    fn react(&self, template: Option<&Template>, index: u64) -> Result<(), Failure> {
-        if let Some(template) = template {
-            let text = template.render().map_err(|why| out::note(format_args!("warning: {why}")));
-            if !text.map_or(Ok(false), |text| template.write(&text))? {
-                return Ok(());
+    /// Hands the current state to the main thread. Returns false if the values do not fit the
+    /// template, which the next change may repair.
+    fn publish(
+        &self,
+        template: Option<&mut Template>,
+        index: u64,
+        inbox: &Inbox,
+    ) -> Result<bool, Failure> {
+        match template.map(Template::render).transpose()?.transpose() {
+            Ok(text) => {
+                inbox.update(Update { index, text });
+                Ok(true)
+            }
+            Err(why) => {
+                let to = self.to.clone().unwrap_or_default();
+                out::note(format_args!("warning: {why}; {} stays as it is", to.display()));
+                Ok(false)
             }
         }
-        let Some(command) = &self.exec else { return Ok(()) };
-        let status = Command::new("sh")
-            .arg("-c")
-            .arg(command)
-            .env("COPYCAT_WATCH_INDEX", index.to_string())
-            .stdin(Stdio::null())
-            .status()
-            .map_err(|e| Failure::new(format!("--exec: cannot run sh: {e}")))?;
-        if !status.success() {
-            out::note(format_args!("warning: the command of --exec failed ({status})"));
-        }
-        Ok(())
     }
 }
 

@@ -1,0 +1,98 @@
+//! The file that a template is rendered to.
+
+use crate::cli::output::{destination, out};
+use crate::cli::{Failure, platform};
+use std::fs::{self, File, Metadata};
+use std::io::{self, Write};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, fchown};
+use std::path::{Path, PathBuf};
+
+/// The number of symbolic links that are followed.
+const LINKS: usize = 40;
+
+pub(in crate::cli) struct Rendered {
+    path: PathBuf,
+    /// An empty file that exists from before a change until the command has succeeded, so that a
+    /// restart does not lose a reload. `None` if there is no command.
+    marker: Option<PathBuf>,
+}
+
+impl Rendered {
+    pub(in crate::cli) fn new(to: &Path, template: &Path, reloads: bool) -> Result<Self, Failure> {
+        // The target of a link is replaced, not the link, even if the target does not exist yet.
+        let mut path = to.to_owned();
+        for _ in 0..LINKS {
+            let Ok(target) = fs::read_link(&path) else { break };
+            path = path.with_file_name("").join(target);
+        }
+        let path = fs::canonicalize(&path).unwrap_or(path);
+        let is_template = fs::canonicalize(template).is_ok_and(|template| template == path);
+        if is_template || path.is_symlink() || to.exists() && !to.is_file() {
+            let text = "--to must name a regular file other than the template";
+            return Err(Failure::with_code(text, 2));
+        }
+        // The name itself might match a pattern by which a server includes files.
+        let hash = crc32c::crc32c(path.file_name().unwrap_or_default().as_bytes());
+        let marker = reloads.then(|| path.with_file_name(format!(".copycat-{hash:08x}.pending")));
+        Ok(Self { path, marker })
+    }
+
+    /// Returns true if the command has not succeeded since the file changed.
+    pub(in crate::cli) fn awaits_reload(&self) -> bool {
+        self.marker.as_ref().is_some_and(|marker| marker.exists())
+    }
+
+    /// Records that the command has succeeded. If that fails, the next start runs it once more.
+    pub(in crate::cli) fn reloaded(&self) {
+        let _ = self.marker.as_ref().map(fs::remove_file);
+    }
+
+    /// Replaces the file atomically, unless it has this text. Returns true if it did.
+    pub(in crate::cli) fn write(&self, text: &str) -> Result<bool, Failure> {
+        if fs::read(&self.path).is_ok_and(|there| there == text.as_bytes()) {
+            return Ok(false);
+        }
+        let random = getrandom::u32().map_err(Failure::new)?;
+        let draft = self.path.with_file_name(format!(".copycat-{random:08x}"));
+        self.replace(&draft, text).map(|()| true).map_err(|e| {
+            let _ = fs::remove_file(&draft);
+            Failure::new(format!("cannot write {}: {e}", self.path.display()))
+        })
+    }
+
+    fn replace(&self, draft: &Path, text: &str) -> io::Result<()> {
+        self.path.parent().map_or(Ok(()), fs::create_dir_all)?;
+        let old = fs::metadata(&self.path).ok();
+        // Nobody may open the draft who could not open the old file.
+        let mode = if old.is_some() { 0o600 } else { 0o666 };
+        let mut file = File::options().write(true).create_new(true).mode(mode).open(draft)?;
+        file.write_all(text.as_bytes())?;
+        if let Some(old) = &old {
+            self.inherit(&file, old)?;
+        }
+        file.sync_all()?;
+        if let Some(marker) = self.marker.as_ref().filter(|marker| !marker.exists()) {
+            File::create_new(marker)?;
+        }
+        destination::publish(draft, &self.path, true)
+    }
+
+    /// Gives the draft the access rights of the old file, or warns. Only root can give a file away,
+    /// and some file systems have no owners.
+    fn inherit(&self, draft: &File, old: &Metadata) -> io::Result<()> {
+        let _ = fchown(draft, None, Some(old.gid()));
+        let _ = fchown(draft, Some(old.uid()), None);
+        platform::copy_attributes(&self.path, draft);
+        let _ = draft.set_permissions(old.permissions());
+        let [old, new] = [old, &draft.metadata()?]
+            .map(|it| format!("{}:{} {:o}", it.uid(), it.gid(), it.mode() & 0o7777));
+        if old != new {
+            let place = self.path.display();
+            out::note(format_args!(
+                "warning: {place} cannot keep its owner, group and mode: {old} becomes {new}"
+            ));
+        }
+        Ok(())
+    }
+}

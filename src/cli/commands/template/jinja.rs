@@ -1,0 +1,100 @@
+//! The dialect of templates: Jinja with Python's methods, JSON, and the map `keys`.
+
+use minijinja::value::{Enumerator, Kwargs, Object, ValueKind};
+use minijinja::{AutoEscape, Environment, Error, ErrorKind, UndefinedBehavior, Value};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The number of instructions after which rendering fails.
+const FUEL: u64 = 100_000_000;
+/// The number of missing keys that an error names.
+const NAMED: usize = 8;
+
+pub(super) fn environment() -> Environment<'static> {
+    let mut environment = Environment::new();
+    // A missing key must not become an empty setting.
+    environment.set_undefined_behavior(UndefinedBehavior::Strict);
+    environment.set_auto_escape_callback(|_| AutoEscape::None);
+    environment.set_keep_trailing_newline(true);
+    environment.set_trim_blocks(true);
+    environment.set_fuel(Some(FUEL));
+    environment.set_unknown_method_callback(minijinja_contrib::pycompat::unknown_method_callback);
+    environment.add_filter("tojson", |value: &Value, indent: Option<Value>, more: Kwargs| {
+        minijinja::filters::tojson(defined(value)?, indent, more)
+    });
+    environment
+        .add_filter("urlencode", |value: &Value| minijinja::filters::urlencode(defined(value)?));
+    environment.add_filter("fromjson", |text: &str| {
+        serde_json::from_str::<serde_json::Value>(text)
+            .map(Value::from_serialize)
+            .map_err(|e| Error::new(ErrorKind::InvalidOperation, format!("invalid JSON: {e}")))
+    });
+    environment
+}
+
+/// Refuses a value with a missing key in it, which a filter would turn into `null` or leave out.
+fn defined(value: &Value) -> Result<&Value, Error> {
+    match value.kind() {
+        ValueKind::Undefined => return Err(ErrorKind::UndefinedError.into()),
+        ValueKind::Seq => value.try_iter()?.try_for_each(|item| defined(&item).map(drop))?,
+        ValueKind::Map => {
+            value.try_iter()?.try_for_each(|key| defined(&value.get_item(&key)?).map(drop))?;
+        }
+        _ => {}
+    }
+    Ok(value)
+}
+
+/// The use that one rendering has made of the keys. MiniJinja's errors name none.
+#[derive(Debug, Default)]
+pub(super) struct Lookups {
+    /// True if the outcome may depend on the keys.
+    pub(super) any: bool,
+    /// The key of the last lookup, if it exists.
+    pub(super) last: Option<String>,
+    /// The last keys that were missing.
+    pub(super) missed: VecDeque<String>,
+}
+
+/// The map `keys`, which records its lookups.
+#[derive(Debug)]
+pub(super) struct Keys {
+    values: Arc<BTreeMap<String, Arc<str>>>,
+    lookups: Mutex<Lookups>,
+}
+
+impl Keys {
+    pub(super) fn new(values: Arc<BTreeMap<String, Arc<str>>>) -> Self {
+        Self { values, lookups: Mutex::default() }
+    }
+
+    pub(super) fn lookups(&self) -> MutexGuard<'_, Lookups> {
+        self.lookups.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Object for Keys {
+    fn get_value(self: &Arc<Self>, key: &Value) -> Option<Value> {
+        let key = key.as_str()?;
+        let (value, mut lookups) = (self.values.get(key), self.lookups());
+        lookups.any = true;
+        lookups.last = value.map(|_| key.into());
+        if value.is_none() && !lookups.missed.iter().any(|missed| missed == key) {
+            if lookups.missed.len() == NAMED {
+                lookups.missed.pop_front();
+            }
+            lookups.missed.push_back(key.into());
+        }
+        value.cloned().map(Value::from)
+    }
+
+    fn enumerate(self: &Arc<Self>) -> Enumerator {
+        self.lookups().any = true;
+        Enumerator::Values(self.values.keys().map(|key| Value::from(key.as_str())).collect())
+    }
+
+    fn enumerator_len(self: &Arc<Self>) -> Option<usize> {
+        self.lookups().any = true;
+        Some(self.values.len())
+    }
+}

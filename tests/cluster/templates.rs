@@ -1,0 +1,108 @@
+//! `copycat watch` with `--template` and `--exec`.
+
+use crate::harness::{BINARY, Cluster, Directory, beside, wait_for};
+use crate::insistent::Insistent;
+use crate::program::{Program, text};
+use rustix::process::{Pid, Signal, test_kill_process};
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown, symlink};
+
+fn cluster() -> Cluster {
+    let cluster = Cluster::start_some(1, &[], |_, _, _| {});
+    let mut client = Insistent::new(&cluster.addresses(), 0);
+    client.ok("PUT /v1/kv/w/port", "80");
+    client.ok("PUT /v1/kv/w/items", "[1,2]");
+    cluster
+}
+
+/// Starts a watch in a directory that renders a template to `out`.
+fn watch(cluster: &Cluster, files: &Directory, template: &str, more: &[&str]) -> Program {
+    fs::write(files.join("in"), template).unwrap();
+    let script = format!(
+        r#"cd {}; exec {BINARY} watch --prefix w/ --template in --to out --endpoint {} "$@""#,
+        files.join("").display(),
+        cluster.servers[0].http
+    );
+    Program::start("sh", &[&["-c", &script, "sh"], more].concat(), &[])
+}
+
+#[test]
+fn template_renders_or_names_its_fault() {
+    let _turn = beside();
+    let (cluster, files) = (cluster(), Directory::new());
+    for (template, key) in [
+        ("{{ keys.port }}{{ keys.host }}", "w/host"),
+        ("{{ {'a': [keys['a/b']]}|tojson }}", "w/a/b"),
+        ("{{ keys.host.upper() }}", "w/host"),
+        ("{{ keys.host|fromjson }}", "w/host"),
+        ("{{ keys.host|urlencode }}", "w/host"),
+        ("{% for k, v in keys.items() %}{{ v|int }}{% endfor %}", "w/items"),
+    ] {
+        let watch = watch(&cluster, &files, template, &[]);
+        wait_for(template, || watch.err().contains("stays as it is").then_some(()));
+        assert!(watch.err().contains(key), "{template}");
+    }
+    for (template, why) in [
+        ("{{ keys.port|nothing }}", "nothing"),
+        ("{{ keys.port.nothing() }}", "nothing"),
+        ("{{ keys.port }}{{ port }}", "keys.port"),
+        ("{% macro m() %}{{ m() }}{% endmacro %}{{ m() }}", "recursion"),
+    ] {
+        let said = watch(&cluster, &files, template, &[]).said();
+        assert!(said.status.code() == Some(2) && said.err.contains(why), "{}", said.err);
+    }
+    symlink("new/file", files.join("out")).unwrap();
+    for (template, expected) in [
+        ("\u{feff}{{ keys.port|tojson }} {{ keys.get('host', 'any') }}", "\"80\" any"),
+        ("{% for k, v in keys.items() %}{{ k.upper() }};{% endfor %}", "ITEMS;PORT;"),
+        ("{{ keys['items']|fromjson|sum }}", "3"),
+        (&format!("{{{{ 0{} }}}}", "+1".repeat(50_000)), "50000"),
+    ] {
+        let said = watch(&cluster, &files, template, &["--once"]).said();
+        assert!(said.status.success(), "{}", said.err);
+        assert_eq!(text(&files.join("new/file")), expected);
+    }
+}
+
+#[test]
+fn file_keeps_its_owner_and_no_reload_is_lost() {
+    let _turn = beside();
+    let (cluster, files) = (cluster(), Directory::new());
+    let out = files.join("out");
+    fs::write(&out, "").unwrap();
+    fs::set_permissions(&out, Permissions::from_mode(0o640)).unwrap();
+    // Only root may do this.
+    let _ = chown(&out, Some(33), Some(34));
+    let rights = || fs::metadata(&out).map(|it| (it.uid(), it.gid(), it.mode())).unwrap();
+    let before = rights();
+    let failing = watch(&cluster, &files, "a", &["--exec", "echo ran; false"]);
+    wait_for("the command", || failing.out().contains("ran").then_some(()));
+    assert_eq!(rights(), before);
+    wait_for("a retry", || failing.out().contains("ran\nran").then_some(()));
+    failing.kill();
+    let once = |more: &[&str]| {
+        let said = watch(&cluster, &files, "a", &[&["--once", "--exec"], more].concat()).said();
+        (said.status.code(), said.out)
+    };
+    assert_eq!(once(&["sleep 600", "--exec-timeout", "100ms"]), (Some(1), String::new()));
+    assert_eq!(once(&["cat out"]), (Some(0), "a".into()));
+    assert_eq!(once(&["cat out"]), (Some(0), String::new()));
+    assert_eq!(fs::read_dir(files.join("")).unwrap().count(), 2);
+}
+
+#[test]
+fn running_command_ends_with_the_watch_but_a_daemon_stays() {
+    let _turn = beside();
+    let (cluster, files) = (cluster(), Directory::new());
+    for (template, signal) in [("a", Signal::TERM), ("b", Signal::KILL)] {
+        let watch = watch(&cluster, &files, template, &["--exec", "sleep 600 & echo $!; wait"]);
+        let child = wait_for("a child", || Pid::from_raw(watch.out().trim().parse().ok()?));
+        watch.signal(signal);
+        wait_for("the child to end", || test_kill_process(child).err());
+        assert_eq!(watch.said().status.success(), signal == Signal::TERM);
+    }
+    let daemon = "(while [ -e in ]; do sleep 0.1; done; touch alive) &";
+    assert!(watch(&cluster, &files, "c", &["--once", "--exec", daemon]).said().status.success());
+    fs::remove_file(files.join("in")).unwrap();
+    wait_for("the daemon", || files.join("alive").exists().then_some(()));
+}
