@@ -4,7 +4,6 @@ use super::{Finding, notes};
 use crate::cli::platform;
 use rustix::fs::statvfs;
 use rustix::process::{Resource, getrlimit};
-use std::fs::File;
 use std::io::{self, Seek, Write};
 use std::path::Path;
 use std::time::{Duration, Instant};
