@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 /// Adds these headers. The errors of streams become events here, after they have been counted.
 pub(super) async fn add(request: Request, next: Next) -> Response {
     let (visit, is_api) = (Visit::of(&request), is_api(request.uri().path()));
-    let is_stream = sse::is_wanted(&request);
+    let is_stream = sse::is_event_source(&request);
     let mut response = next.run(request).await;
     if is_stream {
         response = Box::pin(sse::survivable(&visit.api.app, response)).await;

@@ -43,7 +43,8 @@ const ABOUT: &str = "Any server takes any request. A key is 1 to 4096 bytes; its
                      as a GET without its body. A value may have any media type in place of \
                      `application/octet-stream`. Further types of an answer, which a parameter or \
                      `Accept` selects, are in its `x-alternatives`. Unlisted preconditions are \
-                     refused. An event stream reports 429, 503 and 504 as 200 with `event: error`.";
+                     refused. With `Last-Event-ID` or `Cache-Control: no-cache`, an event stream \
+                     reports 429, 503 and 504 as 200 with `event: error`.";
 
 const ABOUT_MACHINE: &str = "This server runs a state machine of its program's own: its commands \
                              and queries are JSON as serde has their types. Any server takes any \

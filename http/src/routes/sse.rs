@@ -47,12 +47,20 @@ pub(super) fn ending(problem: &Problem) -> Vec<u8> {
     format!("event: {event}\ndata: {}\n\n", problem.json()).into_bytes()
 }
 
-/// Returns true if a request asks for a stream at a path that has one.
-pub(crate) fn is_wanted(request: &Request) -> bool {
-    let path = request.uri().path();
+/// Returns true if a request for a stream may come from an `EventSource`. Other programs rely on
+/// the status of an error, for example to try another server.
+pub(crate) fn is_event_source(request: &Request) -> bool {
+    let (path, headers) = (request.uri().path(), request.headers());
     let has_stream = matches!(path, changes::PATH | "/v1/cluster/events" | "/v1/dashboard")
         || path.starts_with("/v1/sessions/") && path.ends_with("/events");
-    has_stream && request.method() == Method::GET && accept::names(request.headers(), KIND)
+    has_stream
+        && request.method() == Method::GET
+        && accept::names(headers, KIND)
+        && (headers.contains_key("last-event-id") || bypasses_caches(headers))
+}
+
+fn bypasses_caches(headers: &HeaderMap) -> bool {
+    headers.get(header::CACHE_CONTROL).is_some_and(|it| it == "no-cache")
 }
 
 /// Turns a transient error into a stream of one `error` event. An `EventSource` reconnects after
@@ -75,8 +83,7 @@ pub(crate) async fn survivable(app: &App, response: Response) -> Response {
 /// Returns true if the headers are those of an `EventSource` that reconnects. It cannot read the
 /// body of an error.
 pub(super) fn is_reconnecting_browser(headers: &HeaderMap) -> bool {
-    headers.contains_key("last-event-id")
-        && headers.get(header::CACHE_CONTROL).is_some_and(|it| it == "no-cache")
+    headers.contains_key("last-event-id") && bypasses_caches(headers)
 }
 
 /// Returns the position after which a stream starts. A client that reconnects sends

@@ -6,7 +6,7 @@ use crate::openapi::{document, example};
 use copycat_http::{HttpConfig, Refusal};
 use serde_json::Value;
 
-const STREAM: &[(&str, &str)] = &[("Accept", "text/event-stream")];
+const STREAM: &[(&str, &str)] = &[("Accept", "text/event-stream"), ("Cache-Control", "no-cache")];
 
 /// Returns the method, a path and the description of each operation.
 fn operations() -> impl Iterator<Item = (String, String, &'static Value)> {
@@ -54,6 +54,7 @@ fn every_stream_reports_transient_errors_as_events() {
     for (_, path, _) in streams {
         for (server, code) in [(&leaderless, "no_leader"), (&busy, "overloaded")] {
             let problem = server.get(&path).problem(503, code);
+            server.call("GET", &path, &STREAM[..1], b"").problem(503, code);
             let answer = server.call("GET", &path, STREAM, b"");
             assert_eq!((answer.status, answer.header("content-type")), (200, Some(STREAM[0].1)));
             assert_eq!(answer.body, format!("event: error\ndata: {problem}\n\n").as_bytes());
