@@ -154,7 +154,10 @@ fn hint_undoes_a_delete_of_several_steps_and_one_that_failed() {
     server.fine(&["put", &format!("--prefix={PREFIX}"), "of another client"]);
     assert!(follow(&said, "to undo: ").starts_with("restored keys: 10001, deleted: 0"));
 
-    let said = through(&server.relay(|number, body, _| (number != 1).then_some(body)), &delete);
+    // The retries of the second step end when the cluster may have forgotten its key.
+    server.out("cluster settings --idempotency-window 4s");
+    let relay = server.relay(|_, body, _| (!body.contains(r#""more":false"#)).then_some(body));
+    let said = through(&relay, &delete);
     assert_eq!(said.status.code(), Some(5), "{}", said.err);
     assert!(follow(&said, "to undo: ").starts_with("restored keys: 10000,"));
     let table = follow(&said, "to find it: ");

@@ -3,6 +3,7 @@
 use crate::cli::Failure;
 use crate::cli::output::items::shown;
 use serde_json::Value;
+use std::time::{Duration, SystemTime};
 
 /// A header that every answer of a server's API has.
 pub(in crate::cli) const SERVED_BY: &str = "copycat-served-by";
@@ -10,12 +11,14 @@ pub(in crate::cli) const SERVED_BY: &str = "copycat-served-by";
 pub(super) const LINES: &str = "application/x-ndjson";
 /// The exit code of a command that may or may not have been carried out.
 pub(in crate::cli) const UNKNOWN: u8 = 5;
+/// The longest `Retry-After` that is taken literally.
+const LONGEST_PAUSE: Duration = Duration::from_secs(3600);
 
 pub(in crate::cli) struct Answer {
     pub(in crate::cli) status: u16,
     pub(in crate::cli) headers: ureq::http::HeaderMap,
     pub(in crate::cli) body: Vec<u8>,
-    /// The unread body of a successful answer to a call that accepts [`LINES`].
+    /// The unread body of a successful answer to a call with an `Accept` header.
     pub(super) stream: Option<ureq::Body>,
     /// True if an earlier attempt at the same call may have had an effect.
     pub(super) is_in_doubt: bool,
@@ -32,12 +35,9 @@ impl Answer {
         }
     }
 
-    /// Returns this answer if it comes from a Copycat server and has one of the expected statuses.
+    /// Returns this answer if it has one of the expected statuses.
     pub(in crate::cli) fn expect(self, statuses: &[u16]) -> Result<Self, Failure> {
-        if !statuses.contains(&self.status) {
-            return Err(self.failure());
-        }
-        if self.header(SERVED_BY).is_some() { Ok(self) } else { Err(stranger(self.status)) }
+        if statuses.contains(&self.status) { Ok(self) } else { Err(self.failure()) }
     }
 
     pub(in crate::cli) fn json(&self) -> Result<Value, Failure> {
@@ -83,31 +83,21 @@ impl Answer {
         problem["code"] == "session_expired" && problem["reason"] == "closed"
     }
 
-    /// Returns whether the same call may succeed later.
-    pub(in crate::cli) fn is_passing(&self) -> bool {
-        self.is_of_a_proxy()
-            || (self.status == 429 || self.status >= 500) && self.problem()["retryable"] == true
-    }
-
-    /// Returns whether a proxy could not forward the request or the answer.
-    pub(in crate::cli) fn is_of_a_proxy(&self) -> bool {
-        self.status >= 500 && self.problem().get("code").is_none()
-    }
-
-    /// Returns whether this server has done nothing and another one may be able to help.
-    pub(in crate::cli) fn is_for_another(&self) -> bool {
-        if self.status != 503 {
-            return false;
-        }
-        let problem = self.problem();
-        problem["retryable"] == true && problem["outcome"] == "not_applied"
+    /// Returns the pause that `Retry-After` asks for, in seconds or as a date.
+    pub(super) fn retry_after(&self) -> Duration {
+        let date = |name| httpdate::parse_http_date(self.header(name)?).ok();
+        let now = date("date").unwrap_or_else(SystemTime::now);
+        let seconds = self.header("retry-after").and_then(|text| text.parse().ok());
+        let until_date = || date("retry-after")?.duration_since(now).ok();
+        seconds.map(Duration::from_secs).or_else(until_date).unwrap_or_default().min(LONGEST_PAUSE)
     }
 
     /// Converts the problem in this answer into a failure, with the exit code that the help
     /// documents.
     pub(in crate::cli) fn failure(&self) -> Failure {
+        let is_unknown = self.problem()["outcome"] == "unknown";
         match self.refusal() {
-            Failure { text, code: 1 } if self.is_in_doubt => {
+            Failure { text, code } if self.is_in_doubt && (code == 1 || is_unknown) => {
                 let doubt = "whether an earlier attempt was carried out is unknown";
                 Failure::with_code(format!("{text}; {doubt}"), UNKNOWN)
             }
@@ -137,6 +127,8 @@ impl Answer {
             Some((why, _)) => &format!("{why}: set COPYCAT_TOKEN, or give --token"),
             None => detail,
         };
+        // Unlike the server, this client knows whether it has sent the request before.
+        let detail = detail.split("; if it was sent before").next().unwrap_or(detail);
         // It may name a key that another client has written.
         let detail = shown(&detail.replace('\n', " ").into());
         Failure::with_code(format!("{} {}: {detail}", self.status, text("code")), code)
@@ -145,6 +137,9 @@ impl Answer {
 
 /// Returns the failure for an answer that does not come from a Copycat server.
 pub(in crate::cli) fn stranger(status: u16) -> Failure {
+    if status == 429 {
+        return Failure::new("a proxy answers HTTP 429: too many requests");
+    }
     if (502..=504).contains(&status) {
         return Failure::new(format!(
             "a proxy answers HTTP {status}: do the servers behind it run?"

@@ -70,7 +70,7 @@ impl Wanted {
         client.insist(&self.call(), PATIENCE, Instant::now() + time)
     }
 
-    /// Starts the list, with one attempt at each server.
+    /// Starts the list.
     pub(in crate::cli) fn open(self, client: &Client) -> Result<Listing<'_>, Failure> {
         let answer = client.call(&self.call())?;
         Listing::new(client, self, answer)

@@ -1,6 +1,7 @@
 //! The connection of one client: HTTP/1.1 with keep-alive, opened again when it breaks. It is
 //! cheaper than the calls of the other subcommands, so that the servers are what is measured.
 
+use crate::cli::http::answer::{SERVED_BY, stranger};
 use crate::cli::http::trust::Trust;
 use crate::cli::{Endpoints, Failure};
 use async_std::net::TcpStream;
@@ -11,6 +12,10 @@ use hyper::body::Bytes;
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper::{Request, StatusCode, header};
 use smol_hyper::rt::FuturesIo;
+use std::time::Duration;
+
+/// The time limit of a request. A running server reports a timeout after 10 s.
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) struct Connection {
     /// `HOST:PORT`
@@ -84,6 +89,14 @@ impl Connection {
         path: &str,
         body: Bytes,
     ) -> Result<(), Failure> {
+        let done = runtime::timeout(TIMEOUT, self.exchange(method, path, body)).await;
+        done.unwrap_or_else(|_| {
+            self.sender = None;
+            Err(self.failure("it is silent"))
+        })
+    }
+
+    async fn exchange(&mut self, method: &str, path: &str, body: Bytes) -> Result<(), Failure> {
         let mut request = Request::builder()
             .method(method)
             .uri(format!("{}{path}", self.base))
@@ -101,6 +114,9 @@ impl Connection {
         };
         let response = answered.map_err(|e| self.failure(e))?;
         let status = response.status();
+        if status.is_success() && !response.headers().contains_key(SERVED_BY) {
+            return Err(self.failure(stranger(status.as_u16()).text));
+        }
         let body = response.into_body().collect().await.map_err(|e| self.failure(e))?.to_bytes();
         match status {
             StatusCode::OK | StatusCode::CREATED => Ok(()),

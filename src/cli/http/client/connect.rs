@@ -1,0 +1,105 @@
+//! Endpoints, and the connections to them.
+
+use crate::cli::Endpoints;
+use crate::cli::http::trust::Trust;
+use ureq::SendBody;
+use ureq::config::Config;
+use ureq::http::{Request, Uri, header::AUTHORIZATION};
+use ureq::middleware::MiddlewareNext;
+use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
+use ureq::unversioned::transport::{ConnectionDetails, Connector, DefaultConnector, NextTimeout};
+
+/// Checks an endpoint, `[http[s]://]HOST[:PORT][/PATH]`, before anything is sent. Returns it
+/// without blanks and a final slash.
+pub(in crate::cli) fn checked(text: &str) -> Result<String, String> {
+    let given = text.trim().trim_end_matches('/');
+    let (scheme, rest) = given.split_once("://").unwrap_or(("http", given));
+    let text = format!("{scheme}://{rest}");
+    let authority = rest.split('/').next().unwrap_or_default();
+    let port = authority.rsplit_once(':').filter(|(_, port)| !port.ends_with(']'));
+    let sound = matches!(scheme, "http" | "https")
+        && !authority.is_empty()
+        && !text.contains(['?', '#', '@'])
+        && port.is_none_or(|(host, port)| {
+            !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0)
+        })
+        && text.parse::<Uri>().is_ok_and(|uri| uri.host().is_some_and(|host| !host.is_empty()));
+    let wrong = "an endpoint is http://HOST:PORT or https://HOST:PORT; nothing was sent";
+    if sound { Ok(given.into()) } else { Err(wrong.into()) }
+}
+
+/// The error of a connection that was not established, so that nothing was sent on it.
+#[derive(Debug)]
+pub(super) struct Unconnected(pub(super) ureq::Error);
+
+impl std::fmt::Display for Unconnected {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl std::error::Error for Unconnected {}
+
+fn unconnected(e: ureq::Error) -> ureq::Error {
+    ureq::Error::Other(Box::new(Unconnected(e)))
+}
+
+/// Connects, and marks its errors as [`Unconnected`] to tell them from all others. [`Resolving`]
+/// does the same for name lookups.
+#[derive(Debug)]
+struct Connecting {
+    plain: DefaultConnector,
+    trust: Trust,
+    refusal_of_http: Option<&'static str>,
+}
+
+#[derive(Debug, Default)]
+struct Resolving(DefaultResolver);
+
+impl Resolver for Resolving {
+    fn resolve(
+        &self,
+        uri: &Uri,
+        config: &Config,
+        timeout: NextTimeout,
+    ) -> Result<ResolvedSocketAddrs, ureq::Error> {
+        self.0.resolve(uri, config, timeout).map_err(unconnected)
+    }
+}
+
+impl Connector for Connecting {
+    type Out = Box<dyn ureq::unversioned::transport::Transport>;
+
+    fn connect(
+        &self,
+        details: &ConnectionDetails<'_>,
+        chained: Option<()>,
+    ) -> Result<Option<Self::Out>, ureq::Error> {
+        if let Some(why) = self.refusal_of_http
+            && !details.needs_tls()
+        {
+            return Err(unconnected(std::io::Error::other(why).into()));
+        }
+        let plain = self.plain.connect(details, chained).map_err(unconnected)?;
+        plain.map(|plain| self.trust.secure(details, plain)).transpose().map_err(unconnected)
+    }
+}
+
+pub(super) fn agent(cluster: &Endpoints) -> ureq::Agent {
+    let bearer = cluster.bearer();
+    let authorize = move |mut request: Request<SendBody<'_>>, next: MiddlewareNext<'_>| {
+        request.headers_mut().extend(bearer.clone().map(|value| (AUTHORIZATION, value)));
+        next.handle(request)
+    };
+    let config = ureq::Agent::config_builder()
+        .middleware(authorize)
+        // Clusters are rarely beyond a company's `http_proxy`, which would see their tokens.
+        .proxy(None)
+        .http_status_as_error(false)
+        // Following a redirect would turn a write into a GET.
+        .max_redirects(0)
+        .build();
+    let (trust, refusal_of_http) = (cluster.trust.clone(), cluster.refusal_of_http());
+    let connecting = Connecting { plain: DefaultConnector::default(), trust, refusal_of_http };
+    ureq::Agent::with_parts(config, connecting, Resolving::default())
+}

@@ -1,0 +1,181 @@
+//! One request to one server: its time limits, and the validation of the reply.
+
+use super::call::Call;
+use super::connect::Unconnected;
+use crate::cli::http::answer::{Answer, SERVED_BY, stranger};
+use crate::cli::output::items::shown;
+use serde_json::Value;
+use std::io::ErrorKind;
+use std::time::Duration;
+use ureq::http::{Request, Response};
+use ureq::{Agent, AsSendBody, Body, Error};
+
+/// The maximum size of an answer in bytes.
+const ANSWER_LIMIT: u64 = 64 * 1024 * 1024;
+/// The silence after which a stream counts as broken.
+const STALL: Duration = Duration::from_secs(20);
+/// The shortest time limit for a connection and its TLS handshake.
+const CONNECT: Duration = Duration::from_secs(2);
+
+/// The time limits of an attempt, beyond the time for which the server may hold the request.
+#[derive(Clone, Copy)]
+pub(super) struct Limits {
+    pub(super) silence: Duration,
+    /// The limit for the whole exchange. It does not apply to streams.
+    pub(super) total: Duration,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// The request is not valid HTTP.
+    Invalid,
+    /// The name lookup, the connection or the TLS handshake failed.
+    Unreachable,
+    Silent,
+    /// The connection broke, or the reply is incomplete.
+    Broken,
+    /// The reply is a redirect, or comes from another kind of server.
+    Foreign,
+    /// The status is 429.
+    Throttled,
+    /// A server or a proxy cannot handle the request at present.
+    Unavailable,
+}
+
+/// A failed attempt.
+pub(super) struct Miss {
+    pub(super) cause: Cause,
+    pub(super) text: String,
+    /// True if the attempt may have had an effect.
+    pub(super) is_in_doubt: bool,
+    pub(super) retry_after: Duration,
+    /// The refusal, if it comes from a Copycat server.
+    pub(super) answer: Option<Box<Answer>>,
+}
+
+impl Miss {
+    fn new(cause: Cause, text: String, is_in_doubt: bool) -> Self {
+        Self { cause, text, is_in_doubt, retry_after: Duration::ZERO, answer: None }
+    }
+
+    pub(super) fn has_reply(&self) -> bool {
+        matches!(self.cause, Cause::Foreign | Cause::Throttled | Cause::Unavailable)
+    }
+}
+
+impl From<Error> for Miss {
+    fn from(error: Error) -> Self {
+        let unconnected = match &error {
+            Error::Other(other) => other.downcast_ref::<Unconnected>(),
+            _ => None,
+        };
+        let error = unconnected.map_or(&error, |it| &it.0);
+        let cause = match error {
+            Error::Timeout(_) => Cause::Silent,
+            Error::Io(e) if e.kind() == ErrorKind::TimedOut => Cause::Silent,
+            _ if unconnected.is_some() => Cause::Unreachable,
+            // A server refuses a client's certificate only after the handshake.
+            Error::Io(e) if e.kind() == ErrorKind::ConnectionRefused => Cause::Unreachable,
+            Error::ConnectionFailed | Error::HostNotFound | Error::BadUri(_) => Cause::Unreachable,
+            Error::Http(_) => Cause::Invalid,
+            Error::Protocol(_) | Error::BodyExceedsLimit(_) => Cause::Foreign,
+            _ => Cause::Broken,
+        };
+        let text = match error {
+            Error::Timeout(_) => "it is silent: it may be starting, paused or overloaded".into(),
+            Error::Io(e) => e.to_string(),
+            e => e.to_string(),
+        };
+        let is_unsent =
+            unconnected.is_some() || matches!(cause, Cause::Invalid | Cause::Unreachable);
+        Self::new(cause, text, !is_unsent)
+    }
+}
+
+/// Sends a request. Returns a success or a final refusal of a Copycat server.
+pub(super) fn exchange(
+    agent: &Agent,
+    endpoint: &str,
+    call: &Call<'_>,
+    limits: Limits,
+) -> Result<Answer, Miss> {
+    let response = match &call.body {
+        Some(body) => send(agent, endpoint, call, body.as_slice(), limits),
+        // The default would be an empty chunked body, which some proxies cannot forward.
+        None if matches!(call.method, "POST" | "PUT") => send(agent, endpoint, call, "", limits),
+        None => send(agent, endpoint, call, (), limits),
+    };
+    response.map_err(Miss::from).and_then(|it| validate(call, it)).map_err(|miss| Miss {
+        text: format!("{endpoint}: {}", miss.text),
+        is_in_doubt: miss.is_in_doubt && call.is_write(),
+        ..miss
+    })
+}
+
+fn send(
+    agent: &Agent,
+    endpoint: &str,
+    call: &Call<'_>,
+    body: impl AsSendBody,
+    Limits { silence, total }: Limits,
+) -> Result<Response<Body>, Error> {
+    let mut request = Request::builder().method(call.method).uri(call.url(endpoint));
+    for (name, value) in &call.headers {
+        request = request.header(*name, value);
+    }
+    let head = silence + call.held();
+    let request = agent
+        .configure_request(request.body(body)?)
+        .timeout_resolve(Some(head))
+        .timeout_connect(Some(CONNECT.max(silence / 3)))
+        .timeout_per_write(Some(head))
+        .timeout_recv_response(Some(head))
+        .timeout_per_read(Some(if call.is_streamed() { head.max(STALL) } else { head }))
+        .timeout_global((!call.is_streamed()).then(|| total + call.held()));
+    agent.run(request.build())
+}
+
+fn validate(call: &Call<'_>, response: Response<Body>) -> Result<Answer, Miss> {
+    let (parts, mut body) = response.into_parts();
+    let mut answer = Answer::new(parts, Vec::new());
+    let status = answer.status;
+    if (300..400).contains(&status) {
+        let to = shown(&answer.header("location").unwrap_or("an unnamed place").into());
+        let text = format!("it redirects to {to} (HTTP {status}): name a server in --endpoint");
+        return Err(Miss::new(Cause::Foreign, text, false));
+    }
+    if status < 300 && answer.header(SERVED_BY).is_none() {
+        // A proxy may have forwarded the request, and replaced the reply.
+        return Err(Miss::new(Cause::Foreign, stranger(status).text, true));
+    }
+    if status == 200 && call.is_streamed() {
+        return Ok(Answer { stream: Some(body), ..answer });
+    }
+    answer.body = body.with_config().limit(ANSWER_LIMIT).read_to_vec()?;
+    if status >= 400 {
+        return refusal(answer);
+    }
+    if call.is_write() && !answer.json().is_ok_and(|it: Value| it.is_object() || it.is_array()) {
+        return Err(Miss::new(Cause::Broken, "the answer is not valid JSON".into(), true));
+    }
+    Ok(answer)
+}
+
+fn refusal(answer: Answer) -> Result<Answer, Miss> {
+    let (problem, retry_after) = (answer.problem(), answer.retry_after());
+    let cause = match answer.status {
+        429 => Cause::Throttled,
+        408 | 500 | 502.. => Cause::Unavailable,
+        _ => Cause::Foreign,
+    };
+    let is_ours = answer.header(SERVED_BY).is_some() || problem["outcome"].is_string();
+    if !is_ours || !problem["code"].is_string() {
+        let miss = Miss::new(cause, stranger(answer.status).text, answer.status >= 500);
+        return Err(Miss { retry_after, ..miss });
+    }
+    if cause == Cause::Foreign || problem["retryable"] != true {
+        return Ok(answer);
+    }
+    let miss = Miss::new(cause, answer.failure().text, problem["outcome"] != "not_applied");
+    Err(Miss { retry_after, answer: Some(Box::new(answer)), ..miss })
+}

@@ -1,0 +1,159 @@
+//! The loop through which every call goes, and the outcome of a call that fails.
+
+use super::exchange::{Cause, Limits, Miss, exchange};
+use super::schedule::Schedule;
+use super::{Call, Client};
+use crate::cli::Failure;
+use crate::cli::http::answer::{Answer, UNKNOWN};
+use crate::cli::output::out;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+/// The time after which a call that keeps failing is reported, if it will go on for [`LONG`].
+const OUTAGE: Duration = Duration::from_secs(10);
+const LONG: Duration = Duration::from_secs(65);
+/// The shortest and the default time for which a cluster keeps an idempotency key.
+const WINDOWS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(600));
+/// The delay by failed attempts from which later commands are told of the working server.
+const COSTLY: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Mode {
+    /// The call ends with the first attempt that may have had an effect.
+    Once,
+    /// The call is retried, unless no server runs or the storage is full.
+    Retry,
+    /// The call also waits for a server to start, and for free space.
+    Insist,
+}
+
+impl Miss {
+    pub(super) fn failure(&self, call: &Call<'_>) -> Failure {
+        let why = &self.text;
+        if self.cause == Cause::Invalid {
+            return Failure::with_code(format!("{why}; nothing was sent"), 2);
+        }
+        if self.is_in_doubt {
+            let text = format!("{why}; whether the command was carried out is unknown");
+            return Failure::with_code(text, UNKNOWN);
+        }
+        let outcome = if call.is_write() { "; the request had no effect" } else { "" };
+        Failure::new(match self.has_reply() {
+            true => format!("no server could handle the request: {why}{outcome}"),
+            false => format!(
+                "no server answers: {why}{outcome}; is the cluster running, and --endpoint right?"
+            ),
+        })
+    }
+
+    /// Combines two failures. A server's reason is more useful than a connection error.
+    fn then(self, later: Self) -> Self {
+        let is_in_doubt = self.is_in_doubt || later.is_in_doubt;
+        let rank =
+            |it: &Self| (it.answer.is_some(), it.has_reply(), it.cause != Cause::Unreachable);
+        Self { is_in_doubt, ..if rank(&self) > rank(&later) { self } else { later } }
+    }
+}
+
+impl Client {
+    /// Attempts a call until it is answered, or another attempt is late, useless or unsafe.
+    pub(super) fn retry(
+        &self,
+        call: &Call<'_>,
+        mode: Mode,
+        timeout: Duration,
+        until: Instant,
+    ) -> Result<Answer, Miss> {
+        let (begun, count) = (Instant::now(), self.endpoints.len());
+        let mut schedule = Schedule::new(count, begun, timeout, until);
+        let (mut failed, mut doubted_since, mut is_reported) = (None::<Miss>, None, false);
+        let first = self.position() % count;
+        let mut at = first;
+        loop {
+            let (sent, position) = (Instant::now(), self.position());
+            let limits = schedule.limits(at, sent);
+            let cleared = self.clear(at, call, mode, limits, doubted_since);
+            if let Some(failed) = failed.take_if(|_| matches!(cleared, Ok(false))) {
+                return Err(failed);
+            }
+            let total = limits.total;
+            let limits = if mode == Mode::Once { Limits { silence: total, total } } else { limits };
+            let endpoint = &self.endpoints[at];
+            let miss = match cleared.and_then(|_| exchange(&self.agent, endpoint, call, limits)) {
+                Ok(answer) => {
+                    self.was_answered.store(true, Relaxed);
+                    if failed.is_some() {
+                        self.settle(at, at != first && sent - begun >= COSTLY);
+                    }
+                    // A refusal with an index is kept under the key, and so covers all attempts.
+                    let is_kept = call.has_key() && answer.index().is_some();
+                    return Ok(Answer {
+                        is_in_doubt: doubted_since.is_some() && !is_kept,
+                        ..answer
+                    });
+                }
+                Err(miss) => miss,
+            };
+            let now = Instant::now();
+            if schedule.record(at, &miss, now) && position % count == at {
+                self.leave(position);
+            }
+            if miss.is_in_doubt {
+                doubted_since.get_or_insert(sent);
+                if call.has_key() {
+                    schedule.extend();
+                }
+            }
+            let is_full = miss.answer.as_ref().is_some_and(|answer| answer.status == 507);
+            let miss = failed.into_iter().fold(miss, |later, earlier| earlier.then(later));
+            let is_wrong_place = schedule.all_failed(&[Cause::Foreign]);
+            let is_deserted = schedule.all_failed(&[Cause::Foreign, Cause::Unreachable]);
+            let ends = match mode {
+                _ if miss.cause == Cause::Invalid => true,
+                Mode::Once => miss.is_in_doubt || is_deserted || is_full,
+                // Only a server that comes back can resolve the doubt.
+                Mode::Retry => is_wrong_place || is_full || is_deserted && !miss.is_in_doubt,
+                Mode::Insist => is_wrong_place && !self.was_answered.load(Relaxed),
+            };
+            let Some((next, pause)) = schedule.next(self.position(), now).filter(|_| !ends) else {
+                return Err(miss);
+            };
+            let is_outage = now + pause >= begun + call.held() + OUTAGE && begun + LONG < until;
+            if is_outage && !std::mem::replace(&mut is_reported, true) {
+                out::note(format_args!("warning: still trying: {}", miss.text));
+            }
+            std::thread::sleep(pause);
+            (at, failed) = (next, Some(miss));
+        }
+    }
+
+    /// Makes the checks that precede an attempt. Returns false if the cluster may have forgotten
+    /// the idempotency key of an earlier one.
+    fn clear(
+        &self,
+        at: usize,
+        call: &Call<'_>,
+        mode: Mode,
+        limits: Limits,
+        doubted_since: Option<Instant>,
+    ) -> Result<bool, Miss> {
+        let endpoint = &self.endpoints[at];
+        let get = |path| match exchange(&self.agent, endpoint, &Call::new("GET", path), limits) {
+            Err(miss) if !miss.has_reply() => Err(miss),
+            reply => Ok(reply.ok()),
+        };
+        // A frozen server must not get a request that cannot be repeated, or that may take long.
+        if mode == Mode::Once && self.endpoints.len() > 1 || call.duration("timeout").is_some() {
+            get("/livez")?;
+        }
+        // The other half of the window is left for the retry to arrive.
+        let fits = |window: Duration| doubted_since.is_none_or(|it| it.elapsed() < window / 2);
+        if !call.has_key() || call.is_harmless() || fits(WINDOWS.0) {
+            return Ok(true);
+        }
+        let window = get("/v1/cluster/settings")?.and_then(|answer| {
+            copycat_http::parse_duration(answer.json().ok()?["idempotency_window"].as_str()?)
+        });
+        Ok(fits(window.unwrap_or(WINDOWS.1)))
+    }
+}
