@@ -74,7 +74,7 @@ fn line(server: ServerId, record: &Record) -> String {
     line["outcome"] = record.outcome.into();
     line["code"] = record.code.map(Code::name).into();
     line["index"] = record.index.into();
-    without_secrets(format!("{line}\n"))
+    without_secrets(copycat_text::escape::lines(format!("{line}\n").as_bytes()))
 }
 
 impl Audit {

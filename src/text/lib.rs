@@ -5,6 +5,7 @@
 
 #![doc(hidden)]
 
+pub mod escape;
 mod utf16;
 
 use std::borrow::Cow;

@@ -23,8 +23,10 @@ pub(in crate::cli) fn write<T>(
     let mut pending = Vec::new();
     let produced = produce(&mut |bytes| {
         pending.extend_from_slice(bytes);
-        while pending.len() >= CHUNK {
-            queue.send(pending.drain(..CHUNK).collect()).map_err(Failure::new)?;
+        while pending.len() > CHUNK {
+            // Half of a character would be escaped on a terminal.
+            let end = (CHUNK - 3..=CHUNK).rfind(|&at| pending[at] & 0xc0 != 0x80).unwrap_or(CHUNK);
+            queue.send(pending.drain(..end).collect()).map_err(Failure::new)?;
         }
         Ok(())
     });

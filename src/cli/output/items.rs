@@ -28,10 +28,7 @@ fn marked(text: &Value, encoding: &Value) -> String {
 
 /// Formats a key for a terminal, with control characters escaped.
 pub(in crate::cli) fn shown(key: &Value) -> String {
-    let key = key.as_str().unwrap_or_default();
-    key.chars()
-        .flat_map(|c| if c.is_control() { c.escape_default().collect::<Vec<_>>() } else { vec![c] })
-        .collect()
+    copycat_text::escape::field(key.as_str().unwrap_or_default())
 }
 
 #[cfg(test)]

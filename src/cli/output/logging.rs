@@ -5,6 +5,7 @@ use super::repeats::{self, Repeats};
 use super::spool::Spool;
 use crate::cli::Failure;
 use clap::{Args, ValueEnum};
+use copycat_text::escape;
 use serde_json::{Map, Value};
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::fmt;
@@ -16,8 +17,9 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
+use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::filter::LevelFilter;
-use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::fmt::format::{DefaultFields, Writer};
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::layer::SubscriberExt;
@@ -100,6 +102,7 @@ impl Logs {
         let has_colours =
             self.log_format == Form::Text && self.log_file.is_none() && out::has_colours();
         let lines = tracing_subscriber::fmt::layer()
+            .fmt_fields(Escaped)
             .with_writer(|| Sink)
             .with_target(false)
             .with_ansi(has_colours);
@@ -198,6 +201,17 @@ impl Write for Sink {
     }
 }
 
+/// Formats the message and fields of an event, which may quote a client, as one line of plain text.
+struct Escaped;
+
+impl<'w> FormatFields<'w> for Escaped {
+    fn format_fields<R: RecordFields>(&self, mut to: Writer<'w>, fields: R) -> fmt::Result {
+        let mut text = String::new();
+        DefaultFields::new().format_fields(Writer::new(&mut text), fields)?;
+        to.write_str(&escape::field(&text))
+    }
+}
+
 /// Formats an event as `{"time":…,"level":…,"message":…}`, with any other fields that it has.
 struct Json;
 
@@ -243,7 +257,7 @@ where
         line.0.insert("time".into(), time.into());
         line.0.insert("level".into(), event.metadata().level().as_str().to_lowercase().into());
         event.record(&mut line);
-        writeln!(to, "{}", Value::Object(line.0))
+        writeln!(to, "{}", escape::lines(Value::Object(line.0).to_string().as_bytes()))
     }
 }
 
@@ -291,6 +305,15 @@ mod tests {
             ["error", "warn", "info", "debug", "trace"].iter().all(|level| refused.contains(level)),
             "{refused}"
         );
+    }
+
+    #[test]
+    fn quoted_text_cannot_forge_a_line() {
+        let kept = Kept::default();
+        let subscriber =
+            tracing_subscriber::fmt().with_writer(kept.clone()).fmt_fields(Escaped).finish();
+        tracing::subscriber::with_default(subscriber, || tracing::warn!("a\r\nb\u{202e}"));
+        assert!(kept.0.lock().expect("nobody panicked").ends_with(b"a\\r\\nb\\u{202e}\n"));
     }
 
     #[test]

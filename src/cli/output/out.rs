@@ -1,9 +1,11 @@
 //! Standard output and standard error. Everything that the command line writes goes through this
-//! module, and nothing here panics if the other end is gone or full.
+//! module, and nothing here panics if the other end is gone or full. Control characters are escaped
+//! in all lines, and in any bytes for a terminal.
 
 use super::progress;
 use super::spool::Spool;
 use crate::cli::Failure;
+use copycat_text::escape;
 use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, ErrorKind, IsTerminal, Write};
@@ -31,8 +33,16 @@ pub(in crate::cli) fn failed(e: &io::Error) -> Failure {
     }
 }
 
-/// Writes bytes unchanged.
+/// Writes bytes unchanged, unless they go to a terminal.
 pub(in crate::cli) fn raw(bytes: &[u8]) -> Result<(), Failure> {
+    if io::stdout().is_terminal() { emit(escape::lines(bytes).as_bytes()) } else { emit(bytes) }
+}
+
+fn escaped_line(text: impl Display) -> String {
+    escape::lines(text.to_string().as_bytes()) + "\n"
+}
+
+fn emit(bytes: &[u8]) -> Result<(), Failure> {
     if IS_SPOOLED.load(Relaxed) {
         STDOUT.push(bytes);
         return Ok(());
@@ -56,7 +66,7 @@ pub(in crate::cli) fn file() -> Result<File, Failure> {
     out.as_fd().try_clone_to_owned().map(File::from).map_err(|e| failed(&e))
 }
 
-/// Writes bytes unchanged, and ends the line on a terminal.
+/// Works like [`raw`], and ends the line on a terminal.
 pub(in crate::cli) fn value(bytes: &[u8]) -> Result<(), Failure> {
     raw(bytes)?;
     if io::stdout().is_terminal() && !bytes.ends_with(b"\n") { raw(b"\n") } else { Ok(()) }
@@ -64,14 +74,14 @@ pub(in crate::cli) fn value(bytes: &[u8]) -> Result<(), Failure> {
 
 /// Writes one or more lines.
 pub(in crate::cli) fn line(text: impl Display) -> Result<(), Failure> {
-    raw(format!("{text}\n").as_bytes())
+    emit(escaped_line(text).as_bytes())
 }
 
 /// Writes one or more lines. On a terminal, they replace what was there.
 pub(in crate::cli) fn screen(text: impl Display) -> Result<(), Failure> {
     // Cursor to the top left, and erase from there.
     let clear = if io::stdout().is_terminal() { "\x1b[H\x1b[J" } else { "" };
-    raw(format!("{clear}{text}\n").as_bytes())
+    emit(format!("{clear}{}", escaped_line(text)).as_bytes())
 }
 
 /// Handles the result of printing what a change has done. If that cannot be written, the failure
@@ -87,7 +97,7 @@ pub(in crate::cli) fn of_change(written: Result<(), Failure>) -> Result<(), Fail
 
 /// Writes a line to standard error, if possible.
 pub(in crate::cli) fn note(text: impl Display) {
-    let line = format!("{text}\n");
+    let line = escaped_line(text);
     if IS_SPOOLED.load(Relaxed) {
         STDERR.push(line.as_bytes());
         // The note of a server may be its last act.

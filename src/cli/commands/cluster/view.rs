@@ -11,7 +11,7 @@ pub(in crate::cli) fn cell(value: &Value) -> String {
     match value {
         Value::Null => "-".into(),
         Value::String(text) if text.is_empty() => "-".into(),
-        Value::String(text) => text.clone(),
+        Value::String(text) => copycat_text::escape::field(text),
         other => other.to_string(),
     }
 }

@@ -4,6 +4,7 @@
 use crate::cli::Endpoints;
 use crate::cli::http::client::{Call, Client};
 use clap::{Arg, Command};
+use copycat_text::escape::is_control;
 use rustyline::completion::{Completer, Pair};
 use rustyline::highlight::Highlighter;
 use rustyline::hint::Hinter;
@@ -35,13 +36,13 @@ pub(in crate::cli) struct Completion {
 
 impl Completion {
     pub(in crate::cli) fn new(command: Command, cluster: &Endpoints) -> Self {
-        Self { command, client: Client::new(cluster) }
+        Self { command, client: Client::new(cluster).with_timeout(TIME) }
     }
 
     /// Returns the names in the cluster that complete `word`, or `None` if no name belongs there.
     pub(in crate::cli) fn of_cluster(&self, before: &[String], word: &str) -> Option<Vec<String>> {
         let wanted = wanted(&self.command, before, word);
-        let fits = |name: &String| name.starts_with(word) && !name.contains(char::is_control);
+        let fits = |name: &String| name.starts_with(word) && !name.contains(is_control);
         let names = || self.names(&wanted, word).into_iter().flatten().filter(fits).collect();
         (!matches!(wanted, Wanted::Words(_))).then(names)
     }
@@ -50,7 +51,7 @@ impl Completion {
     fn names(&self, wanted: &Wanted, word: &str) -> Option<Vec<String>> {
         let get = |path, query| {
             let call = Call { query, ..Call::new("GET", path) };
-            self.client.attempt(&call, TIME).ok()?.expect(&[200]).ok()?.json().ok()
+            self.client.call(&call).ok()?.expect(&[200]).ok()?.json().ok()
         };
         let limit = || ("limit", MOST.to_vec());
         let all = |list: &Value, field: &str| -> Vec<String> {
@@ -155,7 +156,8 @@ impl Completer for Completion {
             before.remove(0);
         }
         let names = self.names(&wanted(&self.command, &before, word), word).unwrap_or_default();
-        let fitting = names.into_iter().filter(|name| name.starts_with(word));
+        let fitting =
+            names.into_iter().filter(|name| name.starts_with(word) && !name.contains(is_control));
         let pairs = fitting.map(|name| {
             let quoted = shlex::try_quote(&name).map_or_else(|_| name.clone(), Into::into);
             // A key can go on behind a slash.
