@@ -178,6 +178,9 @@ struct Endpoints {
     #[arg(long, env = "COPYCAT_TOKEN", hide_env_values = true, value_name = "SECRET",
         value_parser = config::tokens::secret)]
     token: Option<String>,
+    /// File with the token; it takes precedence over the token's variable
+    #[arg(long, env = "COPYCAT_TOKEN_FILE", value_name = "FILE", value_parser = http::token::file)]
+    token_file: Option<std::path::PathBuf>,
 }
 
 impl Endpoints {
@@ -197,9 +200,11 @@ impl Endpoints {
     }
 
     /// Returns the variables with which another `copycat` calls the same cluster.
-    fn variables(&self) -> [(&'static str, String); 2] {
-        let token = self.token.clone().unwrap_or_default();
-        [("COPYCAT_ENDPOINT", self.endpoints.join(",")), ("COPYCAT_TOKEN", token)]
+    fn variables(&self) -> [(&'static str, String); 3] {
+        let token = self.secret().unwrap_or_default();
+        // The file may be a pipe, or relative to another directory. An empty variable is unset.
+        let file = ("COPYCAT_TOKEN_FILE", String::new());
+        [("COPYCAT_ENDPOINT", self.endpoints.join(",")), ("COPYCAT_TOKEN", token), file]
     }
 
     /// Returns the reason why nothing may be sent to an `http://` endpoint, if there is one.
@@ -208,9 +213,15 @@ impl Endpoints {
         (self.bearer().is_some() && self.trust.scheme() == "https").then_some(why)
     }
 
+    /// Returns the token, from its file if there is one.
+    fn secret(&self) -> Option<String> {
+        let of_file = self.token_file.as_deref().and_then(|file| http::token::read(file).ok());
+        of_file.or_else(|| self.token.clone()).filter(|secret| !secret.is_empty())
+    }
+
     /// Returns the value of the header `Authorization`, if there is a token.
     fn bearer(&self) -> Option<HeaderValue> {
-        let secret = self.token.as_ref().filter(|secret| !secret.is_empty())?;
+        let secret = self.secret()?;
         format!("Bearer {secret}").parse().ok()
     }
 }
@@ -345,7 +356,10 @@ fn report(failure: Failure) -> ExitCode {
 fn usage(e: &clap::Error) -> ExitCode {
     // The error quotes the wrong value, which may be a token.
     let hidden = copycat_protocol::access::without_secrets(e.to_string());
-    if e.use_stderr() && hidden != e.to_string() {
+    // It may also be a key from the cluster, with control characters.
+    let has_controls = std::env::args_os()
+        .any(|word| word.to_string_lossy().contains(copycat_text::escape::is_control));
+    if e.use_stderr() && (has_controls || hidden != e.to_string()) {
         out::note(hidden.trim_end());
         return ExitCode::from(2);
     }

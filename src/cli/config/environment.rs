@@ -38,6 +38,7 @@ pub(in crate::cli) fn flags(command: &Command, line: &[OsString]) -> Option<ArgM
 pub(in crate::cli) fn is_overruled(arg: &Arg, is_given: impl Fn(&str) -> bool) -> bool {
     match arg.get_id().as_str() {
         "ca" | "tls_ca" | "tls_cert" | "tls_key" => is_given("tls"),
+        "token_file" => is_given("token"),
         "insecure_http" | "insecure_peers" | "insecure_clients" | "insecure_etcd" => {
             is_given("insecure")
         }

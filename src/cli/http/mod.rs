@@ -7,4 +7,5 @@ pub(super) mod lease;
 pub(super) mod listing;
 pub(super) mod moment;
 pub(super) mod range;
+pub(super) mod token;
 pub(super) mod trust;

@@ -9,6 +9,7 @@ use crate::cli::http::range;
 use crate::cli::http::range::PATH;
 use crate::cli::output::out;
 use crate::cli::{DEFAULT_ENDPOINT, Endpoints};
+use copycat_text::escape::is_control;
 use std::env;
 use std::os::unix::ffi::OsStrExt;
 
@@ -23,7 +24,7 @@ pub(in crate::cli) struct Deletion {
 
 /// Formats a flag for a shell, after a blank and without control characters.
 fn flag(name: &str, value: &[u8]) -> String {
-    let text = str::from_utf8(value).ok().filter(|text| !text.contains(char::is_control));
+    let text = str::from_utf8(value).ok().filter(|text| !text.contains(is_control));
     match text.and_then(|text| shlex::try_quote(text).ok()) {
         Some(quoted) => format!(" --{name}={quoted}"),
         None => format!(" --{name}=$'{}'", value.escape_ascii()),
@@ -36,9 +37,10 @@ fn flags(cluster: &Endpoints) -> String {
     if endpoints != env::var("COPYCAT_ENDPOINT").as_deref().unwrap_or(DEFAULT_ENDPOINT) {
         text += &flag("endpoint", endpoints.as_bytes());
     }
-    for (variable, path) in cluster.trust.variables() {
+    let token_file = cluster.token_file.as_ref().map(|file| ("COPYCAT_TOKEN_FILE", file));
+    for (variable, path) in cluster.trust.variables().chain(token_file) {
         if env::var_os(variable).as_deref() != Some(path.as_os_str()) {
-            let name = variable.trim_start_matches("COPYCAT_").to_lowercase();
+            let name = variable.trim_start_matches("COPYCAT_").to_lowercase().replace('_', "-");
             text += &flag(&name, path.as_os_str().as_bytes());
         }
     }
@@ -76,8 +78,9 @@ impl Deletion {
         }
         // The oldest step comes first, since each undo may push it out of the history.
         let indexes: String = kept.iter().map(|(index, _)| format!(" {index}")).collect();
-        let has_flag =
-            cluster.bearer().is_some() && cluster.token != env::var("COPYCAT_TOKEN").ok();
+        let has_flag = cluster.token_file.is_none()
+            && cluster.bearer().is_some()
+            && cluster.token != env::var("COPYCAT_TOKEN").ok();
         let (token, flags) = (if has_flag { ", with your --token" } else { "" }, flags(cluster));
         out::note(format_args!("to undo{token}: copycat undo{indexes}{flags}"));
         if self.is_in_doubt {
