@@ -20,6 +20,8 @@ pub(in crate::cli) struct Follower {
     /// All changes up to this index were returned. `None` starts from now.
     pub(in crate::cli) after: Option<u64>,
     was_answered: bool,
+    /// True after a list of one page, which needs no changes to be the state at one index.
+    is_listed_whole: bool,
 }
 
 /// The next changes.
@@ -40,7 +42,7 @@ fn items(body: &mut Value, field: &str) -> Vec<Value> {
 
 impl Follower {
     pub(in crate::cli) fn new(client: Client, query: Query, after: Option<u64>) -> Self {
-        Self { client, query, after, was_answered: false }
+        Self { client, query, after, was_answered: false, is_listed_whole: false }
     }
 
     fn get(&mut self, path: &str, more: Query, wait: Duration) -> Result<Answer, Failure> {
@@ -53,6 +55,9 @@ impl Follower {
 
     /// Returns the next changes. With `waits`, waits some time for one.
     pub(in crate::cli) fn next(&mut self, waits: bool) -> Result<Followed, Failure> {
+        if std::mem::take(&mut self.is_listed_whole) && !waits {
+            return Ok(Followed::Page { changes: Vec::new(), more: false });
+        }
         let wait = if waits { WAIT } else { Duration::ZERO };
         let mut query = vec![("wait", text(wait).into_bytes())];
         query.extend(self.after.map(|after| ("after", after.to_string().into_bytes())));
@@ -77,6 +82,7 @@ impl Follower {
         loop {
             let query = cursor.into_iter().chain([("limit", b"1000".to_vec())]).collect();
             let mut page = self.get("/v1/kv", query, Duration::ZERO)?.expect(&[200])?.json()?;
+            self.is_listed_whole = self.after.is_none();
             self.after.get_or_insert(number(&page, "index")?);
             all.extend(items(&mut page, "items"));
             let Some(next) = page["next"].as_str() else { return Ok(all) };
