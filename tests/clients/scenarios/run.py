@@ -5,7 +5,8 @@
 Each COMMAND starts a driver: a thin process around one client. It takes its settings from
 COPYCAT_ENDPOINT (separated by commas), COPYCAT_TOKEN and COPYCAT_CA, and keeps its other defaults.
 It reads one JSON request per line, writes one JSON reply per line, and exits when its input ends.
-It never retries. Keys and values are text, and times are seconds.
+It never retries. Keys and values are text, and times are seconds. After the scenario, its process
+group is killed and its TMPDIR is deleted.
 
     "op"        other fields   result
     put         key, value     null
@@ -26,10 +27,13 @@ server's if it sent one.
 
 import argparse
 import json
+import os
 import select
 import shlex
+import signal
 import subprocess
 import sys
+import tempfile
 import time
 import traceback
 from concurrent.futures import ThreadPoolExecutor
@@ -68,10 +72,13 @@ class World(ExitStack):
 
     def client(self, *endpoints, **variables):
         variables = ENVIRONMENT | variables | {"COPYCAT_ENDPOINT": ",".join(endpoints)}
+        scratch = self.enter_context(tempfile.TemporaryDirectory(ignore_cleanup_errors=True))
+        variables |= {"TMPDIR": scratch, "XDG_CACHE_HOME": scratch}
         driver = self.enter_context(Driver(
-            self.command, env=variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
+            self.command, env=variables, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
+            start_new_session=True,
         ))
-        self.callback(driver.kill)
+        self.callback(os.killpg, driver.pid, signal.SIGKILL)
         return driver
 
 

@@ -53,15 +53,25 @@ def frozen_first_endpoint(world):
     client = world.client(proxy.url, *(cluster.urls[n] for n in others))
     cluster.processes[frozen].send_signal(signal.SIGSTOP)
     same(client.ok("add", key="n", amount=1), 1)
-    tried = len(proxy.seen)
-    assert tried, "the first endpoint was never tried"
-    for total in range(2, 12):
-        same(client.ok("add", key="n", amount=1), total)
-        same(client.ok("get", key="n"), str(total))
-    same(proxy.seen[tried:], [])
+    assert proxy.seen, "the first endpoint was never tried"
+    total = 1
+
+    def avoids_frozen():
+        nonlocal total
+        tried = len(proxy.seen)
+        for _ in range(10):
+            total += 1
+            same(client.ok("add", key="n", amount=1), total)
+            same(client.ok("get", key="n"), str(total))
+            if len(proxy.seen) > tried:
+                return False
+        return True
+
+    # A correct client tries the frozen server again if the others stall.
+    eventually(avoids_frozen, "twenty calls that avoid the frozen server")
     # The server still has the first attempt in its socket.
     cluster.processes[frozen].send_signal(signal.SIGCONT)
-    same(cluster.values("n", frozen), {"n": "11"})
+    same(cluster.values("n", frozen), {"n": str(total)})
 
 
 def lost_reply(world):
@@ -173,6 +183,12 @@ def trimmed_history(world):
     sees(client, {"k/new": "2"})
 
 
+def start_from_backup(cluster):
+    cluster.stop()
+    cluster.command(f"snapshot restore backup --data new-0 --id 1 --bootstrap {cluster.members}")
+    cluster.start("new")
+
+
 def restore(world):
     cluster = world.cluster()
     client = world.client(*cluster.urls)
@@ -182,9 +198,7 @@ def restore(world):
     cluster.command("snapshot save backup")
     client.ok("fenced_put", key="k/undone", value="2")
     sees(client, {"k/saved": "1", "k/undone": "2"})
-    cluster.stop()
-    cluster.command(f"snapshot restore backup --data new-0 --id 1 --bootstrap {cluster.members}")
-    cluster.start("new")
+    start_from_backup(cluster)
 
     assert "error" in client.ask("fenced_put", key="k/stale", value="3")
     same(client.ok("lost", wait=0), True)
@@ -193,6 +207,28 @@ def restore(world):
     assert client.ok("lock", name="job", ttl=30) > before
     client.ok("fenced_put", key="k/later", value="4")
     sees(client, {"k/saved": "1", "k/later": "4"})
+
+
+def retry_across_restore(world):
+    cluster = world.cluster()
+    proxy = world.proxy(cluster)
+    client = world.client(proxy.url)
+    restored = threading.Event()
+
+    def restore_before_reply(exchange):
+        proxy.default = refuse(503, "no_leader", 1)
+        exchange.forward()
+        cluster.command("snapshot save backup")
+        start_from_backup(cluster)
+        proxy.default = relay
+        restored.set()
+
+    proxy.inject(WRITE, restore_before_reply)
+    reply = client.ask("add", key="n", amount=1)
+    assert restored.wait(PATIENCE), "the restore failed"
+    # On a slow machine, the client may have given up.
+    assert reply == {"ok": 1} or reply.get("outcome") == "unknown", reply
+    same(cluster.values("n"), {"n": "1"})
 
 
 def tls_with_tokens(world):
@@ -228,5 +264,5 @@ def redirects(world):
 # The longest come first.
 ALL = [
     too_many_requests, silent_servers, frozen_first_endpoint, killed_leader, tls_with_tokens,
-    restore, lost_reply, delayed_fenced_write, trimmed_history, redirects,
+    restore, lost_reply, delayed_fenced_write, retry_across_restore, trimmed_history, redirects,
 ]

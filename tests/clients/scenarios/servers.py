@@ -19,8 +19,8 @@ from pathlib import Path
 HOST = "127.0.0.1"
 PATIENCE = 60
 ENVIRONMENT = {name: value for name, value in os.environ.items() if "COPYCAT" not in name}
-# These lie below the ports of the other tests and those of outgoing connections.
-PORTS = itertools.count(random.randrange(12000, 16000))
+# These lie below the ports of the browser tests, which run at the same time, and of all others.
+PORTS = itertools.count(random.randrange(10100, 10700))
 
 
 def free_port() -> int:
