@@ -11,6 +11,7 @@ mod etcd;
 mod expiry;
 #[cfg(feature = "planted-bugs")] // it copies engines, which needs this feature
 mod explorer;
+mod founding;
 mod history;
 mod lab;
 mod level;

@@ -333,15 +333,16 @@ impl<D: Disk> Engine<D> {
         let RoleState::Leader(leader) = &self.role else { return false };
         self.executor_slot
             .resident()
-            .is_some_and(|executor| executor.applied() >= leader.initialize)
+            .is_some_and(|executor| self.is_founded() && executor.applied() >= leader.initialize)
     }
 
     /// Keeps a submission until it can be judged. Returns it if it need not wait.
     pub(in crate::consensus) fn defer(&mut self, id: RequestId, submit: Submit) -> Option<Submit> {
         let leads = matches!(self.role, RoleState::Leader(_));
+        let is_plain = matches!(submit, Submit::Command { session: 0, key: None, .. });
         if !leads
             || self.can_check_sessions()
-            || matches!(submit, Submit::Command { session: 0, key: None, .. })
+            || is_plain && self.committed_configuration().cluster != 0
         {
             return Some(submit);
         }

@@ -181,15 +181,17 @@ impl<D: Disk> Engine<D> {
     /// leader first reports its earlier commit index, which may be older than states that were
     /// already read. Once an entry of its own term is committed, so is everything before it. The
     /// log here shows whether the reported index covers such an entry, as soon as that entry has
-    /// arrived.
+    /// arrived. The learned index also covers the founding.
     pub(in crate::consensus) fn learn_readiness(&mut self) {
         let RoleState::Follower(f) = &self.role else { return };
         let told = f.leader_commit;
+        let (configured, committed) = self.configurations.committed();
         if self.reads.learned.is_none()
             && told > 0
+            && committed.cluster != 0
             && self.storage.term(told.min(self.storage.last_index())) == Some(self.term())
         {
-            self.reads.learn(told);
+            self.reads.learn(told.max(configured));
         }
     }
 

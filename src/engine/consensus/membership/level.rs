@@ -83,13 +83,11 @@ impl<D: Disk> Engine<D> {
     /// Returns the reason why a command of this feature level cannot be logged now, if there is
     /// one. The first command of a level waits until the level is marked as used.
     pub(in crate::consensus) fn lacks_level(&mut self, level: u32) -> Option<Unserved> {
-        let current = self.configuration();
-        let FeatureLevel { allowed, used, .. } = current.feature_level;
+        let FeatureLevel { allowed, used, .. } = self.configuration().feature_level;
         if level <= used {
             return None;
         }
-        // A new cluster gets its level with its id.
-        if level > allowed && current.cluster != 0 {
+        if level > allowed {
             return Some(Refusal::Configuration(ConfigurationError::LevelTooLow(level)).into());
         }
         if let Some(leader) = self.leading() {

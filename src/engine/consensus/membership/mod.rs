@@ -7,6 +7,7 @@
 
 pub(super) mod change;
 pub(crate) mod configuration;
+mod founding;
 pub(super) mod joining;
 pub(super) mod level;
 
@@ -87,6 +88,7 @@ impl<D: Disk> Engine<D> {
 
     /// Changes the configuration if there is a reason for it and the last change is committed.
     pub(super) fn change_configuration(&mut self, now: Now) {
+        self.found(now);
         let settled = self.configurations.entry() <= self.commit;
         let early = planted!(self.options, ChangeBeforeInitialize);
         if !(self.serves_reads() || early)

@@ -37,6 +37,7 @@ const HANDED_OVER_MS: u64 = 1000;
 #[derive(Debug)]
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
 pub(in crate::consensus) struct Leader {
+    /// The entry that requests wait for: the first of the term, or the last that begins a cluster.
     pub(in crate::consensus) initialize: Index,
     /// Time at which it became the leader.
     pub(in crate::consensus) since: Duration,
@@ -196,11 +197,12 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Returns whether this leader knows everything that is committed. This is the case once an
-    /// entry of its own term is committed (Raft paper, section 8).
+    /// entry of its own term is committed (Raft paper, section 8). The founding must be, too.
     pub(in crate::consensus) fn serves_reads(&self) -> bool {
         match &self.role {
             RoleState::Leader(leader) => {
-                self.commit >= leader.initialize || planted!(self.options, ReadBeforeInitialize)
+                self.is_founded() && self.commit >= leader.initialize
+                    || planted!(self.options, ReadBeforeInitialize)
             }
             _ => false,
         }

@@ -1,0 +1,30 @@
+//! The founding: the first configuration in the log of a new or restored cluster. It has the
+//! cluster's id, its settings and its feature level.
+//!
+//! Invariant: no request is logged before it, and no query reads a state before it. They would get
+//! the behaviour of a lower feature level.
+
+use crate::consensus::Engine;
+use copycat_protocol::Now;
+use copycat_storage::Disk;
+
+impl<D: Disk> Engine<D> {
+    /// Returns whether the founding is logged, committed or not.
+    pub(in crate::consensus) fn is_founded(&self) -> bool {
+        self.configuration().cluster != 0
+    }
+
+    /// Logs the founding if that is due. Requests then wait for it as for the term's first entry.
+    pub(super) fn found(&mut self, now: Now) {
+        let commit = self.commit;
+        if !self.is_founded()
+            && !self.has_handed_over()
+            && self.leading().is_some_and(|leader| commit >= leader.initialize)
+            && let Some(first) = self.learned_of_members(now)
+            && let Some(index) = self.propose(now, first, false)
+            && let Some(leader) = self.leading()
+        {
+            leader.initialize = index;
+        }
+    }
+}
