@@ -1,4 +1,5 @@
 //! The first elections of servers that were restored at different indexes.
+//! `COPYCAT_RESTORE_SEEDS` sets the number of random runs.
 
 #![allow(clippy::unwrap_used)]
 
@@ -84,16 +85,20 @@ fn run(old: &Lab, session: u64, seed: u64) {
         assert_eq!(own, first, "seed {seed}");
         assert!(!state(id).sessions().is_open(session), "seed {seed}");
     }
-    let absent = Outcome::Output(encode_operation(&Output::ConditionFailed { version: None }));
     for key in written.into_iter().chain([0]) {
-        let delete =
-            Command::Delete { key: key.to_be_bytes().into(), condition: Condition::Exists };
-        assert_ne!(call(&mut lab, command(&delete)).unwrap().output, absent, "seed {seed}");
+        assert!(delete(&mut lab, key), "seed {seed}");
     }
 }
 
-#[test]
-fn restored_servers_converge_through_crashes_and_cuts() {
+/// Deletes a key, and returns whether it existed.
+fn delete(lab: &mut Lab, key: u64) -> bool {
+    let absent = Outcome::Output(encode_operation(&Output::ConditionFailed { version: None }));
+    let delete = Command::Delete { key: key.to_be_bytes().into(), condition: Condition::Exists };
+    call(lab, command(&delete)).unwrap().output != absent
+}
+
+/// Returns a stopped cluster whose snapshot has key 0 and this session.
+fn backed_up() -> (Lab, u64) {
     let mut old = alone();
     let session = session(&mut old);
     call(&mut old, put(0)).unwrap();
@@ -101,5 +106,70 @@ fn restored_servers_converge_through_crashes_and_cuts() {
     assert!(old.node_mut(1).engine_mut().request_snapshot());
     pass(&mut old, SECOND);
     old.kill(1);
-    (0..100).for_each(|seed| run(&old, session, seed));
+    (old, session)
+}
+
+#[test]
+fn restored_servers_converge_through_crashes_and_cuts() {
+    let (old, session) = backed_up();
+    let seeds = crate::seeds::setting("COPYCAT_RESTORE_SEEDS").unwrap_or(100);
+    (0..seeds).for_each(|seed| run(&old, session, seed));
+}
+
+/// Restores three servers, at indexes that rise with their ids.
+fn three(old: &Lab, seed: u64) -> Lab {
+    Lab::new(seed, (1..=3).map(|id| restore(old, id, 3, 100 * id)).collect())
+}
+
+#[test]
+fn restored_cluster_serves_only_after_its_founding() {
+    let (old, _) = backed_up();
+    (0..8).for_each(|seed| crate::founding::check(three(&old, seed)));
+}
+
+#[test]
+fn majority_elects_a_leader_after_the_first_one_made_a_voter_discard_its_snapshot() {
+    let (old, _) = backed_up();
+    for seed in 0..60 {
+        let mut lab = three(&old, seed);
+        lab.kill(3);
+        while lab.leader() != Some(2) {
+            lab.next(10 * SECOND).unwrap();
+        }
+        lab.kill(1);
+        lab.start(3);
+        while lab.engine(3).storage().last_index() > 0 {
+            lab.next(10 * SECOND).unwrap();
+        }
+        pass(&mut lab, seed * seed * 50);
+        lab.kill(2);
+        if seed % 2 == 1 {
+            pass(&mut lab, SECOND);
+            lab.kill(3);
+            lab.start(3);
+        }
+        lab.start(1);
+        pass(&mut lab, 10 * SECOND);
+        assert!([1, 3].iter().all(|&id| lab.engine(id).status().ready), "seed {seed}");
+        assert!(delete(&mut lab, 0), "seed {seed}");
+    }
+}
+
+#[test]
+fn servers_that_discarded_their_snapshots_do_not_elect_each_other() {
+    let (old, _) = backed_up();
+    let nodes: Vec<_> = (1..=3).map(|id| restore(&old, id, 3, 100)).collect();
+    for node in &nodes[1..] {
+        let mut storage = node.open();
+        storage.give_up().unwrap();
+        storage.set_meta(Meta { lost: false, ..storage.meta().clone() });
+        storage.flush_now().unwrap();
+    }
+    let mut lab = Lab::new(1, nodes);
+    lab.kill(1);
+    pass(&mut lab, 5 * SECOND);
+    assert_eq!(lab.leader(), None);
+    lab.start(1);
+    pass(&mut lab, 5 * SECOND);
+    assert!(delete(&mut lab, 0));
 }

@@ -3,7 +3,8 @@
 //! Each server renumbers the backup's snapshot to an index that it derives from its clock, as if
 //! entries without effect had followed. So the logs are prefixes of each other. The first leader
 //! that commits an entry decides the index. A server with a lower one installs that leader's
-//! snapshot. A server with a higher one discards its own first.
+//! snapshot. A server with a higher one discards its own first. That is a truncation at a
+//! conflict, which takes back nothing committed. So it still votes, but cannot lead without a log.
 //!
 //! Invariant: the index of a restored snapshot is the only commit index that a later leader may
 //! lack. It is never acknowledged without a proof from that leader.
@@ -13,7 +14,7 @@ use crate::machine::restored;
 use crate::message::SnapshotId;
 use crate::sessions::{EndReason, Unregister};
 use copycat_protocol::{Index, Now};
-use copycat_storage::Disk;
+use copycat_storage::{Disk, Meta};
 
 /// The maximum number of sessions that one entry ends.
 const ENDED: usize = 1024;
@@ -86,8 +87,26 @@ impl<D: Disk> Engine<D> {
         if !matches!(self.role, RoleState::Follower(_)) {
             self.become_follower(now, "the cluster has begun at a lower index");
         }
-        self.discard = true;
-        self.discard_state().map(|()| true)
+        let is_reserve = std::mem::replace(&mut self.discard, true);
+        let lost = is_reserve || self.storage.meta().lost;
+        self.discard_state()?;
+        if self.discard {
+            // The next message brings another attempt.
+            self.discard = is_reserve;
+        } else {
+            self.storage.set_meta(Meta { lost, committed: 0, ..self.storage.meta().clone() });
+        }
+        Ok(true)
+    }
+
+    /// Returns whether this server has discarded its restored snapshot, and has no other yet.
+    pub(super) fn lacks_backup(&self) -> bool {
+        self.storage.meta().origin != 0 && self.storage.last_index() == 0
+    }
+
+    /// Returns the index after which this leader's cluster begins, or 0 if it was not restored.
+    pub(super) fn restored_at(&self) -> Index {
+        restored::index_of(self.configuration().cluster).or(self.founding_index()).unwrap_or(0)
     }
 
     /// Returns whether a snapshot may be the restored one of a deposed leader, which must not

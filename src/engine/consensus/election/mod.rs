@@ -79,6 +79,7 @@ impl<D: Disk> Engine<D> {
     fn is_fit(&self, now: Now) -> bool {
         self.may_stand()
             && !self.is_loading()
+            && !self.lacks_backup()
             && (!self.has_hung_disk(now) || planted!(self.options, HungDiskStands))
     }
 

@@ -326,6 +326,7 @@ impl<D: Disk> Engine<D> {
         let anyway = planted!(self.options, KnownOutlivesStart);
         let is_comparable = digest.0 >= self.storage.resumed_at();
         let forgets = planted!(self.options, PromisesForgotten);
+        let restored_at = self.restored_at();
         let Some(leader) = self.leading() else { return };
         let Some(p) = leader.progress.get_mut(&from) else { return };
         if anyway {
@@ -355,7 +356,8 @@ impl<D: Disk> Engine<D> {
             }
             AppendOutcome::Rejected { previous_index, conflict_term, conflict_index } => {
                 let end = (conflict_term == 0).then_some(conflict_index);
-                if !forgets {
+                // A member may acknowledge the restored index before it discards its own snapshot.
+                if !forgets && p.promised > restored_at {
                     broken = p.breaks_promise(previous_index, end, last);
                 }
                 p.rejected(previous_index, hint);

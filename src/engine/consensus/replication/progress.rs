@@ -63,7 +63,7 @@ pub(in crate::consensus) struct Progress {
     /// its vote, even if it has reported its recovery up to an earlier one.
     highest_loss: Index,
     /// The index that the member had acknowledged to this leader before it was restarted.
-    promised: Index,
+    pub(super) promised: Index,
     /// True if the member has less than it acknowledged, and has not yet reported that it knows so.
     lapsed: bool,
     /// The latest round in which the member reported a complete log.
