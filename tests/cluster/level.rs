@@ -72,3 +72,17 @@ fn leadership_returns_to_the_member_with_the_highest_priority() {
     shape.run(preferred, &["--bootstrap", &list]);
     wait_for("it to lead again", || leads(&shape));
 }
+
+#[test]
+fn follower_serves_history_as_soon_as_the_level_is_finalized() {
+    let _turn = turn();
+    // With two voters, the follower has every entry that is acknowledged.
+    let shape = Shape::start(2, &["--hold-level", "4"]);
+    let (leader, finalize) = (shape.leader(), json!({ "level": LEVEL, "finalize": true }));
+    wait_for("the finalization", || {
+        (send(shape.http(leader), "PUT", "/v1/cluster/level", &finalize).0 == 200).then_some(())
+    });
+    let answer = json(&get(shape.http(3 - leader), "/v1/kv/k?at=1&consistency=sequential"));
+    let codes = ["key_not_found", "no_leader", "leader_lost", "timeout"];
+    assert!(codes.iter().any(|code| answer["code"] == *code), "{answer}");
+}

@@ -10,8 +10,9 @@ use crate::store::{self, Store};
 use copycat_extension::quotas::Exceeded;
 use copycat_extension::waits::Host;
 use copycat_extension::{Answer, Command, Failure, LEVEL, Output, Query, decode, encode};
+use copycat_extension::{etcd, history};
 use copycat_protocol::access::{Access, AccessError, Rights};
-use copycat_protocol::{Refusal, Reply};
+use copycat_protocol::{Consistency, Refusal, Reply};
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +21,14 @@ fn decoded<T: DeserializeOwned>(reply: Reply) -> Result<Reply<T>, Refusal> {
     let Outcome::Output(bytes) = &reply.output else { return Err(Refusal::Internal) };
     let output = decode(bytes).ok_or(Refusal::Internal)?;
     Ok(reply.with(output))
+}
+
+fn is_not_finalized(answer: &Answer) -> bool {
+    matches!(
+        answer,
+        Answer::Etcd(etcd::Reply { result: Err(etcd::Error::NotFinalized), .. })
+            | Answer::History(Err(history::Error::NotFinalized))
+    )
 }
 
 impl Typed<Store> {
@@ -110,6 +119,14 @@ impl Typed<Store> {
             }
         }
         let mut reply = decoded(answer?)?;
+        // A follower may hear only with the next heartbeat that a finalization is committed.
+        if read.consistency == Consistency::Sequential
+            && is_not_finalized(&reply.output)
+            && self.view().configuration.feature_level.used >= LEVEL
+        {
+            let read = Read { consistency: Consistency::Linearizable, ..read };
+            reply = decoded(Box::pin(self.query(Ask::Machine(encode(query)), read)).await?)?;
+        }
         if let Answer::Quotas(usage) = &mut reply.output {
             usage.memory.most = memory::quota(usage.memory.most, self.view().least_memory);
         }
