@@ -16,9 +16,9 @@ use std::task::{Context, Poll, ready};
 /// Size of hyper's read buffer in bytes. hyper itself refuses a longer header block, with 431; for
 /// shorter ones, the configured limit applies.
 pub(super) const READ_BUFFER: usize = 64 * 1024;
-/// Number of pieces of an unwanted request that are discarded before the connection is closed
+/// Number of bytes of an unwanted request that are discarded before the connection is closed
 /// anyway.
-const LINGER_PIECES: usize = 512;
+const LINGER_BYTES: usize = 8 << 20;
 const PIECE: usize = 16 * 1024;
 
 /// A function that may change bytes before hyper reads them.
@@ -28,7 +28,7 @@ pub(super) type Rewrite = Box<dyn FnMut(&mut [u8]) + Send>;
 pub(super) struct WatchedStream {
     inner: Box<dyn Duplex>,
     watched: Arc<Watched>,
-    /// Set once our side is closed: the number of pieces that may still be discarded.
+    /// Set once our side is closed: the number of bytes that may still be discarded.
     closing: Option<usize>,
     /// `None` on another port, where hyper's own replies are sent as they are.
     api: Option<Arc<Api>>,
@@ -229,18 +229,20 @@ impl hyper::rt::Write for WatchedStream {
                 return self.stalled();
             }
             self.closing =
-                Some(if self.watched.unread.load(Ordering::Relaxed) { LINGER_PIECES } else { 0 });
+                Some(if self.watched.unread.load(Ordering::Relaxed) { LINGER_BYTES } else { 0 });
         }
         let mut piece = [0; PIECE];
         while let Some(left @ 1..) = self.closing {
             self.watched.await_end();
-            if self.watched.passed(&self.watched.linger) {
-                break;
-            }
-            match ready!(Pin::new(&mut self.inner).poll_read(cx, &mut piece)) {
-                Ok(1..) => self.closing = Some(left - 1),
-                Ok(0) | Err(_) => break,
-            }
+            let bytes = match Pin::new(&mut self.inner).poll_read(cx, &mut piece) {
+                Poll::Ready(Ok(bytes @ 1..)) => bytes,
+                Poll::Pending if !self.watched.passed(&self.watched.linger) => {
+                    return Poll::Pending;
+                }
+                _ => break,
+            };
+            self.closing = Some(left.saturating_sub(bytes));
+            self.watched.discarded(LINGER_BYTES - left, bytes);
         }
         Poll::Ready(Ok(()))
     }

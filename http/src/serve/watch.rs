@@ -27,6 +27,9 @@ const LINGER: Duration = Duration::from_secs(1);
 /// keep the response in memory for ever by accepting a byte now and then.
 const SLOWEST: usize = 64 * 1024;
 
+/// A number of discarded bytes, and the milliseconds in which the next as many must arrive.
+const SENDING: (usize, u64) = (SLOWEST, 3000);
+
 /// Milliseconds since the server's start.
 #[derive(Debug)]
 struct Clock {
@@ -318,6 +321,13 @@ impl Watched {
         self.write.clear();
         if self.owed.flushed() {
             self.visitor.memory().clear();
+        }
+    }
+
+    /// Gives a closing connection more time while its client still sends at a fair rate.
+    pub(super) fn discarded(&self, before: usize, bytes: usize) {
+        if before % SENDING.0 + bytes >= SENDING.0 {
+            self.linger.set(self.now() + SENDING.1);
         }
     }
 

@@ -97,6 +97,18 @@ fn client_receives_413_while_still_sending() {
 }
 
 #[test]
+fn client_on_a_slow_link_receives_413() {
+    let server = server();
+    let mut client = Client::connect(&server);
+    client.send(b"PUT /v1/kv/a HTTP/1.1\r\nHost: localhost\r\nContent-Length: 6000000\r\n\r\n");
+    for _ in 0..1000 {
+        client.send(&[7; 6000]);
+        std::thread::sleep(std::time::Duration::from_millis(2));
+    }
+    client.answer("PUT").problem(413, "value_too_large");
+}
+
+#[test]
 fn chunks_are_counted() {
     let server = Server::start(HttpConfig { value_bytes: 10, ..HttpConfig::default() });
     let head = b"PUT /v1/kv/a HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\n\r\n";
