@@ -2,7 +2,7 @@
 //! directories that are left.
 
 use super::contents::parts;
-use super::target::Target;
+use super::target::{Target, at};
 use super::{Encoder, Restore, Restored};
 use crate::engine::machine::{CompactionMode, Executor, operation};
 use crate::engine::{Configuration, Index, Kind, ServerId, Term, decode, encode};
@@ -46,10 +46,6 @@ pub struct Survivor {
     /// The members as the server knows them.
     pub configuration: Configuration,
     disk: FileDisk,
-}
-
-pub(super) fn at(path: &Path, error: impl std::fmt::Display) -> ServerError {
-    ServerError::new(format!("{}: {error}", path.display()))
 }
 
 impl Survivor {

@@ -1,6 +1,5 @@
 //! The directory that a recovery fills. It may be a mount point, so nothing is written beside it.
 
-use super::recover::at;
 use crate::server::ServerError;
 use copycat_storage::{Disk, FileDisk, clear_directory, create_directory};
 use std::os::unix::fs::DirBuilderExt;
@@ -9,6 +8,10 @@ use std::{fs, io};
 
 /// The name of the directory for temporary files.
 const WORK: &str = "recover.part";
+
+pub(super) fn at(path: &Path, error: impl std::fmt::Display) -> ServerError {
+    ServerError::new(format!("{}: {error}", path.display()))
+}
 
 /// A claimed directory. Dropping it undoes an incomplete recovery.
 pub(super) struct Target {

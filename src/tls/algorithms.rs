@@ -34,10 +34,16 @@ fn is_supported(
     id: fn(&'static dyn Algorithm) -> pki_types::AlgorithmIdentifier,
 ) -> bool {
     let parameters = used.parameters.as_ref().map_or(&[][..], |it| it.data);
-    let all = crate::loaded::provider().signature_verification_algorithms.all;
+    let all = provider().signature_verification_algorithms.all;
     // An identifier is the tag and the length of an OID, that OID, and the parameters.
     let mut known = all.iter().copied().map(id);
     known.any(|id| id[2..].starts_with(used.algorithm.as_bytes()) && id.ends_with(parameters))
+}
+use rustls::crypto::{self, CryptoProvider};
+
+#[allow(deprecated, reason = "ring has no post-quantum key exchange, as docs/tls.md says")]
+pub(crate) fn provider() -> CryptoProvider {
+    crypto::ring::default_provider()
 }
 
 /// Returns the type of a certificate's key, unless it is supported.

@@ -1,8 +1,7 @@
 //! Private keys, and the reasons why one cannot be used.
 
-use crate::algorithms::{KEYS, unsupported_for_signing};
+use crate::algorithms::{KEYS, provider, unsupported_for_signing};
 use crate::error::{TlsError, flaw};
-use crate::loaded::provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::{CertifiedKey, SigningKey};

@@ -1,6 +1,6 @@
 //! One version of the files: checked, and made into configurations of rustls.
 
-use crate::algorithms::unsupported;
+use crate::algorithms::{provider, unsupported};
 use crate::certificate::{Certificate, first_end};
 use crate::error::{TlsError, flaw};
 use crate::files::{Contents, TlsFiles, certificates};
@@ -18,11 +18,6 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 use webpki::KeyUsage;
-
-#[allow(deprecated, reason = "ring has no post-quantum key exchange, as docs/tls.md says")]
-pub(crate) fn provider() -> CryptoProvider {
-    crypto::ring::default_provider()
-}
 
 /// The side of a connection that shows a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

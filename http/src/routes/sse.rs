@@ -1,6 +1,6 @@
 //! Server-Sent Events (HTML Standard, section 9.2): a response that continues message by message.
 
-use super::{App, InFlight, accept, changes, of_server};
+use super::{App, InFlight, accept, of_server};
 use crate::extract::params;
 use crate::problem::Problem;
 use axum::body::Body;
@@ -51,7 +51,7 @@ pub(super) fn ending(problem: &Problem) -> Vec<u8> {
 /// the status of an error, for example to try another server.
 pub(crate) fn is_event_source(request: &Request) -> bool {
     let (path, headers) = (request.uri().path(), request.headers());
-    let has_stream = matches!(path, changes::PATH | "/v1/cluster/events" | "/v1/dashboard")
+    let has_stream = matches!(path, "/v1/changes" | "/v1/cluster/events" | "/v1/dashboard")
         || path.starts_with("/v1/sessions/") && path.ends_with("/events");
     has_stream
         && request.method() == Method::GET
