@@ -45,7 +45,7 @@ fn engine() -> Engine<AnyDisk> {
     );
     let (now, alone) = (
         Now { monotonic: Duration::ZERO, wall: 1000 },
-        Configuration::bootstrap([(1, "s1:1".into())]),
+        Configuration { cluster: 7, ..Configuration::bootstrap([(1, "s1:1".into())]) },
     );
     let (storage, options) = (storage.expect("it opens"), Options::default());
     let engine = Engine::new(1, options, 1, now, storage, MachineType::new(Store::default), alone);
