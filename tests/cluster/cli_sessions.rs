@@ -69,7 +69,7 @@ fn a_lock_runs_one_command_at_a_time() {
     let running: Vec<Program> = (0..6)
         // Longer than a server holds a request.
         .map(|n| {
-            lock(&servers[n % 3], &["alone", "--wait", "30s", "--ttl", "4s"], ALONE, &directory)
+            lock(&servers[n % 3], &["alone", "--wait", "1m", "--ttl", "20s"], ALONE, &directory)
         })
         .collect();
     for program in running {

@@ -188,6 +188,7 @@ pub fn copycat<S: AsRef<str>>(arguments: &[S]) -> Said {
     let directory = Directory::new();
     let (out, err) = (directory.join("out"), directory.join("err"));
     let mut child = Command::new(BINARY)
+        .env("XDG_CACHE_HOME", "/dev/null")
         .args(arguments.iter().map(AsRef::as_ref))
         .stdin(Stdio::null())
         .stdout(File::create(&out).unwrap())

@@ -23,6 +23,8 @@ impl Program {
     ) -> Self {
         let files = Directory::new();
         let child = Command::new(program)
+            // Ports are reused, so no test may find the working endpoint of another.
+            .env("XDG_CACHE_HOME", "/dev/null")
             .args(arguments.iter().map(AsRef::as_ref))
             .envs(environment.iter().copied())
             // Files that it leaves behind when it is killed are deleted with the others.

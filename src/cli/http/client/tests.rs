@@ -135,9 +135,8 @@ fn an_endpoint_that_cannot_be_called_is_refused_up_front() {
 #[test]
 fn failed_connection_means_command_not_applied() {
     let call = Call { body: Some(Vec::new()), ..Call::new("PUT", "/v1/kv") };
-    for nowhere in
-        ["127.0.0.1:1", "no-such-host.invalid:8700", "255.255.255.255:8700", "[2001:db8::1]:8700"]
-    {
+    // Nothing can listen at port 0, and a name with an empty label fails without a lookup.
+    for nowhere in ["127.0.0.1:0", "[::1]:0", "no..invalid:8700"] {
         let client =
             Client::new(&Endpoints { endpoints: vec![nowhere.into()], ..Endpoints::default() });
         let failure =
