@@ -74,7 +74,7 @@ function App() {
   };
   const close = () => setDialog("");
   return html`
-    <a class="skip" href="#main" onClick=${skip}>To the page</a>
+    <a class="skip" href="#main" onClick=${skip}>Skip to content</a>
     <${Top} moment=${moment} onSearch=${() => setDialog("search")} />
     ${sees && html`<${Scrubber} moment=${moment} fail=${fail} />`}
     ${sees && html`<${Strip} moment=${moment} found=${found} />`}
@@ -105,7 +105,7 @@ function App() {
       `}
       ${moment && Page ? html`<${Page} moment=${moment} say=${setSaid} />` : pages().length ? html`
         <p class="boot" role="status">
-          ${moment ? "Loading the page." : "Asking the server how it is."}
+          ${moment ? "Loading the page." : "Connecting to the server."}
         </p>
       ` : html`
         <h1>Nothing to show</h1>

@@ -219,7 +219,7 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
     await detail.getByLabel("Value").fill("one\n2\nthree\nfour");
     await cluster.put("edit/me", "zero\n2\nthree");
     await detail.getByRole("button", { name: "Save" }).click();
-    const dialog = page.getByRole("dialog", { name: "Somebody else changed it meanwhile" });
+    const dialog = page.getByRole("dialog", { name: "Edit conflict" });
     await dialog.locator(".out", { hasText: "− zero" }).waitFor();
     await dialog.locator(".in", { hasText: "+ four" }).waitFor();
     assert.equal(
@@ -269,7 +269,7 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
     await page.locator(".detail").getByRole("button", { name: "Expire" }).click();
     await dialog.getByText("1 lock and 0 keys").waitFor();
     await dialog.getByRole("link", { name: "deploy" }).waitFor();
-    await dialog.getByRole("button", { name: "Expire it" }).click();
+    await dialog.getByRole("button", { name: "Expire session" }).click();
     await page.getByText(`Session ${next} is over.`).waitFor();
     assert.equal((await cluster.call(1, "GET", `/v1/sessions/${next}`)).status, 410);
     assert.deepEqual(
@@ -282,7 +282,7 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
     const { page, faults } = await look(await cluster.leader(), "#/log");
     const dialog = dialogOf(page);
     await page.getByRole("button", { name: "Snapshot" }).click();
-    await dialog.getByRole("button", { name: "Take it" }).click();
+    await dialog.getByRole("button", { name: "Take snapshot" }).click();
     await page.getByText(/A snapshot of entry [\d,]+ is durable/).waitFor();
     await page.locator(".cursors", { hasText: "snapshot" }).waitFor();
     const id = Number(new URL(page.url()).port) - cluster.first + 1;
@@ -293,7 +293,7 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
     for (const kind of ["minor", "major"]) {
       await page.getByRole("button", { name: `Compact, ${kind}` }).click();
       await dialog.getByRole("button", { name: "Compact", exact: true }).click();
-      await page.getByText(/Compacted: .* after|Nothing was worth it/).waitFor();
+      await page.getByText(/Compacted: .* after|There was nothing to compact/).waitFor();
     }
     const { segments } = await cluster.get(id, "/v1/log");
     const shown = page.getByRole("grid", { name: "Segments" });
@@ -330,7 +330,7 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
     cluster.run(third);
     await page.locator(".health", { hasText: "3 of 3 voters" }).waitFor();
 
-    await choose(page, `Change server ${other}`, "Make it the leader");
+    await choose(page, `Change server ${other}`, "Transfer leadership");
     await dialog.getByRole("button", { name: "Transfer" }).click();
     await page.locator(".health", { hasText: `leader ${other}` }).waitFor();
     assert.equal(await cluster.leader(), other);
@@ -387,7 +387,7 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
     await cluster.kill(id);
     await page.getByText("What you are writing is not saved").waitFor();
     assert.equal(await page.locator(".detail").getByLabel("Value").inputValue(), "not yet saved");
-    await page.getByRole("link", { name: "Go on there" }).click();
+    await page.getByRole("link", { name: "Switch server" }).click();
     await page.waitForURL((url) => others.includes(url.origin));
     await live(page);
   });
@@ -442,7 +442,7 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
 
   test("it is held while paused", async () => {
     const { page, faults } = await look(1, "#/members");
-    await page.getByRole("button", { name: "Pause" }).click();
+    await page.getByRole("button", { name: "Pause updates" }).click();
     await page.getByText("Paused by you.").waitFor();
     const shown = async () =>
       (await page.locator(".facts").first().innerText()).match(/Applied\s+([\d,]+)/)[1];
@@ -450,7 +450,7 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
     const { index } = await cluster.put("while/paused", "x");
     await sleep(1500);
     assert.equal(await shown(), before_);
-    await page.getByRole("button", { name: "Resume" }).click();
+    await page.getByRole("button", { name: "Resume updates" }).click();
     await until("the new index", async () => Number((await shown()).replaceAll(",", "")) >= index);
     assert.deepEqual(faults, []);
   });

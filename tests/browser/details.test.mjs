@@ -29,7 +29,7 @@ describe("details of the pages", { timeout: 600_000 }, () => {
     const url = page.url();
     const held = page.getByLabel("Change server 2").and(page.locator("button, select"));
     for (const control of [
-      page.getByLabel("The server that you look through").and(page.locator("button, select")),
+      page.getByLabel("Connected to").and(page.locator("button, select")),
       held,
     ]) {
       await control.focus();
@@ -91,9 +91,9 @@ describe("details of the pages", { timeout: 600_000 }, () => {
     await until("the end of what was read", async () => {
       await atEnd();
       await cluster.put("log/more", "x");
-      return page.getByRole("button", { name: "Read on" }).count();
+      return page.getByRole("button", { name: "Load more" }).count();
     });
-    await page.getByRole("button", { name: "Read on" }).click();
+    await page.getByRole("button", { name: "Load more" }).click();
     await until("the newest entry", async () => {
       await atEnd();
       return (await index.allInnerTexts()).includes(new Intl.NumberFormat("en").format(last));
@@ -144,7 +144,7 @@ describe("details of the pages", { timeout: 600_000 }, () => {
     });
     await cluster.put("long/!first", "x");
     await page.getByText("something was written since").waitFor();
-    await page.getByRole("button", { name: "Read it again" }).click();
+    await page.getByRole("button", { name: "Refresh" }).click();
     await grid.evaluate((g) => {
       g.scrollTop = 0;
     });
@@ -197,7 +197,7 @@ describe("details of the pages", { timeout: 600_000 }, () => {
       await page.getByRole("option", { name: text }).waitFor();
     for (const text of ["no such thing", "999999999"]) {
       await input.fill(text);
-      await page.getByText("Nothing of that name.").waitFor();
+      await page.getByText("No matches.").waitFor();
       assert.equal(await page.getByRole("option").count(), 0);
     }
     await input.fill("sought/k");

@@ -381,16 +381,16 @@ describe("the dashboard in trouble", { timeout: 1_200_000 }, () => {
     const { page } = await look(leader);
     await cluster.kill(dead);
     const item = await alarm(page, `Server ${dead} does not answer.`);
-    await item.getByRole("link", { name: "Look" }).focus();
+    await item.getByRole("link", { name: "View" }).focus();
     const before_ = await item.innerText();
     await until("its words to change", async () => (await item.innerText()) !== before_);
-    assert.equal(await page.evaluate(() => document.activeElement?.textContent), "Look");
+    assert.equal(await page.evaluate(() => document.activeElement?.textContent), "View");
   });
 
   test("a transfer is told by every server", async () => {
     const next = await follower();
     const { page, faults } = await look(next, "#/members");
-    await choose(page, `Change server ${next}`, "Make it the leader");
+    await choose(page, `Change server ${next}`, "Transfer leadership");
     await page.getByRole("dialog").getByRole("button", { name: "Transfer" }).click();
     await page.locator(".health", { hasText: `leader ${next}` }).waitFor();
     for (const id of cluster.ids) {

@@ -154,7 +154,7 @@ describe("the pages", { timeout: 600_000 }, () => {
     const done = (text) => says(".said", text);
 
     await keys("?");
-    await says("dialog", "Back to the present");
+    await says("dialog", "Back to live");
     await keys("Escape", "g", "k");
     await use("New key");
     await write(/^Key$/, "typed");
@@ -170,12 +170,12 @@ describe("the pages", { timeout: 600_000 }, () => {
     await use("Revoke", "Revoke");
     await done("was taken from billing-worker");
     await palette("nightly");
-    await use("Send away", "Send away");
+    await use("Remove from queue", "Remove from queue");
     await done("no longer waits");
     await keys("g", "s");
     await says(".table-row", "api-gateway");
     await reach("Sessions", "grid").then(() => keys("ArrowDown", "Enter"));
-    await use("Expire", "Expire it");
+    await use("Expire", "Expire session");
     await done("is over");
     await keys("g", "n");
     await use("Trace a write");
@@ -183,11 +183,11 @@ describe("the pages", { timeout: 600_000 }, () => {
     await write(/^Key$/, "notes/readme").then(() => keys("Enter"));
     await says(".lens", "two lines");
     await palette("take a");
-    await use("Take it");
+    await use("Take snapshot");
     await done("is durable");
     await palette("compact");
     await use(/^Compact$/);
-    await done(/Compacted|Nothing was worth/);
+    await done(/Compacted|nothing to compact/);
     await Promise.all([page.waitForEvent("download"), palette("save inc")]);
     await palette(`transfer to ${id}`);
     await use("Transfer");

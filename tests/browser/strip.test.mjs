@@ -45,7 +45,7 @@ describe("the incident strip", { timeout: 600_000 }, () => {
     assert.match(await page.title(), /^✕ /);
     assert.match(await page.locator("link[rel=icon]").getAttribute("href"), /bad/);
     await cluster.call(1, "PUT", "/v1/kv/lost?timeout=100ms", "x");
-    await raised("1 of 1 request failed", "The lens lists");
+    await raised("1 of 1 request failed", "The Requests page lists");
     for (const id of [2, 3]) cluster.run(id);
     await over();
     for (const id of cluster.ids) await cluster.ready(id);

@@ -63,7 +63,7 @@ describe("the last hour", { timeout: 600_000 }, () => {
     page.on("request", (request) => methods.add(request.method()));
     for (const n of [1, 2]) await page.getByRole("button", { name: `Server ${n} ● up` }).click();
     await supposed("Stops without", "3 or 4 or 5");
-    await ui.choose(page, "Supposed type of server 3", "passive");
+    await ui.choose(page, "Simulated type of server 3", "passive");
     await supposed("Can write", "no");
     await page.getByRole("button", { name: "Add a server" }).click();
     await supposed("Can write", "yes");
@@ -104,7 +104,7 @@ describe("the last hour", { timeout: 600_000 }, () => {
     const download = page.waitForEvent("download");
     await ui.choose(page, "Incident", "Save incident");
     await (await download).saveAs(file);
-    await page.getByRole("button", { name: "Live" }).click();
+    await page.getByRole("button", { name: "Back to live" }).click();
     await check(next);
     assert.deepEqual(faults, []);
   });
@@ -153,7 +153,7 @@ describe("the last hour", { timeout: 600_000 }, () => {
     await input.setInputFiles(file);
     await says(".pill", "replay");
     assert.deepEqual(await contents(page), seen);
-    await page.getByRole("button", { name: "Live" }).click();
+    await page.getByRole("button", { name: "Back to live" }).click();
     await ui.live(page);
   });
 

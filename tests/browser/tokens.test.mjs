@@ -29,24 +29,25 @@ const PAGES = {
   Overview: ["overview", ".key"],
   Members: ["members", ".table-row"],
   Elections: ["elections", "h1"],
-  Log: ["log?from=1", "[aria-label=Entries] .table-row"],
+  "Raft log": ["log?from=1", "[aria-label=Entries] .table-row"],
   Keys: [KEY, ".detail :is(.value, .trouble)"],
   Sessions: ["sessions?session=SESSION", ".detail .facts"],
   Locks: ["locks?lock=invoices", ".holders"],
-  Lens: ["lens?key=app/config/database", ".lens > :last-child :is(pre, .trouble)"],
-  Tail: ["tail?source=log", ".choice"],
+  Requests: ["lens?key=app/config/database", ".lens > :last-child :is(pre, .trouble)"],
+  Events: ["tail?source=log", ".choice"],
   Access: ["access", ".roles dt"],
 };
-const ACTIONS = /^(Change|Compact|Snapshot|New key|Edit|Delete|Expire|Revoke|Send away)/;
+const ACTIONS = /^(Change|Compact|Snapshot|New key|Edit|Delete|Expire|Revoke|Remove from queue)/;
 /** The pages of each role, with their actions. */
 const OFFERS = {
   admin:
-    "Overview; Members: Change; Elections; Log: Compact, Snapshot; Keys: New key, Edit, Delete; " +
-    "Sessions: Expire; Locks: Revoke, Send away; Lens; Tail; Access",
-  reader: "Overview; Members; Elections; Keys; Sessions; Locks; Lens; Tail",
-  writer: "Keys: New key, Edit, Delete; Sessions: Expire; Locks; Lens; Tail",
-  notes: "Keys; Lens; Tail",
-  ...(LONG && { monitor: "Overview; Members; Elections; Sessions; Tail" }),
+    "Overview; Members: Change; Elections; Raft log: Compact, Snapshot; " +
+    "Keys: New key, Edit, Delete; " +
+    "Sessions: Expire; Locks: Revoke, Remove from queue; Requests; Events; Access",
+  reader: "Overview; Members; Elections; Keys; Sessions; Locks; Requests; Events",
+  writer: "Keys: New key, Edit, Delete; Sessions: Expire; Locks; Requests; Events",
+  notes: "Keys; Requests; Events",
+  ...(LONG && { monitor: "Overview; Members; Elections; Sessions; Events" }),
 };
 
 describe("the dashboard with tokens", { timeout: 1_200_000 }, () => {
@@ -187,9 +188,9 @@ describe("the dashboard with tokens", { timeout: 1_200_000 }, () => {
       assert.equal(found.join("; "), expected);
       await page.keyboard.press("/");
       await page.getByRole("combobox").fill("zzz");
-      await shows(page, "Nothing of that name.");
+      await shows(page, "No matches.");
       await page.getByRole("combobox").fill("log");
-      await page.getByRole("dialog").getByText(role === "admin" ? "Log" : "Nothing of").waitFor();
+      await page.getByRole("dialog").getByText(role === "admin" ? "Log" : "No matches").waitFor();
     });
   }
 
@@ -210,7 +211,7 @@ describe("the dashboard with tokens", { timeout: 1_200_000 }, () => {
     });
     assert.equal(await page.getByText("hidden").count(), 0);
     await go(page, "tail?prefix=notes/");
-    await shows(page, "may not read keys that begin so");
+    await shows(page, "may not read keys with this prefix");
   });
 
   test("the log names tokens, and a backup is downloaded", async () => {
@@ -324,7 +325,7 @@ describe("the dashboard with tokens", { timeout: 1_200_000 }, () => {
     await shows(page, `Server ${id} did not answer.`);
     await go(page, "keys?create=moved");
     await button(page, "Create").click();
-    await shows(page, "Key moved is made.");
+    await shows(page, "Key moved was created.");
     assert.equal(new URL(page.url()).origin, cluster.url(id), "the token stays in its tab");
     const from = async (Origin) => (await cluster.call(1, "GET", "/v1/kv", null, { Origin })).json;
     assert.equal((await from(cluster.url(id))).code, "unauthenticated");
@@ -338,7 +339,7 @@ describe("the dashboard with tokens", { timeout: 1_200_000 }, () => {
   test("a page opens up when tokens are turned off", async () => {
     const page = await tab(tokens.notes);
     await admin("POST", "/v1/auth", { enabled: false });
-    await page.getByRole("link", { name: "Log", exact: true }).waitFor();
+    await page.getByRole("link", { name: "Raft log", exact: true }).waitFor();
     await live(page);
     assert.equal(await button(page, "Sign out").count(), 0);
     const { json } = await cluster.call(1, "GET", "/v1/kv", null, { Origin: cluster.url(2) });

@@ -11,7 +11,7 @@ const KEYS = [
   ["/", "Search, and actions (also Ctrl-K)"],
   ["[ ]", "One frame back, or forward"],
   ["{ }", "The mark before, or the next one"],
-  [".", "Back to the present"],
+  [".", "Back to live"],
   ["↑ ↓ Enter", "Move through a table, and open a row"],
   ["?", "This list"],
 ];

@@ -14,12 +14,12 @@ export const PAGES = [
   { id: "overview", title: "Overview", letter: "o", timed: true },
   { id: "members", title: "Members", letter: "m", timed: true },
   { id: "elections", title: "Elections", letter: "e", timed: true },
-  { id: "log", title: "Log", letter: "g", timed: true },
+  { id: "log", title: "Raft log", letter: "g", timed: true },
   { id: "keys", title: "Keys", letter: "k", keys: true },
   { id: "sessions", title: "Sessions", letter: "s" },
   { id: "locks", title: "Locks", letter: "l", keys: true },
-  { id: "lens", title: "Lens", letter: "n", keys: true },
-  { id: "tail", title: "Tail", letter: "t", timed: true },
+  { id: "lens", title: "Requests", letter: "n", keys: true },
+  { id: "tail", title: "Events", letter: "t", timed: true },
   { id: "access", title: "Access", letter: "a" },
 ];
 

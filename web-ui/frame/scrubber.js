@@ -159,7 +159,9 @@ export function Scrubber({ moment, fail }) {
         <b>${time(moment.time)}</b> <small>${zone.utc ? "UTC" : "local"}</small>
       </button>
       ${!caller.self?.replay && html`
-        <button type="button" class=${moment.past ? "primary" : ""} onClick=${toLive}>Live</button>
+        <button type="button" class=${moment.past ? "primary" : ""} onClick=${toLive}>
+          ${moment.past ? "Back to live" : "Live"}
+        </button>
       `}
       <${Menu}
         label="Incident"

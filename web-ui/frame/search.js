@@ -74,7 +74,7 @@ export function Search({ pages, onClose }) {
   };
   const has = (/** @type {string} */ id) => pages.some((p) => p.id === id);
   const what = ["a page", ...KINDS.filter(([id]) => has(id)).map(([, kind]) => kind)].join(", ");
-  const said = stored.of === text || !text ? "Nothing of that name." : "Looking…";
+  const said = stored.of === text || !text ? "No matches." : "Searching…";
   return html`
     <${Dialog} title="Search" onClose=${onClose}>
       <div class="dialog-body search">
@@ -162,7 +162,7 @@ function places(pages, text) {
       .filter((o) => `server ${o.id}`.includes(low))
       .map((o) => ({
         title: `Server ${o.id}`,
-        about: "look through it",
+        about: "open its dashboard",
         run: () => location.assign(pageAt(o.url)),
       })),
   ];

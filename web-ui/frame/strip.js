@@ -35,7 +35,7 @@ export function allAlarms(moment) {
     found.push({ id: "starved", kind: "info", title: "No stream gets through.", next, since: -1 });
   }
   if (moment.server.type === "reserve") {
-    const next = "Look through another member to see deadlocks and lost sessions.";
+    const next = "Switch to another member to see deadlocks and lost sessions.";
     found.push({ id: "reserve", kind: "info", title: `${name} keeps no state.`, next, since: -1 });
   }
   return found;
@@ -58,7 +58,7 @@ export function Strip({ moment, found }) {
     <section class=${`alarms ${found[0]?.kind ?? "none"}`} aria-label="Alarms">
       <p class="offscreen" role="alert">${found[0] && `${WORDS[found[0].kind]}: ${found[0].id}`}</p>
       ${found.length === 0 ? html`
-        <${Badge} kind=${isClear ? "ok" : "off"}>${isClear ? "No alarm" : "Not known now"}<//>
+        <${Badge} kind=${isClear ? "ok" : "off"}>${isClear ? "No alarm" : "Status unknown"}<//>
       ` : html`
         <ul class=${open ? "open" : ""}>
           ${found.slice(0, open ? undefined : 1).map((alarm) => html`
@@ -103,7 +103,7 @@ function One({ alarm: a, moment, open }) {
         `}
       </div>
       ${a.page && pages().some((p) => p.id === a.page) && html`
-        <a class="button small" href=${href(a.page, a.params)}>Look</a>
+        <a class="button small" href=${href(a.page, a.params)}>View</a>
       `}
     </li>
   `;

@@ -67,9 +67,9 @@ export function Top({ moment, onSearch }) {
         <${Pill} fresh=${isFresh()} past=${moment?.past} />
         ${state && mayCluster("read") && html`
           <span class="through">
-            <span>through</span>
+            <span>via</span>
             <${Menu}
-              label=${`The server that you look through: server ${state.server.id}`}
+              label=${`Connected to: server ${state.server.id}`}
               text=${`server ${state.server.id}`}
               onChoose=${(/** @type {string} */ url) => location.assign(pageAt(url))}
               options=${others().map((o) => [
@@ -84,11 +84,11 @@ export function Top({ moment, onSearch }) {
           onClick=${() => pause(live.phase !== "paused")}
           aria-pressed=${live.phase === "paused"}
           disabled=${live.phase === "replay"}
-          title="Hold what is shown"
-          aria-label=${live.phase === "paused" ? "Resume" : "Pause"}
+          title="Pause or resume updates"
+          aria-label=${live.phase === "paused" ? "Resume updates" : "Pause updates"}
         >
           <${Icon} of=${live.phase === "paused" ? "play" : "pause"} />
-          <span class="word">${live.phase === "paused" ? "Resume" : "Pause"}</span>
+          <span class="word">${live.phase === "paused" ? "Resume updates" : "Pause updates"}</span>
         </button>
         <button
           type="button"
@@ -123,7 +123,7 @@ function Pill({ fresh, past }) {
     connecting: ["connecting", "off", "Asking the server"],
     live: ["live", "ok", "Events as they happen"],
     polling: ["polling", "warn", "Streams do not get through: asked each second"],
-    paused: ["paused", "off", "What is shown is held"],
+    paused: ["paused", "off", "Updates are paused"],
     replay: ["replay", "off", "A saved incident"],
     asleep: ["asleep", "off", "The page was hidden"],
     lost: ["no answer", "bad", "This server does not answer; others are looked for"],
@@ -152,7 +152,7 @@ export function Notices() {
     ${live.movedFrom && state && live.movedFrom !== String(state.server.id) && html`
       <p class="notice" role="status">
         <span>
-          <b>Server ${live.movedFrom} did not answer.</b> You look through server${" "}
+          <b>Server ${live.movedFrom} did not answer.</b> You are connected to server${" "}
           ${state.server.id} now.
         </span>
         <button
@@ -164,7 +164,7 @@ export function Notices() {
             change({ left: null });
           }}
         >
-          All right
+          Dismiss
         </button>
       </p>
     `}
@@ -175,7 +175,7 @@ export function Notices() {
           on through another server.
         </span>
         <a class="button" href=${live.offer} onClick=${() => setUnsaved(false)}>
-          Go on there
+          Switch server
         </a>
       </p>
     `}

@@ -138,7 +138,7 @@ function* ofMember(m, { cluster, server, time: now }) {
   const left = report.certificate?.end_ms - now;
   if (left < 14 * DAY) {
     const { file, end_ms } = report.certificate;
-    const ends = left > 0 ? `ends in ${duration(left)}` : "has ended";
+    const ends = left > 0 ? `ends in ${duration(left)}` : "expired";
     const title = `A certificate of server ${m.id} ${ends}.`;
     const next = "Renew it. The server reads the new one without a restart.";
     yield {
@@ -194,7 +194,7 @@ function* ofRecent({ time: now, index, cluster }) {
   if (failed) {
     const all = count(total(recent, "count"), "request");
     const title = `${number(failed)} of ${all} failed in ${duration(NEWS)}.`;
-    const next = "They got 429 or 5xx. The lens lists each with its code.";
+    const next = "They got 429 or 5xx. The Requests page lists each with its code.";
     const commands = [{ path: "/v1/server/slow?all" }];
     yield { id: "failed", kind: "warn", title, next, page: "lens", commands };
   }

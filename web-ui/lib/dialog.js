@@ -71,7 +71,7 @@ export function Confirm(props) {
     <${Dialog} title=${title} onClose=${onClose}>
       <div class="dialog-body">
         ${children}
-        <pre class="curl" tabindex="0" role="region" aria-label="The same as a command">
+        <pre class="curl" tabindex="0" role="region" aria-label="Equivalent command">
           ${curl(call)}
         </pre>
         ${refused && html`

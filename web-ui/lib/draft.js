@@ -13,7 +13,7 @@ export function setUnsaved(now) {
 
 /** Returns true if nothing is unsaved, or if the user agrees to lose it. */
 export function mayLeave() {
-  if (unsaved && !confirm("What you have written is not saved. Leave it and lose it?"))
+  if (unsaved && !confirm("Your changes are not saved. Discard them?"))
     return false;
   unsaved = false;
   return true;

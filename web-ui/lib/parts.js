@@ -199,7 +199,7 @@ export function NameText({ name, show }) {
   return html`
     <span class="name">
       ${name.isText ? show(name.text) : html`
-        <span class="tag" title="bytes that are no text, as base64">
+        <span class="tag" title="binary name, shown as base64">
           b64
         </span>
         ${name.text}

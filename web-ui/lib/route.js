@@ -5,10 +5,13 @@ import { mayLeave } from "./draft.js";
 
 /** @typedef {{page: string, params: URLSearchParams}} Route */
 
+/** Titles that also work as addresses. Links use the ids, which servers of all releases know. */
+const ALIASES = new Map(Object.entries({ requests: "lens", "raft-log": "log", events: "tail" }));
+
 /** @param {string} hash @returns {Route} */
 function parse(hash) {
   const [page, query] = hash.replace(/^#\/?/, "").split("?");
-  return { page: page || "overview", params: new URLSearchParams(query || "") };
+  return { page: ALIASES.get(page) || page || "overview", params: new URLSearchParams(query) };
 }
 
 /** Returns the displayed route. The address changes earlier, before `guard` can ask. */

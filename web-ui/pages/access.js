@@ -23,7 +23,7 @@ async function load() {
 /** @param {any} t */
 function ends({ expires_in_ms: left }) {
   if (left === null || left > SOON) return left ? `in ${duration(left)}` : "never";
-  return left ? html`<${Badge} kind="warn">in ${duration(left)}<//>` : "has ended";
+  return left ? html`<${Badge} kind="warn">in ${duration(left)}<//>` : "expired";
 }
 
 /** Returns the rights of a role in words. @param {any} role */
@@ -52,7 +52,7 @@ export default function Access({ say }) {
     },
     { title: "Roles", cell: (t) => t.roles.join(", ") },
     { title: "Rate", width: "4rem", from: 480, cell: (t) => number(t.requests_per_second) },
-    { title: "Ends", width: "8.5rem", align: "end", cell: ends },
+    { title: "Expires", width: "8.5rem", align: "end", cell: ends },
   ];
   return html`
     <h1>Access</h1>
@@ -60,7 +60,7 @@ export default function Access({ say }) {
     <div class="pair">
       <${Panel}
         title=${count(tokens.length, "token")}
-        hint="the next to end first"
+        hint="sorted by expiry"
         class="tokens"
         actions=${html`<${Curl} call=${{ path: "/v1/auth/tokens" }} />`}
       >

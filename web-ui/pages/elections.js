@@ -72,7 +72,7 @@ export default function Elections({ moment }) {
     { title: "Time", width: timeWidth(found[0]?.time_ms), cell: (e) => clock(e.time_ms) },
     { title: "Term", width: "3rem", from: 480, align: "end", cell: (e) => e.term },
     {
-      title: "What",
+      title: "Event",
       width: "10rem",
       from: 620,
       cell: (e) => html`
@@ -80,7 +80,7 @@ export default function Elections({ moment }) {
         ${` ${mark(e).word}`}
       `,
     },
-    { title: "In words", cell: explained },
+    { title: "Description", cell: explained },
   ];
   const led = cluster.leader ? `led by server ${cluster.leader}` : "without a leader";
   return html`
@@ -96,7 +96,7 @@ export default function Elections({ moment }) {
         `)}
       </p>
     <//>
-    <${Panel} title="Each with its reason" hint=${count(found.length, "event")} class="grow">
+    <${Panel} title="Election events" hint=${count(found.length, "event")} class="grow">
       <${Table}
         label="Elections"
         columns=${columns}

@@ -67,7 +67,7 @@ export default function Keys({ say }) {
       cell: (r) => html`<${r.folder ? KeyCount : Preview} id=${r.name.id} item=${r.item} />`,
     },
     {
-      title: "Lives",
+      title: "TTL",
       width: "minmax(10rem, 1.2fr)",
       from: 560,
       cell: (r) => r.item && html`<${Life} id=${r.name.id} item=${r.item} />`,
@@ -81,9 +81,9 @@ export default function Keys({ say }) {
   const example = { method: "PUT", path: `/v1/kv/${prefix}hello`, body: "world" };
   const rest = !list.next ? "" : list.rows.length < MOST ? ", more below" : ", the first of more";
   const whole = mayAll("read", "keys", prefix);
-  const none = whole ? "No key begins so." : "No key that you may read begins so.";
+  const none = whole ? "No keys with this prefix." : "No readable keys with this prefix.";
   const names =
-    list.busy && list.rows.length === 0 ? "asking…" : count(list.rows.length, "name") + rest;
+    list.busy && list.rows.length === 0 ? "loading…" : count(list.rows.length, "name") + rest;
   const said = isDeleted ? "deleted keys, newest first" : names;
   return html`
     <h1>Keys</h1>
@@ -136,10 +136,10 @@ export default function Keys({ say }) {
         <${Trouble} problem=${list.problem} />
         ${list.behind && html`
           <p class="note row" role="status">
-            Read at ${time(list.at)}, and something was written since. So long a list
-            is not read again by itself.${" "}
+            This list was read at ${time(list.at)} and may be outdated. Long lists do not
+            refresh automatically.${" "}
             <button type="button" onClick=${list.again}>
-              Read it again
+              Refresh
             </button>
           </p>
         `}
@@ -154,7 +154,7 @@ export default function Keys({ say }) {
             link=${link}
             onEnd=${list.more}
             selected=${key ? `false${key}` : null}
-            empty=${list.busy ? "Asking…" : html`<${Empty} call=${example}>${none}</${Empty}>`}
+            empty=${list.busy ? "Loading…" : html`<${Empty} call=${example}>${none}</${Empty}>`}
           />
         `}
       </${Panel}>
@@ -224,7 +224,7 @@ function useListing(base, round, prefix) {
     const mine = current.current;
     busy.current = true;
     try {
-      if (!maySome("read", "keys", prefix)) throw forbidden("read keys that begin so");
+      if (!maySome("read", "keys", prefix)) throw forbidden("read keys with this prefix");
       const page = await get(`${base}${cursor ? `&cursor=${cursor}` : ""}`);
       if (mine !== current.current) return;
       const rows = page.items.map((/** @type {any} */ item) =>

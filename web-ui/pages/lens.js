@@ -8,7 +8,7 @@ import { Write } from "./lens/write.js";
 
 export default function Lens() {
   return html`
-    <h1>Lens</h1>
+    <h1>Requests</h1>
     ${maySome("write", "keys") && html`<${Write} />`}
     <${Reads} />
     ${mayCluster("admin") && html`<${Requests} title="Slow and failed requests" />`}

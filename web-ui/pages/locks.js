@@ -38,7 +38,7 @@ export default function Locks({ say }) {
   const columns = [
     { title: "Lock", cell: (l) => html`<${NameText} name=${l.name} show=${visible} />` },
     { title: "Held by", width: "minmax(0, 1.4fr)", cell: holders },
-    { title: "Token", width: "7rem", align: "end", from: 560, cell: fence },
+    { title: "Fencing token", width: "7rem", align: "end", from: 560, cell: fence },
     {
       title: "Held for",
       width: "6rem",
@@ -75,7 +75,7 @@ export default function Locks({ say }) {
           rowKey=${(/** @type {any} */ l) => l.name.id}
           link=${(/** @type {any} */ l) => here({ lock: l.name.id })}
           selected=${chosen}
-          empty=${asked.loading ? "Asking…" : html`
+          empty=${asked.loading ? "Loading…" : html`
             <${Empty} call=${{ method: "PUT", path: "/v1/locks/job?session=42" }}>
               Nobody has ${filter && "such "}a lock. With the id of a session, this takes one:
             <//>

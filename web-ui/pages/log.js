@@ -18,7 +18,7 @@ import { Contents, Ruler, STATES, cursors, inNumbers, whyKept } from "./log/segm
 function compaction(kind) {
   const text = {
     minor:
-      "The segments for which it is most worth while are rewritten without their released " +
+      "The segments with the most reclaimable space are rewritten without their released " +
       "entries, in the background; indexes stay.",
     major:
       "Everything at or below the snapshot is rewritten, tombstones too, in the background; " +
@@ -33,7 +33,7 @@ function compaction(kind) {
   const done = (/** @type {any} */ json) =>
     json.compacted
       ? `Compacted: ${bytes(json.bytes_before)} before, ${bytes(json.bytes_after)} after.`
-      : "Nothing was worth it, or there is no snapshot yet.";
+      : "There was nothing to compact, or there is no snapshot yet.";
   return { title: `Compact the log, ${kind}`, verb: "Compact", call, text: text[kind], done };
 }
 
@@ -43,7 +43,7 @@ const PLANS = {
   major: compaction("major"),
   snapshot: {
     title: "Take a snapshot",
-    verb: "Take it",
+    verb: "Take snapshot",
     call: { method: "POST", path: "/v1/snapshots" },
     text:
       "The state as it is now is written to this server's disk, in the background; " +
@@ -76,16 +76,16 @@ export default function Log({ moment, say }) {
   const columns = [
     { title: "From", width: "8.2rem", cell: (s) => html`<b>${number(s.first_index)}</b>` },
     { title: "Rewritten", width: "4.8rem", from: 1100, cell: (s) => `${s.generation - 1} ×` },
-    { title: "What of it lives", cell: (s) => html`<${Contents} segment=${s} marks=${marks} />` },
-    { title: "In numbers", width: "minmax(14rem, 1fr)", from: 900, cell: inNumbers },
+    { title: "Contents", cell: (s) => html`<${Contents} segment=${s} marks=${marks} />` },
+    { title: "Entries", width: "minmax(14rem, 1fr)", from: 900, cell: inNumbers },
     { title: "Bytes", width: "4.5rem", align: "end", cell: (s) => bytes(s.bytes) },
-    { title: "Why it is kept", width: "23rem", from: 700, cell: (s) => whyKept(s, server) },
+    { title: "Retention reason", width: "23rem", from: 700, cell: (s) => whyKept(s, server) },
   ];
   const running = server.compacting && html`<${Badge} kind="info">A compaction is running<//>`;
   const until = past ? log.last_index : Infinity;
   const part = segments.length && segments.length < server.log.segments - 1;
   return html`
-    <h1>Log</h1>
+    <h1>Raft log</h1>
     <${Panel}
       title=${`${count(server.log.segments, "segment")}, ${bytes(log.bytes)}`}
       hint=${`on server ${server.id}${part ? `; the last ${segments.length} are listed` : ""}`}

@@ -18,7 +18,7 @@ export default function Members({ moment, say }) {
   const { params } = route();
   const find = (/** @type {any} */ id) => members.find((m) => m.id === Number(id));
   const chosen = find(params.get("member")) ?? find(moment.server.id);
-  const basis = cluster.leader || quorum(members).spare < 0 ? "As it is" : "After an election";
+  const basis = cluster.leader || quorum(members).spare < 0 ? "Current" : "After an election";
   const mayChange = mayCluster("admin") && !moment.past;
   const [what, whom] = (params.get("do") || "").split(" ");
   const target = mayChange && find(whom);
@@ -31,7 +31,7 @@ export default function Members({ moment, say }) {
     ...FIGURES.slice(0, 3),
   ];
   if (mayChange)
-    more.push({ title: "Do", width: "minmax(6rem, 1fr)", cell: (m) => html`<${Do} of=${m} />` });
+    more.push({ title: "Actions", width: "minmax(6rem, 1fr)", cell: (m) => html`<${Do} of=${m} />` });
   return html`
     <h1>Members</h1>
     <${Panel}
@@ -58,7 +58,7 @@ function One({ member: m, moment }) {
     ["HTTP", m.http || "–"],
     ["Peers", m.peer],
     ["Identity", html`<code>${s.identity ?? m.identity}</code>`],
-    ["Heard by the leader", m.heard_ms ? `${duration(m.heard_ms)} ago` : "–"],
+    ["Last contact with leader", m.heard_ms ? `${duration(m.heard_ms)} ago` : "–"],
   ];
   const reported = s.id && [
     ["Version", `${s.version}, up to level ${s.supported_level}`],
@@ -71,13 +71,13 @@ function One({ member: m, moment }) {
     ["Digest", html`<code>${s.digest}</code>`],
     ["Compared through", number(s.compared_index)],
     ["Log", `${count(s.log.segments, "segment")}, ${bytes(s.log.bytes)}`],
-    ["Certificate until", s.certificate ? time(s.certificate.end_ms) : "no TLS"],
+    ["Certificate expires", s.certificate ? time(s.certificate.end_ms) : "no TLS"],
   ];
   return html`
     <${Panel}
       title=${`Server ${m.id}`}
-      hint=${m.id === moment.server.id && "the one you look through"}
-      actions=${page && html`<a href=${pageAt(page.url)}>Look through it</a>`}
+      hint=${m.id === moment.server.id && "connected"}
+      actions=${page && html`<a href=${pageAt(page.url)}>Open its dashboard</a>`}
     >
       <${Facts} of=${[...listed, ...(reported || [])]} />
       ${m.error && html`<p class="note">Server ${moment.server.id} says: ${m.error}.</p>`}

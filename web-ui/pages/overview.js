@@ -43,7 +43,7 @@ export default function Overview({ moment }) {
     `}
     <${Charts} moment=${moment} />
     <${Quotas} moment=${moment} />
-    <${Panel} title="Last events" actions=${html`<a href=${href("tail")}>All events</a>`}>
+    <${Panel} title="Recent events" actions=${html`<a href=${href("tail")}>All events</a>`}>
       ${events.length === 0 && html`
         <${Empty}>Elections, restarts and snapshots of the last hour would be here.<//>
       `}
@@ -138,12 +138,12 @@ function Charts({ moment }) {
   const failed = (/** @type {Frame} */ f) => (total([f], "failed") * 1000) / f.span;
   const lagOf = (/** @type {any} */ m) => (m?.match_index ? m.lag_ms : undefined);
   const charts = [
-    ["Failed requests a second", [{ name: "429 and 5xx", color: 6, of: failed }], short],
-    ["HTTP requests a second", byKind((f, o) => ((o?.count ?? 0) * 1000) / f.span), short],
+    ["Failed requests per second", [{ name: "429 and 5xx", color: 6, of: failed }], short],
+    ["HTTP requests per second", byKind((f, o) => ((o?.count ?? 0) * 1000) / f.span), short],
     ["Latency, p99", byKind((_, o) => o?.p99_us), micros],
-    ["Commits a second", [{ name: "entries", color: 1, of: commits }], short],
+    ["Commits per second", [{ name: "entries", color: 1, of: commits }], short],
     ["Lag behind the leader", byMember((s, id) => lagOf(s.cluster.members[id])), duration],
-    ["Time of a flush", byMember((s, id) => s.servers[id]?.flush_us), micros],
+    ["Fsync latency", byMember((s, id) => s.servers[id]?.flush_us), micros],
   ];
   return html`
     <div class="charts">

@@ -120,7 +120,7 @@ export default function Sessions({ moment, say }) {
           rowKey=${(/** @type {any} */ s) => String(s.session)}
           link=${(/** @type {any} */ s) => here({ session: String(s.session) })}
           selected=${chosen}
-          empty=${asked.loading ? "Asking…" : html`
+          empty=${asked.loading ? "Loading…" : html`
             <${Empty} call=${example}>No ${filter && "such "}session is open. This begins one:<//>
           `}
         />
@@ -130,7 +130,7 @@ export default function Sessions({ moment, say }) {
       `}
     </div>
     ${lost.length > 0 && html`
-      <${Panel} title="Ended without being closed">
+      <${Panel} title="Expired sessions">
         <ol class="events">
           ${lost.map((s) => html`
             <li>

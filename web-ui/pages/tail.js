@@ -64,7 +64,7 @@ export default function Tail({ moment }) {
       cell: (/** @type {any} */ r) => r.index && number(Number(r.index)),
     },
     {
-      title: "What",
+      title: "Event",
       width: "7rem",
       from: source === "keys" ? 0 : 480,
       cell: (/** @type {any} */ r) => html`
@@ -74,7 +74,7 @@ export default function Tail({ moment }) {
       `,
     },
     {
-      title: "In words",
+      title: "Description",
       cell: (/** @type {any} */ r) => html`<span class="one-line name">${visible(r.text)}</span>`,
     },
   ];
@@ -84,14 +84,14 @@ export default function Tail({ moment }) {
     `${count(shown.length, "line")}, the last ${KEPT.toLocaleString("en")} are kept` +
     (held ? `; held, ${newer} new` : "");
   return html`
-    <h1>Tail</h1>
+    <h1>Events</h1>
     <${Panel}
-      title="As it happens"
+      title="Event stream"
       hint=${hint}
       class="grow"
       actions=${html`
         <button type="button" aria-pressed=${held} onClick=${() => setHeld(!held)}>
-          ${held ? "Go on" : "Hold"}
+          ${held ? "Follow" : "Stop following"}
         </button>
         <${Curl} call=${calls[/** @type {"log"} */ (source)]} />
       `}
@@ -120,7 +120,7 @@ export default function Tail({ moment }) {
             />
           </label>
         `}
-        <${Filter} label="Only lines with…" />
+        <${Filter} label="Filter events" />
         <button type="submit" hidden></button>
       </form>
       <${Trouble} problem=${other.problem} />
@@ -176,7 +176,7 @@ function useTail(source, prefix) {
         }));
     };
     if (source === "keys" && !maySome("read", "keys", prefix))
-      fail(forbidden("read keys that begin so"));
+      fail(forbidden("read keys with this prefix"));
     else if (source === "keys")
       watchKeys(
         prefix,

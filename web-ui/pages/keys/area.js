@@ -58,10 +58,10 @@ export function Area({ label, start, content, busy, onInput }) {
     </label>
     ${parts.length > 1 && html`
       <div class="row">
-        <button type="button" onClick=${() => turn(parts.length - 1)}>Part before</button>
+        <button type="button" onClick=${() => turn(parts.length - 1)}>Previous part</button>
         <button type="button" onClick=${() => turn(1)}>Next part</button>
         <button type="button" onClick=${() => show({ parts: [edited().join("")], at: 0 })}>
-          All at once
+          Show all
         </button>
       </div>
     `}

@@ -39,7 +39,7 @@ export function New({ start, say, onChanged }) {
     try {
       await ask(call());
       setUnsaved(false);
-      say(`Key ${visible(name)} is made.`);
+      say(`Key ${visible(name)} was created.`);
       change({ key: id, create: null });
       onChanged();
     } catch (wrong) {
@@ -48,7 +48,7 @@ export function New({ start, say, onChanged }) {
   };
   return html`
     <${Panel}
-      title="A new key"
+      title="New key"
       class="grow detail"
       actions=${html`
         <${Curl} call=${call} />
@@ -129,7 +129,7 @@ export function Draft({ id, item, draft, onDiscard, onSaved, onConflict }) {
   const isJson = /json/.test(item.content_type);
   const check = () => {
     const wrong = draft.hex
-      ? body() === null && "That is no hexadecimal."
+      ? body() === null && "Invalid hexadecimal."
       : isJson && !isParsed(text()) && "That is no JSON, which its type says it is.";
     setBroken(wrong || "");
     return !draft.hex || !wrong;
@@ -210,7 +210,7 @@ export function Conflict({ name, conflict: { theirs, mine }, draft, onClose, onT
   }, [theirs]);
   // After a lost answer, a second attempt conflicts with the first.
   const isSame = other === (draft.hex ? plain(parse(mine) ?? new Uint8Array()) : mine);
-  const title = isSame ? "It already has your value" : "Somebody else changed it meanwhile";
+  const title = isSame ? "It already has your value" : "Edit conflict";
   return html`
     <${Dialog} title=${title} onClose=${onClose} wide>
       <div class="dialog-body">
@@ -227,7 +227,7 @@ export function Conflict({ name, conflict: { theirs, mine }, draft, onClose, onT
         </button>
         <span class="spring"></span>
         <button type="button" onClick=${onClose}>
-          Go on editing
+          Continue editing
         </button>
         <button type="button" class="primary" onClick=${onMine}>
           Keep mine, against version ${number(theirs.version)}

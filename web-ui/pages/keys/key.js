@@ -101,7 +101,7 @@ function Existing({ id, say, onChanged }) {
   return html`
     <${Panel}
       title=${visible(name.text)}
-      hint=${name.isText ? "" : "bytes that are no text, as base64"}
+      hint=${name.isText ? "" : "binary name, shown as base64"}
       class="grow detail"
       actions=${actions}
     >
@@ -121,7 +121,7 @@ function Existing({ id, say, onChanged }) {
         <${Value} bytes=${bytes} text=${text} view=${view} onView=${setView} />
       `}
       ${draft && gone && html`
-        <p class="caution" role="status">It was deleted while you edit. Saving makes it again.</p>
+        <p class="caution" role="status">It was deleted while you edit. Saving recreates it.</p>
       `}
       ${draft && latest?.version > draft.version && html`<${Changed} item=${latest} />`}
       ${!draft && (latest || gone) && html`
@@ -184,10 +184,10 @@ function About({ id, item, length }) {
   const facts = [
     ["Version", number(item.version)],
     ...(item.changed_by ? [["Changed by", item.changed_by]] : []),
-    ["Made at", number(item.created_index)],
+    ["Created", `index ${number(item.created_index)}`],
     ["Size", size(length)],
     ["Type", item.content_type.replace("; charset=utf-8", "")],
-    ["Lives", html`<${Life} id=${id} item=${item} />`],
+    ["TTL", html`<${Life} id=${id} item=${item} />`],
   ];
   return html`<${Facts} of=${facts} />`;
 }

@@ -68,7 +68,7 @@ export function Reads() {
   // The linearizable read comes first, so a read with a lower index is behind.
   const first = Number(found.linearizable?.got.headers?.get("copycat-index") || 0);
   return html`
-    <${Panel} title="One key, read three ways" hint=${`asked of server ${live.state.server.id}`}>
+    <${Panel} title="Read consistency" hint=${`asked of server ${live.state.server.id}`}>
       <form class="bar-form" onSubmit=${submit}>
         <label class="field grow">
           <span class="offscreen">Key</span>

@@ -37,11 +37,11 @@ export function Requests({ title, refused }) {
     { title: "Request id", width: "9rem", from: 800, cell: (r) => html`<code>${r.id}</code>` },
     { title: "Server", width: "3.4rem", from: 600, cell: (r) => r.server },
     { title: "Request", cell: asked },
-    { title: "Answer", width: "minmax(0, 0.6fr)", cell: (r) => `${r.status} ${r.code ?? ""}` },
+    { title: "Status", width: "minmax(0, 0.6fr)", cell: (r) => `${r.status} ${r.code ?? ""}` },
     refused
       ? { title: "Token", width: "9rem", from: 700, cell: (r) => r.principal ?? "none, or unknown" }
       : { title: "Longest stage", width: "9rem", from: 950, cell: (r) => stages(r)[0]?.join(" ") },
-    { title: "Took", width: "4rem", align: "end", cell: (r) => micros(r.took_us) },
+    { title: "Latency", width: "4rem", align: "end", cell: (r) => micros(r.took_us) },
   ];
   const what = refused ? "get 401 or 403" : "take 100 ms, or get 429 or 5xx,";
   return html`
@@ -62,7 +62,7 @@ export function Requests({ title, refused }) {
         rowKey=${keyOf}
         link=${(/** @type {any} */ r) => here({ request: keyOf(r) })}
         selected=${params.get("request")}
-        empty=${loading ? "Asking…" : `None. Requests that ${what} would be here.`}
+        empty=${loading ? "Loading…" : `None. Requests that ${what} would be here.`}
       />
     <//>
   `;

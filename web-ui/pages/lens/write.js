@@ -1,4 +1,4 @@
-// The life of one write: its stages on each server.
+// Write trace: its stages on each server.
 
 import { ask, fromTyped } from "../../lib/api.js";
 import { between, share } from "../../lib/axis.js";
@@ -49,13 +49,13 @@ export function Write() {
   `;
   const hint = found.index && `entry ${number(found.index)}`;
   return html`
-    <${Panel} title="The life of one write" hint=${hint} actions=${form}>
+    <${Panel} title="Write trace" hint=${hint} actions=${form}>
       <${Trouble} problem=${found.problem} />
       ${found.life ? html`<${Waterfall} ...${found} />` : html`
         <${Empty}>
           ${found.index && "The leader kept no times of that write: try again. "}
           ${!allowed && "Your token may not write below this prefix. "}
-          A trace writes a new key below the prefix, which goes after ten seconds.
+          A trace writes a new key below the prefix, which expires after ten seconds.
         <//>
       `}
     <//>

@@ -27,7 +27,7 @@ export function elapsed(ms) {
 export function Take({ lock, place, onTake }) {
   return mayCluster("admin") && may("write", "locks", lock.name.id) && html`
     <button type="button" class="danger-quiet small" onClick=${() => onTake({ lock, place })}>
-      ${place.token ? "Revoke" : "Send away"}
+      ${place.token ? "Revoke" : "Remove from queue"}
     </button>
   `;
 }
@@ -48,7 +48,7 @@ export function OneLock({ id, lock, known, onTake }) {
           <${SessionLink} of=${p} />
           <div class="note">
             ${p.permits ? `${p.permits} of ${lock.limit} permits` : p.mode}
-            ${p.token && ` · token ${number(p.token)}`} · for ${elapsed(p.since_ms)}
+            ${p.token && ` · fencing token ${number(p.token)}`} · for ${elapsed(p.since_ms)}
           </div>
         </div>
         <${Take} lock=${lock} place=${p} onTake=${onTake} />
@@ -65,10 +65,10 @@ export function OneLock({ id, lock, known, onTake }) {
         <ul class="holders">${items(lock.holders)}</ul>
         ${(lock.delays || []).map((/** @type {any} */ d) => html`
           <p class="note" key=${d.session}>
-            Session ${d.session} has expired. Nobody gets what it had before ${end(d)}.
+            Session ${d.session} has expired. Its hold blocks the lock until ${end(d)}.
           </p>
         `)}
-        <h3>Waiting, first come first</h3>
+        <h3>Queue</h3>
         <ol class="holders">${items(lock.queue)}</ol>
       `}
     <//>
@@ -80,7 +80,7 @@ export function Taking({ lock, place, onClose, onDone }) {
   const name = visible(lock.name.text);
   const [title, verb, list, done] = place.token
     ? ["Revoke this lock", "Revoke", "holders", `Lock ${name} was taken from ${who(place)}.`]
-    : ["Take this place away", "Send away", "waiters", `${who(place)} no longer waits.`];
+    : ["Remove this waiter", "Remove from queue", "waiters", `${who(place)} no longer waits.`];
   const path = `/v1/locks/${lock.name.id}/${list}/${place.session}`;
   // The session may release the lock and take it again while the dialog is open.
   const call = { method: "DELETE", path: place.token ? `${path}?token=${place.token}` : path };
@@ -89,7 +89,7 @@ export function Taking({ lock, place, onClose, onDone }) {
       ${place.token ? html`
         <p>
           ${who(place)} loses <b class="name">${name}</b> and is told so; its
-          token ${number(place.token)} is void at once.${" "}
+          fencing token ${number(place.token)} is void at once.${" "}
           ${lock.queue[0] ? `${who(lock.queue[0])} comes next.` : "Nobody waits for it."}
         </p>
         <p class="caution">

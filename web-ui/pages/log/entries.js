@@ -79,7 +79,7 @@ export function Entries({ from, segment, until }) {
       from: 500,
       cell: (/** @type {any} */ e) => bytes(e.bytes),
     },
-    { title: "What it says", cell: entryInWords },
+    { title: "Description", cell: entryInWords },
   ].filter((c) => c.title !== "Token" || hasTokens);
   return html`
     <${Panel}
@@ -102,13 +102,13 @@ export function Entries({ from, segment, until }) {
         onEnd=${state.ended ? undefined : more}
         link=${(/** @type {any} */ e) => here({ entry: e.index })}
         selected=${open ? String(open.index) : null}
-        empty=${state.ended ? html`<${Empty}>No entry is left here.</${Empty}>` : "Asking…"}
+        empty=${state.ended ? html`<${Empty}>No entry is left here.</${Empty}>` : "Loading…"}
       />
       ${newer > 0 && html`
         <p class="note row" role="status">
           ${count(newer, "entry has", "entries have")} come since.${" "}
           <button type="button" onClick=${more}>
-            Read on
+            Load more
           </button>
         </p>
       `}

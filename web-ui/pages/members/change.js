@@ -13,7 +13,7 @@ export function Do({ of: m }) {
     t,
     `${TYPES.indexOf(t) < TYPES.indexOf(m.type) ? "Promote" : "Demote"} to ${t}`,
   ]);
-  if (m.type === "active" && !m.leads) options.push(["lead", "Make it the leader"]);
+  if (m.type === "active" && !m.leads) options.push(["lead", "Transfer leadership"]);
   return html`
     <${Menu}
       label=${`Change server ${m.id}`}

@@ -33,9 +33,9 @@ function room({ report }) {
 /** @type {import("../../lib/table.js").Column[]} */
 export const FIGURES = [
   { title: "Lag", width: "minmax(6.5rem, 1fr)", from: 480, cell: lag },
-  { title: "Disk left", from: 700, cell: room },
+  { title: "Free space", from: 700, cell: room },
   { title: "Round trip", from: 800, cell: (m) => micros(m.trip) },
-  { title: "Flush", from: 620, cell: (m) => micros(m.report.flush_us) },
+  { title: "Fsync", from: 620, cell: (m) => micros(m.report.flush_us) },
   { title: "Applied", width: "7.5rem", from: 900, cell: (m) => number(m.report.applied_index) },
   { title: "Memory", from: 1000, cell: (m) => bytes(m.report.memory_bytes) },
 ];

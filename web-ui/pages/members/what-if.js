@@ -59,7 +59,7 @@ export function WhatIf({ members, basis }) {
   return html`
     <${Panel}
       title="What if"
-      hint="only a thought: nothing is changed"
+      hint="a simulation: the cluster is not changed"
       class="thought"
       actions=${html`
         <button type="button" onClick=${() => suppose(spare)}>Add a server</button>
@@ -77,7 +77,7 @@ export function WhatIf({ members, basis }) {
               <b>Server ${m.id}</b> ${m.up ? "● up" : "✕ dead"}
             </button>
             <${Menu}
-              label=${`Supposed type of server ${m.id}: ${m.type}`}
+              label=${`Simulated type of server ${m.id}: ${m.type}`}
               text=${m.type}
               class="quiet small"
               options=${TYPES.map((type) => [type, type])}
@@ -86,7 +86,7 @@ export function WhatIf({ members, basis }) {
           </div>
         `)}
       </div>
-      <${Compare} of=${{ [basis]: abilities(members), Supposed: then }} />
+      <${Compare} of=${{ [basis]: abilities(members), Simulated: then }} />
       ${then.voters > 0 && then.voters % 2 === 0 && html`
         <p class="note">${then.voters} voters can lose no more than ${then.voters - 1} could.</p>
       `}

@@ -54,13 +54,13 @@ export function Session({ id, say, onGone }) {
           ${[
             ...(s.principal ? [["Principal", s.principal]] : []),
             ["Timeout", duration(s.timeout_ms)],
-            ["Best kept alive every", duration(s.keep_alive_ms)],
+            ["Keep-alive interval", duration(s.keep_alive_ms)],
             ["Last command", number(s.sequence)],
-            ["Answers acknowledged", number(s.acknowledged_sequence)],
+            ["Responses acknowledged", number(s.acknowledged_sequence)],
             ["Last event", number(s.event_index)],
             ["Events acknowledged", number(s.acknowledged_index)],
             ["Events waiting", number(s.queue_depth)],
-            ["Talks to", s.server ? `server ${s.server}` : "–"],
+            ["Connected to", s.server ? `server ${s.server}` : "–"],
           ].map(([k, v]) => html`
             <div key=${k}>
               <dt>${k}</dt>
@@ -73,7 +73,7 @@ export function Session({ id, say, onGone }) {
       ${ending && s && html`
         <${Confirm}
           title=${`Expire session ${id}`}
-          verb="Expire it"
+          verb="Expire session"
           danger
           call=${{ method: "DELETE", path: `/v1/sessions/${id}` }}
           onClose=${() => setEnding(false)}
@@ -116,7 +116,7 @@ function Holds({ locks, keys }) {
         `)}
       </ul>
     ` : html`<p class="muted">none</p>`}
-    <h3>Keys that go with it${most(keys)}</h3>
+    <h3>Ephemeral keys${most(keys)}</h3>
     ${keys.length ? html`
       <ul class="links">
         ${keys.map((k) => html`
