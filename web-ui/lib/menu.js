@@ -1,5 +1,5 @@
 // A button that opens a menu. A select element acts on every arrow key while it is closed; this one
-// does nothing before a choice was created.
+// does nothing before a choice is made.
 
 import { html, useRef, useState } from "./html.js";
 

@@ -30,8 +30,8 @@ export default function Members({ moment, say }) {
     { title: "Level", width: "2.8rem", from: 1150, cell: (m) => number(m.report.supported_level) },
     ...FIGURES.slice(0, 3),
   ];
-  if (mayChange)
-    more.push({ title: "Actions", width: "minmax(6rem, 1fr)", cell: (m) => html`<${Do} of=${m} />` });
+  const actions = (/** @type {any} */ m) => html`<${Do} of=${m} />`;
+  if (mayChange) more.push({ title: "Actions", width: "minmax(6rem, 1fr)", cell: actions });
   return html`
     <h1>Members</h1>
     <${Panel}
