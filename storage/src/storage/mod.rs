@@ -417,7 +417,7 @@ impl<D: Disk> Storage<D> {
     /// stay, with up to 12 bytes for each entry, and so do up to 128 KiB of each file.
     pub fn release_memory(&self) {
         self.log.release_memory();
-        if let Some(snapshot) = &self.snapshots.current {
+        for snapshot in self.snapshots.keep() {
             snapshot.file.release(0..snapshot.file.len());
         }
     }
