@@ -39,8 +39,12 @@ impl Request {
         match self {
             Self::Change(change) => change.level(),
             Self::Submit(Submit::RegisterWithLockDelay { .. }) => LOCK_DELAYS,
-            Self::Submit(Submit::Access(_) | Submit::By(..))
-            | Self::Query { ask: Ask::Access { .. } | Ask::By(..), .. } => access::LEVEL,
+            Self::Submit(Submit::Access(change)) => change.level(),
+            Self::Submit(Submit::By(_, Inner(inner))) => match &**inner {
+                Submit::Access(change) => change.level(),
+                _ => access::LEVEL,
+            },
+            Self::Query { ask: Ask::Access { .. } | Ask::By(..), .. } => access::LEVEL,
             Self::Submit(_) | Self::Query { .. } | Self::Transfer(_) => 1,
         }
     }

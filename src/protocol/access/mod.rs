@@ -31,6 +31,8 @@ pub const MEMBER: TokenId = TokenId::MAX;
 
 /// The feature level that tokens need.
 pub const LEVEL: u32 = 3;
+/// The feature level that the right to take backups needs.
+const BACKUP_LEVEL: u32 = 5;
 /// Maximum number of tokens.
 pub const TOKENS: usize = 4096;
 /// Maximum number of roles.

@@ -38,6 +38,11 @@ pub struct Rule {
     pub locks: Option<Right>,
 }
 
+/// The prefix of the rule that stands for the right to take backups, since [`Role`] and
+/// [`ClusterRight`] cannot grow. It is a role's last rule, and names no right to keys or locks. The
+/// API of every release refuses such rules, so no other role has it.
+const BACKUP: &[u8] = b"cluster:backup";
+
 /// A set of rights.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Role {
@@ -56,6 +61,33 @@ impl Role {
         let all = Some(Right::Write);
         let rules = vec![Rule { prefix: Vec::new(), keys: all, locks: all }];
         Self { rules, sessions: true, cluster: ClusterRight::Admin }
+    }
+
+    /// Returns this role with the right to take and download backups.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_backup(mut self) -> Self {
+        if !self.has_backup() {
+            self.rules.push(Rule { prefix: BACKUP.into(), keys: None, locks: None });
+        }
+        self
+    }
+
+    /// Returns whether the role was made by [`with_backup`](Self::with_backup).
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn has_backup(&self) -> bool {
+        let [.., Rule { prefix, keys: None, locks: None }] = self.rules.as_slice() else {
+            return false;
+        };
+        matches!(prefix.as_slice(), BACKUP)
+    }
+
+    /// Returns the rules about keys and locks.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn prefix_rules(&self) -> &[Rule] {
+        &self.rules[..self.rules.len() - usize::from(self.has_backup())]
     }
 
     fn right(&self, space: Space, name: &[u8]) -> Right {
@@ -163,6 +195,24 @@ impl<'a> Rights<'a> {
     /// Returns the missing right.
     pub fn check_cluster(self, right: ClusterRight) -> Result<(), AccessError> {
         if self.cluster() >= right { Ok(()) } else { Err(AccessError::Cluster(right)) }
+    }
+
+    /// Returns whether the caller may take and download backups.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn backup(self) -> bool {
+        self.cluster() == ClusterRight::Admin
+            || self.0.is_some_and(|set| set.roles.iter().any(|one| one.role.has_backup()))
+    }
+
+    /// Returns whether that is the caller's only right.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_backup_only(self) -> bool {
+        let sees = |space| self.visible(space, &KeyRange::default()).is_ok();
+        self.backup()
+            && self.cluster() == ClusterRight::None
+            && !(self.sessions() || sees(Space::Keys) || sees(Space::Locks))
     }
 
     /// Checks the right to one key or lock.

@@ -3,8 +3,8 @@
 use super::error::{AccessError, ClusterRight};
 use super::rights::{IndexedRole, Rights, Role, RoleSet};
 use super::{
-    ANONYMOUS, Hash, MEMBER, NAME_BYTES, PREFIX_BYTES, ROLES, ROLES_OF_TOKEN, RULES, TOKENS,
-    TokenId,
+    ANONYMOUS, BACKUP_LEVEL, Hash, LEVEL, MEMBER, NAME_BYTES, PREFIX_BYTES, ROLES, ROLES_OF_TOKEN,
+    RULES, TOKENS, TokenId,
 };
 use crate::codec::{DecodeError, Decoder, Encoder};
 use crate::ids::Index;
@@ -93,11 +93,22 @@ pub enum AccessChange {
 }
 
 impl AccessChange {
+    /// Returns the feature level that the change needs.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn level(&self) -> u32 {
+        match self {
+            Self::PutRole(_, role) if role.has_backup() => BACKUP_LEVEL,
+            _ => LEVEL,
+        }
+    }
+
     /// Returns whether the change is within the bounds, and may be logged.
     #[must_use]
     pub fn is_valid(&self) -> bool {
         match self {
-            Self::PutRole(name, Role { rules, .. }) => {
+            Self::PutRole(name, role) => {
+                let rules = role.prefix_rules();
                 let are_short = rules.iter().all(|rule| rule.prefix.len() <= PREFIX_BYTES);
                 is_name(name) && rules.len() <= RULES && are_short
             }

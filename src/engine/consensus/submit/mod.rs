@@ -24,7 +24,7 @@ use crate::sessions::{
     Admission, Answer, KeepAlive, Keyed, Outcome, Pool, Register, Session, SessionError, Submit,
     hash, hash_of,
 };
-use copycat_protocol::access::{self, TokenId};
+use copycat_protocol::access::TokenId;
 use copycat_protocol::{Index, LOCK_DELAYS, Now, Payload, RequestId, SessionId, Setting, Settings};
 use copycat_storage::Disk;
 
@@ -118,7 +118,7 @@ impl<D: Disk> Engine<D> {
                 None => return Err(Refusal::Malformed.into()),
             },
             Submit::RegisterWithLockDelay { .. } => (MODE, LOCK_DELAYS),
-            Submit::Access(change) if change.is_valid() => (MODE, access::LEVEL),
+            Submit::Access(change) if change.is_valid() => (MODE, change.level()),
             Submit::Access(_) | Submit::By(..) => return Err(Refusal::Malformed.into()),
             Submit::Register { .. } | Submit::KeepAlive(_) | Submit::Unregister { .. } => {
                 return Ok(MODE);
