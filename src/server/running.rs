@@ -146,8 +146,18 @@ impl<M: StateMachine> Server<M> {
     /// # Errors
     /// Returns an error if the server ends, or the cluster's feature level is too low.
     pub fn enable_tokens(&self) -> impl Future<Output = Result<Option<String>, Error>> + use<M> {
-        let port = self.parts.port.clone();
-        async move { Ok(port.enable_tokens().await?) }
+        self.enable_tokens_with(None)
+    }
+
+    /// Works like [`enable_tokens`](Self::enable_tokens). If tokens were never on, the first one
+    /// gets the given secret, which is not returned.
+    #[doc(hidden)]
+    pub fn enable_tokens_with(
+        &self,
+        secret: Option<&str>,
+    ) -> impl Future<Output = Result<Option<String>, Error>> + use<M> {
+        let (port, hash) = (self.parts.port.clone(), secret.map(crate::secret::hash));
+        async move { Ok(port.enable_tokens(hash).await?) }
     }
 
     /// Runs a query with the given consistency. Even a sequential query sees everything that this

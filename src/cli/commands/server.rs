@@ -293,6 +293,7 @@ impl Server {
     /// Checks the addresses and the certificates. Returns the peer address that other servers are
     /// given, and the certificates.
     pub(in crate::cli) fn check(&self) -> Result<(String, Option<Tls>), Failure> {
+        self.tuning.tokens.check()?;
         let tls = self.ports.protect(
             &self.http,
             &self.peer,

@@ -1,18 +1,32 @@
 //! The flags about tokens, of servers and of clients.
 
+use crate::cli::Failure;
 use crate::cli::output::out;
 use clap::Args;
 use copycat::server::{Builder, Server};
 use copycat::store::Store;
+use copycat_protocol::access::{SECRET_DIGITS, SECRET_PREFIX, without_secrets};
+use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+
+/// The maximum size of a file with a token in bytes.
+const FILE_BYTES: u64 = 4096;
 
 /// The options of a server for tokens and the audit log.
 #[derive(Args)]
 pub(in crate::cli) struct Tokens {
     /// Refuse clients without a token; if there is none yet, one server prints the first
     #[arg(long, env = "COPYCAT_AUTH")]
-    pub(in crate::cli) auth: bool,
+    auth: bool,
+    /// File with the first admin token, as `echo ct_$(openssl rand -hex 24)` prints it. It implies
+    /// --auth, and the token counts only if the cluster never had one
+    #[arg(long, value_name = "FILE")]
+    admin_token_file: Option<PathBuf>,
+    /// The secret in that file, once it is checked.
+    #[arg(skip)]
+    supplied: OnceLock<String>,
     /// File to which a line of JSON is appended for each mutation and refusal
     #[arg(long, env = "COPYCAT_AUDIT", value_name = "FILE")]
     audit: Option<PathBuf>,
@@ -23,19 +37,36 @@ pub(in crate::cli) struct Tokens {
 }
 
 impl Tokens {
+    fn are_required(&self) -> bool {
+        self.auth || self.admin_token_file.is_some()
+    }
+
+    /// Reads and checks the supplied admin token. It must be called before a server starts.
+    pub(in crate::cli) fn check(&self) -> Result<(), Failure> {
+        let unread = self.admin_token_file.as_ref().filter(|_| self.supplied.get().is_none());
+        let Some(path) = unread else { return Ok(()) };
+        let secret = read(path).and_then(strong).map_err(|why| {
+            // The token itself may stand in the place of its file.
+            let text = without_secrets(format!("--admin-token-file {}: {why}", path.display()));
+            Failure::with_code(text, 2)
+        })?;
+        self.supplied.get_or_init(|| secret);
+        Ok(())
+    }
+
     pub(in crate::cli) fn apply(&self, server: Builder<Store>) -> Builder<Store> {
         let most = usize::try_from(self.connections_per_token).unwrap_or(usize::MAX);
-        let server = server.await_tokens(self.auth).connections_per_token(most);
+        let server = server.await_tokens(self.are_required()).connections_per_token(most);
         self.audit.iter().fold(server, Builder::audit)
     }
 
-    /// With `--auth`, turns tokens on as soon as there is a leader, and prints the first one. It
-    /// goes to standard output, which is not the log.
+    /// With `--auth`, turns tokens on as soon as there is a leader, and prints the first one unless
+    /// it was supplied. It goes to standard output, which is not the log.
     pub(in crate::cli) fn enable(&self, server: &Server<Store>) {
-        if !self.auth {
+        if !self.are_required() {
             return;
         }
-        let enabling = server.enable_tokens();
+        let enabling = server.enable_tokens_with(self.supplied.get().map(String::as_str));
         // The token is never dropped, so this may wait long for a reader.
         std::thread::spawn(|| {
             let tell = |secret| {
@@ -62,6 +93,27 @@ pub(in crate::cli) fn secret(text: &str) -> Result<String, &'static str> {
     let secret = super::variables::bare(text);
     let is_word = secret.len() < 256 && secret.bytes().all(|b| b.is_ascii_graphic());
     if is_word { Ok(secret.into()) } else { Err("a token is one word that begins with ct_") }
+}
+
+/// Returns the secret in a file.
+pub(in crate::cli) fn read(path: &Path) -> Result<String, String> {
+    let text = copycat_text::read_to_string(path, FILE_BYTES).map_err(|e| e.to_string())?;
+    Some(secret(&text)?).filter(|it| !it.is_empty()).ok_or_else(|| "it is empty".into())
+}
+
+/// Checks that a secret looks like a generated one. Backups contain its unsalted hash, so it must
+/// withstand guessing offline.
+fn strong(secret: String) -> Result<String, String> {
+    let digits = secret.strip_prefix(SECRET_PREFIX).unwrap_or_default().as_bytes();
+    // Random digits have about 43 different pairs of neighbours, and a repeated word has few.
+    let is_varied = digits.windows(2).collect::<BTreeSet<_>>().len() >= SECRET_DIGITS / 2;
+    if digits.len() >= SECRET_DIGITS && digits.iter().all(u8::is_ascii_hexdigit) && is_varied {
+        return Ok(secret);
+    }
+    Err(format!(
+        "a token is ct_ and at least {SECRET_DIGITS} random hexadecimal digits: make one with \
+         `echo ct_$(openssl rand -hex 24)`"
+    ))
 }
 
 /// Returns a command line in which `--token` with a number is `--lock-token`. The flag takes both

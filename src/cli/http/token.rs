@@ -5,20 +5,13 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-/// The maximum size of the file in bytes.
-const LIMIT: u64 = 4096;
-
 /// The secrets by file. The command line is parsed several times, but a pipe can be read only once.
 static SECRETS: Mutex<BTreeMap<PathBuf, Result<String, String>>> = Mutex::new(BTreeMap::new());
 
 /// Returns the secret in a file.
 pub(in crate::cli) fn read(path: &Path) -> Result<String, String> {
-    let read = || {
-        let text = copycat_text::read_to_string(path, LIMIT).map_err(|e| e.to_string())?;
-        Some(tokens::secret(&text)?).filter(|it| !it.is_empty()).ok_or_else(|| "it is empty".into())
-    };
     let mut secrets = SECRETS.lock().unwrap_or_else(PoisonError::into_inner);
-    secrets.entry(path.into()).or_insert_with(read).clone()
+    secrets.entry(path.into()).or_insert_with(|| tokens::read(path)).clone()
 }
 
 /// Parses the flag, and checks that the file has a secret.

@@ -10,8 +10,8 @@ use crate::server::gate::{ASK_EVERY, Judge};
 use crate::server::requests::{Refusal, Reply, Request};
 use async_channel::{Receiver, Sender};
 use copycat_protocol::access::{
-    ANONYMOUS, Access, AccessChange, AccessError, ClusterRight, MEMBER, Right, SECRET_PREFIX,
-    Space, Token, TokenId,
+    ANONYMOUS, Access, AccessChange, AccessError, ClusterRight, Hash, MEMBER, Right, Rights,
+    SECRET_PREFIX, Space, Token, TokenId,
 };
 use copycat_protocol::codec::Decoder;
 use copycat_runtime as runtime;
@@ -70,6 +70,12 @@ impl Port {
         access.rights(self.token, time).and_then(|rights| rights.check(space, name, right)).is_ok()
     }
 
+    /// Returns whether a token is live and its rights pass a test, by this server's table.
+    pub(crate) fn grants(&self, token: &Token, test: impl FnOnce(Rights<'_>) -> bool) -> bool {
+        let (access, time) = self.gate.table();
+        access.rights(token.id, time).is_ok_and(test)
+    }
+
     /// Checks this port's token for a query of a state at or above `index`. Returns the lowest
     /// index whose state may answer it.
     pub(super) fn admit_query(&self, index: Index) -> Result<Index, Refusal> {
@@ -112,7 +118,8 @@ impl Port {
         Ok(())
     }
 
-    async fn refresh_if_led(&self) -> Result<(), Refusal> {
+    /// Does the same with bounded patience, and shares the read with other callers.
+    pub(crate) async fn refresh_if_led(&self) -> Result<(), Refusal> {
         if !self.views.has_leader() {
             return Err(Refusal::NoLeader);
         }
@@ -209,6 +216,10 @@ impl Port {
                 }
             }
         }
+        // Tokens are about to be turned on, and this may be the first one. The caller should retry.
+        if is_ours && verdict == Err(AccessError::NoToken) {
+            return (None, Err(Refusal::NoLeader));
+        }
         (token, verdict.map_err(Refusal::Access))
     }
 
@@ -239,20 +250,34 @@ impl Port {
     }
 
     /// Turns tokens on, however long it takes to find a leader. Returns the secret of the first
-    /// token, or `None` if that is somebody else's.
-    pub(crate) async fn enable_tokens(&self) -> Result<Option<String>, Refusal> {
+    /// token, or `None` if that is somebody else's or `supplied`.
+    ///
+    /// The supplied hash counts only if tokens were never on, since its token may have been revoked.
+    pub(crate) async fn enable_tokens(
+        &self,
+        supplied: Option<Hash>,
+    ) -> Result<Option<String>, Refusal> {
         let (secret, hash) = secret::generate().map_err(|_| Refusal::Internal)?;
         loop {
             let mut step = self.refresh(PATIENCE).await;
             let (access, _) = self.gate.table();
+            let first = supplied.filter(|_| access.index() == 0);
             if step.is_ok() && access.is_enabled() {
+                if supplied.is_some_and(|hash| access.find(&hash).is_none()) {
+                    tracing::info!(
+                        "server {}: the supplied admin token is ignored: it was revoked, or the \
+                         cluster began with another",
+                        self.id()
+                    );
+                }
                 return Ok(access.find(&hash).map(|_| secret));
             }
             if step.is_ok() {
-                step = self.change_access(AccessChange::Enable(hash), PATIENCE).await.map(drop);
+                let change = AccessChange::Enable(first.unwrap_or(hash));
+                step = self.change_access(change, PATIENCE).await.map(drop);
             }
             match step {
-                Ok(()) => return Ok(Some(secret)),
+                Ok(()) => return Ok(first.is_none().then_some(secret)),
                 Err(end @ (Refusal::ShuttingDown | Refusal::Configuration(_))) => return Err(end),
                 Err(_) => runtime::sleep(Duration::from_millis(100)).await,
             }

@@ -152,6 +152,7 @@ impl Dev {
         let kept = Kept::read(&self.data)?;
         let (kept, old) = if self.reset { (Kept::default(), Some(kept)) } else { (kept, None) };
         let places = self.places(&kept)?;
+        self.tuning.tokens.check()?;
         let tls = self.protect()?;
         // All ports are checked before a directory is created, so that a port in use leaves nothing
         // half-made.
