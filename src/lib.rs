@@ -59,7 +59,8 @@ mod clock;
 mod compat;
 mod platform;
 pub mod prelude;
-mod secret;
+#[doc(hidden)]
+pub mod secret;
 pub mod server;
 #[cfg(test)]
 mod tests;

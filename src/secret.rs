@@ -20,7 +20,7 @@ pub(crate) fn hash(secret: &str) -> Hash {
 }
 
 /// Returns a new secret and its hash.
-pub(crate) fn generate() -> Result<(String, Hash), getrandom::Error> {
+pub fn generate() -> Result<(String, Hash), getrandom::Error> {
     let (mut bytes, mut secret) = ([0; SECRET_DIGITS / 2], SECRET_PREFIX.to_string());
     getrandom::fill(&mut bytes)?;
     for byte in bytes {

@@ -43,6 +43,8 @@ struct Cli {
 enum Command {
     /// Runs a whole cluster in one process, for trying things out
     Dev(commands::dev::Dev),
+    /// Writes the certificates, configuration files and admin token of a secure cluster
+    Init(commands::init::Init),
     /// Runs one server
     Server(commands::server::Server),
     /// Prints a key's value
@@ -127,6 +129,7 @@ impl Command {
             Self::Lock(_) | Self::Elect(_) | Self::Semaphore(_) => Some("waiting for the lock"),
             Self::Check(_) | Self::Doctor(_) => Some("checking"),
             Self::Snapshot(_) | Self::Recover(_) | Self::Log(_) | Self::Cert(_) => Some("working"),
+            Self::Init(_) => Some("writing"),
             _ => Some("waiting for the cluster"),
         }
     }
@@ -302,6 +305,7 @@ fn carry_out(command: Command) -> ExitCode {
     let result = match command {
         Command::Dev(c) => logging::end(c.run()),
         Command::Server(c) => logging::end(service::finish(c.run())),
+        Command::Init(c) => c.run(),
         Command::Get(c) => c.run(),
         Command::Put(c) => c.run(),
         Command::Delete(c) => c.run(),

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 /// The default lifetime of a certificate in days. Some systems refuse more than 825.
-const DAYS: u64 = 730;
+pub(super) const DAYS: u64 = 730;
 
 #[derive(Args)]
 #[command(
@@ -86,7 +86,7 @@ struct Hosts {
     host: Vec<String>,
 }
 
-fn host(text: &str) -> Result<String, String> {
+pub(super) fn host(text: &str) -> Result<String, String> {
     let text = text.trim().trim_matches(['[', ']']);
     let text = text.strip_suffix('.').unwrap_or(text);
     let domain = text.strip_prefix("*.");
@@ -107,7 +107,7 @@ fn name(text: &str) -> Result<String, String> {
     Err("give up to 64 letters, digits and ._-@, with no dot at the start".into())
 }
 
-fn after(days: u64) -> SystemTime {
+pub(super) fn after(days: u64) -> SystemTime {
     SystemTime::now() + Duration::from_secs(days * 24 * 3600)
 }
 

@@ -13,6 +13,7 @@ pub(super) mod export;
 pub(super) mod guarded;
 pub(super) mod history;
 pub(super) mod import;
+pub(super) mod init;
 pub(super) mod keys;
 pub(super) mod list;
 pub(super) mod lock;

@@ -1,6 +1,6 @@
 //! The TOML file with the options of a server.
 
-use super::values::{expanded, refusal};
+use super::values::{expanded, located, refusal};
 use super::{SERVERS, options};
 use crate::cli::Failure;
 use clap::error::{ContextKind, ContextValue};
@@ -47,7 +47,11 @@ impl File {
         let place = path.display();
         let wrong = |why: &dyn std::fmt::Display| Failure::with_code(format!("{place}: {why}"), 2);
         let text = copycat_text::read_to_string(&path, MOST).map_err(|e| wrong(&e))?;
-        let entries = parse(&text).map_err(|(line, why)| wrong(&format!("line {line}: {why}")))?;
+        let mut entries =
+            parse(&text).map_err(|(line, why)| wrong(&format!("line {line}: {why}")))?;
+        for entry in &mut entries {
+            entry.value = located(&entry.value, &path).map_err(|why| wrong(&why))?;
+        }
         Ok(Self { path, entries })
     }
 

@@ -99,6 +99,14 @@ pub(super) fn value(key: &str) -> Result<Option<String>, Failure> {
     Ok(entry.map(|entry| values::expanded(entry.value.into()).display().to_string()))
 }
 
+/// Checks a value as the server's option with this key does.
+pub(super) fn checked(key: &str, value: &str) -> Result<String, String> {
+    let command = command();
+    let mut all = command.find_subcommand("server").into_iter().flat_map(options);
+    let arg = all.find(|arg| arg.get_long() == Some(key)).ok_or("servers have no such option")?;
+    values::refusal(arg, value.as_ref()).map_or_else(|| Ok(value.into()), Err)
+}
+
 /// Returns the options that can stand in a file.
 fn options(server: &Command) -> impl Iterator<Item = &Arg> {
     server.get_arguments().filter(|arg| {

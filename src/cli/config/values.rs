@@ -6,7 +6,7 @@ use clap::{Arg, Command};
 use std::error::Error;
 use std::ffi::OsStr;
 use std::ops::{Bound, RangeBounds};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Parses a duration as the HTTP API does.
@@ -46,9 +46,26 @@ pub(super) fn is_path(arg: &Arg) -> bool {
 
 /// Expands a leading `~`, which no shell does in `--data=~/d` or in a file. A path that exists as
 /// it is written stays, because it may hold a server's data.
-pub(super) fn expanded(path: PathBuf) -> PathBuf {
+pub(in crate::cli) fn expanded(path: PathBuf) -> PathBuf {
     let rest = path.strip_prefix("~").ok().filter(|_| path.symlink_metadata().is_err());
     rest.and_then(|rest| Some(std::env::home_dir()?.join(rest))).unwrap_or(path)
+}
+
+/// At the start of a value in a file, this stands for the file's directory.
+pub(in crate::cli) const CONFIG_DIR: &str = "${CONFIG_DIR}";
+
+/// Expands [`CONFIG_DIR`] in a value of this file. It follows links to the file, but keeps links to
+/// directories, whose targets Kubernetes replaces when a secret changes.
+pub(super) fn located(value: &str, file: &Path) -> Result<String, String> {
+    const MOST_LINKS: usize = 40;
+    let Some(rest) = value.strip_prefix(CONFIG_DIR) else { return Ok(value.into()) };
+    let mut file = std::path::absolute(file).map_err(|e| e.to_string())?;
+    for _ in 0..MOST_LINKS {
+        let Ok(target) = file.read_link() else { break };
+        file.set_file_name(target);
+    }
+    let directory = file.parent().and_then(Path::to_str);
+    Ok(format!("{}{rest}", directory.ok_or("the name of its directory is not UTF-8")?))
 }
 
 /// Makes every path of a command and of its subcommands [`expanded`].
