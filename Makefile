@@ -31,7 +31,7 @@ DIST = "$${CARGO_TARGET_DIR:-target}/dist/copycat"
 PROGRAM = "$${CARGO_TARGET_DIR:-target}/quick/copycat"
 
 .PHONY: help run test verify build unit simulate seeds cluster browser screenshots cost fuzz clients upgrade campaign long-seeds long-explorer long-cluster long-fuzz long-browser stranger proxies idle site compare curve restart coordinate strain bench tuned dist fix tools
-.PHONY: check prepare style lint audit compat long-soak dist-cluster overheads history mutants etcd-programs client-rates macos
+.PHONY: check prepare style lint audit compat long-soak dist-cluster overheads history backup mutants etcd-programs client-rates macos
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 15
@@ -233,6 +233,10 @@ overheads: ## the cost of TLS, tokens, waiting and stalled clients, as ratios (O
 history: ## memory and disk over ten million overwrites, past reads and long listings
 	@$(CARGO) build --profile dist
 	PYTHONDONTWRITEBYTECODE=1 benches/history.py $(DIST)
+
+backup: ## puts and memory during automatic backups (BACKUP="--keys 20000 --every 4s" for a look)
+	@$(CARGO) build --profile dist
+	PYTHONDONTWRITEBYTECODE=1 benches/backup.py $(DIST) $(BACKUP)
 
 client-rates: ## the packages against their bare HTTP libraries, and with a frozen endpoint, as ratios
 	@$(CARGO) build --profile dist

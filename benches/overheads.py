@@ -12,7 +12,7 @@ import subprocess
 import tempfile
 import time
 import uuid
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass, field
@@ -33,6 +33,7 @@ class Leader:
     tls: ssl.SSLContext | None
     flags: list[str]
     headers: dict[str, str] = field(default_factory=dict)
+    pids: list[int] = field(default_factory=list)
 
     def call(self, request: str, body: object = None, key: str = "") -> Any:
         """Sends a request on a new connection, and returns the JSON of its answer."""
@@ -73,7 +74,7 @@ class Leader:
 
 
 @contextmanager
-def cluster(program: str, is_secured: bool = False) -> Iterator[Leader]:
+def cluster(program: str, is_secured: bool = False, more: Sequence[str] = ()) -> Iterator[Leader]:
     """Runs three servers, with TLS and tokens if they are secured."""
     with ExitStack() as stack:
         ports = [
@@ -81,7 +82,7 @@ def cluster(program: str, is_secured: bool = False) -> Iterator[Leader]:
         ]
     with tempfile.TemporaryDirectory() as data, ExitStack() as stack:
         members = ",".join(f"{n + 1}={HOST}:{ports[3 + n]}" for n in range(3))
-        shared = ["--bootstrap", members, "--connections-per-address", "16000"]
+        shared = ["--bootstrap", members, "--connections-per-address", "16000", *more]
         tls, flags, servers = None, [], []
         if is_secured:
             subprocess.check_output([program, "cert", "init", f"{data}/tls", "--host", HOST])
@@ -104,6 +105,7 @@ def cluster(program: str, is_secured: bool = False) -> Iterator[Leader]:
         else:
             raise OSError(f"the cluster did not start:\n{Path(log.name).read_text()}")
         leader = servers[servers[0].call("GET /v1/cluster")["leader"] - 1]
+        leader.pids = [server.pid for server in servers]
         if is_secured:
             admin = leader.call("POST /v1/auth", {"enabled": True})
             leader.headers = {"Authorization": f"Bearer {admin['token']}"}
