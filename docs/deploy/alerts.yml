@@ -125,6 +125,14 @@ groups:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its descriptors"
           runbook_url: "docs/operations.md#copycatdescriptorsscarce"
 
+      - alert: CopycatBackupsFail
+        expr: max by (job) (copycat_backup_overdue + copycat_backup_failures) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Automatic backups fail, or there is no recent good one"
+          runbook_url: "docs/operations.md#copycatbackupsfail"
+
       - alert: CopycatCertificateEnds
         expr: copycat_tls_not_after_seconds - time() < 14 * 24 * 3600
         labels: { severity: warning }
