@@ -1,11 +1,13 @@
 //! The port: the interface between this crate and the backend that stores the data.
 
+mod backups;
 mod cluster;
 mod locks;
 mod monitoring;
 mod sessions;
 mod snapshots;
 
+pub use backups::{BackupFailure, BackupStatus, GoodBackup};
 pub use cluster::{ClusterEvent, EntryView, Feed};
 pub use copycat_protocol::changes::{ChangeKind, Changes, Follow, KeyChange};
 pub use copycat_protocol::keys::{
@@ -217,6 +219,15 @@ pub trait Auth: Send + Sync {
         need: ClusterRight,
     ) -> (Option<Arc<Token>>, Result<(), Refusal>);
 
+    /// Works like [`admit`](Self::admit) for a request that takes or downloads a backup. By
+    /// default, only administrators may.
+    async fn admit_to_backup(
+        &self,
+        secret: Option<&str>,
+    ) -> (Option<Arc<Token>>, Result<(), Refusal>) {
+        self.admit(secret, ClusterRight::Admin).await
+    }
+
     /// Returns a backend whose requests are those of a token. It counts as a connection of that
     /// token until it is dropped.
     ///
@@ -383,6 +394,13 @@ pub trait Backend: Send + Sync + 'static {
         Inspection::default()
     }
 
+    /// Returns the last lag of log time that this server measured as the leader: the term, the log
+    /// time after which it applies, and the lag in milliseconds.
+    #[doc(hidden)]
+    fn time_lag(&self) -> Option<(u64, u64, i64)> {
+        None
+    }
+
     /// Sets the JSON that this server's reports have as their `sample`.
     fn publish(&self, _sample: String) {}
 
@@ -400,6 +418,12 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Returns the feature level in use, below which the cluster cannot go back, if it is known.
     fn used_level(&self) -> Option<u64> {
+        None
+    }
+
+    /// Returns the status of automatic backups, if any member has a target.
+    #[doc(hidden)]
+    fn backups(&self) -> Option<BackupStatus> {
         None
     }
 

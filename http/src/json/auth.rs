@@ -1,5 +1,6 @@
 //! Shapes of roles and tokens.
 
+use super::history::TimeLag;
 use super::object::Object;
 use super::text::{self, Encoding};
 use crate::extract::duration::parse_duration;
@@ -58,6 +59,7 @@ enum Right {
 }
 
 /// A right to the cluster. `admin` is for members, settings, the log, snapshots, roles and tokens.
+/// `backup` lets a role take and download backups, and does not include `read`.
 #[derive(Clone, Copy, Default, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 enum ClusterRight {
@@ -65,26 +67,22 @@ enum ClusterRight {
     None,
     Read,
     Admin,
+    Backup,
 }
 
-/// Implements the conversions between a shape and the type of the same name and variants.
+/// Implements the conversion to a type that has the same variants.
 macro_rules! alike {
-    ($name:ident: $($variant:ident),*) => {
-        impl From<$name> for access::$name {
-            fn from(right: $name) -> Self {
-                match right { $($name::$variant => Self::$variant),* }
-            }
-        }
-
-        impl From<access::$name> for $name {
-            fn from(right: access::$name) -> Self {
-                match right { $(access::$name::$variant => Self::$variant),* }
+    ($from:ty => $to:ty: $($variant:ident),*) => {
+        impl From<$from> for $to {
+            fn from(right: $from) -> Self {
+                match right { $(<$from>::$variant => Self::$variant),* }
             }
         }
     };
 }
-alike!(Right: None, Read, Write);
-alike!(ClusterRight: None, Read, Admin);
+alike!(Right => access::Right: None, Read, Write);
+alike!(access::Right => Right: None, Read, Write);
+alike!(access::ClusterRight => ClusterRight: None, Read, Admin);
 
 /// The rights below a prefix. Within a role, the longest prefix that names a right decides.
 #[derive(Serialize, Deserialize, ToSchema)]
@@ -142,7 +140,13 @@ impl NewRole {
             }
             rules.push(access::Rule { prefix, keys, locks });
         }
-        Ok(access::Role { rules, sessions: self.sessions, cluster: self.cluster.into() })
+        let role = |cluster| access::Role { rules, sessions: self.sessions, cluster };
+        Ok(match self.cluster {
+            ClusterRight::None => role(access::ClusterRight::None),
+            ClusterRight::Read => role(access::ClusterRight::Read),
+            ClusterRight::Admin => role(access::ClusterRight::Admin),
+            ClusterRight::Backup => role(access::ClusterRight::None).with_backup(),
+        })
     }
 }
 
@@ -157,13 +161,13 @@ pub(crate) struct Role {
 
 impl From<(&str, &access::Role)> for Role {
     fn from((name, role): (&str, &access::Role)) -> Self {
-        let rules = role.rules.iter().map(|rule| {
+        let rules = role.prefix_rules().iter().map(|rule| {
             let (prefix, prefix_encoding) = text::owned(&rule.prefix);
             let (keys, locks) = (rule.keys.map(Into::into), rule.locks.map(Into::into));
             Rule { prefix, prefix_encoding, keys, locks }
         });
-        let (sessions, cluster) = (role.sessions, role.cluster.into());
-        Self { name: name.into(), rules: rules.collect(), sessions, cluster }
+        let cluster = if role.has_backup() { ClusterRight::Backup } else { role.cluster.into() };
+        Self { name: name.into(), rules: rules.collect(), sessions: role.sessions, cluster }
     }
 }
 
@@ -267,8 +271,13 @@ pub(crate) struct Principal {
     expires_in_ms: Option<u64>,
     sessions: bool,
     cluster: ClusterRight,
+    /// True if it may take backups. `cluster` is never `backup` here.
+    backup: bool,
     /// The rights of each of its roles.
     rights: Vec<Role>,
+    /// The last matching item turns a log time into a date.
+    #[schema(required = false)]
+    time_lags: Vec<TimeLag>,
 }
 
 impl Principal {
@@ -276,6 +285,7 @@ impl Principal {
         access: &Access,
         token: Option<&access::Token>,
         time: u64,
+        time_lags: Vec<TimeLag>,
     ) -> Result<Self, AccessError> {
         let id = token.map(|token| token.id);
         let all = access.rights(id.unwrap_or(ANONYMOUS), time)?;
@@ -286,10 +296,12 @@ impl Principal {
             id,
             name: token.map(|token| token.name.to_string()),
             rights: rights.collect(),
+            time_lags,
             roles,
             expires_in_ms: token.and_then(|token| token.end).map(|end| end.saturating_sub(time)),
             sessions: all.sessions(),
             cluster: all.cluster().into(),
+            backup: all.backup(),
         })
     }
 }

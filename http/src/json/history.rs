@@ -39,6 +39,14 @@ pub(crate) struct MemberLag {
     pub(crate) lag_ms: u64,
 }
 
+/// From `term` on, a log time after `after_ms` is `lag_ms` behind the wall clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize, ToSchema)]
+pub(crate) struct TimeLag {
+    pub(crate) term: u64,
+    pub(crate) after_ms: u64,
+    pub(crate) lag_ms: i64,
+}
+
 /// The figures of a server for one second, or for ten in a roll-up. A roll-up has the sums of the
 /// counts, the highest latencies, and the last of the other figures.
 #[derive(Clone, Debug, Default, Deserialize, Serialize, ToSchema)]
@@ -92,6 +100,7 @@ pub(crate) struct Frame {
     /// The HTTP requests of all members that answered: summed counts, and the highest latencies.
     pub(crate) operations: Vec<OperationRate>,
     /// New events of all members, as in `/v1/cluster/events`, each with the member as `seen_by`.
+    /// Further types are `start`, `quorum_lost` and `quorum_restored`.
     #[schema(value_type = Vec<Object>)]
     pub(crate) events: Vec<Value>,
 }

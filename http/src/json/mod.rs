@@ -39,7 +39,9 @@ pub(crate) use command::{CommandRequest, Query, QueryRequest, Transaction, Watch
 pub(crate) use dashboard::{Dashboard, DashboardDelta, DashboardState};
 pub use encode::show_extended;
 pub(crate) use events::{Batch, Events, FeedEvent, FeedPage};
-pub(crate) use history::{Frame, FramePage, HistoryPage, HistoryPoint, MemberLag, OperationRate};
+pub(crate) use history::{
+    Frame, FramePage, HistoryPage, HistoryPoint, MemberLag, OperationRate, TimeLag,
+};
 pub(crate) use keys::{
     Added, Count, Deleted, DeletedMany, Key, ListItem, Page, Touched, Written, keys, previous,
 };

@@ -5,6 +5,8 @@
 //! past of the others, also of one that is gone. `docs/dashboard.md` describes a frame's state.
 
 mod file;
+mod lags;
+mod quorum;
 mod tape;
 
 pub(crate) use tape::Tape;
@@ -12,11 +14,12 @@ pub(crate) use tape::Tape;
 use crate::backend::{Backend, Distribution, Inspection, Report};
 use crate::config::HttpConfig;
 use crate::history::History;
-use crate::json::{FeedEvent, Frame, HistoryPoint, MemberLag, OperationRate, SlowRequest};
+use crate::json::{FeedEvent, Frame, HistoryPoint, MemberLag, OperationRate, SlowRequest, TimeLag};
 use crate::patch::{apply, patch};
 use crate::slow::Slow;
 use crate::timing::micros;
 use copycat_runtime as runtime;
+use quorum::Quorum;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
@@ -46,6 +49,8 @@ struct Sample {
     gauges: Value,
     seconds: Vec<Second>,
     events: Vec<Value>,
+    quorum: Vec<Value>,
+    time_lags: Vec<TimeLag>,
 }
 
 #[derive(Deserialize, Serialize)]
@@ -73,6 +78,7 @@ pub(crate) struct Recorder {
     tape: Arc<Tape>,
     sample: Sample,
     flushes: Distribution,
+    quorum: Quorum,
     /// The state of the last frame.
     state: Value,
     /// The time of the last recorded second of each member, and the id of its last recorded event.
@@ -88,9 +94,20 @@ impl Recorder {
         slow: Arc<Slow>,
         tape: Arc<Tape>,
     ) -> Self {
-        let (sample, flushes, state, seconds, events) = Default::default();
-        let mut recorder =
-            Self { backend, config, history, slow, tape, sample, flushes, state, seconds, events };
+        let (sample, flushes, quorum, state, seconds, events) = Default::default();
+        let mut recorder = Self {
+            backend,
+            config,
+            history,
+            slow,
+            tape,
+            sample,
+            flushes,
+            quorum,
+            state,
+            seconds,
+            events,
+        };
         recorder.load();
         recorder
     }
@@ -104,10 +121,13 @@ impl Recorder {
                 break;
             }
             let seen = |e: &Value| e["seen_by"].as_u64().zip(e["id"].as_u64());
-            self.events.extend(frame.events.iter().filter_map(seen));
+            self.events
+                .extend(frame.events.iter().filter(|e| !quorum::is_event(e)).filter_map(seen));
+            self.quorum.load(frame);
             apply(&mut self.state, &frame.patch);
             self.tape.add(&record);
         }
+        self.sample.time_lags = Vec::deserialize(&self.state["time_lags"]).unwrap_or_default();
     }
 
     /// Records until it is dropped.
@@ -131,6 +151,8 @@ impl Recorder {
             let mut frame = Frame { time_ms, span_ms, previous_ms, ..Frame::default() };
             let (point, is_full) = self.point(&frame, operations);
             let state = self.gather(&mut frame, inspection).await;
+            self.quorum.observe(&state, &mut frame);
+            self.tape.set_time_lags(&self.sample.time_lags);
             frame.patch = patch(&self.state, &state).unwrap_or_else(|| json!({}));
             self.state = state;
             let line = self.tape.add(&Record { point, frame });
@@ -196,6 +218,9 @@ impl Recorder {
             let start = json!({ "id": id, "time_ms": started, "type": "start", "member": member });
             self.sample.events.insert(0, start);
         }
+        self.sample.quorum.clone_from(&self.quorum.events);
+        let row = |(term, after_ms, lag_ms)| TimeLag { term, after_ms, lag_ms };
+        lags::merge(&mut self.sample.time_lags, self.backend.time_lag().map(row));
         if let Ok(sample) = serde_json::to_string(&self.sample) {
             self.backend.publish(sample);
         }
@@ -220,6 +245,7 @@ impl Recorder {
                     if sample.gauges.is_object() {
                         apply(&mut server, &sample.gauges.take());
                     }
+                    self.take_time_lags(&server, &sample, frame.time_ms);
                     self.take_news(id, sample, frame);
                     // These follow from the frame's time, and would be in every patch.
                     apply(&mut server, &json!({ "uptime_ms": null, "time_ms": null }));
@@ -241,6 +267,7 @@ impl Recorder {
                 "election_timeout_ms",
                 (micros(self.backend.settings().election_timeout) / 1000).into(),
             ),
+            ("time_lags", json!(self.sample.time_lags)),
             ("cluster", cluster),
             ("servers", servers.into()),
             ("segments", segments.unwrap_or_else(|| self.state["segments"].clone())),
@@ -249,8 +276,22 @@ impl Recorder {
         parts.into_iter().collect()
     }
 
+    /// Merges a member's table. A leader of an older release has none, but reports its lag.
+    fn take_time_lags(&mut self, server: &Value, sample: &Sample, now: u64) {
+        let is_older = sample.time_lags.is_empty() && !sample.seconds.is_empty();
+        let reported = server["term"].as_u64().zip(server["time_lag_ms"].as_i64());
+        let row = |(term, lag_ms): (u64, i64)| TimeLag {
+            term,
+            after_ms: now.saturating_add_signed(lag_ms.saturating_neg()),
+            lag_ms,
+        };
+        let reported = reported.filter(|_| is_older && server["role"] == "leader").map(row);
+        lags::merge(&mut self.sample.time_lags, sample.time_lags.iter().copied().chain(reported));
+    }
+
     /// Adds the requests and events of a member's sample that no earlier frame has.
     fn take_news(&mut self, id: u64, sample: Sample, frame: &mut Frame) {
+        self.quorum.adopt(sample.quorum, frame);
         let Some(last) = sample.seconds.last() else { return };
         // Older seconds of a member that is new to this server belong to no frame.
         let seen = self.seconds.insert(id, last.time_ms).unwrap_or(last.time_ms.saturating_sub(1));

@@ -3,7 +3,7 @@
 //! Invariant: times rise strictly. The first frame has a whole state, and each other one a patch
 //! for the state before. Records are kept as text, which takes a tenth of the memory of values.
 
-use crate::json::{self, Frame, FramePage, HistoryPoint};
+use crate::json::{self, Frame, FramePage, HistoryPoint, TimeLag};
 use crate::patch::{apply, patch};
 use async_channel::{Receiver, Sender};
 use serde::{Deserialize, Serialize};
@@ -52,6 +52,8 @@ struct Kept {
     fine: VecDeque<Line>,
     /// The state after the last roll-up.
     edge: Value,
+    /// The `time_lags` of the last state.
+    time_lags: Vec<TimeLag>,
     /// A channel that is closed with the next record.
     bell: Option<(Sender<()>, Receiver<()>)>,
 }
@@ -131,6 +133,14 @@ impl Tape {
                 return line;
             }
         }
+    }
+
+    pub(super) fn set_time_lags(&self, table: &[TimeLag]) {
+        table.clone_into(&mut self.lock().time_lags);
+    }
+
+    pub(crate) fn time_lags(&self) -> Vec<TimeLag> {
+        self.lock().time_lags.clone()
     }
 
     pub(super) fn lines(&self) -> Vec<Line> {

@@ -68,7 +68,7 @@ pub(super) async fn switch(Acting(app): Acting, request: Request) -> Answered {
 
 pub(super) async fn own(Acting(app): Acting, uri: Uri) -> Answered {
     let (access, time) = table(&app, &uri)?;
-    found(&app, shapes::Principal::new(&access, app.token.as_deref(), time))
+    found(&app, shapes::Principal::new(&access, app.token.as_deref(), time, app.tape.time_lags()))
 }
 
 pub(super) async fn roles(Acting(app): Acting, uri: Uri) -> Answered {

@@ -78,9 +78,10 @@ impl ServerBackend {
     pub(super) fn new<M: StateMachine>(port: Arc<Port>) -> Self {
         let started = clock::monotonic();
         let sample = Arc::new(Mutex::new("null".to_string()));
-        let latest = sample.clone();
+        let (latest, backups) = (sample.clone(), port.monitor().backups.clone());
         port.report_by(move |view| {
-            monitoring::told(view, started, &latest.lock().unwrap_or_else(PoisonError::into_inner))
+            let sample = latest.lock().unwrap_or_else(PoisonError::into_inner);
+            monitoring::told(view, started, backups.status(), &sample)
         });
         Self {
             operations: Box::new(Typed::<M>::new(port.clone())),
@@ -247,6 +248,10 @@ impl Backend for ServerBackend {
         self.inspection().await
     }
 
+    fn time_lag(&self) -> Option<(u64, u64, i64)> {
+        self.port.view().time_lag.map(|lag| (lag.term, lag.after, lag.ms))
+    }
+
     fn publish(&self, sample: String) {
         *self.sample.lock().unwrap_or_else(PoisonError::into_inner) = sample;
     }
@@ -342,6 +347,10 @@ impl Backend for ServerBackend {
         Some(self.port.view().configuration.feature_level.used.into())
     }
 
+    fn backups(&self) -> Option<copycat_http::BackupStatus> {
+        self.port.monitor().backups.status()
+    }
+
     fn etcd_url(&self) -> Option<String> {
         self.port.monitor().etcd.url(self.port.id())
     }
@@ -356,6 +365,6 @@ impl Backend for ServerBackend {
     }
 
     fn checks(&self) -> Checks {
-        views::checks(&self.port.view())
+        views::checks(&self.port.view(), self.port.monitor())
     }
 }

@@ -3,6 +3,8 @@
 //! The tasks and threads of the server raise counters here, which costs an atomic addition each.
 //! Only a reader adds anything up. Without the HTTP API there is no reader.
 
+mod backups;
+mod clock;
 mod copies;
 mod etcd;
 pub(super) mod feed;
@@ -40,6 +42,8 @@ pub(crate) struct Monitor {
     pub(crate) flushed_entries: AtomicU64,
     /// The numbers of finished minor and major compactions.
     pub(crate) compactions: [AtomicU64; 2],
+    /// True if this server is one of several pods.
+    pub(crate) has_siblings: AtomicBool,
     /// True while a compaction runs.
     pub(crate) is_compacting: AtomicBool,
     /// The time that the latest snapshot took, in microseconds; 0 before the first.
@@ -49,6 +53,7 @@ pub(crate) struct Monitor {
     /// The numbers of open connections from peers and from native clients.
     pub(crate) peers: Arc<AtomicU64>,
     pub(crate) clients: Arc<AtomicU64>,
+    pub(crate) backups: Arc<backups::Backups>,
     pub(crate) budgets: Budgets,
     pub(crate) copies: copies::Copies,
     pub(crate) etcd: etcd::EtcdPorts,

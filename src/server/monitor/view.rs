@@ -1,8 +1,9 @@
 //! Views of the engine's state, for readers that must not wait for the driver.
 
+use super::clock::TimeLag;
 use super::lag::Lags;
 use crate::engine::machine::restored;
-use crate::engine::{Configuration, Engine, Index, ServerId, Settings, Status};
+use crate::engine::{Configuration, Engine, Index, Role, ServerId, Settings, Status};
 use crate::server::peer::Unreached;
 use async_channel::{Receiver, Sender};
 use copycat_storage::{Disk, SnapshotInfo};
@@ -52,6 +53,8 @@ pub(crate) struct View {
     pub(crate) global_index: Index,
     /// The members that cannot be dialed, and the reasons.
     pub(crate) unreached: Vec<String>,
+    /// The lag of log time when this server last led.
+    pub(crate) time_lag: Option<TimeLag>,
 }
 
 /// Figures of the applied state.
@@ -97,6 +100,7 @@ impl View {
             global_index: engine.global_index(),
             settings: *engine.settings(),
             unreached: Vec::new(),
+            time_lag: None,
             configuration,
         }
     }
@@ -167,7 +171,12 @@ impl Views {
         let turned = slot.1.status.role != status.role || slot.1.status.leader != status.leader;
         if turned || news || now >= slot.0 + INTERVAL {
             let before = slot.1.figures.take();
-            (slot.0, slot.1) = (now, View { status, ..whole() });
+            let mut time_lag = slot.1.time_lag;
+            if status.role == Role::Leader {
+                time_lag =
+                    TimeLag::measure(time_lag, status.term, status.clock, crate::clock::now());
+            }
+            (slot.0, slot.1) = (now, View { status, time_lag, ..whole() });
             slot.1.figures = slot.1.figures.take().or(before);
             let (_, view, lags, _) = &mut *slot;
             lags.sample(now, view.matched_of);
@@ -189,6 +198,11 @@ impl Views {
     pub(crate) fn read<T>(&self, read: impl FnOnce(&View, bool) -> T) -> T {
         let slot = self.lock();
         read(&slot.1, slot.3.signal.0.is_closed())
+    }
+
+    /// Returns whether the server was ready when the view was published.
+    pub(crate) fn was_ready(&self) -> bool {
+        self.lock().1.status.ready
     }
 
     /// Returns whether a leader is known.
