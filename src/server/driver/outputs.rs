@@ -45,11 +45,22 @@ impl Driver {
                 }
                 Output::Event(event) => {
                     self.note(now, &event);
-                    self.feeds.note(self.id, self.engine.status().term, &event);
+                    self.feed(&event);
                 }
             }
         }
         Ok(())
+    }
+
+    fn feed(&self, event: &EngineEvent) {
+        let term = self.engine.status().term;
+        if let EngineEvent::Member { index, .. } | EngineEvent::Settings { index, .. } = *event {
+            let is_current =
+                self.views.was_ready() && self.engine.storage().term(index) == Some(term);
+            self.feeds.note_change(self.id, term, event, is_current);
+        } else {
+            self.feeds.note(self.id, term, event);
+        }
     }
 
     fn note(&mut self, now: Now, event: &EngineEvent) {

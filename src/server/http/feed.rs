@@ -1,6 +1,6 @@
 //! Conversion of the server's event feed for the HTTP API.
 
-use crate::engine::{Event, MemberChange, Role};
+use crate::engine::{Event, MemberChange, MemberStatus, Role};
 use crate::server::monitor::feed::{News, Page, What};
 use crate::server::monitor::votes::Ballot;
 use copycat_http::{ClusterEvent, Feed};
@@ -14,7 +14,7 @@ pub(super) fn feed(page: Page) -> Feed {
 }
 
 fn shown(news: News) -> ClusterEvent {
-    let News { id, time_ms, what } = news;
+    let News { id, time_ms, what, .. } = news;
     let (server, at, event) = match what {
         What::Told(server, at, event) => (server, at, event),
         What::Vote(Ballot { kind, term, candidate: member, voter }) => {
@@ -44,7 +44,7 @@ fn shown(news: News) -> ClusterEvent {
             ("role", term, server, Some(name), Some(reason.to_string()))
         }
         Event::Leader { leader, term } => ("leader", term, leader, None, None),
-        Event::Member { member, change, reason, .. } => {
+        Event::Member { member, change, mut reason, .. } => {
             let kind = match change {
                 MemberChange::Joined(joined) => {
                     member_type = Some(joined.name());
@@ -57,6 +57,12 @@ fn shown(news: News) -> ClusterEvent {
                 }
                 MemberChange::Status(now) => {
                     status = Some(now.name());
+                    // A configuration has one reason, but may change the status of several members.
+                    let [back, gone] = ["answers again", "has missed its heartbeats"];
+                    if reason.ends_with(back) || reason.ends_with(gone) {
+                        let why = if now == MemberStatus::Available { back } else { gone };
+                        reason = format!("server {member} {why}");
+                    }
                     "status"
                 }
             };

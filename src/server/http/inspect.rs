@@ -104,10 +104,12 @@ impl ServerBackend {
 
     pub(super) async fn inspection(&self) -> Inspection {
         let segments = self.port.hear(BRIEF, |reply| Event::Segments { reply }).await.ok();
+        let mut recent = self.port.recent_events();
+        recent.events.retain(|news| !news.is_late);
         Inspection {
             segments: segments.map(|all| all.iter().map(views::segment).collect()),
             troubles: self.troubles().await,
-            events: match feed::feed(self.port.recent_events()) {
+            events: match feed::feed(recent) {
                 Feed::Events { events, .. } => events,
                 Feed::Trimmed { .. } => Vec::new(),
             },

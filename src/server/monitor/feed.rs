@@ -6,7 +6,7 @@
 
 use super::votes::Ballot;
 use crate::engine::machine::Topic;
-use crate::engine::{Event, ServerId, Term};
+use crate::engine::{Event, MemberChange, MemberStatus, ServerId, Term};
 use crate::server::clock;
 use crate::server::waiters::{Waiter, Waiters};
 use async_channel::{Receiver, Sender};
@@ -35,6 +35,8 @@ struct Heard {
 struct Recent {
     events: VecDeque<News>,
     last: u64,
+    /// True while the committed configuration has this server as unavailable.
+    is_absent: bool,
 }
 
 /// An event in the feed.
@@ -44,6 +46,8 @@ pub(crate) struct News {
     /// The time on this server's clock, in milliseconds since the Unix epoch.
     pub(crate) time_ms: u64,
     pub(crate) what: What,
+    /// True if this server learned of it while catching up, so that it happened before `time_ms`.
+    pub(crate) is_late: bool,
 }
 
 /// The content of an event.
@@ -71,7 +75,7 @@ const TOPIC: Topic = Topic::Session(0);
 impl Feeds {
     pub(in crate::server) fn new() -> Self {
         // An earlier run would have needed more than a thousand events per second to reach this id.
-        let recent = Recent { events: VecDeque::new(), last: clock::wall_ms() };
+        let recent = Recent { events: VecDeque::new(), last: clock::wall_ms(), is_absent: false };
         Self {
             shared: Arc::new(Mutex::new(recent)),
             waiters: Waiters::default(),
@@ -110,23 +114,50 @@ impl Feeds {
 
     /// Adds an event that the engine reported in its term `at`.
     pub(in crate::server) fn note(&self, server: ServerId, at: Term, event: &Event) {
+        self.tell(event);
+        self.add(What::Told(server, at, event.clone()), false);
+    }
+
+    /// Adds an event of a committed configuration. `is_current` is false while the server is
+    /// catching up. It can learn of its own absence only when that is over, so this is left out.
+    pub(in crate::server) fn note_change(
+        &self,
+        server: ServerId,
+        at: Term,
+        event: &Event,
+        is_current: bool,
+    ) {
+        self.tell(event);
+        if let Event::Member { member, change: MemberChange::Status(status), .. } = *event
+            && member == server
+        {
+            let is_absent = status == MemberStatus::Unavailable;
+            self.lock().is_absent = is_absent;
+            if is_absent {
+                return;
+            }
+        }
+        let is_late = !is_current || self.lock().is_absent;
+        self.add(What::Told(server, at, event.clone()), is_late);
+    }
+
+    fn tell(&self, event: &Event) {
         self.heard().by.retain(|listener| listener.try_send(event.clone()).is_ok());
-        self.add(What::Told(server, at, event.clone()));
     }
 
     /// Adds a vote. Repeated identical votes are reported once.
     pub(in crate::server) fn ballot(&self, ballot: Ballot) {
         let same = |news: &News| matches!(news.what, What::Vote(known) if known == ballot);
         if !self.lock().events.iter().rev().take(REPEATS).any(same) {
-            self.add(What::Vote(ballot));
+            self.add(What::Vote(ballot), false);
         }
     }
 
-    fn add(&self, what: What) {
+    fn add(&self, what: What, is_late: bool) {
         let time_ms = clock::wall_ms();
         let mut recent = self.lock();
         recent.last += 1;
-        let news = News { id: recent.last, time_ms, what };
+        let news = News { id: recent.last, time_ms, what, is_late };
         recent.events.push_back(news);
         if recent.events.len() > KEPT {
             recent.events.pop_front();
