@@ -31,7 +31,7 @@ DIST = "$${CARGO_TARGET_DIR:-target}/dist/copycat"
 PROGRAM = "$${CARGO_TARGET_DIR:-target}/quick/copycat"
 
 .PHONY: help run test verify build unit simulate seeds cluster browser screenshots cost fuzz clients upgrade campaign long-seeds long-explorer long-cluster long-fuzz long-browser stranger proxies idle site compare curve restart coordinate strain bench tuned dist fix tools
-.PHONY: check prepare style lint audit compat long-soak dist-cluster overheads history backup mutants etcd-programs client-rates macos
+.PHONY: check prepare style lint audit compat long-soak dist-cluster overheads history backup mutants etcd-programs client-rates macos chart
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 15
@@ -47,7 +47,7 @@ check: ## for the inner loop: format, lints, and the tests without processes or 
 	@.ci/stages check
 
 prepare: ## installs the tools that the tests use, where it can
-	@.ci/install curl jq openssl strace ip nft mkfs.ext4 etcd etcdctl chromium terraform cargo-deny shellcheck ruff mypy biome tsc
+	@.ci/install curl jq openssl strace ip nft mkfs.ext4 etcd etcdctl rclone chromium terraform cargo-deny shellcheck ruff mypy biome tsc
 
 style: ## rustfmt and Clippy
 	@$(CARGO) fmt --all -- --check
@@ -120,7 +120,7 @@ mutants: ## one-line slips that unit tests and scripts miss; hours, needs cargo-
 	CARGO_PROFILE_TEST_DEBUG=0 PROPTEST_CASES=8 $(CARGO) mutants --workspace --config .ci/mutants.toml --output target $(MUTANTS)
 
 cluster: build ## real processes: kills, pauses, cut connections, members that come and go
-	@.ci/install curl jq openssl strace ip nft mkfs.ext4 etcd etcdctl
+	@.ci/install curl jq openssl strace ip nft mkfs.ext4 etcd etcdctl rclone
 	$(CLUSTER)
 
 browser: build ## the dashboard in Chromium, against real processes; needs Node, installs Chromium where it may
@@ -138,6 +138,9 @@ fuzz: build ## all endpoints as /openapi.json has them, and as it has not, on a 
 
 clients: build ## the Python and TypeScript packages under faults, their recipes, generated clients, Terraform
 	@.ci/clients $(PROGRAM)
+
+chart: build ## the Helm chart in a kube-apiserver, and its pods as local processes; needs root
+	@tests/system/chart/run $(PROGRAM)
 
 upgrade: build ## rolling upgrades from the commits in tests/upgrade, and back, under load
 	@COPYCAT_PREVIOUS=$$(tests/upgrade/build "$$(<tests/upgrade/previous)")
@@ -162,11 +165,11 @@ long-explorer: ## an hour of the explorer
 	@COPYCAT_TEST_LONG=1 $(SIMULATE) explorer::no_order
 
 long-cluster: build ## real processes: more rounds, more clients, every damaged directory
-	@.ci/install curl jq openssl strace ip nft mkfs.ext4 etcd etcdctl
+	@.ci/install curl jq openssl strace ip nft mkfs.ext4 etcd etcdctl rclone
 	COPYCAT_TEST_LONG=1 $(CLUSTER) --skip upgrade:: --skip fuzz::
 
 dist-cluster: ## `cluster` with the program of the packages, and with more threads
-	@.ci/install curl jq openssl strace ip nft mkfs.ext4 etcd etcdctl
+	@.ci/install curl jq openssl strace ip nft mkfs.ext4 etcd etcdctl rclone
 	$(CARGO) build --profile dist
 	COPYCAT_TEST_PROGRAM=$$(realpath $(DIST)) ASYNC_STD_THREAD_COUNT=3 $(CLUSTER)
 
