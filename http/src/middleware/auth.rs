@@ -7,7 +7,7 @@ use super::visit::Visit;
 use crate::app::{Acting, App, Shared};
 use crate::backend::Refusal;
 use crate::problem::Problem;
-use crate::routes::is_api;
+use crate::routes::{is_api, snapshots};
 use axum::extract::Request;
 use axum::http::{HeaderMap, Method, header};
 use axum::middleware::Next;
@@ -48,8 +48,10 @@ pub(super) async fn authorize(mut request: Request, next: Next) -> Result<Respon
     let (auth, secret) = (visit.api.app.backend.auth(), secret(request.headers()));
     let is_anonymous = secret.is_none() && !auth.is_audited() && auth.is_open();
     if is_api(request.uri().path()) && !is_anonymous {
-        let need = need(request.method(), request.uri().path());
-        let (token, verdict) = auth.admit(secret, need).await;
+        let (token, verdict) = match request.uri().path() {
+            "/v1/snapshots" | snapshots::LATEST => auth.admit_to_backup(secret).await,
+            path => auth.admit(secret, need(request.method(), path)).await,
+        };
         if let Some(token) = &token {
             visit.token.get_or_init(|| token.clone());
         }

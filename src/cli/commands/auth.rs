@@ -46,7 +46,8 @@ enum Role {
     /// Creates a role, or replaces all of its rights
     #[command(after_help = "The longest prefix decides. An empty prefix stands for all names.\n\n\
                             Example:\n  copycat auth role put app --keys app/=write --keys \
-                            app/secret/=none --locks app-=write --sessions")]
+                            app/secret/=none --locks app-=write --sessions\n  copycat auth role put \
+                            nightly --cluster backup")]
     Put(Put),
     /// Lists the roles with their rights
     #[command(after_help = "Example:\n  copycat auth role list")]
@@ -74,9 +75,10 @@ struct Put {
     /// Allow sessions, which locks, ephemeral keys and native clients need
     #[arg(long)]
     sessions: bool,
-    /// Right to the cluster; admin is for members, the log, snapshots, roles and tokens
+    /// Right to the cluster; admin is for members, the log, snapshots, roles and tokens, and
+    /// backup only for `snapshot take` and `snapshot save`
     #[arg(long, value_name = "RIGHT", default_value = "none",
-        value_parser = ["none", "read", "admin"])]
+        value_parser = ["none", "read", "admin", "backup"])]
     cluster: String,
     #[command(flatten)]
     target: Target,

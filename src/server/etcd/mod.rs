@@ -76,9 +76,9 @@ struct EtcdServer {
     records: Arc<AtomicU64>,
 }
 
-#[async_trait]
-impl listener::Server for EtcdServer {
-    async fn admit(
+impl EtcdServer {
+    /// Recognises a caller by its secret, or else by its certificate.
+    async fn recognise(
         &self,
         secret: Option<&str>,
         common_name: Option<&str>,
@@ -98,6 +98,27 @@ impl listener::Server for EtcdServer {
             (None, Err(Refusal::Access(_))) => (None, Err(Refusal::Access(AccessError::NoToken))),
             verdict => verdict,
         }
+    }
+}
+
+#[async_trait]
+impl listener::Server for EtcdServer {
+    async fn admit(
+        &self,
+        secret: Option<&str>,
+        common_name: Option<&str>,
+    ) -> (Option<Arc<Token>>, Result<(), Refusal>) {
+        let (token, verdict) = self.recognise(secret, common_name).await;
+        // This port serves no backups, and methods such as Status ask for no right.
+        let is_barred = |token: &Token| self.port.grants(token, |it| it.is_backup_only());
+        if verdict.is_ok() && token.as_deref().is_some_and(is_barred) {
+            // Its role may have gained rights that this server has not applied yet.
+            let _ = self.port.refresh_if_led().await;
+            if token.as_deref().is_some_and(is_barred) {
+                return (token, Err(Refusal::Access(AccessError::Cluster(ClusterRight::Read))));
+            }
+        }
+        (token, verdict)
     }
 
     fn connect(

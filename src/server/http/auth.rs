@@ -6,7 +6,9 @@ use crate::secret;
 use crate::server::port::Typed;
 use async_trait::async_trait;
 use copycat_http::{Auth, Backend, Refusal, Reply};
-use copycat_protocol::access::{Access, AccessChange, ClusterRight, Hash, Token, TokenId};
+use copycat_protocol::access::{
+    Access, AccessChange, AccessError, ClusterRight, Hash, Token, TokenId,
+};
 use copycat_protocol::audit::Record;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +25,17 @@ impl Auth for ServerBackend {
         need: ClusterRight,
     ) -> (Option<Arc<Token>>, Result<(), Refusal>) {
         self.port.admit(secret, need).await
+    }
+
+    async fn admit_to_backup(
+        &self,
+        secret: Option<&str>,
+    ) -> (Option<Arc<Token>>, Result<(), Refusal>) {
+        // A backup has all data, so the caller's token must be as current as an administrator's.
+        let (token, verdict) = self.port.admit(secret, ClusterRight::Admin).await;
+        let is_granted = matches!(verdict, Err(Refusal::Access(AccessError::Cluster(_))))
+            && token.as_ref().is_some_and(|token| self.port.grants(token, |it| it.backup()));
+        (token, if is_granted { Ok(()) } else { verdict })
     }
 
     fn acting(&self, token: TokenId) -> Result<Arc<dyn Backend>, Refusal> {

@@ -54,10 +54,12 @@ impl ServerBackend {
     async fn catch_up(&self, timeout: Duration) -> Result<(), Refusal> {
         let ask = || Ask::Sessions { after: 0, limit: 1 };
         let read = Read { consistency: Consistency::Linearizable, index: 0, timeout };
-        let index = self.port.query(ask(), read).await?.index;
+        // The caller may have no other right than to take backups.
+        let port = self.port.own().await;
+        let index = port.query(ask(), read).await?.index;
         let own = Read { consistency: Consistency::Sequential, index, timeout };
         // A server that is far behind forwards the query.
-        let is_own = self.port.query(ask(), own).await?.served_by == self.port.id();
+        let is_own = port.query(ask(), own).await?.served_by == self.port.id();
         if is_own { Ok(()) } else { Err(Refusal::Timeout { maybe_applied: false }) }
     }
 

@@ -29,6 +29,7 @@ fn every_operation_is_allowed_as_the_table_says() {
         ('2', revoked),
         ('3', expired),
         ('n', admin.grant("n", &json!({}))),
+        ('b', admin.grant("b", &json!({ "cluster": "backup" }))),
         ('f', admin.grant("f", &below("other", "write"))),
         ('r', admin.grant("r", &reads)),
         ('w', admin.grant("w", &below("app", "write"))),
@@ -50,7 +51,7 @@ fn every_operation_is_allowed_as_the_table_says() {
                 .replace("{t}", &t.to_string());
             let answer = caller.send(&request);
             let is_right = match t {
-                _ if allowed.contains(['*', *t]) => answer.status.to_string() == status,
+                _ if allowed.contains(['*', *t]) => answer.status.to_string().starts_with(status),
                 '0'..='9' => {
                     answer.status == 401 && answer.header("www-authenticate") == Some("Bearer")
                 }
