@@ -259,6 +259,10 @@ class Both:
             self.assertRaisesRegex(ValueError, "endpoint", self.connect, bad)
         for bad in ({"token": "a\nb"}, {"ca": __file__}, {"timeout": 0}, {"timeout": 601}):
             self.assertRaises(ValueError, self.connect, address, **bad)
+        for bad in ("missing", "/dev/null", "/dev/zero", __file__):
+            with patch.dict(os.environ, {"COPYCAT_TOKEN_FILE": bad}):
+                self.assertRaisesRegex(ValueError, "COPYCAT_TOKEN_FILE", self.connect, address)
+                self.connect(address, token="given")
         self.assertRaises(ValueError, self.client.lock, "job", ttl=float("nan"))
         with self.assertRaises(TypeError):
             await self.client.put(self.key, 3)

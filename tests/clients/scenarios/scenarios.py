@@ -243,6 +243,11 @@ def tls_with_tokens(world):
     sees(client, {"k/n": "30", "k/result": "kept"})
     same(client.ask("put", key="other", value=""), {"error": "forbidden", "outcome": "not_applied"})
 
+    file = cluster.path / "token"
+    file.write_text(f"{token}\r\n", encoding="utf-16")
+    both = {"COPYCAT_TOKEN_FILE": str(file), "COPYCAT_TOKEN": "ct_overridden"}
+    same(world.client(*cluster.urls, COPYCAT_CA=cluster.ca, **both).ok("get", key="k/n"), "30")
+
     anonymous = world.client(*cluster.urls, COPYCAT_CA=cluster.ca)
     same(anonymous.ask("put", key="k/n", value="").get("error"), "unauthenticated")
     distrustful = world.client(*cluster.urls, COPYCAT_TOKEN=token)

@@ -137,6 +137,16 @@ test("closing ends locks, waits and watches, and leaves Node nothing to wait for
   assert.equal(await direct.leader("closed"), null);
 });
 
+test("an unusable COPYCAT_TOKEN_FILE is an error, unless a token is given", async () => {
+  const code = `for (const file of ["missing", "/dev/null", "/dev/zero", "package-lock.json"]) {
+      process.env.COPYCAT_TOKEN_FILE = file;
+      await new Client().get("ready").catch(({ message }) => console.log(message));
+    }
+    await new Client(undefined, { token: "" }).get("ready");`;
+  const errors = await script(code, { COPYCAT_ENDPOINT: server.url });
+  assert.equal(errors.match(/COPYCAT_TOKEN_FILE/g)?.length, 4, errors);
+});
+
 test("COPYCAT_CA and COPYCAT_TOKEN open a secured cluster", async () => {
   await using secure = await cluster("--auth", "--tls");
   const printed = () => /\b(ct_\S+)\s/.exec(secure.log())?.[1] ?? "";

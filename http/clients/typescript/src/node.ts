@@ -3,10 +3,15 @@
 
 import { X509Certificate } from "node:crypto";
 import { setMaxListeners } from "node:events";
+import { createReadStream } from "node:fs";
 import { readFile } from "node:fs/promises";
+import { homedir } from "node:os";
+import { buffer } from "node:stream/consumers";
 import { Agent, fetch, type RequestInit } from "undici";
 import { CopycatError } from "./errors.js";
 import type { Connector } from "./settings.js";
+
+const TOKEN_FILE_BYTES = 4096;
 
 export async function connect(caFile: string | undefined): Promise<Connector> {
   // Destroying an agent misses the sockets that are still connecting, and they keep Node running.
@@ -22,6 +27,19 @@ export async function connect(caFile: string | undefined): Promise<Connector> {
       sockets.abort();
     },
   };
+}
+
+/** Reads the token in a file. The errors omit the path, because it may be the token by mistake. */
+export async function readToken(file: string): Promise<string> {
+  const path = file.replace(/^~(?=\/)/, () => homedir());
+  const data = await buffer(createReadStream(path, { end: TOKEN_FILE_BYTES })).catch(({ code }) => {
+    throw new CopycatError("unauthenticated", `cannot read COPYCAT_TOKEN_FILE: ${code}`);
+  });
+  const encoding = data[0] === 0xff ? "utf-16le" : data[0] === 0xfe ? "utf-16be" : "utf-8";
+  const text = new TextDecoder(encoding).decode(data).trim();
+  const token = text.replace(/^["']|["']$/g, "");
+  if (data.length <= TOKEN_FILE_BYTES && /^[!-~]+$/.test(token)) return token;
+  throw new CopycatError("unauthenticated", "COPYCAT_TOKEN_FILE must name a file with one token");
 }
 
 async function readCa(file: string): Promise<string> {

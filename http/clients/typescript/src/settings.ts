@@ -1,7 +1,7 @@
 // The options of a client, and their defaults from the environment.
 
 export interface ClientOptions {
-  /** The access token. Defaults to COPYCAT_TOKEN. */
+  /** The access token. Defaults to the one in the file COPYCAT_TOKEN_FILE, or to COPYCAT_TOKEN. */
   token?: string;
   /** In Node, the PEM file of the only CAs to trust. Defaults to COPYCAT_CA. */
   ca?: string;
@@ -31,17 +31,18 @@ export function settingsOf(given: string | readonly string[] | undefined, option
   }
   if (options.ca && (fetch || !isNode)) throw new TypeError("`ca` needs Node, and no `fetch`");
   const ca = options.ca ?? env.COPYCAT_CA;
-  const token = (options.token ?? env.COPYCAT_TOKEN ?? "").trim();
+  const tokenFile = typeof options.token === "string" ? "" : env.COPYCAT_TOKEN_FILE?.trim();
+  const token = tokenFile ? "" : (options.token ?? env.COPYCAT_TOKEN ?? "").trim();
   if (/[^!-~]/.test(token)) throw new TypeError("the token has invalid characters");
 
   const list = given ?? env.COPYCAT_ENDPOINT ?? "127.0.0.1:8700";
   const names = typeof list === "string" ? list.split(",") : list;
   if (!names.length) throw new TypeError("expected at least one endpoint");
   const endpoints = names.map((name) => endpointOf(name.trim(), ca ? "https" : "http"));
-  if (ca && token && endpoints.some((endpoint) => endpoint.startsWith("http:"))) {
+  if (ca && (token || tokenFile) && endpoints.some((endpoint) => endpoint.startsWith("http:"))) {
     throw new TypeError("with a CA, the token is sent only to https:// endpoints");
   }
-  return { endpoints, token, ca, fetch, timeoutMs, attemptTimeoutMs };
+  return { endpoints, token, tokenFile, ca, fetch, timeoutMs, attemptTimeoutMs };
 }
 
 function endpointOf(name: string, scheme: string): string {
@@ -51,6 +52,10 @@ function endpointOf(name: string, scheme: string): string {
     throw new TypeError(`expected an endpoint like http://host:8700, not ${JSON.stringify(name)}`);
   }
   return new URL(whole).href.replace(/\/+$/, "");
+}
+
+export async function tokenOf({ token, tokenFile }: Settings): Promise<string> {
+  return tokenFile ? (await import("./node.js")).readToken(tokenFile) : token;
 }
 
 export async function connect(settings: Settings): Promise<Connector> {

@@ -2,7 +2,7 @@
 
 import { AbortError, CopycatError, Unavailable } from "./errors.js";
 import { type Expected, interpret, unanswered } from "./reply.js";
-import { type Connector, connect, type Fetch, type Settings } from "./settings.js";
+import { type Connector, connect, type Fetch, type Settings, tokenOf } from "./settings.js";
 import { now, onAbort, type Signals, sleep } from "./time.js";
 import { base64, concat, type Data, duration, percent } from "./values.js";
 
@@ -41,6 +41,7 @@ export class Transport {
   readonly #id = base64(crypto.getRandomValues(new Uint8Array(18)));
   readonly #servers: { endpoint: string; failed: number }[];
   #writes = 0;
+  #token?: Promise<string>;
   #connector?: Promise<Connector>;
 
   constructor(readonly settings: Settings) {
@@ -59,11 +60,13 @@ export class Transport {
     const waitMs = Math.min(Math.max(call.waitMs ?? 0, 0), LONGEST_POLL_MS);
     const target = targetOf(path, { ...call.params, wait: duration(waitMs || undefined) });
     const headers = { ...call.headers };
-    if (this.settings.token) headers.authorization = `Bearer ${this.settings.token}`;
     if (call.write) headers["idempotency-key"] = `typescript:${this.#id}${this.#writes++}`;
     const init = { method, headers, body: call.body as BodyInit | undefined };
     this.#connector ??= connect(this.settings);
     const { fetch } = await this.#connector;
+    this.#token ??= tokenOf(this.settings);
+    const token = await this.#token;
+    if (token) headers.authorization = `Bearer ${token}`;
 
     const signals = [call.signal, call.until ?? this.closing];
     const deadline = now() + waitMs + (call.timeoutMs ?? this.settings.timeoutMs);

@@ -40,6 +40,8 @@ class BaseClient(Keys, Generic[S, L]):
     ) -> None:
         """The first three default to COPYCAT_ENDPOINT, COPYCAT_TOKEN and COPYCAT_CA.
 
+        The token in the file COPYCAT_TOKEN_FILE takes precedence over COPYCAT_TOKEN.
+
         `ca` is a PEM file, or an SSL context, which may hold a client certificate. A request is
         retried for `timeout`, and moves to the next server after `attempt_timeout` of silence.
         """

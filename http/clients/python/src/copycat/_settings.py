@@ -1,5 +1,6 @@
 """Connection settings, from arguments and the environment."""
 
+import codecs
 import ipaddress
 import os
 import re
@@ -12,6 +13,7 @@ import httpx
 Trust = str | os.PathLike[str] | ssl.SSLContext | None
 # Retries must end well within the ten minutes for which servers keep idempotency keys.
 LONGEST_TIMEOUT = 300
+TOKEN_FILE_BYTES = 4096
 
 
 class Settings:
@@ -37,7 +39,7 @@ class Settings:
             raise ValueError("the list of endpoints is empty")
         self.endpoints = [str(url).rstrip("/") for url in urls]
 
-        token = (os.environ.get("COPYCAT_TOKEN", "") if token is None else token).strip()
+        token = (_default_token() if token is None else token).strip()
         if not re.fullmatch("[!-~]*", token):
             raise ValueError("the token must be printable ASCII without spaces")
         self.headers = {"Authorization": f"Bearer {token}"} if token else {}
@@ -53,6 +55,23 @@ class Settings:
             # Each call has one connection. With a limit, long polls could starve keep-alives.
             "limits": httpx.Limits(max_connections=None, max_keepalive_connections=20),
         }
+
+
+def _default_token() -> str:
+    path = os.environ.get("COPYCAT_TOKEN_FILE", "").strip()
+    if not path:
+        return os.environ.get("COPYCAT_TOKEN", "")
+    # The errors omit the path, because it may be the token by mistake.
+    try:
+        with open(os.path.expanduser(path), "rb") as file:
+            data = file.read(TOKEN_FILE_BYTES + 1)
+    except OSError as error:
+        raise ValueError(f"cannot read COPYCAT_TOKEN_FILE: {error.strerror}") from None
+    is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    token = data.decode("utf-16" if is_utf16 else "utf-8-sig", "replace").strip().strip("\"'")
+    if len(data) > TOKEN_FILE_BYTES or not re.fullmatch("[!-~]+", token):
+        raise ValueError("COPYCAT_TOKEN_FILE must name a file with one token")
+    return token
 
 
 def _url(endpoint: str, scheme: str) -> httpx.URL:
