@@ -108,6 +108,9 @@ impl Plan {
         let data = text(&Path::new(CONFIG_DIR).join(data))?;
         let backups = options.backup_to.as_ref().filter(|target| !target.contains("://"));
         let backups = backups.map(|target| absolute(&expanded(target.into()))).transpose()?;
+        if backups.as_ref().is_some_and(|path| Path::new(path).starts_with(&data)) {
+            return Err(format!("--backup-to: give a place outside the data directory {data}"));
+        }
         Ok(Self { options, members, data, backups })
     }
 

@@ -29,7 +29,7 @@ pub(super) fn next(plan: &Plan, dir: &str) -> String {
          private, and keep ca.key off the servers.\n"
     )];
     if Path::new(&plan.data).is_absolute() {
-        lines.push("Copy each folder to its machine:".into());
+        lines.push(format!("Copy each folder to its machine, whose data goes to {}:", plan.data));
         lines.extend(plan.members.iter().map(|Member { id, host, .. }| {
             let host = if host.contains(':') { &format!("'[{host}]'") } else { host };
             format!("  scp -rp {dir}/servers/{id} {host}:copycat-server")
@@ -55,7 +55,7 @@ pub(super) fn next(plan: &Plan, dir: &str) -> String {
         }));
     }
     if plan.options.backup_to.is_some() && plan.backups.is_none() {
-        lines.push("Each server needs credentials for S3: see `copycat server --help`.".into());
+        lines.push("Give each server AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.".into());
     }
     lines.push(format!("\nThen use the cluster:\n  . {dir}/{VARIABLES}\n  copycat status"));
     if plan.members.len().is_multiple_of(2) {
