@@ -1,12 +1,15 @@
 //! Tokens, roles and the audit log, on real processes.
 
 mod audit;
+mod backups;
 mod history;
+mod init;
 mod life;
 mod matrix;
 mod native;
 mod quotas;
 mod secured;
+mod supplied;
 mod waits;
 
 use crate::harness::{Cluster, ask, json, wait_for};

@@ -1,0 +1,91 @@
+//! `copycat init`
+
+use crate::harness::{BINARY, Directory, Process, Said, copycat, free_ports, turn, wait_for};
+use crate::program::{Program, text};
+use std::fs;
+use std::os::unix::fs::{MetadataExt, symlink};
+use std::path::Path;
+
+fn init(dir: &Path, flags: &str) -> Said {
+    let line = ["init", dir.to_str().unwrap()].into_iter().chain(flags.split_whitespace());
+    copycat(&line.collect::<Vec<_>>())
+}
+
+#[test]
+fn moved_folders_form_a_secure_cluster() {
+    let (_turn, directory, port) = (turn(), Directory::new(), free_ports(6));
+    let dir = directory.join("it's a $cluster");
+    let said = init(&dir, &format!("--http-port {port} --peer-port {}", port + 3));
+    let token = text(&dir.join("admin.token"));
+    assert!(said.status.success() && !said.out.contains(token.trim()), "{}", said.err);
+    for name in
+        ". ca.key admin.token servers/2 servers/2/server.key servers/2/admin.token".split(' ')
+    {
+        assert_eq!(dir.join(name).metadata().unwrap().mode() & 0o077, 0, "{name}");
+    }
+    assert!(init(&dir, "").err.contains("not empty"));
+    assert_eq!(text(&dir.join("admin.token")), token);
+    assert!(copycat(&["cert", "renew", dir.to_str().unwrap()]).out.contains("certificates: 3"));
+
+    let servers = ["1", "2", "3"].map(|id| {
+        fs::rename(dir.join("servers").join(id), directory.join(id)).unwrap();
+        // The systemd unit finds the file through such a link.
+        let link = directory.join(&format!("{id}.toml"));
+        symlink(format!("{id}/copycat.toml"), &link).unwrap();
+        let line = ["server".into(), format!("--config={}", link.display())];
+        Process::start(directory.join(&format!("{id}.log")), &line)
+    });
+    let source = said.out.lines().find(|line| line.starts_with("  . ")).unwrap();
+    let shell = |line| Program::start("sh", &["-c", &format!("{source}; {line}"), BINARY], &[]);
+    wait_for("all servers", || shell("\"$0\" status").said().out.contains("3 of 3").then_some(()));
+    let anonymous = shell("COPYCAT_TOKEN= \"$0\" put k v").said();
+    assert!(anonymous.err.contains("401"), "{}", anonymous.err);
+    assert!(directory.join("3/data").is_dir());
+    assert!(servers.iter().all(|server| !server.output().contains("ct_")));
+}
+
+#[test]
+fn files_for_separate_hosts_are_valid() {
+    let directory = Directory::new();
+    let flags = format!(
+        "--host 192.0.2.1,B.test,2001:db8::3 --etcd-port 2379 --allow-host kv.test --backup-to {} \
+         --backup-every 2h --backup-keep 5",
+        directory.join("backups").display()
+    );
+    let said = init(&directory.join(""), &flags);
+    assert!(said.out.contains("systemctl") && said.out.contains("ReadWritePaths"), "{}", said.err);
+    for (id, own) in [
+        (1, r#"http = "192.0.2.1:8700""#),
+        (2, r#"advertise-peer = "b.test:9700""#),
+        (3, r#"etcd = "[2001:db8::3]:2379""#),
+    ] {
+        let file = directory.join(&format!("servers/{id}/copycat.toml"));
+        for line in [own, r#"data = "/var/lib/copycat""#, r#"backup-every = "2h""#] {
+            assert!(text(&file).lines().any(|found| found == line), "{id}: {line}");
+        }
+        let checked = copycat(&["config", "check", file.to_str().unwrap()]);
+        assert!(checked.status.success(), "{}", checked.err);
+    }
+}
+
+#[test]
+fn wrong_options_write_nothing() {
+    let directory = Directory::new();
+    for (flags, hint) in [
+        ("--host a.test:8700", "without a port"),
+        ("--host 0.0.0.0", "can dial"),
+        ("--host localhost,a.test", "loopback"),
+        ("--http-port 65535", "no port for server 2"),
+        ("--http-port 1,2", "one for each host"),
+        ("--peer-port 8702", "used twice"),
+        ("--data /data", "inside their folders"),
+        ("--host a.test --backup-to /var/lib/copycat/b", "outside the data"),
+        ("--backup-keep 3", "--backup-to"),
+        ("--backup-to s3://", "--backup-to"),
+        ("--backup-to b --backup-every 5", "unit"),
+    ] {
+        let said = init(&directory.join("new"), flags);
+        assert!(said.status.code() == Some(2) && said.err.contains(hint), "{flags}: {}", said.err);
+        assert!(!directory.join("new").exists());
+    }
+}
