@@ -62,7 +62,8 @@ def rounds(leader: Leader) -> Iterator[str]:
             yield (
                 f"{last['bytes'] / MIB:.0f} MiB in {end.time - pause[-1].time:.1f} s, puts at "
                 f"{rate(pause[-1], end) / usual:.2f} of {usual:.0f} a second, "
-                f"peak memory {before // MIB} MiB before and {peak // MIB} MiB during it"
+                f"memory from {pause[-1].memory[last['server']] // MIB} to {peak // MIB} MiB "
+                f"(up to {before // MIB} MiB in the pause)"
             )
         elif pause and work:
             yield f"no result, raise --every: {end.backup}"
