@@ -78,10 +78,10 @@ pub use backend::{
     SessionInfo, SessionPage, SessionView, Setting, SnapshotTaken, Stages, Target, Told,
     Unanswered, WaiterState, Watched, WatchedLock,
 };
+#[doc(hidden)]
+pub use backend::{BackupFailure, BackupStatus, EtcdFigures, GoodBackup, KeyView};
 pub use backend::{BudgetUse, Inspection, SessionNote, Troubles};
 pub use backend::{ChangeKind, Changes, Follow, KeyChange};
-#[doc(hidden)]
-pub use backend::{EtcdFigures, KeyView};
 pub use compat::*;
 pub use config::HttpConfig;
 pub use extract::duration::parse_duration;

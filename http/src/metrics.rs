@@ -3,7 +3,9 @@
 //! A scrape reads values that are counted anyway, so it costs the same whatever the server holds.
 //! `docs/operations.md` lists the metrics; a test compares that list with what is served.
 
-use crate::backend::{Backend, BudgetUse, Distribution, EtcdFigures, Figures, Process};
+use crate::backend::{
+    Backend, BackupStatus, BudgetUse, Distribution, EtcdFigures, Figures, Process,
+};
 use crate::history::History;
 use crate::status::{ClusterView, ServerView};
 use prometheus_client::collector::Collector;
@@ -329,6 +331,17 @@ impl Scrape {
         }
     }
 
+    fn backups(&mut self, status: &BackupStatus) {
+        if let Some(last) = &status.last {
+            let age = Duration::from_millis(last.age_ms);
+            self.gauge("copycat_backup_age_seconds", "Age of the last verified backup.", age);
+        }
+        let help = "1 if the last verified backup is too old, or the first has failed, else 0.";
+        self.gauge("copycat_backup_overdue", help, u64::from(status.overdue));
+        let failures = status.failure.as_ref().map_or(0, |failure| u64::from(failure.count));
+        self.gauge("copycat_backup_failures", "Failures since the last verified backup.", failures);
+    }
+
     fn etcd(&mut self, etcd: &EtcdFigures) {
         let calls = etcd.calls.iter().map(|&(method, ref code, count)| {
             (vec![("method", method.into()), ("code", code.clone())], count.into())
@@ -426,6 +439,9 @@ pub(crate) fn text(
     let is_ready = backend.checks().0.iter().all(|(_, check)| check.is_ok());
     scrape.gauge("copycat_ready", "1 if /readyz answers 200, else 0.", u64::from(is_ready));
     scrape.storage(figures);
+    if let Some(status) = backend.backups() {
+        scrape.backups(&status);
+    }
     scrape.state(&server, figures, backend.keys().is_some());
     let etcd = backend.etcd_figures().inspect(|etcd| scrape.etcd(etcd));
     scrape.connections(history.connections(), etcd.as_ref().map(|it| it.connections), figures);

@@ -107,6 +107,8 @@ pub(crate) enum Event {
         id: RequestId,
         question: Question,
     },
+    /// Sends a note about automatic backups to all other members.
+    BackupNote(Vec<u8>),
     /// Asks another member a question. The reply is `None` if that member does not know such
     /// questions. It is dropped if there is no answer.
     Ask {

@@ -1,5 +1,6 @@
 //! Shapes of `GET /v1/cluster/view`.
 
+use crate::backend::BackupStatus;
 use crate::status::ServerView;
 use serde::Serialize;
 use serde_json::{Map, Value};
@@ -52,11 +53,13 @@ pub(crate) fn with_fields_of_cluster(mut report: Value, cluster: &Value) -> Valu
     report
 }
 
-/// A server with the URL of its etcd port.
+/// A server with the URL of its etcd port, and the status of backups.
 #[derive(Serialize)]
 pub(crate) struct Server<'a> {
     #[serde(flatten)]
     pub(crate) view: &'a ServerView,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) etcd: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) backup: Option<BackupStatus>,
 }

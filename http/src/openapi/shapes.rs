@@ -59,6 +59,7 @@ pub(super) fn all(has_keys: bool) -> Value {
     add::<json::Dismissed>(&mut schemas);
     add::<ClusterView>(&mut schemas);
     add::<ServerView>(&mut schemas);
+    add::<crate::backend::BackupStatus>(&mut schemas);
     add::<SettingsView>(&mut schemas);
     add::<json::NewSettings>(&mut schemas);
     add::<json::NewMemberType>(&mut schemas);
@@ -98,6 +99,8 @@ pub(super) fn all(has_keys: bool) -> Value {
     add_history(&mut all);
     let etcd = "The URL of the server's etcd port, if it has one. Only in `GET /v1/server`.";
     all["ServerView"]["properties"]["etcd"] = json!({ "type": "string", "description": etcd });
+    all["ServerView"]["properties"]["backup"] =
+        json!({ "$ref": "#/components/schemas/BackupStatus" });
     if !has_keys {
         let command = json!({ "description": "What a command says, as serde has it; null: the \
                                               entry is none." });

@@ -102,6 +102,7 @@ pub(super) async fn cluster(Acting(app): Acting, uri: Uri) -> Result<Response, P
 pub(super) async fn server(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     Params::parse(uri.query(), READ)?.timeout()?;
     let view = app.backend.server();
-    let server = json::Server { view: &view, etcd: app.backend.etcd_url() };
+    let server =
+        json::Server { view: &view, etcd: app.backend.etcd_url(), backup: app.backend.backups() };
     Ok(of_server(json::response(StatusCode::OK, &server), &view))
 }

@@ -520,6 +520,10 @@ impl Backend for Fake {
         }
     }
 
+    fn backups(&self) -> Option<copycat_http::BackupStatus> {
+        Some(copycat_http::BackupStatus { last: Some(Default::default()), ..Default::default() })
+    }
+
     fn etcd_figures(&self) -> Option<copycat_http::EtcdFigures> {
         let (calls, times) = (vec![("Put", "OK".into(), 1)], vec![("Put", Default::default())]);
         Some(copycat_http::EtcdFigures { calls, times, ..Default::default() })

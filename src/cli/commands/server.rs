@@ -1,7 +1,10 @@
 //! `copycat server`
 
+use super::backup_source::Source;
 use crate::cli::config::addresses::{self, Addresses, Members, bootstrap};
+use crate::cli::config::backups::Backups;
 use crate::cli::config::limits;
+use crate::cli::config::pods::Pod;
 use crate::cli::config::ports::{self, Ports};
 use crate::cli::config::tokens::Tokens;
 use crate::cli::output::logging::Logs;
@@ -9,11 +12,12 @@ use crate::cli::reload::Reload;
 use crate::cli::{Failure, allocator, duration, service, signals, size_in};
 use clap::{Args, ValueEnum};
 use copycat::Tls;
-use copycat::engine::{MemberType, Setting};
+use copycat::backup::Restore;
+use copycat::engine::{MEMBERS, MemberType, Setting};
 use copycat::server::{Builder, Durability, Storage};
 use copycat::store::Store;
 use copycat_http::{HttpConfig, PublicUrl};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 #[derive(Args)]
@@ -26,8 +30,9 @@ use std::time::Duration;
                         127.0.0.1:9700,127.0.0.1:9701")]
 pub(in crate::cli) struct Server {
     /// Id of this server in the cluster, from 1; it can be reused once this server is removed
-    #[arg(long, env = "COPYCAT_ID", value_parser = clap::value_parser!(u64).range(1..))]
-    id: u64,
+    #[arg(long, env = "COPYCAT_ID", value_parser = clap::value_parser!(u64).range(1..),
+        required_unless_present = "replicas")]
+    id: Option<u64>,
     /// Data directory of this server
     #[arg(long, env = "COPYCAT_DATA")]
     data: PathBuf,
@@ -45,12 +50,22 @@ pub(in crate::cli) struct Server {
     etcd: Option<String>,
     /// All initial members and their peer addresses; the same list on each server
     #[arg(long, env = "COPYCAT_BOOTSTRAP", value_name = "1=ADDR,2=ADDR,…", value_parser = bootstrap,
-          required_unless_present = "join", conflicts_with = "join")]
+          required_unless_present_any = ["join", "replicas"], conflicts_with = "join")]
     bootstrap: Option<Members>,
     /// Join a running cluster: peer addresses of members, tried in turn
     #[arg(long, env = "COPYCAT_JOIN", value_name = "ADDR,ADDR,…", value_delimiter = ',',
         value_parser = addresses::reachable)]
     join: Vec<String>,
+    /// Run as one of N pods of a StatefulSet, which found, join and replace members by themselves.
+    /// The id is 1 plus the ordinal in --advertise-peer NAME-ORDINAL.DOMAIN:PORT
+    #[arg(long, value_name = "N", conflicts_with_all = ["id", "bootstrap", "join", "member_type"],
+        value_parser = clap::value_parser!(u64).range(1..=MEMBERS as u64))]
+    replicas: Option<u64>,
+    /// With --replicas, the backup that a new cluster begins with if all pods are empty: a file, or
+    /// the newest in a directory or at s3://BUCKET/PREFIX
+    #[arg(long, value_name = "SOURCE", requires = "replicas",
+        conflicts_with_all = ["id", "bootstrap", "join"])]
+    restore_from: Option<PathBuf>,
     /// Type of a server that joins; an active one votes as soon as it has caught up
     #[arg(
         long = "type",
@@ -140,6 +155,8 @@ pub(in crate::cli) struct Tuning {
     /// original has run since the copy was made
     #[arg(long, env = "COPYCAT_TRUST_COPY")]
     trust_copy: bool,
+    #[command(flatten)]
+    backups: Backups,
 }
 
 /// The settings that all members share. They are given for a cluster's first start only, on all of
@@ -273,6 +290,7 @@ impl Tuning {
             .auto_replace(self.auto_replace)
             .trust_copy(self.trust_copy)
             .http_limits(limits);
+        let server = self.backups.apply(server);
         let server = match self.hold_level {
             Some(level) => server.hold_level(level),
             None => server,
@@ -284,7 +302,21 @@ impl Tuning {
     }
 }
 
+/// Restores a backup as a cluster of one member, which the other pods then join.
+fn restore(from: &Path, data: &Path, id: u64, peer: &str) -> Result<(), Failure> {
+    let source = Source::open(from)?;
+    tracing::info!("server {id}: restoring {}", source.name);
+    let (backup, bootstrap) = (source.name.clone().into(), vec![(id, peer.into())]);
+    let job = Restore { backup, data: data.into(), id, bootstrap, skip: Restore::SKIP };
+    source.read(|bytes| Ok(job.stream(bytes)?)).map(drop)
+}
+
 impl Server {
+    fn id(&self) -> Result<u64, Failure> {
+        let of_pod = || Ok(Pod::at(self.advertise_peer.as_ref().unwrap_or(&self.peer))?.id);
+        self.id.map_or_else(of_pod, Ok)
+    }
+
     /// Returns the options of the log.
     pub(in crate::cli) fn logs(&self) -> &Logs {
         &self.logs
@@ -301,7 +333,7 @@ impl Server {
             self.etcd.as_deref(),
         )?;
         let advertised = Addresses {
-            id: self.id,
+            id: self.id()?,
             http: &self.http,
             peer: &self.peer,
             client: self.client.as_deref(),
@@ -314,7 +346,7 @@ impl Server {
         }
         .advertised()?;
         if let Some(tls) = &tls {
-            tls.require_member(self.id, &advertised).map_err(|e| Failure::with_code(e, 2))?;
+            tls.require_member(self.id()?, &advertised).map_err(|e| Failure::with_code(e, 2))?;
         }
         Ok((advertised, tls))
     }
@@ -324,16 +356,17 @@ impl Server {
         self.logs.start()?;
         limits::raise_open_files();
         let (advertised, tls) = self.check()?;
+        let id = self.id()?;
         // Made first, so that signals are handled as soon as a server runs.
         let reload = Reload::new(tls.clone());
-        let server = copycat::server::Server::<Store>::builder(self.id)
-            .storage(Storage::Mapped(self.data))
+        let server = copycat::server::Server::<Store>::builder(id)
+            .storage(Storage::Mapped(self.data.clone()))
             .http_address(&self.http)
             // The flags were checked, port by port.
             .insecure()
             .keys_and_locks()
             .peer_address(&self.peer)
-            .advertise_peer(advertised)
+            .advertise_peer(&advertised)
             .member_type(self.member_type.into());
         let mut server = self.tuning.apply(server, 1);
         if let Some(tls) = &tls {
@@ -351,9 +384,16 @@ impl Server {
         if let Some(advertised) = self.advertise_etcd {
             server = server.advertise_etcd(advertised);
         }
-        let server = match self.bootstrap {
-            Some(Members(members)) => server.bootstrap(members)?,
-            None => server.join(self.join)?,
+        let server = match (self.bootstrap, self.replicas) {
+            (Some(Members(members)), _) => server.bootstrap(members)?,
+            (None, Some(replicas)) => {
+                let (others, data) = (Pod::at(&advertised)?.others(replicas), self.data);
+                let restorer = self.restore_from.map(|from| {
+                    move || restore(&from, &data, id, &advertised).map_err(|failure| failure.text)
+                });
+                server.among_pods(others, restorer)?
+            }
+            (None, None) => server.join(self.join)?,
         };
         allocator::purge_now_and_then();
         signals::serve(hangups, vec![server.stopper()], reload.on_hangup())?;

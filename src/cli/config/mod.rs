@@ -5,10 +5,12 @@
 //! variable `COPYCAT_SEGMENT_SIZE` and the key `segment-size` of the file, without further code.
 
 pub(super) mod addresses;
+pub(super) mod backups;
 pub(super) mod environment;
 mod file;
 mod layers;
 pub(super) mod limits;
+pub(super) mod pods;
 pub(super) mod ports;
 mod print;
 pub(super) mod tokens;

@@ -2,7 +2,9 @@
 
 use super::Builder;
 use super::plan::{Serve, Settings, Storage};
+use crate::backup::archive::Location;
 use crate::engine::machine::{MachineType, StateMachine};
+use crate::server::backups::Plan;
 use crate::server::descriptors::Descriptors;
 use crate::server::http::ServerBackend;
 use crate::server::port::Port;
@@ -12,6 +14,7 @@ use async_std::net::TcpListener;
 use copycat_http::{Backend, HttpConfig};
 use copycat_runtime as runtime;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The backend for HTTP requests, and their limits.
 pub(super) struct Web {
@@ -96,6 +99,12 @@ impl Builder<Store> {
     pub fn changes(mut self, bytes: u64) -> Self {
         self.machine = MachineType::new(move || Store::with_changes(bytes));
         self
+    }
+
+    /// Lets this server take automatic backups, and keep the newest `keep` at the target.
+    #[doc(hidden)]
+    pub fn backups(self, to: Location, every: Duration, keep: usize) -> Self {
+        self.with(|s| s.backups = Some(Plan { to, every, keep }))
     }
 
     /// Adds keys and locks to the HTTP API.

@@ -426,6 +426,10 @@ impl Driver {
                 self.answer(from, id, question);
                 return Ok(());
             }
+            Event::BackupNote(note) => {
+                self.send_backup_note(&note);
+                return Ok(());
+            }
             Event::Ask { member, question, reply } => {
                 self.ask(member, question, reply);
                 return Ok(());

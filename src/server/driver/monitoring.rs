@@ -166,6 +166,13 @@ impl Driver {
         }
     }
 
+    /// Sends a note about automatic backups to the members that are connected.
+    pub(super) fn send_backup_note(&self, note: &[u8]) {
+        for &member in self.engine.configuration().members.keys() {
+            self.links.send(member, Frame::BackupNote(note.to_vec()));
+        }
+    }
+
     /// Asks another member a question. The reply is dropped if the member is not connected.
     pub(super) fn ask(&mut self, member: ServerId, question: Question, reply: Answer) {
         let measured = &mut self.measured;

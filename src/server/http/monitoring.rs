@@ -9,7 +9,9 @@ use crate::server::monitor::END_REASONS;
 use crate::server::monitor::timeline::FollowerStages as Followed;
 use crate::server::monitor::view::View;
 use crate::server::peer::frame::Question;
-use copycat_http::{BudgetUse, Distribution, Figures, FollowerStages, Report, Stages};
+use copycat_http::{
+    BackupStatus, BudgetUse, Distribution, Figures, FollowerStages, Report, ServerView, Stages,
+};
 use copycat_runtime as runtime;
 use serde_json::{Value, to_string};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -27,9 +29,24 @@ fn time(us: u32) -> Duration {
     Duration::from_micros(us.into())
 }
 
+/// A server as its report shows it.
+#[derive(serde::Serialize)]
+struct Server {
+    #[serde(flatten)]
+    view: ServerView,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    backup: Option<BackupStatus>,
+}
+
 /// Returns the report of a server with this view. Other servers pass it on as it is.
-pub(super) fn told(view: &View, started: Duration, sample: &str) -> Vec<u8> {
-    let (server, cluster) = (views::server(view, started), views::cluster(view));
+pub(super) fn told(
+    view: &View,
+    started: Duration,
+    backup: Option<BackupStatus>,
+    sample: &str,
+) -> Vec<u8> {
+    let (server, cluster) =
+        (Server { view: views::server(view, started), backup }, views::cluster(view));
     // The driver calls this, so it builds no tree of values.
     let [server, cluster] =
         [to_string(&server), to_string(&cluster)].map(Result::unwrap_or_default);

@@ -1,5 +1,6 @@
 //! `copycat cluster`
 
+pub(super) mod backups;
 mod change;
 mod level;
 mod settings;

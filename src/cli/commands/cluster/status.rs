@@ -1,12 +1,14 @@
 //! `copycat cluster status`
 
-use super::usage;
 use super::view::{self, cell};
+use super::{backups, usage};
 use crate::cli::commands::history;
 use crate::cli::http::client::{Call, Client};
 use crate::cli::output::out;
 use crate::cli::{Failure, Format, Target};
 use clap::Args;
+use copycat_http::BackupStatus;
+use serde::Deserialize;
 use serde_json::{Value, json};
 use std::fmt::Write;
 use std::thread;
@@ -66,8 +68,18 @@ impl Seen {
         }
     }
 
-    /// Asks a server for the leader's view. Without that, returns the view of the server itself.
+    /// Returns the [view](Self::view) with the status of backups.
     fn get(client: &Client) -> Result<Self, Failure> {
+        let mut seen = Self::view(client)?;
+        if let (Some(fields), Ok(Some(it))) = (seen.cluster.as_object_mut(), backups::read(client))
+        {
+            fields.insert("backup".into(), json!(it));
+        }
+        Ok(seen)
+    }
+
+    /// Asks a server for the leader's view. Without that, returns the view of the server itself.
+    fn view(client: &Client) -> Result<Self, Failure> {
         let call = Call { query: vec![("all", b"true".to_vec())], ..Call::new("GET", VIEW) };
         let answer = client.call(&call)?;
         if answer.status == 200 {
@@ -204,6 +216,9 @@ impl Seen {
         }
         if let Some(extent) = told.get("history") {
             let _ = writeln!(text, "history: {}", history::summary(extent));
+        }
+        if let Ok(status) = BackupStatus::deserialize(&told["backup"]) {
+            let _ = writeln!(text, "backups: {}", backups::summary(&status));
         }
         let tolerance = view::Tolerance::of(&self.cluster);
         match self.whose {

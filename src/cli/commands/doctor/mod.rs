@@ -1,5 +1,6 @@
 //! `copycat doctor`
 
+mod backups;
 mod cluster;
 mod machine;
 mod notes;
@@ -101,7 +102,9 @@ impl Doctor {
         };
         let client = self.target.client().with_timeout(Duration::from_secs(3));
         let quotas = nobody.is_none().then(|| quotas::finding(&client));
-        let all: Vec<Finding> = machine.findings.into_iter().chain(cluster).chain(quotas).collect();
+        let backups = nobody.is_none().then(|| backups::finding(&client));
+        let all: Vec<Finding> =
+            machine.findings.into_iter().chain(cluster).chain(quotas).chain(backups).collect();
         match self.target.output {
             Format::Json => {
                 let findings: Vec<Value> = all.iter().map(Finding::json).collect();

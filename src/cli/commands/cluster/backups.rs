@@ -1,0 +1,34 @@
+//! The status of automatic backups as text.
+
+use crate::cli::Failure;
+use crate::cli::http::client::{Call, Client};
+use copycat_http::BackupStatus;
+use copycat_text::escape;
+use serde::Deserialize;
+use std::time::Duration;
+
+/// Returns the status, or `None` if no member has a target. This needs no leader.
+pub(in crate::cli) fn read(client: &Client) -> Result<Option<BackupStatus>, Failure> {
+    let server = client.call(&Call::new("GET", "/v1/server"))?.expect(&[200])?.json()?;
+    Option::deserialize(&server["backup"]).map_err(Failure::new)
+}
+
+pub(in crate::cli) fn summary(status: &BackupStatus) -> String {
+    let time = |ms| humantime::format_duration(Duration::from_millis(ms));
+    let age = |ms| time(ms - ms % 1000);
+    let overdue = if status.overdue { "OVERDUE, " } else { "" };
+    let mut parts = vec![format!("{overdue}every {}", time(status.every_ms))];
+    parts.push(match &status.last {
+        Some(last) => {
+            let (age, location) = (age(last.age_ms), escape::field(&last.location));
+            format!("the last good one is {age} old (server {}, {location})", last.server)
+        }
+        None => "no good one is known".into(),
+    });
+    parts.extend(status.running_on.map(|server| format!("server {server} is taking one")));
+    parts.extend(status.failure.as_ref().map(|failure| {
+        let (age, error) = (age(failure.age_ms), escape::field(&failure.error));
+        format!("attempt {} failed {age} ago on server {}: {error}", failure.count, failure.server)
+    }));
+    parts.join("; ")
+}

@@ -1,0 +1,206 @@
+//! The work on a target. A task reads the backup, and a thread writes it. Only the task holds parts
+//! of the server, so cancelling it frees those even if the thread never returns.
+
+use super::note::{Attempt, Millis, Saved};
+use super::schedule::Schedule;
+use crate::backup::archive::{Archive, Location, Name};
+use crate::clock;
+use crate::server::http::ServerBackend;
+use crate::server::inbox::{Event, Inspector};
+use crate::server::port::Port;
+use crate::store::Store;
+use async_channel::{Receiver, Sender};
+use copycat_http::{Backend, Backup};
+use copycat_runtime as runtime;
+use futures_lite::StreamExt;
+use std::io::{self, Cursor, Read};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+/// The timeout of a call to the driver. The schedule usually gives up earlier.
+const PATIENCE: Duration = Duration::from_secs(3600);
+/// The maximum speed at which a backup is read, which leaves CPU and disk to requests.
+const BYTES_PER_SECOND: u64 = 32 * 1024 * 1024;
+/// The number of bytes after which the mapped pages that were read are released.
+const RELEASE: u64 = 8 * 1024 * 1024;
+
+/// The options of a member that takes backups.
+#[derive(Clone, Debug)]
+pub(in crate::server) struct Plan {
+    pub(in crate::server) to: Location,
+    pub(in crate::server) every: Duration,
+    pub(in crate::server) keep: usize,
+}
+
+/// The schedule, shared by the tasks of a server.
+#[derive(Clone)]
+pub(super) struct Shared(Arc<Mutex<Schedule>>);
+
+impl Shared {
+    pub(super) fn new(schedule: Schedule) -> Self {
+        Self(Arc::new(Mutex::new(schedule)))
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, Schedule> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Reads the schedule's clock.
+pub(super) fn now() -> Millis {
+    clock::monotonic().as_millis().try_into().unwrap_or(Millis::MAX)
+}
+
+/// The thread's end of a backup. `None` follows the last piece.
+struct Pieces {
+    coming: Receiver<Option<Vec<u8>>>,
+    current: Option<Cursor<Vec<u8>>>,
+}
+
+impl Read for Pieces {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        while let Some(piece) = &mut self.current {
+            let length = piece.read(buffer)?;
+            if length > 0 || buffer.is_empty() {
+                return Ok(length);
+            }
+            let next = self.coming.recv_blocking();
+            self.current = next.map_err(|_| io::Error::other("it was cancelled"))?.map(Cursor::new);
+        }
+        Ok(0)
+    }
+}
+
+/// A member's target.
+pub(super) struct Target {
+    plan: Plan,
+    port: Arc<Port>,
+    schedule: Shared,
+    /// Held by the thread, so that a target that hangs costs only one.
+    busy: Arc<async_lock::Mutex<()>>,
+}
+
+impl Target {
+    pub(super) fn new(plan: Plan, port: Arc<Port>, schedule: Shared) -> Self {
+        Self { plan, port, schedule, busy: Arc::default() }
+    }
+
+    pub(super) fn warn(&self, text: &str) {
+        tracing::warn!("server {}: {text}; check --backup-to {}", self.port.id(), self.plan.to);
+    }
+
+    fn hangs(&self) -> String {
+        format!("{} has not answered an earlier request", self.plan.to)
+    }
+
+    /// Runs blocking work on a thread, which nothing joins.
+    async fn call<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(Archive) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, String> {
+        let busy = self.busy.try_lock_arc().ok_or_else(|| self.hangs())?;
+        let (location, (reply, answer)) = (self.plan.to.clone(), async_channel::bounded(1));
+        let run = move || {
+            let result = location.open().and_then(work);
+            drop(busy);
+            let _ = reply.try_send(result);
+        };
+        let thread = std::thread::Builder::new().name(format!("copycat-{}-backup", self.port.id()));
+        thread.spawn(run).map_err(|e| format!("cannot start a thread: {e}"))?;
+        answer.recv().await.map_err(|_| "its thread has panicked")?.map_err(|e| e.to_string())
+    }
+
+    fn saved(&self, name: Name, bytes: Option<u64>) -> Saved {
+        Saved { index: name.index, bytes, location: self.plan.to.of(name) }
+    }
+
+    /// Tells the schedule which backups of the cluster the target has.
+    pub(super) async fn list(self: Arc<Self>, cluster: u128) {
+        let names = self.call(|archive| archive.list()).await.unwrap_or_else(|error| {
+            self.warn(&format!("cannot list earlier backups: {error}"));
+            Vec::new()
+        });
+        let own = names.into_iter().filter(|name| name.cluster == cluster);
+        let found = own.map(|name| (name.time_ms, self.saved(name, None))).collect();
+        self.schedule.lock().listed(now(), clock::wall_ms(), found);
+    }
+
+    /// Takes a backup, and tells the schedule the result.
+    pub(super) async fn back_up(self: Arc<Self>, cluster: u128, attempt: Attempt) {
+        let error = self.attempt(cluster, attempt).await.err();
+        if let Some(error) = &error {
+            self.warn(&format!("a backup failed: {error}"));
+        }
+        self.schedule.lock().finished(now(), attempt, error.as_deref());
+    }
+
+    async fn attempt(&self, cluster: u128, attempt: Attempt) -> Result<(), String> {
+        // A target that hangs or lacks credentials is not worth a snapshot.
+        self.call(|_| Ok(())).await?;
+        let time_ms = clock::wall_ms();
+        let backup = self.snapshot(attempt).await?;
+        let name = Name { cluster, index: backup.index, time_ms };
+        let (sender, coming) = async_channel::bounded(1);
+        let mut pieces = Pieces { coming, current: Some(Cursor::default()) };
+        let save = self.call(move |archive| archive.save(name, &mut pieces));
+        let (bytes, fed) =
+            futures_lite::future::zip(save, self.feed(attempt, backup, sender)).await;
+        let bytes = fed.and(bytes)?;
+        let (id, saved, keep) = (self.port.id(), self.saved(name, Some(bytes)), self.plan.keep);
+        tracing::info!("server {id}: saved and verified {} ({bytes} bytes)", saved.location);
+        self.schedule.lock().verified(now(), attempt, saved);
+        let pruned = self.call(move |archive| archive.prune(name, keep)).await;
+        pruned.map(drop).map_err(|e| format!("it is saved, but old ones cannot be deleted: {e}"))
+    }
+
+    /// Returns a backup with all writes that were acknowledged before the call.
+    async fn snapshot(&self, attempt: Attempt) -> Result<Backup, String> {
+        let size = self.port.view().snapshot.map_or(0, |snapshot| snapshot.size);
+        self.schedule.lock().advanced(now(), attempt, size);
+        let backend = ServerBackend::new::<Store>(self.port.own().await);
+        let refused = |refusal| format!("cannot take a snapshot: {refusal}");
+        if !backend.take_snapshot(PATIENCE).await.map_err(refused)?.caught_up {
+            return Err("the server could not catch up with a leader".into());
+        }
+        Ok(backend.backup(PATIENCE).await.map_err(refused)?.ok_or("the snapshot is gone")?)
+    }
+
+    /// Sends a backup to the thread, until it is complete or the thread has failed.
+    async fn feed(
+        &self,
+        attempt: Attempt,
+        mut backup: Backup,
+        thread: Sender<Option<Vec<u8>>>,
+    ) -> Result<(), String> {
+        let (mut bytes, mut began) = (0, Instant::now());
+        while let Some(piece) = backup.pieces.next().await {
+            let piece = piece.map_err(|refusal| format!("cannot read the snapshot: {refusal}"))?;
+            let length = piece.len() as u64;
+            self.schedule.lock().advanced(now(), attempt, length);
+            if thread.send(Some(piece)).await.is_err() {
+                return Ok(());
+            }
+            if bytes % RELEASE + length >= RELEASE {
+                self.release_pages().await;
+            }
+            bytes += length;
+            let least = Duration::from_micros(length * 1_000_000 / BYTES_PER_SECOND);
+            runtime::sleep(least.saturating_sub(began.elapsed())).await;
+            began = Instant::now();
+        }
+        // The target reads the whole backup back.
+        self.schedule.lock().advanced(now(), attempt, bytes);
+        let _ = thread.send(None).await;
+        Ok(())
+    }
+
+    async fn release_pages(&self) {
+        let release = |done: Sender<()>| {
+            Event::Inspect(Inspector(Box::new(move |engine| {
+                engine.storage().release_memory();
+                let _ = done.try_send(());
+            })))
+        };
+        let _ = self.port.hear(PATIENCE, release).await;
+    }
+}

@@ -1,0 +1,12 @@
+//! Automatic backups. The members agree on a [`schedule`] by exchanging notes, a [`runner`] carries
+//! those, and a [`job`] takes one backup. The target is the only durable record.
+
+mod job;
+mod note;
+mod runner;
+mod schedule;
+#[cfg(test)]
+mod simulation;
+
+pub(super) use job::Plan;
+pub(super) use runner::run;

@@ -1,0 +1,127 @@
+//! The task that connects a member's schedule to its clock, its peers and its target.
+
+use super::job::{Plan, Shared, Target, now};
+use super::note::Millis;
+use super::schedule::{Raft, Schedule};
+use crate::engine::{MemberType, Role, decode, encode};
+use crate::server::inbox::{Event, Inbox};
+use crate::server::port::Port;
+use async_channel::Receiver;
+use copycat_http::{BackupFailure, BackupStatus, GoodBackup};
+use copycat_runtime::{self as runtime, JoinHandle};
+use futures_lite::future::or;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The interval between two steps, in a cluster that takes backups.
+const TICK: Duration = Duration::from_millis(200);
+
+fn status(schedule: &Schedule, now: Millis) -> Option<BackupStatus> {
+    Some(BackupStatus {
+        every_ms: schedule.every(now)?.unsigned_abs(),
+        overdue: schedule.is_overdue(now),
+        running_on: schedule.running_on(now),
+        last: schedule.last().map(|last| GoodBackup {
+            age_ms: now.abs_diff(last.at),
+            server: last.server,
+            index: last.result.index,
+            bytes: last.result.bytes,
+            location: last.result.location.clone(),
+        }),
+        failure: schedule.failure().map(|failure| BackupFailure {
+            age_ms: now.abs_diff(failure.at),
+            server: failure.server,
+            count: failure.result.count,
+            error: failure.result.error.clone(),
+        }),
+    })
+}
+
+struct Runner {
+    port: Arc<Port>,
+    inbox: Inbox,
+    schedule: Shared,
+    target: Option<Arc<Target>>,
+    /// The latest task that has used the target. The first one lists it.
+    task: Option<JoinHandle<()>>,
+    has_begun: bool,
+}
+
+impl Runner {
+    async fn cancel(&mut self) {
+        if let Some(task) = self.task.take() {
+            task.cancel().await;
+        }
+    }
+
+    async fn step(&mut self) {
+        let view = self.port.view();
+        let (status, cluster) = (&view.status, view.status.cluster);
+        let has_state = status.member_type.is_some_and(|it| it != MemberType::Reserve);
+        let raft = Raft {
+            term: status.term,
+            leads: status.role == Role::Leader,
+            // The backup of a cluster that requires tokens must not restore to an open one.
+            is_able: status.ready && has_state && cluster != 0 && !self.port.gate.awaits_tokens(),
+            members: view.configuration.members.into_keys().collect(),
+        };
+        let actions = self.schedule.lock().step(now(), &raft);
+        if let Some(note) = actions.send {
+            self.inbox.offer(Event::BackupNote(encode(&note)));
+        }
+        let Some(target) = self.target.clone().filter(|_| cluster != 0) else { return };
+        if actions.abandon {
+            target.warn("a backup made no progress for minutes, and was given up");
+            self.cancel().await;
+        }
+        if let Some(attempt) = actions.begin {
+            self.cancel().await;
+            self.task = Some(runtime::spawn(target.back_up(cluster, attempt)));
+        } else if !self.has_begun {
+            self.task = Some(runtime::spawn(target.list(cluster)));
+        }
+        self.has_begun = true;
+    }
+
+    /// Waits for the next tick or note. Without backups in the cluster, there are no ticks.
+    async fn wait(&self) {
+        let notes = &self.port.monitor().backups.notes;
+        let is_on = self.schedule.lock().every(now()).is_some();
+        let first = match is_on {
+            true => runtime::timeout(TICK, notes.recv()).await.ok(),
+            false => Some(notes.recv().await),
+        };
+        let queued = (0..notes.len()).map_while(|_| notes.try_recv().ok());
+        for (from, bytes) in first.into_iter().flatten().chain(queued) {
+            if let Ok(note) = decode(&bytes) {
+                self.schedule.lock().receive(now(), from, note);
+            }
+        }
+    }
+}
+
+/// Returns the task that takes part in the schedule until `ended` is closed. A member without a
+/// plan does so too, because it may lead, and is asked for the status.
+pub(in crate::server) fn run(
+    port: Arc<Port>,
+    inbox: Inbox,
+    plan: Option<Plan>,
+    ended: Receiver<()>,
+) -> impl Future<Output = ()> {
+    let every = plan.as_ref().map(|it| it.every.as_millis().try_into().unwrap_or(Millis::MAX));
+    let schedule = Shared::new(Schedule::new(port.id(), every, now()));
+    let shown = schedule.clone();
+    port.monitor().backups.show(move || status(&shown.lock(), now()));
+    let target = plan.map(|plan| Arc::new(Target::new(plan, port.clone(), schedule.clone())));
+    let mut runner = Runner { port, inbox, schedule, target, task: None, has_begun: false };
+    async move {
+        let steps = async {
+            loop {
+                runner.step().await;
+                runner.wait().await;
+            }
+        };
+        let _ = or(ended.recv(), steps).await;
+        runner.cancel().await;
+    }
+}
