@@ -31,7 +31,7 @@ fn payload(file: &[u8]) -> Option<&[u8]> {
 }
 
 /// Returns the state in a snapshot file, as an executor writes it.
-fn state(file: &[u8]) -> Option<&[u8]> {
+pub(super) fn state(file: &[u8]) -> Option<&[u8]> {
     parts(payload(file)?).map(|(_, state)| state)
 }
 

@@ -19,13 +19,18 @@
 //! end (kind 3): `number of parts before it u64, CRC32C of every byte before this part u32, 0 u32`.
 //! Nothing follows the end.
 
+#[doc(hidden)]
+pub mod archive;
 mod contents;
+mod keys;
 mod reader;
 mod recover;
 mod restore;
 mod target;
 
 pub use contents::{Contents, has_state};
+#[doc(hidden)]
+pub use keys::SavedKeys;
 pub use reader::{Header, Part, Reader};
 pub use recover::{Remains, Survivor};
 pub use restore::{Restore, Restored};

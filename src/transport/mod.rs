@@ -1,6 +1,9 @@
 //! Transports between servers, and from native clients to servers: TCP, a network inside one
 //! process, or one that the embedding program implements.
 
+#[cfg(feature = "cli")]
+#[doc(hidden)]
+pub mod https;
 mod local;
 pub(crate) mod secured;
 mod tcp;

@@ -1,0 +1,100 @@
+//! Backups in a directory. A file gets its name only after it is flushed and verified.
+
+use super::medium::{Medium, Verify};
+use super::name::Name;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, BufWriter, ErrorKind, Read, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+/// The suffix of a file that is not verified yet.
+const PARTIAL: &str = ".part";
+/// The bytes between two flushes. One large flush would stall a log on the same disk.
+const FLUSHED: u64 = 4 << 20;
+
+pub(super) struct Directory(pub(super) PathBuf);
+
+fn fill(file: File, from: &mut dyn Read) -> io::Result<u64> {
+    let (mut to, mut bytes) = (BufWriter::with_capacity(1 << 18, file), 0);
+    loop {
+        let copied = io::copy(&mut (&mut *from).take(FLUSHED), &mut to)?;
+        to.flush()?;
+        to.get_ref().sync_data()?;
+        bytes += copied;
+        if copied < FLUSHED {
+            return Ok(bytes);
+        }
+    }
+}
+
+/// Makes the names in a directory durable, unless it cannot be read or has no fsync.
+fn sync(directory: &Path) -> io::Result<()> {
+    File::open(directory).and_then(|it| it.sync_all()).or_else(|e| match e.kind() {
+        ErrorKind::InvalidInput | ErrorKind::Unsupported | ErrorKind::PermissionDenied => Ok(()),
+        _ => Err(e),
+    })
+}
+
+impl Directory {
+    fn path(&self, name: Name, suffix: &str) -> PathBuf {
+        self.0.join(format!("{name}{suffix}"))
+    }
+
+    fn create(&self) -> io::Result<()> {
+        let path = std::path::absolute(&self.0)?;
+        let missing = path.ancestors().take_while(|it| !it.exists()).count();
+        if missing > 0 {
+            DirBuilder::new().recursive(true).mode(0o700).create(&path)?;
+        }
+        path.ancestors().skip(1).take(missing).try_for_each(sync)
+    }
+
+    fn names(&self, suffix: &str) -> io::Result<Vec<Name>> {
+        let entries = match fs::read_dir(&self.0) {
+            Err(e) if e.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+            entries => entries?,
+        };
+        let name = |entry: fs::DirEntry| {
+            let name = Name::parse(entry.file_name().to_str()?.strip_suffix(suffix)?)?;
+            entry.path().is_file().then_some(name)
+        };
+        entries.filter_map(|entry| entry.map(name).transpose()).collect()
+    }
+}
+
+impl Medium for Directory {
+    fn write(&self, name: Name, from: &mut dyn Read, verify: Verify<'_>) -> io::Result<u64> {
+        self.create()?;
+        let part = self.path(name, PARTIAL);
+        let file = File::options().write(true).create_new(true).mode(0o600).open(&part)?;
+        let saved = fill(file, from).and_then(|bytes| {
+            verify(&mut File::open(&part)?)?;
+            fs::rename(&part, self.path(name, ""))?;
+            sync(&self.0).map(|()| bytes)
+        });
+        if saved.is_err() {
+            let _ = fs::remove_file(&part);
+        }
+        saved
+    }
+
+    fn read(&self, file: &str) -> io::Result<Box<dyn Read>> {
+        Ok(Box::new(File::open(self.0.join(file))?))
+    }
+
+    fn list(&self) -> io::Result<Vec<Name>> {
+        self.names("")
+    }
+
+    fn delete(&self, name: Name) -> io::Result<()> {
+        fs::remove_file(self.path(name, ""))
+    }
+
+    fn sweep(&self, newer: Name) -> io::Result<()> {
+        let mut stale = self.names(PARTIAL)?.into_iter().filter(|&name| newer.supersedes(name));
+        stale.try_for_each(|name| match fs::remove_file(self.path(name, PARTIAL)) {
+            Err(e) if e.kind() == ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        })
+    }
+}

@@ -1,0 +1,160 @@
+//! Backups in an S3 bucket. An object appears only when it is complete.
+
+mod request;
+mod settings;
+
+use super::medium::{Medium, Verify};
+use super::name::{Name, STEM};
+use request::{Client, child, lacks, parse};
+use roxmltree::{Document, Node};
+use rusty_s3::Method::{Delete, Get, Post, Put};
+use settings::{Lookup, Settings};
+use std::io::{self, Error, ErrorKind, Read};
+use std::time::Duration;
+
+/// The size of an upload's parts in bytes, which is also the memory that it needs.
+const PART: usize = 8 << 20;
+/// The maximum number of parts that S3 accepts.
+const PARTS: u32 = 10_000;
+/// The number of pages beyond which a listing fails.
+const PAGES: u32 = 1000;
+
+pub(super) struct Folder {
+    client: Client,
+    /// The beginning of all keys. It is empty or ends with a slash.
+    prefix: String,
+}
+
+fn refill(part: &mut Vec<u8>, from: &mut dyn Read) -> io::Result<usize> {
+    part.clear();
+    from.take(PART as u64).read_to_end(part)
+}
+
+impl Folder {
+    pub(super) fn open(
+        bucket: &str,
+        prefix: &str,
+        variable: Lookup<'_>,
+        silence: Duration,
+    ) -> io::Result<Self> {
+        let client = Client::new(Settings::read(bucket, variable)?, silence)?;
+        let prefix = if prefix.is_empty() { String::new() } else { format!("{prefix}/") };
+        Ok(Self { client, prefix })
+    }
+
+    fn key(&self, file: impl std::fmt::Display) -> String {
+        format!("{}{file}", self.prefix)
+    }
+
+    /// Returns the backup that an item of a listing names.
+    fn name(&self, item: Node<'_, '_>) -> Option<Name> {
+        Name::parse(child(item, "Key")?.strip_prefix(&self.prefix)?)
+    }
+
+    fn upload(&self, key: &str, from: &mut dyn Read) -> io::Result<u64> {
+        let mut part = Vec::with_capacity(PART);
+        if refill(&mut part, from)? < PART {
+            return self.client.call(Put, key, &[], &part).map(|_| part.len() as u64);
+        }
+        let begun = self.client.call(Post, key, &[("uploads", "")], &[])?;
+        // Servers differ in the name of the root element.
+        let begun = Document::parse(begun.body()).map_err(|_| lacks("UploadId"))?;
+        let id = child(begun.root_element(), "UploadId").ok_or_else(|| lacks("UploadId"))?;
+        let sent = self.send_parts(key, id, part, from);
+        if sent.is_err() {
+            let _ = self.abort(key, id);
+        }
+        sent
+    }
+
+    fn send_parts(
+        &self,
+        key: &str,
+        id: &str,
+        mut part: Vec<u8>,
+        from: &mut dyn Read,
+    ) -> io::Result<u64> {
+        let (mut bytes, mut list) = (0, String::new());
+        for number in (1..=PARTS).map(|number| number.to_string()) {
+            let query = [("partNumber", &*number), ("uploadId", id)];
+            let stored = self.client.call(Put, key, &query, &part)?;
+            let tag = stored.headers().get("etag").and_then(|tag| tag.to_str().ok());
+            let tag = tag.ok_or_else(|| lacks("ETag"))?.replace('&', "&amp;").replace('<', "&lt;");
+            list += &format!("<Part><ETag>{tag}</ETag><PartNumber>{number}</PartNumber></Part>");
+            bytes += part.len() as u64;
+            if refill(&mut part, from)? == 0 {
+                let list = format!("<CompleteMultipartUpload>{list}</CompleteMultipartUpload>");
+                return match self.client.call(Post, key, &[("uploadId", id)], list.as_bytes()) {
+                    Err(e) if e.kind() != ErrorKind::NotFound => Err(e),
+                    // An attempt whose response was lost may have completed it. Verification tells.
+                    _ => Ok(bytes),
+                };
+            }
+        }
+        Err(Error::other(format!("the backup exceeds the limit of {bytes} bytes")))
+    }
+
+    fn abort(&self, key: &str, id: &str) -> io::Result<()> {
+        self.client.call(Delete, key, &[("uploadId", id)], &[]).map(drop)
+    }
+
+    /// Aborts one page of stale uploads. The next backup continues with the rest.
+    fn abort_stale(&self, newer: Name) -> io::Result<()> {
+        let prefix = self.key(format_args!("{STEM}{:032x}", newer.cluster));
+        let page = self.client.call(Get, "", &[("prefix", &prefix), ("uploads", "")], &[])?;
+        for upload in parse(page.body(), "ListMultipartUploadsResult")?.root_element().children() {
+            if let Some((name, id)) = self.name(upload).zip(child(upload, "UploadId"))
+                && newer.supersedes(name)
+            {
+                self.abort(&self.key(name), id)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Medium for Folder {
+    fn write(&self, name: Name, from: &mut dyn Read, verify: Verify<'_>) -> io::Result<u64> {
+        let bytes = self.upload(&self.key(name), from)?;
+        let verified = self.read(&name.to_string()).and_then(|mut stored| verify(&mut stored));
+        if verified.is_err() {
+            let _ = self.delete(name);
+        }
+        verified.map(|()| bytes)
+    }
+
+    fn read(&self, file: &str) -> io::Result<Box<dyn Read>> {
+        Ok(Box::new(self.client.download(&self.key(file))?.into_reader()))
+    }
+
+    fn list(&self) -> io::Result<Vec<Name>> {
+        let (mut names, mut token) = (Vec::new(), None::<String>);
+        let prefix = self.key(STEM);
+        for _ in 0..PAGES {
+            let mut query = vec![("list-type", "2"), ("delimiter", "/"), ("prefix", &prefix)];
+            query.extend(token.as_deref().map(|token| ("continuation-token", token)));
+            let page = self.client.call(Get, "", &query, &[])?;
+            let page = parse(page.body(), "ListBucketResult")?;
+            let root = page.root_element();
+            names.extend(root.children().filter_map(|item| self.name(item)));
+            if child(root, "IsTruncated") != Some("true") {
+                return Ok(names);
+            }
+            let next = child(root, "NextContinuationToken");
+            token = Some(next.ok_or_else(|| lacks("NextContinuationToken"))?.into());
+        }
+        Err(Error::other(format!("the listing has more than {PAGES} pages")))
+    }
+
+    fn delete(&self, name: Name) -> io::Result<()> {
+        self.client.call(Delete, &self.key(name), &[], &[]).map(drop)
+    }
+
+    fn sweep(&self, newer: Name) -> io::Result<()> {
+        self.abort_stale(newer).or_else(|e| match e.kind() {
+            // Many buckets leave this to a lifecycle rule, and grant no right to it.
+            ErrorKind::PermissionDenied | ErrorKind::Unsupported | ErrorKind::NotFound => Ok(()),
+            _ => Err(e),
+        })
+    }
+}
