@@ -7,7 +7,7 @@ use crate::engine::{Configuration, FeatureLevel, ServerId, Settings, encode};
 use crate::server::ServerError;
 use copycat_storage::{Disk, FileDisk, InstallError, Meta, Seed, Storage, clear_directory};
 use std::fs::File;
-use std::io::BufReader;
+use std::io::{BufReader, Read};
 use std::path::PathBuf;
 
 /// The highest index at which a new cluster begins. JSON numbers are exact up to twice as much.
@@ -89,7 +89,7 @@ impl Restore {
     /// Restores as of a time. Servers that are restored as of the same one begin at the same index.
     pub(super) fn run_at(&self, now_ms: u64) -> Result<Restored, ServerError> {
         let backup = File::open(&self.backup).map_err(|e| self.unreadable(&BackupError::Io(e)))?;
-        self.read_at(backup, now_ms)
+        self.read_at(Box::new(backup), now_ms)
     }
 
     /// Restores from an open file, such as a pipe. The path of the backup is used only in messages.
@@ -97,10 +97,16 @@ impl Restore {
     /// # Errors
     /// Returns the same errors as [`Restore::run`].
     pub fn read(&self, backup: File) -> Result<Restored, ServerError> {
+        self.stream(Box::new(backup))
+    }
+
+    /// Works like [`Restore::read`], for any stream.
+    #[doc(hidden)]
+    pub fn stream(&self, backup: Box<dyn Read>) -> Result<Restored, ServerError> {
         self.read_at(backup, wall_ms())
     }
 
-    fn read_at(&self, backup: File, now_ms: u64) -> Result<Restored, ServerError> {
+    fn read_at(&self, backup: Box<dyn Read>, now_ms: u64) -> Result<Restored, ServerError> {
         let configuration = Configuration::bootstrap(self.bootstrap.iter().cloned());
         if !configuration.members.contains_key(&self.id) {
             return Err(ServerError::new(format!(
@@ -129,7 +135,7 @@ impl Restore {
     fn make(
         &self,
         disk: &FileDisk,
-        mut reader: Reader<BufReader<File>>,
+        mut reader: Reader<BufReader<Box<dyn Read>>>,
         mut configuration: Configuration,
         index: u64,
     ) -> Result<Restored, ServerError> {
@@ -209,7 +215,7 @@ impl Restore {
     /// depend on that index.
     fn fill<D: Disk>(
         &self,
-        reader: &mut Reader<BufReader<File>>,
+        reader: &mut Reader<BufReader<Box<dyn Read>>>,
         storage: &mut Storage<D>,
         index: u64,
     ) -> Result<(Vec<u8>, u32), ServerError> {

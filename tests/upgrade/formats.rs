@@ -116,6 +116,16 @@ fn directories_and_backup_open(release: &str) {
         let said = restore(files.join("backup").to_str().unwrap(), data, id, members);
         assert!(said.status.success(), "{}{}", said.out, said.err);
     });
+    let backup = files.join("backup");
+    let verified = copycat(&["snapshot", "verify", backup.to_str().unwrap()]);
+    assert!(verified.status.success(), "{}", verified.err);
+    let offline = copycat(&["export", "--from-backup", backup.to_str().unwrap()]);
+    let endpoint = format!("--endpoint={}", restored.servers[0].http);
+    let mut live = vec!["export".to_string(), "-".into(), endpoint];
+    let token = recorded[0].headers.values().find_map(|it| it.strip_prefix("Bearer "));
+    live.extend(token.map(|token| format!("--token={token}")));
+    let live = copycat(&live);
+    assert!(!live.out.is_empty() && offline.out == live.out, "{}{}", offline.err, live.err);
     assert_whole(restored, &recorded);
 }
 

@@ -1,5 +1,6 @@
 //! `copycat export`
 
+use super::backup_source::Source;
 use crate::cli::http::client::Client;
 use crate::cli::http::lease::PATIENCE;
 use crate::cli::http::listing::{Listing, Wanted, key};
@@ -11,6 +12,8 @@ use crate::cli::{Failure, Target};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
+use copycat::backup::SavedKeys;
+use copycat::store::Item;
 use indicatif::{ProgressBar, ProgressStyle};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -34,10 +37,16 @@ const LONG: usize = 4096;
                   last key in it, or starts over if its state has left the history.\n\n\
                   Examples:\n  copycat export before.ndjson --at 10m\n  \
                   copycat export keys.ndjson\n  copycat export keys.ndjson --prefix app/ \
-                  --resume\n  copycat export - | gzip >keys.ndjson.gz")]
+                  --resume\n  copycat export - | gzip >keys.ndjson.gz\n  \
+                  copycat export --from-backup copycat.backup --prefix app/ | copycat import -")]
 pub(in crate::cli) struct Export {
-    /// File to write; `-` is standard output
+    /// File to write; `-` is standard output, which is the default with --from-backup
+    #[arg(required_unless_present = "from_backup", default_value = "-", hide_default_value = true)]
     file: PathBuf,
+    /// Read a backup instead of a cluster: a file, or the newest in a directory or at
+    /// s3://BUCKET/PREFIX
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["resume", "at"])]
+    from_backup: Option<PathBuf>,
     /// Export only keys with this prefix
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: OsString,
@@ -87,6 +96,24 @@ fn line(item: &Value) -> Option<String> {
         put.insert("ttl".into(), ttl.into());
     }
     Some(Value::Object(put).to_string() + "\n")
+}
+
+/// Returns the fields of a key that an export needs, as the HTTP API lists them.
+fn listed(item: Item) -> Value {
+    let text = |bytes| match String::from_utf8(bytes) {
+        Ok(text) => (text, "utf-8"),
+        Err(e) => (STANDARD.encode(e.as_bytes()), "base64"),
+    };
+    let ((key, key_encoding), (value, encoding)) = (text(item.key), text(item.value));
+    json!({
+        "key": key,
+        "key_encoding": key_encoding,
+        "value": value,
+        "encoding": encoding,
+        "content_type": item.content_type,
+        "ttl_ms": (item.ttl_ms > 0).then_some(item.ttl_ms),
+        "session": (item.session != 0).then_some(item.session),
+    })
 }
 
 /// Opens the file of an interrupted export, behind its last complete line. Returns that line's key.
@@ -168,14 +195,49 @@ impl Export {
         Ok(listing)
     }
 
+    fn run_offline(&self, backup: &Path) -> Result<(), Failure> {
+        let source = Source::open(backup)?;
+        let (name, place) = (source.name.clone(), self.file.display());
+        let part = (self.file != Path::new("-")).then(|| {
+            let input = fs::canonicalize(&name).ok();
+            if input.is_some() && input == self.file.canonicalize().ok() {
+                return Err(Failure::with_code(format!("{place} is the backup itself"), 2));
+            }
+            destination::part_of(&self.file, self.force)
+        });
+        let part = part.transpose()?;
+        let saved = source.read(|mut bytes| {
+            SavedKeys::load(&mut bytes).map_err(|e| Failure::new(format!("{name}: {e}")))
+        })?;
+        let mut items = saved.items(self.prefix.as_bytes());
+        let next = || Ok(items.next().map(listed));
+        let Some(part) = part else {
+            let (keys, left_out) = ahead::write(|to| write(next, to))?;
+            out::note(counted(keys, left_out));
+            return Ok(());
+        };
+        let failed = |e: std::io::Error| Failure::new(format!("{}: {e}", part.display()));
+        let mut to = BufWriter::new(create(&part).map_err(failed)?);
+        let written =
+            write(next, &mut |line| to.write_all(line).map_err(failed)).and_then(|counts| {
+                to.flush().and_then(|()| to.get_ref().sync_all()).map(|()| counts).map_err(failed)
+            });
+        let (keys, left_out) = written.inspect_err(|_| drop(fs::remove_file(&part)))?;
+        destination::publish(&part, &self.file, self.force).map_err(failed)?;
+        self.report(saved.index(), keys, left_out)
+    }
+
     pub(in crate::cli) fn run(self) -> Result<(), Failure> {
+        if let Some(backup) = &self.from_backup {
+            return self.run_offline(backup);
+        }
         let (client, prefix) = (self.target.client(), self.prefix.as_bytes());
         if self.file == Path::new("-") {
             if self.resume {
                 return Err(Failure::with_code("--resume needs a file that it can continue", 2));
             }
-            let listing = self.start(&client, self.at.index(&client)?)?;
-            let (keys, left_out) = ahead::write(|to| write(listing, to))?;
+            let mut listing = self.start(&client, self.at.index(&client)?)?;
+            let (keys, left_out) = ahead::write(|to| write(|| listing.next(), to))?;
             out::note(counted(keys, left_out));
             return Ok(());
         }
@@ -207,9 +269,9 @@ impl Export {
             return Err(Failure::with_code(text, 2));
         }
         let state = part.with_added_extension("state");
-        let written = self.rest(&client, &mut file, last, &state).and_then(|listing| {
+        let written = self.rest(&client, &mut file, last, &state).and_then(|mut listing| {
             let (index, mut to) = (listing.index, BufWriter::new(&file));
-            let counts = write(listing, &mut |line| to.write_all(line).map_err(failed))?;
+            let counts = write(|| listing.next(), &mut |line| to.write_all(line).map_err(failed))?;
             to.flush().map(|()| (index, counts)).map_err(failed)
         });
         let (index, (keys, left_out)) = written.map_err(|failure| {
@@ -224,9 +286,13 @@ impl Export {
             .and_then(|()| destination::publish(&part, &self.file, self.force))
             .map_err(failed)?;
         let _ = [&noted, &state].map(fs::remove_file);
+        self.report(index, keys, left_out)
+    }
+
+    fn report(&self, index: u64, keys: u64, left_out: u64) -> Result<(), Failure> {
         let name = self.file.to_string_lossy();
         let told = json!({ "file": name, "keys": keys, "left_out": left_out, "index": index });
-        self.target.print_done(&told, |_| format!("{place}: {}", counted(keys, left_out)))
+        self.target.print_done(&told, |_| format!("{name}: {}", counted(keys, left_out)))
     }
 }
 
@@ -241,12 +307,15 @@ fn counted(keys: u64, left_out: u64) -> String {
 
 /// Passes the lines of all keys to `to`. Returns their number, and that of the keys that were left
 /// out.
-fn write(mut listing: Listing<'_>, to: Sink<'_>) -> Result<(u64, u64), Failure> {
+fn write(
+    mut next: impl FnMut() -> Result<Option<Value>, Failure>,
+    to: Sink<'_>,
+) -> Result<(u64, u64), Failure> {
     let style = ProgressStyle::with_template("{spinner} {pos} keys, {per_sec}");
     let bar = ProgressBar::new_spinner()
         .with_style(style.unwrap_or_else(|_| ProgressStyle::default_spinner()));
     let (mut keys, mut left_out) = (0, 0);
-    while let Some(item) = listing.next()? {
+    while let Some(item) = next()? {
         let Some(line) = line(&item) else {
             left_out += 1;
             continue;

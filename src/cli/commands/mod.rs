@@ -1,6 +1,7 @@
 //! The subcommands.
 
 pub(super) mod auth;
+mod backup_source;
 pub(super) mod bench;
 pub(super) mod cert;
 pub(super) mod check;

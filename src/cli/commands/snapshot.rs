@@ -1,6 +1,7 @@
 //! `copycat snapshot`
 
-use crate::cli::config::addresses;
+use super::backup_source::Source;
+use crate::cli::config::{self, Setting, addresses, values};
 use crate::cli::http::answer::Answer;
 use crate::cli::http::client::{Call, Client};
 use crate::cli::output::{destination, out};
@@ -9,7 +10,6 @@ use clap::{Args, Subcommand};
 use copycat::backup::{BackupError, Contents, Header, Reader, Restore as Job, Restored};
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read, Write};
-use std::os::fd::AsFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
@@ -26,6 +26,8 @@ enum Command {
     Take(Take),
     /// Takes a snapshot at the endpoint and saves it to a file, complete and verified
     Save(Save),
+    /// Checks that a backup is complete and undamaged, without a cluster
+    Verify(Verify),
     /// Makes the data directory for one server of a new cluster from a saved snapshot
     Restore(Restore),
 }
@@ -35,6 +37,7 @@ impl Snapshot {
         match self.command {
             Command::Take(c) => c.run(),
             Command::Save(c) => c.run(),
+            Command::Verify(c) => c.run(),
             Command::Restore(c) => c.run(),
         }
     }
@@ -241,25 +244,70 @@ impl Save {
 }
 
 #[derive(Args)]
+#[command(after_help = "Examples:\n  copycat snapshot verify ./copycat.backup\n  \
+                        copycat snapshot verify s3://backups/copycat")]
+struct Verify {
+    /// Backup file, or a directory or s3://BUCKET/PREFIX for its newest; `-` is standard input
+    file: PathBuf,
+    /// Output format
+    #[arg(long, value_enum, default_value = "text")]
+    output: Format,
+}
+
+impl Verify {
+    fn run(self) -> Result<(), Failure> {
+        let source = Source::open(&self.file)?;
+        let name = source.name.clone();
+        let (header, contents) = source.read(|bytes| {
+            let reader = Reader::new(BufReader::with_capacity(1 << 20, bytes));
+            reader.and_then(Reader::count).map_err(|e| Failure::new(format!("{name}: {e}")))
+        })?;
+        match self.output {
+            Format::Json => out::line(serde_json::json!({
+                "file": name,
+                "index": header.index,
+                "term": header.term,
+                "keys": contents.map(|contents| contents.keys),
+                "sessions": contents.map(|contents| contents.sessions),
+                "entries": header.entries,
+            })),
+            Format::Text => out::line(format_args!(
+                "{name}: verified, index {}, {}{} entries",
+                header.index,
+                counted(contents),
+                header.entries
+            )),
+        }
+    }
+}
+
+#[derive(Args)]
 #[command(
-    after_help = "Example, for each server of the new cluster, with the same list, before any is \
-                  started:\n  copycat snapshot restore ./copycat.backup --data ./new-1 --id 1 \
-                  \\\n    --bootstrap 1=127.0.0.1:9700,2=127.0.0.1:9701,3=127.0.0.1:9702\nThen \
-                  each is started with that directory, number and list."
+    after_help = "Restore every server of the new cluster from the same backup, before any is \
+                  started. Then start each with that directory, id and list.\n\nExamples:\n  \
+                  copycat snapshot restore --config /etc/copycat.toml\n  \
+                  copycat snapshot restore ./copycat.backup --data ./new-1 --id 1 \\\n    \
+                  --bootstrap 1=127.0.0.1:9700,2=127.0.0.1:9701,3=127.0.0.1:9702"
 )]
 struct Restore {
-    /// File that `snapshot save` has written; `-` is standard input
-    #[arg(value_name = "FILE")]
-    file: PathBuf,
+    /// Backup file, or a directory or s3://BUCKET/PREFIX for its newest; `-` is standard input
+    /// [default: backup-to of --config]
+    #[arg(value_name = "FILE", required_unless_present = "config")]
+    file: Option<PathBuf>,
+    /// Config file of the server; with the server's variables, it supplies the options left out
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
     /// Data directory of the server: empty, or not yet there
-    #[arg(long)]
-    data: PathBuf,
+    #[arg(long, required_unless_present = "config")]
+    data: Option<PathBuf>,
     /// Id of the server in the new cluster
-    #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
-    id: u64,
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..),
+        required_unless_present = "config")]
+    id: Option<u64>,
     /// All members of the new cluster and their peer addresses; the same list for each server
-    #[arg(long, value_name = "1=ADDR,2=ADDR,…", value_parser = addresses::bootstrap)]
-    bootstrap: addresses::Members,
+    #[arg(long, value_name = "1=ADDR,2=ADDR,…", value_parser = addresses::bootstrap,
+        required_unless_present = "config")]
+    bootstrap: Option<addresses::Members>,
     /// Log indexes to skip, so that fencing tokens from after the backup are not reissued; the same
     /// for each server. The default stands for a number derived from the time
     #[arg(long, value_name = "N", default_value_t = Job::SKIP)]
@@ -269,29 +317,49 @@ struct Restore {
     output: Format,
 }
 
+/// Returns the settings with which a server would start from this file.
+fn settings_of(file: &Path) -> Result<Vec<Setting>, Failure> {
+    let mut flag = std::ffi::OsString::from("--config=");
+    flag.push(file);
+    Ok(config::complete(config::command(), vec!["copycat".into(), "server".into(), flag])?.settings)
+}
+
 impl Restore {
-    fn run(self) -> Result<(), Failure> {
-        let is_standard = self.file == Path::new(STANDARD);
-        let backup = if is_standard { "standard input".into() } else { self.file };
-        let job = Job {
-            backup,
-            data: self.data,
-            id: self.id,
-            bootstrap: self.bootstrap.0,
+    /// Completes the flags from the server's configuration.
+    fn job(&self) -> Result<Job, Failure> {
+        let settings = self.config.as_deref().map(settings_of).transpose()?.unwrap_or_default();
+        let value = |key: &str| settings.iter().find(|it| it.key == key)?.value.as_deref();
+        let path = |key| value(key).map(|path| values::expanded(path.into()));
+        let lacks = |what: &str| Failure::with_code(format!("the config file has no {what}"), 2);
+        let backup = self.file.clone().or_else(|| path("backup-to"));
+        let data = self.data.clone().or_else(|| path("data"));
+        let id = self.id.or_else(|| value("id")?.parse().ok());
+        let members =
+            self.bootstrap.clone().or_else(|| addresses::bootstrap(value("bootstrap")?).ok());
+        let no_members = "bootstrap: list all new members in each server's file, in place of join";
+        Ok(Job {
+            backup: backup.ok_or_else(|| lacks("backup-to: name a backup"))?,
+            data: data.ok_or_else(|| lacks("data: pass --data"))?,
+            id: id.ok_or_else(|| lacks("id: pass --id"))?,
+            bootstrap: members.ok_or_else(|| lacks(no_members))?.0,
             skip: self.skip,
-        };
-        // Not opened by a name such as /dev/stdin, because that fails if it is a socket.
-        let standard = || {
-            io::stdin()
-                .as_fd()
-                .try_clone_to_owned()
-                .map_err(|e| Failure::new(format!("standard input: {e}")))
-        };
-        let restored = if is_standard { job.read(standard()?.into())? } else { job.run()? };
+        })
+    }
+
+    fn run(self) -> Result<(), Failure> {
+        let mut job = self.job()?;
+        let source = Source::open(&job.backup)?;
+        let is_named = [STANDARD, &source.name].contains(&&*job.backup.to_string_lossy());
+        if !is_named && self.output == Format::Text {
+            out::note(format_args!("restoring {}; all servers need this backup", source.name));
+        }
+        job.backup = source.name.clone().into();
+        let restored = source.read(|bytes| Ok(job.stream(bytes)?))?;
         note_clock(&restored);
         let (place, contents) = (job.data.display(), restored.contents);
         out::of_change(match self.output {
             Format::Json => out::line(serde_json::json!({
+                "file": job.backup.to_string_lossy(),
                 "data": job.data.to_string_lossy(),
                 "index": restored.index,
                 "next_index": restored.next_index,
