@@ -228,7 +228,6 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
       "nothing was overwritten",
     );
     await dialog.getByRole("button", { name: /Keep mine/ }).click();
-    await detail.getByRole("button", { name: "Save" }).click();
     await detail.getByRole("button", { name: "Edit" }).waitFor();
     assert.equal((await cluster.call(1, "GET", "/v1/kv?key=edit/me")).text, "one\n2\nthree\nfour");
 

@@ -143,7 +143,7 @@ describe("details of the pages", { timeout: 600_000 }, () => {
       return (await grid.getAttribute("aria-rowcount")) === "701";
     });
     await cluster.put("long/!first", "x");
-    await page.getByText("something was written since").waitFor();
+    await page.getByText("may be outdated").waitFor();
     await page.getByRole("button", { name: "Refresh" }).click();
     await grid.evaluate((g) => {
       g.scrollTop = 0;
@@ -248,7 +248,7 @@ describe("details of the pages", { timeout: 600_000 }, () => {
     await until("the touch", async () => (await ttl.inputValue()) === "3600s");
     const owner = await cluster.session("owner");
     await cluster.put("kept", "theirs", `&session=${owner}&ephemeral&ttl=10m`);
-    for (const name of ["Save", "Keep mine", "Save"]) await press(page, name);
+    for (const name of ["Save", "Keep mine"]) await press(page, name);
     await page.getByText("Key kept is at version").waitFor();
     const { value, session, ttl_ms } = await meta("kept");
     assert.deepEqual([value, session, ttl_ms], ["first", owner, 600000]);

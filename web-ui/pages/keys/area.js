@@ -11,6 +11,12 @@ export function fitsField(text) {
   return !text.includes("\r") || !/[\r\n]/.test(text.replaceAll("\r\n", ""));
 }
 
+/** Moves the caret. @param {HTMLTextAreaElement | null} field @param {number} offset */
+export function pointAt(field, offset) {
+  field?.setSelectionRange(offset, offset);
+  field?.focus();
+}
+
 /** Cuts a text into parts, at a line or at least at a character. @param {string} text */
 function split(text) {
   const parts = [];
@@ -29,19 +35,31 @@ function split(text) {
  * @param {string} props.label
  * @param {string} props.start
  * @param {{current: () => string}} props.content gets a function that returns the whole text
+ * @param {{at: number} | null} props.caret moves the caret to this offset whenever it changes
  * @param {boolean} props.busy true during a save, when further input would be lost
  * @param {() => void} props.onInput
  */
-export function Area({ label, start, content, busy, onInput }) {
+export function Area({ label, start, content, caret, busy, onInput }) {
   const field = useRef(/** @type {HTMLTextAreaElement | null} */ (null));
-  const [{ parts, at }, show] = useState(() => {
-    return { parts: split(start.replaceAll("\r", "")), at: 0 };
+  const [{ parts, at, offset }, show] = useState(() => {
+    /** @type {{parts: string[], at: number, offset?: number}} */
+    const first = { parts: split(start.replaceAll("\r", "")), at: 0 };
+    return first;
   });
   useLayoutEffect(() => {
-    if (field.current) field.current.value = parts[at];
+    // An assignment clears the undo history of the field.
+    if (field.current && field.current.value !== parts[at]) field.current.value = parts[at];
+    if (offset !== undefined) pointAt(field.current, offset);
   }, [parts, at]);
   const edited = () => parts.with(at, field.current?.value ?? "");
   content.current = () => edited().join("").replaceAll("\n", start.includes("\r") ? "\r\n" : "\n");
+  useLayoutEffect(() => {
+    if (!caret) return;
+    const before = content.current().slice(0, caret.at).replaceAll("\r", "");
+    const to = { parts: edited(), at: 0, offset: before.length };
+    for (; to.offset > to.parts[to.at].length; to.at += 1) to.offset -= to.parts[to.at].length;
+    show(to);
+  }, [caret]);
   const turn = (/** @type {number} */ n) => show({ parts: edited(), at: (at + n) % parts.length });
   return html`
     <label class="field">

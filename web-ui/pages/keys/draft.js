@@ -9,13 +9,32 @@ import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from "../
 import { Close, Curl, Field, Panel, Trouble } from "../../lib/parts.js";
 import { may } from "../../lib/rights.js";
 import { change } from "../../lib/route.js";
-import { Area } from "./area.js";
+import { Area, pointAt } from "./area.js";
+import { jsonError, looksLikeJson, spacedLike } from "./json.js";
 import { replace } from "./replace.js";
-import { Diff, decoded, isParsed, keyPath, unchanged } from "./value.js";
+import { Diff, comparable, decoded, keyPath, unchanged } from "./value.js";
 
 /** Pause in typing after which the text is checked, in milliseconds. */
 const REST = 400;
 const UNWRITABLE = "Your token may not write this key.";
+
+/** @typedef {{at: number, message: string} | null} Flaw */
+
+/** @param {() => void} action */
+const submit = (action) => (/** @type {Event} */ e) => {
+  e.preventDefault();
+  action();
+};
+
+/** @param {{flaw: Flaw, verb: string | false, onForce: () => void}} props */
+function Invalid({ flaw, verb, onForce }) {
+  return flaw && html`
+    <div class="trouble row">
+      <span class="spring" role="alert">${flaw.message}</span>
+      ${verb && html`<button type="button" class="small" onClick=${onForce}>${verb} anyway<//>`}
+    </div>
+  `;
+}
 
 /** @param {{start: string, say: (text: string) => void, onChanged: () => void}} props */
 export function New({ start, say, onChanged }) {
@@ -24,6 +43,7 @@ export function New({ start, say, onChanged }) {
   const [written, setWritten] = useState(false);
   const [problem, setProblem] = useState(/** @type {Problem | null} */ (null));
   const area = useRef(/** @type {HTMLTextAreaElement | null} */ (null));
+  const [flaw, setFlaw] = useState(/** @type {Flaw} */ (null));
   const [first] = useState(name);
   useUnsaved(written || name !== first || ttl !== "");
   const id = fromTyped(name);
@@ -34,8 +54,15 @@ export function New({ start, say, onChanged }) {
     headers: { "If-None-Match": "*", "Content-Type": "text/plain; charset=utf-8" },
     body: toBytes(area.current?.value || ""),
   });
-  const save = async (/** @type {Event} */ e) => {
-    e.preventDefault();
+  const input = () => {
+    setWritten(true);
+    setFlaw(null);
+  };
+  const save = async (force = false) => {
+    const text = area.current?.value || "";
+    const wrong = !force && looksLikeJson(text) ? jsonError(text) : null;
+    setFlaw(wrong);
+    if (wrong) return pointAt(area.current, wrong.at);
     try {
       await ask(call());
       setUnsaved(false);
@@ -55,7 +82,7 @@ export function New({ start, say, onChanged }) {
         <${Close} onClick=${() => change({ create: null })} />
       `}
     >
-      <form class="form" onSubmit=${save}>
+      <form class="form" onSubmit=${submit(save)}>
         <${Field}
           label="Key"
           value=${name}
@@ -71,10 +98,11 @@ export function New({ start, say, onChanged }) {
           <textarea
             rows="8"
             ref=${area}
-            onInput=${() => setWritten(true)}
+            onInput=${input}
             spellcheck=${false}
           ></textarea>
         </label>
+        <${Invalid} flaw=${flaw} verb="Create" onForce=${() => save(true)} />
         <${Field}
           label="Time to live"
           hint="such as 30s or 5m; empty: until it is deleted"
@@ -116,7 +144,8 @@ function useUnsaved(unsaved) {
 export function Draft({ id, item, draft, onDiscard, onSaved, onConflict }) {
   const [problem, setProblem] = useState(/** @type {Problem | null} */ (null));
   const [written, setWritten] = useState(false);
-  const [broken, setBroken] = useState("");
+  const [flaw, setFlaw] = useState(/** @type {Flaw} */ (null));
+  const [caret, setCaret] = useState(/** @type {Flaw} */ (null));
   const [busy, setBusy] = useState(false);
   const [typedTtl, setTtl] = useState(/** @type {string | null} */ (null));
   const ttl = typedTtl ?? (item.ttl_ms ? apiDuration(item.ttl_ms) : "");
@@ -124,20 +153,19 @@ export function Draft({ id, item, draft, onDiscard, onSaved, onConflict }) {
   const timer = useRef(/** @type {ReturnType<typeof setTimeout> | undefined} */ (undefined));
   useUnsaved(written || typedTtl !== null);
   useEffect(() => () => clearTimeout(timer.current), []);
-  const text = () => content.current();
+  const text = () =>
+    draft.oneLine ? spacedLike(content.current(), draft.oneLine) : content.current();
   const body = () => (draft.hex ? parse(text()) : toBytes(text()));
-  const isJson = /json/.test(item.content_type);
   const check = () => {
-    const wrong = draft.hex
-      ? body() === null && "Invalid hexadecimal."
-      : isJson && !isParsed(text()) && "That is no JSON, which its type says it is.";
-    setBroken(wrong || "");
-    return !draft.hex || !wrong;
+    const ofHex = draft.hex && !body() ? { at: 0, message: "Invalid hexadecimal." } : null;
+    const found = draft.isJson ? jsonError(content.current()) : ofHex;
+    setFlaw(found);
+    return found;
   };
   const input = () => {
     setWritten(true);
     clearTimeout(timer.current);
-    if (draft.hex || isJson) timer.current = setTimeout(check, REST);
+    if (draft.hex || draft.isJson) timer.current = setTimeout(check, REST);
   };
   // An ephemeral key stays with its session.
   const life =
@@ -149,10 +177,11 @@ export function Draft({ id, item, draft, onDiscard, onSaved, onConflict }) {
     headers: { ...unchanged(draft.version), "Content-Type": item.content_type },
     body: body() || new Uint8Array(),
   });
-  const save = async (/** @type {Event} */ e) => {
-    e.preventDefault();
+  const save = async (force = false) => {
+    if (busy) return;
     setProblem(null);
-    if (busy || !check()) return;
+    const invalid = check();
+    if (invalid && !force) return setCaret(draft.hex ? null : invalid);
     setBusy(true);
     try {
       onSaved(await (typedTtl === null ? replace(id, call()) : ask(call())));
@@ -166,10 +195,15 @@ export function Draft({ id, item, draft, onDiscard, onSaved, onConflict }) {
     }
     setBusy(false);
   };
+  useLayoutEffect(() => void (draft.overrides && save(true)), [draft.overrides]);
   const label = draft.hex ? "Value, hexadecimal" : "Value";
   return html`
-    <form class="form" onSubmit=${save}>
-      <${Area} ...${{ label, content, busy }} start=${draft.text} onInput=${input} />
+    <form class="form" onSubmit=${submit(save)}>
+      <${Area} ...${{ label, content, caret, busy }} start=${draft.text} onInput=${input} />
+      <${Invalid} flaw=${flaw} verb=${!draft.hex && "Save"} onForce=${() => save(true)} />
+      ${draft.oneLine && !flaw && html`
+        <p class="note">This JSON is saved as one line. To change that, use the Text view.</p>
+      `}
       ${!item.session && html`
         <${Field}
           label="Time to live"
@@ -179,11 +213,6 @@ export function Draft({ id, item, draft, onDiscard, onSaved, onConflict }) {
         />
       `}
       ${!may("write", "keys", id) && html`<p class="caution">${UNWRITABLE}</p>`}
-      ${broken && html`
-        <p class="caution" role="status">
-          ${broken}
-        </p>
-      `}
       <${Trouble} problem=${problem} />
       <div class="row">
         <button type="submit" class="primary" disabled=${!may("write", "keys", id)}>
@@ -210,6 +239,7 @@ export function Conflict({ name, conflict: { theirs, mine }, draft, onClose, onT
   }, [theirs]);
   // After a lost answer, a second attempt conflicts with the first.
   const isSame = other === (draft.hex ? plain(parse(mine) ?? new Uint8Array()) : mine);
+  const [from, to] = useMemo(() => comparable([other, mine]), [other, mine]);
   const title = isSame ? "It already has your value" : "Edit conflict";
   return html`
     <${Dialog} title=${title} onClose=${onClose} wide>
@@ -219,7 +249,7 @@ export function Conflict({ name, conflict: { theirs, mine }, draft, onClose, onT
           yours began from ${number(draft.version)}. <span class="out">− theirs</span>${" "}
           <span class="in">+ yours</span>
         </p>
-        <${Diff} from=${other} to=${mine} />
+        <${Diff} from=${from} to=${to} />
       </div>
       <footer class="dialog-foot">
         <button type="button" onClick=${onTheirs}>
@@ -230,7 +260,7 @@ export function Conflict({ name, conflict: { theirs, mine }, draft, onClose, onT
           Continue editing
         </button>
         <button type="button" class="primary" onClick=${onMine}>
-          Keep mine, against version ${number(theirs.version)}
+          Keep mine, overwrite version ${number(theirs.version)}
         </button>
       </footer>
     </${Dialog}>

@@ -15,7 +15,8 @@ import { change } from "../../lib/route.js";
 import { fitsField } from "./area.js";
 import { Life } from "./cells.js";
 import { Conflict, Draft, New } from "./draft.js";
-import { EDITABLE, Value, decoded, keyPath, readKey, unchanged } from "./value.js";
+import { jsonError, looksLikeJson } from "./json.js";
+import { EDITABLE, Value, decoded, keyPath, pretty, readKey, unchanged } from "./value.js";
 import { Versions } from "./versions.js";
 
 /**
@@ -64,8 +65,13 @@ function Existing({ id, say, onChanged }) {
   } = draft ? base : asked.problem ? {} : asked.data || {};
   const edit = () => {
     const hex = text === null || view === "hex" || !fitsField(text);
+    // JSON of several lines keeps the layout that its author chose.
+    const indented = !hex && view === "json" && !text.trim().includes("\n") && pretty(text);
+    const isTyped = /^[^;]*[/+]json\s*(;|$)/i.test(item.content_type);
     setDraft({
-      text: hex ? plain(bytes) : text,
+      text: hex ? plain(bytes) : indented || text,
+      oneLine: indented && text,
+      isJson: !hex && (isTyped || (looksLikeJson(text) && !jsonError(text))),
       hex,
       version: item.version,
       from: asked.data,
@@ -151,7 +157,8 @@ function Existing({ id, say, onChanged }) {
           onMine=${() => {
             // Only the value is the user's: the key keeps its new type, lifetime and session.
             const { theirs } = conflict;
-            setDraft({ ...draft, version: theirs.version, from: decoded(theirs) });
+            const from = decoded(theirs);
+            setDraft({ ...draft, version: theirs.version, from, overrides: theirs });
             setConflict(null);
           }}
         />

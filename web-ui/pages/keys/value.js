@@ -2,8 +2,8 @@
 
 import { get, utf8, valueOf } from "../../lib/api.js";
 import { diff } from "../../lib/diff.js";
-import { bytes as size } from "../../lib/format.js";
-import { dump } from "../../lib/hex.js";
+import { bytes as size, visible } from "../../lib/format.js";
+import { dump, plain } from "../../lib/hex.js";
 import { html, useMemo } from "../../lib/html.js";
 import { Choice } from "../../lib/parts.js";
 import { forbidden, may } from "../../lib/rights.js";
@@ -28,6 +28,12 @@ export function decoded(item) {
   return { item, bytes, text: utf8(bytes) };
 }
 
+/** Returns the beginning of a value as one line. @param {any} [item] */
+export function excerpt(item) {
+  if (item?.encoding === "base64") return plain(valueOf(item).slice(0, 16));
+  return visible(item?.value?.slice(0, 256) ?? "");
+}
+
 /**
  * Reads the key. What is already known is not sent again.
  * @param {string} id @param {boolean} anyway @param {string} stale @param {Read | undefined} before
@@ -43,7 +49,7 @@ export async function readKey(id, anyway, stale, before) {
 }
 
 /** @param {string} text */
-export function isParsed(text) {
+function isParsed(text) {
   try {
     JSON.parse(text);
     return true;
@@ -105,6 +111,13 @@ export function Value({ bytes, text, view, onView }) {
       `}
     </div>
   `;
+}
+
+/** Indents two texts for a comparison, if they are JSON. @param {(string | null)[]} texts */
+export function comparable(texts) {
+  const indented = texts.map((text) => pretty(text) ?? text);
+  // Indenting would hide a change of white space alone.
+  return indented[0] === indented[1] ? texts : indented;
 }
 
 /** The lines in which two texts differ. @param {{from: string | null, to: string | null}} props */

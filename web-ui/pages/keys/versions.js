@@ -9,7 +9,7 @@ import { change, here, route } from "../../lib/route.js";
 import { Extent, isRemoval, useHistory } from "./history.js";
 import { replace } from "./replace.js";
 import { mayUndo, Undo } from "./undo.js";
-import { Diff, decoded, keyPath, pretty, unchanged } from "./value.js";
+import { Diff, comparable, decoded, keyPath, unchanged } from "./value.js";
 
 const PAGE = 20;
 
@@ -32,10 +32,7 @@ function textsOf(pair) {
   const reads = pair.map((version) => (version && !isRemoval(version) ? decoded(version) : {}));
   if (reads.some(({ text }) => text === null))
     return reads.map(({ bytes }) => (bytes ? plain(bytes) : null));
-  const texts = reads.map(({ text }) => text ?? null);
-  const indented = texts.map((text) => pretty(text) ?? text);
-  // Indenting would hide a change of white space alone.
-  return indented[0] === indented[1] ? texts : indented;
+  return comparable(reads.map(({ text }) => text ?? null));
 }
 
 /** @param {Props} props */
