@@ -7,11 +7,17 @@ import { html, useEffect, useLayoutEffect, useRef, useState } from "../lib/html.
 import { saveIncident } from "../lib/incident.js";
 import { hasKeys, live } from "../lib/live.js";
 import { shown } from "../lib/moment.js";
+import { ListedName } from "../lib/names.js";
 import { others, pageAt } from "../lib/peers.js";
 import { mayCluster, maySome, mayVisit } from "../lib/rights.js";
 import { go } from "../lib/route.js";
+import { contains, keyContains, scan } from "../lib/scan.js";
 
 /** @typedef {{title: string, about: string, run: () => void}} Target */
+
+const NOTHING = { of: "", targets: [], note: "" };
+const SEARCHING = "Searching…";
+const titleOf = (/** @type {Target} */ target) => ({ text: target.title, isText: true });
 
 /** Maximum number of results of each kind. */
 const OFFERED = 5;
@@ -31,9 +37,10 @@ export function Search({ pages, onClose }) {
   const text = written.trim();
   // Read once, because there may be thousands.
   const lists = useRef(/** @type {Promise<any[][]> | null} */ (null));
+  const keys = useRef(/** @type {ReturnType<typeof scan> | null} */ (null));
   const [at, setAt] = useState(0);
   const [stored, setStored] = useState(
-    /** @type {{of: string, targets: Target[]}} */ ({ of: "", targets: [] }),
+    /** @type {{of: string, targets: Target[], note: string}} */ (NOTHING),
   );
   const input = useRef(/** @type {HTMLInputElement | null} */ (null));
   // The text for which Enter was pressed before the results arrived.
@@ -45,8 +52,15 @@ export function Search({ pages, onClose }) {
     const timer = setTimeout(async () => {
       const targets = await lookUp(text, (lists.current ??= listed()));
       if (!current) return;
-      setStored({ of: text, targets });
-      if (eager.current === text) run(targets[0]);
+      if (eager.current === text && targets[0]) return run(targets[0]);
+      const mayScan = live.state && hasKeys() && maySome("read", "keys");
+      setStored({ of: text, targets, note: mayScan ? SEARCHING : "" });
+      if (!mayScan) return;
+      keys.current ??= scan("prefix=&consistency=sequential", null, () => input.current !== null);
+      const { more, note } = await containing(text, keys.current);
+      if (!current) return;
+      setStored({ of: text, targets: [...targets, ...more], note });
+      if (eager.current === text) run(more[0]);
     }, REST);
     return () => {
       current = false;
@@ -74,7 +88,7 @@ export function Search({ pages, onClose }) {
   };
   const has = (/** @type {string} */ id) => pages.some((p) => p.id === id);
   const what = ["a page", ...KINDS.filter(([id]) => has(id)).map(([, kind]) => kind)].join(", ");
-  const said = stored.of === text || !text ? "No matches." : "Searching…";
+  const note = text && (stored.of === text ? stored.note : SEARCHING);
   return html`
     <${Dialog} title="Search" onClose=${onClose}>
       <div class="dialog-body search">
@@ -96,11 +110,6 @@ export function Search({ pages, onClose }) {
           spellcheck=${false}
           autocomplete="off"
         />
-        ${found.length === 0 && html`
-          <p class="muted" role="status">
-            ${said}
-          </p>
-        `}
         <ul id="search-list" role="listbox" aria-label=${count(found.length, "place")}>
           ${found.map((t, i) => html`
             <li
@@ -110,11 +119,12 @@ export function Search({ pages, onClose }) {
               aria-selected=${i === at ? "true" : "false"}
               onClick=${() => run(t)}
             >
-              <span class="one-line">${t.title}</span>
+              <${ListedName} row=${t} rows=${found} name=${titleOf} />
               <small>${t.about}</small>
             </li>
           `)}
         </ul>
+        <p class="note" role="status">${note || (found.length === 0 && "No matches.")}</p>
       </div>
     </${Dialog}>
   `;
@@ -168,6 +178,31 @@ function places(pages, text) {
   ];
 }
 
+/** @param {any} item @returns {Target} */
+function keyTarget(item) {
+  const { text, id } = named(item, "key");
+  return { title: `Key ${visible(text)}`, about: "open it", run: () => go("keys", { key: id }) };
+}
+
+/**
+ * Returns the keys that contain a text but do not begin with it, and a note if there may be others.
+ * @param {string} text @param {ReturnType<typeof scan>} scanning
+ */
+async function containing(text, scanning) {
+  const failed = (/** @type {any} */ problem) => ({ items: [], next: null, problem });
+  const { items, next, problem } = await scanning.catch(failed);
+  const id = fromTyped(text);
+  const found = items.filter((it) => keyContains(it, text) && !named(it, "key").id.startsWith(id));
+  const more = found.slice(0, OFFERED).map(keyTarget);
+  const stopped = `The substring search stopped early, after ${count(items.length, "key")}.`;
+  const note = next || problem ? `${stopped} ${problem?.sentence ?? ""}` : "";
+  if (note || found.length > OFFERED) {
+    const run = () => go("keys", { filter: text });
+    more.push({ title: `Keys that contain ${text}`, about: "search further", run });
+  }
+  return { more, note };
+}
+
 /**
  * Returns the matching keys, sessions, locks and log entries of this server.
  * @param {string} text @param {Promise<any[][]>} lists @returns {Promise<Target[]>}
@@ -179,14 +214,7 @@ async function lookUp(text, lists) {
   const { items = [] } = mayList ? await get(path).catch(() => ({})) : {};
   const [sessions, locks] = await lists;
   /** @type {Target[]} */
-  const found = items.slice(0, OFFERED).map((/** @type {any} */ item) => {
-    const name = named(item, "key");
-    return {
-      title: `Key ${visible(name.text)}`,
-      about: "open it",
-      run: () => go("keys", { key: name.id }),
-    };
-  });
+  const found = items.slice(0, OFFERED).map(keyTarget);
   if (items.length > 1)
     found.push({
       title: `Keys below ${text}`,
@@ -194,7 +222,7 @@ async function lookUp(text, lists) {
       run: () => go("keys", { prefix: id, view: "list" }),
     });
   const ofSessions = sessions.filter(
-    (/** @type {any} */ s) => String(s.session) === text || s.name.includes(text),
+    (/** @type {any} */ s) => String(s.session) === text || contains(s.name, text),
   );
   for (const s of ofSessions.slice(0, OFFERED)) {
     found.push({
@@ -205,7 +233,7 @@ async function lookUp(text, lists) {
   }
   const ofLocks = locks
     .map((/** @type {any} */ l) => named(l, "lock"))
-    .filter((/** @type {any} */ l) => l.text.includes(text));
+    .filter((/** @type {any} */ l) => contains(l.text, text));
   for (const l of ofLocks.slice(0, OFFERED))
     found.push({
       title: `Lock ${visible(l.text)}`,

@@ -4,15 +4,19 @@ import { fromTyped, get, named, percent, typedOf, unpercent, utf8 } from "../lib
 import { count, number, time, visible } from "../lib/format.js";
 import { html, useEffect, useMemo, useRef, useState } from "../lib/html.js";
 import { isFresh, live } from "../lib/live.js";
-import { Choice, Curl, Empty, Icon, NameText, Panel, Trouble } from "../lib/parts.js";
+import { ListedName } from "../lib/names.js";
+import { Choice, Curl, Empty, Filter, Icon, Panel, Trouble } from "../lib/parts.js";
 import { forbidden, mayAll, maySome } from "../lib/rights.js";
 import { change, here, route } from "../lib/route.js";
 import { Table } from "../lib/table.js";
 import { KeyCount, Life, Preview } from "./keys/cells.js";
 import { Deleted } from "./keys/deleted.js";
 import { Editor } from "./keys/key.js";
+import { Progress, useMatches } from "./keys/matches.js";
 
 const PAGE = 500;
+/** Length of a name above which its column is widened. */
+const LONG = 20;
 
 /** Maximum number of names that are listed. */
 const MOST = 200000;
@@ -22,7 +26,9 @@ export default function Keys({ say }) {
   const { params } = route();
   const prefix = percent(unpercent(params.get("prefix") || ""));
   const view = ["list", "deleted"].find((name) => name === params.get("view")) ?? "tree";
-  const tree = view === "tree";
+  const maySearch = view !== "deleted" && maySome("read", "keys", prefix);
+  const part = (maySearch && params.get("filter")) || "";
+  const tree = view === "tree" && !part;
   const key = percent(unpercent(params.get("key") || ""));
   const [typed, type] = useState("");
   const [round, again] = useState(0);
@@ -33,7 +39,9 @@ export default function Keys({ say }) {
   const base = `/v1/kv?prefix=${prefix}&values=none&limit=${PAGE}${separator}${stale}`;
   const isDeleted = view === "deleted" && maySome("read", "keys", prefix);
   const path = isDeleted ? `/v1/deleted?prefix=${prefix}&values=none&limit=${PAGE}` : base;
-  const list = useListing(isDeleted ? "" : base, round, prefix);
+  const listing = useListing(isDeleted || part ? "" : base, round, prefix);
+  const matches = useMatches(`prefix=${prefix}${stale}`, part, round);
+  const list = part ? matches : listing;
   const search = (/** @type {Event} */ e) => {
     e.preventDefault();
     change({ prefix: typed === typedOf(prefix) ? prefix : fromTyped(typed), key: null });
@@ -45,18 +53,20 @@ export default function Keys({ say }) {
     tree && name.isText
       ? name.text.slice((utf8(unpercent(prefix)) || "").length) || name.text
       : name.text;
+  const nameOf = (/** @type {any} */ { name }) => ({ ...name, text: show(name) });
+  const hasLongNames = useMemo(
+    () => list.rows.some((/** @type {any} */ row) => show(row.name).length > LONG),
+    [list.rows],
+  );
   /** @type {import("../lib/table.js").Column[]} */
   const columns = [
     {
       title: "Key",
-      width: "minmax(8rem, 1fr)",
+      width: `minmax(8rem, ${hasLongNames ? 4 : 1}fr)`,
       cell: (/** @type {any} */ r) => html`
         <span class="key-cell">
           <${Icon} of=${r.folder ? "folder" : "key"} />
-          <${NameText}
-            name=${{ ...r.name, text: r.name.isText ? show(r.name) : r.name.text }}
-            show=${visible}
-          />
+          <${ListedName} row=${r} rows=${rows} name=${nameOf} />
           ${r.folder && html`<span class="offscreen">, folder</span>`}
         </span>
       `,
@@ -64,6 +74,7 @@ export default function Keys({ say }) {
     {
       title: "Value",
       width: "minmax(0, 1.5fr)",
+      from: hasLongNames ? 480 : 0,
       cell: (r) => html`<${r.folder ? KeyCount : Preview} id=${r.name.id} item=${r.item} />`,
     },
     {
@@ -84,7 +95,14 @@ export default function Keys({ say }) {
   const none = whole ? "No keys with this prefix." : "No readable keys with this prefix.";
   const names =
     list.busy && list.rows.length === 0 ? "loading…" : count(list.rows.length, "name") + rest;
-  const said = isDeleted ? "deleted keys, newest first" : names;
+  const found = part ? count(rows.length, "match", "matches") : names;
+  const said = isDeleted ? "deleted keys, newest first" : found;
+  const anywhere = here({ prefix: null, filter: typedOf(prefix) });
+  const empty = part ? `No matches${list.next || list.problem ? " so far" : ""}.` : html`
+    <${Empty} call=${example}>
+      ${none} ${prefix && html`<a href=${anywhere}>Search for names that contain it</a>`}
+    <//>
+  `;
   return html`
     <h1>Keys</h1>
     <div class=${`split ${key || params.has("create") ? "open" : ""}`}>
@@ -114,6 +132,7 @@ export default function Keys({ say }) {
             />
           </label>
           <button type="submit">Find</button>
+          ${maySearch && html`<${Filter} label="Name contains" />`}
           <${Choice}
             label="How keys are listed"
             value=${view}
@@ -134,6 +153,7 @@ export default function Keys({ say }) {
           </p>
         `}
         <${Trouble} problem=${list.problem} />
+        ${part && html`<${Progress} of=${matches} />`}
         ${list.behind && html`
           <p class="note row" role="status">
             This list was read at ${time(list.at)} and may be outdated. Long lists do not
@@ -154,7 +174,7 @@ export default function Keys({ say }) {
             link=${link}
             onEnd=${list.more}
             selected=${key ? `false${key}` : null}
-            empty=${list.busy ? "Loading…" : html`<${Empty} call=${example}>${none}</${Empty}>`}
+            empty=${list.busy ? "Loading…" : empty}
           />
         `}
       </${Panel}>

@@ -3,13 +3,14 @@
 import { named } from "../../lib/api.js";
 import { bytes, indexWidth, number, time, timeWidth, visible } from "../../lib/format.js";
 import { html, useState } from "../../lib/html.js";
-import { NameText } from "../../lib/parts.js";
+import { ListedName } from "../../lib/names.js";
 import { here } from "../../lib/route.js";
 import { Table } from "../../lib/table.js";
 import { Extent, useHistory } from "./history.js";
 import { mayUndo, Undo } from "./undo.js";
 
-const idOf = (/** @type {any} */ row) => named(row, "key").id;
+const nameOf = (/** @type {any} */ row) => named(row, "key");
+const idOf = (/** @type {any} */ row) => nameOf(row).id;
 const link = (/** @type {any} */ row) =>
   here({ key: idOf(row), history: "1", create: null, version: null, against: null });
 
@@ -27,7 +28,7 @@ export function Deleted({ path, prefix, selected, round, say }) {
   const rows = history.data?.versions ?? [];
   /** @type {import("../../lib/table.js").Column[]} */
   const columns = [
-    { title: "Key", cell: (r) => html`<${NameText} name=${named(r, "key")} show=${visible} />` },
+    { title: "Key", cell: (r) => html`<${ListedName} row=${r} rows=${rows} name=${nameOf} />` },
     { title: "Deleted", width: timeWidth(rows.at(-1)?.time_ms), cell: (r) => time(r.time_ms) },
     {
       title: "Author",

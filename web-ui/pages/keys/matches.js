@@ -1,0 +1,59 @@
+// The keys below a prefix whose names contain a text.
+
+import { named } from "../../lib/api.js";
+import { count } from "../../lib/format.js";
+import { useAsked } from "../../lib/hooks.js";
+import { html, useRef } from "../../lib/html.js";
+import { keyContains, scan } from "../../lib/scan.js";
+
+/** Pause in typing after which the search starts, in milliseconds. */
+const REST = 200;
+/** Number of matches from which a search cannot be continued. */
+const MOST = 100000;
+
+/** @typedef {{rows: any[], read: number, next: string | null, problem: unknown}} Found */
+/** @type {Found} */
+const NOTHING = { rows: [], read: 0, next: null, problem: null };
+
+/**
+ * Searches in steps that the user asks for. It does not follow writes, because a step is costly.
+ * @param {string} query @param {string} part empty for no search
+ * @param {number} round starts again when it changes
+ */
+export function useMatches(query, part, round) {
+  const continued = useRef(/** @type {Found | null} */ (null));
+  /** @type {(signal: AbortSignal, before: Found | undefined) => Promise<Found>} */
+  const load = async (signal, before) => {
+    if (!part) return NOTHING;
+    if (!before) await new Promise((done) => setTimeout(done, REST));
+    const start = before?.next ? before : NOTHING;
+    const { items, next, problem } = await scan(query, start.next, () => !signal.aborted);
+    const rows = items
+      .filter((item) => keyContains(item, part))
+      .map((item) => ({ folder: false, name: named(item, "key"), item }));
+    return { rows: [...start.rows, ...rows], read: start.read + items.length, next, problem };
+  };
+  const { data, problem, refresh } = useAsked(load, [query, part, round]);
+  const found = data ?? NOTHING;
+  const busy = !problem && (found === NOTHING || found === continued.current);
+  const step = () => {
+    continued.current = found;
+    refresh();
+  };
+  return { ...found, problem: problem ?? found.problem, busy, step };
+}
+
+/** Says how far a search has come. @param {{of: ReturnType<typeof useMatches>}} props */
+export function Progress({ of: { rows, read, next, problem, busy, step } }) {
+  const isFull = next && rows.length >= MOST;
+  const stopped = `The search stopped early, after ${count(read, "key")}. A prefix narrows it.`;
+  const ended = problem ? "The search failed." : `Search complete: ${count(read, "key")} read.`;
+  return html`
+    <p class=${`progress row ${next ? "warn" : "muted"}`}>
+      <span role="status">${busy ? "Searching…" : next ? stopped : ended}</span>
+      <button type="button" class="small" disabled=${isFull} onClick=${() => busy || step()}>
+        ${next ? "Search further" : "Search again"}
+      </button>
+    </p>
+  `;
+}
