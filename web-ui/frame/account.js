@@ -91,6 +91,7 @@ export function Rights({ self, onClose }) {
     ["Roles", self.roles.join(", ") || "none"],
     ["Expires", self.expires_in_ms === null ? "never" : end],
     ["Cluster", self.cluster],
+    ["Backups", self.backup || self.cluster === "admin" ? "allowed" : "not allowed"],
     ["Sessions", self.sessions ? "allowed" : "not allowed"],
   ];
   const rows = self.rights.flatMap((/** @type {{name: string, rules: any[]}} */ role) =>

@@ -244,6 +244,14 @@ export function named(item, field) {
     : { text, id: percent(toBytes(text)), isText: true };
 }
 
+/** Returns a name as the fields of a JSON body. @param {string} field @param {string} id */
+export function fields(field, id) {
+  const text = utf8(unpercent(id));
+  // The body is also shown as a command, so it must not hide any characters.
+  if (text !== null && !/\p{C}/u.test(text)) return { [field]: text };
+  return { [field]: base64(unpercent(id)), [`${field}_encoding`]: "base64" };
+}
+
 /**
  * The name of a key or a lock.
  * @typedef {object} Name

@@ -67,9 +67,13 @@ export function Confirm(props) {
       setBusy(false);
     }
   };
+  const isBlocked = busy || disabled || Boolean(refused);
+  const enter = (/** @type {any} */ e) => {
+    if (e.key === "Enter" && e.target.type === "text" && !e.isComposing && !isBlocked) void run();
+  };
   return html`
     <${Dialog} title=${title} onClose=${onClose}>
-      <div class="dialog-body">
+      <div class="dialog-body" onKeyDown=${enter} onInput=${() => setProblem(null)}>
         ${children}
         <pre class="curl" tabindex="0" role="region" aria-label="Equivalent command">
           ${curl(call)}
@@ -93,7 +97,7 @@ export function Confirm(props) {
         <button
           type="button"
           class=${danger ? "danger" : "primary"}
-          disabled=${busy || disabled || Boolean(refused)}
+          disabled=${isBlocked}
           onClick=${run}
         >
           ${busy ? "…" : verb}

@@ -7,7 +7,7 @@ import { mayCluster } from "./rights.js";
 import { change, href, route } from "./route.js";
 
 /** Copies text, even if the page has no access to the clipboard API. @param {string} text */
-async function copy(text) {
+export async function copy(text) {
   try {
     await navigator.clipboard.writeText(text);
     return true;
@@ -15,7 +15,8 @@ async function copy(text) {
     const area = document.createElement("textarea");
     area.value = text;
     area.className = "offscreen";
-    document.body.append(area);
+    // Nothing outside of a modal dialog can be selected.
+    (document.querySelector("dialog[open]") ?? document.body).append(area);
     area.select();
     const done = document.execCommand("copy");
     area.remove();

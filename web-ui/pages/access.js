@@ -1,14 +1,17 @@
 // Tokens and roles: who may do what, which tokens end soon, and who was refused.
 
-import { get } from "../lib/api.js";
+import { get, named, typedOf } from "../lib/api.js";
 import { Confirm } from "../lib/dialog.js";
 import { count, duration, number, visible } from "../lib/format.js";
 import { useAsked } from "../lib/hooks.js";
 import { html, useState } from "../lib/html.js";
+import { Menu } from "../lib/menu.js";
 import { Badge, Close, Curl, Panel, Trouble } from "../lib/parts.js";
 import { caller } from "../lib/rights.js";
 import { change, here, route } from "../lib/route.js";
 import { Table } from "../lib/table.js";
+import { RoleForm } from "./access/role.js";
+import { Secret, TokenForm } from "./access/token.js";
 import { Requests } from "./lens/requests.js";
 
 /** Milliseconds before its end from which on a token is marked. */
@@ -31,9 +34,11 @@ function rights({ rules, cluster, sessions }) {
   const ofRule = (/** @type {any} */ rule) =>
     ["keys", "locks"].filter((space) => rule[space]).map((space) => {
       const verb = rule[space] === "none" ? "no" : rule[space];
-      return rule.prefix ? `${verb} ${space} ${visible(rule.prefix)}…` : `${verb} all ${space}`;
+      const prefix = visible(typedOf(named(rule, "prefix").id));
+      return prefix ? `${verb} ${space} ${prefix}…` : `${verb} all ${space}`;
     });
-  const all = [cluster !== "none" && `${cluster} cluster`, sessions && "own sessions"];
+  const ofCluster = cluster === "backup" ? "take backups" : `${cluster} cluster`;
+  const all = [cluster !== "none" && ofCluster, sessions && "own sessions"];
   return [...all.filter(Boolean), ...rules.flatMap(ofRule)];
 }
 
@@ -42,6 +47,15 @@ export default function Access({ say }) {
   const asked = useAsked(load, [], { every: 3000 });
   const { tokens = [], roles = [] } = asked.data ?? {};
   const [revoking, setRevoking] = useState(false);
+  const [form, setForm] = useState(/** @type {{kind: string, role?: any} | null} */ (null));
+  const [issued, setIssued] = useState(/** @type {object | null} */ (null));
+  const close = () => {
+    setForm(null);
+    asked.refresh();
+  };
+  const create = (/** @type {string} */ kind) => html`
+    <button type="button" class="primary" onClick=${() => setForm({ kind })}>New ${kind}</button>
+  `;
   const chosen = tokens.find((t) => t.id === Number(route().params.get("id")));
   /** @type {import("../lib/table.js").Column[]} */
   const columns = [
@@ -62,7 +76,7 @@ export default function Access({ say }) {
         title=${count(tokens.length, "token")}
         hint="sorted by expiry"
         class="tokens"
-        actions=${html`<${Curl} call=${{ path: "/v1/auth/tokens" }} />`}
+        actions=${html`<${Curl} call=${{ path: "/v1/auth/tokens" }} />${create("token")}`}
       >
         <${Table}
           label="Tokens"
@@ -76,7 +90,7 @@ export default function Access({ say }) {
       <${Panel}
         title=${chosen ? `Rights of ${chosen.name}` : count(roles.length, "role")}
         hint="the longest prefix decides"
-        actions=${chosen && html`
+        actions=${!chosen ? create("role") : html`
           <button type="button" class="danger-quiet" onClick=${() => setRevoking(true)}>
             Revoke
           </button>
@@ -86,12 +100,42 @@ export default function Access({ say }) {
         <dl class="roles">
           ${roles.filter((r) => !chosen || chosen.roles.includes(r.name)).map((role) => html`
             <dt>${role.name}</dt>
-            <dd>${rights(role).map((right) => html`<span class="tag">${right}</span>`)}</dd>
+            <dd>
+              ${rights(role).map((right) => html`<span class="tag">${right}</span>`)}
+              ${!chosen && role.name !== "admin" && html`
+                <${Menu}
+                  label=${`Actions for the role ${role.name}`}
+                  text="Actions"
+                  class="quiet small"
+                  options=${[["role", "Edit"], ["delete", "Delete"]]}
+                  onChoose=${(/** @type {string} */ kind) => setForm({ kind, role })}
+                />
+              `}
+            </dd>
           `)}
         </dl>
       <//>
     </div>
     <${Requests} title="Refusals" refused />
+    ${form?.kind === "role" && html`
+      <${RoleForm} role=${form.role} onClose=${close} onDone=${say} />
+    `}
+    ${form?.kind === "token" && html`
+      <${TokenForm} roles=${roles} onClose=${close} onDone=${setIssued} />
+    `}
+    ${issued && html`<${Secret} ...${issued} onClose=${() => setIssued(null)} />`}
+    ${form?.kind === "delete" && html`
+      <${Confirm}
+        title=${`Delete the role ${form.role.name}`}
+        verb="Delete"
+        danger
+        call=${{ method: "DELETE", path: `/v1/auth/roles/${form.role.name}` }}
+        onClose=${close}
+        onDone=${() => say(`The role ${form.role.name} is deleted.`)}
+      >
+        <p>A role can be deleted only if no token has it.</p>
+      <//>
+    `}
     ${revoking && chosen && html`
       <${Confirm}
         title=${`Revoke the token ${chosen.name}`}

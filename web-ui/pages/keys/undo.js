@@ -1,6 +1,6 @@
 // The dialog that previews the undo of a change, and then applies it.
 
-import { ask, base64, named, Problem, unpercent, utf8 } from "../../lib/api.js";
+import { ask, fields, named, Problem } from "../../lib/api.js";
 import { Confirm } from "../../lib/dialog.js";
 import { count, number, time, visible } from "../../lib/format.js";
 import { useAsked } from "../../lib/hooks.js";
@@ -16,14 +16,6 @@ const NAMED = 100;
 export function mayUndo(change) {
   if (!change.time_ms || (isRemoval(change) && change.session)) return false;
   return may("write", "keys", named(change, "key").id);
-}
-
-/** Returns a name as the fields of a JSON body. @param {string} field @param {string} id */
-function fields(field, id) {
-  const text = utf8(unpercent(id));
-  // The body is also shown as a command, so it must not hide any characters.
-  if (text !== null && !/\p{C}/u.test(text)) return { [field]: text };
-  return { [field]: base64(unpercent(id)), [`${field}_encoding`]: "base64" };
 }
 
 /** @param {object} body */
