@@ -88,7 +88,7 @@ test("blockers are counted through chains, shared locks and circles", () => {
   const places = (ids) => ids.map((session) => ({ session }));
   const lock = (has, wait, deadlock) => ({ holders: places(has), queue: places(wait), deadlock });
   const trees = (...locks) =>
-    blockers(waitsOf(locks), deadlocks(locks, waitsOf(locks))).map(
+    blockers(locks, deadlocks(locks, waitsOf(locks))).map(
       (tree) => `${tree.root.session} blocks ${tree.rows.length}, frees ${tree.frees}`,
     );
   assert.deepEqual(trees(lock([1], [2, 3]), lock([2, 9], [4]), lock([5], [5])), [

@@ -1,5 +1,7 @@
 // Sessions that wait for each other: deadlocks, and the trees of those that one session blocks.
 
+import { relief } from "./relief.js";
+
 /** @typedef {{lock: any, holder: any, waiter: any}} Wait */
 
 /** Returns the waits for each holder, by its session. @param {any[]} locks */
@@ -33,16 +35,26 @@ export function deadlocks(locks, waits) {
   return /** @type {Wait[][]} */ (steps.filter((circle) => circle.every(Boolean)));
 }
 
+/** Returns true for an exclusive lock with a value, whose holder leads. @param {any} lock */
+export function isElection({ limit, holders: [first] }) {
+  return !limit && first?.mode === "exclusive" && first.value !== undefined;
+}
+
 /**
  * Returns a tree for each session that blocks others and does not wait itself, and one for each
- * deadlock, the largest first. `frees` counts the sessions that are behind no other root.
- * @param {Map<number, Wait[]>} waits @param {Wait[][]} circles
+ * deadlock, the largest first. Outside of a deadlock, the candidates of an election are on standby
+ * rather than blocked. `frees` counts the sessions that proceed if the root ends.
+ * @param {any[]} locks @param {Wait[][]} circles
  */
-export function blockers(waits, circles) {
+export function blockers(locks, circles) {
+  const stuck = new Set(circles.flat().map((wait) => wait.holder.session));
+  const isLed = (/** @type {any} */ l) => isElection(l) && !stuck.has(l.holders[0].session);
+  const leaders = new Set(locks.filter(isLed).map((lock) => lock.holders[0].session));
+  const others = locks.filter((lock) => !isLed(lock));
+  const [waits, freedBy] = [waitsOf(others), relief(others)];
   const waiting = new Set([...waits.values()].flat().map((w) => w.waiter.session));
   const free = [...waits.keys()].filter((id) => !waiting.has(id));
   const roots = new Set([...free, ...circles.map(([wait]) => wait.holder.session)]);
-  const behind = new Map();
   const trees = [...roots].map((root) => {
     const seen = new Set([root]);
     /** @type {(Wait & {depth: number})[][]} */
@@ -52,7 +64,6 @@ export function blockers(waits, circles) {
         const { session } = wait.waiter;
         if (seen.has(session)) continue;
         seen.add(session);
-        behind.set(session, (behind.get(session) ?? 0) + 1);
         work.push({ ...wait, depth });
       }
     };
@@ -63,10 +74,12 @@ export function blockers(waits, circles) {
     }
     return rows;
   });
-  return trees.sort((a, b) => b.length - a.length).map((rows) => ({
+  const found = trees.map((rows) => ({
     root: rows[0].holder,
     rows,
     since: Math.min(...rows.map((row) => row.waiter.since_ms)),
-    frees: rows.filter((row) => behind.get(row.waiter.session) === 1).length,
+    frees: freedBy(rows[0].holder.session),
+    leads: leaders.has(rows[0].holder.session),
   }));
+  return found.sort((a, b) => b.rows.length - a.rows.length || b.frees - a.frees);
 }

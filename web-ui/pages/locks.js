@@ -1,16 +1,19 @@
 // Locks: deadlocks, the sessions that block others, and all holders and queues.
 
 import { percent, unpercent } from "../lib/api.js";
+import { wallTime } from "../lib/dating.js";
 import { count, number, time, visible, who } from "../lib/format.js";
-import { blockers, deadlocks, waitsOf } from "../lib/graph.js";
+import { blockers, deadlocks, isElection, waitsOf } from "../lib/graph.js";
 import { useAsked } from "../lib/hooks.js";
 import { html, useMemo, useState } from "../lib/html.js";
 import { allLocks, nextTask } from "../lib/locks.js";
-import { Curl, Empty, Filter, NameText, Panel, SessionLink, Trouble } from "../lib/parts.js";
+import { ListedName } from "../lib/names.js";
+import { Curl, Empty, Filter, Panel, SessionLink, Trouble } from "../lib/parts.js";
 import { mayAll, mayCluster } from "../lib/rights.js";
 import { here, href, route } from "../lib/route.js";
+import { contains } from "../lib/scan.js";
 import { Table } from "../lib/table.js";
-import { wallTime } from "../lib/tape.js";
+import { excerpt } from "./keys/value.js";
 import { OneLock, Take, Taking, elapsed } from "./locks/lock.js";
 
 /** Maximum number of deadlocks that get a card, and of sessions on one. */
@@ -18,9 +21,8 @@ const CARDS = 8;
 
 async function load() {
   const { locks, more } = await allLocks();
-  const waits = waitsOf(locks);
-  const circles = deadlocks(locks, waits);
-  const trees = blockers(waits, circles);
+  const circles = deadlocks(locks, waitsOf(locks));
+  const trees = blockers(locks, circles);
   await nextTask();
   return { locks, more, circles, trees };
 }
@@ -33,11 +35,12 @@ export default function Locks({ say }) {
   const asked = useAsked(load, [], { every: 2000, quiet: true });
   const [plan, setPlan] = useState(/** @type {any} */ (null));
   const { locks = [], circles = [], trees = [] } = asked.data ?? {};
-  const rows = useMemo(() => locks.filter((l) => l.name.text.includes(filter)), [locks, filter]);
+  const rows = useMemo(() => locks.filter((l) => contains(l.name.text, filter)), [locks, filter]);
   /** @type {import("../lib/table.js").Column[]} */
   const columns = [
-    { title: "Lock", cell: (l) => html`<${NameText} name=${l.name} show=${visible} />` },
+    { title: "Lock", cell: (l) => html`<${ListedName} row=${l} rows=${rows} name=${nameOf} />` },
     { title: "Held by", width: "minmax(0, 1.4fr)", cell: holders },
+    { title: "Value", from: 760, cell: (l) => html`<code>${excerpt(l.holders[0])}</code>` },
     { title: "Fencing token", width: "7rem", align: "end", from: 560, cell: fence },
     {
       title: "Held for",
@@ -90,18 +93,22 @@ export default function Locks({ say }) {
   `;
 }
 
+const nameOf = (/** @type {any} */ lock) => lock.name;
 const waiting = (/** @type {any} */ lock) => lock.queue.length;
 const fence = (/** @type {any} */ lock) => number(lock.holders.at(-1)?.token);
 
 /** @param {any} lock */
-function holders({ holders: [first, ...rest], delays }) {
+function holders(lock) {
+  const { holders: [first, ...rest], delays } = lock;
+  if (isElection(lock)) return html`<span class="tag">leader</span> ${who(first)}`;
   if (!first) return html`<span class="muted">nobody${delays ? " yet" : ""}</span>`;
   return who(first) + (rest.length ? ` and ${rest.length} more` : "");
 }
 
 /** @param {any} lock */
 function linked({ name }) {
-  return html`<a href=${here({ lock: name.id })}>${visible(name.text)}</a>`;
+  const text = visible(name.text);
+  return html`<a href=${here({ lock: name.id })} title=${text}>${text}</a>`;
 }
 
 /** @param {{of: import("../lib/graph.js").Wait[], onTake: (plan: any) => void}} props */
@@ -131,6 +138,19 @@ function Deadlock({ of: circle, onTake }) {
   `;
 }
 
+/** @param {any} claim @param {any} lock */
+function permits(claim, { limit }) {
+  const verb = claim.token ? "holds" : "wants";
+  return limit && html`<span class="muted"> · ${verb} ${claim.permits} of ${limit} permits</span>`;
+}
+
+/** @param {ReturnType<typeof blockers>[0]} tree */
+function remedy({ root, frees, leads }) {
+  if (leads) return "elected leader: revoke only the blocking lock";
+  if (frees === 0) return "ending this session alone frees nobody";
+  return `ending session ${root.session} frees ${number(frees)}`;
+}
+
 /** @param {{trees: ReturnType<typeof blockers>}} props */
 function Blockers({ trees }) {
   const rows = useMemo(
@@ -141,9 +161,9 @@ function Blockers({ trees }) {
   const columns = [
     {
       title: "Session",
-      cell: (r) => r.rows ? html`<b>${who(r.root)}</b>` : html`
+      cell: (r) => r.rows ? html`<b>${who(r.root)}</b>${permits(r.root, r.rows[0].lock)}` : html`
         <span class="twig" style=${{ marginLeft: `${Math.min(r.depth, 8) - 0.7}rem` }}></span>
-        ${who(r.waiter)}
+        ${who(r.waiter)}${permits(r.waiter, r.lock)}
       `,
     },
     {
@@ -154,7 +174,7 @@ function Blockers({ trees }) {
     {
       title: "Remedy",
       from: 700,
-      cell: (r) => r.rows && `ending session ${r.root.session} frees ${number(r.frees)}`,
+      cell: (r) => r.rows && remedy(r),
     },
     {
       title: "Longest wait",

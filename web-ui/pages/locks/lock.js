@@ -1,14 +1,17 @@
 // One lock with its holders and its queue, and the dialog that takes a place from a session.
 
 import { typedOf } from "../../lib/api.js";
+import { wallTime } from "../../lib/dating.js";
 import { Confirm } from "../../lib/dialog.js";
 import { duration, number, time, visible, who } from "../../lib/format.js";
+import { isElection } from "../../lib/graph.js";
+import { dump } from "../../lib/hex.js";
 import { html } from "../../lib/html.js";
 import { isFresh, serverNow } from "../../lib/live.js";
 import { Close, Curl, Empty, Panel, SessionLink } from "../../lib/parts.js";
 import { may, mayCluster } from "../../lib/rights.js";
 import { change } from "../../lib/route.js";
-import { wallTime } from "../../lib/tape.js";
+import { decoded, pretty } from "../keys/value.js";
 
 /** Maximum number of holders and of waiters that are listed. */
 const LISTED = 100;
@@ -32,6 +35,17 @@ export function Take({ lock, place, onTake }) {
   `;
 }
 
+/** @param {{holder: any}} props */
+function HeldValue({ holder }) {
+  const { bytes = new Uint8Array(), text = null } = decoded(holder);
+  const shown = text === null ? dump(bytes, bytes.length) : (pretty(text) ?? text);
+  return html`
+    <pre tabindex="0" role="region" aria-label=${`Value of ${who(holder)}`}>
+      ${shown.split("\n").map(visible).join("\n") || "(the empty value)"}
+    </pre>
+  `;
+}
+
 /** @param {{id: string, lock: any, known: boolean, onTake: (plan: any) => void}} props */
 export function OneLock({ id, lock, known, onTake }) {
   const missing = may("read", "locks", id)
@@ -52,6 +66,7 @@ export function OneLock({ id, lock, known, onTake }) {
           </div>
         </div>
         <${Take} lock=${lock} place=${p} onTake=${onTake} />
+        ${p.value !== undefined && html`<${HeldValue} holder=${p} />`}
       </li>
     `)}
     ${places.length > LISTED && html`<li>and ${number(places.length - LISTED)} more</li>`}
@@ -61,14 +76,14 @@ export function OneLock({ id, lock, known, onTake }) {
     <${Panel} title=${visible(typedOf(id))} class="grow detail" actions=${actions}>
       ${!lock && known && html`<${Empty}>${missing}<//>`}
       ${lock && html`
-        <h3>Held by</h3>
+        <h3>${isElection(lock) ? "Elected leader" : "Held by"}</h3>
         <ul class="holders">${items(lock.holders)}</ul>
         ${(lock.delays || []).map((/** @type {any} */ d) => html`
           <p class="note" key=${d.session}>
             Session ${d.session} has expired. Its hold blocks the lock until ${end(d)}.
           </p>
         `)}
-        <h3>Queue</h3>
+        <h3>${isElection(lock) ? "Candidates on standby" : "Queue"}</h3>
         <ol class="holders">${items(lock.queue)}</ol>
       `}
     <//>
@@ -90,7 +105,7 @@ export function Taking({ lock, place, onClose, onDone }) {
         <p>
           ${who(place)} loses <b class="name">${name}</b> and is told so; its
           fencing token ${number(place.token)} is void at once.${" "}
-          ${lock.queue[0] ? `${who(lock.queue[0])} comes next.` : "Nobody waits for it."}
+          ${lock.queue[0] ? `${who(lock.queue[0])} is first in the queue.` : "Nobody waits for it."}
         </p>
         <p class="caution">
           Its work goes on until it reads the event: only writes that name the token are fenced.
