@@ -42,8 +42,8 @@ const ACTIONS = /^(Change|Compact|Snapshot|New key|Edit|Delete|Expire|Revoke|Rem
 const OFFERS = {
   admin:
     "Overview; Members: Change; Elections; Raft log: Compact, Snapshot; " +
-    "Keys: New key, Edit, Delete; " +
-    "Sessions: Expire; Locks: Revoke, Remove from queue; Requests; Events; Access",
+    "Keys: New key, Edit, Delete; Sessions: Expire; Locks: Revoke, Remove from queue; " +
+    "Requests; Events; Access",
   reader: "Overview; Members; Elections; Keys; Sessions; Locks; Requests; Events",
   writer: "Keys: New key, Edit, Delete; Sessions: Expire; Locks; Requests; Events",
   notes: "Keys; Requests; Events",

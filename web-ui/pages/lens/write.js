@@ -1,4 +1,4 @@
-// Write trace: its stages on each server.
+// The trace of a write: its stages on each server.
 
 import { ask, fromTyped } from "../../lib/api.js";
 import { between, share } from "../../lib/axis.js";
