@@ -1,10 +1,11 @@
 // Everything that is wrong at a moment: since when, why, and what cures it.
 
 import { quoted } from "./api.js";
-import { count, duration, micros, number, servers, time, who } from "./format.js";
+import { wallTime } from "./dating.js";
+import { count, duration, micros, number, servers, time, visible, who } from "./format.js";
 import { momentOf } from "./moment.js";
 import { quorum } from "./quorum.js";
-import { tape, total, wallTime } from "./tape.js";
+import { tape, total } from "./tape.js";
 
 /** @typedef {import("./moment.js").Moment} Moment */
 /**
@@ -38,7 +39,7 @@ function* ofCluster({ members, cluster, server }) {
   const down = members.filter((m) => m.type === "active" && !m.up).map((m) => m.id);
   const commands = [{ path: "/readyz?verbose" }];
   if (q.spare < 0) {
-    const title = `No quorum: ${q.up} of ${q.voters} voters answer server ${server.id}.`;
+    const title = `No quorum: ${q.up} of ${q.voters} voters reachable from server ${server.id}.`;
     const next = `Start or reconnect ${-q.spare} of ${servers(down)}.`;
     const cause = "Nothing can be written. If they are lost for good, see copycat recover.";
     yield { id: "leader", kind: "bad", title, next, cause, page: "members", commands };
@@ -81,6 +82,22 @@ function* ofQuotas({ members, server }) {
       commands: [{ path: "/v1/quotas" }],
     };
   }
+}
+
+/** @param {Moment} moment @returns {Generator<Alarm>} */
+function* ofBackups({ server }) {
+  const { overdue, last, failure } = server.backup ?? {};
+  if (!overdue && !failure) return;
+  const good = last ? `The last good one is ${duration(last.age_ms)} old.` : "None has succeeded.";
+  yield {
+    id: "backup",
+    kind: overdue ? "bad" : "warn",
+    title: `${overdue ? "A backup is overdue" : "The last backup failed"}. ${good}`,
+    next: "Check the target of --backup-to. The servers retry by themselves.",
+    cause: failure && `Server ${failure.server} says: ${visible(failure.error)}`,
+    page: "overview",
+    commands: [{ path: "/v1/server" }],
+  };
 }
 
 /** @param {any} m @param {Moment} moment @returns {Generator<Alarm>} */
@@ -220,7 +237,7 @@ function* ofRecent({ time: now, index, cluster }) {
 export function alarms(moment) {
   const members = moment.members.flatMap((m) => [...ofMember(m, moment)]);
   const others = [...ofQuotas(moment), ...ofSessions(moment), ...ofRecent(moment)];
-  const found = [...ofCluster(moment), ...members, ...others];
+  const found = [...ofCluster(moment), ...members, ...ofBackups(moment), ...others];
   return ["bad", "warn", "info"].flatMap((kind) => found.filter((a) => a.kind === kind));
 }
 

@@ -2,7 +2,7 @@
 // the moment are shown as text.
 
 import { Plot, useCursor } from "./axis.js";
-import { timeOfDay } from "./format.js";
+import { bytes, timeOfDay } from "./format.js";
 import { html, useMemo } from "./html.js";
 import { axisOf, isGap } from "./moment.js";
 import { indexAt, tape } from "./tape.js";
@@ -28,14 +28,19 @@ export function levels(values, log = false) {
   return Array.from({ length: top - bottom + 1 }, (_, i) => 10 ** (bottom + i));
 }
 
-/** @param {Line[]} all @param {import("./axis.js").Axis} axis @param {boolean} log */
-function draw(all, axis, log) {
+/**
+ * @param {Line[]} all @param {import("./axis.js").Axis} axis @param {boolean} log
+ * @param {boolean} isSize true for marks that are round in KiB, MiB or GiB
+ */
+function draw(all, axis, log, isSize) {
   const first = indexAt(axis.from);
   const frames = tape.frames.slice(first, indexAt(axis.to) + 2);
   const lines = all
     .map((line) => ({ ...line, values: frames.map((f, i) => line.of(f, first + i) ?? NaN) }))
     .filter((line) => line.values.some(Number.isFinite));
-  const marks = levels(lines.flatMap((line) => line.values.filter(Number.isFinite)), log);
+  const known = lines.flatMap((line) => line.values.filter(Number.isFinite));
+  const unit = isSize ? 1024 ** Math.floor(Math.log2(Math.max(1, ...known)) / 10) : 1;
+  const marks = levels(known.map((v) => v / unit), log).map((v) => v * unit);
   const bend = log ? (/** @type {number} */ v) => Math.log(Math.max(1, v)) : Number;
   const [low, high] = [bend(marks[0]), bend(marks[marks.length - 1])];
   const path = (/** @type {number[]} */ values) =>
@@ -65,7 +70,7 @@ function dots(path) {
 export function Chart({ moment, title, lines: all, show, log = false }) {
   const axis = axisOf(moment);
   const about = [tape.frames, axis.from, axis.to, all.length];
-  const { marks, lines } = useMemo(() => draw(all, axis, log), about);
+  const { marks, lines } = useMemo(() => draw(all, axis, log, show === bytes), about);
   const cursor = useCursor();
   const index = cursor ? indexAt(cursor) : moment.index;
   const frame = tape.frames[index];

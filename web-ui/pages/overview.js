@@ -10,6 +10,7 @@ import { Empty, Facts, Panel } from "../lib/parts.js";
 import { here, href } from "../lib/route.js";
 import { indexAt, kindOf, tape, total } from "../lib/tape.js";
 import { FIGURES, MemberTable, Role, Status } from "./members/columns.js";
+import { Backups } from "./overview/backups.js";
 import { Quotas } from "./overview/quotas.js";
 
 /** @typedef {import("../lib/tape.js").Frame} Frame */
@@ -43,6 +44,7 @@ export default function Overview({ moment }) {
     `}
     <${Charts} moment=${moment} />
     <${Quotas} moment=${moment} />
+    <${Backups} moment=${moment} />
     <${Panel} title="Recent events" actions=${html`<a href=${href("tail")}>All events</a>`}>
       ${events.length === 0 && html`
         <${Empty}>Elections, restarts and snapshots of the last hour would be here.<//>

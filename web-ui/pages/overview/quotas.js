@@ -1,6 +1,7 @@
 // The usage of quotas. The totals are recorded, while those of prefixes and tokens are only live.
 
 import { get } from "../../lib/api.js";
+import { Chart } from "../../lib/chart.js";
 import { bytes, number, visible } from "../../lib/format.js";
 import { useAsked } from "../../lib/hooks.js";
 import { html } from "../../lib/html.js";
@@ -58,8 +59,20 @@ function Details() {
   `;
 }
 
+/** @param {{moment: import("../../lib/moment.js").Moment, title: string, name: string}} props */
+function Size({ moment, title, name }) {
+  /** @type {(field: string) => import("../../lib/chart.js").Line["of"]} */
+  const figure = (field) => ({ state: { servers, source } }) => servers[source]?.machine?.[field];
+  const lines = [
+    { name: "used", color: 1, of: figure(`${name}_bytes`) },
+    { name: "quota", color: 6, of: figure(`${name}_quota_bytes`) },
+  ];
+  return html`<${Chart} ...${{ moment, title, lines }} show=${bytes} />`;
+}
+
 /** @param {import("../../lib/moment.js").PageProps} props */
-export function Quotas({ moment: { members, server, fresh } }) {
+export function Quotas({ moment }) {
+  const { members, server, fresh } = moment;
   const figures = members.find((m) => m.leads)?.report.machine ?? server.machine;
   if (figures?.stored_bytes === undefined) return null;
   const total = (/** @type {string} */ name) =>
@@ -68,6 +81,10 @@ export function Quotas({ moment: { members, server, fresh } }) {
   const to = here({ quotas: isOpen ? null : "all" });
   const toggle = html`<a href=${to}>${isOpen ? "Totals only" : "Prefixes and tokens"}</a>`;
   return html`
+    <div class="charts sizes">
+      <${Size} moment=${moment} title="Data size" name="stored" />
+      <${Size} moment=${moment} title="Memory for data" name="memory" />
+    </div>
     <${Panel} title="Quotas" class="quotas" actions=${fresh && toggle}>
       <${Facts} of=${[["Stored bytes", total("stored")], ["Memory", total("memory")]]} />
       ${fresh && isOpen && html`<${Details} />`}

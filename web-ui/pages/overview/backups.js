@@ -1,0 +1,35 @@
+// The state of the automatic backups.
+
+import { bytes, count, duration, visible } from "../../lib/format.js";
+import { html } from "../../lib/html.js";
+import { Badge, Facts, Panel } from "../../lib/parts.js";
+
+/** @param {import("../../lib/moment.js").PageProps} props */
+export function Backups({ moment: { server, index } }) {
+  if (index < 0) return null;
+  if (!server.backup)
+    return html`<${Panel} title="Automatic backups" hint="off; --backup-to turns them on" />`;
+  const { every_ms, overdue, running_on, last, failure } = server.backup;
+  const kind = overdue ? "bad" : failure ? "warn" : last ? "ok" : "off";
+  const age = last ? `${duration(last.age_ms)} ago` : "none yet";
+  const running = running_on ? `, running on server ${running_on}` : "";
+  const hint = `every ${duration(every_ms)}${running}`;
+  return html`
+    <${Panel} title="Automatic backups" hint=${hint} class="backups">
+      <${Facts}
+        of=${[
+          ["Last good backup", html`<${Badge} kind=${kind}>${age}<//>`],
+          ["Size", bytes(last?.bytes)],
+          ["Taken by", last ? `server ${last.server}` : "–"],
+        ]}
+      />
+      ${last && html`<p class="note name">${visible(last.location)}</p>`}
+      ${failure && html`
+        <p class="caution">
+          ${count(failure.count, "attempt")} failed, the last ${duration(failure.age_ms)} ago on
+          server ${failure.server}: <span class="name">${visible(failure.error)}</span>
+        </p>
+      `}
+    <//>
+  `;
+}
