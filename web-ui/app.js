@@ -2,6 +2,7 @@
 
 import { SignInNotice, SignInPage } from "./frame/account.js";
 import { Help, useKeyboard } from "./frame/keyboard.js";
+import { OutageNotice } from "./frame/outage.js";
 import { PAGES, pages, usePage } from "./frame/pages.js";
 import { Scrubber } from "./frame/scrubber.js";
 import { Search } from "./frame/search.js";
@@ -15,7 +16,7 @@ import { time, zone } from "./lib/format.js";
 import { useLive } from "./lib/hooks.js";
 import { html, render, useEffect, useLayoutEffect, useReducer, useState } from "./lib/html.js";
 import { play } from "./lib/incident.js";
-import { live } from "./lib/live.js";
+import { isLeaderless, live } from "./lib/live.js";
 import { chosenTime, shown } from "./lib/moment.js";
 import { Close } from "./lib/parts.js";
 import { caller, mayCluster } from "./lib/rights.js";
@@ -72,6 +73,9 @@ function App() {
     e.preventDefault();
     document.getElementById("main")?.focus();
   };
+  const isOutage = isLeaderless() && !(moment?.past && about?.timed);
+  // The recorded pages show the health of the members, which needs no leader.
+  const isStale = (moment && !moment.fresh) || (isOutage && !about?.timed);
   const close = () => setDialog("");
   return html`
     <a class="skip" href="#main" onClick=${skip}>Skip to content</a>
@@ -90,8 +94,9 @@ function App() {
         Keyboard <kbd>?</kbd>
       </button>
     </nav>
-    <main id="main" tabindex="-1" class=${!moment || moment.fresh ? "" : "is-stale"}>
+    <main id="main" tabindex="-1" class=${isStale ? "is-stale" : ""}>
       ${caller.self ? html`<${Notices} />` : html`<${SignInNotice} />`}
+      ${isOutage && html`<${OutageNotice} />`}
       ${failure && html`
         <p class="notice bad" role="alert">
           ${failure.message} <${Close} onClick=${() => fail(null)} />
@@ -109,7 +114,11 @@ function App() {
         </p>
       ` : html`
         <h1>Nothing to show</h1>
-        <p>Your token has no rights. Ask an administrator for some, or sign in with another.</p>
+        ${caller.self?.backup ? html`
+          <p>Your token may only take backups. Use <code>copycat snapshot save</code>.</p>
+        ` : html`
+          <p>Your token has no rights. Ask an administrator for some, or sign in with another.</p>
+        `}
       `}
     </main>
     <div class="said" role="status" aria-live="polite">

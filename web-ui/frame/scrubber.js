@@ -10,7 +10,7 @@ import { html, useEffect, useMemo, useRef, useState } from "../lib/html.js";
 import { play, saveIncident, unpack } from "../lib/incident.js";
 import { live } from "../lib/live.js";
 import { Menu } from "../lib/menu.js";
-import { axisOf, chosenTime, travel } from "../lib/moment.js";
+import { chosenTime, travel } from "../lib/moment.js";
 import { Icon } from "../lib/parts.js";
 import { caller } from "../lib/rights.js";
 import { change } from "../lib/route.js";
@@ -46,21 +46,15 @@ function ruler() {
 }
 
 /**
- * Adds the terms before the frames that are loaded, as far as the events tell them.
- * @param {ReturnType<typeof stretches>} terms
+ * Returns the times without a quorum. Events also have those that no frame shows: this server was
+ * down, or its frames were rolled up.
+ * @param {number} end
  */
-function withEarlier(terms) {
-  if (tape.whole || terms.length === 0) return terms;
-  const all = [...terms];
-  const won = tape.events.filter((e) => e.role === "leader" && e.time_ms < all[0].from);
-  for (const { member, term, time_ms: from } of won.reverse()) {
-    if (all[0].value === `${member} ${term}`) all[0].from = from;
-    else all.unshift({ value: `${member} ${term}`, from, to: all[0].from });
-  }
-  // The server leaves out earlier events only if there are many.
-  if (tape.events.length < 100 && won.length === 0 && all[0].value.includes(" "))
-    all[0].from = tape.oldest;
-  return all;
+function outages(end) {
+  const turns = tape.events.filter((e) => /^quorum_/.test(e.type));
+  return turns.flatMap((e, i) =>
+    e.type === "quorum_lost" ? [{ from: e.time_ms, to: turns[i + 1]?.time_ms ?? end }] : [],
+  );
 }
 
 function drawTrack() {
@@ -69,12 +63,15 @@ function drawTrack() {
     between(place(s.from), place(s.to));
   const terms = stretches(({ cluster: c }) => (c.leader ? `${c.leader} ${c.term}` : "none"));
   return html`
-    ${withEarlier(terms).map((s) => {
+    ${terms.map((s) => {
       const [leader, term] = s.value.split(" ");
       const name = term && place(s.to) - place(s.from) > 0.08 ? `leader ${leader}` : "";
       const kind = term ? `term-${Number(term) % 2}` : leader;
       return html`<i class=${`reign ${kind}`} style=${over(s)} data-name=${name}></i>`;
     })}
+    ${outages(axis.to).filter((s) => s.to > axis.from).map((s) => html`
+      <i class="reign none outage" style=${over(s)} data-name="no quorum"></i>
+    `)}
     ${stretches((_, i) => alarmsAt(i).worst ?? "")
       .filter((s) => s.value === "bad" || s.value === "warn")
       .map((s) => html`<i class=${`alarmed ${s.value}`} style=${over(s)}></i>`)}
@@ -95,8 +92,6 @@ export function Scrubber({ moment, fail }) {
     return () => clearInterval(timer);
   }, [playing]);
   const first = tape.frames[0]?.time;
-  const needsMore = first && (moment.past || axisOf(moment).from < first - 5000);
-  useEffect(() => void (needsMore && loadAll()), [needsMore]);
   const drag = (/** @type {any} */ e) => {
     if (e.type === "pointerdown" && !e.button) e.currentTarget.setPointerCapture(e.pointerId);
     if (e.currentTarget.hasPointerCapture(e.pointerId))
@@ -143,8 +138,6 @@ export function Scrubber({ moment, fail }) {
         aria-valuetext=${moment.past ? time(moment.time) : "live"}
         onPointerDown=${drag}
         onPointerMove=${drag}
-        onPointerEnter=${loadAll}
-        onFocus=${loadAll}
         onKeyDown=${key}
       >
         ${track}
@@ -159,7 +152,7 @@ export function Scrubber({ moment, fail }) {
         <b>${time(moment.time)}</b> <small>${zone.utc ? "UTC" : "local"}</small>
       </button>
       ${!caller.self?.replay && html`
-        <button type="button" class=${moment.past ? "primary" : ""} onClick=${toLive}>
+        <button type="button" class=${`to-live ${moment.past ? "primary" : ""}`} onClick=${toLive}>
           ${moment.past ? "Back to live" : "Live"}
         </button>
       `}

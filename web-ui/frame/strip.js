@@ -9,7 +9,7 @@ import { Badge } from "../lib/parts.js";
 import { probeAll } from "../lib/peers.js";
 import { quorum } from "../lib/quorum.js";
 import { here, href } from "../lib/route.js";
-import { loadAll, tape } from "../lib/tape.js";
+import { tape } from "../lib/tape.js";
 import { pages } from "./pages.js";
 
 /** @typedef {import("../lib/alarms.js").Alarm} Alarm */
@@ -76,7 +76,6 @@ export function Strip({ moment, found }) {
 /** @param {{alarm: Alarm, moment: Moment, open: boolean}} props */
 function One({ alarm: a, moment, open }) {
   const { since, older } = beginning(a, moment);
-  useEffect(() => void (older && moment.index >= 0 && loadAll()), [older, moment.index >= 0]);
   const lasted = moment.time - since;
   const probed = Object.entries(a.id === "leader" ? live.probes : {}).map(
     ([id, alive]) => `server ${id} ${alive ? "answers" : "does not answer"}`,

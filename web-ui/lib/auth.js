@@ -23,7 +23,7 @@ let checking = false;
 
 /** @param {any} self null if a token is needed @param {string} [reason] */
 function become(self, reason = "") {
-  const now = JSON.stringify(self && { ...self, expires_in_ms: null });
+  const now = JSON.stringify(self && { ...self, expires_in_ms: null, time_lags: null });
   if (!self?.enabled) keepSecret("");
   caller.self = self;
   if (now === known) return;

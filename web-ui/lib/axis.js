@@ -61,12 +61,13 @@ export function stretches(of) {
 }
 
 /**
- * The milestones of a time span, at most one in each hundredth of it. Elections have precedence.
+ * The milestones of a time span, at most one in each hundredth of it. Outages have precedence.
  * @param {{axis: Axis, place: (at: number) => number}} props
  */
 export function Marks({ axis, place }) {
   const all = tape.events.filter((e) => isMilestone(e) && share(axis, e.time_ms) % 1 > 0);
-  const rank = (/** @type {any} */ e) => ["snapshot", "start", "role"].indexOf(e.type);
+  const ranks = ["snapshot", "start", "role", "quorum_restored", "quorum_lost"];
+  const rank = (/** @type {any} */ e) => ranks.indexOf(e.type);
   all.sort((a, b) => rank(a) - rank(b));
   const slots = new Map(all.map((e) => [Math.round(place(e.time_ms) * 100), e]));
   return [...slots.values()].map((e) => html`

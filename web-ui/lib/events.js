@@ -6,6 +6,10 @@ export function sentence(e) {
   switch (e.type) {
     case "role":
       return `Server ${e.member} is ${e.role} in term ${e.term}${because}`;
+    case "quorum_lost":
+      return `Quorum lost${because}`;
+    case "quorum_restored":
+      return `Quorum restored${because}`;
     case "start":
       return `Server ${e.member} was started`;
     case "leader":
@@ -68,6 +72,10 @@ export function mark(e) {
       return { form: "•", kind: "off", word: "would vote", lane: e.voter };
     case "poll_refused":
       return { form: "◦", kind: "off", word: "would not vote", lane: e.voter };
+    case "quorum_lost":
+      return { form: "✕", kind: "bad", word: "quorum lost", lane: e.member };
+    case "quorum_restored":
+      return { form: "▲", kind: "ok", word: "quorum restored", lane: e.member };
     case "start":
       return { form: "↻", kind: "warn", word: "started", lane: e.member };
     case "compaction":
@@ -87,12 +95,12 @@ export function mark(e) {
 
 /** Returns true if an event helps to explain a change of leaders. @param {any} e */
 export function isOfElections(e) {
-  return /^(role|leader|vote_|poll_|transfer|start|join|leave|type$|status|removed)/.test(
+  return /^(role|leader|vote_|poll_|transfer|start|join|leave|type$|status|removed|quorum_)/.test(
     e.type,
   );
 }
 
 /** Returns true if an event is a mark on the time axis. @param {any} e */
 export function isMilestone(e) {
-  return e.role === "leader" || /^(start|compaction|snapshot|install)$/.test(e.type);
+  return e.role === "leader" || /^(start|compaction|snapshot|install|quorum_.*)$/.test(e.type);
 }

@@ -58,6 +58,11 @@ export function isFresh() {
   return age() < STALE + (live.phase === "polling" ? 1000 : 0);
 }
 
+/** Returns true if the server knows no leader, so that its data may be stale. */
+export function isLeaderless() {
+  return Boolean(live.state) && !live.state.cluster.leader;
+}
+
 /** Returns true if the servers have keys and locks, which is assumed until it is known. */
 export function hasKeys() {
   return live.state?.keys_and_locks !== false;

@@ -3,6 +3,7 @@
 import { Problem, ask, get, named } from "./api.js";
 import { entryInWords } from "./commands.js";
 import { isOfElections, sentence } from "./events.js";
+import { serverNow } from "./live.js";
 
 /** Maximum number of rows that are kept. */
 export const KEPT = 2000;
@@ -11,6 +12,7 @@ export const KEPT = 2000;
  * @typedef {object} Row
  * @property {string} id
  * @property {number | null} time
+ * @property {{term: number, time_ms: number}} [logged] present if `time` is log time
  * @property {string} what
  * @property {string} text
  * @property {string} index
@@ -34,6 +36,7 @@ function entryRow(entry) {
   return {
     id: String(entry.index),
     time: entry.time_ms,
+    logged: { term: entry.term, time_ms: entry.time_ms },
     what: entry.kind.replaceAll("_", " "),
     text: entryInWords(entry),
     index: String(entry.index),
@@ -63,7 +66,8 @@ const SOON = 250;
  */
 export async function watchKeys(prefix, onRows, onEnd, signal) {
   const path = `/v1/changes?prefix=${prefix}&values=none`;
-  let seen = (await get(path)).index;
+  const first = await get(path).catch((e) => (e.body?.retryable ? null : Promise.reject(e)));
+  let seen = first?.index ?? null;
   while (!signal.aborted) {
     const call = { path: seen === null ? path : `${path}&after=${seen}` };
     const got = await ask(call, { signal }).catch((e) => e);
@@ -85,7 +89,7 @@ export async function watchKeys(prefix, onRows, onEnd, signal) {
 function changeRow(change, place) {
   return {
     id: `${change.index} ${place}`,
-    time: Date.now(),
+    time: serverNow(),
     what: change.type,
     text: named(change, "key").text,
     index: String(change.index),

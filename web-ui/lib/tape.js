@@ -16,7 +16,7 @@ export const HOUR = 3600000;
 /** Age in milliseconds at which frames are rolled up, and the span of a roll-up. */
 export const FINE = 600000;
 const ROLL_UP = 10000;
-/** The part that is loaded at first. The rest follows when somebody needs it. */
+/** The part that is loaded at first. The rest follows once that is shown. */
 export const FIRST = 120000;
 const EVENTS = 2000;
 
@@ -35,6 +35,7 @@ export const tape = {
 let life = 0;
 /** @type {Promise<void> | null} */
 let running = null;
+/** True once the first part has arrived. */
 let wanted = false;
 
 /** Applies a JSON merge patch (RFC 7396). @param {any} target @param {any} patch @returns {any} */
@@ -65,7 +66,13 @@ export function addEvents(events) {
   if (events.length === 0) return;
   const last = new Map();
   const ids = new Set();
+  let quorum = "";
   const isNew = (/** @type {any} */ e) => {
+    if (e.type === "quorum_lost" || e.type === "quorum_restored") {
+      const isChange = e.type !== quorum;
+      quorum = e.type;
+      return isChange;
+    }
     const id = `${e.seen_by} ${e.id}`;
     const what = [e.type, e.term, e.member, e.voter, e.role, e.status, e.reason].join();
     const twin = last.get(what);
@@ -122,12 +129,6 @@ function rolledUp(frames) {
   return kept;
 }
 
-/** Converts a recent log time, which stands still during an outage. @param {number} ms */
-export function wallTime(ms) {
-  const state = tape.frames.at(-1)?.state;
-  return ms + (state?.servers[state.source]?.time_lag_ms ?? 0);
-}
-
 /** Names a kind of requests. @param {any} o @returns {string} */
 export function kindOf(o) {
   return o.consistency ? `${o.operation}, ${o.consistency}` : o.operation;
@@ -145,6 +146,7 @@ export function extend(frames) {
   live.skew = frames.at(-1).time_ms - Date.now();
   if (news[0]?.previous_ms === last) addFrames(news);
   else if (news.length) void catchUp();
+  void loadAll();
 }
 
 /** Returns all frames of the server after a time. @param {number} after */
@@ -175,12 +177,11 @@ async function load() {
     live.skew = page.frames.at(-1).time_ms - Date.now();
   addFrames(page.frames);
   changed();
-  if (wanted && !tape.whole) await catchUp();
+  wanted = true;
+  await loadAll();
 }
 
-/** Loads the whole hour. */
+/** Waits until the whole hour is loaded, or that has failed. */
 export async function loadAll() {
-  const isAsked = wanted || tape.whole;
-  wanted = true;
-  await (isAsked ? running : catchUp());
+  if (!tape.whole) await catchUp();
 }

@@ -1,16 +1,17 @@
 // Sessions, the worst first: those in a deadlock, with dropped events, or about to expire.
 
 import { MOST, getAll } from "../lib/api.js";
+import { wallTime } from "../lib/dating.js";
 import { count, duration, number, time, visible, who } from "../lib/format.js";
 import { useAsked } from "../lib/hooks.js";
 import { html, useMemo } from "../lib/html.js";
-import { live, serverNow } from "../lib/live.js";
+import { isLeaderless, live, serverNow } from "../lib/live.js";
 import { allLocks } from "../lib/locks.js";
 import { Badge, Bar, Curl, Empty, Filter, Panel, Trouble } from "../lib/parts.js";
 import { isOpen, mayCluster } from "../lib/rights.js";
 import { here, route } from "../lib/route.js";
 import { Table } from "../lib/table.js";
-import { HOUR, tape, wallTime } from "../lib/tape.js";
+import { HOUR, tape } from "../lib/tape.js";
 import { Session } from "./sessions/session.js";
 
 /** Number of sessions above which the list is read seldom. */
@@ -18,18 +19,23 @@ const MANY = 1000;
 
 /** @param {AbortSignal} signal */
 async function load(signal) {
+  const wasPaused = isLeaderless();
   const [{ items, more }, { locks }] = await Promise.all([getAll("sessions", signal), allLocks()]);
   const byId = new Map(items.map((s) => [s.session, Object.assign(s, { holds: [], waits: 0 })]));
   for (const lock of locks) {
     for (const { session } of lock.holders) byId.get(session)?.holds.push(lock.name.text);
     for (const { session } of lock.queue) if (byId.has(session)) byId.get(session).waits += 1;
   }
-  return { items, more };
+  return { items, more, wasPaused };
 }
 
-/** Returns the trouble of a session. @param {any} s @param {Map<number, any>} known */
-function trouble(s, known) {
+/**
+ * Returns the trouble of a session.
+ * @param {any} s @param {Map<number, any>} known @param {boolean} isPaused
+ */
+function trouble(s, known, isPaused) {
   if (known.has(s.session)) return known.get(s.session);
+  if (isPaused) return { weight: 0, kind: "off", word: "unknown" };
   if (s.keep_alive_age_ms > 0.7 * s.timeout_ms) return { weight: 3, kind: "warn", word: "late" };
   if (s.queue_depth > 500) return { weight: 2, kind: "warn", word: "backlog" };
   if (s.waits) return { weight: 1, kind: "info", word: "waits" };
@@ -45,6 +51,8 @@ export default function Sessions({ moment, say }) {
   const filter = params.get("filter") || "";
   const many = live.state.server.sessions > MANY;
   const asked = useAsked(load, [], { every: many ? 15000 : 2000 });
+  // A new leader restarts all timeouts, so the ages of keep-alives mean nothing until then.
+  const isPaused = isLeaderless() || Boolean(asked.data?.wasPaused);
   const troubles = tape.frames.at(-1)?.state.troubles;
   const sessions = useMemo(() => {
     const known = new Map();
@@ -52,9 +60,9 @@ export default function Sessions({ moment, say }) {
       known.set(s.session, { weight: 4, kind: "warn", word: "resync" });
     for (const s of troubles?.deadlocks.flat() ?? [])
       known.set(s.session, { weight: 5, kind: "bad", word: "deadlock" });
-    const all = (asked.data?.items ?? []).map((s) => Object.assign(s, trouble(s, known)));
+    const all = asked.data?.items.map((s) => Object.assign(s, trouble(s, known, isPaused))) ?? [];
     return all.sort((a, b) => b.weight - a.weight || left(a) - left(b));
-  }, [asked.data, troubles]);
+  }, [asked.data, troubles, isPaused]);
   const rows = useMemo(
     () => sessions.filter((s) => s.name.includes(filter) || String(s.session).includes(filter)),
     [sessions, filter],
@@ -79,7 +87,9 @@ export default function Sessions({ moment, say }) {
       title: "Expires in",
       width: "clamp(5.5rem, 12vw, 10rem)",
       order: left,
-      cell: (s) => html`<${Bar} share=${left(s) / s.timeout_ms} label=${duration(left(s))} />`,
+      cell: (s) => isPaused
+        ? "paused"
+        : html`<${Bar} share=${left(s) / s.timeout_ms} label=${duration(left(s))} />`,
     },
     {
       title: "Holds",
@@ -120,7 +130,7 @@ export default function Sessions({ moment, say }) {
           rowKey=${(/** @type {any} */ s) => String(s.session)}
           link=${(/** @type {any} */ s) => here({ session: String(s.session) })}
           selected=${chosen}
-          empty=${asked.loading ? "Loading…" : html`
+          empty=${asked.loading ? "Loading…" : asked.problem ? "Not available." : html`
             <${Empty} call=${example}>No ${filter && "such "}session is open. This begins one:<//>
           `}
         />

@@ -2,6 +2,7 @@
 
 import { Problem, fromTyped, percent, typedOf, unpercent } from "../lib/api.js";
 import { stretches } from "../lib/axis.js";
+import { dated } from "../lib/dating.js";
 import { clock, count, duration, number, timeWidth, visible } from "../lib/format.js";
 import { html, useEffect, useMemo, useRef, useState } from "../lib/html.js";
 import { hasKeys, isFresh } from "../lib/live.js";
@@ -35,7 +36,8 @@ export default function Tail({ moment }) {
   const [held, setHeld] = useState(false);
   const [open, setOpen] = useState(/** @type {any} */ (null));
   const other = useTail(source, prefix);
-  const feed = useMemo(() => feedRows(moment), [tape.events, moment.past && moment.time]);
+  const about = [tape.events, tape.whole, moment.past && moment.time];
+  const feed = useMemo(() => feedRows(moment), about);
   const all = source === "cluster" ? feed : other.rows;
   const kept = useRef(all);
   if (!held) kept.current = all;
@@ -53,8 +55,9 @@ export default function Tail({ moment }) {
   const columns = [
     {
       title: "Time",
-      width: timeWidth(shown[0]?.time ?? 0),
-      cell: (/** @type {any} */ r) => (r.time ? html`<time>${clock(r.time)}</time>` : ""),
+      width: `calc(${timeWidth(shown[0]?.time ?? 0)} + ${source === "log" ? 1 : 0}rem)`,
+      cell: (/** @type {any} */ r) =>
+        r.time && html`<time>${r.logged ? dated(r.logged, clock) : clock(r.time)}</time>`,
     },
     {
       title: source === "cluster" ? "Term" : "Index",
@@ -65,7 +68,7 @@ export default function Tail({ moment }) {
     },
     {
       title: "Event",
-      width: "7rem",
+      width: "8rem",
       from: source === "keys" ? 0 : 480,
       cell: (/** @type {any} */ r) => html`
         <span class=${r.what === "gap" ? "gap" : "what"}>

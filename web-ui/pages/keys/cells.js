@@ -1,14 +1,13 @@
 // The parts of a row that a listing lacks. They are read only for rows that stay in sight.
 
-import { get, valueOf } from "../../lib/api.js";
-import { bytes, count, duration, visible } from "../../lib/format.js";
-import { plain } from "../../lib/hex.js";
+import { get } from "../../lib/api.js";
+import { wallTime } from "../../lib/dating.js";
+import { bytes, count, duration } from "../../lib/format.js";
 import { html, useEffect, useState } from "../../lib/html.js";
-import { live, serverNow } from "../../lib/live.js";
+import { isFresh, isLeaderless, live, serverNow } from "../../lib/live.js";
 import { SessionLink } from "../../lib/parts.js";
 import { mayCluster } from "../../lib/rights.js";
-import { wallTime } from "../../lib/tape.js";
-import { keyPath } from "./value.js";
+import { excerpt, keyPath } from "./value.js";
 
 /** Milliseconds that a row must be in sight, and after which counts and ends are read again. */
 const REST = 80;
@@ -51,17 +50,16 @@ export function KeyCount({ id }) {
 export function Preview(props) {
   const found = useLater(previewPath(props));
   if (!found) return null;
-  const text = found.encoding === "base64" ? plain(valueOf(found).slice(0, 16)) : found.value;
   const length = found.size > 128 && `${bytes(found.size)} · `;
-  return html`<code class="muted">${length}${visible(text)}</code>`;
+  return html`<code class="muted">${length}${excerpt(found)}</code>`;
 }
 
 /** @param {Listed} props */
 export function Life({ id, item }) {
   const end = useLater(item.ttl_ms ? previewPath({ id, item }) : "", round())?.expires_at_ms;
-  const left = end
+  const left = end && isFresh() && !isLeaderless()
     ? `${duration(wallTime(end) - serverNow())} left`
-    : `TTL ${duration(item.ttl_ms)}`;
+    : `${duration(item.ttl_ms)}${isLeaderless() ? ", expiry paused" : ""}`;
   const owner = item.session && html`<${Owner} session=${item.session} />`;
   if (item.ttl_ms) return html`${left} ${owner}`;
   return owner || html`<span class="muted">until deleted</span>`;
