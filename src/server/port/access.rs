@@ -252,7 +252,7 @@ impl Port {
     /// Turns tokens on, however long it takes to find a leader. Returns the secret of the first
     /// token, or `None` if that is somebody else's or `supplied`.
     ///
-    /// The supplied hash counts only if tokens were never on, since its token may have been revoked.
+    /// The supplied hash counts only if tokens were never on: its token may have been revoked.
     pub(crate) async fn enable_tokens(
         &self,
         supplied: Option<Hash>,
