@@ -46,8 +46,8 @@ enum Role {
     /// Creates a role, or replaces all of its rights
     #[command(after_help = "The longest prefix decides. An empty prefix stands for all names.\n\n\
                             Example:\n  copycat auth role put app --keys app/=write --keys \
-                            app/secret/=none --locks app-=write --sessions\n  copycat auth role put \
-                            nightly --cluster backup")]
+                            app/secret/=none --locks app-=write --sessions\n  copycat auth \
+                            role put nightly --cluster backup")]
     Put(Put),
     /// Lists the roles with their rights
     #[command(after_help = "Example:\n  copycat auth role list")]
