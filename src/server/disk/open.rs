@@ -349,8 +349,11 @@ fn repair(
 ) -> Result<Storage<AnyDisk>, ServerError> {
     let (directory, id) = (place(settings), settings.id);
     let digest = Configuration::bootstrap(settings.bootstrap.iter().cloned()).digest();
+    // A certificate names the advertised address, which may not be the one that is listened on.
+    let listed = settings.bootstrap.iter().find(|(listed, _)| *listed == id).map(|(_, at)| at);
+    let peer = settings.advertise_peer.as_ref().or(listed).or(settings.peer.as_ref());
     let (http, peer) =
-        (settings.http.clone().unwrap_or_default(), settings.peer.clone().unwrap_or_default());
+        (settings.http.clone().unwrap_or_default(), peer.cloned().unwrap_or_default());
     let me = Me { id, identity: 0, digest, http, peer, given: settings.given.clone() };
     let stored =
         stored_configuration(&disk).and_then(|bytes| decode::<(Index, Configuration)>(&bytes).ok());
