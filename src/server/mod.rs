@@ -8,6 +8,8 @@
 
 mod attendance;
 mod audit;
+#[cfg(feature = "http")]
+mod backups;
 mod budgets;
 mod builder;
 mod cluster;
@@ -28,6 +30,7 @@ mod memory;
 mod monitor;
 mod native;
 mod peer;
+mod pods;
 mod port;
 mod probe;
 mod requests;

@@ -98,6 +98,8 @@ mod tests {
         let value = match arg.get_id().as_str() {
             "bootstrap" => "1=127.0.0.1:9700",
             "join" => "127.0.0.1:9700",
+            "id" | "replicas" => "3",
+            "restore_from" => "backups",
             "member_type" => "passive",
             other => panic!("name a value for the flag {other} here, which contradicts others"),
         };

@@ -3,6 +3,7 @@
 pub(super) mod cores;
 mod etcd;
 pub(super) mod plan;
+mod pods;
 pub(super) mod start;
 #[cfg(feature = "http")]
 mod web;
@@ -16,7 +17,8 @@ use crate::engine::{LEVEL, MemberType, NamedSettings, ServerId, Setting};
 use crate::transport::{Tcp, Transport};
 use crate::wire;
 use copycat_tls::Tls;
-use plan::{Settings, Storage};
+use plan::{Pods, Restorer, Settings, Storage};
+use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -87,6 +89,8 @@ impl<M: StateMachine> Builder<M> {
             await_tokens: false,
             token_connections: super::gate::CONNECTIONS,
             audit: None,
+            #[cfg(feature = "http")]
+            backups: None,
             auto_replace: false,
             hold_level: LEVEL,
             trust_copy: false,
@@ -95,6 +99,7 @@ impl<M: StateMachine> Builder<M> {
             timeout: TIMEOUT,
             bootstrap: Vec::new(),
             join: Vec::new(),
+            pods: None,
             member_type: MemberType::Active,
         };
         Self {
@@ -348,6 +353,25 @@ impl<M: StateMachine> Builder<M> {
             return Err(ServerError::new("no address of a member to join is given"));
         }
         self.with(|s| s.join = addresses).start()
+    }
+
+    /// Starts the server as one of several pods that are started alike. Server 1 founds a cluster
+    /// if all `others` are empty, after calling `restore`. Any other empty server joins, in place
+    /// of its former self if it has one.
+    ///
+    /// # Errors
+    /// Returns an error if neither is possible for 20 minutes, or if an address or the storage
+    /// cannot be used.
+    #[doc(hidden)]
+    pub fn among_pods(
+        mut self,
+        others: BTreeMap<ServerId, String>,
+        restore: Option<impl Fn() -> Result<(), String> + Send + Sync + 'static>,
+    ) -> Result<Server<M>, ServerError> {
+        // A repair asks these addresses.
+        self.settings.join = others.values().cloned().collect();
+        let restore = restore.map(|restore| Arc::new(restore) as Restorer);
+        self.with(|s| s.pods = Some(Pods { others, restore })).start()
     }
 
     fn start(self) -> Result<Server<M>, ServerError> {

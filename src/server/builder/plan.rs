@@ -6,6 +6,7 @@ use crate::server::port::Port;
 use crate::transport::Transport;
 use async_channel::Receiver;
 use async_std::net::TcpListener;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,6 +23,23 @@ pub enum Storage {
     /// restarted at the same time, all data of the cluster is lost. This is for tests, and for data
     /// that may be lost.
     Memory,
+}
+
+/// A function that restores a backup into the empty directory of a founder.
+pub(in crate::server) type Restorer = Arc<dyn Fn() -> Result<(), String> + Send + Sync>;
+
+/// The settings of a server that decides by itself whether to found or to join a cluster.
+#[derive(Clone)]
+pub(in crate::server) struct Pods {
+    /// The peer addresses of all other pods.
+    pub(in crate::server) others: BTreeMap<ServerId, String>,
+    pub(in crate::server) restore: Option<Restorer>,
+}
+
+impl std::fmt::Debug for Pods {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Pods").field("others", &self.others).finish_non_exhaustive()
+    }
 }
 
 /// The settings of a builder.
@@ -50,6 +68,8 @@ pub(in crate::server) struct Settings {
     pub(in crate::server) await_tokens: bool,
     pub(in crate::server) token_connections: usize,
     pub(in crate::server) audit: Option<PathBuf>,
+    #[cfg(feature = "http")]
+    pub(in crate::server) backups: Option<crate::server::backups::Plan>,
     pub(in crate::server) auto_replace: bool,
     pub(in crate::server) hold_level: u32,
     pub(in crate::server) trust_copy: bool,
@@ -59,6 +79,7 @@ pub(in crate::server) struct Settings {
     pub(in crate::server) bootstrap: Vec<(ServerId, String)>,
     pub(in crate::server) join: Vec<String>,
     pub(in crate::server) member_type: MemberType,
+    pub(in crate::server) pods: Option<Pods>,
 }
 
 /// A function that serves HTTP requests for a state machine until the given channel is closed. The

@@ -1,12 +1,15 @@
 //! The start of a server: its storage, its addresses, its cluster and its threads.
 
 use super::plan::{Serve, ServeEtcd, Settings};
+use super::pods;
 use crate::engine::consensus::record_join;
 use crate::engine::machine::MachineType;
 use crate::engine::{
     Configuration, ConfigurationError, Engine, Fatal, Index, LARGEST_ENTRY, LEVEL, decode,
 };
 use crate::server::audit::Audit;
+#[cfg(feature = "http")]
+use crate::server::backups;
 use crate::server::clock;
 use crate::server::descriptors::Descriptors;
 use crate::server::disk::durability;
@@ -35,6 +38,7 @@ use copycat_runtime as runtime;
 use copycat_storage::{AnyDisk, Storage};
 use std::io;
 use std::net::SocketAddr;
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -100,7 +104,7 @@ fn peer_address(settings: &Settings) -> Result<String, ServerError> {
     let id = settings.id;
     let listed =
         settings.bootstrap.iter().find(|(listed, _)| *listed == id).map(|(_, at)| at.clone());
-    if settings.join.is_empty() && listed.is_none() {
+    if settings.join.is_empty() && settings.pods.is_none() && listed.is_none() {
         return Err(ServerError::new(format!(
             "--bootstrap does not list server {id} itself: add it"
         )));
@@ -196,6 +200,9 @@ fn enter(
             );
             return Err(ServerError::of_kind(ServerErrorKind::Removed, text));
         }
+        return Ok(None);
+    }
+    if settings.pods.is_some() {
         return Ok(None);
     }
     let is_durable = matches!(settings.storage, Some(crate::Storage::Mapped(_)));
@@ -364,38 +371,44 @@ pub(in crate::server) fn start(
     let told = told_address(&settings, &peer)?;
     settings.peer = Some(peer.clone());
     secure(&mut settings, &told)?;
-    let initial = Configuration::bootstrap(settings.bootstrap.iter().cloned());
+    let initial = |of: &Settings| Configuration::bootstrap(of.bootstrap.iter().cloned());
     // Before anything is created, so that a start at a port in use leaves no trace.
     let doors = Doors::open(&settings, &peer)?;
     if settings.tls.is_none() && !settings.insecure {
         doors.require_loopback()?;
     }
     let audit = audit(&settings)?;
+    pods::clear_unfinished_restore(&settings)?;
     let mut traces = Traces::of(&settings);
-    let mut kept = disks::open(&settings, &mut traces)?;
+    let kept = disks::open(&settings, &mut traces)?;
     let http = doors.http.as_ref().map(|&(_, at)| at);
     let reachable = http.map(|at| told_http(at, &told));
     let advertised = settings.advertise_http.clone().or(reachable).unwrap_or_default();
     let (id, identity, given) = (settings.id, kept.storage.meta().identity, settings.given.clone());
     // Restored servers must not form a cluster with others, or with servers restored from another
     // backup.
-    let digest = initial.digest() ^ kept.storage.meta().origin;
-    let me = Me { id, identity, digest, http: advertised.clone(), peer: told, given };
+    let digest = initial(&settings).digest() ^ kept.storage.meta().origin;
+    let mut me = Me { id, identity, digest, http: advertised.clone(), peer: told, given };
     introduce(&settings, &me, http, &kept.storage);
     let joined = enter(&settings, &me, &*doors.peer, &kept.storage)?;
+    let (mut kept, admitted) =
+        pods::enter(&mut settings, &mut me, &*doors.peer, kept, &mut traces)?;
+    let identity = me.identity;
     // From here on, other servers may know this directory.
     traces.stay();
-    if let Some((index, configuration)) = joined {
+    if let Some((index, configuration)) = joined.or(admitted) {
         record_join(&mut kept.storage, index, &configuration).map_err(|e| {
             ServerError::new(format!("{}: cannot store the configuration: {e}", place(&settings)))
         })?;
     }
     let (cluster, stamp) = (kept.storage.meta().cluster, kept.stamp.take());
-    let (engine, gate) = engine(&settings, &initial, kept, &machine)?;
+    let (engine, gate) = engine(&settings, &initial(&settings), kept, &machine)?;
     let mut door = Door::new(me, cluster, engine.configuration().clone());
     door.tls.clone_from(&settings.tls);
     door.monitor.budgets.limit_clients(settings.client_bytes_in, settings.client_bytes_out);
     door.monitor.copies.set_own(stamp.as_ref().is_some_and(|stamp| stamp.is_of_copy));
+    let has_siblings = settings.pods.as_ref().is_some_and(|pods| !pods.others.is_empty());
+    door.monitor.has_siblings.store(has_siblings, Ordering::Relaxed);
     door.list(settings.bootstrap.iter().cloned());
     let (inbox, events) = Inbox::new();
     inbox.offer(Event::Met { id, identity, cluster, http: advertised, level: LEVEL });
@@ -453,6 +466,13 @@ pub(in crate::server) fn start(
     tasks.extend(
         doors.client.map(|own| runtime::spawn(listen(own, hall(clients, false), ended.clone()))),
     );
+    #[cfg(feature = "http")]
+    tasks.push(runtime::spawn(backups::run(
+        port.clone(),
+        inbox.clone(),
+        settings.backups.take(),
+        ended.clone(),
+    )));
     let http_done = doors
         .http
         .zip(serve)

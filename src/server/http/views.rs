@@ -5,12 +5,14 @@ use crate::engine::machine::CompactionMode;
 use crate::engine::sessions::Keyed;
 use crate::engine::{Configuration, Kind, LEVEL, MemberType, Role, Settings};
 use crate::server::inbox::Segment;
+use crate::server::monitor::Monitor;
 use crate::server::monitor::view::View;
 use copycat_http::{
     Checks, ClusterView, Command, EntryView, LogView, MemberView, SegmentView, ServerView,
     SettingsView, SnapshotView, Told,
 };
 use copycat_storage::Entry;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 pub(super) fn cluster(view: &View) -> ClusterView {
@@ -138,7 +140,7 @@ const LOST: &str = "this server lost its log, or counts as one that did (a power
 const DISPUTED: &str = "the log of a voter lacks entries that are committed here: see the warning \
                         in this server's output";
 
-pub(super) fn checks(view: &View) -> Checks {
+pub(super) fn checks(view: &View, monitor: &Monitor) -> Checks {
     let s = &view.status;
     let check = |ok: bool, why: &str| if ok { Ok(()) } else { Err(why.to_string()) };
     let mut leaderless =
@@ -147,8 +149,13 @@ pub(super) fn checks(view: &View) -> Checks {
         leaderless += &format!("; this server cannot reach {}", view.unreached.join("; "));
     }
     let log = check(!s.lost_log, LOST).and(check(!s.is_disputed, DISPUTED));
+    // A Service must not send writes to a founder that would store them on one disk only.
+    let is_founding = monitor.has_siblings.load(Ordering::Relaxed)
+        && view.configuration.removed.is_empty()
+        && view.configuration.voters().count() == 1;
+    let founded = check(!is_founding, "only the founder votes: wait for the other pods to join");
     Checks(vec![
-        ("leader", check(s.leader.is_some(), &leaderless)),
+        ("leader", check(s.leader.is_some(), &leaderless).and(founded)),
         ("log", log.and(check(!s.is_hung, "a flush hangs: check the disk"))),
         ("caught_up", check(s.ready, "some committed entries are not yet applied on this server")),
     ])

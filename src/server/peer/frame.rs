@@ -10,6 +10,7 @@ use crate::engine::{
 };
 use crate::server::driver::settings::refused;
 use crate::server::monitor::timeline::Stages;
+use crate::server::pods::Standing;
 use crate::transport::{Connection, Transport, secured};
 use crate::wire;
 use async_std::io::{self, WriteExt};
@@ -95,6 +96,13 @@ pub(crate) enum Purpose {
         /// The expected server.
         to: ServerId,
     },
+    /// To learn whether it belongs to a cluster. From here on, the purposes are of version 9.
+    Survey,
+    /// To have the member with the dialer's id removed, because its directory is lost.
+    Replace {
+        /// The index of the configuration in which the dialer has found that member.
+        configuration: Index,
+    },
 }
 
 impl Hello {
@@ -154,6 +162,8 @@ pub(crate) enum Welcome {
     Leader { leader: Option<ServerId> },
     /// The connection is refused.
     Rejected(Rejection),
+    /// The answer to a survey, from the server that advertises this peer address.
+    Standing { peer: String, standing: Standing },
 }
 
 /// The reason why a server refuses another that dialed it.
@@ -293,6 +303,8 @@ pub(crate) enum Frame {
     Memory(u64),
     /// The URL of the sender's etcd port, if it has one.
     EtcdUrl(Option<String>),
+    /// The sender's encoded note about automatic backups.
+    BackupNote(Vec<u8>),
 }
 
 /// The place in a frame of the chunks with a number.
@@ -329,7 +341,7 @@ impl Frame {
             Self::Consensus(_) | Self::Request { .. } | Self::Reply { .. } | Self::Ping => true,
             Self::Question { .. } | Self::Answer { .. } | Self::Stages { .. } => version >= 7,
             Self::Last => version >= 7,
-            Self::Memory(_) | Self::EtcdUrl(_) => version >= 9,
+            Self::Memory(_) | Self::EtcdUrl(_) | Self::BackupNote(_) => version >= 9,
             Self::Chunk { .. } | Self::Spliced { .. } | Self::Forget { .. } => false,
         }
     }
@@ -371,6 +383,7 @@ pub(crate) async fn greet(
     let expected = match hello.purpose {
         Purpose::Peer { to } | Purpose::Renewal { to } => Some(to),
         Purpose::Look | Purpose::Join { .. } | Purpose::Members => None,
+        Purpose::Survey | Purpose::Replace { .. } => None,
     };
     loop {
         let mut stream = transport.dial_member(expected, address).await?;

@@ -10,7 +10,7 @@ use super::reading::{Reader, Reading, Report};
 use super::refusals::Refusals;
 use crate::clock;
 use crate::engine::machine::Outcome;
-use crate::engine::{Change, MemberType, ServerId, Traffic, decode};
+use crate::engine::{Change, ServerId, Traffic, decode};
 use crate::server::descriptors::{Accepting, Descriptors};
 use crate::server::inbox::{Event, Inbox};
 use crate::server::monitor::Open;
@@ -194,21 +194,15 @@ impl Hall {
         match hello.purpose {
             Purpose::Peer { .. } | Purpose::Renewal { .. } => {}
             Purpose::Join { member_type } => {
-                let place = place.of_stranger();
-                if !door.has_cluster() {
-                    return place.keep(answer(&mut writer, Welcome::Later)).await;
-                }
-                let welcome = async {
-                    // Otherwise, all members would dial it in vain, and it would be told that it
-                    // has joined.
-                    if !answers(&*self.transport, &hello, &door.hello(Purpose::Look)).await {
-                        return Ok(Welcome::Rejected(Rejection::Unreachable));
-                    }
-                    Ok(introduce(hello, member_type, &self.inbox).await)
-                };
-                let welcome = place.keep(welcome).await?;
-                return place.keep(answer(&mut writer, welcome)).await;
+                let Hello { from: id, identity, http, peer, .. } = hello.clone();
+                let change = Change::Join { id, identity, peer, http, member_type };
+                return self.change_for(&hello, change, writer, place).await;
             }
+            Purpose::Replace { configuration } => {
+                let change = Change::Remove { id: hello.from, configuration, force: false };
+                return self.change_for(&hello, change, writer, place).await;
+            }
+            Purpose::Survey => return place.keep(answer(&mut writer, door.standing())).await,
             Purpose::Look => {
                 // A cluster without an id has only begun. It may be another one than that of the
                 // server that asks.
@@ -227,6 +221,30 @@ impl Hall {
             );
         }
         self.host(reader, writer, Guest { hello, place, proof, member }, is_renewal).await
+    }
+
+    /// Changes the members for a server that wants to join, and sends it the result.
+    async fn change_for(
+        &self,
+        hello: &Hello,
+        change: Change,
+        mut writer: Writer,
+        place: Place,
+    ) -> io::Result<()> {
+        let place = place.of_stranger();
+        let welcome = async {
+            if !self.door.has_cluster() {
+                return Ok(Welcome::Later);
+            }
+            // Otherwise, all members would dial it in vain, and it would be told that it has
+            // joined.
+            if !answers(&*self.transport, hello, &self.door.hello(Purpose::Look)).await {
+                return Ok(Welcome::Rejected(Rejection::Unreachable));
+            }
+            Ok(propose(change, &self.inbox).await)
+        };
+        let welcome = place.keep(welcome).await?;
+        place.keep(answer(&mut writer, welcome)).await
     }
 
     /// Serves an accepted peer for as long as it has its place.
@@ -342,7 +360,8 @@ impl Hall {
                 Frame::Answer { id, answer } => {
                     inbox.offer(Event::Answered { from, id, answer: Some(answer) });
                 }
-                Frame::Memory(_) | Frame::EtcdUrl(_) if !guest.member => {}
+                Frame::Memory(_) | Frame::EtcdUrl(_) | Frame::BackupNote(_) if !guest.member => {}
+                Frame::BackupNote(note) => door.monitor.backups.deliver(from, note),
                 Frame::EtcdUrl(url) => door.monitor.etcd.set_url(from, url),
                 Frame::Memory(bytes) => {
                     inbox.offer(Event::Memory { from, bytes });
@@ -356,10 +375,9 @@ impl Hall {
     }
 }
 
-/// Asks the leader to admit a server.
-async fn introduce(hello: Hello, member_type: MemberType, inbox: &Inbox) -> Welcome {
-    let Hello { from: id, identity, http, peer, .. } = hello;
-    let request = Request::Change(Change::Join { id, identity, peer, http, member_type });
+/// Asks the leader for a change of the members.
+async fn propose(change: Change, inbox: &Inbox) -> Welcome {
+    let request = Request::Change(change);
     let (reply, answer) = async_channel::bounded(1);
     let reply = ReplyTo::One(reply);
     if inbox.try_offer(Event::Request { request, timeout: JOIN_TIMEOUT, reply }).is_err() {

@@ -3,6 +3,7 @@
 use super::frame::{self, Greeting, Hello, Me, Purpose, Rejection, Welcome, greet};
 use super::outbound::BACKOFF_LAST;
 use crate::engine::{Configuration, ConfigurationError, Index, MemberType};
+use crate::server::pods::Standing;
 use crate::transport::{Connection, Listener, Transport, secured};
 use copycat_runtime as runtime;
 use copycat_tls::Tls;
@@ -18,7 +19,7 @@ use tracing::{info, warn};
 pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The pause between two rounds over the members.
-const PAUSE: Duration = Duration::from_millis(300);
+pub(super) const PAUSE: Duration = Duration::from_millis(300);
 /// The time that a member has to say whether there is a leader.
 const LOOK: Duration = Duration::from_secs(2);
 /// The time after which a server gives up if it reaches no member, or none that finds a leader.
@@ -42,24 +43,38 @@ pub(super) async fn answers(transport: &dyn Transport, joining: &Hello, hello: &
     matches!(answer, Ok(Welcome::Accepted { identity, .. }) if identity == joining.identity)
 }
 
-async fn answer_one(me: &Me, stream: Connection, tls: Option<&Tls>) -> io::Result<()> {
+async fn answer_one(
+    me: &Me,
+    stream: Connection,
+    tls: Option<&Tls>,
+    standing: &dyn Fn() -> Standing,
+) -> io::Result<()> {
     let (mut stream, proof) = secured::accept(tls, stream).await?;
     if let Greeting::Peer(hello) = frame::read_greeting(&mut stream.reader).await?
-        && hello.purpose == Purpose::Look
         && proof.is_of_member(hello.from, &hello.peer)
     {
         let (identity, http) = (me.identity, me.http.clone());
-        frame::write(&mut stream.writer, &Welcome::Accepted { cluster: 0, identity, http }).await?;
+        let welcome = match hello.purpose {
+            Purpose::Look => Welcome::Accepted { cluster: 0, identity, http },
+            Purpose::Survey => Welcome::Standing { peer: me.peer.clone(), standing: standing() },
+            _ => return Ok(()),
+        };
+        frame::write(&mut stream.writer, &welcome).await?;
     }
     Ok(())
 }
 
-/// Answers the members that check whether this server can be reached. Never returns.
-async fn answer(me: &Me, listener: &dyn Listener, tls: Option<&Tls>) -> io::Result<Welcome> {
+/// Answers surveys, and the members that check whether this server can be reached. Never returns.
+pub(super) async fn answer<T>(
+    me: &Me,
+    listener: &dyn Listener,
+    tls: Option<&Tls>,
+    standing: &dyn Fn() -> Standing,
+) -> T {
     let accepted = stream::repeat(()).then(|()| listener.accept());
     let serve = async |accepted| match accepted {
         // Members that already send frames dial again.
-        Ok(stream) => drop(runtime::io_timeout(LOOK, answer_one(me, stream, tls)).await),
+        Ok(stream) => drop(runtime::io_timeout(LOOK, answer_one(me, stream, tls, standing)).await),
         Err(_) => runtime::sleep(PAUSE).await,
     };
     accepted.for_each_concurrent(CONNECTIONS, serve).await;
@@ -83,7 +98,8 @@ pub(crate) fn join(
     let mut said = String::new();
     loop {
         for address in addresses {
-            let asked = ask(transport, address, &hello).or(answer(me, listener, tls));
+            let asked = ask(transport, address, &hello)
+                .or(answer(me, listener, tls, &|| Standing::Entering));
             let why = match runtime::block_on(runtime::io_timeout(JOIN_TIMEOUT + PAUSE, asked)) {
                 Ok(Welcome::Joined { index, configuration }) => {
                     info!("server {}: joined through {address}, configuration {index}", me.id);
@@ -101,7 +117,9 @@ pub(crate) fn join(
                 Ok(Welcome::Rejected(rejection)) => {
                     return Err(format!("cannot join through {address}: {rejection}"));
                 }
-                Ok(Welcome::Accepted { .. } | Welcome::Leader { .. }) => {
+                Ok(
+                    Welcome::Accepted { .. } | Welcome::Leader { .. } | Welcome::Standing { .. },
+                ) => {
                     return Err(format!("{address} speaks another protocol"));
                 }
                 Err(e) => format!("cannot reach {address}: {e}"),
@@ -141,6 +159,10 @@ pub(crate) fn check_unclaimed(
         };
         if matches!(hello.purpose, Purpose::Join { .. }) {
             frame::write(&mut stream.writer, &Welcome::Later).await.ok()?;
+        }
+        if hello.purpose == Purpose::Survey {
+            let welcome = Welcome::Standing { peer: me.peer.clone(), standing: Standing::Entering };
+            frame::write(&mut stream.writer, &welcome).await.ok()?;
         }
         let is_claim = hello.cluster != 0 && hello.purpose == Purpose::Peer { to: me.id };
         (is_claim && proof.is_of_member(hello.from, &hello.peer))

@@ -21,6 +21,7 @@ mod queue;
 mod reading;
 mod refusals;
 mod speed;
+mod survey;
 mod unreached;
 mod writing;
 
@@ -35,6 +36,7 @@ use outbound::Peer;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
+pub(crate) use survey::find_cluster;
 pub(crate) use unreached::Unreached;
 
 /// The data by which greetings are judged: this server's identity, and the configuration as the
@@ -235,9 +237,11 @@ impl Door {
             }
             Purpose::Peer { .. } | Purpose::Renewal { .. } => {}
             // The leader decides whether it may join.
-            Purpose::Join { .. } | Purpose::Look => return Ok(()),
-            Purpose::Members if known.shares(hello.cluster) => return Ok(()),
-            Purpose::Members => return Err(Rejection::Cluster),
+            Purpose::Join { .. } | Purpose::Look | Purpose::Survey => return Ok(()),
+            Purpose::Members | Purpose::Replace { .. } if known.shares(hello.cluster) => {
+                return Ok(());
+            }
+            Purpose::Members | Purpose::Replace { .. } => return Err(Rejection::Cluster),
         }
         if known.removed.contains(&hello.identity) {
             return Err(Rejection::Removed);

@@ -332,7 +332,10 @@ impl Link {
                 Ok(Ok((stream, judged, http)))
             }
             Welcome::Rejected(rejection) => Ok(Err(Refused::ByPeer(rejection))),
-            Welcome::Joined { .. } | Welcome::Later | Welcome::Leader { .. } => {
+            Welcome::Joined { .. }
+            | Welcome::Later
+            | Welcome::Leader { .. }
+            | Welcome::Standing { .. } => {
                 Err(io::Error::new(io::ErrorKind::InvalidData, "an unexpected kind of reply"))
             }
         }

@@ -138,6 +138,17 @@ impl FileDisk {
         }
     }
 
+    /// Marks all files as the remains of an incomplete restore, in one durable step.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    #[doc(hidden)]
+    pub fn invalidate(&self) -> io::Result<()> {
+        self.writable()?;
+        new_file().create_new(true).open(self.file(RESTORING))?;
+        self.sync_dir()
+    }
+
     /// Marks the restored data as valid. Call this when all of it is durable.
     ///
     /// # Errors

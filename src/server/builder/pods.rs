@@ -1,0 +1,65 @@
+//! The start of a server as a pod, which finds out by itself whether to found or to join.
+
+use super::plan::{Pods, Settings, Storage as Place};
+use crate::engine::{Configuration, Index};
+use crate::server::ServerError;
+use crate::server::disk::open::{self as disks, Kept, Traces, place};
+use crate::server::peer::frame::Me;
+use crate::server::peer::{check_unclaimed, find_cluster};
+use crate::server::pods::FOUNDER;
+use crate::transport::Listener;
+use copycat_storage::{AnyDisk, DirectoryError, FileDisk};
+
+/// Empties a directory in which a restore was interrupted, if the pod can restore again.
+pub(super) fn clear_unfinished_restore(settings: &Settings) -> Result<(), ServerError> {
+    if let Some(Pods { restore: Some(_), .. }) = &settings.pods
+        && let Some(Place::Mapped(data)) = &settings.storage
+        && matches!(FileDisk::open_read_only(data), Err(DirectoryError::Unfinished { .. }))
+    {
+        copycat_storage::clear_directory(data).map_err(ServerError::new)?;
+    }
+    Ok(())
+}
+
+/// Brings a pod into its cluster, unless its storage knows one. A founder gets its bootstrap list,
+/// and with a backup another storage. Also returns the configuration that has just admitted the
+/// pod, and the index of its entry.
+pub(super) fn enter(
+    settings: &mut Settings,
+    me: &mut Me,
+    listener: &dyn Listener,
+    mut kept: Kept,
+    traces: &mut Traces,
+) -> Result<(Kept, Option<(Index, Configuration)>), ServerError> {
+    let Some(pods) = settings.pods.clone().filter(|_| kept.storage.configuration().is_empty())
+    else {
+        return Ok((kept, None));
+    };
+    let is_unused = kept.storage.meta().cluster == 0 && !kept.storage.meta().lost;
+    if kept.storage.last_index() == 0 {
+        let tls = settings.tls.as_ref();
+        let way = (&*settings.transport, listener, tls);
+        let joined = find_cluster(me, way, &pods.others, is_unused).map_err(ServerError::new)?;
+        if joined.is_some() {
+            return Ok((kept, joined));
+        }
+        // There may be members beyond the pods that this one knows of.
+        check_unclaimed(me, listener, tls).map_err(ServerError::new)?;
+        tracing::info!("server {}: all pods are empty, so it founds the cluster", me.id);
+        if let Some(restore) = &pods.restore
+            && let AnyDisk::File(disk) = kept.storage.disk()
+        {
+            disk.invalidate().map_err(|e| ServerError::new(format!("{}: {e}", place(settings))))?;
+            drop(kept);
+            clear_unfinished_restore(settings)?;
+            restore().map_err(ServerError::new)?;
+            kept = disks::open(settings, traces)?;
+            me.identity = kept.storage.meta().identity;
+        }
+    }
+    // A log without a cluster's id is that of an interrupted founding: a join stores the id first.
+    if is_unused && me.id == FOUNDER {
+        settings.bootstrap = vec![(FOUNDER, me.peer.clone())];
+    }
+    Ok((kept, None))
+}

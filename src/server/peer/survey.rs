@@ -1,0 +1,116 @@
+//! The messages of a pod without a cluster. [`crate::server::pods`] decides its steps.
+
+use super::Door;
+use super::frame::{Hello, Me, Purpose, Welcome};
+use super::join::{JOIN_TIMEOUT, PAUSE, answer, ask};
+use crate::engine::{Configuration, Index, MemberType, ServerId};
+use crate::server::pods::{Newcomer, Standing, Step, Survey};
+use crate::transport::{Listener, Transport};
+use copycat_runtime as runtime;
+use copycat_tls::Tls;
+use futures_lite::FutureExt;
+use futures_util::future::join_all;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+use tracing::{info, warn};
+
+/// The time that a pod has to answer a survey, including the lookup of its name.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+/// The time after which a pod gives up. It exceeds a kubelet's longest pause between restarts, so
+/// that waiting pods meet.
+const PATIENCE: Duration = Duration::from_secs(20 * 60);
+
+impl Door {
+    /// Returns the answer of a running server to a survey.
+    pub(super) fn standing(&self) -> Welcome {
+        let configuration = Box::new(self.lock().committed.as_ref().clone());
+        let standing = match configuration.cluster {
+            0 => Standing::Entering,
+            _ => Standing::Member { configuration, has_leader: self.leader().is_some() },
+        };
+        Welcome::Standing { peer: self.me.peer.clone(), standing }
+    }
+}
+
+/// Describes a reply that is not the desired one.
+fn failure(address: &str, reply: std::io::Result<Welcome>) -> String {
+    match reply {
+        Ok(Welcome::Standing { peer, .. }) => format!("{address} leads to {peer:?}"),
+        Ok(Welcome::Rejected(rejection)) => format!("{address} refuses: {rejection}"),
+        Ok(_) => format!("{address} finds no leader that admits this server"),
+        Err(e) => format!("cannot reach {address}: {e}"),
+    }
+}
+
+async fn survey(me: &Me, transport: &dyn Transport, others: &BTreeMap<ServerId, String>) -> Survey {
+    let hello = &Hello::new(me, 0, None, Purpose::Survey);
+    let answers = others.iter().map(|(&id, address)| async move {
+        match runtime::io_timeout(ANSWER_TIMEOUT, ask(transport, address, hello)).await {
+            // An outdated DNS record can lead to another pod.
+            Ok(Welcome::Standing { peer, standing }) if peer == *address => (id, Ok(standing)),
+            reply => (id, Err(failure(address, reply))),
+        }
+    });
+    join_all(answers).await.into_iter().collect()
+}
+
+/// Waits until this pod is admitted, and returns the configuration that includes it with the index
+/// of its entry. Returns `None` if the pod is to found the cluster.
+///
+/// # Errors
+/// Returns the last reason to wait as one line, if neither happens in time.
+pub(crate) fn find_cluster(
+    me: &Me,
+    (transport, listener, tls): (&dyn Transport, &dyn Listener, Option<&Tls>),
+    others: &BTreeMap<ServerId, String>,
+    is_unused: bool,
+) -> Result<Option<(Index, Configuration)>, String> {
+    let mut pod = Newcomer::new(me.id, me.identity, me.peer.clone(), is_unused);
+    let standing = RefCell::new(pod.standing(None));
+    let request = async |through: ServerId, cluster, purpose| {
+        let (address, hello) = (&others[&through], Hello::new(me, cluster, None, purpose));
+        match runtime::io_timeout(JOIN_TIMEOUT + PAUSE, ask(transport, address, &hello)).await {
+            Ok(Welcome::Joined { index, configuration }) => Ok((index, *configuration)),
+            reply => Err(failure(address, reply)),
+        }
+    };
+    let steps = async {
+        let (begun, mut said) = (Instant::now(), String::new());
+        while begun.elapsed() < PATIENCE {
+            let step = pod.decide(&survey(me, transport, others).await);
+            standing.replace(pod.standing(Some(&step)));
+            let why = match step {
+                Step::Found => return Ok(None),
+                Step::Join { through, cluster } => {
+                    let purpose = Purpose::Join { member_type: MemberType::Active };
+                    match request(through, cluster, purpose).await {
+                        Ok(joined) => {
+                            info!("server {}: joined through server {through}", me.id);
+                            return Ok(Some(joined));
+                        }
+                        Err(why) => why,
+                    }
+                }
+                Step::Replace { through, cluster, configuration } => {
+                    warn!(
+                        "server {}: its directory was lost, so it replaces its former self; check \
+                         the volume if that is unexpected",
+                        me.id
+                    );
+                    let reply = request(through, cluster, Purpose::Replace { configuration }).await;
+                    reply.err().unwrap_or_else(|| "its former self is removed".into())
+                }
+                Step::Wait(why) => why,
+            };
+            standing.replace(pod.standing(None));
+            if why != said {
+                info!("server {} is not a member yet: {why}", me.id);
+                said = why;
+            }
+            runtime::sleep(PAUSE).await;
+        }
+        Err(format!("cannot found or join a cluster: {said}"))
+    };
+    runtime::block_on(steps.or(answer(me, listener, tls, &|| standing.borrow().clone())))
+}
