@@ -95,7 +95,8 @@ export default function Keys({ say }) {
   const none = whole ? "No keys with this prefix." : "No readable keys with this prefix.";
   const names =
     list.busy && list.rows.length === 0 ? "loading…" : count(list.rows.length, "name") + rest;
-  const found = part ? count(rows.length, "match", "matches") : names;
+  const isUnknown = list.problem && !list.problem.isOfToken && list.rows.length === 0;
+  const found = isUnknown ? "" : part ? count(rows.length, "match", "matches") : names;
   const said = isDeleted ? "deleted keys, newest first" : found;
   const anywhere = here({ prefix: null, filter: typedOf(prefix) });
   const empty = part ? `No matches${list.next || list.problem ? " so far" : ""}.` : html`
@@ -146,7 +147,7 @@ export default function Keys({ say }) {
           <${Curl} call=${{ path }} />
         </form>
         ${tree && html`<${Crumbs} prefix=${prefix} />`}
-        ${stale && html`
+        ${stale && !isUnknown && html`
           <p class="caution">
             No leader is known: this is what server ${live.state.server.id} has, as of index${" "}
             ${number(live.state.server.applied_index)}. It may be old.
@@ -174,7 +175,7 @@ export default function Keys({ say }) {
             link=${link}
             onEnd=${list.more}
             selected=${key ? `false${key}` : null}
-            empty=${list.busy ? "Loading…" : empty}
+            empty=${list.busy ? "Loading…" : isUnknown ? "Not available." : empty}
           />
         `}
       </${Panel}>

@@ -65,7 +65,7 @@ export default function Locks({ say }) {
     ${trees.length > 0 && html`<${Blockers} trees=${trees} />`}
     <div class=${`split ${chosen ? "open" : ""}`}>
       <${Panel}
-        title=${count(locks.length, "lock")}
+        title=${asked.data ? count(locks.length, "lock") : "All locks"}
         hint=${asked.data?.more ? "the first of more" : "held or waited for"}
         class="grow"
         actions=${html`<${Filter} label="Name" /><${Curl} call=${{ path: "/v1/locks" }} />`}
@@ -78,7 +78,7 @@ export default function Locks({ say }) {
           rowKey=${(/** @type {any} */ l) => l.name.id}
           link=${(/** @type {any} */ l) => here({ lock: l.name.id })}
           selected=${chosen}
-          empty=${asked.loading ? "Loading…" : html`
+          empty=${asked.loading ? "Loading…" : asked.problem ? "Not available." : html`
             <${Empty} call=${{ method: "PUT", path: "/v1/locks/job?session=42" }}>
               Nobody has ${filter && "such "}a lock. With the id of a session, this takes one:
             <//>
@@ -86,7 +86,7 @@ export default function Locks({ say }) {
         />
       <//>
       ${chosen && html`
-        <${OneLock} id=${chosen} lock=${one} known=${!asked.loading} onTake=${setPlan} />
+        <${OneLock} id=${chosen} lock=${one} known=${Boolean(asked.data)} onTake=${setPlan} />
       `}
     </div>
     ${plan && html`<${Taking} ...${plan} onClose=${() => setPlan(null)} onDone=${done} />`}
