@@ -95,7 +95,7 @@ export default function Keys({ say }) {
   const none = whole ? "No keys with this prefix." : "No readable keys with this prefix.";
   const names =
     list.busy && list.rows.length === 0 ? "loading…" : count(list.rows.length, "name") + rest;
-  const isUnknown = list.problem && !list.problem.isOfToken && list.rows.length === 0;
+  const isUnknown = !part && list.problem && !list.problem.isOfToken && list.rows.length === 0;
   const found = isUnknown ? "" : part ? count(rows.length, "match", "matches") : names;
   const said = isDeleted ? "deleted keys, newest first" : found;
   const anywhere = here({ prefix: null, filter: typedOf(prefix) });
