@@ -251,7 +251,7 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
     await context.grantPermissions(["clipboard-read", "clipboard-write"]);
     await page.locator(".detail").getByRole("button", { name: "Revoke" }).click();
     const dialog = page.getByRole("dialog");
-    await dialog.getByText(`next in line (${next}) comes next.`).waitFor();
+    await dialog.getByText(`next in line (${next}) is first in the queue.`).waitFor();
     await dialog.getByRole("button", { name: "Copy as curl" }).click();
     await dialog.getByText("Copied").waitFor();
     const copied = await page.evaluate(() => navigator.clipboard.readText());
@@ -487,7 +487,8 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
       const found = [];
       for (const name of Object.keys(PAGES)) {
         await go(page, name);
-        await page.getByRole("heading", { level: 1, name }).waitFor();
+        const title = { lens: "Requests", tail: "Events" }[name] ?? name;
+        await page.getByRole("heading", { level: 1, name: title }).waitFor();
         if (name === "lens") await page.getByRole("button", { name: "Trace a write" }).click();
         await page.locator(READY[name] ?? ".table-row").first().waitFor();
         found.push(...(await flaws(page, name)));

@@ -8,7 +8,7 @@ import { after, before, describe, test } from "node:test";
 import { gunzipSync } from "node:zlib";
 import { Cluster, alarm, browser, dashboard, fromDisk, until, visit, watched } from "./harness.mjs";
 
-const TIMED = ["overview", "members", "elections", "log", "tail"];
+const TIMED = ["overview", "members", "elections", "log", "events"];
 const PARTS = ".health, .alarms, h2, .facts, .cursors, .chart .hint, [aria-rowindex='2'] a";
 
 describe("the last hour", { timeout: 600_000 }, () => {
@@ -16,7 +16,8 @@ describe("the last hour", { timeout: 600_000 }, () => {
 
   const open = async (tab, name) => {
     await tab.locator(".side").getByRole("link", { name }).click();
-    await tab.getByRole("heading", { level: 1, name }).waitFor();
+    const title = { lens: "Requests", tail: "Events" }[name] ?? name;
+    await tab.getByRole("heading", { level: 1, name: title }).waitFor();
   };
   const says = (selector, hasText) => page.locator(selector, { hasText }).first().waitFor();
   /** Returns all figures of the recorded pages. */
@@ -86,7 +87,7 @@ describe("the last hour", { timeout: 600_000 }, () => {
     await until("the frame", async () => at() >= then.time_ms || page.keyboard.press("ArrowRight"));
     assert.equal(at(), then.time_ms);
     const check = async (leader) => {
-      for (const name of ["keys", "sessions", "locks", "lens", ...TIMED]) {
+      for (const name of ["keys", "sessions", "locks", "requests", ...TIMED]) {
         await open(page, name);
         await says(".health", `leader ${leader}`);
         if (/overview|members/.test(name)) await says(".table-row", `${leader}★ leader`);
