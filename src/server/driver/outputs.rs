@@ -54,13 +54,14 @@ impl Driver {
 
     fn feed(&self, event: &EngineEvent) {
         let term = self.engine.status().term;
-        if let EngineEvent::Member { index, .. } | EngineEvent::Settings { index, .. } = *event {
-            let is_current =
-                self.views.was_ready() && self.engine.storage().term(index) == Some(term);
-            self.feeds.note_change(self.id, term, event, is_current);
-        } else {
-            self.feeds.note(self.id, term, event);
-        }
+        let is_current = match *event {
+            EngineEvent::Member { index, .. } | EngineEvent::Settings { index, .. } => {
+                self.views.was_ready() && self.engine.storage().term(index) == Some(term)
+            }
+            EngineEvent::Snapshot { index } if self.views.first_snapshot() == Some(index) => false,
+            _ => return self.feeds.note(self.id, term, event),
+        };
+        self.feeds.note_change(self.id, term, event, is_current);
     }
 
     fn note(&mut self, now: Now, event: &EngineEvent) {

@@ -118,7 +118,7 @@ impl Feeds {
         self.add(What::Told(server, at, event.clone()), false);
     }
 
-    /// Adds an event of a committed configuration. `is_current` is false while the server is
+    /// Adds an event that a restart may repeat. `is_current` is false while the server is
     /// catching up. It can learn of its own absence only when that is over, so this is left out.
     pub(in crate::server) fn note_change(
         &self,

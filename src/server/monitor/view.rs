@@ -135,16 +135,18 @@ impl Outage {
 
 /// The latest view, shared between the driver and its readers.
 #[derive(Clone, Debug)]
-pub(crate) struct Views(Arc<Mutex<(Duration, View, Lags, Outage)>>, Unreached);
+pub(crate) struct Views(Arc<Mutex<(Duration, View, Lags, Outage)>>, Unreached, Option<Index>);
 
 /// The minimum interval between two updates of the whole view. Role and indexes are always current.
 const INTERVAL: Duration = Duration::from_millis(50);
 
 impl Views {
     pub(crate) fn new(view: View, unreached: Unreached) -> Self {
+        let snapshot = view.snapshot.map(|snapshot| snapshot.index);
         Self(
             Arc::new(Mutex::new((Duration::ZERO, view, Lags::default(), Outage::new()))),
             unreached,
+            snapshot,
         )
     }
 
@@ -198,6 +200,11 @@ impl Views {
     pub(crate) fn read<T>(&self, read: impl FnOnce(&View, bool) -> T) -> T {
         let slot = self.lock();
         read(&slot.1, slot.3.signal.0.is_closed())
+    }
+
+    /// Returns the index of the snapshot that the server found at its start.
+    pub(crate) fn first_snapshot(&self) -> Option<Index> {
+        self.2
     }
 
     /// Returns whether the server was ready when the view was published.
