@@ -32,7 +32,9 @@ impl Quorum {
 
     /// Continues after a frame of an earlier run.
     pub(super) fn load(&mut self, frame: &Frame) {
-        self.known_ms = Some(frame.time_ms);
+        // A member's frame of the same second may have an earlier time, and yet show the crash.
+        let overlap = if frame.events.iter().any(is_event) { 0 } else { frame.span_ms };
+        self.known_ms = self.known_ms.max(Some(frame.time_ms.saturating_sub(overlap)));
         frame.events.iter().filter(|e| is_event(e)).for_each(|event| self.remember(event));
     }
 
