@@ -15,8 +15,8 @@ describe("the last hour", { timeout: 600_000 }, () => {
   let cluster, chrome, ui, page, faults, id, old, next, then, killed, file, seen;
 
   const open = async (tab, name) => {
-    await tab.locator(".side").getByRole("link", { name }).click();
     const title = { lens: "Requests", tail: "Events" }[name] ?? name;
+    await tab.locator(".side").getByRole("link", { name: title }).click();
     await tab.getByRole("heading", { level: 1, name: title }).waitFor();
   };
   const says = (selector, hasText) => page.locator(selector, { hasText }).first().waitFor();
