@@ -51,11 +51,12 @@ def rounds(leader: Leader) -> Iterator[str]:
     """Compares each backup with the pause before it."""
     pause: list[Sample] = []
     work: list[Sample] = []
-    for server, phase in groupby(samples(leader), lambda it: it.backup["running_on"]):
+    for server, group in groupby(samples(leader), lambda it: it.backup["running_on"]):
+        phase = list(group)
         if server is not None:
-            work = list(phase)
+            work = phase
             continue
-        end = next(phase)
+        end = phase[0]
         if len(pause) > 10 and work and not end.backup["failure"]:
             last, usual = end.backup["last"], rate(pause[0], pause[-1])
             before, peak = (max(it.memory[last["server"]] for it in of) for of in (pause, work))
@@ -67,7 +68,7 @@ def rounds(leader: Leader) -> Iterator[str]:
             )
         elif pause and work:
             yield f"no result, raise --every: {end.backup}"
-        pause = [end, *phase]
+        pause = phase
 
 
 def main() -> None:
