@@ -1,0 +1,163 @@
+{{- include "copycat.validate" . }}
+{{- $host := printf "$(POD_NAME).%s" (include "copycat.domain" .) }}
+{{- $scheme := empty .Values.tls.secretName | ternary "HTTP" "HTTPS" -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ .Release.Name | quote }}
+  {{- include "copycat.metadata" . | nindent 2 }}
+spec:
+  serviceName: {{ .Release.Name }}-peers
+  replicas: {{ .Values.replicas }}
+  # No pod becomes ready alone. Updates still restart one pod at a time.
+  podManagementPolicy: Parallel
+  minReadySeconds: 5
+  selector:
+    matchLabels:
+      {{- include "copycat.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "copycat.selector" . | nindent 8 }}
+      annotations: {{ toJson .Values.podAnnotations }}
+    spec:
+      # A Service named copycat would set COPYCAT_* variables, which are options.
+      enableServiceLinks: false
+      automountServiceAccountToken: false
+      terminationGracePeriodSeconds: 60
+      securityContext:
+        {{- toYaml .Values.podSecurityContext | nindent 8 }}
+      {{- range list "imagePullSecrets" "priorityClassName" "nodeSelector" "tolerations" }}
+      {{- if get $.Values . }}
+      {{ . }}: {{ get $.Values . | toJson }}
+      {{- end }}
+      {{- end }}
+      affinity:
+        {{- with .Values.affinity }}
+        {{- toYaml . | nindent 8 }}
+        {{- else }}
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: {{ . }}
+                labelSelector:
+                  matchLabels:
+                    {{- include "copycat.selector" $ | nindent 20 }}
+            {{- end }}
+        {{- end }}
+      containers:
+        - name: copycat
+          image: {{ required "set image to one built from Containerfile" .Values.image | quote }}
+          imagePullPolicy: {{ .Values.imagePullPolicy }}
+          args:
+            - server
+            - --replicas={{ .Values.replicas }}
+            # The root of a volume belongs to root, and is open to the group.
+            - --data=/data/copycat
+            - --http={{ .Values.listenHost }}:8700
+            - --peer={{ .Values.listenHost }}:9700
+            - --advertise-http={{ $host }}:8700
+            - --advertise-peer={{ $host }}:9700
+            - {{ printf "--allow-host=%s" (include "copycat.hosts" .) | quote }}
+            {{- if .Values.etcd.enabled }}
+            - --etcd={{ .Values.listenHost }}:2379
+            - --advertise-etcd={{ $host }}:2379
+            {{- end }}
+            {{- if .Values.tls.secretName }}
+            - --tls-ca=/secrets/tls/ca.crt
+            - --tls-cert=/secrets/tls/tls.crt
+            - --tls-key=/secrets/tls/tls.key
+            {{- else }}
+            - --insecure
+            {{- end }}
+            {{- if .Values.auth.secretName }}
+            - --auth
+            - --admin-token-file=/secrets/auth/token
+            {{- end }}
+            {{- with .Values.backup.to }}
+            - {{ printf "--backup-to=%s" . | quote }}
+            - --backup-every={{ $.Values.backup.every }}
+            - --backup-keep={{ int $.Values.backup.keep }}
+            {{- end }}
+            {{- with .Values.backup.restoreFrom }}
+            - {{ printf "--restore-from=%s" . | quote }}
+            {{- end }}
+            {{- range .Values.extraArgs }}
+            - {{ quote . }}
+            {{- end }}
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef: { fieldPath: metadata.name }
+            {{- range .Values.extraEnv }}
+            - {{ toJson . }}
+            {{- end }}
+          {{- with .Values.backup.secretName }}
+          envFrom:
+            - secretRef: { name: {{ quote . }} }
+          {{- end }}
+          ports:
+            - { name: api, containerPort: 8700 }
+            - { name: peer, containerPort: 9700 }
+            {{- if .Values.etcd.enabled }}
+            - { name: etcd, containerPort: 2379 }
+            {{- end }}
+          # A server is silent while it waits for the others, restores, or reads its log.
+          startupProbe:
+            httpGet: { path: /livez, port: api, scheme: {{ $scheme }} }
+            periodSeconds: 5
+            timeoutSeconds: 4
+            failureThreshold: 720
+          livenessProbe:
+            httpGet: { path: /livez, port: api, scheme: {{ $scheme }} }
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 12
+          readinessProbe:
+            httpGet: { path: /readyz, port: api, scheme: {{ $scheme }} }
+            periodSeconds: 3
+            timeoutSeconds: 3
+            failureThreshold: 3
+          terminationMessagePolicy: FallbackToLogsOnError
+          resources:
+            {{- toYaml .Values.resources | nindent 12 }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: { drop: [ALL] }
+          volumeMounts:
+            - { name: data, mountPath: /data }
+            {{- range $name := list "tls" "auth" }}
+            {{- if (get $.Values $name).secretName }}
+            - { name: {{ $name }}, mountPath: /secrets/{{ $name }}, readOnly: true }
+            {{- end }}
+            {{- end }}
+            {{- if .Values.backup.claimName }}
+            - { name: backups, mountPath: /backups }
+            {{- end }}
+      volumes:
+        {{- range $name := list "tls" "auth" }}
+        {{- with (get $.Values $name).secretName }}
+        - name: {{ $name }}
+          secret: { secretName: {{ quote . }}, defaultMode: 0440 }
+        {{- end }}
+        {{- end }}
+        {{- with .Values.backup.claimName }}
+        - name: backups
+          persistentVolumeClaim: { claimName: {{ quote . }} }
+        {{- end }}
+  volumeClaimTemplates:
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests:
+            storage: {{ .Values.storage.size }}

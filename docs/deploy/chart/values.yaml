@@ -1,0 +1,73 @@
+# Required: the image that you built from ../Containerfile, with its tag or digest.
+image: ""
+imagePullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# An odd number. Before lowering it, remove the highest members with `copycat cluster remove`.
+replicas: 3
+
+tls:
+  # A Secret with ca.crt, tls.crt and tls.key. The certificate must allow server and client
+  # authentication, and name *.RELEASE-peers.NAMESPACE.svc.CLUSTER_DOMAIN and the clients' hosts.
+  secretName: ""
+auth:
+  # A Secret with the first admin token under the key `token`.
+  secretName: ""
+# Allows an installation without one of these Secrets.
+insecure: false
+
+etcd:
+  # Serves the etcd v3 API on port 2379.
+  enabled: false
+
+backup:
+  # s3://BUCKET/PREFIX, or /backups with `claimName`. Empty means no backups.
+  to: ""
+  every: 1h
+  keep: 24
+  # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and optionally AWS_REGION and
+  # AWS_ENDPOINT_URL.
+  secretName: ""
+  # A ReadWriteMany claim, which all pods mount at /backups.
+  claimName: ""
+  # A backup, or a target whose newest backup is taken. It is read only if all volumes are empty.
+  restoreFrom: ""
+
+# Kubernetes refuses changes of these after the installation.
+storage:
+  size: 10Gi
+  # Empty means the default class.
+  className: ""
+
+# The data may take a quarter of the memory limit. A CPU limit can delay heartbeats.
+resources:
+  requests:
+    cpu: 500m
+    memory: 1Gi
+  limits:
+    memory: 1Gi
+
+clusterDomain: cluster.local
+# "[::]" for pods with IPv6 addresses.
+listenHost: 0.0.0.0
+# Host names that clients use besides those of the Services, such as that of an Ingress.
+allowHosts: []
+# Further flags of `copycat server`. Probes have no certificate for --tls-require-client.
+extraArgs: []
+extraEnv: []
+
+podAnnotations: {}
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+  # Otherwise, each mount would open the data files to the group.
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+priorityClassName: ""
+nodeSelector: {}
+tolerations: []
+# Empty means that pods prefer different nodes and zones.
+affinity: {}
