@@ -95,9 +95,9 @@ export function mark(e) {
 
 /** Returns true if an event helps to explain a change of leaders. @param {any} e */
 export function isOfElections(e) {
-  return /^(role|leader|vote_|poll_|transfer|start|join|leave|type$|status|removed|quorum_)/.test(
-    e.type,
-  );
+  const types =
+    /^(role|leader|vote_|poll_|transfer|start|join|leave|type$|status|removed|quorum_)/;
+  return types.test(e.type);
 }
 
 /** Returns true if an event is a mark on the time axis. @param {any} e */
