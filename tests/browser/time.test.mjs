@@ -15,9 +15,8 @@ describe("the last hour", { timeout: 600_000 }, () => {
   let cluster, chrome, ui, page, faults, id, old, next, then, killed, file, seen;
 
   const open = async (tab, name) => {
-    const title = { lens: "Requests", tail: "Events" }[name] ?? name;
-    await tab.locator(".side").getByRole("link", { name: title }).click();
-    await tab.getByRole("heading", { level: 1, name: title }).waitFor();
+    await tab.locator(".side").getByRole("link", { name }).click();
+    await tab.getByRole("heading", { level: 1, name }).waitFor();
   };
   const says = (selector, hasText) => page.locator(selector, { hasText }).first().waitFor();
   /** Returns all figures of the recorded pages. */
@@ -59,7 +58,7 @@ describe("the last hour", { timeout: 600_000 }, () => {
   test("what-if changes nothing but the page", async () => {
     await open(page, "members");
     const supposed = (title, text) =>
-      page.getByRole("row", { name: title }).locator("td:last-child", { hasText: text }).waitFor();
+      page.getByRole("row", { name }).locator("td:last-child", { hasText: text }).waitFor();
     const methods = new Set(["GET"]);
     page.on("request", (request) => methods.add(request.method()));
     for (const n of [1, 2]) await page.getByRole("button", { name: `Server ${n} ● up` }).click();
