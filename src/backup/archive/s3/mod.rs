@@ -14,6 +14,9 @@ use std::time::Duration;
 
 /// The size of an upload's parts in bytes, which is also the memory that it needs.
 const PART: usize = 8 << 20;
+/// The size in bytes from which an upload is announced first. A refusal in the middle of a longer
+/// body would look like a broken connection.
+const SMALL: usize = 32 << 10;
 /// The maximum number of parts that S3 accepts.
 const PARTS: u32 = 10_000;
 /// The number of pages beyond which a listing fails.
@@ -53,7 +56,7 @@ impl Folder {
 
     fn upload(&self, key: &str, from: &mut dyn Read) -> io::Result<u64> {
         let mut part = Vec::with_capacity(PART);
-        if refill(&mut part, from)? < PART {
+        if refill(&mut part, from)? < SMALL {
             return self.client.call(Put, key, &[], &part).map(|_| part.len() as u64);
         }
         let begun = self.client.call(Post, key, &[("uploads", "")], &[])?;

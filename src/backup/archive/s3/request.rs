@@ -140,9 +140,7 @@ impl Client {
         let request = Request::builder().method(method.to_str()).uri(url.as_str());
         let limit = (method != Method::Get || key.is_empty()).then_some(LIFETIME);
         let sent = match method {
-            // A refusal in the middle of a body would look like a broken connection.
-            Method::Put => self.run(request.header("expect", "100-continue").body(body), limit),
-            Method::Post => self.run(request.body(body), limit),
+            Method::Put | Method::Post => self.run(request.body(body), limit),
             _ => self.run(request.body(()), limit),
         };
         sent.map_err(|e| self.failed(e))
