@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, clippy::print_stdout, missing_docs, unreachable_pub)]
 
 mod api;
+mod archives;
 mod auth;
 mod backup;
 mod bounds;
@@ -64,6 +65,7 @@ mod prompt;
 mod public_url;
 mod recover;
 mod requests;
+mod scheduled;
 mod service;
 mod sessions;
 mod settings;
