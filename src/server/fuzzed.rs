@@ -49,7 +49,7 @@ pub(crate) fn greetings() -> Vec<Vec<u8>> {
         Purpose::Join { member_type: MemberType::Active },
         Purpose::Members,
         Purpose::Survey,
-        Purpose::Replace { configuration: 7 },
+        Purpose::Replace(7),
     ];
     let hello = purposes.map(|purpose| encode(&Hello::new(&me, 1 << 100, None, purpose)));
     hello.into_iter().chain([encode(&wire::Hello::new())]).collect()

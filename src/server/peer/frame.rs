@@ -98,11 +98,8 @@ pub(crate) enum Purpose {
     },
     /// To learn whether it belongs to a cluster. From here on, the purposes are of version 9.
     Survey,
-    /// To have the member with the dialer's id removed, because its directory is lost.
-    Replace {
-        /// The index of the configuration in which the dialer has found that member.
-        configuration: Index,
-    },
+    /// To remove the dialer's former self from the configuration with this index.
+    Replace(Index),
 }
 
 impl Hello {
@@ -383,7 +380,7 @@ pub(crate) async fn greet(
     let expected = match hello.purpose {
         Purpose::Peer { to } | Purpose::Renewal { to } => Some(to),
         Purpose::Look | Purpose::Join { .. } | Purpose::Members => None,
-        Purpose::Survey | Purpose::Replace { .. } => None,
+        Purpose::Survey | Purpose::Replace(_) => None,
     };
     loop {
         let mut stream = transport.dial_member(expected, address).await?;

@@ -198,7 +198,7 @@ impl Hall {
                 let change = Change::Join { id, identity, peer, http, member_type };
                 return self.change_for(&hello, change, writer, place).await;
             }
-            Purpose::Replace { configuration } => {
+            Purpose::Replace(configuration) => {
                 let change = Change::Remove { id: hello.from, configuration, force: false };
                 return self.change_for(&hello, change, writer, place).await;
             }

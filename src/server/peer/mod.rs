@@ -238,10 +238,10 @@ impl Door {
             Purpose::Peer { .. } | Purpose::Renewal { .. } => {}
             // The leader decides whether it may join.
             Purpose::Join { .. } | Purpose::Look | Purpose::Survey => return Ok(()),
-            Purpose::Members | Purpose::Replace { .. } if known.shares(hello.cluster) => {
+            Purpose::Members | Purpose::Replace(_) if known.shares(hello.cluster) => {
                 return Ok(());
             }
-            Purpose::Members | Purpose::Replace { .. } => return Err(Rejection::Cluster),
+            Purpose::Members | Purpose::Replace(_) => return Err(Rejection::Cluster),
         }
         if known.removed.contains(&hello.identity) {
             return Err(Rejection::Removed);
