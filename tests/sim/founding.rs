@@ -43,7 +43,7 @@ pub(crate) fn check(mut lab: Lab) {
     assert!(lab.running().all(|id| lab.engine(id).status().ready));
     let log = lab.engine(1).storage();
     let entries = (log.contiguous_from()..=lowest).filter_map(|index| log.get(index).unwrap());
-    let last = entries.filter(|entry| entry.kind == Kind::Configuration as u8).last();
+    let last = entries.rev().find(|entry| entry.kind == Kind::Configuration as u8);
     let last = last.unwrap_or_else(|| panic!("served at {lowest}, before any configuration"));
     let founding: copycat_engine::Configuration = copycat_engine::decode(last.data).unwrap();
     assert_eq!((founding.cluster, founding.feature_level.used), (lab.node(1).cluster(), LEVEL));

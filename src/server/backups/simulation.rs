@@ -2,7 +2,7 @@
 
 use super::note::{Attempt, Millis, Note, Saved};
 use super::schedule::{Raft, SILENCE, STALL, Schedule};
-use copycat_testkit::rng::Rng;
+use copycat_testkit::Rng;
 use std::collections::VecDeque;
 
 const MEMBERS: usize = 5;

@@ -110,7 +110,7 @@ impl listener::Server for EtcdServer {
     ) -> (Option<Arc<Token>>, Result<(), Refusal>) {
         let (token, verdict) = self.recognise(secret, common_name).await;
         // This port serves no backups, and methods such as Status ask for no right.
-        let is_barred = |token: &Token| self.port.grants(token, |it| it.is_backup_only());
+        let is_barred = |token: &Token| self.port.may_only_back_up(token);
         if verdict.is_ok() && token.as_deref().is_some_and(is_barred) {
             // Its role may have gained rights that this server has not applied yet.
             let _ = self.port.refresh_if_led().await;

@@ -34,7 +34,7 @@ impl Auth for ServerBackend {
         // A backup has all data, so the caller's token must be as current as an administrator's.
         let (token, verdict) = self.port.admit(secret, ClusterRight::Admin).await;
         let is_granted = matches!(verdict, Err(Refusal::Access(AccessError::Cluster(_))))
-            && token.as_ref().is_some_and(|token| self.port.grants(token, |it| it.backup()));
+            && token.as_ref().is_some_and(|token| self.port.may_back_up(token));
         (token, if is_granted { Ok(()) } else { verdict })
     }
 

@@ -98,7 +98,7 @@ pub(crate) fn find_cluster(
                          the volume if that is unexpected",
                         me.id
                     );
-                    let reply = request(through, cluster, Purpose::Replace { configuration }).await;
+                    let reply = request(through, cluster, Purpose::Replace(configuration)).await;
                     reply.err().unwrap_or_else(|| "its former self is removed".into())
                 }
                 Step::Wait(why) => why,

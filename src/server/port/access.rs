@@ -70,10 +70,17 @@ impl Port {
         access.rights(self.token, time).and_then(|rights| rights.check(space, name, right)).is_ok()
     }
 
-    /// Returns whether a token is live and its rights pass a test, by this server's table.
-    pub(crate) fn grants(&self, token: &Token, test: impl FnOnce(Rights<'_>) -> bool) -> bool {
+    /// Returns whether a token is live and may take backups, by this server's table.
+    pub(crate) fn may_back_up(&self, token: &Token) -> bool {
         let (access, time) = self.gate.table();
-        access.rights(token.id, time).is_ok_and(test)
+        access.rights(token.id, time).is_ok_and(Rights::backup)
+    }
+
+    /// Returns whether a token may take backups and nothing else.
+    #[cfg(feature = "etcd")]
+    pub(crate) fn may_only_back_up(&self, token: &Token) -> bool {
+        let (access, time) = self.gate.table();
+        access.rights(token.id, time).is_ok_and(Rights::is_backup_only)
     }
 
     /// Checks this port's token for a query of a state at or above `index`. Returns the lowest
