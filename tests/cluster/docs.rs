@@ -13,7 +13,7 @@
 //! its output. The parts between `…` and blanks must appear in this order. A remark in parentheses
 //! after three blanks is ignored.
 
-use crate::harness::{BINARY, Directory, beside, copycat};
+use crate::harness::{BINARY, Directory, alone, beside, copycat};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -288,7 +288,8 @@ fn shell_blocks_of_the_manual_work_as_shown() {
     for page in ["README.md", "operations.md", "backup.md"] {
         assert!(all.iter().any(|(at, _)| at.ends_with(page)), "{page} has blocks that are run");
     }
-    let _turn = beside();
+    // More than a dozen clusters start at once.
+    let _turn = alone();
     if let Some(why) = missing() {
         copycat_testkit::skip(why);
         return;

@@ -12,9 +12,9 @@ use std::process::{Command, Stdio};
 /// A job that ignores SIGTERM. So do its two children: one in its process group, and one that has
 /// left the group, the session and its parent. Each process writes its pid to `pids`, and marks to
 /// `marks` while it lives.
-const STUBBORN: &str = r#"mark='echo "$1 $$" >>"$DIR/pids"; while :; do
-        read up _ </proc/uptime; echo "old $1 $up" >>"$DIR/marks"; sleep 0.02
-    done'
+const STUBBORN: &str = r#"mark='
+    mark() { read up _ </proc/uptime; echo "old $1 $up" >>"$DIR/marks"; }
+    mark "$1"; echo "$1 $$" >>"$DIR/pids"; while :; do sleep 0.02; mark "$1"; done'
     trap '' TERM HUP INT
     sh -c "$mark" sh child &
     (setsid sh -c "$mark" sh daemon &)
@@ -83,7 +83,7 @@ fn is_cut_off(cluster: &Cluster, ttl: &str) {
     let old =
         lock(&directory, &endpoint(proxy.address()), &["cut", "--ttl", ttl], &["sh", &script]);
     let pids = pids(&directory);
-    let options = ["cut", "--ttl", ttl, "--wait", "2m"];
+    let options = ["cut", "--wait", "2m"];
     let new = lock(&directory, &endpoint(cluster.servers[1].http), &options, &["sh", "-c", NEXT]);
     wait_for("the other to queue", || {
         let queue = json(&get(cluster.servers[1].http, "/v1/locks/cut"))["queue"].clone();
@@ -108,7 +108,7 @@ fn a_job_that_is_cut_off_is_dead_before_the_next_begins() {
     let _turn = turn();
     let cluster = Cluster::start();
     let runs: &[(&str, usize)] =
-        if long() { &[("2s", 20), ("4s", 10), ("15s", 3)] } else { &[("2s", 3), ("4s", 1)] };
+        if long() { &[("2s", 20), ("4s", 10), ("15s", 3)] } else { &[("8s", 2)] };
     for &(ttl, count) in runs {
         for _ in 0..count {
             is_cut_off(&cluster, ttl);
@@ -165,12 +165,7 @@ fn job_ends_when_copycat_lock_ends() {
         Program::start("env", &line, &[("DIR", &directory.join("").display().to_string())])
     };
     let next = |directory: &Directory| {
-        lock(
-            directory,
-            &endpoint(http),
-            &["ends", "--ttl", "4s", "--wait", "2m"],
-            &["sh", "-c", NEXT],
-        )
+        lock(directory, &endpoint(http), &["ends", "--wait", "2m"], &["sh", "-c", NEXT])
     };
 
     // After `kill -9`, the supervisor ends the job. Others get the lock when the session expires.

@@ -99,7 +99,7 @@ fn dropped_lines_are_counted_and_reported() {
     let (_server, mut pipe) = start_on_full_pipe(&directory, port, "--log debug 2>$PIPE");
     let path = format!("/v1/kv/{}", "k".repeat(4000));
     let parent = format!("00-{}-00f067aa0ba902b7-01", "a".repeat(32));
-    wait_for("a dropped line", || {
+    let has_dropped = (0..500).any(|_| {
         for _ in 0..200 {
             assert_eq!(
                 ask(local(port), "GET", &path, &[("traceparent", &parent)], b"").status,
@@ -108,8 +108,9 @@ fn dropped_lines_are_counted_and_reported() {
         }
         let metrics = get(local(port), "/metrics").text();
         let (_, count) = metrics.split_once("\ncopycat_log_lines_dropped_total ").unwrap();
-        (!count.starts_with('0')).then_some(())
+        !count.starts_with('0')
     });
+    assert!(has_dropped);
     let mut log = Vec::new();
     wait_for("the report", || {
         pipe.read_to_end(&mut log).expect_err("the pipe stays open");

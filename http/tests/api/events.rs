@@ -331,6 +331,7 @@ fn stream_acknowledges_its_start_position() {
     assert_eq!(refused.problem(409, "events_gap")["acknowledged"], 7);
     let polls = server.fake.state().polls.clone();
     let mut streams: Vec<_> = polls.iter().filter_map(|poll| poll.stream).collect();
+    streams.sort_unstable();
     streams.dedup();
     assert_eq!(streams.len(), 6, "each has its own number");
 }
