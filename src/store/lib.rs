@@ -432,9 +432,7 @@ impl StateMachine for Store {
         self.leases.forget(session);
         let Some(Part { keys, locks, watches, .. }) = self.parts.remove(&session) else { return };
         self.unwatch_all(session, watches.values().map(|(target, _)| target));
-        keys.consume(|record| {
-            self.remove(record.key(), context);
-        });
+        self.remove_owned(keys, context);
         self.release_all(session, &locks, context);
         self.defragment();
     }

@@ -429,12 +429,48 @@ impl<E> Context<E> {
     /// did. Unlike [`publish`](Self::publish), this never ends a session.
     pub fn try_publish(&mut self, session: SessionId, event: &E) -> bool {
         let event = (self.encode)(event);
-        let (events, bytes) = self.published.get(&session).map_or((0, 0), Published::counted);
-        let fits = self.sessions.takes(session, events + 1, bytes + event.len() as u64);
+        let fits = self.has_room(session, 1, event.len() as u64);
         if fits {
             self.push(session, event);
         }
         fits
+    }
+
+    /// Returns whether a session is open and has room for further events, with `bytes` in total.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_room(&self, session: SessionId, events: u64, bytes: u64) -> bool {
+        let sent = self.published.get(&session).map_or((0, 0), Published::counted);
+        self.sessions.takes(session, sent.0 + events, sent.1 + bytes)
+    }
+
+    /// Sends encoded events to a session that [has room](Self::has_room), and returns their number.
+    /// Each tail whose key the session may read follows each of the heads in turn.
+    #[doc(hidden)]
+    pub fn publish_joined(
+        &mut self,
+        session: SessionId,
+        heads: &[Vec<u8>],
+        tails: &[(&[u8], Vec<u8>)],
+    ) -> u64 {
+        let Ok(rights) = self.principals.access.rights(self.owner(session), self.time) else {
+            return 0;
+        };
+        let sent = self.published.entry(session).or_default();
+        let before = sent.count();
+        for (key, tail) in tails {
+            if rights.check(Space::Keys, key, Right::Read).is_ok() {
+                for head in heads {
+                    self.event_bytes += (head.len() + tail.len()) as u64;
+                    sent.push_joined(head, tail);
+                }
+            }
+        }
+        let after = sent.count();
+        if after == 0 {
+            self.published.remove(&session);
+        }
+        after - before
     }
 
     /// Replaces a session's unacknowledged events, including those of this entry, by one summary

@@ -21,19 +21,35 @@ pub(crate) struct Published {
 
 impl Published {
     pub(crate) fn push(&mut self, event: Vec<u8>) {
-        self.sizes.push(event.len());
-        self.bytes += event.len() as u64;
+        match self.admit(event.len()) {
+            Some(chunk) => chunk.extend_from_slice(&event),
+            None => self.chunks.push(event),
+        }
+    }
+
+    /// Adds an event that is given in two parts.
+    pub(crate) fn push_joined(&mut self, head: &[u8], tail: &[u8]) {
+        match self.admit(head.len() + tail.len()) {
+            Some(chunk) => {
+                chunk.extend_from_slice(head);
+                chunk.extend_from_slice(tail);
+            }
+            None => self.chunks.push([head, tail].concat()),
+        }
+    }
+
+    /// Counts an event of this size. Returns the chunk that it joins, unless it begins one.
+    #[inline]
+    fn admit(&mut self, size: usize) -> Option<&mut Vec<u8>> {
+        self.sizes.push(size);
+        self.bytes += size as u64;
         // Most batches are small, and would waste a whole chunk.
         let is_large = self.chunks.len() > 1;
-        match self.chunks.last_mut() {
-            Some(last) if event.len() <= SHORT && last.len() + event.len() <= CHUNK => {
-                if is_large {
-                    last.reserve_exact(CHUNK - last.len());
-                }
-                last.extend_from_slice(&event);
-            }
-            _ => self.chunks.push(event),
+        let last = self.chunks.last_mut().filter(|it| size <= SHORT && it.len() + size <= CHUNK)?;
+        if is_large {
+            last.reserve_exact(CHUNK - last.len());
         }
+        Some(last)
     }
 
     /// Adds an event that does not count towards the bounds of the queue.

@@ -5,6 +5,7 @@
 //! Invariants: the latest removals are remembered, at most [`REMEMBERED`] of them. Any other was at
 //! or below `floor`.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
@@ -63,6 +64,16 @@ impl Removed {
         }
     }
 
+    /// Notes a removal that so many `others` follow at once. Enough of them displace it, and all
+    /// before it.
+    pub(crate) fn note_before(&mut self, others: usize, key: &[u8], index: u64) {
+        match others.cmp(&REMEMBERED) {
+            Ordering::Greater => {}
+            Ordering::Equal => *self = Self::after(index),
+            Ordering::Less => self.note(key.into(), index),
+        }
+    }
+
     pub(crate) fn freeze(&self) -> FrozenRemoved {
         FrozenRemoved { order: self.order.clone(), floor: self.floor }
     }
@@ -102,6 +113,20 @@ mod tests {
 
     fn key(name: &[u8]) -> Arc<[u8]> {
         name.into()
+    }
+
+    #[test]
+    fn skipping_displaced_removals_changes_nothing() {
+        for count in REMEMBERED - 1..REMEMBERED + 3 {
+            let mut all = Removed::default();
+            all.note(key(b"a"), 5);
+            let mut last = all.clone();
+            for others in (0..count).rev() {
+                all.note(key(&others.to_be_bytes()), 9);
+                last.note_before(others, &others.to_be_bytes(), 9);
+            }
+            assert!(all == last, "{count}");
+        }
     }
 
     #[test]

@@ -6,6 +6,7 @@ pub(super) mod list;
 pub(super) mod puts;
 mod queues;
 pub(super) mod record;
+mod removals;
 pub(super) mod returning;
 pub(super) mod sizes;
 pub(super) mod tree;

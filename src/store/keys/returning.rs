@@ -97,9 +97,7 @@ impl Store {
         let records: Vec<Record> = matching.by_ref().take(limit).collect();
         let more = matching.next().is_some();
         drop(matching);
-        for record in &records {
-            self.remove(record.key(), context);
-        }
+        self.remove_all(&records, context);
         (records.len() as u64, more)
     }
 

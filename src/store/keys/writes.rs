@@ -87,10 +87,11 @@ impl Store {
         if let Some(expiry) = before.expiry.filter(|_| before.expiry != now.expiry) {
             context.cancel(expiry.timer);
         }
-        if before.session != 0 && before.session != now.session {
-            if let Some(part) = self.parts.get_mut(&before.session) {
-                part.keys.remove(record.key());
-            }
+        if before.session != 0
+            && before.session != now.session
+            && let Some(part) = self.parts.get_mut(&before.session)
+        {
+            part.keys.remove(record.key());
             self.forget_empty_part(before.session);
         }
         retired
@@ -110,15 +111,25 @@ impl Store {
         context: &mut Context<Event>,
     ) {
         let Some(record) = self.keys.remove(key) else { return };
-        context.touch(&[b"k", key]);
         self.watches.tell(key, change, &self.parts, context);
-        let before = self.forget(&record, Meta::default(), context);
         let kind = match change {
             Change::Expire { .. } => ChangeKind::Expired,
             _ => ChangeKind::Deleted,
         };
-        self.record_change(kind, Some(before), None, context);
+        self.record_removal(&record, kind, context);
         self.removed.note(key.into(), context.index());
         self.defrag.0.note(self.keys.len());
+    }
+
+    /// Moves a record that has left the keys into the history.
+    pub(super) fn record_removal(
+        &mut self,
+        record: &Record,
+        kind: ChangeKind,
+        context: &mut Context<Event>,
+    ) {
+        context.touch(&[b"k", record.key()]);
+        let before = self.forget(record, Meta::default(), context);
+        self.record_change(kind, Some(before), None, context);
     }
 }

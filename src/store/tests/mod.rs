@@ -12,6 +12,7 @@ mod locks;
 mod overload;
 mod queues;
 mod ranges;
+mod removals;
 mod resync;
 mod rights;
 mod sessions;

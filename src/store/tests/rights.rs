@@ -11,7 +11,7 @@ type Prefixes = &'static [&'static str];
 
 impl Machine {
     /// Applies an entry of a token, and returns its index.
-    fn by_token(&mut self, sequence: u64, kind: Kind, data: &[u8]) -> u64 {
+    pub(super) fn by_token(&mut self, sequence: u64, kind: Kind, data: &[u8]) -> u64 {
         let (index, time, kind) = (self.0.applied() + 1, self.1, kind as u8);
         let entry = EntryRef { index, term: 1, time, session: 0, sequence, kind, mode: 0, data };
         self.0.apply(entry).expect("a known kind").index
@@ -22,7 +22,7 @@ impl Machine {
     }
 
     /// Gives the role `user` this right to the keys and locks with these prefixes.
-    fn allow(&mut self, prefixes: &[&str], right: Right) -> u64 {
+    pub(super) fn allow(&mut self, prefixes: &[&str], right: Right) -> u64 {
         let rule = |&it: &&str| Rule { prefix: it.into(), keys: Some(right), locks: Some(right) };
         let rules = prefixes.iter().map(rule).collect();
         let role = Role { rules, sessions: true, ..Role::default() };
@@ -31,7 +31,7 @@ impl Machine {
 }
 
 /// Returns a machine with two sessions in the role `user`, which may write everything.
-fn users(level: u32) -> (Machine, [SessionId; 2]) {
+pub(super) fn users(level: u32) -> (Machine, [SessionId; 2]) {
     let mut m = Machine::new();
     m.0.raise_level(level);
     m.change(&AccessChange::Enable([1; 32]));

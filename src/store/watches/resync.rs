@@ -47,6 +47,16 @@ struct Sent {
     finished: BTreeSet<u64>,
 }
 
+impl Sent {
+    /// Starts again if the index is that of another entry.
+    fn at(&mut self, index: u64) -> &mut Self {
+        if self.index != index {
+            *self = Self { index, ..Self::default() };
+        }
+        self
+    }
+}
+
 /// The state that decides between an event and a resync.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Resyncs {
@@ -70,6 +80,29 @@ impl Resyncs {
         finished.contains(&first)
     }
 
+    /// Returns those watches of a key or prefix that get no resync at this index.
+    pub(super) fn uncovered(
+        &self,
+        watches: impl Iterator<Item = (SessionId, u64)>,
+        at: u64,
+    ) -> impl Iterator<Item = (SessionId, u64)> {
+        let Sent { index, covered, finished, .. } = &self.sent.0;
+        watches
+            .take_while(move |(_, watch)| *index != at || !finished.contains(watch))
+            .filter(move |(_, watch)| *index != at || !covered.contains(watch))
+    }
+
+    /// Returns whether further events, with `bytes` in total, keep the entry within its bound.
+    pub(super) fn has_room(&mut self, events: u64, bytes: u64, context: &Context<Event>) -> bool {
+        let events = self.sent.0.at(context.index()).events + events;
+        self.bound.is_none_or(|bound| context.event_bytes() + bytes + events * EVENT_BYTES < bound)
+    }
+
+    /// Counts events that a subscribed session got without [`send`](Self::send).
+    pub(super) fn count(&mut self, events: u64, at: u64) {
+        self.sent.0.at(at).events += events;
+    }
+
     /// Must be called when a watch is added.
     pub(crate) fn note_watch(&mut self) {
         self.sent.0.finished.clear();
@@ -86,10 +119,7 @@ impl Resyncs {
         let Some(part) = parts.get(&session).filter(|part| part.resyncs) else {
             return context.publish_with(session, event);
         };
-        if self.sent.0.index != context.index() {
-            self.sent.0 = Sent { index: context.index(), ..Sent::default() };
-        }
-        let Sent { events, covered, .. } = &mut self.sent.0;
+        let Sent { events, covered, .. } = self.sent.0.at(context.index());
         if watch.is_some_and(|watch| covered.contains(&watch)) || !context.is_open(session) {
             return;
         }

@@ -132,12 +132,17 @@ impl Node {
         }
     }
 
-    fn remove(&mut self, key: &[u8]) -> Option<Record> {
+    /// Lets `take` remove records from the leaf that has a key. It gets the key's position.
+    fn remove<T>(
+        &mut self,
+        key: &[u8],
+        take: impl FnOnce(&mut Sorted<Record>, usize) -> T,
+    ) -> Option<T> {
         match self {
-            Self::Leaf(records) => records.find(key).ok().map(|at| records.remove(at)),
+            Self::Leaf(records) => records.find(key).ok().map(|at| take(records, at)),
             Self::Branch(children) => {
                 let at = child_for(children, key);
-                let removed = Arc::make_mut(&mut children.at_mut(at).node).remove(key);
+                let removed = Arc::make_mut(&mut children.at_mut(at).node).remove(key, take);
                 if children.at(at).node.len() == 0 {
                     children.remove(at);
                 } else if children.at(at).node.len() < WIDTH / 2 {
@@ -236,15 +241,34 @@ impl Keys {
     }
 
     pub(crate) fn remove(&mut self, key: &[u8]) -> Option<Record> {
-        let removed = Arc::make_mut(&mut self.root).remove(key)?;
+        let removed = Arc::make_mut(&mut self.root).remove(key, Sorted::remove)?;
+        self.shrink(1);
+        Some(removed)
+    }
+
+    /// Removes the keys of these records. Neighbours in a leaf take one search together.
+    pub(crate) fn remove_all(&mut self, mut records: &[Record]) {
+        while let [first, rest @ ..] = records {
+            let removed = Arc::make_mut(&mut self.root).remove(first.key(), |leaf, at| {
+                let pairs = leaf.range(at + 1, leaf.len()).zip(rest);
+                let count = 1 + pairs.take_while(|(own, other)| own == other).count();
+                leaf.remove_range(at, at + count);
+                count
+            });
+            self.shrink(removed.unwrap_or(0));
+            records = &records[removed.unwrap_or(1)..];
+        }
+    }
+
+    /// Accounts for records that one leaf has lost.
+    fn shrink(&mut self, removed: usize) {
         // So a branch at the root never becomes empty.
         while let Node::Branch(children) = &*self.root
             && children.len() == 1
         {
             self.root = children.at(0).node.clone();
         }
-        self.len -= 1;
-        Some(removed)
+        self.len -= removed;
     }
 
     pub(crate) fn iter(&self) -> Records<'_> {
@@ -332,7 +356,13 @@ mod tests {
                 match step {
                     0 => keys = of_sorted(plain.values().cloned()),
                     1..8 => frozen = (keys.clone(), plain.clone()),
-                    8..90 => prop_assert_eq!(keys.remove(&key), plain.remove(&key)),
+                    8..14 => {
+                        let some = keys.between(&key, None).filter(|it| it.value()[0] % 8 > 0);
+                        let some: Vec<_> = some.cloned().collect();
+                        keys.remove_all(&some);
+                        plain.retain(|_, record| !some.contains(record));
+                    }
+                    14..90 => prop_assert_eq!(keys.remove(&key), plain.remove(&key)),
                     _ => prop_assert_eq!(keys.insert(record.clone()), plain.insert(key, record)),
                 }
                 prop_assert_eq!(keys.len(), plain.len());

@@ -112,6 +112,11 @@ impl<T: Keyed> Sorted<T> {
         item
     }
 
+    pub(super) fn remove_range(&mut self, from: usize, to: usize) {
+        self.items.drain(from..to);
+        self.shrink();
+    }
+
     /// Gives back room that is not needed soon. An allocator may keep the whole of a block that it
     /// is asked to shrink.
     fn shrink(&mut self) {

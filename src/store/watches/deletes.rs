@@ -1,0 +1,84 @@
+//! The events of many deletes. While no queue fills and the entry stays within its bound, sessions
+//! do not affect each other. So each gets its events in one go, joined from parts that are encoded
+//! once per watch and once per key.
+
+use super::{Change, Parts, Watchers, Watches};
+use crate::{Context, Event, Record, SessionId, encode_operation};
+use serde_bytes::Bytes;
+use std::collections::BTreeMap;
+use std::ptr::from_ref;
+
+/// The number of [`Event::Delete`] in its encoding.
+const DELETE: u32 = 1;
+/// The number of keys from which it pays to sort their watches by session.
+const MANY: usize = 4;
+
+impl Watches {
+    /// Returns the watches of a key in the order in which they are told.
+    fn matching(&self, key: &[u8]) -> impl Iterator<Item = &Watchers> {
+        let prefixes = self.lengths.keys().map_while(|&length| key.get(..length));
+        self.by_key.get(key).into_iter().chain(prefixes.filter_map(|it| self.by_prefix.get(it)))
+    }
+
+    /// Has the effect of [`tell`](Self::tell) for the delete of each record.
+    pub(crate) fn tell_deleted(
+        &mut self,
+        mut records: &[Record],
+        parts: &Parts,
+        context: &mut Context<Event>,
+    ) {
+        while let [first, rest @ ..] = records {
+            let of = |record| self.matching(Record::key(record)).map(from_ref);
+            let watchers: Vec<_> = of(first).collect();
+            let others = rest.iter().take_while(|&it| of(it).eq(watchers.iter().copied())).count();
+            let alike;
+            (alike, records) = records.split_at(1 + others);
+            if watchers.is_empty() || alike.len() >= MANY && self.tell_alike(alike, parts, context)
+            {
+                continue;
+            }
+            for record in alike {
+                let change = Change::Delete { version: record.version() };
+                self.tell(record.key(), &change, parts, context);
+            }
+        }
+    }
+
+    /// Tells of the deletes of keys that have the same watches. Returns false, and sends nothing,
+    /// unless all events are certain to fit.
+    fn tell_alike(
+        &mut self,
+        records: &[Record],
+        parts: &Parts,
+        context: &mut Context<Event>,
+    ) -> bool {
+        let mut heads = BTreeMap::<SessionId, Vec<_>>::new();
+        for watchers in self.matching(records[0].key()) {
+            let watches = watchers.iter().map(|(&session, it)| (session, it.watch));
+            for (session, watch) in self.resyncs.uncovered(watches, context.index()) {
+                heads.entry(session).or_default().push(encode_operation(&(DELETE, watch)));
+            }
+        }
+        let tail = |it: &Record| encode_operation(&(Bytes::new(it.key()), it.version()));
+        let tails: Vec<_> = records.iter().map(|it| (it.key(), tail(it))).collect();
+        let tail_bytes: usize = tails.iter().map(|(_, tail)| tail.len()).sum();
+        let (mut all_events, mut all_bytes) = (0, 0);
+        let fit = heads.iter().all(|(&session, heads)| {
+            let events = (heads.len() * tails.len()) as u64;
+            let bytes = heads.iter().map(|it| (it.len() * tails.len() + tail_bytes) as u64).sum();
+            (all_events, all_bytes) = (all_events + events, all_bytes + bytes);
+            context.has_room(session, events, bytes)
+        });
+        // Without any heads, `tell` learns that all watches are covered, and costs nothing.
+        if heads.is_empty() || !fit || !self.resyncs.has_room(all_events, all_bytes, context) {
+            return false;
+        }
+        for (session, heads) in heads {
+            let sent = context.publish_joined(session, &heads, &tails);
+            if parts.get(&session).is_some_and(|part| part.resyncs) {
+                self.resyncs.count(sent, context.index());
+            }
+        }
+        true
+    }
+}
