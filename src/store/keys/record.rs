@@ -211,7 +211,12 @@ impl Record {
         let (head, rest) = self.0.slice.split_at(self.0.slice[0].into());
         let (mut numbers, mut at) = ([0; N], 1);
         for number in &mut numbers {
-            let Some((read, size)) = u64::decode_var(&head[at..]) else { break };
+            // Most numbers take one byte, and `decode_var` is not inlined.
+            let (read, size) = match head.get(at) {
+                None => break,
+                Some(&byte @ ..0x80) => (byte.into(), 1),
+                Some(_) => u64::decode_var(&head[at..]).expect("it was encoded"),
+            };
             (*number, at) = (read, at + size);
         }
         (numbers, rest)
