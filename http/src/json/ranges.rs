@@ -1,7 +1,6 @@
 //! Shapes of requests that name a range of keys.
 
 use super::text::Encoding;
-use crate::extract::size::{self, Size};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -127,11 +126,10 @@ with_range! {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         #[schema(minimum = 1, maximum = 1000)]
         pub(super) limit: Option<u64>,
-        /// Maximum size of keys and values in bytes; 1 MiB by default and at most. The first item
-        /// is always included.
+        /// Maximum size of keys and values in bytes; 1 MiB by default. The first item is always
+        /// included.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        #[serde(deserialize_with = "size::optional")]
-        #[schema(value_type = Option<Size>, inline)]
+        #[schema(minimum = 1, maximum = 1_048_576)]
         pub(super) max_bytes: Option<u64>,
         /// The `next` cursor of the previous page.
         #[serde(default, skip_serializing_if = "Option::is_none")]
