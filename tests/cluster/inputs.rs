@@ -52,7 +52,7 @@ fn text_is_decoded_and_values_are_not() {
             assert_eq!(get(http, "/v1/kv/a").text(), "é", "{line}");
         }
     }
-    let list = r#"[{"command":{"transaction":{"then":[{"list":{"max_bytes":"1KiB"}}]}}}]"#;
+    let list = r#"[{"command":{"transaction":{"then":[{"list":{"max_bytes":1024}}]}}}]"#;
     for body in from_windows(list) {
         let answer = ask(http, "POST", "/v1/commands", &[], &body);
         assert_eq!(answer.status, 200, "{}", answer.text());
