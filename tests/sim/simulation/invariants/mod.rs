@@ -52,6 +52,8 @@ pub(crate) struct Invariants {
     /// of the configurations in logs, by index and term.
     initial: Voters,
     configurations: BTreeMap<(Index, Term), Voters>,
+    /// Those configurations in full.
+    logged: BTreeMap<(Index, Term), Configuration>,
     /// The latest committed configuration.
     shape: Configuration,
     /// The votes that were sent: the candidate, by the voter's identity and the term.
@@ -101,6 +103,7 @@ impl Invariants {
             leaders: BTreeMap::new(),
             initial: voters(initial),
             configurations: BTreeMap::new(),
+            logged: BTreeMap::new(),
             shape: initial.clone(),
             votes: BTreeMap::new(),
             broken: None,
