@@ -8,8 +8,8 @@ import { readFile } from "node:fs/promises";
 import { homedir } from "node:os";
 import { buffer } from "node:stream/consumers";
 import { Agent, fetch, type RequestInit } from "undici";
+import type { Connector } from "./connector.js";
 import { CopycatError } from "./errors.js";
-import type { Connector } from "./settings.js";
 
 const TOKEN_FILE_BYTES = 4096;
 

@@ -1,5 +1,7 @@
 // The options of a client, and their defaults from the environment.
 
+import type { Connector, Fetch } from "./connector.js";
+
 export interface ClientOptions {
   /** The access token. Defaults to the one in the file COPYCAT_TOKEN_FILE, or to COPYCAT_TOKEN. */
   token?: string;
@@ -13,8 +15,6 @@ export interface ClientOptions {
   fetch?: Fetch;
 }
 
-export type Fetch = (url: string, init: RequestInit) => Promise<Response>;
-export type Connector = { fetch: Fetch; close?: () => Promise<void> };
 export type Settings = ReturnType<typeof settingsOf>;
 
 // This is half of the time for which servers recognise a retry by default.

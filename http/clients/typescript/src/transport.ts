@@ -1,8 +1,9 @@
 // The path of every request: failover, retries, and the outcome of a failure.
 
+import type { Connector, Fetch } from "./connector.js";
 import { AbortError, CopycatError, Unavailable } from "./errors.js";
 import { type Expected, interpret, unanswered } from "./reply.js";
-import { type Connector, connect, type Fetch, type Settings, tokenOf } from "./settings.js";
+import { connect, type Settings, tokenOf } from "./settings.js";
 import { now, onAbort, type Signals, sleep } from "./time.js";
 import { base64, concat, type Data, duration, percent } from "./values.js";
 
