@@ -63,15 +63,6 @@ impl Invariants {
                 self.configurations.insert((index, entry.term), voters(&configuration));
                 self.logged.insert((index, entry.term), configuration);
             }
-            // A configuration ends with its entry, unless another source has the same.
-            for (&(_, term), replaced) in self.logged.range((index, 0)..(index, entry.term)) {
-                if server.engine().configuration() == replaced
-                    && self.committed.get(index as usize - 1) != Some(&term)
-                    && self.logged.values().filter(|&it| it == replaced).count() == 1
-                {
-                    return Err(format!("CONFIGURATION OUTLIVES: server {} at {index}", server.id));
-                }
-            }
             let before = if index == 1 { 0 } else { storage.term(index - 1).unwrap_or(0) };
             let known = *self.entries.entry((index, entry.term)).or_insert((crc, before));
             if known != (crc, before) {
@@ -82,6 +73,21 @@ impl Invariants {
             }
         }
         seen.compared = last;
+        self.check_replaced(server, from)
+    }
+
+    /// Checks that a configuration ends when its entry is replaced, unless another has the same.
+    fn check_replaced(&self, server: &Server, from: Index) -> Result<(), String> {
+        let engine = server.engine();
+        for (&(index, term), replaced) in self.logged.range((from, 0)..) {
+            if engine.storage().term(index) > Some(term)
+                && engine.configuration() == replaced
+                && self.committed.get(index as usize - 1) != Some(&term)
+                && self.logged.values().filter(|&it| it == replaced).count() == 1
+            {
+                return Err(format!("CONFIGURATION OUTLIVES: server {} at {index}", server.id));
+            }
+        }
         Ok(())
     }
 
