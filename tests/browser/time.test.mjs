@@ -58,7 +58,7 @@ describe("the last hour", { timeout: 600_000 }, () => {
   test("what-if changes nothing but the page", async () => {
     await open(page, "members");
     const supposed = (title, text) =>
-      page.getByRole("row", { name }).locator("td:last-child", { hasText: text }).waitFor();
+      page.getByRole("row", { name: title }).locator("td:last-child", { hasText: text }).waitFor();
     const methods = new Set(["GET"]);
     page.on("request", (request) => methods.add(request.method()));
     for (const n of [1, 2]) await page.getByRole("button", { name: `Server ${n} ● up` }).click();
