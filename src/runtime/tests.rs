@@ -16,7 +16,9 @@ fn run(task: impl Future<Output = ()> + Send + 'static) {
     let _alone = ALONE.lock();
     let config = async_global_executor::GlobalExecutorConfig::default().with_min_threads(1);
     async_global_executor::init_with_config(config);
-    block_on(timeout(Duration::from_secs(60), spawn(task))).expect("a wake-up");
+    // async-std's `block_on` would run tasks too, as a second thread.
+    let ended = timeout(Duration::from_secs(60), spawn(task));
+    futures_lite::future::block_on(ended).expect("a wake-up");
 }
 
 async fn pair() -> (TcpStream, Socket) {
