@@ -211,7 +211,7 @@ mod tests {
 
     #[test]
     fn budget_is_limited_until_shares_are_dropped() {
-        crate::block_on(async {
+        crate::tests::run(async {
             let budget = Budget::new(100);
             let (mut first, mut second) = (budget.share(), budget.share());
             first.grow(60).await.expect("room");
@@ -227,7 +227,7 @@ mod tests {
 
     #[test]
     fn starved_share_is_refused_so_that_others_can_grow() {
-        crate::block_on(async {
+        crate::tests::run(async {
             let budget = Budget::new(100);
             let shares: Vec<Share> = (0..3).map(|_| budget.share()).collect();
             let waiting = shares.into_iter().map(|mut share| {

@@ -11,7 +11,7 @@ use std::thread;
 use std::time::Duration;
 
 /// Runs a task, alone on an executor with one thread, where the order of tasks is predictable.
-fn run(task: impl Future<Output = ()> + Send + 'static) {
+pub(crate) fn run(task: impl Future<Output = ()> + Send + 'static) {
     static ALONE: Mutex<()> = Mutex::new(());
     let _alone = ALONE.lock();
     let config = async_global_executor::GlobalExecutorConfig::default().with_min_threads(1);
