@@ -9,6 +9,7 @@
 
 mod buffer;
 pub(crate) mod compaction;
+mod given_up;
 mod header;
 mod marks;
 mod open;
@@ -28,9 +29,10 @@ pub use compaction::{Bounds, Compacted, CompactionJob};
 pub use prepare::{PrepareJob, Prepared};
 pub use segment::SegmentInfo;
 
+pub(crate) use given_up::inspect;
 pub(crate) use header::{SegmentHeader, is_temporary, name as segment_name, parse};
 pub(crate) use open::{found, fresh};
-pub(crate) use scan::{Floor, Part, Plan, inspect};
+pub(crate) use scan::{Floor, Part, Plan};
 pub(crate) use segment::{Segment, Source};
 pub(crate) use verify::{entry_at, inspect_alone, verify};
 pub(crate) use writer::{Contents, Writer};

@@ -180,7 +180,7 @@ pub(crate) struct Floor {
 
 /// Reads the headers of all segments and decides what the log is. Reads the entries of sealed
 /// segments only if it has to look for marks.
-pub(crate) fn inspect<D: Disk>(
+pub(super) fn scan<D: Disk>(
     disk: &D,
     names: &[String],
     snapshot: Floor,

@@ -88,9 +88,8 @@ impl<D: Disk> Storage<D> {
     /// restarts at index 1. Identity, term, vote and configuration stay. The results of outstanding
     /// background work are dropped.
     ///
-    /// A power cut during that flush leaves the old log with `lost` set, or a state that
-    /// [`Storage::open_damaged`] (not always [`Storage::open`]) recovers as an empty log with
-    /// `lost` set.
+    /// A power cut during that flush leaves the old log and snapshot, or the new log with `lost`
+    /// set.
     ///
     /// # Errors
     /// As [`Storage::append`]; nothing has changed then.

@@ -14,33 +14,16 @@ impl Life {
                 self.disk.cut_after(self.rng.below(25));
             } else {
                 let report = check(&self.disk);
-                assert!(report.is_sound() || self.giving_up, "{report}");
+                assert!(report.is_sound(), "{report}");
             }
             let seed = Seed { identity: 42, salt: self.rng.next() as u32, now_ms: 1_000 };
-            let opened =
-                Storage::open_damaged(self.disk.clone(), options(self.segment), seed, None);
-            let opened = opened.map(|(storage, damage)| {
-                if let Some(damage) = damage {
-                    assert!(self.giving_up, "{damage}");
-                    assert!(
-                        storage.meta().lost
-                            && storage.last_index() == 0
-                            && storage.snapshot().is_none()
-                    );
-                    self.stats.half_given_up_found += 1;
-                }
-                storage
-            });
-            match opened {
+            match Storage::open(self.disk.clone(), options(self.segment), seed) {
                 Ok(storage) if !self.disk.is_cut() => {
                     self.disk.cut_after(u64::MAX);
                     return storage;
                 }
                 Ok(_) => {}
-                Err(OpenError::Io { .. }) if self.disk.is_cut() => {
-                    self.stats.cut_opens += 1;
-                    self.repair_cut |= self.giving_up;
-                }
+                Err(OpenError::Io { .. }) if self.disk.is_cut() => self.stats.cut_opens += 1,
                 Err(error) => panic!("a power cut keeps the directory from opening: {error}"),
             }
             self.power_cut();
@@ -66,14 +49,13 @@ impl Life {
             panic!("found a snapshot at {index}, of {allowed:?}")
         }
         let lost = storage.meta().lost;
-        let lower = self.repair_cut && lost && index == 0;
         let last = storage.last_index();
         assert!(last >= index, "the log ends at {last}, before the snapshot at {index}");
         let fits = |branch: &&Branch| {
-            (lower || found.iter().any(|record| record.epoch == branch.epoch))
+            found.iter().any(|record| record.epoch == branch.epoch)
                 && (lost || !branch.lost)
                 && branch.log.len() as u64 >= last
-                && (lower || branch.floor as u64 <= last)
+                && branch.floor as u64 <= last
                 && branch.log[..last as usize].iter().all(|e| {
                     match storage.lookup(e.index).unwrap() {
                         Lookup::Entry(there) => there.to_owned() == *e,
@@ -121,7 +103,6 @@ impl Life {
             lost,
         };
         self.giving_up = false;
-        self.repair_cut = false;
         self.committed = index;
         self.released = (1..=index).filter(|i| !record.references.contains(i)).collect();
         self.branches = vec![branch];

@@ -50,7 +50,7 @@ pub(crate) struct Captured {
 
 stats! {
     images kills snapshots compactions installs refused truncations
-    given_up given_up_found half_given_up_found old_log_found_lost cut_giving_up
+    given_up given_up_found old_log_found_lost cut_giving_up
     cut_snapshots cut_compactions cut_stages cut_flushes_with_a_snapshot cut_opens
     old_snapshots_found uncommitted_installs_found holes_found leftovers_found superseded_found
     snapshot_in_progress compaction_in_progress install_in_progress
@@ -84,9 +84,6 @@ pub(crate) struct Life {
     /// Set if the log was given up and no flush has made that durable yet.
     pub(crate) giving_up: bool,
     pub(crate) given_up_in: u64,
-    /// Set if the power was cut during an open that may have been repairing a half given up log.
-    /// The lower part of the old log may then be found.
-    pub(crate) repair_cut: bool,
     pub(crate) released: BTreeSet<u64>,
     pub(crate) flush: Option<(FlushJob<MemDisk>, Captured)>,
     pub(crate) snapshot: Option<(SnapshotJob<MemDisk>, Record)>,
@@ -118,7 +115,6 @@ impl Life {
             committed: 0,
             giving_up: false,
             given_up_in: 0,
-            repair_cut: false,
             released: BTreeSet::new(),
             flush: None,
             snapshot: None,
