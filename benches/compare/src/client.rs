@@ -229,7 +229,7 @@ impl Client {
         match operation {
             Operation::Put => self.put(&key).await,
             Operation::Swap => match self {
-                Self::EtcdGrpc(etcd) => etcd.swap(random, &VALUE).await,
+                Self::EtcdGrpc(etcd) => etcd.swap(|| self::key(random), &VALUE).await,
                 _ => Err(io::ErrorKind::Unsupported.into()),
             },
             Operation::Mixed if random.is_multiple_of(5) => self.put(&key).await,

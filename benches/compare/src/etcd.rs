@@ -206,9 +206,9 @@ impl Etcd {
         self.unary("/etcdserverpb.KV/Txn", txn).await
     }
 
-    /// Replaces a key that no other client writes. The first call names it after `random`.
-    pub async fn swap(&mut self, random: u64, value: &[u8]) -> io::Result<()> {
-        let (key, revision) = self.own.take().unwrap_or_else(|| (crate::client::key(random), 0));
+    /// Replaces a key that no other client writes. The first call takes its name from `first`.
+    pub async fn swap(&mut self, first: impl FnOnce() -> String, value: &[u8]) -> io::Result<()> {
+        let (key, revision) = self.own.take().unwrap_or_else(|| (first(), 0));
         let done = self.put_if(&key, revision, value.to_vec()).await?;
         self.own = Some((key, done.header.unwrap_or_default().revision));
         if done.succeeded { Ok(()) } else { Err(failure("an uncontended swap failed")) }

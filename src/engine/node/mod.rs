@@ -15,6 +15,7 @@
 //! - A request is not submitted after its caller has disconnected.
 
 mod admission;
+mod ahead;
 mod returns;
 mod table;
 

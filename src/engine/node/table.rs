@@ -1,6 +1,6 @@
 //! The pending requests of a desk, by id, by deadline, and by holder.
 
-use super::admission::Ahead;
+use super::ahead::Ahead;
 use super::{REQUESTS, Refusal, Request};
 use crate::sessions::{SessionError, Submit};
 use crate::{Consistency, Index, RequestId, ServerId};

@@ -4,13 +4,11 @@
 //! before it. A leader therefore gives each command a [`Cost`], and limits the cost that is in the
 //! log at a time. A command first waits for its [`bytes`] to fit, and then for its [`work`]. Cheap
 //! requests overtake it in both queues. Queries for an index that may never come have a bound of
-//! their own: see [`ahead`].
+//! their own: see [`super::ahead`].
 
-mod ahead;
 mod bytes;
 mod work;
 
-pub(super) use ahead::Ahead;
 pub use bytes::Preload;
 
 use super::table::{Place, Table};

@@ -15,14 +15,14 @@ const LEAST: usize = BYTES / (REQUESTS / 2);
 
 /// Invariant: `bytes` is the sum of `sizes`.
 #[derive(Debug, Default)]
-pub(in crate::node) struct Ahead {
+pub(super) struct Ahead {
     sizes: BTreeMap<(Index, RequestId), usize>,
     bytes: usize,
 }
 
 impl Ahead {
     /// Adds a request, if it is such a query.
-    pub(in crate::node) fn add(&mut self, id: RequestId, request: &Request, commit: Index) {
+    pub(super) fn add(&mut self, id: RequestId, request: &Request, commit: Index) {
         if let Request::Query { consistency: Consistency::Sequential, index, ask } = request
             && *index > commit
         {
@@ -32,14 +32,14 @@ impl Ahead {
         }
     }
 
-    pub(in crate::node) fn remove(&mut self, id: RequestId, request: &Request) {
+    pub(super) fn remove(&mut self, id: RequestId, request: &Request) {
         if let Request::Query { index, .. } = *request {
             self.bytes -= self.sizes.remove(&(index, id)).unwrap_or(0);
         }
     }
 
     /// Returns the query that must give way, if there are too many.
-    pub(in crate::node) fn excess(&self) -> Option<RequestId> {
+    pub(super) fn excess(&self) -> Option<RequestId> {
         self.sizes.last_key_value().filter(|_| self.bytes > BYTES).map(|(&(_, id), _)| id)
     }
 }
