@@ -190,14 +190,14 @@ describe("locks, keys and access", { timeout: 900_000 }, () => {
         }
         return text;
       });
-    const check = async (table, address) => {
-      await visit(page, address);
-      const cells = ui.row(page, table, filler).locator("[role=gridcell]:first-child");
+    const check = async (table, address, column = "first") => {
+      if (address) await visit(page, address);
+      const cells = ui.row(page, table, filler).locator(`[role=gridcell]:${column}-child`);
       for (const size of [NARROW, WIDE]) {
         await page.setViewportSize(size);
         await until(`distinct names in ${table}`, async () => {
           const texts = await cells.evaluateAll(legible);
-          const marks = texts.flatMap((it) => /(eas|wes).*(\d)/.exec(it)?.slice(1).join() ?? []);
+          const marks = texts.flatMap((it) => /(eas|wes)\D*(\d)/.exec(it)?.slice(1).join() ?? []);
           return !assert.equal(new Set(marks).size, 4, texts.join());
         });
       }
@@ -207,6 +207,15 @@ describe("locks, keys and access", { timeout: 900_000 }, () => {
     await check("Locks", "locks?filter=long/");
     await cluster.call(1, "DELETE", "/v1/kv?prefix=long/");
     await check("Recently deleted keys", "keys?view=deleted");
+    await visit(page, "tail?source=keys&prefix=long/");
+    await until("the stream", async () => {
+      await cluster.put(names[0], "x");
+      return ui.row(page, "Events", filler).count();
+    });
+    for (const name of names) await cluster.put(name, "x");
+    await check("Events", null, "last");
+    for (const end of ends) await cluster.session(filler + end);
+    await check("Sessions", "sessions");
   });
 
   test("search finds substrings, and says when it stops early", async () => {

@@ -7,6 +7,7 @@ import { useAsked } from "../lib/hooks.js";
 import { html, useMemo } from "../lib/html.js";
 import { isLeaderless, live, serverNow } from "../lib/live.js";
 import { allLocks } from "../lib/locks.js";
+import { ListedName } from "../lib/names.js";
 import { Badge, Bar, Curl, Empty, Filter, Panel, Trouble } from "../lib/parts.js";
 import { isOpen, mayCluster } from "../lib/rights.js";
 import { here, route } from "../lib/route.js";
@@ -16,6 +17,8 @@ import { Session } from "./sessions/session.js";
 
 /** Number of sessions above which the list is read seldom. */
 const MANY = 1000;
+
+const nameOf = (/** @type {any} */ session) => ({ text: who(session), isText: true });
 
 /** @param {AbortSignal} signal */
 async function load(signal) {
@@ -76,7 +79,12 @@ export default function Sessions({ moment, say }) {
   };
   /** @type {import("../lib/table.js").Column[]} */
   const columns = [
-    { title: "Session", width: "minmax(0, 2fr)", cell: who, order: (s) => s.name },
+    {
+      title: "Session",
+      width: "minmax(0, 2fr)",
+      order: (s) => s.name,
+      cell: (s) => html`<${ListedName} row=${s} rows=${rows} name=${nameOf} />`,
+    },
     {
       title: "State",
       width: "6.2rem",

@@ -7,12 +7,15 @@ import { clock, count, duration, number, timeWidth, visible } from "../lib/forma
 import { html, useEffect, useMemo, useRef, useState } from "../lib/html.js";
 import { hasKeys, isFresh } from "../lib/live.js";
 import { eventsOf } from "../lib/moment.js";
+import { ListedName } from "../lib/names.js";
 import { Choice, Curl, Empty, Filter, Panel, Trouble } from "../lib/parts.js";
 import { forbidden, maySome, mayTail } from "../lib/rights.js";
 import { change, route } from "../lib/route.js";
 import { Table } from "../lib/table.js";
 import { KEPT, feedRow, followLog, gapRow, watchKeys } from "../lib/tail.js";
 import { tape } from "../lib/tape.js";
+
+const textOf = (/** @type {{text: string}} */ { text }) => ({ text, isText: true });
 
 /** @type {[string, string][]} */
 const SOURCES = [
@@ -78,7 +81,9 @@ export default function Tail({ moment }) {
     },
     {
       title: "Description",
-      cell: (/** @type {any} */ r) => html`<span class="one-line name">${visible(r.text)}</span>`,
+      cell: (/** @type {any} */ r) => source === "keys" && r.what !== "gap"
+        ? html`<${ListedName} row=${r} rows=${shown} name=${textOf} />`
+        : html`<span class="one-line name">${visible(r.text)}</span>`,
     },
   ];
   const example = { method: "PUT", path: `/v1/kv/${prefix}hello`, body: "world" };
