@@ -36,6 +36,12 @@ fn template_renders_or_names_its_fault() {
         ("{{ keys.host.upper() }}", "w/host"),
         ("{{ keys.host|fromjson }}", "w/host"),
         ("{{ keys.host|urlencode }}", "w/host"),
+        ("{{ [keys.port, keys.host]|join(':') }}", "w/host"),
+        ("{{ ([keys.port] + [keys.host])|join }}", "w/host"),
+        ("{{ ':'.join([keys.port, keys.host]) }}", "w/host"),
+        ("{{ '%s'|format(keys.host) }}", "w/host"),
+        ("{{ '{}'.format(keys.host) }}", "w/host"),
+        ("{{ [keys.host] }}", "w/host"),
         ("{% for k, v in keys.items() %}{{ v|int }}{% endfor %}", "w/items"),
     ] {
         let watch = watch(&cluster, &files, template, &[]);
@@ -56,6 +62,7 @@ fn template_renders_or_names_its_fault() {
         ("\u{feff}{{ keys.port|tojson }} {{ keys.get('host', 'any') }}", "\"80\" any"),
         ("{% for k, v in keys.items() %}{{ k.upper() }};{% endfor %}", "ITEMS;PORT;"),
         ("{{ keys['items']|fromjson|sum }}", "3"),
+        ("{{ [keys.port, 's' if false]|join }}{{ 's' if false }}", "80"),
         (&format!("{{{{ 0{} }}}}", "+1".repeat(50_000)), "50000"),
     ] {
         let said = watch(&cluster, &files, template, &["--once"]).said();

@@ -1,9 +1,13 @@
 //! The dialect of templates: Jinja with Python's methods, JSON, and the map `keys`.
 
-use minijinja::value::{Enumerator, Kwargs, Object, ValueKind};
-use minijinja::{AutoEscape, Environment, Error, ErrorKind, UndefinedBehavior, Value};
+use minijinja::value::{Enumerator, Kwargs, Object, Rest, StringInput, ValueKind};
+use minijinja::{
+    AutoEscape, Environment, Error, ErrorKind, State, UndefinedBehavior, Value, filters,
+};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+type Result<T> = std::result::Result<T, Error>;
 
 /// The number of instructions after which rendering fails.
 const FUEL: u64 = 100_000_000;
@@ -18,12 +22,19 @@ pub(super) fn environment() -> Environment<'static> {
     environment.set_keep_trailing_newline(true);
     environment.set_trim_blocks(true);
     environment.set_fuel(Some(FUEL));
-    environment.set_unknown_method_callback(minijinja_contrib::pycompat::unknown_method_callback);
-    environment.add_filter("tojson", |value: &Value, indent: Option<Value>, more: Kwargs| {
-        minijinja::filters::tojson(defined(value)?, indent, more)
+    environment.set_unknown_method_callback(|state, value, method, arguments| {
+        if matches!(method, "join" | "format") {
+            defined(state, &Value::from(arguments.to_vec()))?;
+        }
+        minijinja_contrib::pycompat::unknown_method_callback(state, value, method, arguments)
     });
-    environment
-        .add_filter("urlencode", |value: &Value| minijinja::filters::urlencode(defined(value)?));
+    environment.set_formatter(|output, state, value| {
+        minijinja::escape_formatter(output, state, defined(state, value)?)
+    });
+    environment.add_filter("format", format);
+    environment.add_filter("join", join);
+    environment.add_filter("tojson", tojson);
+    environment.add_filter("urlencode", urlencode);
     environment.add_filter("fromjson", |text: &str| {
         serde_json::from_str::<serde_json::Value>(text)
             .map(Value::from_serialize)
@@ -32,14 +43,36 @@ pub(super) fn environment() -> Environment<'static> {
     environment
 }
 
+fn format(state: &State<'_, '_>, text: &Value, arguments: Rest<Value>) -> Result<Value> {
+    defined(state, &Value::from(arguments.to_vec()))?;
+    filters::format(state, text, arguments)
+}
+
+fn join(state: &State<'_, '_>, value: &Value, by: Option<StringInput<'_>>) -> Result<Value> {
+    filters::join(state, defined(state, value)?, by)
+}
+
+fn tojson(
+    state: &State<'_, '_>,
+    value: &Value,
+    indent: Option<Value>,
+    more: Kwargs,
+) -> Result<Value> {
+    filters::tojson(defined(state, value)?, indent, more)
+}
+
+fn urlencode(state: &State<'_, '_>, value: &Value) -> Result<String> {
+    filters::urlencode(defined(state, value)?)
+}
+
 /// Refuses a value with a missing key in it, which a filter would turn into `null` or leave out.
-fn defined(value: &Value) -> Result<&Value, Error> {
+fn defined<'a>(state: &State<'_, '_>, value: &'a Value) -> Result<&'a Value> {
+    let check = |item: Value| defined(state, &item).map(drop);
     match value.kind() {
-        ValueKind::Undefined => return Err(ErrorKind::UndefinedError.into()),
-        ValueKind::Seq => value.try_iter()?.try_for_each(|item| defined(&item).map(drop))?,
-        ValueKind::Map => {
-            value.try_iter()?.try_for_each(|key| defined(&value.get_item(&key)?).map(drop))?;
-        }
+        // This accepts the result of `x if false`, which is left out on purpose.
+        ValueKind::Undefined => drop(filters::string(state, value)?),
+        ValueKind::Seq | ValueKind::Iterable => value.try_iter()?.try_for_each(check)?,
+        ValueKind::Map => value.try_iter()?.try_for_each(|key| check(value.get_item(&key)?))?,
         _ => {}
     }
     Ok(value)
