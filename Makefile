@@ -27,11 +27,11 @@ PLANTED = $(CARGO) test --profile quick --workspace --features planted-bugs
 # Most of these threads wait for their share of the machine (tests/kit/src/turn.rs). With fewer,
 # the tests that wait for all of it would occupy every thread, and the others would run one by one.
 CLUSTER = $(TEST) --test cluster -- --nocapture --test-threads 32
-DIST = "$${CARGO_TARGET_DIR:-target}/dist/copycat"
+DIST = "$(CURDIR)/target/tuned/copycat"
 PROGRAM = "$${CARGO_TARGET_DIR:-target}/quick/copycat"
 
 .PHONY: help run test verify build unit simulate seeds cluster browser screenshots cost fuzz clients upgrade campaign long-seeds long-explorer long-cluster long-fuzz long-browser stranger proxies idle site compare curve restart coordinate strain bench tuned dist fix tools
-.PHONY: check prepare style lint audit compat long-soak dist-cluster overheads history backup mutants etcd-programs client-rates macos chart
+.PHONY: check prepare style lint audit compat long-soak dist-cluster overheads history backup mutants etcd-programs client-rates macos chart packaged
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 15
@@ -129,9 +129,8 @@ browser: build ## the dashboard in Chromium, against real processes; needs Node,
 screenshots: build ## every page of the dashboard, light and dark, in three sizes, into target/screenshots
 	@.ci/browser $(PROGRAM) screenshots
 
-cost: ## what an open dashboard costs its server, and what its first page weighs
-	@$(CARGO) build --profile dist
-	.ci/browser $(DIST) cost
+cost: packaged ## what an open dashboard costs its server, and what its first page weighs
+	@.ci/browser $(DIST) cost
 
 fuzz: build ## all endpoints as /openapi.json has them, and as it has not, on a running cluster
 	@.ci/fuzz $(PROGRAM)
@@ -168,10 +167,9 @@ long-cluster: build ## real processes: more rounds, more clients, every damaged 
 	@.ci/install curl jq openssl strace ip nft mkfs.ext4 etcd etcdctl rclone
 	COPYCAT_TEST_LONG=1 $(CLUSTER) --skip upgrade:: --skip fuzz::
 
-dist-cluster: ## `cluster` with the program of the packages, and with more threads
+dist-cluster: packaged ## `cluster` with the program of the packages, and with more threads
 	@.ci/install curl jq openssl strace ip nft mkfs.ext4 etcd etcdctl rclone
-	$(CARGO) build --profile dist
-	COPYCAT_TEST_PROGRAM=$$(realpath $(DIST)) ASYNC_STD_THREAD_COUNT=3 $(CLUSTER)
+	COPYCAT_TEST_PROGRAM=$(DIST) ASYNC_STD_THREAD_COUNT=3 $(CLUSTER)
 
 long-soak: build ## the memory of idle servers, and of 11 minutes of puts with idempotency keys
 	@$(CLUSTER) --ignored --skip upgrade::
@@ -189,61 +187,53 @@ etcd-programs: build ## kube-apiserver, Patroni, Traefik, CoreDNS and npm's etcd
 stranger: ## the .deb in a fresh Debian: the tour, systemd, Prometheus, an alert; needs root
 proxies: ## the snippets of docs/proxies.md, with servers that are killed behind them; needs root
 idle: ## the cost of idle servers and of scrapes; needs root and a quiet machine
-stranger proxies idle:
-	@$(CARGO) build --profile dist
-	tests/system/$@ $(DIST)
+stranger proxies idle: packaged
+	@tests/system/$@ $(DIST)
 
 # Where the parts of the comparison are built.
 COMPARE_TARGET ?= $(CURDIR)/target/compare
 
-compare: ## the same load on this, etcd and ZooKeeper; writes docs/benchmarks.md (COMPARE="--rounds 1 --seconds 1" for a look)
+compare: packaged ## the same load on this, etcd and ZooKeeper; writes docs/benchmarks.md (COMPARE="--rounds 1 --seconds 1" for a look)
 	@benches/compare/peers/install.sh
-	$(CARGO) build --profile dist --target-dir $(COMPARE_TARGET)
 	ulimit -n hard
 	cd benches/compare
 	$(CARGO) build --release --workspace --target-dir $(COMPARE_TARGET)
-	$(COMPARE_TARGET)/release/compare peers --copycat $(COMPARE_TARGET)/dist/copycat --bare $(COMPARE_TARGET)/release/bare \
+	$(COMPARE_TARGET)/release/compare peers --copycat $(DIST) --bare $(COMPARE_TARGET)/release/bare \
 		--data $(COMPARE_TARGET)/data --write ../../docs/benchmarks.md $(COMPARE)
 
-# Their tool, and the program that it measures.
-MEASURE = $(CARGO) build --profile dist --target-dir $(COMPARE_TARGET) && \
-	$(CARGO) build --release --manifest-path benches/compare/Cargo.toml --target-dir $(COMPARE_TARGET) && \
+MEASURE = $(CARGO) build --release --manifest-path benches/compare/Cargo.toml --target-dir $(COMPARE_TARGET) && \
 	$(COMPARE_TARGET)/release/compare
 
-curve: ## ten million overwrites while the log is compacted, as a picture, into docs/ (CURVE="--puts 200000 --rounds 2" for a look)
-	@$(MEASURE) curve --copycat $(COMPARE_TARGET)/dist/copycat --data $(COMPARE_TARGET)/data \
+curve: packaged ## ten million overwrites while the log is compacted, as a picture, into docs/ (CURVE="--puts 200000 --rounds 2" for a look)
+	@$(MEASURE) curve --copycat $(DIST) --data $(COMPARE_TARGET)/data \
 		--picture docs/images/compaction.svg --write docs/benchmarks.md $(CURVE)
 
-restart: ## a start with a million keys, and out of all that was ever written, into docs/ (RESTART="--keys 20000" for a look)
-	@$(MEASURE) restart --copycat $(COMPARE_TARGET)/dist/copycat --data $(COMPARE_TARGET)/data \
+restart: packaged ## a start with a million keys, and out of all that was ever written, into docs/ (RESTART="--keys 20000" for a look)
+	@$(MEASURE) restart --copycat $(DIST) --data $(COMPARE_TARGET)/data \
 		--write docs/benchmarks.md $(RESTART)
 
-coordinate: ## a counter, a lock and many watchers on this, etcd and ZooKeeper, into docs/ (COORDINATE="--rounds 1" for a look)
+coordinate: packaged ## a counter, a lock and many watchers on this, etcd and ZooKeeper, into docs/ (COORDINATE="--rounds 1" for a look)
 	@benches/compare/peers/install.sh
-	$(MEASURE) coordinate --copycat $(COMPARE_TARGET)/dist/copycat --data $(COMPARE_TARGET)/data \
+	$(MEASURE) coordinate --copycat $(DIST) --data $(COMPARE_TARGET)/data \
 		--write docs/benchmarks.md $(COORDINATE)
 
-strain: ## the tail, large values, many keys, memory, more members, bursts, into docs/ (STRAIN="--only large" for a look)
+strain: packaged ## the tail, large values, many keys, memory, more members, bursts, into docs/ (STRAIN="--only large" for a look)
 	@benches/compare/peers/install.sh
 	ulimit -n hard
-	$(MEASURE) strain --copycat $(COMPARE_TARGET)/dist/copycat --data $(COMPARE_TARGET)/data \
+	$(MEASURE) strain --copycat $(DIST) --data $(COMPARE_TARGET)/data \
 		--picture docs/images/tail.svg --write docs/benchmarks.md $(STRAIN)
 
-overheads: ## the cost of TLS, tokens, waiting and stalled clients, as ratios (OVERHEADS="--rounds 1" for a look)
-	@$(CARGO) build --profile dist
-	benches/overheads.py $(DIST) $(OVERHEADS)
+overheads: packaged ## the cost of TLS, tokens, waiting and stalled clients, as ratios (OVERHEADS="--rounds 1" for a look)
+	@benches/overheads.py $(DIST) $(OVERHEADS)
 
-history: ## memory and disk over ten million overwrites, past reads and long listings
-	@$(CARGO) build --profile dist
-	PYTHONDONTWRITEBYTECODE=1 benches/history.py $(DIST)
+history: packaged ## memory and disk over ten million overwrites, past reads and long listings
+	@PYTHONDONTWRITEBYTECODE=1 benches/history.py $(DIST)
 
-backup: ## puts and memory during automatic backups (BACKUP="--keys 20000 --every 4s" for a look)
-	@$(CARGO) build --profile dist
-	PYTHONDONTWRITEBYTECODE=1 benches/backup.py $(DIST) $(BACKUP)
+backup: packaged ## puts and memory during automatic backups (BACKUP="--keys 20000 --every 4s" for a look)
+	@PYTHONDONTWRITEBYTECODE=1 benches/backup.py $(DIST) $(BACKUP)
 
-client-rates: ## the packages against their bare HTTP libraries, and with a frozen endpoint, as ratios
-	@$(CARGO) build --profile dist
-	work=$$(mktemp -d)
+client-rates: packaged ## the packages against their bare HTTP libraries, and with a frozen endpoint, as ratios
+	@work=$$(mktemp -d)
 	trap 'rm -rf "$$work"' EXIT
 	.ci/packages "$$work"
 	python3 -m venv "$$work/venv"
@@ -256,13 +246,16 @@ bench: ## benchmarks
 	@$(CARGO) bench --profile dist --workspace
 	$(SIMULATE) --ignored --test-threads 1 replay::measure
 
-tuned: ## the program, built with profile-guided optimisation, into target/tuned; needs rustup's llvm-tools
+packaged: ## the program of packages and benchmarks, into target/tuned; profile-guided if it can be (PGO=off halves the time)
+	@.ci/tune target/tuned --or-plain
+
+tuned: ## the same, but it fails without the tools: curl, and rustup's llvm-tools or LLVM_PROFDATA
 	@.ci/tune target/tuned
 
-dist: ## a tarball and a .deb with man pages, completions and a systemd unit, and the wheel and npm tarball, into target/packages
-	@$(CARGO) build --profile dist --locked
-	.ci/dist $(DIST) target/packages
+dist: packaged ## a tarball and a .deb with man pages, completions and a systemd unit, and the wheel and npm tarball, into target/packages
+	@.ci/dist $(DIST) target/packages
 	.ci/packages target/packages
+	cat target/tuned/note
 
 site: ## the documentation as a site with a search, into target/site; installs mdBook if needed
 	@.ci/site
