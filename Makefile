@@ -188,7 +188,8 @@ stranger: ## the .deb in a fresh Debian: the tour, systemd, Prometheus, an alert
 proxies: ## the snippets of docs/proxies.md, with servers that are killed behind them; needs root
 idle: ## the cost of idle servers and of scrapes; needs root and a quiet machine
 stranger proxies idle: packaged
-	@tests/system/$@ $(DIST)
+	@[ $@ != proxies ] || .ci/install etcd kube-apiserver kubectl traefik
+	tests/system/$@ $(DIST)
 
 # Where the parts of the comparison are built.
 COMPARE_TARGET ?= $(CURDIR)/target/compare
