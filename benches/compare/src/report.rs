@@ -98,7 +98,7 @@ impl Report {
     /// Formats Copycat's rates as multiples of the other systems' rates, for each number of
     /// clients.
     fn ratios(&self) -> String {
-        let mut out = String::from("| operation | clients | this | is |\n|---|---:|---|---|\n");
+        let mut out = String::from("| operation | clients | client | rate relative to |\n|---|---:|---|---|\n");
         for &(operation, clients, target) in self.rows.keys() {
             let spoken_to = matches!(target, Target::Copycat | Target::CopycatNative);
             let Some(ours) = self.rate(operation, clients, target).filter(|_| spoken_to) else {
@@ -118,19 +118,6 @@ impl Report {
                 target.name(),
                 all.join(", ")
             );
-        }
-        let alone = self.rate(Operation::Put, 1, Target::Copycat);
-        for &(operation, clients, target) in self.rows.keys() {
-            if let (Operation::Put, Target::CopycatNative, Some(alone)) = (operation, target, alone)
-                && let Some(rate) = self.rate(operation, clients, target)
-            {
-                let times = rate / alone;
-                let _ = write!(
-                    out,
-                    "\nOne native client with {clients} puts outstanding: **{times:.1}×** one HTTP \
-                     connection with one outstanding.\n"
-                );
-            }
         }
         out
     }
