@@ -122,6 +122,7 @@ impl World {
         let status = engine.status();
         self.invariants.oracles.stepped(&self.servers, at, &status, &cue, self.time)?;
         self.servers[at].owes.take_if(|owed| status.durable_index.min(status.commit) >= *owed);
+        self.servers[at].follow_repair();
         self.note(&[at as u8, status.role as u8]);
         self.note(&status.term.to_le_bytes());
         self.note(&status.commit.to_le_bytes());

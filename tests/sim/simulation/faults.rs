@@ -204,7 +204,7 @@ impl World {
         server.durable_when_down = (committed + 1..=storage.durable_index())
             .filter_map(|index| Some((index, storage.term(index)?)))
             .collect();
-        server.lost_when_down = engine.status().lost_log;
+        server.lost_when_down = server.repair.take().is_some() || engine.status().lost_log;
         // A dropped log writes its buffer, and a killed one does not.
         if !power {
             server.disk.restart();

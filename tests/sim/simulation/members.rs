@@ -190,6 +190,7 @@ impl World {
         server.is_meant_by(configuration)
             && !server.flipped
             && server.owes.is_none()
+            && server.repair.is_none()
             && server.engine.as_ref().map_or(!server.log_gone && !server.lost_when_down, sound)
     }
 

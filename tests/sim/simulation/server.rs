@@ -59,6 +59,8 @@ pub(crate) struct Server {
     pub log_gone: bool,
     /// True if it had not recovered its log when it went down.
     pub lost_when_down: bool,
+    /// Set while its disk says that the log is lost: the write sequence that will end this.
+    pub repair: Option<u64>,
     /// True if a byte on its disk was flipped and this was not noticed yet.
     pub flipped: bool,
     /// The damage that ended its last life.
@@ -120,6 +122,7 @@ impl Server {
             durable_when_down: Vec::new(),
             log_gone: false,
             lost_when_down: false,
+            repair: None,
             flipped: false,
             damage: None,
             repaired: false,
@@ -267,6 +270,14 @@ impl Server {
         }
         self.disk.sync_dir().expect("the disk syncs");
         self.log_gone = true;
+    }
+
+    /// Follows the repair of a lost log until its end is durable. Before that, a crash undoes it.
+    pub(crate) fn follow_repair(&mut self) {
+        let storage = self.engine().storage();
+        let end = self.repair.map(|end| end.min(storage.write_sequence()));
+        let pending = end.filter(|&end| end > storage.durable_sequence());
+        self.repair = if storage.meta().lost { Some(u64::MAX) } else { pending };
     }
 
     /// Replaces the disk with an empty one, which has another identity.
