@@ -42,6 +42,8 @@ fn keys(keys: &Keys) {
     send(Keys::connect([""]));
     send(keys.get("", any()));
     send(keys.count(any(), any()));
+    send(keys.get_at("", any(), any()));
+    send(keys.count_at(any(), any(), any()));
     send(keys.create("", ""));
     send(keys.take(""));
     send(keys.touch("", any()));
