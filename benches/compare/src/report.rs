@@ -98,7 +98,9 @@ impl Report {
     /// Formats Copycat's rates as multiples of the other systems' rates, for each number of
     /// clients.
     fn ratios(&self) -> String {
-        let mut out = String::from("| operation | clients | client | rate relative to |\n|---|---:|---|---|\n");
+        let mut out = String::from(
+            "| operation | clients | client | rate relative to |\n|---|---:|---|---|\n",
+        );
         for &(operation, clients, target) in self.rows.keys() {
             let spoken_to = matches!(target, Target::Copycat | Target::CopycatNative);
             let Some(ours) = self.rate(operation, clients, target).filter(|_| spoken_to) else {
