@@ -98,11 +98,11 @@ fn directories_and_backup_open(release: &str) {
     });
     assert_whole(opened, &recorded);
 
-    // A restored cluster has members of its own, and its sessions end with all that they had.
+    // A restored cluster has members of its own and no history. Its sessions end with all that
+    // they had.
     let is_gone = |request: &str| {
-        request.ends_with("/v1/cluster")
-            || request.contains("/v1/locks")
-            || request.contains("session")
+        let parts = ["/v1/locks", "session", "/v1/history", "/v1/diff", "&at="];
+        request.ends_with("/v1/cluster") || parts.iter().any(|part| request.contains(part))
     };
     let mut sessions = recorded.remove(0);
     (sessions.request, sessions.answer) =
@@ -110,6 +110,12 @@ fn directories_and_backup_open(release: &str) {
     recorded.retain(|exchange| !is_gone(&exchange.request));
     for items in recorded.iter_mut().filter_map(|it| it.answer.get_mut("items")?.as_array_mut()) {
         items.retain(|item| item["session"].is_null());
+    }
+    let quotas = recorded.iter_mut().filter(|it| it.request.contains("/v1/quotas"));
+    for quota in quotas.flat_map(|it| it.answer["prefixes"].as_array_mut().unwrap()) {
+        // Each prefix had an ephemeral key and a leased one.
+        quota["keys"]["used"] = (quota["keys"]["used"].as_u64().unwrap() - 2).into();
+        quota["bytes"].as_object_mut().unwrap().remove("used");
     }
     recorded.insert(0, sessions);
     let restored = Cluster::start_some(1, &[], |id, data, members| {
@@ -142,4 +148,9 @@ fn data_of_level_3_opens_whole() {
 #[test]
 fn data_of_level_4_opens_whole() {
     directories_and_backup_open("6d7125e");
+}
+
+#[test]
+fn data_of_level_5_opens_whole() {
+    directories_and_backup_open("3d017a3");
 }
