@@ -205,6 +205,8 @@ fn five_thousand_keyed_puts_a_second_go_on_beyond_the_window() {
     };
     thread::scope(|scope| (0..CLIENTS).for_each(|client| drop(scope.spawn(move || run(client)))));
     let memory = cluster.servers.iter().map(|server| server.process().usage().1).max().unwrap();
+    let rate = f64::from(SECONDS * 5000) / begin.elapsed().as_secs_f64();
+    println!("{rate:.0} keyed puts a second, {} MiB on a server", memory >> 20);
     assert!(memory < 2 << 30, "{memory} bytes on a server");
 }
 
