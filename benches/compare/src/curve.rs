@@ -100,7 +100,11 @@ impl Listener {
             } else {
                 format!("/v1/cluster/events?after={last}")
             };
-            let answer = http.call("GET", &path, b"").await?;
+            let answer = match http.call("GET", &path, b"").await {
+                Ok(answer) => answer,
+                // The server may have closed the connection while the other cluster had its turn.
+                Err(_) => http.call("GET", &path, b"").await?,
+            };
             crate::client::expect(&answer)?;
             let page: serde_json::Value = serde_json::from_slice(&answer.body)?;
             for event in page["events"].as_array().into_iter().flatten() {

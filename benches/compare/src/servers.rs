@@ -335,12 +335,13 @@ pub fn bytes(directory: &Path) -> u64 {
 }
 
 /// Returns true if a snapshot or a compaction is being written in this directory. A name that ends
-/// in `-0001.tmp` is the next segment, which is empty.
+/// in `-0001.tmp` is the next segment, which is empty, and `-0000.tmp` is the recorder's file.
 pub fn is_compacting(directory: &Path) -> bool {
     let mut names =
         std::fs::read_dir(directory).into_iter().flatten().flatten().map(|file| file.file_name());
     names.any(|name| {
-        name.to_str().is_some_and(|name| name.ends_with(".tmp") && !name.ends_with("-0001.tmp"))
+        let stem = name.to_str().and_then(|name| name.strip_suffix(".tmp"));
+        stem.is_some_and(|stem| !stem.ends_with("-0001") && !stem.ends_with("-0000"))
     })
 }
 
