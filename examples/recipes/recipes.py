@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import TypeVar
 
 import copycat
-from copycat import Client, txn
+from copycat import Client
 
 T = TypeVar("T")
 
@@ -24,12 +24,10 @@ def lead(client: Client, name: str, address: str, step: Callable[[copycat.Lock],
 
 def work(client: Client, queue: str, do: Callable[[bytes], bytes]) -> bool:
     """Work queue: does the oldest job that nobody has. Returns false if there is none."""
-    for job in client.list(queue, limit=100):
-        with suppress(copycat.LockHeld, copycat.LockLost), client.lock(job.key, wait=0) as lease:
-            if lease.get(job.key):
-                result = txn.put(b"done/" + job.key, do(job.value))
-                lease.transaction(then=[txn.delete(job.key), result])
-                return True
+    while job := client.claim(queue):
+        with suppress(copycat.ClaimLost), job:
+            job.finish(do(job.value))
+            return True
     return False
 
 
@@ -51,9 +49,12 @@ def register(client: Client, key: str, address: str, serving: Callable[[], bool]
 
 
 def configuration(client: Client, prefix: str) -> Iterator[dict[bytes, bytes]]:
-    """Configuration watch: yields the values below a prefix, and again after each change."""
+    """Configuration watch: yields the values below a prefix, and again after each change.
+
+    Each is a complete copy, which other threads can read. The watch starts without a quorum too.
+    """
     values: dict[bytes, bytes] = {}
-    for update in client.watch(prefix):
+    for update in client.watch(prefix, consistency="sequential"):
         update.apply(values)
         yield dict(values)
 

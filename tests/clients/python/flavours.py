@@ -37,6 +37,10 @@ class Threaded:
             return Threaded(found)
         return partial(in_thread, found) if callable(found) and name != "is_set" else found
 
+    async def claim(self, *args, **kwargs):
+        job = await in_thread(self.inner.claim, *args, **kwargs)
+        return job and Threaded(job)
+
     async def __aenter__(self):
         return Threaded(await in_thread(self.inner.__enter__))
 

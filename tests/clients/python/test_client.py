@@ -6,52 +6,20 @@ import pickle
 import threading
 import time
 import unittest
-import uuid
+from collections import UserDict
 from email.utils import formatdate
 from unittest.mock import patch
 
 import copycat
 from copycat import txn
-from flavours import FLAVOURS, in_thread
-from servers import PATIENCE, Cluster, Proxy, eventually, hang, lose_reply, refuse
+from fixture import Fixture, cluster, soon
+from flavours import in_thread
+from servers import eventually, hang, lose_reply, refuse
 
-cluster = Cluster(os.environ["COPYCAT_BIN"])
-setUpModule, tearDownModule = cluster.__enter__, cluster.__exit__
 ODD = [b".", b"..", b"a/../b", b"/a//", b"a b+c%2F&d=#?", "é\u2028".encode(), b"\0\xff\r\n"]
 
 
-def soon(awaitable):
-    return asyncio.wait_for(awaitable, PATIENCE)
-
-
-class Both:
-    async def asyncSetUp(self):
-        asyncio.get_running_loop().slow_callback_duration = PATIENCE
-        self.key = uuid.uuid4().hex
-        self.client = self.connect(cluster.urls, attempt_timeout=30)
-
-    def connect(self, *args, **kwargs):
-        client = FLAVOURS[self.flavour](*args, **kwargs)
-        self.addAsyncCleanup(client.aclose)
-        return client
-
-    def proxy(self):
-        proxy = Proxy(cluster.ports[0])
-        self.addCleanup(proxy.__exit__)
-        return proxy
-
-    async def fails(self, call, code, kind=copycat.CopycatError, outcome="not_applied"):
-        with self.assertRaises(kind) as caught:
-            await soon(call)
-        self.assertEqual((caught.exception.code, caught.exception.outcome), (code, outcome))
-        return caught.exception
-
-    def lock_state(self, part):
-        return [it["session"] for it in cluster.call(f"GET locks/{self.key}").get(part, [])]
-
-    async def queued(self):
-        return await in_thread(eventually, lambda: self.lock_state("queue"), "a waiter")
-
+class Both(Fixture):
     async def test_keys_values_and_lock_names_are_exact_bytes(self):
         for data in ODD:
             async with self.client.lock(data) as lock:
@@ -73,6 +41,24 @@ class Both:
         self.assertTrue(await client.delete(key, version=version))
         self.assertFalse(await client.delete(key))
         self.assertIsNone(await client.get(key))
+
+    async def test_update_loses_no_change(self):
+        def increment(item):
+            return str(int(item.value) + 1 if item else 1)
+
+        await asyncio.gather(*(self.client.update(self.key, increment) for _ in range(8)))
+        self.assertEqual(cluster.values(self.key), {self.key: "8"})
+        await self.client.update(self.key, increment, ttl=300, content_type="application/json")
+        version = await self.client.update(self.key, increment)
+        kept = {"version": version, "ttl_ms": 300_000, "content_type": "application/json"}
+        self.assertLessEqual(kept.items(), cluster.call(f"GET kv/{self.key}?meta").items())
+        with self.assertRaises(TypeError):
+            await self.client.update(self.key, lambda _: None)
+        await self.fails(self.client.transaction(when=[txn.version_is("k", None)]), "bad_request")
+        async with self.client.session() as session:
+            await session.put(self.key, "1")
+            await self.client.update(self.key, increment)
+        self.assertIsNone(await self.client.get(self.key))
 
     async def test_lifetimes(self):
         await self.client.put(self.key, "a", ttl=300.5)
@@ -142,7 +128,7 @@ class Both:
         await self.client.put(self.key, "")
         await self.client.delete(self.key)
         proxy = self.proxy()
-        proxy.inject("", lose_reply, refuse(503, "no_leader", 1))
+        proxy.inject("/v1/(kv|changes)", lose_reply, refuse(503, "no_leader", 1))
         with patch("copycat._client.LONGEST_POLL", 0), self.assertLogs("copycat"):
             watch = self.connect(proxy.url, timeout=1).watch(self.key, after=first.index)
             update = await soon(anext(watch))
@@ -177,6 +163,7 @@ class Both:
             lambda it: it.put(key, ""), lambda it: it.delete(key), lambda it: it.add(key),
             lambda it: it.touch(key, 1), lambda it: it.push(key, ""), lambda it: it.pop(key),
             lambda it: it.delete_prefix(key), lambda it: it.transaction(then=[txn.delete(key)]),
+            lambda it: it.update(key, lambda _: ""),
         ):
             async with self.client.lock(key, ttl=300) as lock:
                 cluster.call(f"DELETE sessions/{self.lock_state('holders')[0]}")
@@ -226,14 +213,14 @@ class Both:
         client = self.connect(proxy.url, attempt_timeout=30)
         hasty = self.connect(proxy.url, timeout=2)
         for body in (b"<html>", b"{}"):
-            proxy.inject("", lambda it, body=body: it.answer(200, {}, body))
+            proxy.inject("/v1/(kv|changes)", lambda it, body=body: it.answer(200, {}, body))
             await self.fails(client.put(self.key, ""), "bad_reply", outcome="unknown")
-        proxy.inject("", lambda it: it.answer(404, {}))
+        proxy.inject("/v1/(kv|changes)", lambda it: it.answer(404, {}))
         await self.fails(client.get(self.key), "bad_reply")
-        proxy.inject("", lambda it: it.answer(502, {}), lose_reply)
+        proxy.inject("/v1/(kv|changes)", lambda it: it.answer(502, {}), lose_reply)
         await self.fails(client.put(self.key, "", version=1), "version_mismatch")
         for pause in (3600, formatdate(time.time() + 3600, usegmt=True)):
-            proxy.inject("", refuse(429, "too_many_requests", pause))
+            proxy.inject("/v1/(kv|changes)", refuse(429, "too_many_requests", pause))
             error = await self.fails(client.add(self.key), "too_many_requests", copycat.Unavailable)
             self.assertGreater(error.retry_after, 3000)
         proxy.default = hang
@@ -241,13 +228,13 @@ class Both:
         proxy.__exit__()
         await self.fails(hasty.add(self.key), "unreachable", copycat.Unavailable)
 
-    async def test_proxies_do_not_capture_loopback(self):
+    async def test_proxy_variables_are_ignored(self):
         proxy = self.proxy()
         proxy.default = refuse(403, "forbidden")
         variables = {"http_proxy": proxy.url, "all_proxy": proxy.url, "no_proxy": ""}
         with patch.dict(os.environ, variables):
-            for others in ([], ["http://copycat.invalid"]):
-                await self.connect(cluster.urls + others, attempt_timeout=30).add(self.key)
+            # 127.1 is this machine, but looks like any other host.
+            await self.connect(self.proxy().url.replace("127.0.0.1", "127.1")).add(self.key)
         self.assertEqual(proxy.seen, [])
 
     async def test_settings(self):
@@ -271,6 +258,30 @@ class Both:
 class Sync(Both, unittest.IsolatedAsyncioTestCase):
     flavour = "sync"
 
+    def test_reset_never_hides_a_key_that_stays(self):
+        seen = []
+
+        class Cache(UserDict):
+            def __delitem__(self, key):
+                seen.append(key)
+                super().__delitem__(key)
+
+        cache = Cache({b"stays": b"1", b"goes": b"1"})
+        copycat.Update(9, True, [copycat.Change(b"stays", b"2", 9)]).apply(cache)
+        self.assertEqual((cache, seen), ({b"stays": b"2"}, [b"goes"]))
+
+    def test_sessions_name_their_process_and_outer_locks(self):
+        def name(lock):
+            return cluster.call(f"GET sessions/{lock._session}")["name"]
+
+        with copycat.Client(cluster.urls) as one, copycat.Client(cluster.urls) as two:
+            with patch("sys.argv", ["\udcff\n" + "é" * 300]), one.lock(self.key) as outer:
+                self.assertIn(f":{os.getpid()} __é", name(outer))
+                with two.lock(self.key + "2") as inner:
+                    self.assertEqual(name(inner), f"{name(outer)} (within {outer._session})")
+            with one.lock(self.key) as later, one.session() as session:
+                self.assertEqual(name(later), name(session))
+
     def test_example(self):
         with copycat.Client(cluster.urls) as client:
             client.put("greeting", "hello")
@@ -287,6 +298,31 @@ class Asyncio(Both, unittest.IsolatedAsyncioTestCase):
     async def hold(self, client):
         async with client.lock(self.key, ttl=300) as lock:
             await lock.put(self.key, "")
+
+    async def test_update_awaits_its_function(self):
+        await self.client.update(self.key, lambda _: asyncio.sleep(0, "late"))
+        self.assertEqual(cluster.values(self.key), {self.key: "late"})
+
+    async def test_only_real_deadlocks_are_reported(self):
+        def deadlock():
+            return cluster.call(f"GET locks/{self.key}").get("deadlock")
+
+        async def nest(first, second):
+            async with self.client.lock(first):
+                await self.client.leader(second, wait=None)
+                async with self.client.lock(second):
+                    pass
+
+        async with self.client.lock(self.key):
+            child = asyncio.create_task(self.hold(self.client))
+            await self.queued()
+            self.assertFalse(deadlock())
+        await soon(child)
+        names = self.key, self.key + "2"
+        tasks = [asyncio.create_task(nest(*it)) for it in (names, names[::-1])]
+        await in_thread(eventually, deadlock, "the report")
+        tasks[0].cancel()
+        await soon(tasks[1])
 
     async def test_cancelled_waiter_leaves_the_queue(self):
         async with self.client.lock(self.key):

@@ -40,6 +40,10 @@ class LockLost(CopycatError):
     """A fenced write was refused, because its lock is lost or released."""
 
 
+class ClaimLost(CopycatError):
+    """A job cannot be finished, because its claim has ended or the job was deleted."""
+
+
 class SessionLost(CopycatError):
     """The session has expired or was closed."""
 

@@ -1,17 +1,34 @@
 """Operations on keys, which clients and locks have alike."""
 
 import builtins
+import inspect
 import math
-from collections.abc import Iterable
+import random
+from collections.abc import Awaitable, Callable, Iterable
 from typing import Any
 
 from . import txn
-from ._errors import CopycatError
-from ._plan import Plan, now, operation
-from ._transport import NDJSON, Reply, Transport
-from ._values import Data, Item, Json, duration, item_of, key_of, optional_item, raw
+from ._errors import ConditionFailed, CopycatError
+from ._plan import Plan, Sleep, Undo, now, operation
+from ._responses import NDJSON
+from ._transport import Connected, Reply
+from ._undoable import put_back, undoable
+from ._values import (
+    Consistency,
+    Data,
+    Item,
+    Json,
+    duration,
+    item_of,
+    key_of,
+    lifetime_of,
+    optional_item,
+    raw,
+)
 
-_PAGE = 1000
+PAGE = 1000
+# The server gives this type to UTF-8 values that have none.
+_TEXT = "text/plain; charset=utf-8"
 
 
 def if_version(version: int | None) -> dict[str, str]:
@@ -26,22 +43,31 @@ def end_of(wait: float | None) -> float:
     return math.inf if wait is None else now() + wait
 
 
-class Keys:
-    _transport: Transport
+def _content_type(name: str | None) -> dict[str, str]:
+    if name and not (name.isascii() and name.isprintable()):
+        raise ValueError(f"invalid content type: {name!r}")
+    return {"Content-Type": name.strip()} if name else {}
+
+
+class Keys(Connected):
+    def _fenced(self, write: Callable[[Json], Plan[Json]]) -> Plan[Json]:
+        """Runs a write, and gives it the parameters that tie it to a lock, if this is one."""
+        return write({})
 
     def _write(
         self, method: str, path: str, params: Json,
         body: bytes | Json | None = None, headers: dict[str, str] | None = None,
     ) -> Plan[Json]:
-        reply = yield from self._transport.request(method, path, params, body, headers, write=True)
-        return reply.body
+        return self._fenced(
+            lambda fence: self._transport.write(method, path, params | fence, body, headers)
+        )
 
-    def _get(self, key: Data, at: int | None = None) -> Plan[Reply]:
-        params = {"key": raw(key), "meta": "", "at": at}
+    def _get(self, key: Data, **options: object) -> Plan[Reply]:
+        params = {"key": raw(key), "meta": "", **options}
         return self._transport.request("GET", "kv", params, missing="key_not_found")
 
-    def _list(self, prefix: Data, at: int | None = None) -> Plan[Reply]:
-        params = {"prefix": raw(prefix), "at": at, "limit": _PAGE}
+    def _list(self, prefix: Data, **options: object) -> Plan[Reply]:
+        params = {"prefix": raw(prefix), "limit": PAGE, **options}
         return self._transport.request("GET", "kv", params, headers={"Accept": NDJSON})
 
     def _pages(
@@ -49,7 +75,7 @@ class Keys:
     ) -> Plan[builtins.list[Json]]:
         found: builtins.list[Json] = []
         while True:
-            params["limit"] = _PAGE if limit is None else min(_PAGE, limit - len(found))
+            params["limit"] = PAGE if limit is None else min(PAGE, limit - len(found))
             page = (yield from self._transport.request("GET", path, params)).body
             found += page[field]
             params["cursor"] = page["next"]
@@ -57,19 +83,26 @@ class Keys:
                 return found
 
     @operation
-    def get(self, key: Data, *, at: int | None = None) -> Plan[Item | None]:
-        """Reads a key, now or at a past index. Returns None if it does not exist."""
-        return optional_item((yield from self._get(key, at)).body)
+    def get(
+        self, key: Data, *, at: int | None = None, consistency: Consistency | None = None
+    ) -> Plan[Item | None]:
+        """Reads a key, now or at a past index. Returns None if it does not exist.
+
+        Reads are linearizable by default. A "sequential" one needs no quorum, but may be stale.
+        """
+        return optional_item((yield from self._get(key, at=at, consistency=consistency)).body)
 
     @operation
     def list(
-        self, prefix: Data = "", *, at: int | None = None, limit: int | None = None
+        self, prefix: Data = "", *, at: int | None = None, limit: int | None = None,
+        consistency: Consistency | None = None,
     ) -> Plan[builtins.list[Item]]:
         """Lists the keys of one state in order. With only `limit`, each page has its own state."""
         if limit is None:
-            items = (yield from self._list(prefix, at)).body["items"]
+            items = (yield from self._list(prefix, at=at, consistency=consistency)).body["items"]
         else:
-            items = yield from self._pages("kv", {"prefix": raw(prefix), "at": at}, "items", limit)
+            params = {"prefix": raw(prefix), "at": at, "consistency": consistency}
+            items = yield from self._pages("kv", params, "items", limit)
         return [item_of(item) for item in items]
 
     @operation
@@ -79,15 +112,37 @@ class Keys:
     ) -> Plan[int]:
         """Sets a key, and returns its new version.
 
-        With `version`, raises `ConditionFailed` if the key has another. A missing key has 0.
+        With `version`, raises `ConditionFailed` if the key has another. A missing key has 0,
+        while None means no condition. To change a value that you have read, use `update`.
         """
-        headers = if_version(version)
-        if content_type:
-            if not (content_type.isascii() and content_type.isprintable()):
-                raise ValueError(f"invalid content type: {content_type!r}")
-            headers["Content-Type"] = content_type.strip()
+        headers = if_version(version) | _content_type(content_type)
         params = {"key": raw(key), "ttl": duration(ttl)}
         return int((yield from self._write("PUT", "kv", params, raw(value), headers))["version"])
+
+    @operation
+    def update(
+        self, key: Data, fn: Callable[[Item | None], Data | Awaitable[Data]], *,
+        ttl: float | None = None, content_type: str | None = None,
+    ) -> Plan[int]:
+        """Sets a key to `fn(item)`, or to `fn(None)` if it is missing. Returns the new version.
+
+        `fn` is called again whenever another write comes first. By default, the key keeps its
+        content type, its session and its TTL, which starts again.
+        """
+        given = {} if ttl is None else {"ttl": duration(ttl)}
+        pause = 0.005
+        while True:
+            found = (yield from self._get(key)).body
+            result = fn(optional_item(found))
+            value = raw((yield result) if inspect.isawaitable(result) else result)
+            params = {"key": raw(key)} | lifetime_of(found) | given
+            kept = None if found.get("content_type") == _TEXT else found.get("content_type")
+            headers = if_version(found.get("version", 0)) | _content_type(content_type or kept)
+            try:
+                return int((yield from self._write("PUT", "kv", params, value, headers))["version"])
+            except ConditionFailed:
+                yield Sleep(random.uniform(0, pause))
+                pause = min(pause * 2, 0.5)
 
     @operation
     def touch(self, key: Data, ttl: float, *, version: int | None = None) -> Plan[None]:
@@ -132,20 +187,27 @@ class Keys:
     def pop(self, prefix: Data, *, wait: float | None = 0) -> Plan[Item | None]:
         """Takes the oldest item of a queue, or returns None after `wait` (None: no limit).
 
-        A call that is cancelled, or whose outcome is unknown, may have taken an item.
+        A call that is cancelled or interrupted puts its item back. The item is lost if the process
+        dies, and may be if the outcome is unknown: `claim` has neither risk.
         """
         first: Json = {"prefix": raw(prefix), "limit": 1}
         end = end_of(wait)
+
+        def take(fence: Json) -> Plan[Json]:
+            params = first | fence | {"return": ""}
+            return undoable(self._transport, "DELETE", "kv", params, None, end=end, revert=put_back)
+
+        yield from self._transport.background.settle()
         while True:
-            items = (yield from self._write("DELETE", "kv", first | {"return": ""})).get("items")
+            items = (yield from self._fenced(take)).get("items")
             if items:
                 return item_of(items[0])
+            yield Undo(None)
             while not items:
                 if now() >= end:
                     return None
                 peek = first | {"values": "none"}
-                reply = yield from self._transport.request("GET", "kv", peek, wait=end - now())
-                items = reply.body["items"]
+                items = (yield from self._transport.poll("kv", peek, end))["items"]
 
     @operation
     def transaction(
@@ -154,8 +216,11 @@ class Keys:
     ) -> Plan[txn.Result]:
         """Atomically runs `then` if all of `when` hold, or else `otherwise`. See `copycat.txn`."""
         body = {"if": {"all": [*when]}, "then": [*then], "else": [*otherwise]}
-        done = yield from self._write("POST", "transactions", {}, body)
-        return txn.Result(done["succeeded"], [*map(_result, done["results"])], done["index"])
+        return result_of((yield from self._write("POST", "transactions", {}, body)))
+
+
+def result_of(done: Json) -> txn.Result:
+    return txn.Result(done["succeeded"], [*map(_result, done["results"])], done["index"])
 
 
 def _result(output: Json) -> Any:

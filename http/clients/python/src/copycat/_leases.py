@@ -5,29 +5,33 @@ from typing import Generic, TypeVar
 
 from ._errors import CopycatError, LockHeld, LockLost, SessionLost, Unavailable
 from ._keys import Keys, end_of, if_version
+from ._nesting import lock_session_name, note_held
 from ._plan import Expiry, Plan, Sleep, now, operation
-from ._transport import Transport, log
+from ._process import PerProcess, process_name
+from ._transport import Connected, Transport, log
 from ._values import Data, Json, duration, lock_path, raw
 
 E = TypeVar("E", bound=Expiry)
 
 # These are shares of the TTL. The server starts counting after a keep-alive arrives and the client
 # before it is sent, so the last tenth is left for clock drift and for stopping the work.
-_TRUSTED = 0.9
-_INTERVAL = 0.25
-_PATIENCE = 0.2
+TRUSTED = 0.9
+INTERVAL = 0.25
+PATIENCE = 0.2
 
 
-class Lease(Generic[E]):
+class Lease(Connected, Generic[E]):
     """A session that is kept alive from `_enter` to `_exit`."""
 
     _event: Callable[[float], E]
 
-    def __init__(self, transport: Transport, ttl: float, options: Json) -> None:
-        self._transport, self._ttl = transport, ttl
+    def __init__(self, transports: PerProcess[Transport], ttl: float, options: Json) -> None:
+        self._transports, self._ttl = transports, ttl
         self._options = options | {"timeout": duration(ttl)}
-        self._patience = min(ttl * _PATIENCE, transport.settings.attempt_timeout)
+        self._patience = min(ttl * PATIENCE, self._transport.settings.attempt_timeout)
         self._session = 0
+        # Only the token that opened a session can use it.
+        self._bearer = ""
         self._used = False
         self.lost: E = self._event(0)
         """Set before the server can expire the session, and at the end of the `with` block."""
@@ -38,35 +42,37 @@ class Lease(Generic[E]):
         self._used = True
 
     def _enter(self) -> Plan[None]:
-        return self._register()
+        name = self._options["name"]
+        return self._register(process_name() if name is None else name)
 
-    def _register(self) -> Plan[None]:
+    def _register(self, name: str) -> Plan[None]:
         # With an idempotency key, a retry could return a session that has already expired. Without
         # one, a lost reply leaves an empty session to expire.
         reply = yield from self._transport.request(
-            "POST", "sessions", body=self._options, patience=self._patience
+            "POST", "sessions", body=self._options | {"name": name}, patience=self._patience
         )
         if self._transport.closing:
             raise CopycatError("closed", "the client is closed")
         self._session, self._ttl = reply.body["session"], reply.body["timeout_ms"] / 1000
-        self.lost = self._event(reply.sent + self._ttl * _TRUSTED)
+        self._bearer = reply.token
+        self.lost = self._event(reply.sent + self._ttl * TRUSTED)
         self._transport.cleanups.add(self._exit)
         self._transport.spawn(self._renew(self._session, self.lost, reply.sent))
 
     def _renew(self, session: int, lost: E, sent: float) -> Plan[None]:
         while True:
-            yield Sleep(sent + self._ttl * _INTERVAL - now(), lost)
+            yield Sleep(sent + self._ttl * INTERVAL - now(), lost)
             if lost.is_set():
                 return
             try:
-                body, _, sent = yield from self._transport.request(
-                    "POST", f"sessions/{session}/keep-alive",
+                body, _, sent, _ = yield from self._transport.request(
+                    "POST", f"sessions/{session}/keep-alive", token=self._bearer,
                     timeout=self._ttl, patience=self._patience, until=lost,
                 )
                 yield from self._verify(body["event_index"], lost)
                 # A late reply must not revive a session whose deadline has passed.
                 if not lost.is_set():
-                    lost.deadline = sent + self._ttl * _TRUSTED
+                    lost.deadline = sent + self._ttl * TRUSTED
             except (SessionLost, LockLost):
                 lost.set()
             except Unavailable as error:
@@ -87,6 +93,7 @@ class Lease(Generic[E]):
         try:
             yield from self._transport.request(
                 "DELETE", f"sessions/{self._session}", missing="session_expired",
+                token=self._bearer,
                 timeout=min(self._ttl, self._transport.settings.timeout), patience=self._patience,
             )
         except CopycatError as error:
@@ -107,23 +114,23 @@ class BaseSession(Lease[E]):
             raise SessionLost("session_expired", "the session is not open")
         params = {"key": raw(key), "session": self._session, "ephemeral": ""}
         try:
-            reply = yield from self._transport.request(
-                "PUT", "kv", params, raw(value), if_version(version), write=True
+            done = yield from self._transport.write(
+                "PUT", "kv", params, raw(value), if_version(version), token=self._bearer
             )
         except SessionLost:
             self.lost.set()
             raise
-        return int(reply.body["version"])
+        return int(done["version"])
 
 
 class BaseLock(Lease[E], Keys):
     """A lock with a session of its own, so that ending the session undoes any pending request."""
 
     def __init__(
-        self, transport: Transport, name: Data, ttl: float, wait: float | None,
+        self, transports: PerProcess[Transport], name: Data, ttl: float, wait: float | None,
         lock_delay: float | None, params: Json, value: Data = b"",
     ) -> None:
-        super().__init__(transport, ttl, {"lock_delay": duration(lock_delay)})
+        super().__init__(transports, ttl, {"lock_delay": duration(lock_delay)})
         self.name = raw(name)
         self.token = 0
         """The fencing token, for resources outside of the cluster."""
@@ -133,29 +140,33 @@ class BaseLock(Lease[E], Keys):
 
     def _enter(self) -> Plan[None]:
         end = end_of(self._wait)
-        yield from self._register()
+        endpoints = self._transport.settings.endpoints
         while True:
             try:
                 if self.lost.is_set():
                     yield from self._exit()
-                    yield from self._register()
+                    yield from self._register(lock_session_name(endpoints))
                 # With `queue`, the session keeps its place between polls and across servers.
                 queue = None if self._wait == 0 else ""
                 params = self._params | {"session": self._session, "queue": queue}
                 reply = yield from self._transport.request(
-                    "PUT", self._path, params, self._value,
+                    "PUT", self._path, params, self._value, token=self._bearer,
                     wait=min(end - now(), self._ttl / 2), until=self.lost,
                 )
                 if "token" in reply.body and not self.lost.is_set():
                     self.token = reply.body["token"]
+                    note_held(endpoints, self._session, self.lost)
                     return
-            except (SessionLost, Unavailable) as error:
+            except SessionLost as error:
                 if now() >= end:
                     raise
                 log.warning("still waiting for the lock %r: %s", self.name, error)
-                if isinstance(error, SessionLost):
-                    self.lost.set()
-                yield Sleep(min(max(error.retry_after, 0.2), end - now()))
+                self.lost.set()
+                yield Sleep(min(0.2, end - now()))
+            except CopycatError as error:
+                yield from self._transport.endure(error, end)
+                if now() >= end:
+                    raise
             if now() >= end:
                 raise LockHeld("lock_held", f"{self.name!r} was not granted in {self._wait} s")
 
@@ -167,15 +178,11 @@ class BaseLock(Lease[E], Keys):
             )
             self._verified = event_index
 
-    def _write(
-        self, method: str, path: str, params: Json,
-        body: bytes | Json | None = None, headers: dict[str, str] | None = None,
-    ) -> Plan[Json]:
+    def _fenced(self, write: Callable[[Json], Plan[Json]]) -> Plan[Json]:
         if self.lost.is_set():
             raise LockLost("lock_token_stale", f"the lock {self.name!r} is not held")
-        fenced = params | {"lock": self.name, "token": self.token}
         try:
-            return (yield from super()._write(method, path, fenced, body, headers))
+            return (yield from write({"lock": self.name, "token": self.token}))
         except LockLost:
             self.lost.set()
             raise

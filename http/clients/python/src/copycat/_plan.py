@@ -1,11 +1,11 @@
 """The logic of both clients is written as plans: generators that yield the I/O that they need.
 
-`_sync` runs plans with threads and `_async` with asyncio.
+`_blocking` runs plans with threads and `_awaiting` with asyncio.
 """
 
 import functools
 import time
-from collections.abc import Callable, Coroutine, Generator
+from collections.abc import Awaitable, Callable, Coroutine, Generator
 from typing import Any, Concatenate, NamedTuple, ParamSpec, Protocol, TypeVar, cast, overload
 
 import httpx
@@ -22,7 +22,7 @@ def now() -> float:
 
 
 class Expiry(Protocol):
-    """An event that sets itself at its deadline."""
+    """An event that sets itself at its deadline, and in a forked child."""
 
     deadline: float
 
@@ -37,8 +37,14 @@ class Sleep(NamedTuple):
     event: Expiry | None = None
 
 
+class Undo(NamedTuple):
+    """Names the plan to run, given a transport, if the call is interrupted from here on."""
+
+    plan: "Callable[[Any], Plan[None]] | None"
+
+
 # A request is answered with its response, or with the exception that ended it.
-Plan = Generator[httpx.Request | Sleep, Any, T]
+Plan = Generator[httpx.Request | Sleep | Undo | Awaitable[Any], Any, T]
 
 
 class Blocking:

@@ -1,19 +1,16 @@
 """Connection settings, from arguments and the environment."""
 
-import codecs
-import ipaddress
 import os
 import re
 import ssl
-from collections.abc import Iterable
-from typing import Any
+from collections.abc import Callable, Iterable
 
 import httpx
 
-Trust = str | os.PathLike[str] | ssl.SSLContext | None
+from ._credentials import Trust, tls_source, token_source
+
 # Retries must end well within the ten minutes for which servers keep idempotency keys.
 LONGEST_TIMEOUT = 300
-TOKEN_FILE_BYTES = 4096
 
 
 class Settings:
@@ -29,49 +26,29 @@ class Settings:
             raise ValueError(f"timeouts must be above 0 and at most {LONGEST_TIMEOUT} seconds")
         self.timeout, self.attempt_timeout = timeout, attempt_timeout
 
-        ca = ca or os.environ.get("COPYCAT_CA") or None
+        self.token, tls = token_source(token), tls_source(ca)
         if endpoints is None:
             endpoints = os.environ.get("COPYCAT_ENDPOINT") or "127.0.0.1:8700"
         if isinstance(endpoints, str):
             endpoints = endpoints.replace(",", " ").split()
-        urls = [_url(endpoint, "https" if ca else "http") for endpoint in endpoints]
+        urls = [_url(endpoint, "https" if tls else "http") for endpoint in endpoints]
         if not urls:
             raise ValueError("the list of endpoints is empty")
+        secure = [url for url in urls if url.scheme == "https"]
+        if tls and self.token():
+            if not secure:
+                raise ValueError("with a CA, a token is not sent in clear text: use https://")
+            urls = secure
         self.endpoints = [str(url).rstrip("/") for url in urls]
-
-        token = (_default_token() if token is None else token).strip()
-        if not re.fullmatch("[!-~]*", token):
-            raise ValueError("the token must be printable ASCII without spaces")
-        self.headers = {"Authorization": f"Bearer {token}"} if token else {}
-
-        if not ca and all(url.scheme == "http" for url in urls):
-            ca = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # Loading the system's CAs is slow.
-        local = [url for url in urls if _is_loopback(url.host)]
-        self.httpx_options: dict[str, Any] = {
-            "verify": _context(ca),
-            # A proxy would reach its own loopback instead of ours.
-            "trust_env": local != urls,
-            "mounts": {f"all://{url.netloc.decode()}": None for url in local},
-            # Each call has one connection. With a limit, long polls could starve keep-alives.
-            "limits": httpx.Limits(max_connections=None, max_keepalive_connections=20),
-        }
+        # The position of the endpoint that worked last.
+        self.preferred = 0
+        self.tls = tls or _default_tls(bool(secure))
 
 
-def _default_token() -> str:
-    path = os.environ.get("COPYCAT_TOKEN_FILE", "").strip()
-    if not path:
-        return os.environ.get("COPYCAT_TOKEN", "")
-    # The errors omit the path, because it may be the token by mistake.
-    try:
-        with open(os.path.expanduser(path), "rb") as file:
-            data = file.read(TOKEN_FILE_BYTES + 1)
-    except OSError as error:
-        raise ValueError(f"cannot read COPYCAT_TOKEN_FILE: {error.strerror}") from None
-    is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-    token = data.decode("utf-16" if is_utf16 else "utf-8-sig", "replace").strip().strip("\"'")
-    if len(data) > TOKEN_FILE_BYTES or not re.fullmatch("[!-~]+", token):
-        raise ValueError("COPYCAT_TOKEN_FILE must name a file with one token")
-    return token
+def _default_tls(is_used: bool) -> Callable[[], ssl.SSLContext]:
+    # Loading the system's CAs is slow.
+    context = ssl.create_default_context() if is_used else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    return lambda: context
 
 
 def _url(endpoint: str, scheme: str) -> httpx.URL:
@@ -86,20 +63,3 @@ def _url(endpoint: str, scheme: str) -> httpx.URL:
     if not is_http or re.search(r"[?#,\s]", endpoint):
         raise ValueError(f"invalid endpoint {endpoint!r}: expected http(s)://HOST:PORT")
     return url
-
-
-def _context(ca: Trust) -> ssl.SSLContext:
-    if isinstance(ca, ssl.SSLContext):
-        return ca
-    try:
-        return ssl.create_default_context(cafile=ca and os.path.expanduser(ca))
-    except OSError as error:
-        raise ValueError(f"cannot load the CA certificate {ca}: {error}") from None
-
-
-def _is_loopback(host: str) -> bool:
-    try:
-        address = ipaddress.ip_address(host)
-    except ValueError:
-        return host.rstrip(".").rpartition(".")[2] == "localhost"
-    return address.is_loopback or address.is_unspecified

@@ -1,76 +1,21 @@
 """The blocking client."""
 
-import math
-import threading
-import time
 from collections.abc import Generator
+from contextlib import closing
 from typing import TypeVar, cast
 
-import httpx
-
+from ._blocking import BlockingExpiry, BlockingTransport
 from ._client import BaseClient
+from ._jobs import BaseJob
 from ._leases import BaseLock, BaseSession, Lease
-from ._plan import Blocking, Plan, Sleep, T, now
-from ._settings import Settings
-from ._transport import FAILURES, Transport
-from ._values import Data, Update
+from ._plan import Blocking
+from ._values import Consistency, Data, Update
 
 Self = TypeVar("Self", bound="_Context")
 
 
-class _Expiry(threading.Event):
-    """Reads the clock itself, so that it is on time even if the keep-alive thread is stuck."""
-
-    def __init__(self, deadline: float) -> None:
-        super().__init__()
-        self.deadline = deadline
-
-    def is_set(self) -> bool:
-        if now() >= self.deadline:
-            self.set()
-        return super().is_set()
-
-    __bool__ = is_set
-
-    def wait(self, timeout: float | None = None) -> bool:
-        end = math.inf if timeout is None else now() + timeout
-        while not self.is_set() and now() < end:
-            super().wait(min(end, self.deadline) - now())
-        return self.is_set()
-
-
-class _Transport(Transport):
-    def __init__(self, settings: Settings) -> None:
-        super().__init__(settings)
-        self.http = httpx.Client(**settings.httpx_options)
-
-    def run(self, plan: Plan[T]) -> T:
-        result = None
-        while True:
-            try:
-                step = plan.send(result)
-            except StopIteration as end:
-                return cast(T, end.value)
-            result = self._perform(step)
-
-    def _perform(self, step: httpx.Request | Sleep) -> object:
-        if isinstance(step, Sleep):
-            sleep = step.event.wait if isinstance(step.event, _Expiry) else time.sleep
-            return sleep(max(step.seconds, 0))
-        try:
-            return self.http.send(step)
-        except Exception as error:
-            # If another thread closes the client, httpx fails in many ways.
-            if self.closed or isinstance(error, FAILURES):
-                return error
-            raise
-
-    def spawn(self, plan: Plan[None]) -> None:
-        threading.Thread(target=self.run, args=[plan], name="copycat", daemon=True).start()
-
-
-class _Context(Lease[_Expiry], Blocking):
-    _event = _Expiry
+class _Context(Lease[BlockingExpiry], Blocking):
+    _event = BlockingExpiry
 
     def __enter__(self: Self) -> Self:
         self._claim()
@@ -85,24 +30,44 @@ class _Context(Lease[_Expiry], Blocking):
         self._transport.run(self._exit())
 
 
-class Session(_Context, BaseSession[_Expiry]):
+class Session(_Context, BaseSession[BlockingExpiry]):
     """A session that a thread keeps alive. `lost` is a `threading.Event`."""
 
 
-class Lock(_Context, BaseLock[_Expiry]):
+class Lock(_Context, BaseLock[BlockingExpiry]):
     """A lock whose writes are fenced. `lost` is a `threading.Event`."""
 
 
-class Client(BaseClient[Session, Lock], Blocking):
-    """A blocking client. Threads can share it, but forked processes cannot."""
+class Job(BaseJob[BlockingExpiry], Blocking):
+    """A claimed job. A `with` block gives it back at its end, unless it was finished."""
 
-    _transport: _Transport
-    _connect = _Transport
+    _event = BlockingExpiry
+
+    def release(self) -> None:
+        """Gives the job back to the queue, if it is still claimed."""
+        self._transport.run(self._exit())
+
+    def __enter__(self) -> "Job":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.release()
+
+
+class Client(BaseClient[Session, Lock, Job], Blocking):
+    """A blocking client. Threads can share it.
+
+    A forked child gets its own connections. Its parent's locks, sessions and jobs are lost to it.
+    """
+
+    _connect = BlockingTransport
     _session = Session
     _lock = Lock
+    _job = Job
 
     def watch(
-        self, prefix: Data, *, exact: bool = False, after: int | None = None
+        self, prefix: Data, *, exact: bool = False, after: int | None = None,
+        consistency: Consistency | None = None,
     ) -> Generator[Update, None, None]:
         """Yields the keys with a prefix (or that `exact` key), and then their changes.
 
@@ -110,17 +75,14 @@ class Client(BaseClient[Session, Lock], Blocking):
         index of an update as `after`, it continues from there.
         """
         while True:
-            update = self._transport.run(self._update(prefix, exact, after))
+            update = self._transport.run(self._next_update(prefix, exact, after, consistency))
             after = update.index
             yield update
 
     def close(self) -> None:
-        """Ends the client's sessions and locks, and closes its connections."""
-        try:
-            self._transport.run(self._transport.end_sessions())
-        finally:
-            self._transport.closed = True
-            self._transport.http.close()
+        """Ends the client's sessions and locks, gives back its jobs, and closes its connections."""
+        with closing(cast(BlockingTransport, self._transport)) as transport:
+            transport.run(transport.release_all())
 
     def __enter__(self) -> "Client":
         return self

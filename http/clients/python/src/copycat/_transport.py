@@ -3,51 +3,55 @@
 import itertools
 import json
 import logging
-import os
 import random
 import ssl
-import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from email.utils import mktime_tz, parsedate_tz
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import quote, urlencode
 
 import httpx
 
-from ._errors import BY_CODE, CopycatError, Unavailable
-from ._plan import Expiry, Plan, Sleep, now
+from ._errors import CopycatError, SessionLost, Unavailable
+from ._plan import Expiry, Plan, Sleep, Undo, now
+from ._process import PerProcess, process
+from ._responses import read, unanswered
 from ._settings import Settings
 from ._values import Json, duration
+from ._writers import Write
+
+if TYPE_CHECKING:
+    from ._background import Background
 
 log = logging.getLogger("copycat")
 
-NDJSON = "application/x-ndjson"
 # A long poll is cut to this many seconds, because it cannot tell a frozen server from a quiet one.
 LONGEST_POLL = 5.0
 # httpx lets some TLS errors through unwrapped.
 FAILURES = (httpx.RequestError, ssl.SSLError)
-_TRANSIENT = {408, 429, 502, 503, 504}
-_UNSENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout, httpx.ProxyError)
 # These refusals are saved under the idempotency key, so they also answer for earlier attempts.
 _SAVED = {"version_mismatch", "lock_token_stale", "not_a_number", "key_not_found"}
 
 
 class Reply(NamedTuple):
-    """A response, with its log index and the time at which its request was sent."""
+    """A response, with its log index and the time and token with which it was requested."""
 
     body: Json
     at: int
     sent: float
+    token: str
 
 
 class Transport(ABC):
-    def __init__(self, settings: Settings) -> None:
-        self.settings = settings
+    event: Callable[[float], Expiry]
+
+    def __init__(self, settings: Settings, background: "Background") -> None:
+        self.settings, self.background = settings, background
         self.closing = self.closed = False
-        # The plans that end the open sessions.
+        # The plans that end the open sessions and claims of this process.
         self.cleanups: set[Callable[[], Plan[None]]] = set()
-        self._current = 0
+        self._process = process()
+        self._was_answered = False
 
     @abstractmethod
     def run(self, plan: Plan[Any]) -> Any:
@@ -57,10 +61,53 @@ class Transport(ABC):
     def spawn(self, plan: Plan[None]) -> object:
         """Runs a plan in the background."""
 
-    def end_sessions(self) -> Plan[None]:
+    def abandon(self, plan: Plan[Any], undo: Undo, error: BaseException) -> None:
+        """Cleans up after a plan that an exception has ended."""
+        is_interrupted = not isinstance(error, CopycatError) or error.code == "closed"
+        if undo.plan and is_interrupted and self._process == process():
+            self.background.undo(undo.plan)
+        plan.close()
+
+    def release_all(self) -> Plan[None]:
+        """Frees all that the client occupies on the servers."""
         self.closing = True
+        yield from self.background.settle()
         for cleanup in self.cleanups.copy():
             yield from cleanup()
+        yield from self.background.acknowledge_all(self)
+
+    def endure(self, error: CopycatError, end: float) -> Plan[None]:
+        """Pauses a wait after an error. Raises the error at `end`, or if it is not an outage."""
+        # Servers may get their new certificates before this client gets the new CA.
+        is_rotation = error.code == "certificate" and self._was_answered
+        if now() >= end or not (isinstance(error, Unavailable) or is_rotation):
+            raise error
+        log.warning("still waiting after an error: %s", error)
+        yield Sleep(min(max(error.retry_after, 0.5), end - now()))
+
+    def poll(self, path: str, params: Json, end: float, missing: str | None = None) -> Plan[Json]:
+        """Returns the body of one long poll, which is retried through outages until `end`."""
+        while True:
+            try:
+                plan = self.request("GET", path, params, missing=missing, wait=end - now())
+                return (yield from plan).body
+            except CopycatError as error:
+                yield from self.endure(error, end)
+
+    def write(
+        self, method: str, path: str, params: Json,
+        body: bytes | Json | None = None, headers: dict[str, str] | None = None, *,
+        token: str | None = None, timeout: float | None = None,
+    ) -> Plan[Json]:
+        """Sends a request that is applied at most once."""
+        write = self.background.writers.begin()
+        try:
+            reply = yield from self.request(
+                method, path, params, body, headers, write=write, token=token, timeout=timeout
+            )
+            return reply.body
+        finally:
+            self.background.writers.end(write)
 
     def request(
         self,
@@ -70,7 +117,9 @@ class Transport(ABC):
         body: bytes | Json | None = None,
         headers: dict[str, str] | None = None,
         *,
-        write: bool = False,
+        write: Write | None = None,
+        token: str | None = None,
+        rounds: int | None = None,
         missing: str | None = None,
         wait: float = 0,
         timeout: float | None = None,
@@ -81,6 +130,7 @@ class Transport(ABC):
 
         A `write` gets an idempotency key; any other request must be harmless to repeat. The error
         code `missing` gives an empty body. `patience` is the silence that ends a first attempt.
+        `token` is that of the request's session. `rounds` limits the attempts per server.
         """
         settings, count = self.settings, len(self.settings.endpoints)
         wait = min(max(wait, 0), LONGEST_POLL)
@@ -88,19 +138,18 @@ class Transport(ABC):
         query = urlencode([it for it in params.items() if it[1] is not None], quote_via=quote)
         target = f"/v1/{path}?{query}" if query else f"/v1/{path}"
         content = json.dumps(body).encode() if isinstance(body, dict) else body
-        headers = settings.headers | (headers or {})
+        headers = dict(headers or {})
         if write:
-            headers["Idempotency-Key"] = f"python:{os.urandom(16).hex()}"
+            headers["Idempotency-Key"] = write.key
 
         deadline = now() + wait + (timeout or settings.timeout)
         silence = [patience or settings.attempt_timeout] * count
         not_before = [0.0] * count
         untrusted: set[int] = set()
-        in_doubt = False
         error: CopycatError = Unavailable("timeout", "no time was left to send the request")
-        for attempt in itertools.count():
+        for attempt in range(rounds * count) if rounds else itertools.count():
             # Take the server that is due first, and of those the one that worked last.
-            sent, first = now(), self._current
+            sent, first = now(), settings.preferred
             order = ((first + step) % count for step in range(count))
             server = min(order, key=not_before.__getitem__)
             if not_before[server] >= deadline:
@@ -108,12 +157,19 @@ class Transport(ABC):
             if not_before[server] > sent:
                 yield Sleep(not_before[server] - sent, until)
                 sent = now()
-            if self.closed:
+            if self.closed or self._process != process():
                 error = CopycatError("closed", "the client is closed")
                 break
             if sent >= deadline or (until is not None and until.is_set()):
                 break
 
+            bearer = settings.token() if token is None else token
+            earlier_doubt = write.in_doubt_since if write else None
+            if write:
+                bearer = write.token = write.token if earlier_doubt else bearer
+                write.in_doubt_since = earlier_doubt or sent
+            if bearer:
+                headers["Authorization"] = f"Bearer {bearer}"
             endpoint, limit = settings.endpoints[server], min(silence[server], deadline - sent)
             limits = httpx.Timeout(limit, read=min(limit + wait, deadline - sent))
             response = yield httpx.Request(
@@ -122,20 +178,28 @@ class Transport(ABC):
             )
             pause = min(0.05 * 2 ** min(attempt // count, 4), 0.5) * random.uniform(0.5, 1)
             if isinstance(response, httpx.Response):
-                result = _read(response)
+                result = read(endpoint, response)
                 if isinstance(result, CopycatError) and result.code == missing:
                     result = {}
                 if attempt and not isinstance(result, Unavailable):
-                    self._current = server
+                    settings.preferred = server
                 if isinstance(result, dict):
-                    return Reply(result, int(response.headers.get("copycat-index", 0)), sent)
+                    self._was_answered = True
+                    index = int(response.headers.get("copycat-index", 0))
+                    return Reply(result, index, sent, bearer)
                 error, pause = result, pause + result.retry_after
             else:
-                error = _unanswered(endpoint, response)
+                error = unanswered(endpoint, response)
                 if isinstance(response, httpx.TimeoutException):
                     silence[server] *= 2  # The server may only be slow.
 
-            in_doubt = error.outcome == "unknown" or (in_doubt and error.code not in _SAVED)
+            if write and error.outcome != "unknown":
+                write.in_doubt_since = None if error.code in _SAVED else earlier_doubt
+            if error.status == 401 and bearer != settings.token():
+                if token is not None:
+                    error = SessionLost("session_expired", "the session's token is no longer valid")
+                elif not (write and write.in_doubt_since):
+                    continue
             if error.code == "certificate":
                 untrusted.add(server)
                 if len(untrusted) == count:
@@ -147,68 +211,23 @@ class Transport(ABC):
             if error.status == 429:
                 # The limit is the caller's, so no other server is asked in the meantime.
                 not_before = [max(due, other) for other in not_before]
-                self._current = server
+                settings.preferred = server
             else:
                 not_before[server] = due
-                if self._current == server:
-                    self._current = (server + 1) % count
+                if settings.preferred == server:
+                    settings.preferred = (server + 1) % count
         if not write:
             error.outcome = "not_applied"
-        elif in_doubt and error.outcome == "not_applied":
+        elif write.in_doubt_since and error.outcome == "not_applied":
             error.outcome = "unknown"
         raise error
 
 
-def _read(response: httpx.Response) -> Json | CopycatError:
-    """Returns the body of a success, or else the error. `Unavailable` is worth a retry."""
-    status, headers = response.status_code, response.headers
-    is_ours = "copycat-index" in headers or "copycat-served-by" in headers
-    if is_ours and status == 304:
-        return {}
-    try:
-        if is_ours and headers.get("content-type", "").startswith(NDJSON):
-            *items, last = map(json.loads, response.content.splitlines())
-            if last.get("end"):
-                return {"items": items}
-            return Unavailable("bad_reply", f"the list broke off: {last.get('error')}")
-        body = json.loads(response.content)
-    except ValueError:
-        body = None
-    if is_ours and response.is_success and isinstance(body, dict):
-        return body
+class Connected:
+    """An object that sends requests. In a forked child, it gets a transport of its own."""
 
-    kind = Unavailable if status in _TRANSIENT else CopycatError
-    origin = response.url.netloc.decode()
-    if status >= 400 and isinstance(body, dict) and {"code", "detail", "outcome"} <= body.keys():
-        error = BY_CODE.get(body["code"], kind)(body["code"], body["detail"], body["outcome"])
-        error.problem = body
-    elif response.is_redirect:
-        error = CopycatError("redirect", f"{origin} redirects to {headers.get('location')}")
-    else:
-        detail = f"{origin} sent status {status} without a valid Copycat response"
-        error = kind("bad_reply", detail, "not_applied" if response.is_client_error else "unknown")
-    error.status, error.retry_after = status, _retry_after(response)
-    return error
+    _transports: PerProcess[Transport]
 
-
-def _unanswered(endpoint: str, failure: Exception) -> CopycatError:
-    detail = f"{endpoint}: {str(failure) or type(failure).__name__}"
-    if not isinstance(failure, _UNSENT):
-        return Unavailable("no_reply", detail, "unknown")
-    cause: BaseException | None = failure
-    while cause:
-        if isinstance(cause, ssl.SSLCertVerificationError):
-            return CopycatError("certificate", detail)
-        cause = cause.__cause__ or cause.__context__
-    return Unavailable("unreachable", detail)
-
-
-def _retry_after(response: httpx.Response) -> float:
-    text = response.headers.get("retry-after", "")
-    if text.isdecimal():
-        return float(text)
-    try:
-        date = parsedate_tz(text)
-        return max(0, mktime_tz(date) - time.time()) if date else 0
-    except (ValueError, OverflowError):
-        return 0
+    @property
+    def _transport(self) -> Transport:
+        return self._transports.get()

@@ -9,6 +9,7 @@ from urllib.parse import quote
 
 Data = str | bytes
 Json = dict[str, Any]
+Consistency = Literal["linearizable", "lease", "sequential"]
 
 
 @dataclass(frozen=True)
@@ -66,14 +67,15 @@ class Update:
     changes: list[Change]
 
     def apply(self, values: MutableMapping[bytes, bytes]) -> None:
-        """Brings a copy of the watched keys up to date."""
-        if self.reset:
-            values.clear()
-        for change in self.changes:
-            if change.value is None:
-                values.pop(change.key, None)
-            else:
-                values[change.key] = change.value
+        """Brings a copy of the watched keys up to date.
+
+        Other threads may look up keys meanwhile: a key that stays is never absent.
+        """
+        latest = {change.key: change.value for change in self.changes}
+        values.update({key: value for key, value in latest.items() if value is not None})
+        for key in list(values if self.reset else latest):
+            if latest.get(key) is None:
+                values.pop(key, None)
 
 
 def raw(data: Data) -> bytes:
@@ -110,6 +112,12 @@ def value_of(json: Json) -> bytes:
 
 def item_of(json: Json) -> Item:
     return Item(key_of(json), value_of(json), json["version"], json["content_type"])
+
+
+def lifetime_of(json: Json) -> Json:
+    """Returns the parameters with which a put keeps a key's TTL and session."""
+    ttl = {"ttl": f"{json['ttl_ms']}ms"} if json.get("ttl_ms") else {}
+    return ttl | ({"session": json["session"], "ephemeral": ""} if json.get("session") else {})
 
 
 def optional_item(json: Json | None) -> Item | None:

@@ -1,0 +1,132 @@
+"""Finding a job that nobody has, or waiting for one, and taking its lease."""
+
+import math
+import random
+from typing import Any, Generic, TypeVar
+
+from . import txn
+from ._errors import ClaimLost, CopycatError, Unavailable
+from ._jobs import LEASES, RESULTS, BaseJob, drop_lease
+from ._keys import PAGE, Keys
+from ._plan import Expiry, Plan, Sleep, Undo, now
+from ._process import process_name
+from ._transport import Transport, log
+from ._undoable import undoable
+from ._values import Json, item_of, key_of
+
+J = TypeVar("J", bound=BaseJob[Any])
+
+_FIRST_PAGE = 64
+# After this many lost races, the list of free jobs counts as outdated.
+_RACES = 4
+# A waiting worker looks at the queue again after this many seconds, even without a change.
+_LONGEST_WAIT = 60
+
+
+class Search(Generic[J]):
+    """One call of `claim`."""
+
+    def __init__(self, keys: Keys, job: type[J], prefix: bytes, ttl: float, end: float) -> None:
+        if any((it + prefix).startswith(prefix) for it in (LEASES, RESULTS)):
+            raise ValueError(f"the queue {prefix!r} would contain its own leases or results")
+        if not 0 < ttl < math.inf:
+            raise ValueError(f"the TTL of a claim must be finite and above 0: {ttl}")
+        self._keys, self._transport, self._job = keys, keys._transport, job
+        self._prefix, self._ttl, self._end = prefix, ttl, end
+
+    def run(self) -> Plan[J | None]:
+        yield from self._transport.background.settle()
+        # The oldest job comes first. Workers that lose races spread over more and more jobs.
+        spread = 1
+        while True:
+            try:
+                free, index = yield from self._free_jobs(max(spread, _FIRST_PAGE))
+                if not free:
+                    if now() >= self._end:
+                        return None
+                    spread = 1
+                    if index:
+                        yield from self._wait(index)
+                for _ in range(min(len(free), _RACES)):
+                    key = free.pop(random.SystemRandom().randrange(min(spread, len(free))))
+                    if job := (yield from self._take(key)):
+                        return job
+                    yield Undo(None)
+                    spread = min(spread * 8, PAGE)
+            except CopycatError as error:
+                yield from self._transport.endure(error, self._end)
+
+    def _free_jobs(self, limit: int) -> Plan[tuple[list[bytes], int]]:
+        """Returns the oldest jobs without leases, and the index to wait from (0: it has waited)."""
+        params: Json = {"prefix": self._prefix, "values": "none", "limit": limit}
+        index = 0
+        while True:
+            wait = 0 if index else self._end - now()
+            reply = yield from self._transport.request("GET", "kv", params, wait=wait)
+            jobs = [*map(key_of, reply.body["items"])]
+            if not jobs:
+                return [], index
+            index = index or reply.at
+            span = {
+                "prefix": LEASES + self._prefix, "values": "none",
+                "start": LEASES + jobs[0], "end": LEASES + jobs[-1] + b"\0",
+            }
+            leases = {*map(key_of, (yield from self._keys._pages("kv", span, "items", None)))}
+            free = [it for it in jobs if LEASES + it not in leases]
+            if free or not reply.body["next"]:
+                return free, index
+            params |= {"cursor": reply.body["next"], "limit": min(params["limit"] * 4, PAGE)}
+
+    def _take(self, key: bytes) -> Plan[J | None]:
+        def revert(transport: Transport, done: Json) -> Plan[None]:
+            if done["succeeded"]:
+                yield from drop_lease(transport, key, done["index"], self._ttl)
+
+        body = {
+            "if": {"all": [txn.exists(key), txn.version_is(LEASES + key, 0)]},
+            "then": [txn.put(LEASES + key, process_name(), ttl=self._ttl)],
+        }
+        sent = now()
+        done = yield from undoable(
+            self._transport, "POST", "transactions", {}, body, end=self._end, revert=revert
+        )
+        if not done["succeeded"]:
+            return None
+        # The transaction could read only 64 KiB.
+        found = (yield from self._keys._get(key)).body
+        if not found:
+            yield from revert(self._transport, done)
+            return None
+        job = self._job(self._keys._transports, item_of(found), done["index"], self._ttl)
+        try:
+            yield from job._start(sent)
+        except ClaimLost:
+            raise Unavailable("timeout", "claiming a job took longer than its TTL") from None
+        return job
+
+    def _wait(self, index: int) -> Plan[None]:
+        """Waits until a job is added, or a lease is removed, after an index."""
+        over = self._transport.event(min(self._end, now() + _LONGEST_WAIT))
+        try:
+            self._transport.spawn(self._follow(self._prefix, index, over, puts=True))
+            self._transport.spawn(self._follow(LEASES + self._prefix, index, over, puts=False))
+            yield Sleep(_LONGEST_WAIT, over)
+        finally:
+            over.set()
+
+    def _follow(self, prefix: bytes, index: int, over: Expiry, *, puts: bool) -> Plan[None]:
+        try:
+            while not over.is_set():
+                reply = yield from self._transport.request(
+                    "GET", "changes", {"prefix": prefix, "after": index, "values": "none"},
+                    wait=over.deadline - now(), until=over,
+                )
+                if any((it["type"] == "put") == puts for it in reply.body["changes"]):
+                    return
+                index = reply.body["index"]
+        except CopycatError as error:
+            # If the error lasts, the next look at the queue raises it.
+            log.debug("cannot follow %r: %s", prefix, error)
+            yield Sleep(0.5, over)
+        finally:
+            over.set()

@@ -1,0 +1,76 @@
+"""Writes that take something from a queue, and return it if their call is interrupted."""
+
+from collections.abc import Callable
+from contextlib import suppress
+
+from ._errors import ConditionFailed, CopycatError, LockLost, SessionLost
+from ._plan import Plan, Undo, now
+from ._settings import LONGEST_TIMEOUT
+from ._transport import Transport
+from ._values import Json, key_of, lifetime_of, value_of
+
+
+def undoable(
+    transport: Transport, method: str, path: str, params: Json, body: Json | None, *,
+    end: float, revert: Callable[[Transport, Json], Plan[None]],
+) -> Plan[Json]:
+    """Sends a write, and retries it through outages until `end`.
+
+    If the call is interrupted from now on, `revert` gets the response in the background. A response
+    that has not arrived is fetched by repeating the request with its idempotency key.
+    """
+    writers = transport.background.writers
+    write = writers.begin()
+    done: Json | None = None
+
+    def send(via: Transport, until: float) -> Plan[Json]:
+        while True:
+            try:
+                return (yield from via.request(method, path, params, body, write=write)).body
+            except CopycatError as error:
+                if write.in_doubt_since and now() > write.in_doubt_since + LONGEST_TIMEOUT:
+                    raise
+                yield from via.endure(error, until)
+
+    def undo(via: Transport) -> Plan[None]:
+        response = done
+        try:
+            if response is None and write.in_doubt_since:
+                with suppress(LockLost):
+                    response = yield from send(via, now() + LONGEST_TIMEOUT)
+        finally:
+            writers.end(write)
+        if response:
+            yield from revert(via, response)
+
+    yield Undo(undo)
+    try:
+        done = yield from send(transport, end)
+    except CopycatError as error:
+        if error.code != "closed":
+            yield Undo(None)
+            writers.end(write)
+        raise
+    writers.end(write)
+    return done
+
+
+def put_back(transport: Transport, popped: Json) -> Plan[None]:
+    """Restores a popped item under its key, and so at its place in the queue."""
+
+    def put(item: Json) -> Plan[None]:
+        headers = {"If-None-Match": "*", "Content-Type": item["content_type"]}
+        with suppress(ConditionFailed, SessionLost):
+            yield from transport.write(
+                "PUT", "kv", {"key": key_of(item)} | lifetime_of(item), value_of(item), headers,
+                timeout=LONGEST_TIMEOUT,
+            )
+
+    for item in popped.get("items", ()):
+        try:
+            yield from put(item)
+        except CopycatError as error:
+            if not (item["session"] and error.code == "forbidden"):
+                raise
+            # The session is another token's. An item that outlives it is better than a lost one.
+            yield from put(item | {"session": None})
