@@ -29,32 +29,40 @@ pub(crate) fn text(has_keys: bool, path: &str) -> String {
 /// The placeholder for the URL of the server, which is relative to that of the document.
 const SERVER: &str = "{server}";
 
-const ABOUT: &str = "Any server takes any request. A key is 1 to 4096 bytes; its version is the \
-                     index of its last change and is never used twice. Durations are text: \
-                     `1500ms`, `30s`, `5m`. Bytes in JSON are text, or base64 with `\"encoding\": \
-                     \"base64\"` (of a key, `key_encoding`) beside them. A JSON body is read as \
-                     JSON whatever its `Content-Type`; unknown and repeated fields are refused. \
-                     Unknown and repeated query parameters are refused too. Names of locks, 1 to \
-                     255 bytes, are written as keys are. A command may be one of a session: it \
-                     then has `Copycat-Event-Index`, the session's last event before it, in its \
-                     answer. One that is sent again with the same `Copycat-Sequence`, or the same \
-                     `Idempotency-Key`, is carried out once, and gets the first answer again. A \
-                     request with the header `Request-Id` gets it back. A HEAD request is answered \
-                     as a GET without its body. A value may have any media type in place of \
-                     `application/octet-stream`. Further types of an answer, which a parameter or \
-                     `Accept` selects, are in its `x-alternatives`. Unlisted preconditions are \
-                     refused. With `Last-Event-ID` or `Cache-Control: no-cache`, an event stream \
-                     reports 429, 503 and 504 as 200 with `event: error`.";
+const ABOUT: &str = "You can send any request to any server. A request that changes the state is \
+                     called a command. Each command gets an index in the replicated log, which \
+                     corresponds to a revision in etcd. A key's version is the index of its last \
+                     change, and is never reused.\n\n\
+                     A key has 1 to 4096 bytes, and a lock's name 1 to 255. In JSON, keys, lock \
+                     names and values are text, or base64 if marked so: `\"encoding\": \"base64\"` \
+                     marks a value, and `key_encoding` a key. Where an operation lists \
+                     `application/octet-stream`, a value may have any media type.\n\n\
+                     Write durations as `1500ms`, `30s` or `5m`. An operation that takes JSON \
+                     ignores the `Content-Type`. Unknown or duplicate fields and query parameters \
+                     are refused, as are preconditions that the operation does not list. The \
+                     server echoes a `Request-Id` header, and answers HEAD like GET, without the \
+                     body.\n\n\
+                     To retry a command safely, send it again with the same `Idempotency-Key`, or \
+                     with the same session and `Copycat-Sequence`. It is applied once, and the \
+                     retry gets the original response. The response to a session's command has \
+                     `Copycat-Event-Index`, the index of the last event that the session got \
+                     before it.\n\n\
+                     If a parameter or `Accept` can select other response types, the OpenAPI \
+                     document lists them in `x-alternatives`. A browser's `EventSource` stops \
+                     reconnecting after an error status. A request for an event stream with \
+                     `Last-Event-ID` or `Cache-Control: no-cache` therefore gets 200 and `event: \
+                     error` instead of 429, 503 or 504.";
 
-const ABOUT_MACHINE: &str = "This server runs a state machine of its program's own: its commands \
-                             and queries are JSON as serde has their types. Any server takes any \
-                             request. Durations are text: `1500ms`, `30s`, `5m`. A JSON body is \
-                             read as JSON whatever its `Content-Type`; unknown and repeated fields \
-                             are refused. Unknown and repeated query parameters are refused too. A \
-                             command that is sent again with the same `Copycat-Sequence`, or the \
-                             same `Idempotency-Key`, is carried out once, and gets the first \
-                             answer again. A request with the header `Request-Id` gets it back. A \
-                             HEAD request is answered as a GET without its body.";
+const ABOUT_MACHINE: &str = "This server runs a custom state machine. Its commands and queries are \
+                             the JSON that serde produces for their Rust types. You can send any \
+                             request to any server.\n\n\
+                             Write durations as `1500ms`, `30s` or `5m`. An operation that takes \
+                             JSON ignores the `Content-Type`. Unknown or duplicate fields and \
+                             query parameters are refused. The server echoes a `Request-Id` \
+                             header, and answers HEAD like GET, without the body.\n\n\
+                             To retry a command safely, send it again with the same \
+                             `Idempotency-Key`, or with the same session and `Copycat-Sequence`. \
+                             It is applied once, and the retry gets the original response.";
 
 fn document(has_keys: bool) -> Value {
     let mut paths: Map<String, Value> = Map::new();

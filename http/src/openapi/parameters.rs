@@ -55,15 +55,16 @@ pub(super) fn query(name: &str, operation: &str) -> Value {
         "schema": schema })
 }
 
-pub(super) const AT: &str = "The index of the state to read, with current rights; `now` pins a \
-                             list to the index of its first page. Cursors carry it. Conditions \
-                             apply to the version then, and `wait` is refused with an index.";
+pub(super) const AT: &str = "Reads the state as it was at this index. Your current rights apply. \
+                             With `now`, all pages of a list show the state of its first page, \
+                             because the cursor carries that index. Conditions are checked against \
+                             the past version. An index cannot be combined with `wait`.";
 
 fn of_past(name: &str, operation: &str) -> Option<Meaning> {
     Some(match (name, operation) {
         ("at", _) => (AT, json!({ "type": "string", "pattern": "^([0-9]+|now)$" })),
         ("time", _) => ("A time in RFC 3339.", json!({ "type": "string", "format": "date-time" })),
-        ("age", _) => ("A time, as the duration since then.", duration()),
+        ("age", _) => ("A past time, given as an age: `10m` means ten minutes ago.", duration()),
         ("from", "diff") => ("The index of the first state.", number()),
         ("to", _) => ("The index of the second state; the current one if left out.", number()),
         _ => return None,
@@ -85,78 +86,83 @@ fn of_keys(name: &str, operation: &str) -> Option<Meaning> {
             json!({ "type": "string", "minLength": 1, "maxLength": 4096 }),
         ),
         ("preview", _) => (
-            "As `meta`, with the first 128 bytes of the value, `size` and `expires_at_ms`; not \
-             together with `wait`.",
+            "Like `meta`, but returns only the first 128 bytes of the value, and adds `size` and \
+             `expires_at_ms`. Cannot be combined with `wait`.",
             flag(),
         ),
         ("key", _) => (
-            "The key, for clients that would fold it in a path.",
+            "The key, as an alternative to the path. Use it if your HTTP client or a proxy would \
+             normalise `..` or `//` in a path.",
             json!({ "type": "string", "minLength": 1, "maxLength": 4096 }),
         ),
         ("meta", _) => {
-            ("JSON with everything about the key, instead of its value's bytes.", flag())
+            ("Returns the value and its metadata as JSON, instead of the raw value.", flag())
         }
         ("prefix", "delete_keys") => (
-            "Which keys to delete; empty or left out, and without `start` and `end`, it needs \
-             `all`.",
+            "Deletes the keys with this prefix. Without a prefix, `start` or `end`, you must \
+             confirm with `all`.",
             text(),
         ),
         ("prefix", "create_key") => {
             ("Where to create the key.", json!({ "type": "string", "maxLength": 4069 }))
         }
         ("start", _) => (
-            "Only this key and those after it.",
+            "The first key of the range (inclusive).",
             json!({ "type": "string", "minLength": 1, "maxLength": 4096 }),
         ),
         ("end", _) => (
-            "Only keys before this one.",
+            "The end of the range (exclusive).",
             json!({ "type": "string", "minLength": 1, "maxLength": 4096 }),
         ),
         ("order", _) => {
             ("`desc`: the last key first.", json!({ "type": "string", "enum": ["asc", "desc"] }))
         }
         ("count", _) => ("Only the number of keys.", flag()),
-        ("return", "delete_keys") => ("The answer has the deleted keys with their values.", flag()),
-        ("return", _) => ("The answer has the key as it was before.", flag()),
+        ("return", "delete_keys") => ("Returns the deleted keys with their values.", flag()),
+        ("return", _) => ("Returns the key as it was before this write.", flag()),
         ("add", _) => (
-            "The whole number to add; it may be negative.",
+            "Adds this integer to the value, atomically. It may be negative.",
             json!({ "type": "string", "pattern": "^[+-]?[0-9]+$" }),
         ),
-        ("touch", _) => ("The key lives for `ttl` from now on.", flag()),
+        ("touch", _) => ("Sets the key to expire `ttl` from now, and keeps its value.", flag()),
         ("ttl", "change_key") => (
             "With `touch`, how long the key lives from now on, at least 1ms. With `add`, how long \
              it lives if this creates it.",
             duration(),
         ),
         ("prefix", _) => {
-            ("Only keys that begin so.", json!({ "type": "string", "maxLength": 4096 }))
+            ("Only keys with this prefix.", json!({ "type": "string", "maxLength": 4096 }))
         }
         ("max_bytes", _) => (
-            "And, from the second item on, at most this many bytes of keys and values in a page; 1 \
-             MiB if left out. It may have a unit: `64KiB`.",
+            "Limits the bytes of keys and values in a page, such as `64KiB`. The first item is \
+             returned even if it is larger. The default is 1 MiB.",
             json!({ "type": ["integer", "string"], "minimum": 1, "maximum": 1_048_576 }),
         ),
         ("separator", _) => (
-            "Keys that hold this behind the prefix are folded into one item, `{\"prefix\": …}`, \
-             which ends with it.",
+            "Groups keys like directories. Keys that contain this separator after the prefix are \
+             listed as one item, `{\"prefix\": …}`, which ends with the separator.",
             json!({ "type": "string", "minLength": 1, "maxLength": 4096 }),
         ),
-        ("values", _) => {
-            ("`none`: items without their values.", json!({ "type": "string", "enum": ["none"] }))
-        }
+        ("values", _) => (
+            "With `none`, the response omits the values.",
+            json!({ "type": "string", "enum": ["none"] }),
+        ),
         ("all", "get_view") => ("Also what each member says about itself.", flag()),
         ("all", "get_slow") => {
             ("Also those of the other members, up to 16 a second of each.", flag())
         }
         ("refused", _) => ("Instead, the requests that were answered with 401 or 403.", flag()),
-        ("all", _) => ("Every key is meant.", flag()),
+        ("all", _) => ("Confirms that you mean all keys.", flag()),
         ("ttl", _) => (
-            "How long the key lives if it is not put again, at least 1ms; for ever if left out.",
+            "The key expires after this duration (at least 1ms), unless it is put again or \
+             touched. By default, it never expires.",
             duration(),
         ),
-        ("ephemeral", _) => {
-            ("The key goes with the session that puts it; needs a session.", flag())
-        }
+        ("ephemeral", _) => (
+            "Deletes the key when the request's session ends, like a key with a lease in etcd. \
+             Requires a session.",
+            flag(),
+        ),
         _ => return None,
     })
 }
@@ -167,8 +173,8 @@ fn of_pages(name: &str, operation: &str) -> Option<Meaning> {
             ("At most this many keys; 10,000 if left out.", between(1, 10_000))
         }
         ("limit", "poll_changes") => (
-            "The page ends with the index at which it has this many changes, 1,000 if left out, \
-             or 1 MiB.",
+            "Ends the page after this many changes (1,000 by default) or 1 MiB. Changes with the \
+             same index stay together, so a page can be longer.",
             between(1, 1000),
         ),
         ("limit", "get_history" | "get_frames") => {
@@ -186,15 +192,15 @@ fn of_pages(name: &str, operation: &str) -> Option<Meaning> {
             between(1, 1000),
         ),
         ("limit", "acquire") => (
-            "Makes the lock a semaphore with this many permits, which sessions share. It stays as \
-             long as the lock is in use: 422 for another. Not together with `mode`.",
+            "Makes the lock a semaphore with this many permits. While the lock is in use, a \
+             request with a different limit gets 422. Cannot be combined with `mode`.",
             between(1, 1_000_000),
         ),
         ("limit", _) => ("At most this many items in a page; 100 if left out.", between(1, 1000)),
         ("cursor", "list_keys") => {
-            ("The `next` of the page before; the prefix must be the same.", text())
+            ("To get the next page, pass the previous page's `next`, with the same prefix.", text())
         }
-        ("cursor", _) => ("The `next` of the page before.", text()),
+        ("cursor", _) => ("To get the next page, pass the previous page's `next`.", text()),
         ("from", _) => ("The first index to show; the first there is if left out.", number()),
         _ => return None,
     })
@@ -203,20 +209,20 @@ fn of_pages(name: &str, operation: &str) -> Option<Meaning> {
 fn of_waits(name: &str, operation: &str) -> Option<Meaning> {
     Some(match (name, operation) {
         ("wait", "acquire") => (
-            "How long to wait in the queue, at most 5m; only a try if left out. It keeps the \
-             session alive once, and is cut to half of the session's timeout, and with an \
-             `Idempotency-Key` to half of the time for which keys are kept.",
+            "How long to wait for the lock, at most 5m. By default, the request does not wait. \
+             Waiting counts as one keep-alive. The server shortens the wait to half of the \
+             session's timeout and, with an `Idempotency-Key`, to half of the idempotency window.",
             duration(),
         ),
         ("wait", "poll_events" | "poll_feed" | "poll_changes") => (
-            "How long to be held until there is something, at most 5m; not at all if left out. The \
-             answer's `Copycat-Wait` tells a shorter wait that was used.",
+            "If there is nothing to return yet, waits up to this long (at most 5m). By default, \
+             the server answers at once. If it shortens the wait, it says so in `Copycat-Wait`.",
             duration(),
         ),
         ("wait", "list_keys") => (
-            "How long to be held until a key of the list changes after the index `after`, or, \
-             without `after`, until the list has a key; at most 5m. A wait with `after` that \
-             times out is a 304, with `Copycat-Index` to go on from.",
+            "Waits up to this long (at most 5m) for a key of the list to change after the index \
+             `after`. If none does, the response is 304, and its `Copycat-Index` is your next \
+             `after`. Without `after`, waits until the list has a key.",
             duration(),
         ),
         ("after", "list_keys") => (
@@ -227,30 +233,32 @@ fn of_waits(name: &str, operation: &str) -> Option<Meaning> {
             ("Only changes above this index; from now on if left out.", number())
         }
         ("wait", "get_lock") => (
-            "How long to be held until the lock changes hands, or a holder its value, behind the \
-             version that `If-None-Match` or `after` names, or, without either, until a session \
-             holds it; at most 5m. The answer's `Copycat-Wait` tells a shorter wait that was used.",
+            "Waits up to this long (at most 5m) for the holders or their values to change after \
+             the version in `If-None-Match` or `after`. Without either, waits until a session \
+             holds the lock. If the server shortens the wait, it says so in `Copycat-Wait`.",
             duration(),
         ),
         ("wait", _) => (
-            "How long to be held until the key changes behind the version that `If-None-Match` or \
-             `after` names, or, without either, until it exists; at most 5m. The answer's \
-             `Copycat-Wait` tells a shorter wait that was used.",
+            "Waits up to this long (at most 5m) for the key to change after the version in \
+             `If-None-Match` or `after`. Without either, waits until the key exists. If the server \
+             shortens the wait, it says so in `Copycat-Wait`.",
             duration(),
         ),
         ("after", "poll_events") => (
-            "Acknowledges everything through this index, and asks for what follows; if left out, \
-             from the acknowledged index, acknowledging nothing.",
+            "Acknowledges all events up to and including this index, and returns later ones. By \
+             default, acknowledges nothing and returns the unacknowledged events.",
             number(),
         ),
         ("after", "poll_feed") => (
-            "Asks for what follows this number; for all that is kept, from the oldest, if it is 0 \
-             or left out.",
+            "Returns the events after this number. With 0, the default, starts at the oldest event \
+             that the server keeps.",
             number(),
         ),
-        ("after", "get_history" | "get_frames") => {
-            ("Only points behind this time; all that are kept if left out.", number())
-        }
+        ("after", "get_history" | "get_frames") => (
+            "Only points after this time. By default, starts at the oldest point that the server \
+             keeps.",
+            number(),
+        ),
         ("after", "get_lock") => (
             "With `wait`: the version that the caller has seen, or the index at which nobody held \
              the lock.",
@@ -266,36 +274,46 @@ fn of_waits(name: &str, operation: &str) -> Option<Meaning> {
 
 fn of_commands(name: &str, operation: &str) -> Option<Meaning> {
     Some(match (name, operation) {
-        ("session", "acquire" | "release" | "set_lock_value" | "downgrade") => {
-            ("Whose lock it is; needed, here or as the header `Copycat-Session`.", from_one())
-        }
-        ("session", _) => ("Whose command it is, as the header `Copycat-Session`.", from_one()),
+        ("session", "acquire" | "release" | "set_lock_value" | "downgrade") => (
+            "The session that holds or requests the lock. Required, either here or in the header \
+             `Copycat-Session`.",
+            from_one(),
+        ),
+        ("session", _) => (
+            "The id of the session that sends this command. An alternative to the header \
+             `Copycat-Session`.",
+            from_one(),
+        ),
         ("token", "release" | "set_lock_value" | "downgrade" | "revoke") => {
-            ("Only if the lock is held with this token.", number())
+            ("Only if the lock is held with this fencing token.", number())
         }
-        ("token", "verify") => ("The token.", number()),
-        ("token", _) => ("With `lock`: the token that must hold it.", number()),
+        ("token", "verify") => ("The fencing token to check.", number()),
+        ("token", _) => ("The fencing token that you got when you acquired `lock`.", number()),
         ("lock", _) => (
-            "Carried out only while `token` holds the lock of this name.",
+            "Applies the write only if the lock with this name is still held with the fencing \
+             token in `token`. Otherwise, the response is 412.",
             json!({ "type": "string", "minLength": 1, "maxLength": 255 }),
         ),
         ("permits", _) => (
-            "With `limit`: how many permits the session requests, at most all of them; one if left \
-             out. Granted together, first come, first served, however many others want.",
+            "How many of the semaphore's permits to acquire, from 1 (the default) to `limit`. They \
+             are granted together, and in the order of the requests.",
             between(1, 1_000_000),
         ),
         ("mode", _) => (
-            "How it is to be held: by one alone, which it is if left out, or together with others \
-             that share it.",
+            "An `exclusive` lock (the default) has one holder. A `shared` lock can have several.",
             json!({ "type": "string", "enum": ["exclusive", "shared"] }),
         ),
         ("deadlock", _) => (
-            "`refuse`: 409 instead of a wait after which sessions would wait for each other in a \
-             circle. Without it, the session waits, and the lock shows the circle as `deadlock`. \
-             A later grant can still close one, if a session waits for several locks at once.",
+            "With `refuse`, a request whose wait would cause a deadlock gets 409. By default, the \
+             session waits, and the lock reports the cycle in `deadlock`. If a session waits for \
+             several locks at once, a later grant can still cause a deadlock.",
             json!({ "type": "string", "enum": ["refuse"] }),
         ),
-        ("queue", _) => ("Stay in the queue, and be told by an event.", flag()),
+        ("queue", _) => (
+            "Keeps the session in the lock's queue after the response. An event announces the \
+             grant.",
+            flag(),
+        ),
         _ => return None,
     })
 }
@@ -303,12 +321,19 @@ fn of_commands(name: &str, operation: &str) -> Option<Meaning> {
 fn of_all(name: &str) -> Meaning {
     match name {
         "consistency" => (
-            "How fresh the answer must be; linearizable if left out.",
+            "`linearizable` (the default) sees every write acknowledged before the read. `lease` \
+             saves a round trip by relying on clock rates. `sequential` reads this server's own \
+             state: it needs no leader, but may be stale.",
             json!({ "type": "string", "enum": ["linearizable", "lease", "sequential"] }),
         ),
-        "index" => ("The lowest index to answer from, for sequential reads.", number()),
+        "index" => (
+            "Makes a sequential read see at least this index. Pass the `Copycat-Index` of your \
+             last response to read your own writes at any server.",
+            number(),
+        ),
         "timeout" => (
-            "How long the request may take, besides a `wait`: 1ms to 60s; 10s if left out.",
+            "How long the request may take, not counting `wait`. From 1ms to 60s; the default is \
+             10s.",
             duration(),
         ),
         "verbose" => ("Every check by name.", flag()),
@@ -316,8 +341,12 @@ fn of_all(name: &str) -> Meaning {
             "Adds each follower's times to `Server-Timing`, such as `append-2` and `flush-2`.",
             flag(),
         ),
-        "configuration" => ("The `configuration_index` that this was decided on.", number()),
-        "force" => ("Even if the voters that are left can form no majority.", flag()),
+        "configuration" => (
+            "The `configuration_index` that you last read. The change is refused if the \
+             configuration has changed since.",
+            number(),
+        ),
+        "force" => ("Makes the change even if it leaves no reachable majority of voters.", flag()),
         _ => ("", text()),
     }
 }
@@ -326,21 +355,23 @@ fn of_all(name: &str) -> Meaning {
 pub(super) fn path(name: &str) -> Value {
     let (description, schema) = match name {
         "key" => (
-            "Any bytes, percent-encoded; a `/` may stand as it is. Never normalised.",
+            "The key: any bytes, percent-encoded. A `/` needs no encoding. The server does not \
+             normalise the path.",
             json!({ "type": "string", "minLength": 1, "maxLength": 4096 }),
         ),
         "name" => (
-            "The lock: any bytes, percent-encoded, a `/` too. Never normalised.",
+            "The lock's name: any bytes, percent-encoded. Write `/` as `%2F`. The server does not \
+             normalise the path.",
             json!({ "type": "string", "minLength": 1, "maxLength": 255 }),
         ),
-        "session" => ("The session.", from_one()),
+        "session" => ("The session's id.", from_one()),
         "id" => ("The token's id.", number()),
         "role" => (
             "The role's name.",
             json!({ "type": "string", "pattern": "^[A-Za-z0-9][-_.@A-Za-z0-9]{0,63}$" }),
         ),
-        "watch" => ("The watch.", number()),
-        "member" => ("The member's number.", number()),
+        "watch" => ("The watch's id.", number()),
+        "member" => ("The member's id.", number()),
         _ => ("", text()),
     };
     json!({ "name": name, "in": "path", "required": true, "description": description,
@@ -350,7 +381,8 @@ pub(super) fn path(name: &str) -> Value {
 pub(super) fn header(name: &str, operation: &str) -> Value {
     let (description, schema) = match name {
         "If-Match" => (
-            "Only if the key has one of these versions, as `\"17\"`; `*`: only if it exists.",
+            "Proceeds only if the key has one of these versions, each in quotes: `\"17\"`. With \
+             `*`, the key only has to exist. Otherwise, the response is 412.",
             etags(),
         ),
         "If-None-Match" if matches!(operation, "get_key" | "list_keys") => (
@@ -360,21 +392,24 @@ pub(super) fn header(name: &str, operation: &str) -> Value {
         "If-None-Match" if operation == "get_lock" => {
             ("With `wait`: the version that the caller has seen, as `\"17\"`.", etags())
         }
-        "If-None-Match" => {
-            ("`*`: only if the key does not exist.", json!({ "type": "string", "enum": ["*"] }))
-        }
+        "If-None-Match" => (
+            "With `*`, proceeds only if the key does not exist. Otherwise, the response is 412.",
+            json!({ "type": "string", "enum": ["*"] }),
+        ),
         "Copycat-Index" => {
-            ("As the parameter `index`: an answer's header of this name, sent back.", number())
+            ("An alternative to the parameter `index`. Copy it from your last response.", number())
         }
         "Copycat-Session" => (
-            "The session whose request it is; where it is named otherwise, too, the same one.",
+            "The id of the session that sends this request. If the request also names a session \
+             elsewhere, both must agree.",
             from_one(),
         ),
         "Copycat-Sequence" => (
-            "The command's number in its session: 1, 2, 3 and so on. One that comes too early is \
-             held for a while. A number is used up by an answer with `Copycat-Index`, an error \
-             too, whatever its status; an error without it and with the outcome `not_applied` \
-             leaves it for the next command.",
+            "Numbers a session's commands (1, 2, 3 and so on), so that each applies once and in \
+             order. Retry with the same number. A command that arrives early waits briefly for its \
+             predecessors. Any response with `Copycat-Index`, even an error, uses up the number. \
+             After an error without that header and with the outcome `not_applied`, give the \
+             number to your next command.",
             from_one(),
         ),
         "Idempotency-Key" => (
@@ -384,8 +419,16 @@ pub(super) fn header(name: &str, operation: &str) -> Value {
              before the others.",
             json!({ "type": "string", "minLength": 1, "maxLength": 255, "pattern": "^[!-~]*$" }),
         ),
-        "Copycat-Client" => ("Any text: a program asks, and no page of another site.", text()),
-        "Last-Event-ID" => ("Of a stream: as `after`; the larger one counts.", number()),
+        "Copycat-Client" => (
+            "Any text. It shows that the request comes from a program, and not from a page of \
+             another site.",
+            text(),
+        ),
+        "Last-Event-ID" => (
+            "Resumes an event stream after this id, like `after`. If you send both, the larger one \
+             applies.",
+            number(),
+        ),
         _ => ("", text()),
     };
     json!({ "name": name, "in": "header", "required": false, "description": description,
@@ -397,24 +440,24 @@ pub(super) fn answer_headers() -> Value {
     json!({
         "Copycat-Index": { "description": "The index of the command, or the applied index that a \
                                            query saw.", "schema": number() },
-        "Copycat-Term": { "description": "The term.", "schema": number() },
+        "Copycat-Term": { "description": "The Raft term.", "schema": number() },
         "Copycat-Served-By": { "description": "The server that answered.", "schema": number() },
-        "Copycat-Consistency": { "description": "How a read was really served.", "schema": text() },
+        "Copycat-Consistency": { "description": "The consistency of the read.", "schema": text() },
         "Copycat-Event-Index": {
-            "description": "Of a session's command: the index of the session's last event before \
-                            it.", "schema": number(),
+            "description": "For a session's command, the index of the last event that the session \
+                            got before it.", "schema": number(),
         },
-        "Location": { "description": "The path of what was made.", "schema": text() },
+        "Location": { "description": "The path of the new resource.", "schema": text() },
         "Copycat-Wait": { "description": "The wait that was used, if shorter than asked.",
         "schema": duration() },
-        "Request-Id": { "description": "The request's own, that of its `traceparent`, or one that \
-                                        was made for it.", "schema": text() },
+        "Request-Id": { "description": "The id from the request's `Request-Id` or `traceparent`, \
+                                        or else a generated one.", "schema": text() },
         "Server-Timing": {
-            "description": "The times of the request's stages in milliseconds, as far as it had \
-                            them: `recv` until its body had arrived, `forward` on the way to the \
-                            leader and back, `append` until the entry was in the leader's log, \
-                            `flush` until the leader and `replicate` until a majority had it \
-                            durably, `apply` until it was applied.",
+            "description": "How long each stage of the request took, in milliseconds. `recv` is \
+                            receiving the body, `forward` the trip to the leader and back, \
+                            `append` adding the entry to the leader's log, `flush` the leader's \
+                            fsync, `replicate` making it durable on a majority, and `apply` \
+                            applying it. Stages that did not occur are omitted.",
             "schema": text(),
         },
         "ETag": {
