@@ -21,9 +21,10 @@ pub const MEMBERS: usize = 64;
 ///   roles and tokens.
 /// - 4: the commands by which a leader frees space.
 /// - 5: quotas, replicated history, and separate waits of one session for a lock.
+/// - 6: numbered idempotency keys, and sessions that wait within others.
 ///
 /// `tests/upgrade/previous` names a commit of the level before.
-pub const LEVEL: u32 = 5;
+pub const LEVEL: u32 = 6;
 
 /// The feature level that the store's upkeep needs.
 pub const UPKEEP: u32 = 4;

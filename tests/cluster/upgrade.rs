@@ -25,7 +25,7 @@ const ARCHIVE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/upgrade/0.1.0.
 /// A command that version 0.1.0 does not know.
 const NEW: &str = "/v1/kv/counter?add=1";
 /// The feature level of the commit in `tests/upgrade/latest`.
-const LATEST_LEVEL: u32 = 4;
+const LATEST_LEVEL: u32 = 5;
 
 fn unpack(id: u64, data: &Path, _: &str) {
     let mut tar = Command::new("tar");
@@ -193,7 +193,7 @@ fn latest_release_is_upgraded_and_returned_to_under_load() {
             roll(cluster, program);
         }
     });
-    assert_eq!(set_level(&cluster, 3), 409, "level 4 was used");
+    assert_eq!(set_level(&cluster, LATEST_LEVEL - 1), 409, "the release's level was used");
 }
 
 #[test]

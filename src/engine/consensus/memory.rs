@@ -1,11 +1,13 @@
 //! The memory limits of the members, and the commands that a leader declines because of them.
 
 use super::{Engine, Refusal};
-use copycat_protocol::{LEVEL, MemberType, Outcome, RequestId, ServerId, Submit};
+use copycat_protocol::{MemberType, Outcome, RequestId, ServerId, Submit};
 use copycat_storage::Disk;
 
 /// Queued events may take this fraction of the least memory, and so may idempotency keys.
 const SHARE: u64 = 8;
+/// The feature level from which servers can read why a command was declined.
+const REASONS_LEVEL: u32 = 5;
 
 impl<D: Disk> Engine<D> {
     /// Records the memory limit of this server or of another member, in bytes.
@@ -36,7 +38,7 @@ impl<D: Disk> Engine<D> {
         let Submit::Command { operation, .. } = submit else { return false };
         let Some(memory) = self.least_memory() else { return false };
         let Some(reason) = self.state().decline_command(operation, memory) else { return false };
-        if self.configuration().feature_level.allowed < LEVEL {
+        if self.configuration().feature_level.allowed < REASONS_LEVEL {
             // The server that forwarded the command may not be able to read the reason.
             self.decline(id, Refusal::StorageFull);
         } else {
