@@ -28,6 +28,11 @@ fn servers(server: &Server<Store>, cluster: &Cluster, member: &ClusterMember) {
     send(member.lead());
 }
 
+#[expect(deprecated)]
+fn deprecated(member: &ClusterMember) {
+    send(member.turn_into(any()));
+}
+
 fn clients(client: &Client<Store>) {
     send(Builder::<Store>::connect(any()));
     send(Builder::<Store>::connect_with_events(any()));
