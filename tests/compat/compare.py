@@ -1,14 +1,18 @@
-"""Checks that the library, the HTTP API and the command line still have what was released."""
+"""Checks that the library, HTTP API, command line and packages still have what was released."""
 
 import argparse
+import shutil
 import subprocess
 import sys
+import tempfile
 from pathlib import Path
 
 import facts
 import flags
 import library
+import packages
 import routes
+import server
 
 HERE = Path(__file__).resolve().parent
 RELEASES = HERE / "releases"
@@ -33,39 +37,72 @@ def report(baseline: Path, new: set[facts.Fact]) -> bool:
     return False
 
 
-def main() -> int:
-    parser = argparse.ArgumentParser(prog="check", description=__doc__)
-    parser.add_argument("program", type=Path, nargs="?", help="without it, only the library")
-    parser.add_argument("--source", type=Path, default=HERE.parent.parent, help="the workspace")
-    parser.add_argument("--record", metavar="COMMIT", help="write the baselines of a new release")
-    options = parser.parse_args()
-    if options.record and not options.program:
-        parser.error("--record needs the program")
-
-    crates, features = library.document(options.source)
+def check_rust(source: Path, program: Path | None, record: Path | None) -> bool:
+    crates, features = library.document(source)
     found = {}
-    if options.program:
-        program = options.program.resolve()
+    if program:
         found["routes"] = set(routes.Api(routes.fetch(program)).facts())
         found["flags"] = set(flags.facts(program))
 
-    if options.record:
+    if record:
         found["library"] = features.union(library.Library(crates, set()).facts())
-        (RELEASES / options.record).mkdir()
+        record.mkdir()
         for part, new in found.items():
-            (RELEASES / options.record / f"{part}.txt").write_text(facts.text(new), "utf-8")
-        return 0
+            (record / f"{part}.txt").write_text(facts.text(new), "utf-8")
+        return True
 
     results = []
     for release in sorted(RELEASES.iterdir()):
         old = facts.read(release / "library.txt")
         found["library"] = features.union(library.Library(crates, old).facts())
         results += [report(release / f"{part}.txt", new) for part, new in found.items()]
-    return 0 if all(results) else 1
+    return all(results)
+
+
+def check_packages(source: Path, program: Path | None, record: Path | None, work: Path) -> bool:
+    results = []
+    for current in packages.build(source, work):
+        name, new = current.language.name, current.facts()
+        if record:
+            (record / f"{name}.txt").write_text(facts.text(new), "utf-8")
+            shutil.copy(current.archive, record)
+            continue
+        for baseline in sorted(RELEASES.glob(f"*/{name}.txt")):
+            results.append(report(baseline, new))
+            if not program:
+                continue
+            release = baseline.parent
+            released = packages.Package(current.language, release, work)
+            for which, package in ("released", released), ("current", current):
+                with server.running(program) as url:
+                    package.run(release / "tour", url)
+                print(f"compat: {name} tour of {release.name}: passed with the {which} package")
+    return all(results)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="check", description=__doc__)
+    parser.add_argument("program", type=Path, nargs="?", help="without it, no server is checked")
+    parser.add_argument("--source", type=Path, default=HERE.parent.parent, help="the workspace")
+    mode = parser.add_mutually_exclusive_group()
+    mode.add_argument("--record", metavar="COMMIT", help="write the baselines of a new release")
+    mode.add_argument("--packages", action="store_true", help="only the packages, without Cargo")
+    options = parser.parse_args()
+    if options.record and not options.program:
+        parser.error("--record needs the program")
+    program = options.program and options.program.resolve()
+    record = options.record and RELEASES / options.record
+
+    passed = options.packages or check_rust(options.source, program, record)
+    with tempfile.TemporaryDirectory() as work:
+        passed &= check_packages(options.source, program, record, Path(work))
+    return 0 if passed else 1
 
 
 if __name__ == "__main__":
     try:
         sys.exit(main())
+    except subprocess.TimeoutExpired as error:
+        sys.exit(f"error: {' '.join(error.cmd)} did not finish")
     except subprocess.CalledProcessError as error:
         sys.exit(f"error: {' '.join(error.cmd)} failed")

@@ -1,36 +1,18 @@
 """Lists the routes of the HTTP API with their input and output, from a server's OpenAPI."""
 
 import json
-import re
-import socket
-import subprocess
-import tempfile
 import urllib.request
 from pathlib import Path
 
+import server
 from facts import LIMITS, Facts, Json
 
 
 def fetch(program: Path) -> Json:
     """Starts a server on free ports, and returns its OpenAPI document."""
-    with tempfile.TemporaryDirectory() as work:
-        # This hides the configuration file of the machine.
-        Path(work, "copycat.toml").touch()
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            peer = f"127.0.0.1:{free.getsockname()[1]}"
-        line = f"server --id 1 --data data --http 127.0.0.1:0 --peer {peer} --bootstrap 1={peer}"
-        command = [str(program), *line.split()]
-        with subprocess.Popen(command, cwd=work, env={}, stderr=subprocess.PIPE, text=True) as run:
-            try:
-                log = ""
-                for said in run.stderr or ():
-                    log += said
-                    if address := re.search(r"http://127\.0\.0\.1:\d+", said):
-                        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-                        return json.load(direct.open(f"{address[0]}/openapi.json", timeout=60))
-                raise SystemExit(f"error: the server did not start:\n{log}")
-            finally:
-                run.kill()
+    with server.running(program) as url:
+        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+        return json.load(direct.open(f"{url}/openapi.json", timeout=60))
 
 
 def contents(body: Json) -> Json:
