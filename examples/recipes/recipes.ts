@@ -1,8 +1,7 @@
 // The recipes of docs/recipes.md, on the package. COPYCAT_ENDPOINT names the servers.
 
 import assert from "node:assert/strict";
-import { setTimeout as sleep } from "node:timers/promises";
-import { Client, ConditionFailed, type Lock, text, txn } from "copycat-client";
+import { ClaimLost, Client, type Lock, text, Unavailable } from "copycat-client";
 
 await using client = new Client();
 
@@ -13,26 +12,22 @@ async function lead(name: string, address: string, step: (lock: Lock) => Promise
     try {
       while (!lock.lost.aborted) if (!(await step(lock))) return;
     } catch (error) {
-      if (!lock.lost.aborted) throw error;
+      if (!lock.lost.aborted && !(error instanceof Unavailable)) throw error;
     }
   }
 }
 
-/** Work queue: does the oldest job that nobody has. Returns whether its result counts. */
+/** Work queue: waits for a job, and does it. Returns true if its result is known to count. */
 async function work(queue: string, task: (job: string) => Promise<string>): Promise<boolean> {
-  await using session = await client.session();
-  for (const job of await client.list(queue, { limit: 100 })) {
-    const [lease, done] = [`leases/${text(job.key)}`, `done/${text(job.key)}`];
-    const version = await session.put(lease, "", { version: 0 }).catch((error) => {
-      if (!(error instanceof ConditionFailed)) throw error;
-    });
-    if (!version || !(await client.get(job.key))) continue;
-    const result = await task(text(job.value));
-    const ours = [txn.versionIs(lease, version), txn.exists(job.key)];
-    return (await client.transaction(ours, [txn.delete(job.key), txn.put(done, result)])).succeeded;
+  await using job = await client.claim(queue, { waitMs: Infinity });
+  if (!job) return false;
+  try {
+    await job.finish(await task(text(job.value)));
+    return true;
+  } catch (error) {
+    if (error instanceof ClaimLost || error instanceof Unavailable) return false;
+    throw error;
   }
-  await sleep(1000);
-  return false;
 }
 
 /** Semaphore: runs a task as one of at most `limit`. */
@@ -57,10 +52,13 @@ async function registered(key: string, at: string, serve: (lost: AbortSignal) =>
   await serve(session.lost);
 }
 
-/** Configuration watch: yields the values below a prefix, and again after each change. */
+/**
+ * Configuration watch: yields the values below a prefix, and again after each change. Each map is a
+ * whole state that never changes. It starts without a quorum too, and so may be stale at first.
+ */
 async function* configuration(prefix: string) {
   const values = new Map<string, Uint8Array>();
-  for await (const update of client.watch(prefix)) {
+  for await (const update of client.watch(prefix, { consistency: "sequential" })) {
     update.apply(values);
     yield new Map(values);
   }
@@ -74,6 +72,7 @@ async function admits(key: string, limit: number, windowMs: number) {
 const together = <T>(length: number, task: () => T) => Promise.all(Array.from({ length }, task));
 const next = async (of: ReturnType<typeof configuration>) =>
   [...((await of.next()).value ?? assert.fail()).values()].map(text);
+const valuesOf = async (prefix: string) => (await client.list(prefix)).map((it) => text(it.value));
 const run = crypto.randomUUID();
 
 const terms: Lock[] = [];
@@ -82,11 +81,11 @@ await lead(`${run}#mail`, "host-a", async (lock) => {
   await lock.put(`${run}/cursor`, `${terms.length}`);
   return false;
 });
-assert.deepEqual(await next(configuration(`${run}/cursor`)), ["2"]);
+assert.deepEqual(await valuesOf(`${run}/cursor`), ["2"]);
 
 await together(3, () => client.push(`${run}/jobs/`, "paint"));
 await together(3, () => work(`${run}/jobs/`, async (job) => job.toUpperCase()));
-assert.deepEqual(await next(configuration(`done/${run}/`)), ["PAINT", "PAINT", "PAINT"]);
+assert.deepEqual(await valuesOf(`done/${run}/`), ["PAINT", "PAINT", "PAINT"]);
 
 const download = async () => {
   assert.ok((await client.add(`${run}/downloads`)) <= 2);

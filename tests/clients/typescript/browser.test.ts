@@ -40,12 +40,16 @@ test("the package works in Chromium from another origin, without a bundler", asy
     const sum = `${await lock.add("sum", 2n ** 63n - 1n)}`;
     const rival = await client.lock("tab", { waitMs: 0 }).catch((error) => error.name);
     const redirect = await moved.put(key, "").catch((error) => error.code);
+    await client.push("jobs/", "paint");
+    const job = await client.claim("jobs/");
+    await job?.finish();
+    reads.push(`${job?.value.length} ${(await client.list("jobs/")).length}`);
     await client.close();
     const leader = await cached.leader("tab");
     return { reads, watched, sum, rival, redirect, leader, lost: lock.lost.aborted };
   };
   assert.deepEqual(await page.evaluate(inPage, [server.url, caching.url, site.url]), {
-    reads: ["200", "201"],
+    reads: ["200", "201", "5 0"],
     watched: "255,0,47",
     sum: "9223372036854775807",
     rival: "LockHeld",

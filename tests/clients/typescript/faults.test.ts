@@ -5,17 +5,12 @@ import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { after, test } from "node:test";
 import { Client, LockHeld } from "copycat-client";
-import { aborted, cluster, forward, node, serve, textOf, until } from "./harness.js";
+import { aborted, cluster, forward, script, serve, textOf, until } from "./harness.js";
 
 const server = await cluster();
 const direct = new Client(server.url);
 await direct.put("ready", "yes");
 after(() => direct.close().then(server[Symbol.asyncDispose]));
-
-function script(code: string, variables: Record<string, string>) {
-  const head = 'import { Client } from "copycat-client"; const client = new Client();';
-  return node(["--input-type=module", "-e", head + code], variables);
-}
 
 test("redirects and foreign successes are errors", async () => {
   for (const status of [200, 204, 301, 302, 303, 307, 308, 404]) {

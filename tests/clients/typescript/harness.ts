@@ -11,7 +11,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { text } from "copycat-client";
 
-export const textOf = (item: { value: Uint8Array } | null) => item && text(item.value);
+export const textOf = (item: { value: Uint8Array } | null | undefined) =>
+  item && text(item.value);
 export const aborted = async (signal: AbortSignal) => signal.aborted || once(signal, "abort");
 
 export async function until(condition: () => unknown) {
@@ -26,6 +27,15 @@ export async function node(flags: string[], variables: Record<string, string>) {
   const { stdout, stderr } = await promisify(execFile)(process.execPath, flags, options);
   assert.equal(stderr, "");
   return stdout.trim();
+}
+
+export function script(code: string, variables: Record<string, string>) {
+  const head = 'import { Client } from "copycat-client"; const client = new Client();';
+  return node(["--input-type=module", "-e", head + code], variables);
+}
+
+export async function cli(...args: string[]) {
+  return (await promisify(execFile)(process.env.COPYCAT_BINARY ?? "", args)).stdout.trim();
 }
 
 /** Starts a cluster of one, on other ports if the first are taken. */

@@ -1,7 +1,9 @@
+import type { Job } from "./job.js";
 import { type CallOptions, Keys, writeOf } from "./keys.js";
 import { Lease } from "./lease.js";
 import { acquire, type Lock, type LockOptions, lockPath } from "./lock.js";
-import { readPages } from "./reads.js";
+import { type ClaimOptions, claim } from "./queue.js";
+import { type ReadOptions, readPages } from "./reads.js";
 import { Session, type SessionOptions } from "./session.js";
 import { type ClientOptions, settingsOf } from "./settings.js";
 import { endOf, now } from "./time.js";
@@ -21,41 +23,50 @@ export class Client extends Keys {
     this.#transport = transport;
   }
 
+  /**
+   * Claims a job that was pushed below the prefix, or returns undefined after `waitMs`. The job
+   * stays in the queue until it is finished, and goes to another worker if this one dies.
+   */
+  async claim(prefix: Data, options: ClaimOptions = {}): Promise<Job | undefined> {
+    return claim(this.#transport, bytes(prefix), options);
+  }
+
   /** Opens a session for ephemeral keys. */
   async session(options: SessionOptions = {}): Promise<Session> {
     return new Session(await Lease.open(this.#transport, options));
   }
 
   /** Waits for a lock, and keeps it until it is released or lost. It is not reentrant. */
-  async lock(name: Data, options: LockOptions & { shared?: boolean } = {}): Promise<Lock> {
-    const params = { mode: options.shared ? "shared" : undefined };
-    return acquire(this.#transport, name, options, { params });
+  lock(name: Data, options: LockOptions & { shared?: boolean } = {}): Promise<Lock> {
+    const ask = () => ({ params: { mode: options.shared ? "shared" : undefined } });
+    return acquire(this.#transport, name, options, ask);
   }
 
   /** Waits for some of `limit` permits, one by default. All users must name the same limit. */
-  async semaphore(
+  semaphore(
     name: Data,
     limit: number,
     options: LockOptions & { permits?: number } = {},
   ): Promise<Lock> {
-    const params = { limit: digits(limit), permits: options.permits };
-    return acquire(this.#transport, name, options, { params });
+    const ask = () => ({ params: { limit: digits(limit), permits: options.permits } });
+    return acquire(this.#transport, name, options, ask);
   }
 
   /** Waits to become the leader, and announces `value` to callers of `leader`. */
-  async elect(name: Data, value: Data, options: LockOptions = {}): Promise<Lock> {
-    return acquire(this.#transport, name, options, { body: bytes(value) });
+  elect(name: Data, value: Data, options: LockOptions = {}): Promise<Lock> {
+    return acquire(this.#transport, name, options, () => ({ body: bytes(value) }));
   }
 
   /** Returns the first holder of a lock, or null if there is none within `waitMs`. */
   async leader(
     name: Data,
-    { waitMs = 0, signal }: CallOptions & { waitMs?: number } = {},
+    { waitMs = 0, consistency, signal }: ReadOptions & { waitMs?: number } = {},
   ): Promise<Holder | null> {
     type Found = { holders: (Omit<Holder, "value"> & WireValue)[] } | null;
     const [path, end] = [lockPath(name), endOf(waitMs)];
+    const params = { consistency };
     do {
-      const call = { missing: "lock_not_found", waitMs: end - now(), signal };
+      const call = { params, missing: "lock_not_found", waitMs: end - now(), end, signal };
       const first = (await this.#transport.request<Found>("GET", path, call)).body?.holders[0];
       if (first) return { session: first.session, token: first.token, value: decodeValue(first) };
     } while (now() < end);
@@ -73,10 +84,10 @@ export class Client extends Keys {
   /** Returns the retained changes of a key, the newest first. */
   async history(
     key: Data,
-    { limit, signal }: CallOptions & { limit?: number } = {},
+    { limit, consistency, signal }: ReadOptions & { limit?: number } = {},
   ): Promise<Revision[]> {
     type Found = WireItem & Omit<Revision, "item">;
-    const call = { params: { key: checked(key) }, signal };
+    const call = { params: { key: checked(key), consistency }, signal };
     const found = await readPages<Found>(this.#transport, "history", "versions", call, limit);
     return found.map((it) => ({ index: it.index, kind: it.kind, item: decodeItem(it) }));
   }
@@ -85,10 +96,10 @@ export class Client extends Keys {
   async diff(
     prefix: Data,
     since: number,
-    { to, signal }: CallOptions & { to?: number } = {},
+    { to, consistency, signal }: ReadOptions & { to?: number } = {},
   ): Promise<Difference[]> {
     type Found = WireKey & { from: WireItem | null; to: WireItem | null };
-    const call = { params: { prefix: checked(prefix), from: since, to }, signal };
+    const call = { params: { prefix: checked(prefix), from: since, to, consistency }, signal };
     return (await readPages<Found>(this.#transport, "diff", "differences", call)).map((it) => ({
       key: decodeKey(it),
       before: it.from && decodeItem(it.from),
@@ -102,7 +113,7 @@ export class Client extends Keys {
     return (await this.send<{ index: number }>("POST", "undo", call)).index;
   }
 
-  /** Ends the client's calls, watches, sessions and locks, and closes its connections. */
+  /** Ends the client's calls, watches, sessions, locks and claims, and closes its connections. */
   close(): Promise<void> {
     return this.#transport.close();
   }

@@ -46,6 +46,11 @@ export class LockLost extends CopycatError {
   override name = "LockLost";
 }
 
+/** The claim on a job has expired or was ended, or the job no longer exists. */
+export class ClaimLost extends CopycatError {
+  override name = "ClaimLost";
+}
+
 /** The session has expired or was closed. */
 export class SessionLost extends CopycatError {
   override name = "SessionLost";

@@ -1,9 +1,13 @@
+/// <reference lib="es2020" preserve="true" />
 /// <reference lib="esnext.disposable" preserve="true" />
 
 export { Client } from "./client.js";
 export * from "./errors.js";
+export type { FinishOptions, Job } from "./job.js";
 export type { CallOptions, Keys, PutOptions, WriteOptions } from "./keys.js";
 export type { Lock, LockOptions } from "./lock.js";
+export type { ClaimOptions } from "./queue.js";
+export type { Consistency, ReadOptions } from "./reads.js";
 export type { Session, SessionOptions } from "./session.js";
 export type { ClientOptions } from "./settings.js";
 export * as txn from "./txn.js";

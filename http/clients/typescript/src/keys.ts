@@ -1,10 +1,17 @@
-import { CopycatError } from "./errors.js";
-import { readKey, readPages, readPrefix } from "./reads.js";
-import { endOf, now } from "./time.js";
+import { ConditionFailed, CopycatError, SessionLost } from "./errors.js";
+import { deprecate } from "./platform.js";
+import { type ReadOptions, readKey, readPages, readPrefix } from "./reads.js";
+import { LONGEST_TIMEOUT_MS } from "./settings.js";
+import { asBefore, putBack, take } from "./take.js";
+import { endOf, now, sleep } from "./time.js";
 import type { Call, Params, Transport } from "./transport.js";
 import { allOf, type Condition, type Operation, type Result } from "./txn.js";
 import { bytes, checked, decodeItem, decodeKey, digits, duration } from "./values.js";
 import type { Data, Item, WireItem, WireKey } from "./values.js";
+
+const LONGEST_CONFLICT_PAUSE_MS = 1000;
+// Servers give this type to a value without one, but only if it is valid text.
+const INFERRED_TYPE = "text/plain; charset=utf-8";
 
 export interface CallOptions {
   /** Ends the call with an `AbortError`, which tells the outcome. */
@@ -12,7 +19,10 @@ export interface CallOptions {
 }
 
 export interface WriteOptions extends CallOptions {
-  /** The call throws `ConditionFailed` if the key has another version. A missing key has 0. */
+  /**
+   * The call throws `ConditionFailed` if the key has another version. A missing key has 0, so pass
+   * `item?.version ?? 0`, or use `update`. Passing `undefined` sets no condition and is deprecated.
+   */
   version?: number;
 }
 
@@ -26,12 +36,27 @@ export function writeOf(params: Params, options: PutOptions, body?: Data): Call 
   const headers: Record<string, string> = {};
   if (version === 0) headers["if-none-match"] = "*";
   else if (version !== undefined) headers["if-match"] = `"${digits(version)}"`;
+  else if (typeof options !== "object" || "version" in options) {
+    deprecate(
+      "a write whose `version` is undefined has no condition. Use update() or " +
+        "`{ version: item?.version ?? 0 }`, or leave `version` out to overwrite the key.",
+    );
+  }
   if (contentType) {
     if (/[^ -~]/.test(contentType)) throw new TypeError("the content type has invalid characters");
     headers["content-type"] = contentType;
   }
   const ttl = duration(options.ttlMs);
   return { params: { ...params, ttl }, body, headers, signal, write: true };
+}
+
+export function transactionOf(
+  when: readonly Condition[],
+  yes: Operation[],
+  no: Operation[] = [],
+): string {
+  const json = (branch: Operation[]) => `[${branch.map((it) => `${it.operation}`)}]`;
+  return `{"if":${allOf(...when).condition},"then":${json(yes)},"else":${json(no)}}`;
 }
 
 /** Operations on keys, which clients and locks have alike. */
@@ -48,19 +73,20 @@ export class Keys {
   }
 
   /** Reads a key, now or `at` a past index. Returns null if it does not exist. */
-  async get(key: Data, options: CallOptions & { at?: number } = {}): Promise<Item | null> {
+  async get(key: Data, options: ReadOptions & { at?: number } = {}): Promise<Item | null> {
     return (await readKey(this.#transport, checked(key), options)).items[0] ?? null;
   }
 
   /** Lists the keys of one state in order. With only `limit`, each page has its own state. */
   async list(
     prefix: Data = "",
-    { at, limit, signal }: CallOptions & { at?: number; limit?: number } = {},
+    { at, limit, consistency, signal }: ReadOptions & { at?: number; limit?: number } = {},
   ): Promise<Item[]> {
     if (limit === undefined) {
-      return (await readPrefix(this.#transport, checked(prefix), { at, signal })).items;
+      const options = { at, consistency, signal };
+      return (await readPrefix(this.#transport, checked(prefix), options)).items;
     }
-    const call = { params: { prefix: checked(prefix), at }, signal };
+    const call = { params: { prefix: checked(prefix), at, consistency }, signal };
     return (await readPages<WireItem>(this.#transport, "kv", "items", call, limit)).map(decodeItem);
   }
 
@@ -68,6 +94,36 @@ export class Keys {
   async put(key: Data, value: Data, options: PutOptions = {}): Promise<number> {
     const call = writeOf({ key: checked(key) }, options, bytes(value));
     return (await this.send<{ version: number }>("PUT", "kv", call)).version;
+  }
+
+  /**
+   * Sets a key to what `change` makes of it, and returns the new version. If another write comes
+   * between, `change` is called again. The key keeps its content type and its session, and its TTL
+   * starts again, unless the options replace them.
+   */
+  async update(
+    key: Data,
+    change: (item: Item | undefined) => Data | Promise<Data>,
+    options: Omit<PutOptions, "version"> = {},
+  ): Promise<number> {
+    const [name, { signal }] = [checked(key), options];
+    const read = { params: { key: name, meta: "" }, missing: "key_not_found", signal };
+    for (let pause = 10; ; pause = Math.min(pause * 2, LONGEST_CONFLICT_PAUSE_MS)) {
+      const found = await this.send<WireItem | null>("GET", "kv", read);
+      const value = bytes(await change(found ? decodeItem(found) : undefined));
+      const kept = found?.content_type === INFERRED_TYPE ? undefined : found?.content_type;
+      const contentType = options.contentType ?? kept;
+      const how = { ...options, contentType, version: found?.version ?? 0 };
+      const call = writeOf({ key: name }, how, value);
+      if (found && options.ttlMs === undefined) call.params = asBefore(found);
+      try {
+        return (await this.send<{ version: number }>("PUT", "kv", call)).version;
+      } catch (error) {
+        const isConflict = error instanceof ConditionFailed || error instanceof SessionLost;
+        if (!isConflict || error.outcome !== "not_applied") throw error;
+      }
+      await sleep(pause * Math.random(), [signal, this.#transport.closing]);
+    }
   }
 
   /** Lets an existing key live for `ttlMs` from this call on. Its value and version stay. */
@@ -107,14 +163,18 @@ export class Keys {
   }
 
   /** Appends to the queue with this prefix. Returns the new key. */
-  async push(prefix: Data, value: Data, options: Omit<PutOptions, "version"> = {}) {
+  async push(
+    prefix: Data,
+    value: Data,
+    options: Omit<PutOptions, "version"> = {},
+  ): Promise<Uint8Array> {
     const call = writeOf({ prefix: checked(prefix) }, options, bytes(value));
     return decodeKey(await this.send<WireKey>("POST", "kv", call));
   }
 
   /**
    * Takes the oldest item of a queue, or returns null after `waitMs`, which may be Infinity. A call
-   * whose outcome is unknown may have taken an item.
+   * that is aborted puts its item back. The item is lost if its taker dies: see `Client.claim`.
    */
   async pop(
     prefix: Data,
@@ -122,15 +182,19 @@ export class Keys {
   ): Promise<Item | null> {
     type Page = { items?: WireItem[] };
     const first = { prefix: checked(prefix), limit: 1 };
-    const take = writeOf({ ...first, return: "" }, { signal });
-    for (const end = endOf(waitMs); ; ) {
-      let { items } = await this.send<Page>("DELETE", "kv", take);
-      if (items?.[0]) return decodeItem(items[0]);
-      while (!items?.length) {
-        if (now() >= end) return null;
-        const peek = { params: { ...first, values: "none" }, waitMs: end - now(), signal };
-        ({ items } = await this.send<Page>("GET", "kv", peek));
+    const end = endOf(waitMs);
+    const call = { ...writeOf({ ...first, return: "" }, { signal }), end, settle: true };
+    const undo = async ({ items }: Page) => items?.[0] && putBack(this.#transport, items[0]);
+    // A long wait begins with a read, which unlike a write can be retried through any outage.
+    for (let isDue = waitMs < LONGEST_TIMEOUT_MS; ; ) {
+      if (isDue) {
+        const taking = this.send<Page>("DELETE", "kv", call);
+        const { items } = await take(this.#transport, signal, taking, undo);
+        if (items?.[0]) return decodeItem(items[0]);
       }
+      if (now() >= end) return null;
+      const peek = { params: { ...first, values: "none" }, waitMs: end - now(), end, signal };
+      isDue = Boolean((await this.send<Page>("GET", "kv", peek)).items?.length);
     }
   }
 
@@ -146,8 +210,7 @@ export class Keys {
   ): Promise<Result<Then, Otherwise>> {
     type Done = { succeeded: boolean; results: never[]; index: number };
     const [yes, no] = [[...then], [...(otherwise ?? [])]];
-    const json = (branch: Operation[]) => `[${branch.map((it) => `${it.operation}`)}]`;
-    const body = `{"if":${allOf(...when).condition},"then":${json(yes)},"else":${json(no)}}`;
+    const body = transactionOf(when, yes, no);
     const done = await this.send<Done>("POST", "transactions", writeOf({}, options, body));
     const results = done.results.map((it, at) => (done.succeeded ? yes : no)[at]?.decode(it));
     return { ...done, results } as Result<Then, Otherwise>;

@@ -1,7 +1,8 @@
-import { LockHeld, SessionLost, Unavailable } from "./errors.js";
+import { CopycatError, LockHeld, SessionLost } from "./errors.js";
 import { Keys } from "./keys.js";
 import { Lease } from "./lease.js";
-import { endOf, now, sleep } from "./time.js";
+import { loaded, ownerName } from "./platform.js";
+import { awhile, endOf, now, sleep } from "./time.js";
 import type { Call, Transport } from "./transport.js";
 import { checked, type Data, percent } from "./values.js";
 
@@ -46,10 +47,11 @@ export class Lock extends Keys {
 
   protected override async send<T>(method: string, path: string, call: Call): Promise<T> {
     // A loss ends a wait. A write goes on, because only the server knows its outcome.
+    const until = call.write && !call.settle ? undefined : this.lost;
     const fence = call.write
-      ? { params: { ...call.params, lock: this.name, token: this.token } }
-      : { until: this.lost };
-    return (await this.#lease.send<T>(method, path, { ...call, ...fence })).body;
+      ? { params: { ...call.params, lock: this.name, token: this.token }, until }
+      : { until };
+    return (await this.#lease.sendFenced<T>(method, path, { ...call, ...fence })).body;
   }
 }
 
@@ -60,18 +62,50 @@ export function lockPath(name: Data): string {
   return `locks/${segment}`;
 }
 
+/**
+ * Waits for a lock. The task that awaits this very promise counts as the holder, so callers must
+ * return it as it is, and not from an async function.
+ */
+export function acquire(
+  transport: Transport,
+  given: Data,
+  options: LockOptions,
+  ask: () => Call,
+): Promise<Lock> {
+  return new Promise((resolve, reject) => {
+    const [name, path] = [checked(given), lockPath(given)];
+    const cluster = [...transport.settings.endpoints].sort().join();
+    const outer = loaded?.heldLocks() ?? [];
+    // A task that the holder has started may well wait for the same lock.
+    const within = outer.filter((it) => it.cluster === cluster && it.path !== path);
+    const sessions = within.map((it) => it.session);
+    const granted = ([lock, { id, lost }]: [Lock, Lease]) => {
+      if (!loaded) return resolve(lock);
+      loaded.handOver(outer, { cluster, path, session: id, lost }, () => resolve(lock));
+    };
+    waitFor(transport, name, options, ask(), sessions).then(granted).catch(reject);
+  });
+}
+
 /** Waits for a lock in a session of its own, so that ending the session undoes any request. */
-export async function acquire(transport: Transport, given: Data, options: LockOptions, ask: Call) {
+async function waitFor(
+  transport: Transport,
+  name: Data,
+  options: LockOptions,
+  ask: Call,
+  within: number[],
+): Promise<[Lock, Lease]> {
   const { waitMs = Infinity, signal } = options;
-  const [name, path, end] = [checked(given), lockPath(given), endOf(waitMs)];
-  let lease = await Lease.open(transport, options);
+  const [path, end] = [lockPath(name), endOf(waitMs)];
+  const session = { ...options, name: await ownerName(within) };
+  let lease = await Lease.open(transport, session, end);
   try {
     for (;;) {
+      if (lease.lost.aborted) {
+        void lease.close();
+        lease = await Lease.open(transport, session, end);
+      }
       try {
-        if (lease.lost.aborted) {
-          void lease.close();
-          lease = await Lease.open(transport, options);
-        }
         const { body } = await lease.send<{ token?: number }>("PUT", path, {
           body: ask.body,
           // With `queue`, the session keeps its place between polls and across servers.
@@ -83,10 +117,14 @@ export async function acquire(transport: Transport, given: Data, options: LockOp
         if (signal?.aborted) continue; // The next request throws the error.
         if (body.token && !lease.lost.aborted) {
           lease.held = { path, token: body.token };
-          return new Lock(lease, name, body.token);
+          return [new Lock(lease, name, body.token), lease];
         }
       } catch (error) {
-        const isTransient = error instanceof Unavailable || error instanceof SessionLost;
+        if (!(error instanceof CopycatError)) throw error;
+        // The next session takes the client's current token, or fails to open.
+        const isRevoked = error.code === "unauthenticated";
+        if (isRevoked) lease.lose(error.message);
+        const isTransient = isRevoked || error instanceof SessionLost || transport.isOutage(error);
         if (!isTransient || now() >= end) throw error;
         const pause = Math.max(error.retryAfterMs, lease.attemptTimeoutMs);
         await sleep(Math.min(pause, end - now()), [signal, transport.closing]);
@@ -96,9 +134,7 @@ export async function acquire(transport: Transport, given: Data, options: LockOp
     }
   } catch (error) {
     // In an outage, the caller waits for one attempt, and the others go on in the background.
-    const closed = new AbortController();
-    void lease.close().then(() => closed.abort());
-    await sleep(lease.attemptTimeoutMs, [closed.signal]);
+    await awhile(lease.attemptTimeoutMs, lease.close());
     throw error;
   }
 }

@@ -6,19 +6,32 @@ import { bytes, type Data, decodeItem, type Item, type WireItem } from "./values
 
 const PAGE = 1000;
 
-type Options = { at?: number; signal?: AbortSignal };
+export type Consistency = "linearizable" | "lease" | "sequential";
+
+export interface ReadOptions {
+  /** Linearizable by default. A sequential read needs no quorum, and may be stale. */
+  consistency?: Consistency;
+  /** Ends the call with an `AbortError`. */
+  signal?: AbortSignal;
+}
+
+/** `least` is the lowest index from which a sequential read may be answered. */
+type Options = ReadOptions & { at?: number; least?: number };
 type Found = { items: Item[]; index: number };
 
 export async function readKey(transport: Transport, key: Data, options: Options): Promise<Found> {
-  const { at, signal } = options;
-  const call = { params: { key, at }, raw: true, missing: "key_not_found", signal };
+  const { at, consistency, least, signal } = options;
+  const params = { key, at, consistency, index: least };
+  const call = { params, raw: true, missing: "key_not_found", signal };
   const { body, index } = await transport.request<Omit<Item, "key"> | null>("GET", "kv", call);
   return { items: body ? [{ key: bytes(key), ...body }] : [], index };
 }
 
 /** Reads a stream of keys, which is of one state however long it is. */
-export async function readPrefix(transport: Transport, prefix: Data, { at, signal }: Options) {
-  const call = { params: { prefix, at, limit: PAGE }, headers: { accept: NDJSON }, signal };
+export async function readPrefix(transport: Transport, prefix: Data, options: Options) {
+  const { at, consistency, least, signal } = options;
+  const params = { prefix, at, consistency, index: least, limit: PAGE };
+  const call = { params, headers: { accept: NDJSON }, signal };
   const { body, index } = await transport.request<WireItem[]>("GET", "kv", call);
   return { items: body.map(decodeItem), index };
 }

@@ -5,7 +5,7 @@ import { bytes, checked, type Data } from "./values.js";
 export interface SessionOptions extends CallOptions {
   /** The session expires after this long without a keep-alive, 15 s by default. */
   ttlMs?: number;
-  /** A name for people to read. */
+  /** A name for people to read. Defaults to the host, the process id and the program. */
   name?: string;
 }
 

@@ -1,11 +1,12 @@
 // The options of a client, and their defaults from the environment.
 
-import type { Connector, Fetch } from "./connector.js";
+import type { Fetch } from "./connector.js";
+import { isNode } from "./platform.js";
 
 export interface ClientOptions {
   /** The access token. Defaults to the one in the file COPYCAT_TOKEN_FILE, or to COPYCAT_TOKEN. */
   token?: string;
-  /** In Node, the PEM file of the only CAs to trust. Defaults to COPYCAT_CA. */
+  /** In Node, the PEM file of the only CAs to trust. Defaults to COPYCAT_CA or COPYCAT_TLS. */
   ca?: string;
   /** A request is retried for this long, 30 s by default. Keep it below the idempotency window. */
   timeoutMs?: number;
@@ -18,8 +19,7 @@ export interface ClientOptions {
 export type Settings = ReturnType<typeof settingsOf>;
 
 // This is half of the time for which servers recognise a retry by default.
-const LONGEST_TIMEOUT_MS = 300_000;
-const isNode = Boolean(globalThis.process?.versions?.node);
+export const LONGEST_TIMEOUT_MS = 300_000;
 
 export function settingsOf(given: string | readonly string[] | undefined, options: ClientOptions) {
   const env = isNode ? process.env : {};
@@ -30,19 +30,23 @@ export function settingsOf(given: string | readonly string[] | undefined, option
     }
   }
   if (options.ca && (fetch || !isNode)) throw new TypeError("`ca` needs Node, and no `fetch`");
-  const ca = options.ca ?? env.COPYCAT_CA;
+  const tls = env.COPYCAT_TLS;
+  const ca = options.ca ?? (env.COPYCAT_CA || (tls && `${tls}/ca.crt`));
   const tokenFile = typeof options.token === "string" ? "" : env.COPYCAT_TOKEN_FILE?.trim();
   const token = tokenFile ? "" : (options.token ?? env.COPYCAT_TOKEN ?? "").trim();
   if (/[^!-~]/.test(token)) throw new TypeError("the token has invalid characters");
 
-  const list = given ?? env.COPYCAT_ENDPOINT ?? "127.0.0.1:8700";
+  const list = given ?? (env.COPYCAT_ENDPOINT || "127.0.0.1:8700");
   const names = typeof list === "string" ? list.split(",") : list;
   if (!names.length) throw new TypeError("expected at least one endpoint");
-  const endpoints = names.map((name) => endpointOf(name.trim(), ca ? "https" : "http"));
-  if (ca && (token || tokenFile) && endpoints.some((endpoint) => endpoint.startsWith("http:"))) {
+  const needsTls = ca && (token || tokenFile);
+  const endpoints = names
+    .map((name) => endpointOf(name.trim(), ca ? "https" : "http"))
+    .filter((endpoint) => !needsTls || endpoint.startsWith("https:"));
+  if (!endpoints.length) {
     throw new TypeError("with a CA, the token is sent only to https:// endpoints");
   }
-  return { endpoints, token, tokenFile, ca, fetch, timeoutMs, attemptTimeoutMs };
+  return { endpoints, token, tokenFile, ca, tls, fetch, timeoutMs, attemptTimeoutMs };
 }
 
 function endpointOf(name: string, scheme: string): string {
@@ -52,13 +56,4 @@ function endpointOf(name: string, scheme: string): string {
     throw new TypeError(`expected an endpoint like http://host:8700, not ${JSON.stringify(name)}`);
   }
   return new URL(whole).href.replace(/\/+$/, "");
-}
-
-export async function tokenOf({ token, tokenFile }: Settings): Promise<string> {
-  return tokenFile ? (await import("./node.js")).readToken(tokenFile) : token;
-}
-
-export async function connect(settings: Settings): Promise<Connector> {
-  if (settings.fetch || !isNode) return { fetch: settings.fetch ?? fetch };
-  return (await import("./node.js")).connect(settings.ca);
 }

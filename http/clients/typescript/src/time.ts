@@ -65,3 +65,10 @@ export function sleep(ms: number, signals: Signals): Promise<void> {
     }
   });
 }
+
+/** Waits until a promise has settled, but at most for the time. */
+export function awhile(ms: number, promise: Promise<unknown>): Promise<void> {
+  const settled = new AbortController();
+  void Promise.allSettled([promise]).then(() => settled.abort());
+  return sleep(ms, [settled.signal]);
+}

@@ -1,11 +1,14 @@
 // The path of every request: failover, retries, and the outcome of a failure.
 
-import type { Connector, Fetch } from "./connector.js";
+import type { Connector } from "./connector.js";
 import { AbortError, CopycatError, Unavailable } from "./errors.js";
+import { exchange } from "./exchange.js";
+import { connect } from "./platform.js";
 import { type Expected, interpret, unanswered } from "./reply.js";
-import { connect, type Settings, tokenOf } from "./settings.js";
-import { now, onAbort, type Signals, sleep } from "./time.js";
-import { base64, concat, type Data, duration, percent } from "./values.js";
+import { LONGEST_TIMEOUT_MS, type Settings } from "./settings.js";
+import { now, type Signals, sleep } from "./time.js";
+import { type Data, duration, percent } from "./values.js";
+import { type Writer, Writers } from "./writers.js";
 
 export type Params = Record<string, Data | number | undefined>;
 
@@ -21,64 +24,127 @@ export interface Call extends Expected {
   signal?: AbortSignal;
   /** Ends the call in place of the closing of the client. */
   until?: AbortSignal;
+  /** The end of the caller's wait. Until then, an outage does not end the call. */
+  end?: number;
+  /** Once the write may have been applied, it goes on despite its signals, to learn the result. */
+  settle?: boolean;
+  /** The access token to use in place of the client's current one. */
+  bearer?: string;
 }
 
-/** A response, with its log index and the time at which its request was sent. */
-export type Reply<T> = { body: T; index: number; sent: number };
+/** A response, with its log index and the time and token with which its request was sent. */
+export type Reply<T> = { body: T; index: number; sent: number; bearer: string };
+
+interface Prepared {
+  connector: Connector;
+  method: string;
+  target: string;
+  waitMs: number;
+  signals: Signals;
+  writer?: Writer;
+}
 
 // Long polls are short, because they cannot tell a frozen server from a quiet one.
 const LONGEST_POLL_MS = 5000;
 // A server counts as failed if its caller gives up after this much silence. Otherwise, callers with
 // short deadlines would never get past a frozen server.
 const SUSPICIOUS_MS = 200;
+// The files with credentials are read again at this age, and when they are refused.
+const REFRESH_MS = 1000;
 // These refusals are saved under the idempotency key, so they also answer for earlier attempts.
 const SAVED = ["version_mismatch", "lock_token_stale", "not_a_number", "key_not_found"];
 
 export class Transport {
-  /** The sessions to end when the client closes. */
-  readonly sessions = new Set<{ close(): Promise<void> }>();
+  /** The sessions and claims to end when the client closes. */
+  readonly held = new Set<{ close(): Promise<unknown> }>();
   readonly #closing = new AbortController();
   readonly closing = this.#closing.signal;
-  readonly #id = base64(crypto.getRandomValues(new Uint8Array(18)));
+  readonly #overdue = new AbortController();
+  /** Ends the requests that clean up, one timeout after the client began to close. */
+  readonly overdue = this.#overdue.signal;
   readonly #servers: { endpoint: string; failed: number }[];
-  #writes = 0;
-  #token?: Promise<string>;
+  readonly #writers = new Writers((bearer, keys) => {
+    const [body, timeoutMs] = [JSON.stringify({ keys }), this.settings.attemptTimeoutMs];
+    const call = { body, bearer, timeoutMs, attemptTimeoutMs: timeoutMs / 2, until: this.overdue };
+    return this.request("POST", "acknowledgements", call);
+  });
+  #wasServed = false;
   #connector?: Promise<Connector>;
+  #closed?: Promise<void>;
 
   constructor(readonly settings: Settings) {
     this.#servers = settings.endpoints.map((endpoint) => ({ endpoint, failed: 0 }));
   }
 
-  async close(): Promise<void> {
+  close(): Promise<void> {
+    this.#closed ??= this.#close();
+    return this.#closed;
+  }
+
+  async #close(): Promise<void> {
     this.#closing.abort();
-    await Promise.all([...this.sessions].map((session) => session.close()));
+    const timer = setTimeout(() => this.#overdue.abort(), this.settings.timeoutMs);
+    await Promise.allSettled([...this.held].map((it) => it.close()));
+    await this.#writers.close();
+    clearTimeout(timer);
+    this.#overdue.abort();
     // A connector that failed has nothing to close, and its calls have reported the error.
     await (await this.#connector?.catch(() => undefined))?.close?.();
+  }
+
+  /**
+   * Returns true if a wait should go on after this error. With settings that have worked, that
+   * includes a proxy's error page, and a certificate whose CA has yet to reach this machine.
+   */
+  isOutage(error: unknown): boolean {
+    if (error instanceof Unavailable) return true;
+    if (!(this.#wasServed && error instanceof CopycatError)) return false;
+    const { code, status = 0 } = error;
+    return code === "certificate" || (code === "bad_reply" && (status === 404 || status >= 500));
   }
 
   /** Retries a request until it is answered, its time has passed or a signal ends it. */
   async request<T>(method: string, path: string, call: Call = {}): Promise<Reply<T>> {
     const waitMs = Math.min(Math.max(call.waitMs ?? 0, 0), LONGEST_POLL_MS);
     const target = targetOf(path, { ...call.params, wait: duration(waitMs || undefined) });
-    const headers = { ...call.headers };
-    if (call.write) headers["idempotency-key"] = `typescript:${this.#id}${this.#writes++}`;
-    const init = { method, headers, body: call.body as BodyInit | undefined };
     this.#connector ??= connect(this.settings);
-    const { fetch } = await this.#connector;
-    this.#token ??= tokenOf(this.settings);
-    const token = await this.#token;
-    if (token) headers.authorization = `Bearer ${token}`;
-
+    const connector = await this.#connector;
     const signals = [call.signal, call.until ?? this.closing];
-    const deadline = now() + waitMs + (call.timeoutMs ?? this.settings.timeoutMs);
+    const timeoutMs = call.timeoutMs ?? this.settings.timeoutMs;
+    const deadline = Math.max(now() + waitMs + timeoutMs, call.end ?? 0);
+    const writer = call.write ? await this.#writers.borrow(deadline, signals) : undefined;
+    try {
+      // A write that got no writer was aborted or is out of time, so it is never sent.
+      const last = call.write && !writer ? 0 : deadline;
+      return await this.#retry(call, last, { connector, method, target, waitMs, signals, writer });
+    } finally {
+      if (writer) this.#writers.giveBack(writer);
+    }
+  }
+
+  async #retry<T>(call: Call, deadline: number, prepared: Prepared): Promise<Reply<T>> {
+    const { connector, method, target, waitMs, writer } = prepared;
+    let { signals } = prepared;
+    const headers = { ...call.headers };
+    if (writer) headers["idempotency-key"] = writer.nextKey();
+    const init = { method, headers, body: call.body as BodyInit | undefined };
     const patience = call.attemptTimeoutMs ?? this.settings.attemptTimeoutMs;
+    const mostPatience = Math.max(patience, this.settings.timeoutMs);
     const turns = this.#servers.map((server) => ({ server, patience, due: 0, backoff: 50 }));
     let error: CopycatError | undefined;
     let inDoubt = false;
+    // After this time, the servers may no longer recognise a retry of a write in doubt.
+    let safeUntil = Infinity;
+    let bearer = "";
     for (;;) {
+      await connector.refresh?.(now() - REFRESH_MS);
       if (signals.some((signal) => signal?.aborted)) {
-        error = this.#aborted(call.signal);
-        break;
+        if (!(call.settle && inDoubt) || this.overdue.aborted) {
+          error = this.aborted(call.signal);
+          break;
+        }
+        signals = [this.overdue];
+        deadline = safeUntil;
       }
       // Take the server that is due first, and of those the one whose last failure is oldest.
       const turn = turns.reduce((a, b) =>
@@ -91,31 +157,53 @@ export class Transport {
         await sleep(turn.due - sent, signals);
         continue;
       }
+      // Idempotency keys belong to a token, so with another one the write could apply twice.
+      if (!(writer && inDoubt)) bearer = call.bearer ?? connector.token;
+      if (bearer) headers.authorization = `Bearer ${bearer}`;
+      writer?.sendsWith(bearer);
       try {
-        const limits = { silenceMs: waitMs + turn.patience, deadline, signals };
+        const stops = call.settle ? [this.overdue] : signals;
+        const limits = { silenceMs: waitMs + turn.patience, deadline, signals: stops };
+        const fetch = connector.fetchFor(server.endpoint);
         const [response, content] = await exchange(fetch, server.endpoint + target, init, limits);
         const result = interpret(server.endpoint, response, content, call);
         if (error && !(result instanceof Unavailable)) server.failed = 0;
-        if (!(result instanceof CopycatError)) return { ...result, sent };
+        if (!(result instanceof CopycatError)) {
+          this.#wasServed = true;
+          return { ...result, sent, bearer };
+        }
         error = result;
       } catch (thrown) {
         error = unanswered(server.endpoint, thrown);
       }
       inDoubt = error.outcome === "unknown" || (inDoubt && !SAVED.includes(error.code));
+      if (writer && inDoubt) safeUntil = Math.min(safeUntil, sent + LONGEST_TIMEOUT_MS);
+      deadline = Math.min(deadline, safeUntil);
+      if (error.status === 401 || error.status === 403 || error.code === "certificate") {
+        await connector.refresh?.(now());
+        if ((connector.changed ?? 0) > sent) continue;
+      }
 
       const ended = now();
+      const isWaiting = ended < (call.end ?? 0);
+      const isTransient = isWaiting ? this.isOutage(error) : error instanceof Unavailable;
       const silence = ended - sent - waitMs;
       const due = ended + error.retryAfterMs + turn.backoff * (0.5 + Math.random() / 2);
       turn.backoff = Math.min(turn.backoff * 2, 500);
+      const fail = () => {
+        server.failed = ended;
+        if (error?.code !== "overloaded") connector.reconnect?.(server.endpoint, sent);
+      };
       if (error.status === 429) {
         // The limit is the caller's, so no other server is asked in the meantime.
         for (const other of turns) other.due = Math.max(other.due, due);
-      } else if (error instanceof Unavailable || error.code === "certificate") {
-        if (silence > SUSPICIOUS_MS || !signals.some((it) => it?.aborted)) server.failed = ended;
-        if (silence > turn.patience / 2) turn.patience *= 2; // The server may only be slow.
-        turn.due = error instanceof Unavailable ? due : Infinity;
+      } else if (isTransient || error.code === "certificate") {
+        if (silence > SUSPICIOUS_MS || !signals.some((it) => it?.aborted)) fail();
+        // The server may only be slow.
+        if (silence > turn.patience / 2) turn.patience = Math.min(turn.patience * 2, mostPatience);
+        turn.due = isTransient ? due : Infinity;
       } else {
-        if (error.code === "redirect" || error.code === "bad_reply") server.failed = ended;
+        if (error.code === "redirect" || error.code === "bad_reply") fail();
         break;
       }
     }
@@ -125,7 +213,7 @@ export class Transport {
     throw error;
   }
 
-  #aborted(signal: AbortSignal | undefined): AbortError {
+  aborted(signal: AbortSignal | undefined): AbortError {
     if (this.closing.aborted) return new AbortError("closed", "the client is closed");
     const options = { cause: signal?.reason };
     return new AbortError("aborted", "the call was aborted", "not_applied", options);
@@ -138,37 +226,4 @@ function targetOf(path: string, params: Params): string {
     if (value !== undefined) query += `${query ? "&" : "?"}${name}=${percent(value)}`;
   }
   return `/v1/${path}${query}`;
-}
-
-/** Sends one request, and reads its body. A long body may take until the deadline if it flows. */
-async function exchange(
-  fetch: Fetch,
-  url: string,
-  init: RequestInit,
-  limits: { silenceMs: number; deadline: number; signals: Signals },
-): Promise<[Response, Uint8Array]> {
-  const attempt = new AbortController();
-  const unsubscribe = onAbort(limits.signals, () => attempt.abort());
-  let heard = now();
-  let timer: ReturnType<typeof setTimeout> | undefined;
-  const check = () => {
-    const left = Math.min(heard + limits.silenceMs, limits.deadline) - now();
-    if (left > 0) timer = setTimeout(check, Math.ceil(left));
-    else attempt.abort(new Error("no response in time"));
-  };
-  check();
-  try {
-    const { signal } = attempt;
-    const response = await fetch(url, { ...init, signal, redirect: "manual", cache: "no-store" });
-    const reader = response.body?.getReader();
-    const chunks: Uint8Array[] = [];
-    for (let part = await reader?.read(); part?.value; part = await reader?.read()) {
-      chunks.push(part.value);
-      heard = now();
-    }
-    return [response, concat(chunks)];
-  } finally {
-    clearTimeout(timer);
-    unsubscribe();
-  }
 }

@@ -34,7 +34,13 @@ export interface Holder {
 
 export type WireKey = { key: string; key_encoding?: string };
 export type WireValue = { value?: string; encoding?: string };
-export type WireItem = WireKey & WireValue & { version: number; content_type: string };
+export type WireItem = WireKey &
+  WireValue & {
+    version: number;
+    content_type: string;
+    ttl_ms?: number | null;
+    session?: number | null;
+  };
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
@@ -99,8 +105,8 @@ function decode(data: string, encoding: string | undefined): Uint8Array {
   return result;
 }
 
-export const decodeKey = (wire: WireKey) => decode(wire.key, wire.key_encoding);
-export const decodeValue = (wire: WireValue) => decode(wire.value ?? "", wire.encoding);
+export const decodeKey = (wire: WireKey): Uint8Array => decode(wire.key, wire.key_encoding);
+export const decodeValue = (wire: WireValue): Uint8Array => decode(wire.value ?? "", wire.encoding);
 
 export function decodeItem(wire: WireItem): Item {
   const { version, content_type: contentType } = wire;

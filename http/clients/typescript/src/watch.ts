@@ -1,11 +1,10 @@
-import { Unavailable } from "./errors.js";
-import type { CallOptions } from "./keys.js";
-import { readKey, readPrefix } from "./reads.js";
+import type { CopycatError } from "./errors.js";
+import { type ReadOptions, readKey, readPrefix } from "./reads.js";
 import { sleep } from "./time.js";
 import type { Call, Transport } from "./transport.js";
 import { type Data, decodeKey, decodeValue, text, type WireItem } from "./values.js";
 
-export interface WatchOptions extends CallOptions {
+export interface WatchOptions extends ReadOptions {
   /** Watches only this key, and not all that have it as a prefix. */
   exact?: boolean;
   /** Resumes after the index of an earlier update, without listing the keys first. */
@@ -29,10 +28,12 @@ export class Update {
 
   /** Brings a copy of the watched keys up to date. Keys that are not UTF-8 need a `nameOf`. */
   apply(values: Map<string, Uint8Array>, nameOf: (key: Uint8Array) => string = text): void {
-    if (this.reset) values.clear();
-    for (const { key, value } of this.changes) {
-      if (value) values.set(nameOf(key), value);
-      else values.delete(nameOf(key));
+    // The copy stays whole if `nameOf` throws, and a loop over it meets no key twice in a reset.
+    const changes = new Map(this.changes.map(({ key, value }) => [nameOf(key), value]));
+    if (this.reset) for (const name of values.keys()) if (!changes.has(name)) values.delete(name);
+    for (const [name, value] of changes) {
+      if (value) values.set(name, value);
+      else values.delete(name);
     }
   }
 }
@@ -41,37 +42,46 @@ const OUTAGE_PAUSE_MS = 500;
 
 export async function* watch(transport: Transport, prefix: Data, options: WatchOptions) {
   const { exact, signal } = options;
-  const call = { params: exact ? { key: prefix } : { prefix }, signal };
-  for (let { after } = options; ; ) {
+  const range = exact ? { key: prefix } : { prefix };
+  for (let { after, consistency } = options; ; ) {
     let update: Update;
     try {
+      // A server that lags must not take a sequential watch back in time.
+      const least = consistency === "sequential" ? after : undefined;
+      const isProbe = consistency !== options.consistency;
+      const timeoutMs = isProbe ? transport.settings.attemptTimeoutMs : undefined;
+      const call = { params: { ...range, consistency, index: least }, signal, timeoutMs };
       const changes = after === undefined ? null : await poll(transport, call, after);
-      update = changes ?? (await list(transport, prefix, options));
+      update = changes ?? (await list(transport, prefix, { exact, signal, consistency, least }));
     } catch (error) {
       if (transport.closing.aborted) return;
-      if (after === undefined || !(error instanceof Unavailable)) throw error;
-      await sleep(Math.max(error.retryAfterMs, OUTAGE_PAUSE_MS), [signal, transport.closing]);
+      if (after === undefined || !transport.isOutage(error)) throw error;
+      // Only a leader can tell that the index will never come, as in a cluster that was rebuilt.
+      consistency = consistency === "sequential" ? "linearizable" : options.consistency;
+      const pause = Math.max((error as CopycatError).retryAfterMs, OUTAGE_PAUSE_MS);
+      await sleep(pause, [signal, transport.closing]);
       continue;
     }
+    consistency = options.consistency;
     after = update.index;
     if (update.reset || update.changes.length) yield update;
   }
 }
 
-async function list(transport: Transport, prefix: Data, { exact, signal }: WatchOptions) {
-  const { items, index } = await (exact ? readKey : readPrefix)(transport, prefix, { signal });
+async function list(transport: Transport, prefix: Data, how: WatchOptions & { least?: number }) {
+  const { items, index } = await (how.exact ? readKey : readPrefix)(transport, prefix, how);
   const changes = items.map(({ key, value, version }) => ({ key, value, index: version }));
   return new Update(index, true, changes);
 }
 
 /** Waits for changes. Returns null if they were trimmed, or undone by a restore. */
-async function poll(transport: Transport, call: Call, after: number): Promise<Update | null> {
+export async function poll(transport: Transport, call: Call, after: number) {
   type Page = { changes: (WireItem & { type: string; index: number })[]; index: number };
   const { body } = await transport.request<Page | null>("GET", "changes", {
     ...call,
     params: { ...call.params, after },
     missing: "changes_trimmed",
-    waitMs: Infinity,
+    waitMs: call.waitMs ?? Infinity,
   });
   if (!body) return null;
   const changes = body.changes.map((it) => ({

@@ -1,0 +1,101 @@
+// A claimed job. Its claim is the key `leases/JOB`, which expires unless it is renewed.
+
+import { ClaimLost, ConditionFailed, CopycatError } from "./errors.js";
+import { type CallOptions, Keys, writeOf } from "./keys.js";
+import { patienceFor, Renewed } from "./renewed.js";
+import type { Call, Transport } from "./transport.js";
+import * as txn from "./txn.js";
+import { bytes, concat, type Data } from "./values.js";
+
+export interface FinishOptions extends CallOptions {
+  /** Further operations, which are applied if and only if the job is finished. */
+  operations?: readonly txn.Operation[];
+}
+
+export const leaseOf = (job: Uint8Array): Uint8Array => concat([bytes("leases/"), job]);
+export const resultOf = (job: Uint8Array): Uint8Array => concat([bytes("done/"), job]);
+
+/** Its requests name the lease's version, so they are harmless to repeat. */
+export class Claim extends Renewed {
+  constructor(
+    transport: Transport,
+    readonly job: Uint8Array,
+    readonly version: number,
+    ttlMs: number,
+    sent: number,
+  ) {
+    super(transport, ttlMs, patienceFor(transport, ttlMs), sent);
+  }
+
+  error(detail: string): ClaimLost {
+    return new ClaimLost("claim_lost", detail);
+  }
+
+  protected async renew(call: Call): Promise<number> {
+    const { version, ttlMs } = this;
+    const { params, headers } = writeOf({ key: leaseOf(this.job), touch: "" }, { version, ttlMs });
+    try {
+      return (await this.transport.request("POST", "kv", { ...call, params, headers })).sent;
+    } catch (error) {
+      const isGone = error instanceof CopycatError && error.code === "key_not_found";
+      if (isGone || error instanceof ConditionFailed) this.lose("the job's lease is gone");
+      throw error;
+    }
+  }
+
+  protected remove(call: Call): Promise<unknown> {
+    const { params, headers } = writeOf({ key: leaseOf(this.job) }, { version: this.version });
+    return this.transport.request("DELETE", "kv", { ...call, params, headers });
+  }
+}
+
+/** A job that no other worker gets until it is given back, or its claim is lost. */
+export class Job {
+  readonly key: Uint8Array;
+  readonly #claim: Claim;
+  #isFinished = false;
+  #inDoubt = false;
+
+  constructor(
+    claim: Claim,
+    readonly value: Uint8Array,
+  ) {
+    this.key = bytes(claim.job);
+    this.#claim = claim;
+  }
+
+  /** Aborted before the claim can expire, and when the job is finished or given back. */
+  get lost(): AbortSignal {
+    return this.#claim.lost;
+  }
+
+  /** Atomically removes the job and puts a result at `done/KEY`, or else throws `ClaimLost`. */
+  async finish(result?: Data, { operations = [], signal }: FinishOptions = {}): Promise<void> {
+    const { transport, job, version } = this.#claim;
+    const ours = [txn.versionIs(leaseOf(job), version), txn.exists(job)];
+    const record = result === undefined ? [] : [txn.put(resultOf(job), result)];
+    const all = [txn.delete(job), txn.delete(leaseOf(job)), ...record, ...operations];
+    if (!this.lost.aborted) {
+      const finishing = new Keys(transport).transaction(ours, all, [], { signal });
+      const { succeeded } = await finishing.catch((error) => {
+        this.#inDoubt ||= error instanceof CopycatError && error.outcome === "unknown";
+        throw error;
+      });
+      this.#isFinished ||= succeeded;
+      this.#claim.lose(succeeded ? "the job is finished" : "the job or its lease is gone");
+      if (succeeded) return;
+    }
+    const outcome = this.#inDoubt ? "unknown" : "not_applied";
+    const error = this.#claim.error("the job is not claimed");
+    throw Object.assign(error, { outcome, cause: this.lost.reason });
+  }
+
+  /** Gives an unfinished job back, or leaves its claim to expire. It never throws. */
+  async release(): Promise<void> {
+    if (!this.#isFinished) await this.#claim.close();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.release();
+  }
+}

@@ -1,0 +1,85 @@
+// Node's connections, which follow changes of the credentials and of the servers' addresses.
+
+import { isDeepStrictEqual } from "node:util";
+import type { Connector, Credentials, Fetch } from "./connector.js";
+import { type Certificates, latest, readCertificates, readToken } from "./files.js";
+import { Pool } from "./pool.js";
+import { now } from "./time.js";
+
+type Route = { pool?: Pool; failures: number; reconnected: number };
+
+export function connect(credentials: Credentials, given?: Fetch): Connector {
+  return new Sockets(credentials, given);
+}
+
+class Sockets implements Connector {
+  token: string;
+  changed = 0;
+  readonly #routes = new Map<string, Route>();
+  #certificates?: Certificates;
+  #refreshed = -Infinity;
+  #reading?: Promise<void>;
+
+  constructor(
+    readonly credentials: Credentials,
+    readonly given?: Fetch,
+  ) {
+    this.token = credentials.token;
+  }
+
+  refresh(since: number): Promise<void> | undefined {
+    if (this.#refreshed >= since) return undefined;
+    this.#reading ??= this.#read().finally(() => {
+      this.#reading = undefined;
+    });
+    // A read that was already under way may have missed the change.
+    return this.#reading.then(() => this.refresh(since));
+  }
+
+  async #read(): Promise<void> {
+    const [{ tokenFile, ca, tls }, began] = [this.credentials, now()];
+    if (tokenFile) {
+      const token = await latest(tokenFile, this.token, readToken);
+      if (token !== this.token) this.changed = now();
+      this.token = token;
+    }
+    if (ca && !this.given) {
+      const found = await latest(ca, this.#certificates, (path) => readCertificates(path, tls));
+      if (!isDeepStrictEqual(found, this.#certificates)) {
+        this.#certificates = found;
+        this.changed = now();
+        this.#routes.forEach(retire);
+      }
+    }
+    this.#refreshed = began;
+  }
+
+  fetchFor(endpoint: string): Fetch {
+    if (this.given) return this.given;
+    const route = this.#routes.get(endpoint) ?? { failures: 0, reconnected: 0 };
+    this.#routes.set(endpoint, route);
+    route.pool ??= new Pool(this.#certificates, route.failures);
+    return route.pool.fetch;
+  }
+
+  // Connections that stay open would never notice that the name has other addresses.
+  reconnect(endpoint: string, sent: number): void {
+    const route = this.#routes.get(endpoint);
+    if (!route || sent < route.reconnected) return;
+    route.failures++;
+    retire(route);
+  }
+
+  async close(): Promise<void> {
+    await Promise.all([...this.#routes.values()].map(({ pool }) => pool?.agent.destroy()));
+  }
+}
+
+/** Closes the connections of a route once their requests have ended. */
+function retire(route: Route): void {
+  const agent = route.pool?.agent;
+  // A fetch that has just begun reaches its agent a few microtasks later.
+  if (agent) setImmediate(() => agent.close().catch(() => undefined));
+  route.pool = undefined;
+  route.reconnected = now();
+}

@@ -1,0 +1,68 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { after, test } from "node:test";
+import { Client, LockLost } from "copycat-client";
+import { cli, cluster, forward, script, serve, textOf, until } from "./harness.js";
+
+const server = await cluster();
+const direct = new Client(server.url);
+after(() => direct.close().then(server[Symbol.asyncDispose]));
+
+test("bursts and short-lived clients do not fill the idempotency table", async () => {
+  await using small = await cluster();
+  await cli("cluster", "settings", "--idempotency-keys=512", `--endpoint=${small.url}`);
+  const burst = (client: Client, length: number) =>
+    Promise.all(Array.from({ length }, () => client.add("n")));
+  await using first = new Client(small.url, { timeoutMs: 60_000 });
+  await using second = new Client(small.url, { timeoutMs: 60_000 });
+  await Promise.all([burst(first, 600), burst(second, 300)]);
+  for (let round = 0; round < 30; round++) {
+    await using brief = new Client(small.url);
+    await burst(brief, 20);
+  }
+  assert.equal(await first.add("n", 0), 1500n);
+});
+
+test("the last write is acknowledged when idle, at close and at exit", async () => {
+  let [written, acknowledged] = ["", ""];
+  // It never answers an acknowledgement, which must hold up neither close nor exit for long.
+  using proxy = await serve((request, response) => {
+    if (request.method === "POST") return request.on("data", (part) => (acknowledged += part));
+    written = `${request.headers["idempotency-key"]}`;
+    return forward(server.url, [request, response]);
+  });
+  for (const end of ["", "await client.close(); process.exit()"]) {
+    const code = `for (const key of "ab") await client.put(key, ""); ${end}`;
+    await script(code, { COPYCAT_ENDPOINT: proxy.url });
+    assert.match(written, /^typescript:[0-9a-f]{32};copycat-seq=2$/);
+    await until(() => acknowledged.includes(written));
+  }
+  await using client = new Client(proxy.url, { attemptTimeoutMs: 300 });
+  await client.put("a", "");
+  await until(() => acknowledged.includes(written));
+});
+
+test("update loses no increment, keeps the key's attributes, and is fenced", async () => {
+  const increment = async (item?: { value: Uint8Array }) => `${Number(textOf(item) ?? 0) + 1}`;
+  await Promise.all(Array.from({ length: 20 }, () => direct.update("count", increment)));
+  assert.equal(textOf(await direct.get("count")), "20");
+
+  await using session = await direct.session();
+  await using lock = await direct.lock("update");
+  await session.put("ephemeral", "1");
+  await direct.put("brief", "1", { ttlMs: 600_000, contentType: "text/csv" });
+  for (const key of ["ephemeral", "brief"]) {
+    const meta = async () => (await fetch(`${server.url}/v1/kv/${key}?meta`)).json();
+    const before = await meta();
+    const version = await lock.update(key, increment);
+    assert.deepEqual(await meta(), { ...before, value: "2", version });
+  }
+  await assert.rejects(lock.update("count", () => lock.release().then(() => "")), LockLost);
+  await assert.rejects(direct.update("count", () => undefined as never), TypeError);
+});
+
+test("an undefined version is not silently taken as no condition", async () => {
+  const warned = once(process, "warning", { signal: AbortSignal.timeout(30_000) });
+  await direct.put("absent", "", { version: (await direct.get("absent"))?.version });
+  assert.match(`${await warned}`, /DeprecationWarning.*update\(\)/);
+});
