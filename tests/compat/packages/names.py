@@ -24,6 +24,8 @@ def is_ours(item):
 
 
 def is_private(item):
+    if arguments := typing.get_args(item):
+        return any(map(is_private, (typing.get_origin(item), *arguments)))
     is_hidden = inspect.isclass(item) and is_ours(item) and "._" in item.__module__
     return is_hidden and item.__name__ not in copycat.__all__
 
