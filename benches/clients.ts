@@ -1,14 +1,16 @@
 // Compares the rate of the TypeScript package with that of bare fetch, and the rate of a client
-// whose first endpoint is frozen with that of one without. Rounds are interleaved.
+// whose first endpoint is frozen with that of one without, and the rate of claims from a long queue
+// with that from a shorter one. Rounds are interleaved.
 //
 //   tests/clients/typescript/run BINARY TARBALL DIRECTORY install
 //   node DIRECTORY/clients.js http://127.0.0.1:8700 [ROUNDS]
 //
-// It overwrites the key `bench`. `copycat dev --servers 1 --durability never` hides the least cost.
+// It overwrites the key `bench` and the keys below `bench/`.
+// `copycat dev --servers 1 --durability never` hides the least cost.
 
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
-import { Client } from "copycat-client";
+import { Client, txn } from "copycat-client";
 
 type Call = () => Promise<unknown>;
 
@@ -19,21 +21,23 @@ const CALLS = 320;
 const WARM_UP_ROUNDS = 3;
 const value = "v".repeat(100);
 
-async function rate(call: Call, callers: number): Promise<number> {
+async function rate(call: Call, callers: number, calls: number): Promise<number> {
   const start = performance.now();
-  let left = CALLS;
+  let left = calls;
   const caller = async () => {
     while (left-- > 0) await call();
   };
   await Promise.all(Array.from({ length: callers }, caller));
-  return CALLS / (performance.now() - start);
+  return calls / (performance.now() - start);
 }
 
-async function compare(name: string, callers: number, ...pair: [Call, Call]) {
+async function compare(name: string, callers: number, first: Call, second: Call, calls = CALLS) {
   const ratios: number[] = [];
   for (let round = -WARM_UP_ROUNDS; round < rounds; round++) {
     const rates = [0, 0];
-    for (const side of round % 2 ? [0, 1] : [1, 0]) rates[side] = await rate(pair[side], callers);
+    for (const side of round % 2 ? [0, 1] : [1, 0]) {
+      rates[side] = await rate(side ? second : first, callers, calls);
+    }
     if (round >= 0) ratios.push(rates[0] / rates[1]);
   }
   ratios.sort((a, b) => a - b);
@@ -54,6 +58,24 @@ for (const callers of [1, 16]) {
   await compare("put / bare fetch", callers, put, () => bare({ method: "PUT", body: value }));
   await compare("get / bare fetch", callers, get, bare);
 }
+
+/** Fills a queue, and returns a call that finishes one job and adds another. */
+async function queueOf(length: number): Promise<Call> {
+  const prefix = `bench/${length}/`;
+  const put = (at: number) => txn.put(`${prefix}${1e6 + at}`, value);
+  const puts = Array.from({ length }, (_, at) => put(at));
+  while (puts.length) await client.transaction([], puts.splice(0, 125));
+  let next = length;
+  return async () => {
+    const job = await client.claim(prefix);
+    if (!job) throw new Error(`${prefix} has no job`);
+    await job.finish(undefined, { operations: [put(next++)] });
+  };
+}
+
+const [long, short] = [await queueOf(100_000), await queueOf(10_000)];
+await compare("claims with 100,000 jobs / with 10,000", 1, long, short, CALLS / 8);
+await client.deletePrefix("bench/");
 
 // Like a stopped process, this server accepts connections and never answers.
 const frozen = createServer((socket) => socket.on("error", () => {}).resume());
