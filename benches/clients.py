@@ -1,4 +1,4 @@
-"""The Python package against bare httpx, and with a frozen endpoint, in interleaved rounds.
+"""The Python package against bare httpx, with a long queue, and with a frozen endpoint.
 
 `make client-rates` runs it with the wheel installed and tests/clients/scenarios on the path.
 """
@@ -31,6 +31,21 @@ async def seconds(call: Callable[[], object]) -> float:
     return time.perf_counter() - begun
 
 
+def worker(client: copycat.Client, jobs: int) -> Callable[[], None]:
+    """Fills a queue. Returns a function that claims a job and gives it back."""
+    prefix = f"jobs-{jobs}/"
+    for first in range(0, jobs, 100):
+        keys = (f"{prefix}{n:020}" for n in range(first, first + 100))
+        client.transaction(then=[copycat.txn.put(key, VALUE) for key in keys])
+
+    def claim() -> None:
+        job = client.claim(prefix)
+        assert job
+        job.release()
+
+    return claim
+
+
 async def measure(cluster: Cluster, rounds: int) -> None:
     async def compare(name: str, ours: Callable[[], object], base: Callable[[], object]) -> None:
         ratios = []
@@ -59,6 +74,8 @@ async def measure(cluster: Cluster, rounds: int) -> None:
         await against_httpx("asyncio", ours, theirs)
     with copycat.Client(endpoint) as direct, httpx.Client(trust_env=False) as bare:
         await against_httpx("sync", direct, bare)
+        name = "claim with 100,000 waiting jobs / with 10,000"
+        await compare(name, worker(direct, 100_000), worker(direct, 10_000))
         cluster.processes[leader - 1].send_signal(signal.SIGSTOP)
         with copycat.Client([cluster.urls[leader - 1], endpoint]) as detour:
             name = "get with a frozen first endpoint / without"
