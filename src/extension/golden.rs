@@ -17,6 +17,7 @@ fn commands_keep_their_bytes() {
         (Command::Wait { ticket, request: vec![9] }, &[0xf0, 2, 1, 2, 3, 1, 9]),
         (Command::EndWait { lock: vec![9], session: 4, ticket }, &[0xf0, 3, 1, 9, 4, 1, 2, 3]),
         (Command::EndOrphans(ticket.host), &[0xf0, 4, 1, 2]),
+        (Command::Acknowledge { keys: vec!["a".into()] }, &[0xf0, 7, 1, 1, 97]),
     ] {
         assert_eq!(encode(&command), bytes, "{command:?}");
         assert_eq!(decode(bytes), Some(command));

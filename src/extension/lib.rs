@@ -18,6 +18,10 @@ use waits::{Host, Ticket};
 
 /// The feature level that all operations of this crate need.
 pub const LEVEL: u32 = 5;
+/// The feature level of the operations and rules that release 0.3.0 lacks.
+pub const LEVEL_6: u32 = 6;
+/// The maximum number of keys in one [`Command::Acknowledge`].
+pub const ACKNOWLEDGED_KEYS: usize = 1000;
 
 /// The first byte of an encoded command, query, output or answer.
 const EXTENDED: u8 = 0xf0;
@@ -61,6 +65,11 @@ pub enum Command {
     History(history::Command),
     /// A write of the etcd API.
     Etcd(etcd::Command),
+    /// Drops the saved responses to the caller's numbered idempotency keys.
+    Acknowledge {
+        /// The last key of each writer.
+        keys: Vec<String>,
+    },
 }
 
 /// The output of a [`Command`].

@@ -9,7 +9,9 @@ use copycat_engine::machine::{
 };
 use copycat_extension::quotas::{Exceeded, Quota};
 use copycat_extension::waits::request_of;
-use copycat_extension::{Answer, Command, LEVEL, Output, Query, decode, encode, is_extended};
+use copycat_extension::{
+    ACKNOWLEDGED_KEYS, Answer, Command, LEVEL, LEVEL_6, Output, Query, decode, encode, is_extended,
+};
 use copycat_protocol::access::{Access, AccessError, ClusterRight, Right, Rights, Space, is_name};
 use copycat_protocol::audit::Subjects;
 
@@ -28,6 +30,9 @@ pub(crate) fn accept(command: &[u8]) -> Option<(CompactionMode, u32)> {
         Command::SetQuota(Quota::Prefix { prefix, .. }) => bounds::is_put_small(&prefix, ""),
         Command::SetQuota(Quota::Sessions { token, .. }) => token.as_deref().is_none_or(is_name),
         Command::SetMemory { .. } => false,
+        Command::Acknowledge { keys } => {
+            return (keys.len() <= ACKNOWLEDGED_KEYS).then_some((CompactionMode::Release, LEVEL_6));
+        }
         Command::Etcd(command) => return Some((etcd::accept(&command)?, LEVEL)),
         Command::History(command) => history::accepts(&command),
     };
@@ -46,6 +51,7 @@ pub(crate) fn effort(store: &Store, command: &[u8]) -> u64 {
             store.estimate(Task::Command(&request))
         }
         Some(Command::EndWait { lock, .. }) => store.of_release(&lock),
+        Some(Command::Acknowledge { keys }) => keys.len() as u64,
         Some(Command::EndOrphans(_)) => store.waiting.len() as u64,
         Some(Command::History(command)) => store.effort_of_history(&command),
         Some(Command::Etcd(command)) => store.effort_of_etcd(&command),
@@ -145,7 +151,7 @@ impl Extension<Store> for Extended {
                 .map_or(Ok(()), |(lock, _)| rights.check(Space::Locks, &lock, Right::Write)),
             Some(Command::History(command)) => store.authorize_history(&command, rights),
             Some(Command::Etcd(command)) => store.authorize_etcd(&command, rights),
-            Some(Command::SetMemory { .. }) | None => Ok(()),
+            Some(Command::SetMemory { .. } | Command::Acknowledge { .. }) | None => Ok(()),
         }
     }
 
@@ -169,6 +175,10 @@ impl Extension<Store> for Extended {
             }
             Command::EndOrphans(host) => {
                 store.end_hosted(|other| host.replaces(other), context);
+                Output::Done
+            }
+            Command::Acknowledge { keys } => {
+                keys.iter().for_each(|key| context.acknowledge(key));
                 Output::Done
             }
             Command::SetMemory { bytes } => {

@@ -25,6 +25,7 @@ mod simulation;
 mod skipped;
 mod timeouts;
 mod upgrade;
+mod writers;
 
 /// With the system's allocator, a simulated run spends a sixth of its time on memory.
 #[global_allocator]

@@ -149,7 +149,7 @@ pub(crate) fn real(field: &str, session: Option<u64>) -> Result<Option<u64>, Pro
     Ok(session)
 }
 
-fn is_key(key: &str) -> bool {
+pub(crate) fn is_key(key: &str) -> bool {
     (1..=KEY_BYTES).contains(&key.len()) && key.bytes().all(|b| b.is_ascii_graphic())
 }
 

@@ -1,6 +1,7 @@
 //! JSON shapes of requests and responses. They are separate from the port's types, so that messages
 //! inside the cluster can change without them.
 
+pub(crate) mod acknowledgements;
 mod answers;
 pub(crate) mod auth;
 mod changes;

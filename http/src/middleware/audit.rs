@@ -4,7 +4,7 @@ use super::is_command;
 use super::observe::subject;
 use super::visit::Visit;
 use crate::problem::Failure;
-use crate::routes::{INDEX, snapshots};
+use crate::routes::{INDEX, acknowledgements, snapshots};
 use axum::extract::Request;
 use axum::middleware::Next;
 use axum::response::Response;
@@ -43,8 +43,9 @@ impl Pending {
             subjects.add("member", member.as_bytes());
         }
         let keeps_alive = path.starts_with("/v1/sessions/") && path.ends_with("/keep-alive");
+        let is_routine = keeps_alive || path == acknowledgements::PATH;
         // A backup changes nothing, but contains everything.
-        let is_recorded = is_command(request) && !keeps_alive || path == snapshots::LATEST;
+        let is_recorded = is_command(request) && !is_routine || path == snapshots::LATEST;
         let record = Record {
             request_id: visit.id.clone(),
             address: visit.visitor.address.to_string(),

@@ -43,7 +43,7 @@ pub(super) const NUMBERED: &[Code] = &[
     Code::LevelTooLow,
 ];
 /// Errors of the registration of a session.
-pub(super) const KEYED: &[Code] = &[Code::IdempotencyMismatch];
+pub(super) const KEYED: &[Code] = &[Code::IdempotencyMismatch, Code::SequenceAcknowledged];
 /// Errors of polls for events.
 pub(super) const POLLED: &[Code] =
     &[Code::SessionNotFound, Code::SessionExpired, Code::Superseded, Code::EventsGap];

@@ -119,7 +119,7 @@ fn refer(from: &Value, all: &Value, found: &mut Map<String, Value>) {
 fn tag(path: &'static str) -> &'static str {
     match path.split('/').nth(2).filter(|_| path.starts_with("/v1/")) {
         Some("kv" | "changes") => "keys",
-        Some("transactions" | "commands" | "queries") => "commands",
+        Some("transactions" | "commands" | "queries" | "acknowledgements") => "commands",
         Some("deleted" | "diff" | "undo" | "compact") => "history",
         Some(name) => name,
         None => "pages",

@@ -413,10 +413,13 @@ pub(super) fn header(name: &str, operation: &str) -> Value {
             from_one(),
         ),
         "Idempotency-Key" => (
-            "A name by which a repeat of this very request is known for 10 minutes (the leader's \
-             `--idempotency-window`); not together with a number. Begin it with the name of your \
-             program and a colon: when the table of keys fills, the name that fills it gets 503 \
-             before the others.",
+            "Makes the write safe to retry: the same request with the same key is applied once, and \
+             gets the first response, for 10 minutes (`--idempotency-window`). It cannot be \
+             combined with `Copycat-Sequence`. Start the key with your program's name and a colon, \
+             so that a full table refuses the program that filled it first. A busy writer should \
+             send one write at a time with `NAME:RANDOM;copycat-seq=N`, where N counts up from 1. \
+             From feature level 6, each such write frees the response to the one before, whose \
+             late copies get 409 `sequence_acknowledged`.",
             json!({ "type": "string", "minLength": 1, "maxLength": 255, "pattern": "^[!-~]*$" }),
         ),
         "Copycat-Client" => (

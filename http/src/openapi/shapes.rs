@@ -91,6 +91,8 @@ pub(super) fn all(has_keys: bool) -> Value {
     add::<json::undo::UndoResult>(&mut schemas);
     add::<json::undo::CompactRequest>(&mut schemas);
     add::<json::undo::CompactResult>(&mut schemas);
+    add::<json::acknowledgements::Acknowledgement>(&mut schemas);
+    add::<json::acknowledgements::AcknowledgementResult>(&mut schemas);
     schemas.sort_by(|(a, _), (b, _)| a.cmp(b));
     let named = |(name, schema)| (name, serde_json::to_value(schema).unwrap_or_default());
     let mut all: Map<String, Value> = schemas.into_iter().map(named).collect();

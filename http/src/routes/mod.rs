@@ -1,6 +1,7 @@
 //! Routing: the handler of each request.
 
 mod accept;
+pub(crate) mod acknowledgements;
 mod auth;
 pub(crate) mod changes;
 pub(crate) mod cluster;
@@ -126,6 +127,7 @@ fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
         ("/v1/compact", post(past::writes::compact)),
         ("/v1/transactions", post(commands::transactions)),
         ("/v1/commands", post(commands::commands)),
+        (acknowledgements::PATH, post(acknowledgements::acknowledge)),
         (queries::PATH, post(queries::queries)),
         (quotas::PATH, get(quotas::usage).put(quotas::set).delete(quotas::remove)),
         ("/v1/sessions", get(sessions::list).post(sessions::register)),
@@ -156,6 +158,7 @@ pub(crate) fn is_of_keys(path: &str) -> bool {
         "/v1/undo",
         "/v1/compact",
         quotas::PATH,
+        acknowledgements::PATH,
         "/v1/transactions",
         "/v1/locks",
         "/v1/sessions/{session}/watches",

@@ -385,6 +385,13 @@ impl<E> Context<E> {
         self.sessions.is_open(session)
     }
 
+    /// Returns the name of an open session.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn session_name(&self, session: SessionId) -> Option<&str> {
+        self.sessions.name(session)
+    }
+
     /// In [`StateMachine::register`](super::StateMachine::register), returns for how long the
     /// session's client wants its locks to be given to nobody if the session expires, in
     /// milliseconds. It is up to the machine what that means.

@@ -16,7 +16,7 @@ use super::principals::Principals;
 use super::snapshot::{Frozen, INDEXES, Resolve, SnapshotError, SnapshotReader, SnapshotWriter};
 use super::timers::Timers;
 use super::{Codec, Executor, StateMachine};
-use crate::sessions::{FrozenSessions, Sessions};
+use crate::sessions::{FrozenSessions, Sessions, WRITERS_LEVEL, Writers};
 use crate::threads::{ONE_THREAD, Threads};
 use bincode::{Decode, Encode};
 use copycat_protocol::codec::{Decoder, Encoder, encode};
@@ -26,9 +26,9 @@ use std::collections::VecDeque;
 
 /// The version of the encoding, which is its first byte. Snapshots of version 0.1.0 have a 1 here,
 /// and lack the settings. Those of a cluster that never had tokens have a 2, so that servers of
-/// feature level 2 read them. The others end with roles, tokens and the owners of sessions. From
-/// feature level 5 on they have a 4, and the level comes last.
-const VERSION: u8 = 4;
+/// feature level 2 read them. The others end with roles, tokens and the owners of sessions. At
+/// feature level 5 they have a 4, and the level comes last. From level 6 on, the writers follow.
+const VERSION: u8 = 5;
 
 /// The position of an executor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
@@ -54,6 +54,7 @@ pub struct FrozenExecutor {
     live: Live,
     timers: Timers,
     sessions: FrozenSessions,
+    writers: Writers,
     principals: Principals,
     machine: FrozenMachine,
 }
@@ -101,8 +102,11 @@ impl FrozenExecutor {
     /// Like [`write`](Self::write), behind the bytes that an encoder has.
     pub(crate) fn write_with(self, mut to: Encoder) -> (Vec<u8>, Vec<Index>) {
         let had_tokens = self.principals.access.index() > 0;
-        let version =
-            if self.level > UNRECORDED_LEVEL { VERSION } else { 2 + u8::from(had_tokens) };
+        let version = match self.level {
+            ..=UNRECORDED_LEVEL => 2 + u8::from(had_tokens),
+            WRITERS_LEVEL.. => VERSION,
+            _ => 4,
+        };
         to.put(&version);
         to.put(&self.place);
         to.put(&self.settings);
@@ -125,6 +129,9 @@ impl FrozenExecutor {
         }
         if version >= 4 {
             to.put(&self.level);
+        }
+        if version >= 5 {
+            self.writers.save(&mut to);
         }
         let mut held = Vec::with_capacity(self.live.len());
         for index in self.live.indexes() {
@@ -200,6 +207,7 @@ impl<M: StateMachine> Executor<M> {
             live: self.live.clone(),
             timers: self.timers.clone(),
             sessions: self.context.sessions.freeze(),
+            writers: self.context.sessions.keys.writers.clone(),
             principals: self.context.principals.clone(),
             machine: match self.machine.freeze() {
                 Some(machine) => FrozenMachine::Whole(machine),
@@ -279,6 +287,9 @@ impl<M: StateMachine> Executor<M> {
             Some(4..) => from.take()?,
             _ => UNRECORDED_LEVEL,
         };
+        if let Some(5..) = bytes.first() {
+            self.context.sessions.keys.writers = Writers::load(&mut from)?;
+        }
         from.end()?;
         let Place { applied, term, time, digest, next_timer } = place;
         (self.applied, self.term, self.time, self.digest) = (applied, term, time, digest);

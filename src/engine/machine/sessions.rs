@@ -1,15 +1,29 @@
 //! Applies the entries of sessions, and the commands whose repeats must have no effect.
 
 use super::commit::UNRECORDED_LEVEL;
-use super::{Codec, Executor, StateMachine};
+use super::{Codec, Context, Executor, StateMachine};
 #[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use crate::planted_here;
 use crate::sessions::{
     Admission, Answer, CommandName, EndReason, KeepAlive, Outcome, Pool, Register, Session,
-    Unregister, hash, hash_of,
+    Unregister, WRITERS_LEVEL, hash, hash_of,
 };
+use copycat_protocol::access::ANONYMOUS;
 use copycat_protocol::{SessionId, Settings};
 use copycat_storage::EntryRef;
+
+impl<E> Context<E> {
+    /// Drops the saved response to a numbered idempotency key of the current command's token.
+    #[doc(hidden)]
+    pub fn acknowledge(&mut self, key: &str) {
+        let time = self.time();
+        match self.token {
+            ANONYMOUS => self.sessions.keys.acknowledge(key, time),
+            // See `Submit::by`.
+            token => self.sessions.keys.acknowledge(&format!("{token} {key}"), time),
+        }
+    }
+}
 
 impl<M: StateMachine> Executor<M> {
     /// Returns whether the answers kept for repeats have reached a bound. A leader does not log
@@ -120,12 +134,11 @@ impl<M: StateMachine> Executor<M> {
             return Self::answer(entry, None, Outcome::Refused(error));
         }
         let hash = hash(session, operation);
-        let kept = self.context.sessions.keys.bytes();
-        match self.context.sessions.keys.admit(key, hash, self.key_time(time)) {
+        match self.admit_key(key, hash, time) {
             Admission::Repeat(answer) => answer,
             Admission::Refused(error) => Self::answer(entry, event_index, Outcome::Refused(error)),
             Admission::New
-                if self.is_full(kept, |settings| settings.key_bytes)
+                if self.is_full(self.context.sessions.keys.bytes(), |it| it.key_bytes)
                     || self.crowds_out(key, operation, session, time) =>
             {
                 Self::answer(entry, event_index, Outcome::Overloaded)
@@ -136,18 +149,28 @@ impl<M: StateMachine> Executor<M> {
                 let outcome = self.operate(session, time, operation);
                 self.context.repeatable = None;
                 let answer = Self::answer(entry, event_index, outcome);
-                if Self::was_refused(&answer.outcome) {
-                    return answer;
+                if !Self::was_refused(&answer.outcome) {
+                    self.keep_key(key.into(), hash, time.saturating_add(window_ms), &answer);
                 }
-                self.context.sessions.keys.keep(
-                    key.into(),
-                    hash,
-                    time.saturating_add(window_ms),
-                    answer.clone(),
-                );
                 answer
             }
         }
+    }
+
+    /// Decides on an entry with a key. A new key acknowledges the earlier ones of its writer.
+    fn admit_key(&mut self, key: &str, hash: u64, time: u64) -> Admission {
+        let admission = self.context.sessions.keys.admit(key, hash, self.key_time(time));
+        if matches!(admission, Admission::New) {
+            self.context.sessions.keys.acknowledge(key, time);
+        }
+        admission
+    }
+
+    fn keep_key(&mut self, key: String, hash: u64, end: u64, answer: &Answer) {
+        if self.context.level() >= WRITERS_LEVEL {
+            self.context.sessions.keys.writers.record(&key, end);
+        }
+        self.context.sessions.keys.keep(key, hash, end, answer.clone());
     }
 
     pub(super) fn register(
@@ -158,7 +181,7 @@ impl<M: StateMachine> Executor<M> {
     ) -> Answer {
         let named = register.key.clone().map(|key| (key, hash_of(&register)));
         if let Some((key, hash)) = &named {
-            match self.context.sessions.keys.admit(key, *hash, self.key_time(time)) {
+            match self.admit_key(key, *hash, time) {
                 Admission::Repeat(answer) => return answer,
                 Admission::Refused(error) => {
                     return Self::answer(entry, None, Outcome::Refused(error));
@@ -186,7 +209,7 @@ impl<M: StateMachine> Executor<M> {
         self.settle();
         let answer = Self::answer(entry, Some(0), outcome);
         if let Some((key, hash)) = named {
-            self.context.sessions.keys.keep(key, hash, end, answer.clone());
+            self.keep_key(key, hash, end, &answer);
         }
         answer
     }

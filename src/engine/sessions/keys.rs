@@ -6,6 +6,7 @@
 
 use super::session::Admission;
 use super::shares::{Shares, Usage, caller};
+use super::writers::{Numbered, Writers};
 use super::{Outcome, SessionError};
 use bincode::{Decode, Encode};
 use copycat_protocol::Index;
@@ -50,9 +51,9 @@ impl Kept {
 
 /// The kept answers, by idempotency key.
 ///
-/// Invariants: an answer is kept until its end in log time, which its entry defines, and is never
-/// dropped earlier. To bound the number of keys, a leader refuses new ones. `by_end` contains
-/// exactly the keys of `by_key`.
+/// Invariants: an answer is kept until its end in log time, which its entry defines. It is dropped
+/// earlier only if `writers` refuses its key until then. To bound the number of keys, a leader
+/// refuses new ones. `by_end` contains exactly the keys of `by_key`.
 #[derive(Debug, Default)]
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
 pub(crate) struct Keys {
@@ -62,6 +63,7 @@ pub(crate) struct Keys {
     by_end: BTreeSet<(u64, Arc<str>)>,
     /// By [`Pool`].
     shares: [Shares; 2],
+    pub(crate) writers: Writers,
 }
 
 impl Keys {
@@ -85,8 +87,40 @@ impl Keys {
         match self.get(key, time) {
             Some(kept) if kept.hash == hash => Admission::Repeat(kept.answer.clone()),
             Some(_) => Admission::Refused(SessionError::IdempotencyMismatch),
-            None => Admission::New,
+            None => match self.writer(key, time) {
+                Some((key, acknowledged)) if key.number <= acknowledged => {
+                    Admission::Refused(SessionError::SequenceAcknowledged { acknowledged })
+                }
+                _ => Admission::New,
+            },
         }
+    }
+
+    /// Returns the parts of a numbered key, and the highest number that its writer has used.
+    fn writer<'a>(&self, key: &'a str, time: u64) -> Option<(Numbered<'a>, u64)> {
+        let key = Numbered::of(key)?;
+        self.writers.highest(&key, time).map(|highest| (key, highest))
+    }
+
+    /// Returns the last applied key of a numbered key's writer, unless that has a higher number.
+    fn covered_by(&self, key: &str, time: u64) -> Option<String> {
+        let (key, highest) = self.writer(key, time)?;
+        (highest <= key.number).then(|| key.key(highest))
+    }
+
+    /// Drops the answer that a numbered key's writer has, up to that key's number.
+    pub(crate) fn acknowledge(&mut self, key: &str, time: u64) {
+        let Some(covered) = self.covered_by(key, time) else { return };
+        if let Some((key, kept)) = self.by_key.remove_with_key(&*covered) {
+            self.shares[kept.pool() as usize].remove(&key, kept.bytes(&key));
+            self.by_end.remove(&(kept.end, key));
+        }
+    }
+
+    /// Returns whether a new key takes the place of its writer's last one in a pool.
+    pub(crate) fn replaces(&self, pool: Pool, key: &str, time: u64) -> bool {
+        let kept = self.covered_by(key, time).and_then(|covered| self.get(&covered, time));
+        kept.is_some_and(|kept| kept.pool() == pool)
     }
 
     /// Returns the size of the kept answers and their keys, in bytes.
@@ -165,20 +199,23 @@ impl Keys {
         let by_end = kept.iter().map(|(key, kept)| (kept.end, Arc::clone(key))).collect();
         let mut shares = <[Shares; 2]>::default();
         kept.iter().for_each(|(key, kept)| shares[kept.pool() as usize].add(key, kept.bytes(key)));
-        Ok(Self { by_key: kept.into_iter().collect(), by_end, shares })
+        Ok(Self { by_key: kept.into_iter().collect(), by_end, shares, writers: Writers::default() })
     }
 
     /// Returns the log time by which an entry should drop expired keys. Otherwise the first entry
     /// after a pause would drop all of them, which can take longer than an election timeout.
     /// Even few must go in the end, or a restart would bring them back.
     pub(crate) fn next_sweep(&self) -> Option<u64> {
-        let (end, _) =
-            if self.by_end.len() > FEW { self.by_end.first()? } else { self.by_end.last()? };
-        Some(end.saturating_add(SWEEP_MS))
+        let keys = [self.by_end.first(), self.by_end.last()].into_iter().flatten();
+        let ends = keys.map(|&(end, _)| end).chain(self.writers.ends());
+        let end =
+            if self.by_end.len() + self.writers.len() > FEW { ends.min() } else { ends.max() };
+        Some(end?.saturating_add(SWEEP_MS))
     }
 
     /// Drops the answers that have expired at this log time.
     pub(crate) fn expire(&mut self, time: u64) {
+        self.writers.expire(time);
         while self.by_end.first().is_some_and(|&(end, _)| end <= time) {
             let Some((_, key)) = self.by_end.pop_first() else { return };
             if let Some(kept) = self.by_key.remove(&*key) {

@@ -26,6 +26,7 @@ mod queued;
 pub(crate) mod sequencing;
 mod session;
 mod shares;
+mod writers;
 
 pub use copycat_protocol::Submit;
 pub use copycat_protocol::entries::{
@@ -39,6 +40,7 @@ pub use notes::Lost;
 pub(crate) use published::Published;
 pub(crate) use queued::Tails;
 pub(crate) use session::{Admission, Session};
+pub(crate) use writers::{WRITERS_LEVEL, Writers};
 
 use copycat_protocol::codec::{DecodeError, Decoder, Encoder};
 use copycat_protocol::{Index, SessionId};

@@ -133,6 +133,7 @@ pub(super) fn all(has_keys: bool) -> Vec<Operation> {
     all.push(changes::follow());
     all.extend(past::all());
     all.extend(if has_keys { posted::all() } else { posted::of_machine() });
+    all.push(posted::acknowledge());
     all.extend(sessions::all());
     all.extend(locks::all());
     all.extend(views::all());

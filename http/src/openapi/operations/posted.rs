@@ -1,17 +1,31 @@
 //! The operations that take JSON by POST: transactions, commands and queries.
 
 use super::super::errors::{
-    BACKEND, CONDITIONAL, FENCED, HELD, JSON_BODY, MISSING, NO_LOCK, NUMBERED, NUMBERS, OPERATIONS,
-    PAST, READ, TIMED,
+    BACKEND, CONDITIONAL, FENCED, HELD, JSON_BODY, LEVELLED, MISSING, NO_LOCK, NUMBERED, NUMBERS,
+    OPERATIONS, PAST, READ, TIMED,
 };
 use super::{COMMAND, JSON, OF_COMMAND, OF_READ, Operation, shape};
-use crate::routes::{commands, machine, queries};
+use crate::routes::{acknowledgements, cluster, commands, machine, queries};
 use serde_json::{Value, json};
 
 fn one_or_several(name: &str, least: u64) -> Value {
     let several =
         json!({ "type": "array", "items": shape(name), "minItems": least, "maxItems": 1000 });
     json!({ "oneOf": [shape(name), several] })
+}
+
+pub(super) fn acknowledge() -> Operation {
+    Operation::new("post", acknowledgements::PATH, "acknowledge", "Frees saved responses")
+        .about(
+            "A writer sends its last numbered `Idempotency-Key` when it becomes idle or exits, \
+             with the token of its writes. Retries up to that number then get 409 \
+             `sequence_acknowledged`. Keys that are unknown or have no number are ignored. \
+             Feature level 6 must be in use.",
+        )
+        .takes(cluster::CHANGE, &[])
+        .body(JSON, shape("Acknowledgement"))
+        .answers(200, "The responses are freed.", vec![(JSON, shape("AcknowledgementResult"))])
+        .fails(&[BACKEND, TIMED, JSON_BODY, LEVELLED])
 }
 
 pub(super) fn all() -> Vec<Operation> {

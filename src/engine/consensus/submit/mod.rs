@@ -388,7 +388,8 @@ impl<D: Disk> Engine<D> {
                     (Pool::Commands, (keys, self.within_memory(key_bytes.saturating_sub(taken))))
                 };
                 let RoleState::Leader(leader) = &self.role else { return Ok(()) };
-                let coming = leader.sequencing.coming(&key);
+                let (coming, kept) =
+                    (leader.sequencing.coming(&key), &self.state().sessions().keys);
                 // A key that expires before its entry is applied is new again, both here and when
                 // it is applied.
                 match leader.sequencing.key(&key).filter(|logged| logged.end > time) {
@@ -396,11 +397,8 @@ impl<D: Disk> Engine<D> {
                     Some(_) => {
                         self.decline(id, Refusal::Session(SessionError::IdempotencyMismatch));
                     }
-                    None if !self
-                        .state()
-                        .sessions()
-                        .keys
-                        .has_room(pool, &key, coming, time, most) =>
+                    None if !kept.has_room(pool, &key, coming, time, most)
+                        && !kept.replaces(pool, &key, time) =>
                     {
                         self.decline(id, Refusal::Overloaded);
                     }

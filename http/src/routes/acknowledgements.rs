@@ -1,0 +1,37 @@
+//! `/v1/acknowledgements`: a client has the responses to its numbered idempotency keys.
+
+use super::{cluster, stamped};
+use crate::app::Acting;
+use crate::backend::{Caller, Refusal};
+use crate::extract::caller::is_key;
+use crate::json::acknowledgements::{Acknowledgement, AcknowledgementResult};
+use crate::json::{self, Object};
+use crate::problem::Problem;
+use axum::extract::Request;
+use axum::http::StatusCode;
+use axum::response::Response;
+use copycat_extension::{ACKNOWLEDGED_KEYS, Command, LEVEL_6};
+use copycat_protocol::ConfigurationError;
+
+pub(crate) const PATH: &str = "/v1/acknowledgements";
+
+pub(super) async fn acknowledge(
+    Acting(app): Acting,
+    request: Request,
+) -> Result<Response, Problem> {
+    let (timeout, Object(Acknowledgement { mut keys })) = cluster::read(&app, request).await?;
+    if !(1..=ACKNOWLEDGED_KEYS).contains(&keys.len()) {
+        return Err(Problem::bad_request("keys", format!("give 1 to {ACKNOWLEDGED_KEYS} keys")));
+    }
+    keys.retain(|key| is_key(key));
+    // Clients send this unasked, so it must not finalize the level and prevent a downgrade.
+    if app.backend.used_level() < Some(LEVEL_6.into()) {
+        let refusal = Refusal::Configuration(ConfigurationError::LevelTooLow(LEVEL_6));
+        return Err(Problem::of_query(refusal));
+    }
+    let reply =
+        app.keys()?.execute_extended(Command::Acknowledge { keys }, Caller::default(), timeout);
+    let reply = reply.await.map_err(|failure| Problem::of_failure(failure, true))?;
+    let body = AcknowledgementResult { index: reply.index };
+    Ok(stamped(json::response(StatusCode::OK, &body), &reply))
+}
