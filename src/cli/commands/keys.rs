@@ -18,14 +18,14 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::time::Duration;
 
 #[derive(Clone, Copy, ValueEnum)]
-enum Consistency {
+pub(super) enum Consistency {
     Linearizable,
     Lease,
     Sequential,
 }
 
 impl Consistency {
-    fn parameter(self) -> (&'static str, Vec<u8>) {
+    pub(super) fn parameter(self) -> (&'static str, Vec<u8>) {
         let name: &[u8] = match self {
             Self::Linearizable => b"linearizable",
             Self::Lease => b"lease",

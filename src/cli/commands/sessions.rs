@@ -190,9 +190,9 @@ impl One {
 
 impl Create {
     fn run(self) -> Result<(), Failure> {
-        let call = lease::registration(self.timeout, &self.name, self.lock_delay)?;
-        let answer =
-            self.target.client().insist(&call, lease::ATTEMPT, Instant::now() + lease::PATIENCE)?;
+        let client = self.target.client();
+        let call = lease::registration(&client, self.timeout, &self.name, self.lock_delay)?;
+        let answer = client.insist(&call, lease::ATTEMPT, Instant::now() + lease::PATIENCE)?;
         let answer = answer.expect(&[201])?.json()?;
         self.target.print_done(&answer, |a| cell(&a["session"]))
     }

@@ -80,7 +80,10 @@ impl Follower {
         let (mut all, mut cursor) = (Vec::new(), None);
         self.after = None;
         loop {
-            let query = cursor.into_iter().chain([("limit", b"1000".to_vec())]).collect();
+            let mut query: Query =
+                cursor.into_iter().chain([("limit", b"1000".to_vec())]).collect();
+            // A sequential read at another server must not be older than the first page.
+            query.extend(self.after.map(|first| super::client::number("index", first)));
             let mut page = self.get("/v1/kv", query, Duration::ZERO)?.expect(&[200])?.json()?;
             self.is_listed_whole = self.after.is_none();
             self.after.get_or_insert(number(&page, "index")?);

@@ -68,6 +68,7 @@ pub(in crate::cli) fn session_timeout(given: &str) -> Result<Duration, String> {
 
 /// Returns the request that begins a session. Repeating it does not begin another one.
 pub(in crate::cli) fn registration(
+    client: &Client,
     timeout: Duration,
     name: &str,
     lock_delay: Option<Duration>,
@@ -76,7 +77,7 @@ pub(in crate::cli) fn registration(
     if let Some(delay) = lock_delay {
         body["lock_delay"] = text(delay).into();
     }
-    Call::keyed("/v1/sessions", &body)
+    client.keyed("/v1/sessions", &body)
 }
 
 impl Lease {
@@ -86,7 +87,7 @@ impl Lease {
         name: &str,
         until: Instant,
     ) -> Result<Arc<Self>, Failure> {
-        let call = registration(timeout, name, None)?;
+        let call = registration(client, timeout, name, None)?;
         // Any of the attempts may have begun the session, but none did so before this time.
         let sent = now();
         let answer = client.insist(&call, ATTEMPT, until)?.expect(&[201])?;
@@ -229,6 +230,8 @@ impl Lease {
             ATTEMPT.min(time),
             Instant::now() + time,
         )?;
+        // The threads of the session keep the client from being dropped.
+        self.client.acknowledge();
         // A session that has already ended is fine. An earlier attempt whose answer was lost may
         // have ended it.
         answer.expect(&[200, 410]).map(drop)

@@ -14,6 +14,13 @@ pub(in crate::cli) fn read(path: &Path) -> Result<String, String> {
     secrets.entry(path.into()).or_insert_with(|| tokens::read(path)).clone()
 }
 
+/// Reads a file again after its token was refused. Returns true if it has another one now.
+pub(in crate::cli) fn reload(path: &Path) -> bool {
+    let Some(new @ Ok(_)) = path.is_file().then(|| tokens::read(path)) else { return false };
+    let mut secrets = SECRETS.lock().unwrap_or_else(PoisonError::into_inner);
+    secrets.insert(path.into(), new.clone()) != Some(new)
+}
+
 /// Parses the flag, and checks that the file has a secret.
 pub(in crate::cli) fn file(path: &str) -> Result<PathBuf, String> {
     read(Path::new(path)).map(|_| path.into())

@@ -3,7 +3,7 @@
 use super::{PAGE, items};
 use crate::cli::commands::keys::key;
 use crate::cli::http::answer::UNKNOWN;
-use crate::cli::http::client::{Call, Client};
+use crate::cli::http::client::Client;
 use crate::cli::http::lease::{ATTEMPT, PATIENCE};
 use crate::cli::http::moment::Moment;
 use crate::cli::http::range;
@@ -119,7 +119,7 @@ impl Undo {
 
     fn send(&self, client: &Client, body: &Value) -> Result<Value, Failure> {
         // A second application would overwrite what others have written since the first.
-        let mut call = Call::keyed(PATH, body)?;
+        let mut call = client.keyed(PATH, body)?;
         if self.dry_run {
             call.headers.clear();
         }

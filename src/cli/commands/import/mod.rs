@@ -6,7 +6,7 @@ mod record;
 mod source;
 
 use crate::cli::http::answer::UNKNOWN;
-use crate::cli::http::client::{Call, Client};
+use crate::cli::http::client::Client;
 use crate::cli::http::lease::{ATTEMPT, PATIENCE};
 use crate::cli::output::out;
 use crate::cli::{Failure, Target, input};
@@ -85,7 +85,7 @@ impl Importer {
         let commands: Value =
             batch.iter().map(|it| json!({ "command": { "put": it.put } })).collect();
         // A second application would undo what others have written since the first.
-        let call = Call::keyed("/v1/commands", &commands)?;
+        let call = self.client.keyed("/v1/commands", &commands)?;
         let answer = self.client.insist(&call, ATTEMPT * 6, Instant::now() + self.patience)?;
         if answer.status == 413 && batch.len() > 1 {
             let (first, second) = batch.split_at(batch.len() / 2);

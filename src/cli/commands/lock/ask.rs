@@ -7,6 +7,7 @@ use crate::cli::http::answer::Answer;
 use crate::cli::http::client::{Call, Client, segment};
 use crate::cli::http::lease::{self, Lease, PATIENCE};
 use serde_json::Value;
+use std::env::var;
 use std::sync::mpsc::Sender;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
@@ -82,6 +83,7 @@ impl Seeker {
             let lease = Lease::begin(&self.client, self.ttl, &self.own_name(), until)
                 .map_err(unavailable)?;
             until = self.patient();
+            let owner = self.client.token_in_file();
             *self.session.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&lease));
             let (teller, session) = (self.teller.clone(), lease.session);
             let to_main = teller.clone();
@@ -102,6 +104,8 @@ impl Seeker {
                 // not begun, so a new session can ask again.
                 Ok(_) if may_retry() => {}
                 Err(answer) if answer.status == 410 && may_retry() => {}
+                // The session belongs to a token that was replaced.
+                Err(_) if self.client.token_in_file() != owner && may_retry() => {}
                 Ok(_) => {
                     let text = "the session ended before the command could begin";
                     return Err(Failure::with_code(text, UNAVAILABLE));
@@ -218,7 +222,10 @@ impl Seeker {
     /// Returns the name under which people find this session in the list of sessions.
     fn own_name(&self) -> String {
         let (what, process) = (self.terms.what, std::process::id());
-        format!("copycat {what}, process {process} on {}", host())
+        // A job that waits for a lock keeps its own, so the servers can report a deadlock.
+        let outer = var("COPYCAT_LOCK_TOKEN").and(var("COPYCAT_SESSION")).ok();
+        let within = outer.and_then(|id| id.parse().ok()).map(|id: u64| format!(" (within {id})"));
+        format!("copycat {what}, process {process} on {}{}", host(), within.unwrap_or_default())
     }
 }
 

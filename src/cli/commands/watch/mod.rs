@@ -2,6 +2,7 @@
 
 mod reactor;
 
+use super::keys::Consistency;
 use super::template::{Rendered, Source, Template};
 use crate::cli::http::follow::{Followed, Follower};
 use crate::cli::output::items::{name, value};
@@ -70,6 +71,9 @@ pub(in crate::cli) struct Watch {
     /// File that the rendered template replaces, atomically; it keeps its owner, group and mode
     #[arg(long, value_name = "FILE", requires = "template")]
     to: Option<PathBuf>,
+    /// Required consistency; with sequential, the watch starts even without a quorum
+    #[arg(long, value_enum)]
+    consistency: Option<Consistency>,
     #[command(flatten)]
     target: Target,
 }
@@ -110,6 +114,7 @@ impl Watch {
         if !self.values && self.template.is_none() {
             query.push(("values", b"none".to_vec()));
         }
+        query.extend(self.consistency.map(Consistency::parameter));
         Follower::new(self.target.client(), query, self.after)
     }
 

@@ -1,9 +1,8 @@
 //! A request, and the properties that decide how it may be retried.
 
-use crate::cli::Failure;
 use std::time::Duration;
 
-const KEY: &str = "Idempotency-Key";
+pub(super) const KEY: &str = "Idempotency-Key";
 
 /// Query parameters, not yet encoded.
 pub(in crate::cli) type Query = Vec<(&'static str, Vec<u8>)>;
@@ -22,19 +21,6 @@ impl<'a> Call<'a> {
     /// Creates a call without parameters, headers and body.
     pub(in crate::cli) fn new(method: &'a str, path: &'a str) -> Self {
         Self { method, path, query: Vec::new(), headers: Vec::new(), body: None }
-    }
-
-    /// Creates a POST with a random idempotency key, so that repeats of it have no effect.
-    pub(in crate::cli) fn keyed(path: &'a str, body: &serde_json::Value) -> Result<Self, Failure> {
-        Self { body: Some(body.to_string().into_bytes()), ..Self::new("POST", path) }.with_key()
-    }
-
-    pub(super) fn with_key(mut self) -> Result<Self, Failure> {
-        let mut random = [0; 16];
-        getrandom::fill(&mut random).map_err(Failure::new)?;
-        // The prefix names a caller of its own, so a long import leaves room for the others' keys.
-        self.headers.push((KEY, format!("cli:{:x}", u128::from_le_bytes(random))));
-        Ok(self)
     }
 
     pub(super) fn is_write(&self) -> bool {

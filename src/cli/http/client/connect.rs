@@ -86,9 +86,9 @@ impl Connector for Connecting {
 }
 
 pub(super) fn agent(cluster: &Endpoints) -> ureq::Agent {
-    let bearer = cluster.bearer();
+    let caller = cluster.clone();
     let authorize = move |mut request: Request<SendBody<'_>>, next: MiddlewareNext<'_>| {
-        request.headers_mut().extend(bearer.clone().map(|value| (AUTHORIZATION, value)));
+        request.headers_mut().extend(caller.bearer().map(|value| (AUTHORIZATION, value)));
         next.handle(request)
     };
     let config = ureq::Agent::config_builder()

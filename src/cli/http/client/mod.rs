@@ -9,6 +9,7 @@ mod retry;
 mod schedule;
 #[cfg(test)]
 pub(in crate::cli) mod tests;
+mod writer;
 
 use super::answer::{Answer, UNKNOWN};
 use crate::cli::{Endpoints, Failure};
@@ -17,6 +18,8 @@ pub(in crate::cli) use connect::checked;
 use exchange::{Cause, Limits, exchange};
 use retry::Mode;
 pub(in crate::cli) use schedule::Pauses;
+use std::path::PathBuf;
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
@@ -37,6 +40,8 @@ pub(in crate::cli) struct Client {
     was_answered: AtomicBool,
     timeout: Duration,
     patience: Duration,
+    writer: Mutex<writer::Writer>,
+    token_file: Option<PathBuf>,
 }
 
 impl Client {
@@ -49,13 +54,21 @@ impl Client {
             was_answered: false.into(),
             timeout: TIMEOUT,
             patience: PATIENCE,
+            writer: Mutex::default(),
+            token_file: cluster.token_file.clone(),
         }
+    }
+
+    /// Returns the token that requests carry, if it comes from a file.
+    pub(in crate::cli) fn token_in_file(&self) -> Option<String> {
+        super::token::read(self.token_file.as_ref()?).ok()
     }
 
     /// Sets the time that a server has to answer a [`call`](Self::call), which then reports an
     /// unavailable cluster without waiting for it.
-    pub(in crate::cli) fn with_timeout(self, timeout: Duration) -> Self {
-        Self { timeout, patience: Duration::ZERO, ..self }
+    pub(in crate::cli) fn with_timeout(mut self, timeout: Duration) -> Self {
+        (self.timeout, self.patience) = (timeout, Duration::ZERO);
+        self
     }
 
     /// Makes a call. A write to the store gets an idempotency key. Any other change is retried only
@@ -64,7 +77,7 @@ impl Client {
         if !call.needs_key() {
             return self.send(call, self.patience);
         }
-        let answer = self.send(&call.clone().with_key()?, self.patience)?;
+        let answer = self.send(&self.with_key(call.clone())?, self.patience)?;
         // The table of idempotency keys takes no large reply, and may be full.
         match answer.code().as_str() {
             _ if answer.is_in_doubt => Ok(answer),

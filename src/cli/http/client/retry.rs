@@ -5,6 +5,7 @@ use super::schedule::Schedule;
 use super::{Call, Client};
 use crate::cli::Failure;
 use crate::cli::http::answer::{Answer, UNKNOWN};
+use crate::cli::http::token;
 use crate::cli::output::out;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -80,6 +81,14 @@ impl Client {
             let limits = if mode == Mode::Once { Limits { silence: total, total } } else { limits };
             let endpoint = &self.endpoints[at];
             let miss = match cleared.and_then(|_| exchange(&self.agent, endpoint, call, limits)) {
+                // Idempotency keys belong to a token, so another one could repeat a write in doubt.
+                Ok(answer)
+                    if answer.status == 401
+                        && (doubted_since.is_none() || !call.has_key() || call.is_harmless())
+                        && self.token_file.as_deref().is_some_and(token::reload) =>
+                {
+                    continue;
+                }
                 Ok(answer) => {
                     self.was_answered.store(true, Relaxed);
                     if failed.is_some() {
@@ -87,6 +96,7 @@ impl Client {
                     }
                     // A refusal with an index is kept under the key, and so covers all attempts.
                     let is_kept = call.has_key() && answer.index().is_some();
+                    self.writer().has_saved |= is_kept;
                     return Ok(Answer {
                         is_in_doubt: doubted_since.is_some() && !is_kept,
                         ..answer
