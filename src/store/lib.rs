@@ -166,6 +166,7 @@ pub struct Store {
     /// The sizes of the values, and the places in the queues of locks. Both follow from the rest.
     sizes: Sizes,
     waiting: OrdSet<(SessionId, Arc<[u8]>)>,
+    nesting: locks::nesting::Nesting,
     /// The memory of all holders, waiters and delays in bytes. It follows from `locks`.
     claim_bytes: u64,
     /// The index of the last configuration in which each member was unavailable.
@@ -417,6 +418,7 @@ impl StateMachine for Store {
     }
 
     fn register(&mut self, session: SessionId, context: &mut Context<Event>) {
+        self.nesting.register(session, context);
         if context.lock_delay_ms() > 0 {
             self.part(session).lock_delay_ms = context.lock_delay_ms();
         }
@@ -430,6 +432,7 @@ impl StateMachine for Store {
     /// about the rest.
     fn close(&mut self, session: SessionId, context: &mut Context<Event>) {
         self.leases.forget(session);
+        self.nesting.forget(session);
         let Some(Part { keys, locks, watches, .. }) = self.parts.remove(&session) else { return };
         self.unwatch_all(session, watches.values().map(|(target, _)| target));
         self.remove_owned(keys, context);

@@ -97,6 +97,12 @@ test("blockers are counted through chains, shared locks and circles", () => {
   ]);
   const circle = [lock([1], [2], [1, 3, 2]), lock([2], [3]), lock([3], [1, 9])];
   assert.deepEqual(trees(...circle), ["3 blocks 3, frees 3"]);
+  const nested = [lock([1], [5], [1, 2]), lock([2], [4]), lock([3], [])];
+  nested[0].queue[0].name = "b:7 (within 2)";
+  nested[1].queue[0].name = "a:7 (within 3)";
+  nested[2].holders[0].name = "a:7 (within 9,1)";
+  const waiters = deadlocks(nested, waitsOf(nested)).flat().map((wait) => wait.waiter.session);
+  assert.deepEqual(waiters, [4, 5]);
   const chain = Array.from({ length: 20000 }, (_, i) => lock([i + 1], [i + 2]));
   assert.deepEqual(trees(...chain), ["1 blocks 20000, frees 20000"]);
 });

@@ -1,7 +1,8 @@
 //! Circles of waiting sessions, and downgrades.
 
-use crate::harness::{Cluster, beside, json};
+use crate::harness::{BINARY, Cluster, beside, json, peek, wait_for};
 use crate::insistent::Insistent;
+use crate::program::Program;
 use serde_json::json;
 
 #[test]
@@ -50,4 +51,43 @@ fn a_downgrade_admits_readers_and_voids_the_token() {
     let lock = c.ok("GET /v1/locks/l", "");
     assert_eq!(lock["holders"][0]["value"], "mine");
     assert_eq!([&lock["holders"][1]["session"], &lock["queue"][0]["session"]], [reader, writer]);
+}
+
+#[test]
+fn a_circle_through_nested_sessions_is_shown_after_a_restart() {
+    let _turn = beside();
+    let mut cluster = Cluster::start_some(1, &[], |_, _, _| {});
+    let mut c = Insistent::new(&cluster.addresses(), 0).levelled();
+    let mut ask = |lock: &str, outer: u64| {
+        let new = json!({ "timeout": "1h", "name": format!("host:1 (within {outer})") });
+        let session = c.ok("POST /v1/sessions", &new.to_string())["session"].as_u64().unwrap();
+        let answer = c.ok(&format!("PUT /v1/locks/{lock}?session={session}&queue"), "");
+        assert!(lock == "a" || answer.get("deadlock").is_none(), "{answer}");
+        session
+    };
+    let (a, b) = (ask("a", 0), ask("b", 0));
+    let between = ask("c", a);
+    // A wait for a sibling's lock is no deadlock.
+    ask("c", a);
+    ask("b", between);
+    let last = ask("a", b);
+    assert_eq!(c.send("POST /v1/snapshots", &[], "").status / 100, 2);
+    cluster.servers[0].kill();
+    cluster.servers[0].start();
+    assert_eq!(c.ok("GET /v1/locks/a", "")["deadlock"], json!([a, b]));
+    c.send(&format!("DELETE /v1/sessions/{last}"), &[], "");
+    assert!(c.ok("GET /v1/locks/b", "").get("deadlock").is_none());
+}
+
+#[test]
+fn lock_command_within_its_own_lock_is_a_deadlock() {
+    let _turn = beside();
+    let cluster = Cluster::start_some(1, &[], |_, _, _| {});
+    let http = cluster.servers[0].http;
+    let words = ["lock", "a", "--", BINARY, "lock", "a", "--wait", "5m", "--", "true"];
+    let mut job = Program::start(BINARY, &words, &[("COPYCAT_ENDPOINT", &http.to_string())]);
+    let lock =
+        wait_for("a waiter", || peek(http, "/v1/locks/a").filter(|it| it["queue"][0].is_object()));
+    job.kill_all();
+    assert_eq!(lock["deadlock"], json!([lock["holders"][0]["session"]]));
 }

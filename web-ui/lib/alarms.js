@@ -170,10 +170,11 @@ function* ofMember(m, { cluster, server, time: now }) {
 function* ofSessions({ troubles, time: now }) {
   for (const circle of troubles.deadlocks) {
     const names = circle.slice(0, 3).map(who).join(circle.length > 2 ? ", " : " and ");
+    const wait = circle.length > 1 ? "wait for each other" : "waits for itself";
     yield {
       id: `deadlock ${circle.map((s) => s.session)}`,
       kind: "bad",
-      title: `Deadlock: ${names}${circle.length > 3 ? " and more" : ""} wait for each other.`,
+      title: `Deadlock: ${names}${circle.length > 3 ? " and more" : ""} ${wait}.`,
       next: "Revoke one of their locks, or end one of them.",
       page: "locks",
       commands: [{ method: "DELETE", path: `/v1/sessions/${circle.at(-1).session}` }],

@@ -20,16 +20,34 @@ export function waitsOf(locks) {
 }
 
 /**
+ * Returns a waiter's session, and those within which its client opened it.
+ * @param {any} waiter @param {Map<number, string>} names The names of the holders.
+ */
+function lineOf(waiter, names) {
+  const line = new Set([waiter.session]);
+  for (const id of line) {
+    const name = id === waiter.session ? waiter.name : names.get(id);
+    const within = / \(within ([\d,]+)\)$/.exec(name ?? "");
+    for (const outer of within?.[1].split(",") ?? []) line.add(Number(outer));
+  }
+  return line;
+}
+
+/**
  * Returns the circles that the server has found, each once. In a circle, the holder of each wait is
- * the waiter of the next.
+ * the waiter of the next, or that waiter was opened within it.
  * @param {any[]} locks @param {Map<number, Wait[]>} waits
  */
 export function deadlocks(locks, waits) {
   /** @type {Map<string, number[]>} */
   const circles = new Map();
   for (const { deadlock: ids = [] } of locks) if (ids[0]) circles.set(ids.toSorted().join(), ids);
+  const holders = circles.size ? locks.flatMap((lock) => lock.holders) : [];
+  const names = new Map(holders.map((holder) => [holder.session, holder.name]));
   const steps = [...circles.values()].map((ids) =>
-    ids.map((id, i) => waits.get(ids[(i + 1) % ids.length])?.find((w) => w.waiter.session === id)),
+    ids.map((id, i) =>
+      waits.get(ids[(i + 1) % ids.length])?.find((w) => lineOf(w.waiter, names).has(id)),
+    ),
   );
   // A circle is incomplete if the caller may not read one of its locks.
   return /** @type {Wait[][]} */ (steps.filter((circle) => circle.every(Boolean)));

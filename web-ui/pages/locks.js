@@ -116,7 +116,7 @@ function Deadlock({ of: circle, onTake }) {
   const since = Math.max(...circle.flatMap((w) => [w.waiter.since_ms, w.holder.since_ms]));
   return html`
     <${Panel}
-      title=${`✕ Deadlock of ${circle.length} sessions`}
+      title=${`✕ Deadlock of ${circle.length} ${circle.length > 1 ? "sessions" : "session"}`}
       hint=${`since ${time(wallTime(since))}; revoking one lock ends it`}
       class="deadlock"
     >

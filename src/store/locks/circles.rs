@@ -3,7 +3,7 @@
 //! A waiter waits for a holder if it cannot get the lock while that holder has it. The queue is
 //! fair, so this is true of all other holders of a lock. Of a semaphore, it is true of those whose
 //! permits alone leave too few for the waiter or for one ahead of it. A circle that any of several
-//! holders could break is not reported.
+//! holders could break is not reported. Reports also follow [nested](super::nesting) sessions.
 
 use super::{Holder, Lock};
 use crate::{SessionId, Store};
@@ -37,9 +37,10 @@ impl Store {
     /// Returns a search for up to `most` deadlocks, each a circle of sessions from its lowest id
     /// on. The search works on a cheap copy, so it need not hold up the state machine.
     pub fn deadlocks(&self, most: usize) -> impl FnOnce() -> Vec<Vec<SessionId>> + use<> {
-        let copy = (self.waiting.len() > 1).then(|| Self {
+        let copy = (self.waiting.len() + self.nesting.len() > 1).then(|| Self {
             locks: self.locks.clone(),
             waiting: self.waiting.clone(),
+            nesting: self.nesting.clone(),
             ..Self::default()
         });
         move || {
@@ -70,9 +71,13 @@ impl Store {
         if self.waiting.is_empty() || !is_command && lock.queue.is_empty() {
             return 0;
         }
-        let waits = |holder: &Holder| self.awaited_by(holder.session).next().is_some();
+        let waits = |&Holder { session, .. }| {
+            self.awaited_by(session).next().is_some()
+                || self.nesting.within(session).next().is_some()
+        };
         let goes_on = lock.holders.len() >= FEW || lock.holders.values().any(waits);
-        let further = self.waiting.len() + if is_command { self.locks.len() } else { 0 };
+        let further =
+            self.waiting.len() + if is_command { self.locks.len() } else { self.nesting.len() };
         (lock.holders.len() + if goes_on { further.min(STEPS) } else { 0 }) as u64
     }
 
@@ -89,11 +94,15 @@ impl Store {
         let mut next: VecDeque<SessionId> = from.collect();
         let mut reached_by: BTreeMap<_, _> = next.iter().map(|&first| (first, None)).collect();
         while let Some(session) = next.pop_front() {
-            for name in locks_of(session) {
+            // Only reports name a lock.
+            let inner = || self.nesting.within(session).take_while(|_| at.is_some());
+            *steps = steps.checked_sub(inner().take(*steps + 1).count())?;
+            let waiters = std::iter::once(session).chain(inner());
+            for (waiter, name) in waiters.flat_map(|it| locks_of(it).map(move |name| (it, name))) {
                 let Some(lock) = self.locks.get(&**name) else { continue };
                 *steps = steps.checked_sub(lock.holders.len() + lock.queue.len())?;
-                let Some(needed) = lock.needed_by(session) else { continue };
-                for holder in lock.blockers(session, needed) {
+                let Some(needed) = lock.needed_by(waiter) else { continue };
+                for holder in lock.blockers(waiter, needed) {
                     if holder == goal && at.is_none_or(|at| at == &**name) {
                         let back = std::iter::successors(Some(session), |s| *reached_by.get(s)?);
                         let mut path: Vec<_> = back.collect();

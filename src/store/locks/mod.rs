@@ -26,6 +26,7 @@ mod grants;
 pub(crate) mod hosts;
 mod memory;
 mod more;
+pub(crate) mod nesting;
 mod releases;
 mod requests;
 mod state;

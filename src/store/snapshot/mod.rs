@@ -13,7 +13,7 @@
 pub(crate) mod records;
 
 use super::Target;
-use super::locks::{Lock, More, Wait};
+use super::locks::{Lock, More, Wait, nesting::Nesting};
 use super::{Keys, Part, Store};
 use crate::etcd::{Alarms, Leases};
 use crate::history::removed::{FrozenRemoved, Local, Removed};
@@ -30,8 +30,9 @@ use std::mem::take;
 /// before the waits for locks. Those with a 2 end after them. From 4 on, keys have authors.
 /// Those with a 5 end with the bound on the events of an entry. With a 6, which is feature level 5,
 /// that bound is optional, and the quotas, the absences of members and the requests of each waiter
-/// follow, and then the history, the leases and any alarms.
-const VERSION: u8 = 6;
+/// follow, and then the history, the leases and any alarms. With a 7, which needs feature level 6,
+/// the nested sessions precede the leases.
+const VERSION: u8 = 7;
 
 /// The store at the time of a snapshot.
 #[derive(Clone)]
@@ -48,6 +49,7 @@ pub(super) struct FrozenStore {
     quotas: Quotas,
     leases: Leases,
     alarms: Alarms,
+    nesting: Nesting,
     history: Option<FrozenHistory>,
     absences: BTreeMap<u64, u64>,
 }
@@ -68,6 +70,7 @@ impl FrozenStore {
             quotas: store.quotas.clone(),
             leases: store.leases.clone(),
             alarms: store.alarms.clone(),
+            nesting: store.nesting.clone(),
             absences: store.absences.clone(),
         }
     }
@@ -105,7 +108,8 @@ impl Frozen for FrozenStore {
 
     fn write_and_drop(mut self: Box<Self>, writer: &mut SnapshotWriter) {
         let version = match self.event_bound {
-            _ if self.is_extended => VERSION,
+            _ if self.nesting.len() > 0 => VERSION,
+            _ if self.is_extended => 6,
             Some(_) => 5,
             None if self.has_authors => 4,
             None => 2 + u8::from(self.has_more()),
@@ -145,6 +149,9 @@ impl Frozen for FrozenStore {
             writer.write(&(self.event_bound, &self.quotas, &self.absences));
             self.locks.values().for_each(|lock| lock.write_requests(writer));
             self.history.iter().for_each(|history| history.write(version, writer));
+            if version >= 7 {
+                self.nesting.write(writer);
+            }
             self.leases.write(&self.alarms, writer);
         } else if let Some(bound) = self.event_bound {
             writer.write(&bound);
@@ -225,6 +232,9 @@ pub(super) fn read(
         (store.watches.resyncs.bound, store.quotas, store.absences) = reader.read()?;
         store.read_requests(reader)?;
         store.read_history(version, reader)?;
+        if version >= 7 {
+            store.nesting = Nesting::read(reader)?;
+        }
         (store.leases, store.alarms) = Leases::read(reader)?;
     } else if version == 5 {
         store.watches.resyncs.bound = Some(reader.read()?);

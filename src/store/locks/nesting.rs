@@ -1,0 +1,73 @@
+//! Sessions that were opened within others, for the report of deadlocks.
+//!
+//! A client with one session for each lock ends the name of an inner lock's session with
+//! ` (within 61,64)`. Sessions 61 and 64 then count as waiting whenever that session waits. The name
+//! carries this, so that the same request works at every release. No command depends on it.
+
+use crate::{Context, Event, SessionId};
+use copycat_engine::machine::{SnapshotError, SnapshotReader, SnapshotWriter};
+use copycat_extension::LEVEL_6;
+use imbl::{OrdMap, OrdSet};
+use std::collections::BTreeSet;
+
+/// The maximum number of outer sessions of one session. Part of the replicated state.
+const DEPTH: usize = 8;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Nesting {
+    outer: OrdMap<SessionId, Vec<SessionId>>,
+    /// The same relation, as pairs of an outer and an inner session.
+    inner: OrdSet<(SessionId, SessionId)>,
+}
+
+fn named_in(name: &str) -> Option<Vec<SessionId>> {
+    let (_, list) = name.strip_suffix(')')?.rsplit_once(" (within ")?;
+    list.rsplit(',').take(DEPTH).map(|id| id.parse().ok()).collect()
+}
+
+impl Nesting {
+    /// Records the outer sessions that a new session names, and theirs.
+    pub(crate) fn register(&mut self, session: SessionId, context: &Context<Event>) {
+        let name = context.session_name(session).filter(|_| context.level() >= LEVEL_6);
+        let Some(named) = name.and_then(named_in) else { return };
+        let further = named.iter().filter_map(|it| self.outer.get(it)).flatten();
+        let all: BTreeSet<SessionId> = named.iter().chain(further).copied().collect();
+        let open = all.into_iter().rev().filter(|&it| it != session && context.is_open(it));
+        self.insert(session, open.take(DEPTH).collect());
+    }
+
+    fn insert(&mut self, session: SessionId, outer: Vec<SessionId>) {
+        self.inner.extend(outer.iter().map(|&outer| (outer, session)));
+        self.outer.insert(session, outer);
+    }
+
+    pub(crate) fn forget(&mut self, session: SessionId) {
+        for outer in self.outer.remove(&session).unwrap_or_default() {
+            self.inner.remove(&(outer, session));
+        }
+    }
+
+    /// Returns the sessions that were opened within one.
+    pub(super) fn within(&self, session: SessionId) -> impl Iterator<Item = SessionId> {
+        self.inner.range((session, 0)..=(session, SessionId::MAX)).map(|&(_, inner)| inner)
+    }
+
+    /// Returns the number of sessions that were opened within others.
+    pub(crate) fn len(&self) -> usize {
+        self.outer.len()
+    }
+
+    pub(crate) fn write(&self, writer: &mut SnapshotWriter) {
+        writer.write(&(self.len() as u64));
+        self.outer.iter().for_each(|entry| writer.write(&entry));
+    }
+
+    pub(crate) fn read(reader: &mut SnapshotReader<'_>) -> Result<Self, SnapshotError> {
+        let mut nesting = Self::default();
+        for _ in 0..reader.read::<u64>()? {
+            let (session, outer) = reader.read()?;
+            nesting.insert(session, outer);
+        }
+        Ok(nesting)
+    }
+}
