@@ -123,11 +123,14 @@ def exits():
         closed.add("exits")
 
 
-async def writes_much():
+def writes_much():
     with ThreadPoolExecutor(8) as pool:
         assert max(pool.map(client.add, ["much"] * 600)) == 600
+
+
+async def bursts():
     async with copycat.AsyncClient(timeout=120, attempt_timeout=30) as burst:
-        assert max(await asyncio.gather(*(burst.add("much") for _ in range(600)))) == 1200
+        assert max(await asyncio.gather(*(burst.add("much") for _ in range(600)))) == 600
 
 
 if __name__ == "__main__":

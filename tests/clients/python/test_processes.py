@@ -93,3 +93,8 @@ class Processes(unittest.TestCase):
         self.secure.command("cluster settings --idempotency-keys 512")
         self.secure.command("auth role put w --keys much=write")
         self.passes("writes_much", token=self.secure.command("auth token create w --role w"))
+
+    def test_burst_larger_than_the_table_drains(self):
+        with Cluster(cluster.binary) as small:
+            small.command("cluster settings --idempotency-keys 512")
+            self.passes("bursts", url=small.urls[0])
