@@ -18,6 +18,8 @@ CARGO ?= cargo
 SEEDS ?= 50000
 SEEDS_OF_TWO ?= 10000
 STEPS ?= 4200
+# The length of a run of `workloads`, which outlasts the idempotency window.
+WORKLOAD_SECONDS ?= 720
 # Tests run the code that ships. Only the simulator and one storage test get `planted-bugs`, which
 # also shrinks tree nodes and snapshot pieces. Both select the whole workspace: another choice of
 # packages chooses other features, and builds nearly everything anew.
@@ -32,6 +34,7 @@ PROGRAM = "$${CARGO_TARGET_DIR:-target}/quick/copycat"
 
 .PHONY: help run test verify build unit simulate seeds cluster browser screenshots cost fuzz clients upgrade campaign long-seeds long-explorer long-cluster long-fuzz long-browser stranger proxies idle site compare curve restart coordinate strain bench tuned dist fix tools
 .PHONY: check prepare style lint audit compat long-soak dist-cluster overheads history backup mutants etcd-programs client-rates macos chart packaged
+.PHONY: workloads short-workloads
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 15
@@ -138,6 +141,12 @@ fuzz: build ## all endpoints as /openapi.json has them, and as it has not, on a 
 clients: build ## the Python and TypeScript packages under faults, their recipes, generated clients, Terraform
 	@.ci/clients $(PROGRAM)
 
+workloads: build ## real applications at default settings, through a killed leader and a paused follower; 12 minutes
+	@tests/workloads/run $(PROGRAM) apps $(WORKLOAD_SECONDS)
+
+short-workloads: build ## one minute of the `apps` workload
+	@tests/workloads/run $(PROGRAM) apps 60
+
 chart: build ## the Helm chart in a kube-apiserver, and its pods as local processes; needs root
 	@tests/system/chart/run $(PROGRAM)
 
@@ -147,7 +156,7 @@ upgrade: build ## rolling upgrades from the commits in tests/upgrade, and back, 
 	export COPYCAT_PREVIOUS COPYCAT_LATEST
 	$(TEST) --test cluster -- --nocapture --ignored upgrade::
 
-campaign: ## the long versions, some five hours: upgrade and the eleven below
+campaign: ## the long versions, some five hours: workloads, upgrade and the eleven below
 	@.ci/stages campaign
 
 SIMULATE = $(CARGO) test --profile dist -p copycat-sim --features planted-bugs -- --nocapture

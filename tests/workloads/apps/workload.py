@@ -1,0 +1,113 @@
+"""Applications on the HTTP API: both packages, the command line, curl scripts and a dashboard.
+
+                     writes a second   watchers   lock contenders   queue workers
+    TypeScript                   540        990                12               2
+    Python, gunicorn              40          6                36               2
+    command line, curl            20          4                 2               2
+"""
+
+import json
+import os
+import shutil
+import sys
+from pathlib import Path
+
+import checks
+from journal import Watch
+from servers import HOST, free_port
+
+HERE = Path(__file__).resolve().parent
+KEYS = " ".join(f"--keys {it}/=write" for it in "app jobs leases done runs services".split())
+TASKS = {
+    "node-writers": "put add push", "node-holders": "lock add",
+    "python": "add lock visit", "asyncio": "add lock", "gunicorn": "get add",
+    "cli": "put add get lock", "curl": "add lock",
+    "python-worker": "finish killed", "node-worker": "finish killed",
+    "shell-worker": "finish killed",
+}
+# Runs a worker again whenever SIGKILL has ended it.
+RESPAWN = ["sh", "-c", 'while "$@"; code=$?; [ $code = 137 ]; do :; done; exit $code', "respawn"]
+
+
+class Apps:
+    RATE = 600
+
+    def __init__(self, cluster, crowd, installed):
+        self.cluster, self.crowd, self.installed = cluster, crowd, installed
+        keys = [f"app/data/{group}/{n}" for group in range(1000) for n in range(100)]
+        self.initial = {key: key.ljust(100, ".") for key in keys}
+        self.initial |= {f"app/pages/{n}": f"page-{n}" for n in range(100)}
+        self.web, self.services = f"{HOST}:{free_port()}", []
+
+    def launch(self, name, token, *line):
+        """Starts a client. Each begins at another server, so that every fault hits some."""
+        cluster, first = self.cluster, len(self.crowd.processes) % 3
+        urls = cluster.urls[first:] + cluster.urls[:first]
+        (home := cluster.path / f"curl-{name}").mkdir()
+        settings = f'cacert = "{cluster.ca}"\nheader = "Authorization: Bearer {token}"\n'
+        (home / ".curlrc").write_text(settings)
+        self.crowd.start(name, line, {
+            "COPYCAT_ENDPOINT": ",".join(urls), "COPYCAT_CA": cluster.ca, "COPYCAT_TOKEN": token,
+            "COPYCAT": " ".join(urls), "CURL_HOME": str(home),
+            "PYTHONPATH": f"{self.installed}/site:{HERE.parent}",
+        })
+
+    def prepare(self):
+        cluster, python = self.cluster, [sys.executable, "-m"]
+        lines = (json.dumps({"key": key, "value": it}) + "\n" for key, it in self.initial.items())
+        (cluster.path / "initial.ndjson").write_text("".join(lines))
+        cluster.command("import initial.ndjson")
+        full = cluster.new_token("full", f"{KEYS} --locks lock-=write --sessions")
+        plain = cluster.new_token("no-sessions", KEYS)
+        index = str(cluster.page("prefix=jobs/")["index"])
+        # Node looks for packages beside the script.
+        (cluster.path / "node_modules").symlink_to(self.installed / "node_modules")
+        for script in HERE.glob("*.mjs"):
+            shutil.copy(script, cluster.path)
+
+        chromium = f"COPYCAT_CHROMIUM={os.environ.get('COPYCAT_CHROMIUM', '')}"
+        self.launch("dashboard", cluster.token, "env", chromium, "node", HERE / "dashboard.mjs")
+        self.launch("node-writers", plain, "node", "writers.mjs")
+        for n in range(5):
+            groups = str(n * 198), str((n + 1) * 198)
+            self.launch(f"node-watchers-{n + 1}", plain, "node", "watchers.mjs", *groups)
+        self.launch("node-holders", full, "node", "holders.mjs")
+        self.launch("python", full, *python, "apps.threads", self.web)
+        self.launch("asyncio", full, *python, "apps.tasks")
+        self.launch("cli", full, *python, "apps.commands", cluster.binary, index)
+        self.launch("curl", full, *python, "apps.scripts")
+        self.services = list(self.crowd.processes)
+        flags = "--preload --workers 3 --max-requests 50 --timeout 0 --no-control-socket".split()
+        self.launch("gunicorn", plain, *python, "gunicorn", *flags, "-b", self.web, "apps.web")
+        for name, line in [
+            ("python-worker", [*python, "apps.worker"]),
+            ("node-worker", ["node", "worker.mjs"]),
+            ("shell-worker", [HERE / "worker.sh"]),
+        ]:
+            for n in (1, 2):
+                self.launch(f"{name}-{n}", plain, *RESPAWN, "env", f"WHO={name}", *line)
+        self.crowd.settle(lambda: 1000 - len(self.crowd.journal.read()[Watch]))
+        self.crowd.await_mark("ready", self.services)
+
+    def start(self):
+        self.crowd.announce("go")
+
+    def finish(self):
+        crowd, read = self.crowd, self.crowd.journal.read
+        # On a slow machine, the load goes on until every client has had its turn.
+        crowd.settle(lambda: len(list(checks.activity(read(), TASKS))))
+        crowd.announce("stop")
+        crowd.await_mark("done", self.services)
+        crowd.settle(lambda: self.cluster.page("prefix=jobs/&count")["count"])
+        crowd.settle(lambda: sum(kind == "lost event" for kind, _ in checks.events(read())))
+
+    def verify(self):
+        read, records = self.cluster.contents, self.crowd.journal.read()
+        states = [read("app/", n) | read("done/", n) | read("runs/", n) for n in range(3)]
+        yield from checks.replicas(states)
+        yield from checks.puts(records, states[0], self.initial)
+        yield from checks.counters(records, states[0])
+        yield from checks.jobs(records, states[0])
+        yield from checks.events(records)
+        yield from checks.holders(records)
+        yield from checks.activity(records, TASKS)

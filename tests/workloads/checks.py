@@ -1,0 +1,148 @@
+"""What makes a run fail. Each check yields pairs of a failure's kind and its evidence.
+
+`records` are those of the journal, and `state` has the keys and values after the run.
+"""
+
+from collections import Counter, defaultdict
+from itertools import pairwise
+
+from journal import Alarm, Call, Event, Hold, Mark, Watch
+
+APPLIED = ("ok", "applied")
+
+
+def grouped(items, key):
+    groups = defaultdict(list)
+    for item in items:
+        groups[key(item)].append(item)
+    return groups
+
+
+def calls(records, verb):
+    return [call for call in records[Call] if call.verb == verb]
+
+
+def puts(records, state, initial):
+    """A key has the value of its last applied put, or of one whose outcome is unknown."""
+    last, doubtful = dict(initial), set()
+    for call in calls(records, "put"):
+        if call.outcome in APPLIED:
+            last[call.key] = call.value
+        elif call.outcome == "unknown":
+            doubtful.add((call.key, call.value))
+        elif state.get(call.key) == call.value:
+            yield "untruthful outcome", f"{call} was applied"
+    for key, value in last.items():
+        if state.get(key) != value and (key, state.get(key)) not in doubtful:
+            yield "lost write", f"{key} is {state.get(key)!r}, not {value!r}"
+
+
+def counters(records, state):
+    for key, adds in grouped(calls(records, "add"), lambda it: it.key).items():
+        least = sum(int(it.value) for it in adds if it.outcome in APPLIED)
+        most = least + sum(int(it.value) for it in adds if it.outcome == "unknown")
+        if not least <= (found := int(state.get(key, 0))) <= most:
+            kind = "lost write" if found < least else "repeated write"
+            yield kind, f"{key} is {found}, but the outcomes allow {least} to {most}"
+        sums = Counter(it.result for it in adds if it.outcome == "ok" and it.result)
+        for result, times in sums.items():
+            if times > 1:
+                yield "lost write", f"{times} additions to {key} returned {result}"
+
+
+def reads(records):
+    for call in calls(records, "get"):
+        if call.outcome == "ok" and call.result != call.value:
+            yield "wrong read", f"{call.who} read {call.key} as {call.result!r}"
+
+
+def replicas(states):
+    for n, state in enumerate(states):
+        for key in {key for key, _ in state.items() ^ states[0].items()}:
+            yield "servers differ", f"servers 1 and {n + 1} differ in {key}"
+
+
+def events(records):
+    """Each watcher sees each put once and in order. A put without a known version is counted."""
+    written = grouped(calls(records, "put"), lambda it: it.key[: it.key.rfind("/") + 1])
+    received = grouped(records[Event], lambda it: it.who)
+    for who, prefix in records[Watch]:
+        for before, after in pairwise(received[who]):
+            if after.version < before.version:
+                yield "event out of order", f"{after} came after {before}"
+        seen = Counter((it.key, it.version) for it in received[who])
+        for (key, version), times in seen.items():
+            if times > 1:
+                yield "repeated event", f"{who} saw {key} at {version} {times} times"
+        due, doubtful = Counter(), Counter()
+        for put in written[prefix]:
+            if put.outcome == "ok" and put.result:
+                if not seen.pop((put.key, int(put.result)), 0):
+                    yield "lost event", f"{who} missed {put.key} at {put.result}"
+            elif put.outcome != "not_applied":
+                (due if put.outcome in APPLIED else doubtful)[put.key] += 1
+        others = Counter(key for key, _ in seen)
+        for key, times in (due - others).items():
+            yield "lost event", f"{who} missed {times} puts of {key}"
+        for key, times in (others - due - doubtful).items():
+            yield "repeated write", f"{who} saw {times} more puts of {key} than were applied"
+
+
+def jobs(records, state):
+    """Workers store a job's digest at done/KEY, and count in runs/KEY that they finished it."""
+    finished = Counter()
+    for key, digest in state.items():
+        if key.startswith("done/"):
+            finished[digest] += int(state.get("runs/" + key.removeprefix("done/"), 0))
+    for push in calls(records, "push"):
+        times = finished.pop(push.value, 0)
+        if times > 1:
+            yield "repeated job", f"{push.result} was finished {times} times"
+        elif times and push.outcome == "not_applied":
+            yield "untruthful outcome", f"{push} was applied"
+        elif not times and push.outcome in APPLIED:
+            yield "lost job", f"{push.result} has no right result"
+    for digest in finished:
+        yield "damaged job", f"nobody pushed a job with the digest {digest}"
+
+
+def holders(records):
+    inside, tokens = defaultdict(list), Counter()
+    for who, step, name, token in records[Hold]:
+        if step == "leave":
+            inside[name].remove(who)
+            continue
+        if inside[name]:
+            yield "two holders", f"{who} got {name} while {inside[name][-1]} held it"
+        if 0 < token <= tokens[name]:
+            yield "stale fencing token", f"{who} got {name} with {token}, after {tokens[name]}"
+        inside[name].append(who)
+        tokens[name] = token
+
+
+def errors(records, blows):
+    """Only a call that was in flight at the moment of a kill or pause may fail."""
+    for call in records[Call]:
+        if call.outcome != "ok" and not any(call.begin <= b and a <= call.end for a, b in blows):
+            took = f"at {call.end:.1f}, after {call.end - call.begin:.1f} s"
+            yield "client error", f"{call.who}: {call.verb} {call.key} {took}: {call.result}"
+
+
+def alarms(records):
+    for who, check, detail in records[Alarm]:
+        yield check, f"{who}: {detail}"
+
+
+def exits(kind, codes):
+    for name, code in codes.items():
+        if code is not None:
+            yield f"{kind} exited", f"{kind} {name} ended with {code}"
+
+
+def activity(records, expected):
+    """Each client did each of its tasks at least once. Otherwise the other checks prove little."""
+    done = {(it.who, it.verb) for it in records[Call] if it.outcome == "ok"} | set(records[Mark])
+    for who, tasks in expected.items():
+        for task in tasks.split():
+            if (who, task) not in done:
+                yield "idle client", f"{who} has no record of `{task}`"

@@ -1,0 +1,116 @@
+"""Three servers as `copycat init` configures them, with 1 GiB each and no other settings."""
+
+import http.client
+import json
+import signal
+import ssl
+import subprocess
+import time
+from collections import Counter
+from contextlib import closing
+
+import servers
+from servers import ENVIRONMENT, HOST, PATIENCE, eventually
+
+MEMORY = 1 << 30
+
+
+class Cluster(servers.Cluster):
+    """Servers are numbered from 0, so server n has the id n + 1."""
+
+    def __init__(self, binary):
+        super().__init__(binary, size=3, secure=True)
+        self.ca = str(self.path / "cluster/ca.crt")
+        self.blows = []  # The times just before and after each kill or pause.
+        self.killed = set()
+        self.before_kill = lambda n: None
+
+    def __enter__(self):
+        try:
+            ports = ",".join(map(str, self.ports))
+            peers = ",".join(peer.split(":")[1] for peer in self.peers)
+            self.command(f"init cluster --http-port {ports} --peer-port {peers} --backup-to saved")
+            self.token = (self.path / "cluster/admin.token").read_text().strip()
+            self.processes.extend(map(self.spawn, range(3)))
+            for n in range(3):
+                self.await_ready(n)
+        except BaseException:
+            print(self.log())
+            self.__exit__()
+            raise
+        return self
+
+    def spawn(self, n):
+        line = [self.binary, "server", "--config", f"cluster/servers/{n + 1}/copycat.toml"]
+        with open(self.path / f"server-{n + 1}.log", "a") as log:
+            return subprocess.Popen(
+                ["prlimit", f"--data={MEMORY}", *line],
+                cwd=self.path, env=ENVIRONMENT, stdout=log, stderr=log, start_new_session=True,
+            )
+
+    def await_ready(self, n):
+        def is_ready():
+            level = self.call("GET cluster/level", n).get("level", 0)
+            return level >= 5 and self.text("/readyz", n).startswith("ok")
+
+        eventually(is_ready, f"server {n + 1} to be ready")
+
+    def strike(self, n, which):
+        assert self.processes[n].poll() is None, f"server {n + 1} has exited"
+        before = time.time()
+        self.processes[n].send_signal(which)
+        self.blows.append((before, time.time()))
+
+    def kill(self, n):
+        self.before_kill(n)
+        self.strike(n, signal.SIGKILL)
+        self.killed.add(self.processes[n])
+        self.processes[n].wait()
+
+    def restart(self, n):
+        self.processes[n] = self.spawn(n)
+        self.await_ready(n)
+
+    def pause(self, n):
+        self.strike(n, signal.SIGSTOP)
+
+    def resume(self, n):
+        self.processes[n].send_signal(signal.SIGCONT)
+
+    def exit_codes(self):
+        return {n + 1: it.poll() for n, it in enumerate(self.processes) if it not in self.killed}
+
+    def new_token(self, name, rights):
+        self.command(f"auth role put {name} {rights}")
+        return self.command(f"auth token create {name} --role {name}")
+
+    def text(self, path, n, accept="*/*"):
+        headers = {"Authorization": f"Bearer {self.token}", "Accept": accept}
+        trust = ssl.create_default_context(cafile=self.ca)
+        link = http.client.HTTPSConnection(HOST, self.ports[n], timeout=PATIENCE, context=trust)
+        with closing(link):
+            link.request("GET", path, headers=headers)
+            return link.getresponse().read().decode()
+
+    def metrics(self, n):
+        """Returns each metric's sum over its labels."""
+        sums = Counter()
+        for line in self.text("/metrics", n).splitlines():
+            if line.startswith("copycat_"):
+                name, value = line.rsplit(" ", 1)
+                sums[name.split("{")[0]] += float(value)
+        return sums
+
+    def page(self, query):
+        def read():
+            found = self.call(f"GET kv?{query}")
+            return "index" in found and found
+
+        return eventually(read, f"the list {query}")
+
+    def contents(self, prefix, n):
+        """Returns all keys with a prefix, and their values, as one server has them."""
+        lines = self.text(f"/v1/kv?prefix={prefix}&limit=1000", n, "application/x-ndjson")
+        *items, last = map(json.loads, lines.splitlines())
+        assert last.get("end"), f"the list of {prefix} at server {n + 1} ended with {last}"
+        return {item["key"]: item["value"] for item in items}

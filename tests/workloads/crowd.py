@@ -1,0 +1,66 @@
+"""The client processes of a workload."""
+
+import os
+import signal
+import subprocess
+import time
+from contextlib import suppress
+
+from journal import Journal, Mark
+from servers import ENVIRONMENT
+
+# The time without progress after which a wait ends. It is long, for machines that are busy.
+PATIENCE = 120
+
+
+class Crowd:
+    """Clients run until the crowd ends. They mark in the journal when they are ready and done."""
+
+    def __init__(self, directory):
+        self.directory, self.journal, self.processes = directory, Journal(directory), {}
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        # Chromium has a process group of its own, which its parent ends at SIGTERM.
+        for ending in (signal.SIGTERM, signal.SIGKILL):
+            for process in self.processes.values():
+                with suppress(ProcessLookupError):
+                    os.killpg(process.pid, ending)
+            for process in self.processes.values():
+                with suppress(subprocess.TimeoutExpired):
+                    process.wait(5)
+
+    def start(self, name, line, variables):
+        usual = {key: it for key, it in ENVIRONMENT.items() if not key.lower().endswith("_proxy")}
+        with open(self.directory / f"{name}.log", "a") as log:
+            self.processes[name] = subprocess.Popen(
+                line, env=usual | variables | {"WHO": name, "TMPDIR": str(self.directory)},
+                cwd=self.directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
+                start_new_session=True,
+            )
+
+    def announce(self, phase):
+        """Tells the clients to `go` or to `stop`."""
+        (self.directory / phase).touch()
+
+    def exit_codes(self):
+        return {name: process.poll() for name, process in self.processes.items()}
+
+    def settle(self, left):
+        """Waits until a count is 0, has stopped falling, or a client has exited."""
+        least, since = float("inf"), time.monotonic()
+        while count := left():
+            if count < least:
+                least, since = count, time.monotonic()
+            if time.monotonic() > since + PATIENCE or set(self.exit_codes().values()) != {None}:
+                return
+            time.sleep(0.5)
+
+    def await_mark(self, what, names):
+        def missing():
+            return set(names) - {it.who for it in self.journal.read()[Mark] if it.what == what}
+
+        self.settle(lambda: len(missing()))
+        assert not missing(), f"not {what}: {', '.join(sorted(missing()))}"

@@ -1,0 +1,113 @@
+"""Each check passes a right history, and fails the wrong ones that it is there for."""
+
+import tempfile
+import unittest
+from pathlib import Path
+
+import checks
+from journal import Alarm, Call, Event, Hold, Journal, Mark, Watch
+
+
+def call(verb, value, result="", outcome="ok"):
+    return Call("a", verb, "p/k", value, 10, 12, outcome, result)
+
+
+def history(*records):
+    return checks.grouped(records, type)
+
+
+class Checks(unittest.TestCase):
+    def finds(self, failures, *kinds):
+        self.assertEqual([kind for kind, _ in failures], list(kinds))
+
+    def test_puts(self):
+        records = history(
+            call("put", "old"), call("put", "new"),
+            call("put", "maybe", outcome="unknown"), call("put", "no", outcome="not_applied"),
+        )
+        for value, *kinds in [
+            ["new"], ["maybe"], ["old", "lost write"], ["no", "untruthful outcome", "lost write"]
+        ]:
+            self.finds(checks.puts(records, {"p/k": value}, {"p/k": "first"}), *kinds)
+        self.finds(checks.puts(history(), {}, {"p/k": "first"}), "lost write")
+
+    def test_counters(self):
+        outcomes = ["ok", "applied", "unknown", "not_applied"]
+        records = history(*(call("add", "1", "1", outcome) for outcome in outcomes))
+        for value, *kinds in [["1", "lost write"], ["2"], ["3"], ["4", "repeated write"]]:
+            self.finds(checks.counters(records, {"p/k": value}), *kinds)
+        same_sum = history(call("add", "1", "1"), call("add", "1", "1"))
+        self.finds(checks.counters(same_sum, {"p/k": "2"}), "lost write")
+
+    def test_reads(self):
+        self.finds(checks.reads(history(call("get", "x", "x"))))
+        self.finds(checks.reads(history(call("get", "x", "y"))), "wrong read")
+
+    def test_replicas(self):
+        self.finds(checks.replicas([{"k": "x"}, {"k": "x"}]))
+        self.finds(checks.replicas([{"k": "x"}, {"k": "y"}]), "servers differ")
+
+    def test_events(self):
+        def seeing(versions, *more):
+            puts = [call("put", "x", "1"), call("put", "y", "2"), *more]
+            events = [Event("w", "p/k", version) for version in versions]
+            return checks.events(history(Watch("w", "p/"), Watch("other", "q/"), *puts, *events))
+
+        self.finds(seeing([1, 2]))
+        self.finds(seeing([1]), "lost event")
+        self.finds(seeing([1, 2, 2]), "repeated event")
+        self.finds(seeing([2, 1]), "event out of order")
+        self.finds(seeing([1, 2, 3]), "repeated write")
+        self.finds(seeing([1, 2, 3], call("put", "z")))
+        self.finds(seeing([1, 2], call("put", "z")), "lost event")
+        self.finds(seeing([1, 2], call("put", "z", outcome="unknown")))
+        self.finds(seeing([1, 2, 3], call("put", "z", outcome="unknown")))
+        self.finds(seeing([1, 2, 3], call("put", "z", outcome="not_applied")), "repeated write")
+
+    def test_jobs(self):
+        once = {"done/1": "digest", "runs/1": "1"}
+        for outcome, state, *kinds in [
+            ["ok", once], ["unknown", once], ["unknown", {}],
+            ["ok", {}, "lost job"],
+            ["ok", once | {"runs/1": "2"}, "repeated job"],
+            ["ok", once | {"done/2": "digest", "runs/2": "1"}, "repeated job"],
+            ["ok", once | {"done/1": "other"}, "lost job", "damaged job"],
+            ["not_applied", once, "untruthful outcome"],
+        ]:
+            self.finds(checks.jobs(history(call("push", "digest", "1", outcome)), state), *kinds)
+
+    def test_holders(self):
+        enter, leave = Hold("a", "enter", "l", 5), Hold("a", "leave", "l", 5)
+        other = Hold("b", "enter", "l", 6)
+        self.finds(checks.holders(history(enter, leave, other)))
+        self.finds(checks.holders(history(enter, other, leave)), "two holders")
+        self.finds(checks.holders(history(enter, leave, enter)), "stale fencing token")
+
+    def test_errors(self):
+        records = history(call("put", "x"), call("put", "y", outcome="unknown"))
+        self.finds(checks.errors(records, [(11, 11.1)]))
+        self.finds(checks.errors(records, [(9, 9.1), (13, 13.1)]), "client error")
+
+    def test_alarms(self):
+        for kind in ("lease expired", "watch ended"):
+            self.finds(checks.alarms(history(Alarm("a", kind, ""))), kind)
+
+    def test_exits(self):
+        self.finds(checks.exits("server", {1: None}))
+        self.finds(checks.exits("server", {1: None, 2: 0}), "server exited")
+
+    def test_activity(self):
+        records = history(call("put", "x"), call("add", "1", "", "unknown"), Mark("a", "killed"))
+        self.finds(checks.activity(records, {"a": "put killed"}))
+        self.finds(checks.activity(records, {"a": "add"}), "idle client")
+
+    def test_the_journal_waits_for_the_end_of_a_line(self):
+        with tempfile.TemporaryDirectory() as directory:
+            journal = Journal(Path(directory))
+            for rest, versions in [("", [1]), ("3\n", [1, 23])]:
+                journal.path.write_text(f"Event\tw\tk\t1\nEvent\tw\tk\t2{rest}")
+                self.assertEqual([it.version for it in journal.read()[Event]], versions)
+
+
+if __name__ == "__main__":
+    unittest.main()
