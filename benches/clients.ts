@@ -1,4 +1,4 @@
-// Compares the rate of the TypeScript package with that of bare fetch, and the rate of a client
+// Compares the rate of the TypeScript package with that of bare undici, and the rate of a client
 // whose first endpoint is frozen with that of one without, and the rate of claims from a long queue
 // with that from a shorter one. Rounds are interleaved.
 //
@@ -11,6 +11,7 @@
 import { once } from "node:events";
 import { type AddressInfo, createServer } from "node:net";
 import { Client, txn } from "copycat-client";
+import { request } from "undici";
 
 type Call = () => Promise<unknown>;
 
@@ -45,18 +46,18 @@ async function compare(name: string, callers: number, first: Call, second: Call,
   console.log(`${name}, ${callers} at once: median ${at(0.5)}, quartiles ${at(0.25)} ${at(0.75)}`);
 }
 
-async function bare(init?: RequestInit) {
-  const response = await fetch(`${endpoint}/v1/kv/bench`, init);
-  if (!response.ok) throw new Error(await response.text());
-  return init ? response.json() : response.arrayBuffer();
+async function bare(init?: { method: "PUT"; body: string }) {
+  const { statusCode, body } = await request(`${endpoint}/v1/kv/bench`, init);
+  if (statusCode >= 300) throw new Error(await body.text());
+  return init ? body.json() : body.arrayBuffer();
 }
 
 await using client = new Client(endpoint);
 const get = () => client.get("bench");
 const put = () => client.put("bench", value);
 for (const callers of [1, 16]) {
-  await compare("put / bare fetch", callers, put, () => bare({ method: "PUT", body: value }));
-  await compare("get / bare fetch", callers, get, bare);
+  await compare("put / bare undici", callers, put, () => bare({ method: "PUT", body: value }));
+  await compare("get / bare undici", callers, get, bare);
 }
 
 /** Fills a queue, and returns a call that finishes one job and adds another. */

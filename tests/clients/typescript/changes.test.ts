@@ -5,6 +5,7 @@ import dns from "node:dns";
 import { once } from "node:events";
 import { copyFileSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
+import { createServer as createTcpServer } from "node:net";
 import { dirname, join } from "node:path";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -166,4 +167,19 @@ test("a client leaves an address that answers but cannot serve", { skip }, async
     assert.equal(await client.get("none"), null);
     assert.equal(addresses, later);
   }
+});
+
+test("a burst begins only a few TLS handshakes at a time", async () => {
+  let sockets = 0;
+  const silent = createTcpServer((socket) => {
+    sockets++;
+    socket.on("error", () => {}).resume();
+  });
+  await once(silent.listen(0, "127.0.0.1").unref(), "listening");
+  const { port } = silent.address() as { port: number };
+  await using client = new Client(`https://127.0.0.1:${port}`, { attemptTimeoutMs: 30_000 });
+  for (let n = 0; n < 200; n++) client.get("k").catch(() => {});
+  await until(() => sockets);
+  await sleep(200);
+  assert.ok(sockets <= 8, `${sockets} handshakes`);
 });

@@ -1,36 +1,33 @@
-// One attempt of a request.
+// The time limits of one attempt of a request.
 
-import type { Fetch } from "./connector.js";
+import type { Attempt, Outgoing, Send } from "./connector.js";
 import { now, onAbort, type Signals } from "./time.js";
-import { concat } from "./values.js";
 
 /** Sends one request, and reads its body. A long body may take until the deadline if it flows. */
 export async function exchange(
-  fetch: Fetch,
-  url: string,
-  init: RequestInit,
+  send: Send,
+  target: string,
+  request: Outgoing,
   limits: { silenceMs: number; deadline: number; signals: Signals },
-): Promise<[Response, Uint8Array]> {
-  const attempt = new AbortController();
-  const unsubscribe = onAbort(limits.signals, () => attempt.abort());
+): Attempt["result"] {
   let heard = now();
+  const attempt = send(target, request, () => {
+    heard = now();
+  });
+  const unsubscribe = onAbort(limits.signals, () => attempt.abort(new Error("aborted")));
   let timer: ReturnType<typeof setTimeout> | undefined;
   const check = () => {
     const left = Math.min(heard + limits.silenceMs, limits.deadline) - now();
-    if (left > 0) timer = setTimeout(check, Math.ceil(left));
+    if (left > 0) timer = setTimeout(checkSoon, Math.ceil(left));
     else attempt.abort(new Error("no response in time"));
+  };
+  // Timers run before input is read, so a busy process first looks for the response.
+  const checkSoon = () => {
+    timer = setTimeout(check, 0);
   };
   check();
   try {
-    const { signal } = attempt;
-    const response = await fetch(url, { ...init, signal, redirect: "manual", cache: "no-store" });
-    const reader = response.body?.getReader();
-    const chunks: Uint8Array[] = [];
-    for (let part = await reader?.read(); part?.value; part = await reader?.read()) {
-      chunks.push(part.value);
-      heard = now();
-    }
-    return [response, concat(chunks)];
+    return await attempt.result;
   } finally {
     clearTimeout(timer);
     unsubscribe();

@@ -1,6 +1,6 @@
 // The differences between Node and browsers.
 
-import type { Connector, Credentials, Fetch } from "./connector.js";
+import { type Connector, type Credentials, type Fetch, sendWith } from "./connector.js";
 
 export const isNode = Boolean(globalThis.process?.versions?.node);
 
@@ -17,7 +17,8 @@ async function load() {
 
 export async function connect(settings: Credentials & { fetch?: Fetch }): Promise<Connector> {
   const { token, fetch: given } = settings;
-  return (await load())?.connect(settings, given) ?? { token, fetchFor: () => given ?? fetch };
+  const senderFor = (endpoint: string) => sendWith(given ?? fetch, endpoint);
+  return (await load())?.connect(settings, given) ?? { token, senderFor };
 }
 
 /** Names a session. Servers read the sessions that wait with it from the name's end. */

@@ -1,5 +1,6 @@
 // Turns the end of one attempt into a result or an error. `Unavailable` is worth a retry.
 
+import type { Head } from "./connector.js";
 import {
   ConditionFailed,
   CopycatError,
@@ -39,17 +40,18 @@ function parse(json: string) {
 }
 
 /** Returns the body of a success, or else the error. */
-export function interpret(endpoint: string, response: Response, data: Uint8Array, call: Expected) {
+export function interpret(endpoint: string, response: Head, data: Uint8Array, call: Expected) {
   const { status, headers } = response;
-  const header = headers.get("copycat-index");
+  const isSuccess = status >= 200 && status < 300;
+  const header = headers.get("copycat-index") ?? null;
   const index = Number(header);
-  const isOurs = header !== null || headers.has("copycat-served-by");
+  const isOurs = header !== null || Boolean(headers.get("copycat-served-by"));
   if (!Number.isSafeInteger(index)) {
     return new CopycatError("bad_reply", `the index ${header} is not a safe integer`, "unknown");
   }
   if (isOurs && status === 304) return { body: null, index };
   const contentType = headers.get("content-type") ?? "";
-  if (isOurs && response.ok && call.raw) {
+  if (isOurs && isSuccess && call.raw) {
     // A proxy that compresses may weaken the tag, or add a suffix.
     const version = Number(/^(?:W\/)?"(\d+)["-]/.exec(headers.get("etag") ?? "")?.[1]);
     if (version) return { body: { value: data, version, contentType }, index };
@@ -63,9 +65,9 @@ export function interpret(endpoint: string, response: Response, data: Uint8Array
     return new Unavailable("bad_reply", `the list broke off: ${last?.error?.detail ?? endpoint}`);
   }
   const body = parse(content);
-  if (isOurs && response.ok && body) return { body, index };
+  if (isOurs && isSuccess && body) return { body, index };
 
-  const isTransient = TRANSIENT.includes(status) || (isOurs && response.ok);
+  const isTransient = TRANSIENT.includes(status) || (isOurs && isSuccess);
   const Kind = isTransient ? Unavailable : CopycatError;
   let error: CopycatError;
   if (status >= 400 && body?.code && body.outcome) {

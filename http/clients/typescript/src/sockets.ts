@@ -1,7 +1,7 @@
 // Node's connections, which follow changes of the credentials and of the servers' addresses.
 
 import { isDeepStrictEqual } from "node:util";
-import type { Connector, Credentials, Fetch } from "./connector.js";
+import { type Connector, type Credentials, type Fetch, type Send, sendWith } from "./connector.js";
 import { type Certificates, latest, readCertificates, readToken } from "./files.js";
 import { Pool } from "./pool.js";
 import { now } from "./time.js";
@@ -54,32 +54,32 @@ class Sockets implements Connector {
     this.#refreshed = began;
   }
 
-  fetchFor(endpoint: string): Fetch {
-    if (this.given) return this.given;
+  senderFor(endpoint: string): Send {
+    if (this.given) return sendWith(this.given, endpoint);
     const route = this.#routes.get(endpoint) ?? { failures: 0, reconnected: 0 };
     this.#routes.set(endpoint, route);
-    route.pool ??= new Pool(this.#certificates, route.failures);
-    return route.pool.fetch;
+    route.pool ??= new Pool(endpoint, this.#certificates, route.failures);
+    return route.pool.send;
   }
 
   // Connections that stay open would never notice that the name has other addresses.
   reconnect(endpoint: string, sent: number): void {
     const route = this.#routes.get(endpoint);
     if (!route || sent < route.reconnected) return;
+    // A server that answers other requests is slow, and new connections would not help.
+    if (route.pool && route.pool.heard > sent) return;
     route.failures++;
     retire(route);
   }
 
   async close(): Promise<void> {
-    await Promise.all([...this.#routes.values()].map(({ pool }) => pool?.agent.destroy()));
+    await Promise.all([...this.#routes.values()].map(({ pool }) => pool?.destroy()));
   }
 }
 
 /** Closes the connections of a route once their requests have ended. */
 function retire(route: Route): void {
-  const agent = route.pool?.agent;
-  // A fetch that has just begun reaches its agent a few microtasks later.
-  if (agent) setImmediate(() => agent.close().catch(() => undefined));
+  route.pool?.retire();
   route.pool = undefined;
   route.reconnected = now();
 }

@@ -127,7 +127,7 @@ export class Transport {
     let { signals } = prepared;
     const headers = { ...call.headers };
     if (writer) headers["idempotency-key"] = writer.nextKey();
-    const init = { method, headers, body: call.body as BodyInit | undefined };
+    const init = { method, headers, body: call.body };
     const patience = call.attemptTimeoutMs ?? this.settings.attemptTimeoutMs;
     const mostPatience = Math.max(patience, this.settings.timeoutMs);
     const turns = this.#servers.map((server) => ({ server, patience, due: 0, backoff: 50 }));
@@ -164,8 +164,8 @@ export class Transport {
       try {
         const stops = call.settle ? [this.overdue] : signals;
         const limits = { silenceMs: waitMs + turn.patience, deadline, signals: stops };
-        const fetch = connector.fetchFor(server.endpoint);
-        const [response, content] = await exchange(fetch, server.endpoint + target, init, limits);
+        const send = connector.senderFor(server.endpoint);
+        const [response, content] = await exchange(send, target, init, limits);
         const result = interpret(server.endpoint, response, content, call);
         if (error && !(result instanceof Unavailable)) server.failed = 0;
         if (!(result instanceof CopycatError)) {
