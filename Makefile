@@ -95,7 +95,7 @@ audit: ## the dependencies against RustSec's advisories; needs cargo-deny and th
 	@.ci/install cargo-deny
 	$(CARGO) deny --all-features check advisories
 
-compat: build ## the library, routes, fields and flags against those of the releases
+compat: build ## the library, routes, fields, flags and client packages against those of the releases
 	@tests/compat/check $(PROGRAM)
 
 build: ## the program and all tests but the simulator's
