@@ -43,6 +43,6 @@ note(watch := Watch(WHO, "app/deployed/"))
 line = [PROGRAM, "watch", "--prefix", watch.prefix, "--after", INDEX]
 background(follow, WHO, Popen(line, stdout=PIPE, text=True), "type key version")
 serve(
-    (every, 1, count), (every, 2, deploy), (every, 5, load),
+    (every, 2, count), (every, 5, deploy), (every, 10, load),
     (every, 1, contend, "lock-8", PROGRAM, "lock", "lock-8", "--wait", "5m", "--"),
 )

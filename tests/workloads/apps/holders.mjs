@@ -11,7 +11,7 @@ function contend(client, name) {
     const lock = await client.lock(name);
     await holding(name, lock, lock.token, async () => {
       await count(lock, name);
-      await sleep(1000);
+      await sleep(3000);
     });
     await lock.release();
   });

@@ -30,6 +30,6 @@ for n in range(3):
     assert greeting.endswith("watching\n"), greeting
     background(follow, watch.who, process, "type version key")
 serve(
-    (every, 5, count),
+    (every, 10, count),
     (every, 1, contend, "lock-9", EXAMPLES / "lock-around-a-job.sh", "lock-9"),
 )

@@ -30,14 +30,14 @@ async def contend(client, name):
         async with client.lock(name) as lock:
             with holding(name, lock, lock.token):
                 await count(lock, name)
-                await asyncio.sleep(1)
+                await asyncio.sleep(3)
 
 
 async def serve(client):
     note(Mark(WHO, "ready"))
     await asyncio.to_thread(await_phase, "go")
     await asyncio.gather(
-        *(every(0.3, count, client, WHO) for _ in range(4)),
+        *(every(0.8, count, client, WHO) for _ in range(4)),
         *(every(1, contend, client, f"lock-{n % 10}") for n in range(36, 48)),
     )
     note(Mark(WHO, "done"))

@@ -28,7 +28,7 @@ def count(keys, name):
 def contend(name):
     with call("lock", name), client.lock(name) as lock, holding(name, lock, lock.token):
         count(lock, name)
-        time.sleep(1)
+        time.sleep(3)
 
 
 def register(key):
@@ -59,8 +59,8 @@ for group in range(990, 993):
     next(updates := client.watch(watch.prefix))
     background(follow, watch.who, updates)
 serve(
-    *[(every, 0.3, count, client, WHO)] * 4,
-    *[(every, 0.3, visit)] * 4,
+    *[(every, 0.8, count, client, WHO)] * 4,
+    *[(every, 0.8, visit)] * 4,
     *[(every, 1, contend, f"lock-{n % 10}") for n in range(12, 36)],
     (register, f"services/{WHO}"),
 )

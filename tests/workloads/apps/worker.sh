@@ -38,7 +38,7 @@ claim() {
 	waiting=$(grep -o 'jobs/[0-9]\+' <<<"$body") || return
 	ask 200 GET "kv?start=leases/${waiting%%$'\n'*}&end=leases0&values=none&limit=1000"
 	for job in $waiting ''; do [[ $body == *"leases/$job\""* ]] || break; done
-	[ -n "$job" ] || { sleep 1 && return 1; }
+	[ -n "$job" ] || { sleep 2 && return 1; }
 	write '201 412' PUT "kv/leases/$job?ttl=15s" -H 'If-None-Match: *'
 	[[ $status == 201 && $body =~ \"version\":([0-9]+) ]] || return
 	lease=${BASH_REMATCH[1]}

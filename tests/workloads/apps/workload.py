@@ -1,9 +1,9 @@
 """Applications on the HTTP API: both packages, the command line, curl scripts and a dashboard.
 
                      writes a second   watchers   lock contenders   queue workers
-    TypeScript                   540        990                12               2
-    Python, gunicorn              40          6                36               2
-    command line, curl            20          4                 2               2
+    TypeScript                   570        990                12               2
+    Python, gunicorn              20          6                36               2
+    command line, curl            10          4                 2               2
 """
 
 import json
@@ -68,16 +68,14 @@ class Apps:
         chromium = f"COPYCAT_CHROMIUM={os.environ.get('COPYCAT_CHROMIUM', '')}"
         self.launch("dashboard", cluster.token, "env", chromium, "node", HERE / "dashboard.mjs")
         self.launch("node-writers", plain, "node", "writers.mjs")
-        for n in range(5):
-            groups = str(n * 198), str((n + 1) * 198)
-            self.launch(f"node-watchers-{n + 1}", plain, "node", "watchers.mjs", *groups)
+        self.launch("node-watchers", plain, "node", "watchers.mjs", "0", "990")
         self.launch("node-holders", full, "node", "holders.mjs")
         self.launch("python", full, *python, "apps.threads", self.web)
         self.launch("asyncio", full, *python, "apps.tasks")
         self.launch("cli", full, *python, "apps.commands", cluster.binary, index)
         self.launch("curl", full, *python, "apps.scripts")
         self.services = list(self.crowd.processes)
-        flags = "--preload --workers 3 --max-requests 50 --timeout 0 --no-control-socket".split()
+        flags = "--preload --workers 3 --max-requests 100 --timeout 0 --no-control-socket".split()
         self.launch("gunicorn", plain, *python, "gunicorn", *flags, "-b", self.web, "apps.web")
         for name, line in [
             ("python-worker", [*python, "apps.worker"]),
