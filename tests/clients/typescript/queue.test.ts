@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { after, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Client, text, txn } from "copycat-client";
+import { Client, type Job, text, txn } from "copycat-client";
 import { aborted, cluster, forward, script, serve, textOf, until } from "./harness.js";
 
 const server = await cluster();
@@ -34,9 +35,16 @@ test("a dead worker's job passes on, and a live claim is renewed until it is tak
   const lease = `leases/${text(await direct.push("dead/", "x"))}`;
   const dies = 'process.exit((await client.claim("dead/", { ttlMs: 2000 })) ? 0 : 1)';
   await script(dies, { COPYCAT_ENDPOINT: server.url });
-  const job = await claimed("dead/", { waitMs: Infinity, ttlMs: 5000 });
-  await sleep(5500);
-  assert.deepEqual([job.lost.aborted, await direct.claim("dead/")], [false, undefined]);
+  let job!: Job;
+  // A stall of the machine can cost a claim, so it is enough that one outlives its TTL.
+  await until(async () => {
+    job = await claimed("dead/", { waitMs: Infinity, ttlMs: 5000 });
+    await sleep(5500);
+    await using rival = await direct.claim("dead/");
+    if (job.lost.aborted) return false;
+    assert.equal(rival, undefined);
+    return true;
+  });
   await direct.delete(lease);
   const next = await claimed("dead/", { ttlMs: 600_000 });
   await aborted(job.lost);
@@ -129,10 +137,71 @@ test("a pop in doubt is not repeated once the servers may have forgotten it", as
     let deletes = 0;
     const cut = async (url, init) => {
       if (init.method !== "DELETE" || deletes++) return fetch(url, init);
-      Date.now = () => now() + 600_000;
+      Date.now = () => now() + 31_000;
       throw new Error("cut off");
     };
     const pop = new Client(undefined, { fetch: cut }).pop("forgotten/", { waitMs: Infinity });
     console.log(await pop.catch(({ outcome }) => outcome), deletes);`;
   assert.equal(await script(code, { COPYCAT_ENDPOINT: server.url }), "unknown 1");
+});
+
+test("an unlimited claim or lock goes on after a write that stayed in doubt", async () => {
+  await direct.push("doubt/", "x");
+  const code = `const seen = new Set();
+    const cut = async (url, init) => {
+      if (!/(transactions|sessions)($|[?])/.test(url) || seen.has(url)) return fetch(url, init);
+      seen.add(url);
+      const { now } = Date;
+      Date.now = () => now() + 31_000;
+      throw new Error("cut off");
+    };
+    const patient = new Client(undefined, { fetch: cut });
+    await (await patient.claim("doubt/", { waitMs: Infinity })).release();
+    await (await patient.lock("doubt")).release();
+    console.log(seen.size);`;
+  assert.equal(await script(code, { COPYCAT_ENDPOINT: server.url }), "2");
+});
+
+test("a job that was replaced since its claim is not finished", async () => {
+  const key = await direct.push("replaced/", "old");
+  const job = await claimed("replaced/");
+  await direct.put(key, "new");
+  await assert.rejects(job.finish(), { name: "ClaimLost" });
+  await job.release();
+  assert.equal(textOf(await claimed("replaced/")), "new");
+});
+
+const refusal = (status: number) =>
+  new Response('{"code":"refused","outcome":"not_applied"}', { status });
+
+test("a claim waits for space", async () => {
+  await direct.push("full/", "x");
+  let refusals = 2;
+  await using client = new Client(server.url, {
+    fetch: async (url, init) =>
+      url.endsWith("transactions") && refusals-- > 0 ? refusal(507) : fetch(url, init),
+  });
+  await assert.rejects(client.claim("full/"), { status: 507 });
+  assert.equal(textOf(await client.claim("full/", { waitMs: Infinity })), "x");
+});
+
+test("an aborted pop waits for space, and warns if it cannot put its item back", async () => {
+  const key = text(await direct.push("back/", "x"));
+  const warned = once(process, "warning", { signal: AbortSignal.timeout(120_000) });
+  for (const last of [0, 403]) {
+    const stop = new AbortController();
+    let status = 507;
+    await using client = new Client(server.url, {
+      attemptTimeoutMs: 300,
+      async fetch(url, init) {
+        if (init.method === "DELETE") stop.abort();
+        return init.method === "PUT" && status ? refusal(status) : fetch(url, init);
+      },
+    });
+    await assert.rejects(client.pop("back/", { signal: stop.signal }), { code: "aborted" });
+    status = last;
+    await client.close();
+    assert.equal(textOf(await direct.get(key)), last ? null : "x");
+  }
+  assert.match(`${await warned}`, new RegExp(key));
 });

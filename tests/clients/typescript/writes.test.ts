@@ -57,6 +57,9 @@ test("update loses no increment, keeps the key's attributes, and is fenced", asy
     const version = await lock.update(key, increment);
     assert.deepEqual(await meta(), { ...before, value: "2", version });
   }
+  await direct.update("ephemeral", increment, { ttlMs: 600_000 });
+  const timed = await (await fetch(`${server.url}/v1/kv/ephemeral?meta`)).json();
+  assert.deepEqual([timed.session, timed.ttl_ms], [session.id, 600_000]);
   await assert.rejects(lock.update("count", () => lock.release().then(() => "")), LockLost);
   await assert.rejects(direct.update("count", () => undefined as never), TypeError);
 });

@@ -46,7 +46,7 @@ export class LockLost extends CopycatError {
   override name = "LockLost";
 }
 
-/** The claim on a job has expired or was ended, or the job no longer exists. */
+/** The claim on a job has expired or was ended, or the job was deleted or replaced. */
 export class ClaimLost extends CopycatError {
   override name = "ClaimLost";
 }

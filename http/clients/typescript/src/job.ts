@@ -53,15 +53,18 @@ export class Claim extends Renewed {
 export class Job {
   readonly key: Uint8Array;
   readonly #claim: Claim;
+  readonly #version: number;
   #isFinished = false;
   #inDoubt = false;
 
   constructor(
     claim: Claim,
     readonly value: Uint8Array,
+    version: number,
   ) {
     this.key = bytes(claim.job);
     this.#claim = claim;
+    this.#version = version;
   }
 
   /** Aborted before the claim can expire, and when the job is finished or given back. */
@@ -72,7 +75,7 @@ export class Job {
   /** Atomically removes the job and puts a result at `done/KEY`, or else throws `ClaimLost`. */
   async finish(result?: Data, { operations = [], signal }: FinishOptions = {}): Promise<void> {
     const { transport, job, version } = this.#claim;
-    const ours = [txn.versionIs(leaseOf(job), version), txn.exists(job)];
+    const ours = [txn.versionIs(leaseOf(job), version), txn.versionIs(job, this.#version)];
     const record = result === undefined ? [] : [txn.put(resultOf(job), result)];
     const all = [txn.delete(job), txn.delete(leaseOf(job)), ...record, ...operations];
     if (!this.lost.aborted) {
@@ -82,7 +85,7 @@ export class Job {
         throw error;
       });
       this.#isFinished ||= succeeded;
-      this.#claim.lose(succeeded ? "the job is finished" : "the job or its lease is gone");
+      this.#claim.lose(succeeded ? "the job is finished" : "the job or its lease has changed");
       if (succeeded) return;
     }
     const outcome = this.#inDoubt ? "unknown" : "not_applied";

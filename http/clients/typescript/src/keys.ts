@@ -1,8 +1,7 @@
 import { ConditionFailed, CopycatError, SessionLost } from "./errors.js";
 import { deprecate } from "./platform.js";
 import { type ReadOptions, readKey, readPages, readPrefix } from "./reads.js";
-import { LONGEST_TIMEOUT_MS } from "./settings.js";
-import { asBefore, putBack, take } from "./take.js";
+import { asBefore, putBack, take, warnOfLoss } from "./take.js";
 import { endOf, now, sleep } from "./time.js";
 import type { Call, Params, Transport } from "./transport.js";
 import { allOf, type Condition, type Operation, type Result } from "./txn.js";
@@ -115,7 +114,7 @@ export class Keys {
       const contentType = options.contentType ?? kept;
       const how = { ...options, contentType, version: found?.version ?? 0 };
       const call = writeOf({ key: name }, how, value);
-      if (found && options.ttlMs === undefined) call.params = asBefore(found);
+      if (found) call.params = asBefore({ ...found, ttl_ms: options.ttlMs ?? found.ttl_ms });
       try {
         return (await this.send<{ version: number }>("PUT", "kv", call)).version;
       } catch (error) {
@@ -185,11 +184,12 @@ export class Keys {
     const end = endOf(waitMs);
     const call = { ...writeOf({ ...first, return: "" }, { signal }), end, settle: true };
     const undo = async ({ items }: Page) => items?.[0] && putBack(this.#transport, items[0]);
+    const lose = ({ items }: Page, error: unknown) => items?.[0] && warnOfLoss(items[0], error);
     // A long wait begins with a read, which unlike a write can be retried through any outage.
-    for (let isDue = waitMs < LONGEST_TIMEOUT_MS; ; ) {
+    for (let isDue = waitMs < this.#transport.settings.timeoutMs; ; ) {
       if (isDue) {
         const taking = this.send<Page>("DELETE", "kv", call);
-        const { items } = await take(this.#transport, signal, taking, undo);
+        const { items } = await take(this.#transport, signal, taking, undo, lose);
         if (items?.[0]) return decodeItem(items[0]);
       }
       if (now() >= end) return null;

@@ -54,6 +54,10 @@ const warned = new Set<string>();
 export function deprecate(message: string): void {
   if (warned.has(message)) return;
   warned.add(message);
-  if (isNode) process.emitWarning(`copycat-client: ${message}`, "DeprecationWarning");
+  warn(message, "DeprecationWarning");
+}
+
+export function warn(message: string, type = "Warning"): void {
+  if (isNode) process.emitWarning(`copycat-client: ${message}`, type);
   else console.warn(`copycat-client: ${message}`);
 }

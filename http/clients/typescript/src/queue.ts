@@ -1,11 +1,11 @@
 // Finds a job without a lease, and claims it.
 
-import { Unavailable } from "./errors.js";
+import { CopycatError, Unavailable } from "./errors.js";
 import { Claim, Job, leaseOf, resultOf } from "./job.js";
 import { type CallOptions, transactionOf } from "./keys.js";
 import { readPages } from "./reads.js";
 import { DEFAULT_TTL_MS, patienceFor } from "./renewed.js";
-import { take } from "./take.js";
+import { NO_SPACE_PAUSE_MS, take } from "./take.js";
 import { awhile, endOf, now, onAbort, sleep } from "./time.js";
 import type { Call, Transport } from "./transport.js";
 import * as txn from "./txn.js";
@@ -45,14 +45,17 @@ export async function claim(
     const key = free[Math.floor(Math.random() * Math.min(choices, free.length))];
     if (key) {
       const leasing = lease(transport, key, ttlMs, { ...wait, attemptTimeoutMs });
-      const held = await leasing.catch((error) => {
+      const held = await leasing.catch(async (error) => {
+        const isFull = error instanceof CopycatError && error.status === 507;
         // If the lease was created after all, it expires.
-        if (!transport.isOutage(error) || now() >= wait.end) throw error;
+        if (!(isFull || transport.isOutage(error)) || now() >= wait.end) throw error;
+        await sleep(Math.min(NO_SPACE_PAUSE_MS, wait.end - now()), [signal, transport.closing]);
+        return null;
       });
       const job = held && (await open(held, wait));
       if (job) return job;
       if (held && now() >= deadline) throw new Unavailable("timeout", "no claim lasted its ttlMs");
-      if (!held) choices = Math.min(choices * SPREAD, LARGEST_PAGE);
+      if (held === undefined) choices = Math.min(choices * SPREAD, LARGEST_PAGE);
     } else if (now() < wait.end) {
       await changed(transport, prefix, index, wait);
       choices = 1;
@@ -104,7 +107,7 @@ async function open(held: Claim, wait: Wait): Promise<Job | undefined> {
   try {
     const { body } = await held.transport.request<Item | null>("GET", "kv", call);
     if (wait.signal?.aborted) throw held.transport.aborted(wait.signal);
-    if (body && !held.lost.aborted) job = new Job(held, body.value);
+    if (body && !held.lost.aborted) job = new Job(held, body.value, body.version);
     return job;
   } finally {
     if (!job) await awhile(held.attemptTimeoutMs, held.close());

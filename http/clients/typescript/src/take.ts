@@ -1,24 +1,31 @@
 // Writes that take something out of a queue, which an abort must not lose.
 
 import { ConditionFailed, CopycatError, SessionLost } from "./errors.js";
+import { warn } from "./platform.js";
 import { LONGEST_TIMEOUT_MS } from "./settings.js";
-import { awhile, onAbort } from "./time.js";
+import { awhile, now, onAbort, sleep } from "./time.js";
 import type { Params, Transport } from "./transport.js";
-import { decodeKey, decodeValue, duration, type WireItem } from "./values.js";
+import { decodeKey, decodeValue, duration, percent, type WireItem } from "./values.js";
+
+/** The pause before a write that a quota refused is tried again. */
+export const NO_SPACE_PAUSE_MS = 500;
 
 /**
  * Returns the result of a write with `settle`, or undoes it if the call was aborted meanwhile. The
  * caller waits for that as long as for one attempt, and the closing of the client until it is done.
+ * `lose` is called for a result that reaches neither the cluster nor the caller.
  */
 export function take<T>(
   transport: Transport,
   signal: AbortSignal | undefined,
   taking: Promise<T>,
   undo: (taken: T) => Promise<unknown>,
+  lose?: (taken: T, error: unknown) => void,
 ): Promise<T> {
   const signals = [signal, transport.closing];
   const doubt = () => Object.assign(transport.aborted(signal), { outcome: "unknown" });
   return new Promise((resolve, reject) => {
+    let isAwaited = true;
     const fail = (error: unknown) => {
       unsubscribe();
       reject(error);
@@ -31,12 +38,15 @@ export function take<T>(
         reject(transport.aborted(signal));
       } catch (error) {
         // What the cluster refuses to take back is safest with the caller.
-        if (error instanceof CopycatError && error.outcome === "not_applied") resolve(taken);
-        else reject(doubt());
+        const isRefused = error instanceof CopycatError && error.outcome === "not_applied";
+        if (isRefused && isAwaited) return resolve(taken);
+        lose?.(taken, error);
+        reject(doubt());
       }
     };
     const unsubscribe = onAbort(signals, async () => {
       await awhile(transport.settings.attemptTimeoutMs, done);
+      isAwaited = false;
       reject(doubt());
     });
     const pending = { close: () => done };
@@ -54,20 +64,31 @@ export function asBefore(item: WireItem): Params {
 
 /** Puts a popped item back under its key, and so at its place in the queue. */
 export async function putBack(transport: Transport, item: WireItem): Promise<void> {
-  try {
-    await transport.request("PUT", "kv", {
-      params: asBefore(item),
-      headers: { "if-none-match": "*", "content-type": item.content_type },
-      body: decodeValue(item),
-      write: true,
-      timeoutMs: LONGEST_TIMEOUT_MS,
-      until: transport.overdue,
-    });
-  } catch (error) {
-    // In these cases, the item would have been replaced or deleted in the queue too.
-    if (error instanceof ConditionFailed || error instanceof SessionLost) return;
-    const isForeign = item.session && error instanceof CopycatError && error.status === 403;
-    if (!isForeign) throw error;
-    await putBack(transport, { ...item, session: null });
+  const deadline = now() + LONGEST_TIMEOUT_MS;
+  for (let { session } = item; ; ) {
+    try {
+      await transport.request("PUT", "kv", {
+        params: asBefore({ ...item, session }),
+        headers: { "if-none-match": "*", "content-type": item.content_type },
+        body: decodeValue(item),
+        write: true,
+        timeoutMs: deadline - now(),
+        until: transport.overdue,
+      });
+      return;
+    } catch (error) {
+      // In these cases, the item would have been replaced or deleted in the queue too.
+      if (error instanceof ConditionFailed || error instanceof SessionLost) return;
+      if (!(error instanceof CopycatError && error.outcome === "not_applied")) throw error;
+      const isForeign = session && error.status === 403;
+      if (isForeign) session = null;
+      else if (error.status !== 507 || now() + NO_SPACE_PAUSE_MS >= deadline) throw error;
+      else await sleep(NO_SPACE_PAUSE_MS, [transport.overdue]);
+    }
   }
+}
+
+export function warnOfLoss(item: WireItem, error: unknown): void {
+  const key = percent(decodeKey(item)).replaceAll("%2F", "/");
+  warn(`an aborted pop could not put ${key} back, so the item may be lost: ${error}`);
 }

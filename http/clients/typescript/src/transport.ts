@@ -5,7 +5,7 @@ import { AbortError, CopycatError, Unavailable } from "./errors.js";
 import { exchange } from "./exchange.js";
 import { connect } from "./platform.js";
 import { type Expected, interpret, unanswered } from "./reply.js";
-import { LONGEST_TIMEOUT_MS, type Settings } from "./settings.js";
+import type { Settings } from "./settings.js";
 import { now, type Signals, sleep } from "./time.js";
 import { type Data, duration, percent } from "./values.js";
 import { type Writer, Writers } from "./writers.js";
@@ -133,7 +133,7 @@ export class Transport {
     const turns = this.#servers.map((server) => ({ server, patience, due: 0, backoff: 50 }));
     let error: CopycatError | undefined;
     let inDoubt = false;
-    // After this time, the servers may no longer recognise a retry of a write in doubt.
+    // The servers may forget a write in doubt as soon as the client's timeout has passed.
     let safeUntil = Infinity;
     let bearer = "";
     for (;;) {
@@ -177,7 +177,7 @@ export class Transport {
         error = unanswered(server.endpoint, thrown);
       }
       inDoubt = error.outcome === "unknown" || (inDoubt && !SAVED.includes(error.code));
-      if (writer && inDoubt) safeUntil = Math.min(safeUntil, sent + LONGEST_TIMEOUT_MS);
+      if (writer && inDoubt) safeUntil = Math.min(safeUntil, sent + this.settings.timeoutMs);
       deadline = Math.min(deadline, safeUntil);
       if (error.status === 401 || error.status === 403 || error.code === "certificate") {
         await connector.refresh?.(now());
