@@ -1,6 +1,7 @@
 """The recipes of docs/recipes.md on the Python package. COPYCAT_ENDPOINT names the servers."""
 
 import threading
+import time
 import uuid
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -24,11 +25,14 @@ def lead(client: Client, name: str, address: str, step: Callable[[copycat.Lock],
 
 def work(client: Client, queue: str, do: Callable[[bytes], bytes]) -> bool:
     """Work queue: does the oldest job that nobody has. Returns false if there is none."""
-    while job := client.claim(queue):
-        with suppress(copycat.ClaimLost), job:
-            job.finish(do(job.value))
-            return True
-    return False
+    while True:
+        with suppress(copycat.ClaimLost, copycat.Unavailable):
+            if not (job := client.claim(queue)):
+                return False
+            with job:
+                job.finish(do(job.value))
+                return True
+        time.sleep(0.5)
 
 
 def barrier(client: Client, key: str) -> None:

@@ -13,7 +13,7 @@ import copycat
 from copycat import txn
 from fixture import Fixture, cluster, soon
 from flavours import in_thread
-from servers import eventually, hang, lose_reply, refuse
+from servers import PATIENCE, eventually, hang, lose_reply, refuse
 
 
 class Both(Fixture):
@@ -93,7 +93,7 @@ class Asyncio(Both, unittest.IsolatedAsyncioTestCase):
 
         def shell(line):
             script = "\n".join([f"export no_proxy='*' C={cluster.urls[0]}", *functions, line])
-            return in_thread(subprocess.check_output, ["sh", "-c", script])
+            return in_thread(subprocess.check_output, ["sh", "-c", script], timeout=PATIENCE)
 
         keys = [await self.client.push("jobs/", it) for it in "abcd"]
         first = await self.client.claim("jobs/", ttl=300)
@@ -104,6 +104,10 @@ class Asyncio(Both, unittest.IsolatedAsyncioTestCase):
         await first.finish("python")
         self.assertEqual([*cluster.values("done/jobs/").values()], ["python", '"sh"'] * 2)
         self.assertEqual(cluster.values("jobs/") | cluster.values("leases/jobs/"), {})
+        for key in ('jobs/a \\"b', "jobs/abc", "jobs/high/0001"):
+            await self.client.put(key, "")
+        claimed = await shell("while claim; do echo $JOB; done")
+        self.assertEqual(claimed.split(), [b"jobs/abc", b"jobs/high/0001"])
 
     async def test_cancelled_call_is_undone_before_close_returns(self):
         await self.client.put(self.key, "a", ttl=300, content_type="text/x-job")
