@@ -115,11 +115,12 @@ def pops_with_interrupts(prefix):
 
 
 def exits():
+    copycat._background._LAST_CHANCE = 30  # A busy machine may need more than the usual time.
     client.add("exits")
     in_children(lambda _: client.add("exits"), 2)
-    copycat.Client().add("exits")
-    asyncio.run(copycat.AsyncClient().add("exits"))
-    with copycat.Client() as closed:
+    copycat.Client(attempt_timeout=30).add("exits")
+    asyncio.run(copycat.AsyncClient(attempt_timeout=30).add("exits"))
+    with copycat.Client(attempt_timeout=30) as closed:
         closed.add("exits")
 
 

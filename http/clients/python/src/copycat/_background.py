@@ -3,6 +3,7 @@
 Both clients use threads for it, so that it also outlives the event loop and the client.
 """
 
+import math
 import threading
 import time
 from collections.abc import Callable
@@ -28,6 +29,7 @@ _working: PerProcess[dict[threading.Thread, "Background"]] = PerProcess(dict)
 class Background:
     def __init__(self, settings: Settings) -> None:
         self._settings = settings
+        self.was_answered = False
         self.writers = Writers(self._acknowledge_later)
         self._acknowledger: threading.Thread | None = None
         # The threads that undo calls, each with the time until which it is waited for.
@@ -51,10 +53,11 @@ class Background:
                 yield Sleep(0.005)
             self._undoing.pop(thread, None)
 
-    def acknowledge_all(self, transport: Transport, limit: float = _LAST_CHANCE) -> Plan[None]:
+    def acknowledge_all(self, transport: Transport, limit: float = math.inf) -> Plan[None]:
         """Makes a last attempt to acknowledge all writes that have ended."""
         writes = self.writers.idle_for(0)
-        yield from self._acknowledge(transport, 0, min(limit, self._settings.attempt_timeout))
+        limit = min(limit, _LAST_CHANCE, self._settings.attempt_timeout)
+        yield from self._acknowledge(transport, 0, limit)
         self.writers.unacknowledged.difference_update(writes)
 
     def _acknowledge(self, transport: Transport, idle: float, timeout: float) -> Plan[None]:

@@ -21,6 +21,10 @@ _FIRST_PAGE = 64
 _RACES = 4
 # A waiting worker looks at the queue again after this many seconds, even without a change.
 _LONGEST_WAIT = 60
+# A wait that ends leaves a poll running for some seconds. With this many of those, a client starts
+# no more, and looks at the queue after a pause instead.
+_SPARE_POLLS = 8
+_PAUSE = 0.2
 
 
 class Search(Generic[J]):
@@ -54,7 +58,7 @@ class Search(Generic[J]):
                     yield Undo(None)
                     spread = min(spread * 8, PAGE)
             except CopycatError as error:
-                yield from self._transport.endure(error, self._end)
+                yield from self._transport.endure(error, self._end, if_full=True)
 
     def _free_jobs(self, limit: int) -> Plan[tuple[list[bytes], int]]:
         """Returns the oldest jobs without leases, and the index to wait from (0: it has waited)."""
@@ -92,20 +96,27 @@ class Search(Generic[J]):
         )
         if not done["succeeded"]:
             return None
-        # The transaction could read only 64 KiB.
-        found = (yield from self._keys._get(key)).body
-        if not found:
-            yield from revert(self._transport, done)
-            return None
-        job = self._job(self._keys._transports, item_of(found), done["index"], self._ttl)
         try:
+            # The transaction could read only 64 KiB.
+            found = (yield from self._keys._get(key)).body
+            if not found:
+                yield from revert(self._transport, done)
+                return None
+            job = self._job(self._keys._transports, item_of(found), done["index"], self._ttl)
             yield from job._start(sent)
         except ClaimLost:
             raise Unavailable("timeout", "claiming a job took longer than its TTL") from None
+        except CopycatError:
+            self._transport.background.undo(lambda via: revert(via, done))
+            yield Undo(None)
+            raise
         return job
 
     def _wait(self, index: int) -> Plan[None]:
         """Waits until a job is added, or a lease is removed, after an index."""
+        if sum(it.is_set() for _, it in self._transport.polls.copy()) >= _SPARE_POLLS:
+            yield Sleep(min(_PAUSE, self._end - now()))
+            return
         over = self._transport.event(min(self._end, now() + _LONGEST_WAIT))
         try:
             self._transport.spawn(self._follow(self._prefix, index, over, puts=True))
@@ -116,6 +127,7 @@ class Search(Generic[J]):
 
     def _follow(self, prefix: bytes, index: int, over: Expiry, *, puts: bool) -> Plan[None]:
         try:
+            self._transport.polls.add((prefix, over))
             while not over.is_set():
                 reply = yield from self._transport.request(
                     "GET", "changes", {"prefix": prefix, "after": index, "values": "none"},
@@ -129,4 +141,5 @@ class Search(Generic[J]):
             log.debug("cannot follow %r: %s", prefix, error)
             yield Sleep(0.5, over)
         finally:
+            self._transport.polls.discard((prefix, over))
             over.set()

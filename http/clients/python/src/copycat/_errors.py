@@ -41,7 +41,7 @@ class LockLost(CopycatError):
 
 
 class ClaimLost(CopycatError):
-    """A job cannot be finished, because its claim has ended or the job was deleted."""
+    """A job cannot be finished, because its claim has ended or the job was deleted or replaced."""
 
 
 class SessionLost(CopycatError):

@@ -36,6 +36,7 @@ class BaseJob(Connected, Generic[E]):
     ) -> None:
         self._transports, self._lease, self._ttl = transports, lease, ttl
         self.key, self.value = item.key, item.value
+        self._version, self._in_doubt = item.version, False
         self.lost: E = self._event(0)
         """Set before the claim can expire, and once the job is finished or given back."""
 
@@ -43,21 +44,29 @@ class BaseJob(Connected, Generic[E]):
     def finish(self, result: Data | None = None, then: Iterable[Json] = ()) -> Plan[txn.Result]:
         """Atomically removes the job, puts a result at `done/KEY`, and runs the operations `then`.
 
-        Returns the results of `then`. Raises `ClaimLost`, and does nothing, if the claim is gone.
+        Returns the results of `then`. Raises `ClaimLost`, and does nothing, if the claim is gone
+        or the job was replaced. Its outcome is unknown if an earlier call may have finished it.
         """
         if not self.lost.is_set():
             own = [txn.delete(self.key), txn.delete(LEASES + self.key)]
             if result is not None:
                 own.append(txn.put(RESULTS + self.key, result))
-            held = [txn.version_is(LEASES + self.key, self._lease), txn.exists(self.key)]
+            versions = {LEASES + self.key: self._lease, self.key: self._version}
+            held = [txn.version_is(*it) for it in versions.items()]
             body = {"if": {"all": held}, "then": [*own, *then]}
-            done = yield from self._transport.write("POST", "transactions", {}, body)
+            try:
+                done = yield from self._transport.write("POST", "transactions", {}, body)
+            except BaseException as error:
+                if not isinstance(error, CopycatError) or error.outcome != "not_applied":
+                    self._in_doubt = True
+                raise
             if done["succeeded"]:
                 self.lost.set()
                 self._transport.cleanups.discard(self._exit)
                 return result_of(done | {"results": done["results"][len(own):]})
             yield from self._exit()
-        raise ClaimLost("claim_lost", f"the job {self.key!r} is no longer claimed by this worker")
+        detail = f"the job {self.key!r} is no longer claimed by this worker"
+        raise ClaimLost("claim_lost", detail, "unknown" if self._in_doubt else "not_applied")
 
     def _start(self, sent: float) -> Plan[None]:
         """Keeps alive a lease that was first requested at `sent`."""

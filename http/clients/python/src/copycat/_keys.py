@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import Any
 
 from . import txn
-from ._errors import ConditionFailed, CopycatError
+from ._errors import ConditionFailed, CopycatError, SessionLost
 from ._plan import Plan, Sleep, Undo, now, operation
 from ._responses import NDJSON
 from ._transport import Connected, Reply
@@ -140,7 +140,9 @@ class Keys(Connected):
             headers = if_version(found.get("version", 0)) | _content_type(content_type or kept)
             try:
                 return int((yield from self._write("PUT", "kv", params, value, headers))["version"])
-            except ConditionFailed:
+            except (ConditionFailed, SessionLost) as error:
+                if error.outcome != "not_applied":
+                    raise
                 yield Sleep(random.uniform(0, pause))
                 pause = min(pause * 2, 0.5)
 

@@ -51,7 +51,8 @@ class Transport(ABC):
         # The plans that end the open sessions and claims of this process.
         self.cleanups: set[Callable[[], Plan[None]]] = set()
         self._process = process()
-        self._was_answered = False
+        # The running polls of waiting claims, each with the event after which nobody needs it.
+        self.polls: set[tuple[bytes, Expiry]] = set()
 
     @abstractmethod
     def run(self, plan: Plan[Any]) -> Any:
@@ -76,11 +77,17 @@ class Transport(ABC):
             yield from cleanup()
         yield from self.background.acknowledge_all(self)
 
-    def endure(self, error: CopycatError, end: float) -> Plan[None]:
-        """Pauses a wait after an error. Raises the error at `end`, or if it is not an outage."""
-        # Servers may get their new certificates before this client gets the new CA.
-        is_rotation = error.code == "certificate" and self._was_answered
-        if now() >= end or not (isinstance(error, Unavailable) or is_rotation):
+    def endure(self, error: CopycatError, end: float, *, if_full: bool = False) -> Plan[None]:
+        """Pauses a wait after an error. Raises the error at `end`, or if it is not an outage.
+
+        With settings that have worked, outages include a proxy's error page, and a certificate
+        whose CA has yet to reach this machine. With `if_full`, they include a lack of storage.
+        """
+        status = error.status or 0
+        is_page = error.code == "bad_reply" and (status == 404 or status >= 500)
+        may_pass = self.background.was_answered and (is_page or error.code == "certificate")
+        is_outage = isinstance(error, Unavailable) or may_pass or (if_full and status == 507)
+        if now() >= end or not is_outage:
             raise error
         log.warning("still waiting after an error: %s", error)
         yield Sleep(min(max(error.retry_after, 0.5), end - now()))
@@ -97,13 +104,13 @@ class Transport(ABC):
     def write(
         self, method: str, path: str, params: Json,
         body: bytes | Json | None = None, headers: dict[str, str] | None = None, *,
-        token: str | None = None, timeout: float | None = None,
+        token: str | None = None,
     ) -> Plan[Json]:
         """Sends a request that is applied at most once."""
         write = self.background.writers.begin()
         try:
             reply = yield from self.request(
-                method, path, params, body, headers, write=write, token=token, timeout=timeout
+                method, path, params, body, headers, write=write, token=token
             )
             return reply.body
         finally:
@@ -143,6 +150,8 @@ class Transport(ABC):
             headers["Idempotency-Key"] = write.key
 
         deadline = now() + wait + (timeout or settings.timeout)
+        if write:
+            deadline = min(deadline, write.deadline(settings.timeout))
         silence = [patience or settings.attempt_timeout] * count
         not_before = [0.0] * count
         untrusted: set[int] = set()
@@ -184,7 +193,7 @@ class Transport(ABC):
                 if attempt and not isinstance(result, Unavailable):
                     settings.preferred = server
                 if isinstance(result, dict):
-                    self._was_answered = True
+                    self.background.was_answered = True
                     index = int(response.headers.get("copycat-index", 0))
                     return Reply(result, index, sent, bearer)
                 error, pause = result, pause + result.retry_after
@@ -193,6 +202,8 @@ class Transport(ABC):
                 if isinstance(response, httpx.TimeoutException):
                     silence[server] *= 2  # The server may only be slow.
 
+            if error.code == "session_expired" and not earlier_doubt:
+                error.outcome = "not_applied"  # The server only doubts earlier attempts.
             if write and error.outcome != "unknown":
                 write.in_doubt_since = None if error.code in _SAVED else earlier_doubt
             if error.status == 401 and bearer != settings.token():

@@ -6,7 +6,7 @@ from contextlib import suppress
 from ._errors import ConditionFailed, CopycatError, LockLost, SessionLost
 from ._plan import Plan, Undo, now
 from ._settings import LONGEST_TIMEOUT
-from ._transport import Transport
+from ._transport import Transport, log
 from ._values import Json, key_of, lifetime_of, value_of
 
 
@@ -14,7 +14,7 @@ def undoable(
     transport: Transport, method: str, path: str, params: Json, body: Json | None, *,
     end: float, revert: Callable[[Transport, Json], Plan[None]],
 ) -> Plan[Json]:
-    """Sends a write, and retries it through outages until `end`.
+    """Sends a write, and retries it through outages until `end`, or its deadline if in doubt.
 
     If the call is interrupted from now on, `revert` gets the response in the background. A response
     that has not arrived is fetched by repeating the request with its idempotency key.
@@ -28,7 +28,7 @@ def undoable(
             try:
                 return (yield from via.request(method, path, params, body, write=write)).body
             except CopycatError as error:
-                if write.in_doubt_since and now() > write.in_doubt_since + LONGEST_TIMEOUT:
+                if now() >= write.deadline(via.settings.timeout):
                     raise
                 yield from via.endure(error, until)
 
@@ -57,20 +57,35 @@ def undoable(
 
 def put_back(transport: Transport, popped: Json) -> Plan[None]:
     """Restores a popped item under its key, and so at its place in the queue."""
-
-    def put(item: Json) -> Plan[None]:
-        headers = {"If-None-Match": "*", "Content-Type": item["content_type"]}
-        with suppress(ConditionFailed, SessionLost):
-            yield from transport.write(
-                "PUT", "kv", {"key": key_of(item)} | lifetime_of(item), value_of(item), headers,
-                timeout=LONGEST_TIMEOUT,
-            )
-
     for item in popped.get("items", ()):
         try:
-            yield from put(item)
+            yield from _restore(transport, item)
         except CopycatError as error:
-            if not (item["session"] and error.code == "forbidden"):
-                raise
-            # The session is another token's. An item that outlives it is better than a lost one.
-            yield from put(item | {"session": None})
+            log.error("the popped item %r could not be put back: %s", key_of(item), error)
+
+
+def _restore(transport: Transport, item: Json) -> Plan[None]:
+    headers = {"If-None-Match": "*", "Content-Type": item["content_type"]}
+    writers, end = transport.background.writers, now() + LONGEST_TIMEOUT
+    write = writers.begin()
+    try:
+        while True:
+            params = {"key": key_of(item)} | lifetime_of(item)
+            try:
+                with suppress(ConditionFailed, SessionLost):
+                    value = value_of(item)
+                    yield from transport.request("PUT", "kv", params, value, headers, write=write)
+                return
+            except CopycatError as error:
+                if item["session"] and error.code == "forbidden":
+                    # The session is another token's. To outlive it is better than to be lost.
+                    item = item | {"session": None}
+                else:
+                    until = min(end, write.deadline(transport.settings.timeout))
+                    yield from transport.endure(error, until, if_full=True)
+                # A refusal may be saved under its idempotency key.
+                if not write.in_doubt_since or error.code == "forbidden":
+                    writers.end(write)
+                    write = writers.begin()
+    finally:
+        writers.end(write)

@@ -4,6 +4,7 @@ A writer has a random name and one write in flight. Each write makes the server 
 that it saved for the writer's previous one. The last response is dropped by an acknowledgement.
 """
 
+import math
 import os
 from collections.abc import Callable
 
@@ -22,6 +23,10 @@ class Write:
         self.token = ""
         self.in_doubt_since: float | None = None
         self.ended: float | None = None
+
+    def deadline(self, timeout: float) -> float:
+        """Returns the time from which the servers may have forgotten an attempt in doubt."""
+        return (self.in_doubt_since or math.inf) + timeout
 
 
 class Writers:
