@@ -13,6 +13,7 @@ pub(super) mod machine;
 mod memory;
 mod monitoring;
 mod outputs;
+mod pauses;
 mod requests;
 pub(super) mod settings;
 

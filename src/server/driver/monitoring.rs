@@ -29,6 +29,7 @@ pub(super) struct Measured {
     is_hung: bool,
     /// The earliest time of the next warning about a slow disk.
     warn_at: Duration,
+    pauses: super::pauses::Pauses,
     ended: [u64; 3],
     /// True once the server has applied what it had applied before its start.
     is_caught_up: bool,
@@ -86,7 +87,7 @@ impl Driver {
         if signs.set_probation(is_copy) && !is_copy {
             tracing::info!("server {id}: its copied directory has caught up");
         }
-        let slow = self.engine.slow_fsync(now);
+        let slow = self.measured.pauses.filter(now.monotonic, self.engine.slow_fsync(now));
         signs.set_slow(slow);
         if let Some(latency) = slow.filter(|_| now.monotonic >= self.measured.warn_at) {
             self.measured.warn_at = now.monotonic + WARN_AGAIN;
