@@ -109,6 +109,7 @@ fn numbers_have_no_meaning_until_level_6_is_used() {
     pass(&mut lab, SECOND);
     (3..=4).for_each(|number| insist(&mut lab, &add(0, number)));
     assert_eq!(call(&mut lab, add(0, 2)).unwrap().index, second);
+    pass(&mut lab, SECOND);
     let late = Refusal::Session(SessionError::SequenceAcknowledged { acknowledged: 4 });
     assert_eq!((call(&mut lab, add(0, 3)), sum(&lab, 1)), (Err(late), 4));
 }
