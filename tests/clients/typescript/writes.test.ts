@@ -69,3 +69,13 @@ test("an undefined version is not silently taken as no condition", async () => {
   await direct.put("absent", "", { version: (await direct.get("absent"))?.version });
   assert.match(`${await warned}`, /DeprecationWarning.*update\(\)/);
 });
+
+test("update outlives the session of its key", async () => {
+  const session = await direct.session({ ttlMs: 300_000 });
+  await session.put("orphan", "1");
+  await direct.update("orphan", async (item) => {
+    await session.close();
+    return item ? "old" : "new";
+  });
+  assert.equal(textOf(await direct.get("orphan")), "new");
+});

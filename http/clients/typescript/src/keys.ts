@@ -118,8 +118,9 @@ export class Keys {
       try {
         return (await this.send<{ version: number }>("PUT", "kv", call)).version;
       } catch (error) {
-        const isConflict = error instanceof ConditionFailed || error instanceof SessionLost;
-        if (!isConflict || error.outcome !== "not_applied") throw error;
+        const isConflict = error instanceof ConditionFailed && error.outcome === "not_applied";
+        // Whatever an earlier attempt wrote has ended with its session.
+        if (!isConflict && !(error instanceof SessionLost)) throw error;
       }
       await sleep(pause * Math.random(), [signal, this.#transport.closing]);
     }

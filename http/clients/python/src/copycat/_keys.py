@@ -141,7 +141,8 @@ class Keys(Connected):
             try:
                 return int((yield from self._write("PUT", "kv", params, value, headers))["version"])
             except (ConditionFailed, SessionLost) as error:
-                if error.outcome != "not_applied":
+                # Whatever an earlier attempt wrote has ended with its session.
+                if error.outcome != "not_applied" and not isinstance(error, SessionLost):
                     raise
                 yield Sleep(random.uniform(0, pause))
                 pause = min(pause * 2, 0.5)

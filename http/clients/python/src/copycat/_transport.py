@@ -202,8 +202,6 @@ class Transport(ABC):
                 if isinstance(response, httpx.TimeoutException):
                     silence[server] *= 2  # The server may only be slow.
 
-            if error.code == "session_expired" and not earlier_doubt:
-                error.outcome = "not_applied"  # The server only doubts earlier attempts.
             if write and error.outcome != "unknown":
                 write.in_doubt_since = None if error.code in _SAVED else earlier_doubt
             if error.status == 401 and bearer != settings.token():
