@@ -150,7 +150,8 @@ impl Peer {
 
     pub fn hello(&self, cluster: u128) -> Vec<u8> {
         let magic = u32::from_le_bytes(*b"CCAT").into();
-        let head = numbers(&[magic, 9, cluster, 0, self.from, self.identity]);
+        let version = (copycat::engine::LEVEL + 4).into();
+        let head = numbers(&[magic, version, cluster, 0, self.from, self.identity]);
         let settings = [encode(&Settings::default()), encode(&NamedSettings::default())].concat();
         [
             head,

@@ -61,8 +61,11 @@ fn waiting_commands_take_up_a_new_token_from_their_file() {
 fn sequential_watch_renders_its_template_without_a_quorum() {
     let (_turn, files) = (beside(), Directory::new());
     let (mut cluster, admin) = closed(3, &[]);
-    admin.done("PUT /v1/kv/app/port 80");
-    cluster.wait_until_caught_up();
+    let index = &admin.done("PUT /v1/kv/app/port 80")["index"];
+    let read = format!("GET /v1/kv/app/port?consistency=sequential&index={index}");
+    let own = admin.done("GET /v1/server")["id"].to_string();
+    let is_local = || admin.send(&read).header("copycat-served-by") == Some(own.as_str());
+    wait_for("the follower to have the key", || is_local().then_some(()));
     cluster.servers.iter_mut().filter(|server| server.http != admin.at).for_each(Server::kill);
     let [from, to] = ["from", "to"].map(|name| files.join(name).display().to_string());
     fs::write(&from, "{{ keys.port }}").unwrap();
