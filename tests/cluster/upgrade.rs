@@ -99,6 +99,8 @@ fn mix(cluster: &mut Cluster, leader: usize, follower: usize) {
         let status = copycat(&["status", "--endpoint", &format!("http://{}", server.http)]);
         assert!(status.status.success(), "{}{}", status.out, status.err);
     }
+    // A leader keeps its log for a member that is still installing an earlier snapshot.
+    cluster.wait_until_caught_up();
     leave_behind(cluster, follower);
     wait_for("a snapshot to be installed", || {
         let feed = peek(cluster.servers[follower].http, "/v1/cluster/events?after=0")?;
