@@ -29,6 +29,7 @@ class Both(Fixture):
                 client.elect(key, "a").__aenter__(),
             )
             await in_thread(eventually, lambda: waits.done() or len(logs.output) >= 5, "retries")
+            client._transport.settings.timeout = 30  # For the retry of the lost reply.
             proxy.default = relay
             await self.client.push(key + "/later", "")
             self.assertTrue(all(await soon(waits)))

@@ -194,6 +194,7 @@ class Keys(Connected):
         dies, and may be if the outcome is unknown: `claim` has neither risk.
         """
         first: Json = {"prefix": raw(prefix), "limit": 1}
+        peek = first | {"values": "none"}
         end = end_of(wait)
 
         def take(fence: Json) -> Plan[Json]:
@@ -201,6 +202,13 @@ class Keys(Connected):
             return undoable(self._transport, "DELETE", "kv", params, None, end=end, revert=put_back)
 
         yield from self._transport.background.settle()
+        # A write that is sent into an outage would be in doubt, and so end the wait.
+        while end > now() + self._transport.settings.timeout:
+            try:
+                yield from self._transport.request("GET", "kv", peek)
+                break
+            except CopycatError as error:
+                yield from self._transport.endure(error, end)
         while True:
             items = (yield from self._fenced(take)).get("items")
             if items:
@@ -209,7 +217,6 @@ class Keys(Connected):
             while not items:
                 if now() >= end:
                     return None
-                peek = first | {"values": "none"}
                 items = (yield from self._transport.poll("kv", peek, end))["items"]
 
     @operation
