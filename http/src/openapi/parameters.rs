@@ -413,8 +413,8 @@ pub(super) fn header(name: &str, operation: &str) -> Value {
             from_one(),
         ),
         "Idempotency-Key" => (
-            "Makes the write safe to retry: the same request with the same key is applied once, and \
-             gets the first response, for 10 minutes (`--idempotency-window`). It cannot be \
+            "Makes the write safe to retry: the same request with the same key is applied once, \
+             and gets the first response, for 10 minutes (`--idempotency-window`). It cannot be \
              combined with `Copycat-Sequence`. Start the key with your program's name and a colon, \
              so that a full table refuses the program that filled it first. A busy writer should \
              send one write at a time with `NAME:RANDOM;copycat-seq=N`, where N counts up from 1. \

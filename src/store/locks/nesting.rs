@@ -1,8 +1,8 @@
 //! Sessions that were opened within others, for the report of deadlocks.
 //!
 //! A client with one session for each lock ends the name of an inner lock's session with
-//! ` (within 61,64)`. Sessions 61 and 64 then count as waiting whenever that session waits. The name
-//! carries this, so that the same request works at every release. No command depends on it.
+//! ` (within 61,64)`. Sessions 61 and 64 then count as waiting whenever that session waits. The
+//! name carries this, so that the same request works at every release. No command depends on it.
 
 use crate::{Context, Event, SessionId};
 use copycat_engine::machine::{SnapshotError, SnapshotReader, SnapshotWriter};
