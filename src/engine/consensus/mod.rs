@@ -31,6 +31,8 @@ mod room;
 mod snapshot;
 mod status;
 mod submit;
+#[cfg(test)]
+mod tests;
 mod timing;
 
 #[allow(deprecated)]
