@@ -10,6 +10,7 @@ mod hidden;
 mod history;
 mod locks;
 mod overload;
+mod properties;
 mod queues;
 mod ranges;
 mod removals;

@@ -1,0 +1,135 @@
+//! Random commands and queries of the history, the quotas, hosted waits and the etcd API.
+
+use super::{Dice, SessionId, encode_operation};
+use copycat_extension::etcd::{self, Alarm, AlarmKind, Compare, Keys, Operation, Relation, Target};
+use copycat_extension::history::{self, Diff, Scope, Undo, Versions};
+use copycat_extension::quotas::Quota;
+use copycat_extension::waits::{Host, Ticket};
+use copycat_extension::{Command, Query};
+
+impl Dice {
+    /// Returns a command that needs no right to the cluster.
+    pub(super) fn extended_command(&mut self, session: SessionId) -> Command {
+        match self.below(14) {
+            0..3 => Command::History(history::Command::Undo(self.undo())),
+            3 | 4 => {
+                let lock = self.name();
+                let request = encode_operation(&self.lock_request(lock, session));
+                Command::Wait { ticket: self.ticket(), request }
+            }
+            5 => Command::Etcd(etcd::Command::Grant { id: self.lease(), ttl: 5 }),
+            6 => Command::Etcd(etcd::Command::Revoke(self.lease())),
+            7 => Command::Etcd(etcd::Command::KeepAlive(self.lease())),
+            _ => Command::Etcd(etcd::Command::Kv(self.etcd_operation(true))),
+        }
+    }
+
+    /// Returns a command that affects all callers.
+    pub(super) fn admin_command(&mut self) -> Command {
+        let (bytes, most) = (self.maybe(|it| 100 + it.below(900)), self.maybe(|it| it.below(6)));
+        let (ticket, alarm) = (self.ticket(), Alarm { kind: AlarmKind::NoSpace, member: 1 });
+        match self.below(9) {
+            0 => Command::SetQuota(Quota::Bytes(bytes)),
+            1 => Command::SetQuota(Quota::Prefix { prefix: self.prefix(), bytes, keys: most }),
+            2 => Command::SetQuota(Quota::Sessions { token: self.maybe(|_| "user".into()), most }),
+            3 => Command::EndWait { lock: self.name(), session: self.session(), ticket },
+            4 => Command::EndOrphans(ticket.host),
+            5 => Command::History(history::Command::Compact(self.index())),
+            6 => Command::History(history::Command::SetBudget(bytes.map(|it| it * 8))),
+            7 => Command::Etcd(etcd::Command::Compact(self.revision())),
+            _ => Command::Etcd(etcd::Command::Alarm { alarm, is_raised: self.one_in(3) }),
+        }
+    }
+
+    pub(super) fn extended_query(&mut self) -> Query {
+        let (range, index, limit) = (self.range(), self.index(), self.pick(&[1, 99]));
+        let (values, only_deleted) = (self.flip(), self.one_in(4));
+        Query::History(match self.below(14) {
+            0 | 1 => history::Query::Past(index, self.key_query()),
+            2 => history::Query::Versions(Versions {
+                range,
+                cursor: None,
+                limit,
+                values,
+                only_deleted,
+            }),
+            3 => history::Query::Diff(Diff { range, from: index, to: None, limit, values }),
+            4 => history::Query::Preview(self.undo(), limit),
+            5 => history::Query::IndexAt(1000 + self.below(3000)),
+            6 => history::Query::Summary,
+            7 => return Query::Quotas,
+            8 => return Query::HasOrphans(self.ticket().host),
+            9 => {
+                let (lock, session, mode) = (self.name(), self.session(), self.mode());
+                return Query::Wait { lock, session, mode, index, server: 1, is_due: self.flip() };
+            }
+            _ => return Query::Etcd(self.etcd_query()),
+        })
+    }
+
+    fn ticket(&mut self) -> Ticket {
+        Ticket { host: Host { server: 1, run: self.below(2) }, number: 1 }
+    }
+
+    pub(super) fn undo(&mut self) -> Undo {
+        let (range, index) = (self.range(), self.index());
+        let to = Scope::To { index, unchanged_since: self.one_in(4).then(|| self.index()) };
+        Undo { range, scope: self.pick(&[to, Scope::Index(index)]) }
+    }
+
+    fn lease(&mut self) -> i64 {
+        self.pick(&[1, 2])
+    }
+
+    fn revision(&mut self) -> i64 {
+        self.index().cast_signed()
+    }
+
+    fn etcd_keys(&mut self) -> Keys {
+        Keys { key: self.name(), range_end: self.pick(&["", "", "\0", "c"]).into() }
+    }
+
+    fn etcd_put(&mut self, key: Vec<u8>) -> Operation {
+        let (value, lease) = (self.value(), self.maybe(Self::lease).unwrap_or(0));
+        let (ignore_value, ignore_lease) = (false, lease == 0 && self.one_in(4));
+        let prev_kv = self.flip();
+        Operation::Put(etcd::Put { key, value, lease, prev_kv, ignore_value, ignore_lease })
+    }
+
+    fn compare(&mut self) -> Compare {
+        let targets =
+            [Target::Version(0), Target::Mod(self.revision()), Target::Value(self.value())];
+        let result = self.pick(&[Relation::Equal, Relation::Greater]);
+        Compare { keys: self.etcd_keys(), result, target: self.pick(&targets) }
+    }
+
+    fn etcd_operation(&mut self, writes: bool) -> Operation {
+        let keys = self.etcd_keys();
+        match self.below(7) {
+            0 | 1 => Operation::Txn {
+                compare: self.few(Self::compare),
+                success: self.few(|it| it.etcd_operation(writes)),
+                failure: self.few(|it| it.etcd_operation(writes)),
+            },
+            2..5 if writes => self.etcd_put(keys.key),
+            5 if writes => Operation::Delete { keys, prev_kv: self.flip() },
+            _ => Operation::Range(etcd::Range {
+                keys,
+                revision: if self.one_in(4) { self.revision() } else { 0 },
+                count_only: self.one_in(4),
+                keys_only: self.one_in(4),
+                ..etcd::Range::default()
+            }),
+        }
+    }
+
+    fn etcd_query(&mut self) -> etcd::Query {
+        let (keys, start) = (self.etcd_keys(), self.revision());
+        match self.below(5) {
+            0 => etcd::Query::Events { keys, start, prev_kv: self.flip(), bytes: 9999 },
+            1 => etcd::Query::TimeToLive { id: self.lease(), keys: !self.one_in(4) },
+            2 => etcd::Query::Leases,
+            _ => etcd::Query::Kv(self.etcd_operation(false)),
+        }
+    }
+}
