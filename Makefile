@@ -26,6 +26,10 @@ WORKLOAD_SECONDS ?= 720
 SHIPPED = --workspace --exclude copycat-sim
 TEST = $(CARGO) test --profile quick $(SHIPPED)
 PLANTED = $(CARGO) test --profile quick --workspace --features planted-bugs
+# The simulator with all planted bugs. In a shared target directory, Cargo would take the patched
+# crates for the real ones.
+PATCHED = $(CARGO) test --profile quick --manifest-path target/planted/tree/Cargo.toml \
+	--target-dir target/planted/build -p copycat-sim --features planted-bugs -- --nocapture
 # Most of these threads wait for their share of the machine (tests/kit/src/turn.rs). With fewer,
 # the tests that wait for all of it would occupy every thread, and the others would run one by one.
 CLUSTER = $(TEST) --test cluster -- --nocapture --test-threads 32
@@ -34,7 +38,7 @@ PROGRAM = "$${CARGO_TARGET_DIR:-target}/quick/copycat"
 
 .PHONY: help run test verify build unit simulate seeds cluster browser screenshots cost fuzz clients upgrade campaign long-seeds long-explorer long-cluster long-fuzz long-browser stranger proxies idle site compare curve restart coordinate strain bench tuned dist fix tools
 .PHONY: check prepare style lint audit compat long-soak dist-cluster overheads history backup mutants etcd-programs client-rates macos chart packaged
-.PHONY: workloads short-workloads
+.PHONY: workloads short-workloads planted
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 15
@@ -59,7 +63,7 @@ style: ## rustfmt and Clippy
 lint: ## ShellCheck, Ruff, Biome, mypy and tsc, on the files that .ci/lint-exempt does not list
 	@.ci/lint
 
-verify: style ## style, and docs, dependencies, imports in circles; writes nothing
+verify: style ## style, and docs, dependencies, imports in circles, the patch of planted bugs; writes nothing
 	@if grep -rl 'feature = "planted-bugs"' --include='*.rs' tests */tests |
 		grep -vE '^(tests/sim/|storage/tests/missing.rs)'; then
 		echo "error: these tests are never built with planted-bugs" >&2
@@ -72,6 +76,7 @@ verify: style ## style, and docs, dependencies, imports in circles; writes nothi
 	fi
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --workspace --no-deps --quiet
 	.ci/no-tokio
+	tests/sim/planted/patch check
 	mkdir -p target && MAKEFLAGS= rustc --edition 2024 .ci/circles.rs -o target/circles && target/circles
 	$(CARGO) fmt --all --manifest-path benches/compare/Cargo.toml -- --check --config-path rustfmt.toml
 	$(CARGO) tree --locked --quiet --depth 0 --manifest-path benches/compare/Cargo.toml >/dev/null
@@ -112,11 +117,13 @@ unit: build ## unit, contract, golden and crash-image tests
 	$(TEST) $$(find tests http/tests storage/tests tests/kit/tests -mindepth 1 -maxdepth 1 \( -name '*.rs' -o -exec test -f {}/main.rs \; \) -print |
 		sed -E 's|.*/||; s|\.rs$$||' | grep -vxE 'sim|cluster' | sort -u | sed 's/^/--test /') -- --test-threads 6
 
-simulate: ## the simulator, the request desk, the explorer, golden scripts, the replay checker, and their planted bugs
+simulate: ## the simulator, the request desk, the explorer, golden scripts, the replay checker, and a few planted bugs
 	@$(PLANTED) --test sim --test missing
 
 seeds: ## searches a seed for each planted bug, and writes them into tests/sim/simulation/planted.txt
-	@COPYCAT_UPDATE=1 $(PLANTED) --test sim -- --ignored --nocapture simulation::planted::search
+	@tests/sim/planted/patch apply
+	trap 'cp {target/planted/tree/,}tests/sim/simulation/planted.txt' EXIT
+	COPYCAT_UPDATE=1 $(PATCHED) --ignored simulation::planted::search
 
 mutants: ## one-line slips that unit tests and scripts miss; hours, needs cargo-mutants (MUTANTS="--shard 0/50" for a look)
 	@mkdir -p target
@@ -156,17 +163,21 @@ upgrade: build ## rolling upgrades from the commits in tests/upgrade, and back, 
 	export COPYCAT_PREVIOUS COPYCAT_LATEST
 	$(TEST) --test cluster -- --nocapture --ignored upgrade::
 
-campaign: ## the long versions, some five hours: workloads, upgrade and the eleven below
+campaign: ## the long versions, some five hours: workloads, upgrade and the twelve below
 	@.ci/stages campaign
 
 SIMULATE = $(CARGO) test --profile dist -p copycat-sim --features planted-bugs -- --nocapture
+
+planted: ## the planted bugs must be found, in a copy of the tree with tests/sim/planted/bugs.patch
+	@tests/sim/planted/patch apply
+	$(PATCHED) --include-ignored planted scripts:: desk::returns \
+		--skip explorer::planted::search --skip each_planted_bug_is_found_again
 
 long-seeds: ## SEEDS=50000 simulated runs, SEEDS_OF_TWO=10000 with two voters, 10,000 of the request desk
 	@export COPYCAT_SIM_STEPS=$(STEPS)
 	COPYCAT_SIM_ALL=1 COPYCAT_SIM_SEEDS=$(SEEDS) $(SIMULATE) simulation::random_faults
 	COPYCAT_SIM_ALL=1 COPYCAT_SIM_SEEDS=$(SEEDS_OF_TWO) COPYCAT_SIM_VOTERS=2 COPYCAT_SIM_FIRST=1000000 \
 		$(SIMULATE) simulation::random_faults
-	$(SIMULATE) --ignored simulation::planted::search
 	COPYCAT_DESK_SEEDS=10000 $(SIMULATE) desk::every_request
 
 long-explorer: ## an hour of the explorer

@@ -1,6 +1,9 @@
 //! The bugs that tests plant.
 
 /// Known bugs of similar systems, which the simulator must find (`tests/sim/simulation`).
+///
+/// Only a few are in the source. The others have no effect without the patch in
+/// `tests/sim/planted`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bug {
     /// A voter replies before term and vote are durable.

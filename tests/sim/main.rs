@@ -15,6 +15,8 @@ mod founding;
 mod history;
 mod lab;
 mod level;
+#[cfg(feature = "planted-bugs")]
+mod planted;
 mod quotas;
 mod replay;
 mod restored;

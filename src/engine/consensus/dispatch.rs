@@ -1,7 +1,5 @@
 //! Incoming messages. Each one is checked by its sender and its term before it has any effect.
 
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use super::planted;
 use super::{Engine, Fatal, Output, RoleState};
 use crate::message::Message;
 use copycat_protocol::{Identity, Now, ServerId};
@@ -26,10 +24,7 @@ impl<D: Disk> Engine<D> {
         message: Message,
     ) -> Result<(), Fatal> {
         let removed = self.configurations.committed().1.has_removed(identity);
-        let ignored = planted!(self.options, IdentityIgnored)
-            && self.configuration().members.contains_key(&from);
-        let own =
-            ignored || cluster != 0 && cluster == self.cluster() && message.is_for_followers();
+        let own = cluster != 0 && cluster == self.cluster() && message.is_for_followers();
         if removed || !(own || self.configuration().admits(from, identity)) {
             self.outputs.push(Output::Refused { peer: from, identity, removed });
             return Ok(());
@@ -41,9 +36,7 @@ impl<D: Disk> Engine<D> {
         {
             return Ok(());
         }
-        if let Err(why) = verdict
-            && !ignored
-        {
+        if let Err(why) = verdict {
             self.refuse(from, identity, why);
             return Ok(());
         }

@@ -74,7 +74,6 @@ where
             agreed: self.agreed,
             compared: self.compared,
             diverged: self.diverged,
-            planted_durable: self.planted_durable,
             outputs: Vec::new(),
         }
     }
@@ -110,7 +109,7 @@ impl<D: Disk> Engine<D> {
             "{:?}{} {} {:?}",
             self.voters, self.start, self.configuration_durable, self.configuration_written
         )?;
-        write!(to, "{:?}{} {}", self.planted_durable, seen.applied, seen.digest)
+        write!(to, "{} {}", seen.applied, seen.digest)
     }
 
     /// Returns the end of this leader's lease, if it has one.

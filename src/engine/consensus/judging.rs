@@ -19,7 +19,7 @@
 //! This is not authentication: anyone who uses a voter's server id and identity passes. Only TLS
 //! prevents that.
 
-use super::{Configuration, Engine, Event, Kind, MEMBERS, Output, RoleState, decode, planted};
+use super::{Configuration, Engine, Event, Kind, MEMBERS, Output, RoleState, decode};
 use crate::message::{Message, WireEntry};
 use copycat_protocol::{Identity, Index, Now, ServerId, Term};
 use copycat_storage::Disk;
@@ -238,14 +238,14 @@ impl<D: Disk> Engine<D> {
                 | Message::Piece { .. }
                 | Message::Pieces { .. }
         );
-        if !feeds || planted!(self.options, FedIsHeard) {
+        if !feeds {
             self.voters.heard = now.monotonic;
         }
         let leads = matches!(
             message,
             Message::Append { .. } | Message::Configure { .. } | Message::AppendReply { .. }
         );
-        if leads || planted!(self.options, FedIsHeard) {
+        if leads {
             self.voters.led = now.monotonic;
         }
         if let Message::Append { .. }

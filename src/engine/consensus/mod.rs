@@ -53,8 +53,6 @@ pub use status::{MemberProgress, Status};
 use super::machine::{Applied, CompactionMode, MachineType, Replica, Topic};
 use super::message::{Message, WireEntry};
 use super::options::Options;
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use super::options::planted;
 use super::sessions::Submit;
 use apply::executor_slot::ExecutorSlot;
 use apply::reads::Reads;
@@ -163,9 +161,6 @@ pub struct Engine<D: Disk> {
     diverged: Index,
     /// The last entry that was rejected because it is larger than any segment.
     too_large: Index,
-    /// The indexes that a planted bug believes to be durable.
-    #[cfg(feature = "planted-bugs")]
-    planted_durable: (Index, Index),
     outputs: Vec<Output>,
 }
 
@@ -221,7 +216,6 @@ impl<D: Disk> Engine<D> {
         // in a directory restored from a copy.
         let start = mix(seed ^ meta.starts.rotate_right(16));
         storage.set_meta(meta);
-        let at_once = planted!(options, StandsAtOnce);
         let mut engine = Self {
             id,
             random: seed,
@@ -245,7 +239,7 @@ impl<D: Disk> Engine<D> {
             probation: election::copies::Probation::default(),
             met: BTreeMap::new(),
             clock,
-            heard: (!fresh && !led && !at_once).then_some(now.monotonic),
+            heard: (!fresh && !led).then_some(now.monotonic),
             start,
             configuration_durable: 0,
             configuration_written: None,
@@ -262,8 +256,6 @@ impl<D: Disk> Engine<D> {
             compared: 0,
             diverged: 0,
             too_large: 0,
-            #[cfg(feature = "planted-bugs")]
-            planted_durable: (0, 0),
             outputs: Vec::new(),
             storage,
             options,
@@ -339,11 +331,7 @@ impl<D: Disk> Engine<D> {
         // The term must keep up with the log however entries arrive. Otherwise this server would
         // follow a leader of an earlier term.
         let behind = self.storage.last_term() > self.term();
-        assert!(
-            !behind || planted!(self.options, TermBehindLog),
-            "entries of a later term than {}",
-            self.term()
-        );
+        assert!(!behind, "entries of a later term than {}", self.term());
         self.reads.remove_cancelled();
         self.discard_state()?;
         self.look_for_room(now);
@@ -377,8 +365,7 @@ impl<D: Disk> Engine<D> {
         let more = self.serve_reads(now)? || more;
         self.acknowledge();
         // Queries that arrived during a round need the next one as soon as that has ended.
-        let reads = self.needs_read_round(now) && !planted!(self.options, ReadsWaitForHeartbeat);
-        Ok(more || reads)
+        Ok(more || self.needs_read_round(now))
     }
 
     /// Takes the pending outputs, in the order in which they must be executed.
@@ -392,10 +379,6 @@ impl<D: Disk> Engine<D> {
     pub fn flush(&mut self, now: Now) -> Option<FlushJob<D>> {
         let job = self.storage.flush()?;
         self.latency.begin(now, &job);
-        #[cfg(feature = "planted-bugs")]
-        {
-            self.planted_durable.0 = self.storage.last_index();
-        }
         Some(job)
     }
 
@@ -568,9 +551,6 @@ impl<D: Disk> Engine<D> {
 
     /// Returns this leader's current log time, in milliseconds.
     fn leader_time(&mut self, now: Now) -> u64 {
-        if planted!(self.options, WallClockTime) {
-            return now.wall;
-        }
         self.clock.leader_time(now)
     }
 

@@ -8,8 +8,6 @@
 //! choose its entries, so any of them may take the reserve's segment for the log. It gives up the
 //! rest of the reserve only if nothing can be committed without it.
 
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use super::planted;
 use super::replication::progress::Progress;
 use super::{AppendError, CompactionMode, Engine, Event, Kind, Output, RoleState};
 use crate::message::WireEntry;
@@ -120,7 +118,7 @@ impl<D: Disk> Engine<D> {
         if self.has_handed_over() {
             return;
         }
-        let room = !self.quorum_is_full(now) || planted!(self.options, FullFollowersIgnored);
+        let room = !self.quorum_is_full(now);
         let Some(leader) = self.leading() else { return };
         let had = std::mem::replace(&mut leader.room, room);
         if room && !had {
@@ -141,7 +139,7 @@ impl<D: Disk> Engine<D> {
         if leader.successor().is_some() {
             return true;
         }
-        if now.monotonic < self.room.transfer_at || planted!(self.options, StaysWithoutRoom) {
+        if now.monotonic < self.room.transfer_at {
             return false;
         }
         let fit = |p: &&Progress| p.answered.is_some() && now.monotonic < p.heard + t && !p.is_full;
@@ -167,7 +165,6 @@ impl<D: Disk> Engine<D> {
             | Submit::Access(_)
             | Submit::By(..) => return false,
         };
-        let operation = operation.filter(|_| !planted!(self.options, DeletesNeedRoom));
         let (room, fits) = (leader.room, self.storage.fits(bytes, Keep::Reserve));
         if room && !self.room.is_full && fits || operation.is_some_and(|o| self.machine.frees(o)) {
             return false;
@@ -194,9 +191,7 @@ impl<D: Disk> Engine<D> {
     /// heard and can store the next entry.
     pub(super) fn needs_full(&self, now: Now, member: ServerId) -> bool {
         let RoleState::Leader(leader) = &self.role else { return false };
-        if !leader.progress.get(&member).is_some_and(|p| p.is_full)
-            || planted!(self.options, FullBehindForEver)
-        {
+        if !leader.progress.get(&member).is_some_and(|p| p.is_full) {
             return false;
         }
         let t = self.vote_timeout();

@@ -34,8 +34,6 @@
 //! about the T of other members. There is no lease before a configuration with settings is
 //! committed, and each server uses its own T until then.
 
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use super::planted;
 use super::replication::progress::Progress;
 use super::{Configuration, Engine};
 use crate::message::WireEntry;
@@ -69,25 +67,18 @@ impl<D: Disk> Engine<D> {
     /// Returns T for refusing votes, for this server's own candidacies, and for the wait after a
     /// restart.
     pub(super) fn vote_timeout(&self) -> Duration {
-        if planted!(self.options, VoteByNewTimeoutAtOnce) {
-            return self.election_timeout();
-        }
         self.stack().map(|s| s.election_timeout).max().unwrap_or_default()
     }
 
     /// Returns the length of a lease, counted from the sending of its round of heartbeats; `None`
     /// if there is no lease.
     pub(super) fn lease_timeout(&self) -> Option<Duration> {
-        if planted!(self.options, LeaseByNewTimeoutAtOnce) {
-            return Some(self.settings().lease());
-        }
         self.configurations.all().map(|c| c.settings.as_ref().map(Settings::lease)).min()?
     }
 
     /// Returns whether a member refuses votes for at least as long as leases assume.
     pub(super) fn knows_settings(&self, progress: &Progress) -> bool {
         progress.counted() >= self.configurations.committed().0
-            || planted!(self.options, LeaseByNewTimeoutAtOnce)
     }
 
     /// Returns the interval at which an otherwise silent leader sends heartbeats. It depends on the
@@ -124,9 +115,7 @@ impl<D: Disk> Engine<D> {
     pub(super) fn append_anyway(&mut self, entry: &WireEntry) -> Result<(), AppendError> {
         match self.storage.append(entry.borrow()) {
             Err(AppendError::TooLarge { bytes, .. })
-                if bytes as u64 <= LARGEST_ENTRY
-                    && !planted!(self.options, SegmentsNeverGrow)
-                    && self.storage.fit(bytes) =>
+                if bytes as u64 <= LARGEST_ENTRY && self.storage.fit(bytes) =>
             {
                 self.storage.append(entry.borrow())?;
             }
@@ -144,8 +133,6 @@ impl<D: Disk> Engine<D> {
             .filter_map(|c| c.settings.map(|s| s.largest_entry))
             .max()
             .unwrap_or(0);
-        if !planted!(self.options, SegmentsNeverGrow) {
-            self.storage.fit(usize::try_from(largest.min(LARGEST_ENTRY)).unwrap_or(0));
-        }
+        self.storage.fit(usize::try_from(largest.min(LARGEST_ENTRY)).unwrap_or(0));
     }
 }

@@ -16,7 +16,6 @@ use super::timers::Timers;
 use super::{Codec, CompactionMode, StateMachine};
 use super::{Extension, claiming};
 use crate::consensus::membership::configuration::Configuration;
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use crate::planted_here;
 use crate::sessions::{Answer, Keyed, Outcome, Register, Session, Sessions, Tails};
 use copycat_protocol::access::AccessError;
@@ -265,10 +264,7 @@ impl<M: StateMachine> Executor<M> {
         // An unreadable entry changes nothing on any server, except that log time advances. If it
         // were an error, the server would fail at every start, and so would all others.
         let malformed = |_: DecodeError| smallvec![Self::answer(&entry, None, Outcome::Malformed)];
-        let late = planted_here!(self.context, KeysEndOnApplyOnly);
-        if !late {
-            self.context.sessions.keys.expire(time);
-        }
+        self.context.sessions.keys.expire(time);
         let answers = match kind {
             Kind::Command => smallvec![self.numbered(&entry, time)],
             Kind::KeyedCommand => Keyed::fields(entry.data)
@@ -301,9 +297,6 @@ impl<M: StateMachine> Executor<M> {
         self.applied = entry.index;
         self.time = time;
         self.fire();
-        if late {
-            self.context.sessions.keys.expire(time);
-        }
         self.publish(entry.index);
         self.extend_digest(&answers);
         let mut released = std::mem::take(&mut self.released);
@@ -370,7 +363,7 @@ impl<M: StateMachine> Executor<M> {
     /// checked them too, but without the entries that it had not applied yet.
     fn caller(&self, session: SessionId) -> Result<Option<Principal<'_>>, AccessError> {
         let context = &self.context;
-        if !context.principals.access.is_enabled() || planted_here!(context, JudgedByLeaderOnly) {
+        if !context.principals.access.is_enabled() {
             return Ok(None);
         }
         let caller = context.principal(context.token, context.time())?;
@@ -447,16 +440,8 @@ impl<M: StateMachine> Executor<M> {
                 self.digest = crc32c::crc32c_append(self.digest, chunk);
                 self.context.work += chunk.len() as u64;
             }
-            #[cfg(feature = "planted-bugs")]
-            if planted_here!(self.context, EventsTrimmed) {
-                self.context.sessions.trim(session);
-            }
             if self.context.sessions.publish(session, index, &events, &mut tails) {
                 self.context.touch_session(session);
-                #[cfg(feature = "planted-bugs")]
-                if planted_here!(self.context, WrongBackPointer) {
-                    self.context.sessions.break_pointer(session);
-                }
             }
         }
     }

@@ -16,6 +16,7 @@ use super::principals::Principals;
 use super::snapshot::{Frozen, INDEXES, Resolve, SnapshotError, SnapshotReader, SnapshotWriter};
 use super::timers::Timers;
 use super::{Codec, Executor, StateMachine};
+use crate::planted_here;
 use crate::sessions::{FrozenSessions, Sessions, WRITERS_LEVEL, Writers};
 use crate::threads::{ONE_THREAD, Threads};
 use bincode::{Decode, Encode};
@@ -142,17 +143,6 @@ impl FrozenExecutor {
         }
         (to.finish(), held)
     }
-
-    #[cfg(feature = "planted-bugs")]
-    fn plant(&mut self, bug: crate::Bug) {
-        use crate::Bug;
-        match bug {
-            Bug::SnapshotWithoutTimers => self.timers = Timers::default(),
-            Bug::SnapshotForgetsNextTimer => self.place.next_timer = 1,
-            Bug::SnapshotForgetsTime => self.place.time = 0,
-            _ => self.sessions.plant(bug),
-        }
-    }
 }
 
 /// Reads the beginning of a snapshot.
@@ -193,7 +183,8 @@ impl<M: StateMachine> Executor<M> {
     /// Freezes the complete state. This is almost free: the frozen state is shared, and copied
     /// piece by piece as the executor changes it.
     pub fn freeze(&self) -> FrozenExecutor {
-        let frozen = FrozenExecutor {
+        let planted = planted_here!(self.context, SnapshotWithoutTimers);
+        FrozenExecutor {
             place: Place {
                 applied: self.applied,
                 term: self.term,
@@ -205,7 +196,7 @@ impl<M: StateMachine> Executor<M> {
             level: self.context.level,
             digests: self.digests.clone(),
             live: self.live.clone(),
-            timers: self.timers.clone(),
+            timers: if planted { Timers::default() } else { self.timers.clone() },
             sessions: self.context.sessions.freeze(),
             writers: self.context.sessions.keys.writers.clone(),
             principals: self.context.principals.clone(),
@@ -213,14 +204,7 @@ impl<M: StateMachine> Executor<M> {
                 Some(machine) => FrozenMachine::Whole(machine),
                 None => FrozenMachine::Entries(self.origins.clone()),
             },
-        };
-        #[cfg(feature = "planted-bugs")]
-        if let Some(bug) = self.context.bug {
-            let mut frozen = frozen;
-            frozen.plant(bug);
-            return frozen;
         }
-        frozen
     }
 
     /// Replaces the state by that of a snapshot. From then on, the same entries have the same

@@ -42,7 +42,7 @@ impl<E> Context<E> {
     #[doc(hidden)]
     pub fn end_session(&mut self, session: SessionId) {
         let item = Unregister { session, reason: EndReason::Closed, judged_by: 0 };
-        if self.sessions.end(self.time(), &item, false, false) {
+        if self.sessions.end(self.time(), &item, false) {
             self.principals.remove_session(session);
             self.touch_session(session);
         }

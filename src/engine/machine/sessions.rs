@@ -2,8 +2,6 @@
 
 use super::commit::UNRECORDED_LEVEL;
 use super::{Codec, Context, Executor, StateMachine};
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use crate::planted_here;
 use crate::sessions::{
     Admission, Answer, CommandName, EndReason, KeepAlive, Outcome, Pool, Register, Session,
     Unregister, WRITERS_LEVEL, hash, hash_of,
@@ -58,16 +56,8 @@ impl<M: StateMachine> Executor<M> {
             let outcome = self.operate(session, time, entry.data);
             return Self::answer(entry, event_index, outcome);
         }
-        let hash = if planted_here!(self.context, MismatchAccepted) {
-            0
-        } else {
-            hash(session, entry.data)
-        };
+        let hash = hash(session, entry.data);
         match open.admit(sequence, hash) {
-            Admission::Repeat(_) if planted_here!(self.context, ApplyRepeats) => {
-                let outcome = self.operate(session, time, entry.data);
-                Self::answer(entry, event_index, outcome)
-            }
             Admission::Repeat(answer) => answer,
             Admission::Refused(error) => Self::answer(entry, event_index, Outcome::Refused(error)),
             Admission::New if self.is_full(kept, |settings| settings.session_answer_bytes) => {
@@ -83,19 +73,12 @@ impl<M: StateMachine> Executor<M> {
                 if Self::was_refused(&answer.outcome) {
                     return answer;
                 }
-                let evict = planted_here!(self.context, AnswersEvicted);
                 if let Some(session) = self.context.sessions.get_mut(session) {
-                    session.keep(sequence, hash, answer.clone(), evict);
+                    session.keep(sequence, hash, answer.clone());
                 }
                 answer
             }
         }
-    }
-
-    /// Returns the log time against which idempotency keys are checked. Keys that expired by then
-    /// were dropped before.
-    fn key_time(&self, time: u64) -> u64 {
-        if planted_here!(self.context, KeysEndOnApplyOnly) { 0 } else { time }
     }
 
     /// Returns whether the answer to a keyed command would crowd out those of other callers. A
@@ -159,7 +142,7 @@ impl<M: StateMachine> Executor<M> {
 
     /// Decides on an entry with a key. A new key acknowledges the earlier ones of its writer.
     fn admit_key(&mut self, key: &str, hash: u64, time: u64) -> Admission {
-        let admission = self.context.sessions.keys.admit(key, hash, self.key_time(time));
+        let admission = self.context.sessions.keys.admit(key, hash, time);
         if matches!(admission, Admission::New) {
             self.context.sessions.keys.acknowledge(key, time);
         }
@@ -242,12 +225,7 @@ impl<M: StateMachine> Executor<M> {
         let (mut ended, mut answers) = (Vec::new(), Vec::new());
         for item in items {
             let outcome = if self.context.sessions.is_open(item.session) {
-                if self.context.sessions.end(
-                    time,
-                    item,
-                    is_old,
-                    planted_here!(self.context, ExpiryIgnoresKeepAlive),
-                ) {
+                if self.context.sessions.end(time, item, is_old) {
                     ended.push(*item);
                 }
                 Outcome::Closed

@@ -24,9 +24,8 @@ pub use copycat_protocol::{Refusal, Reply, Request};
 pub use returns::Return;
 pub use table::Origin;
 
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use super::options::planted;
 use super::{Engine, Fatal, Input, Now, Query, RequestId, Role, ServerId, Unserved};
+use crate::options::planted;
 use admission::{Admission, Cost};
 use copycat_storage::Disk;
 use returns::Returns;
@@ -178,7 +177,6 @@ impl<C: Caller> Desk<C> {
         let Some(pending) = self.table.get(id) else { return Ok(()) };
         if let Origin::Local(caller) = &pending.origin
             && caller.has_left()
-            && !planted!(self, AbandonedHandedOver)
         {
             self.table.remove(id);
             return Ok(());
@@ -286,9 +284,6 @@ impl<C: Caller> Desk<C> {
 
     fn retry<D: Disk>(&mut self, engine: &mut Engine<D>, now: Now) -> Result<(), Fatal> {
         self.retry_at = None;
-        if planted!(self, ParkedForgotten) {
-            return Ok(());
-        }
         self.effects.extend(self.unreturned.take().into_iter().map(Effect::Return));
         let patience = engine.election_timeout() * PATIENCE;
         for id in self.table.take_parked() {
@@ -298,8 +293,7 @@ impl<C: Caller> Desk<C> {
             }
             // Checked before submitting: a known but unreachable leader would be given the request
             // in vain each time.
-            if now.monotonic >= pending.waits_since + patience && !planted!(self, PatienceForgotten)
-            {
+            if now.monotonic >= pending.waits_since + patience {
                 self.finish_without_leader(id);
             } else {
                 self.hand_over(engine, now, id)?;
@@ -340,12 +334,9 @@ impl<C: Caller> Desk<C> {
         }
         if news {
             self.leader = leader;
-            if !planted!(self, FormerLeaderTrusted) {
-                let former =
-                    |place| matches!(place, Place::Member(member) if Some(member) != leader);
-                for id in self.table.held(former) {
-                    self.lose(engine, now, id);
-                }
+            let former = |place| matches!(place, Place::Member(member) if Some(member) != leader);
+            for id in self.table.held(former) {
+                self.lose(engine, now, id);
             }
         }
         if news || led != leads {
@@ -358,9 +349,8 @@ impl<C: Caller> Desk<C> {
     /// request is submitted again. Any other ends as "unknown" unless a reply arrives within an
     /// election timeout.
     fn lose<D: Disk>(&mut self, engine: &Engine<D>, now: Now, id: RequestId) {
-        let careless = planted!(self, PlainAskedAgain);
         let Some(pending) = self.table.get_mut(id) else { return };
-        if pending.request.is_repeatable() || careless {
+        if pending.request.is_repeatable() {
             (pending.uncertain, pending.waits_since) = (true, now.monotonic);
             self.park(now, id);
         } else if pending.doubted_until.is_none() {
@@ -371,12 +361,7 @@ impl<C: Caller> Desk<C> {
     /// Reports that the connection to or from a member broke, or was replaced by a new one.
     /// Requests or replies on the old connection may be lost.
     pub fn disconnected<D: Disk>(&mut self, engine: &Engine<D>, now: Now, server: ServerId) {
-        if !planted!(self, LostPreloadAwaited) {
-            self.admission.disconnected(server);
-        }
-        if planted!(self, ForwardedForgotten) {
-            return;
-        }
+        self.admission.disconnected(server);
         for id in self.table.held(|place| place == Place::Member(server)) {
             self.lose(engine, now, id);
         }
@@ -436,14 +421,13 @@ impl<C: Caller> Desk<C> {
             }
             Err(why) => why,
         };
-        let hasty = planted!(self, RefusedNotParked);
         let Some(pending) = self.table.get_mut(id) else { return Ok(()) };
         let (has_it, is_local) =
             (pending.place == Place::Engine, matches!(pending.origin, Origin::Local(_)));
         match why {
             // The engine lost a request that another leader has been given since.
             U::NotLeader { .. } | U::Lost if !has_it => {}
-            U::NotLeader { .. } if is_local && !hasty => self.park_anew(now, id),
+            U::NotLeader { .. } if is_local => self.park_anew(now, id),
             U::NotLeader { .. } => {
                 // The engine reports this only for requests that had no effect. The server that
                 // forwarded this one retries with the next leader.
@@ -465,9 +449,7 @@ impl<C: Caller> Desk<C> {
 
     fn finish(&mut self, id: RequestId, result: Result<Reply, Refusal>) {
         if let Some(pending) = self.table.remove(id) {
-            let trusting = planted!(self, RepeatRefusedAsNotApplied);
-            let result =
-                result.map_err(|refusal| if trusting { refusal } else { pending.refused(refusal) });
+            let result = result.map_err(|refusal| pending.refused(refusal));
             self.answer(pending.origin, result, pending.deadline);
         }
     }
@@ -488,7 +470,7 @@ impl<C: Caller> Desk<C> {
                 // Cannot fail, since it only forgets the query.
                 let _ = engine.step(now, Input::Cancel(id));
             }
-            let maybe_applied = pending.may_have_effect() && !planted!(self, TimeoutSaysNotApplied);
+            let maybe_applied = pending.may_have_effect();
             let refusal = match pending.place {
                 _ if now.monotonic < pending.deadline => Refusal::LeaderLost,
                 Place::Parked if !maybe_applied => Refusal::NoLeader,
@@ -539,9 +521,6 @@ impl<C: Caller> Desk<C> {
     /// `alone` means that there is no other server, so requests that wait for a leader are not
     /// waited for.
     pub fn is_finished(&mut self, now: Duration, alone: bool) -> bool {
-        if planted!(self, StopsWithRequests) {
-            return true;
-        }
         if alone {
             return self.table.held(|place| place != Place::Parked).is_empty();
         }

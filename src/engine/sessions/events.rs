@@ -140,32 +140,6 @@ impl Events {
         }
     }
 
-    #[cfg(feature = "planted-bugs")]
-    pub(super) fn trim(&mut self, most: usize) {
-        if let Some(batch) = self.behind(0, usize::MAX).iter().nth_back(most) {
-            self.drop_through(batch.index);
-        }
-    }
-
-    #[cfg(feature = "planted-bugs")]
-    pub(super) fn forget_queued(&mut self) {
-        self.drop_through(Index::MAX);
-    }
-
-    #[cfg(feature = "planted-bugs")]
-    pub(super) fn forget_last(&mut self) {
-        if self.queue.is_empty() {
-            (self.last, self.acknowledged) = (0, 0);
-        }
-    }
-
-    #[cfg(feature = "planted-bugs")]
-    pub(super) fn break_pointer(&mut self) {
-        if let Some(link) = self.queue.back_mut().filter(|link| link.previous != 0) {
-            Arc::make_mut(link).previous = link.index - 1;
-        }
-    }
-
     /// Returns the batches after an index, up to `bytes` in total but at least one.
     pub(super) fn behind(&self, after: Index, bytes: usize) -> Vec<Batch> {
         let first = self.queue.partition_point(|link| link.index <= after);

@@ -240,15 +240,9 @@ impl Sessions {
 
     /// Ends the session if this entry may do so, and returns whether it did. `is_old` is true for
     /// an entry of version 0.1.0.
-    pub(crate) fn end(
-        &mut self,
-        time: u64,
-        item: &Unregister,
-        is_old: bool,
-        planted: bool,
-    ) -> bool {
+    pub(crate) fn end(&mut self, time: u64, item: &Unregister, is_old: bool) -> bool {
         let Some(session) = self.open.get(&item.session) else { return false };
-        let timed_out = planted || session.kept_by == item.judged_by && time >= session.deadline();
+        let timed_out = session.kept_by == item.judged_by && time >= session.deadline();
         if item.reason == EndReason::TimedOut && !timed_out {
             return false;
         }
@@ -322,20 +316,6 @@ impl Sessions {
         }
         self.depths.change(queued, session.events.depth());
         true
-    }
-
-    #[cfg(feature = "planted-bugs")]
-    pub(crate) fn trim(&mut self, id: SessionId) {
-        if let Some(session) = self.get_mut(id) {
-            session.events.trim(4);
-        }
-    }
-
-    #[cfg(feature = "planted-bugs")]
-    pub(crate) fn break_pointer(&mut self, id: SessionId) {
-        if let Some(session) = self.get_mut(id) {
-            session.events.break_pointer();
-        }
     }
 
     /// Returns a copy for a snapshot. It shares its data with the sessions until they change.
@@ -427,24 +407,5 @@ impl FrozenSessions {
         to.put_all(self.full.iter());
         to.put_all(self.ended.iter());
         self.keys.save(to);
-    }
-
-    /// Omits state from the snapshot, as a planted bug.
-    #[cfg(feature = "planted-bugs")]
-    pub(crate) fn plant(&mut self, bug: crate::Bug) {
-        use crate::Bug;
-        if bug == Bug::SnapshotWithoutKeys {
-            self.keys = Keys::default().freeze();
-        }
-        let ids: Vec<SessionId> = self.open.keys().copied().collect();
-        for id in ids {
-            let Some(session) = self.open.get_mut(&id).map(Arc::make_mut) else { continue };
-            match bug {
-                Bug::SnapshotWithoutAnswers => session.forget_answers(),
-                Bug::SnapshotWithoutEvents => session.events.forget_queued(),
-                Bug::SnapshotForgetsBackPointer => session.events.forget_last(),
-                _ => {}
-            }
-        }
     }
 }

@@ -120,14 +120,11 @@ impl Session {
     ///
     /// # Panics
     /// If `sequence` is not the next number.
-    pub(crate) fn keep(&mut self, sequence: u64, hash: u64, answer: Answer, planted: bool) {
+    pub(crate) fn keep(&mut self, sequence: u64, hash: u64, answer: Answer) {
         assert_eq!(sequence, self.sequence + 1, "commands of a session are applied in order");
         self.sequence = sequence;
         self.answer_bytes += answer.outcome.bytes();
         self.answers.push_back(Arc::new(Kept { hash, answer }));
-        if planted {
-            self.acknowledge(self.sequence.saturating_sub(2));
-        }
     }
 
     /// Replaces the answer to the command with this sequence number, if its entry has this index.
@@ -191,12 +188,6 @@ impl Session {
             answer_bytes,
             events,
         })
-    }
-
-    #[cfg(feature = "planted-bugs")]
-    pub(super) fn forget_answers(&mut self) {
-        (self.sequence, self.acknowledged, self.answer_bytes) = (self.sequence, self.sequence, 0);
-        self.answers.clear();
     }
 
     pub(super) fn info(&self, session: SessionId) -> SessionInfo {

@@ -39,7 +39,7 @@ impl History {
     /// Answers a query.
     pub(crate) fn page(&self, follow: &Follow, visible: &Visible<'_>) -> Changes {
         let after = follow.after.unwrap_or(u64::MAX);
-        if after < self.extent.floor && !self.loses_floor {
+        if after < self.extent.floor {
             return Changes::Trimmed { oldest: self.extent.floor };
         }
         let (mut changes, mut bytes, mut last) = (Vec::<KeyChange>::new(), 0, after);
@@ -47,7 +47,7 @@ impl History {
             let is_full = changes.len() as u64 >= follow.limit.max(1)
                 || bytes >= PAGE_BYTES
                 || examined >= EXAMINED;
-            if is_full && (kept.index > last || self.splits) {
+            if is_full && kept.index > last {
                 return Changes::Page { changes, through: Some(last) };
             }
             last = kept.index;

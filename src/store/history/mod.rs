@@ -23,8 +23,6 @@ use crate::keys::record::Author;
 use crate::{ANY_KEY, CHANGES_BYTES, ChangeKind, Context, Event, Meta, Record, Store};
 use chunks::Chunks;
 use copycat_engine::Index;
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use copycat_engine::planted_here;
 use copycat_extension::history::Error;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
@@ -136,9 +134,6 @@ pub(crate) struct History {
     oldest: (Index, u64),
     /// The budget in this server's options, in bytes.
     own_budget: u64,
-    /// Planted bugs, which a query cannot ask a context for.
-    splits: bool,
-    loses_floor: bool,
 }
 
 impl Default for History {
@@ -168,8 +163,6 @@ impl History {
             totals: Totals::default(),
             oldest: (0, 0),
             own_budget,
-            splits: false,
-            loses_floor: false,
         }
     }
 
@@ -284,13 +277,6 @@ impl Store {
         if history.kept.last().map_or(history.extent.floor, |last| last.index) < index {
             context.touch(&[ANY_KEY]);
         }
-        if planted_here!(context, ExpiryNotInChanges) && kind == ChangeKind::Expired {
-            return;
-        }
-        history.loses_floor |= planted_here!(context, ChangesOverSnapshot)
-            && history.oldest.0 == 0
-            && history.extent.floor > 0;
-        history.splits = planted_here!(context, PageSplitsIndex);
         let replaced = before.as_ref().map_or(0, Record::version);
         if !history.is_replicated {
             before = before.filter(|_| after.is_none()).map(|it| Record::bare(it.key(), &[]));

@@ -4,8 +4,6 @@ use super::{History, Totals};
 use crate::{Context, Event, Store};
 use copycat_engine::Index;
 use copycat_engine::machine::Upkeep;
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use copycat_engine::planted_here;
 use copycat_extension::history::{Command, Summary};
 use copycat_extension::quotas::share_of;
 
@@ -53,9 +51,7 @@ impl History {
         if let Some(held) = change.before.and_then(|record| record.meta().held()) {
             context.release(held);
         }
-        if !planted_here!(context, TrimmedSilently) {
-            self.extent.floor = self.extent.floor.max(change.index);
-        }
+        self.extent.floor = self.extent.floor.max(change.index);
         self.extent.floor_time = change.time;
         self.extent.revisions.lost = self.extent.revisions.lost.max(change.index);
         self.extent.dropped += 1;

@@ -5,8 +5,6 @@
 use super::puts::{self, Load};
 use crate::{Command, Context, Event, Meta, Output, Record, Store};
 use copycat_engine::machine::Upkeep;
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use copycat_engine::planted_here;
 use serde_bytes::ByteBuf;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -163,9 +161,6 @@ impl Store {
             let meta = record.meta();
             let Some(held) = meta.held() else { continue };
             context.release(held);
-            if planted_here!(context, InlineKeepsReference) {
-                continue;
-            }
             let inlined = record.with(Meta { in_log: false, ..meta });
             self.sizes.remove(&record);
             self.sizes.add(&inlined);

@@ -2,8 +2,6 @@
 
 use super::list;
 use crate::{Command, Context, Event, KeyRange, Operation, Output, Record, SessionId, Store};
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use copycat_engine::planted_here;
 
 /// Returns the size of a returned key, in bytes. It decides how many keys a command removes, so it
 /// never changes without a new feature level.
@@ -127,9 +125,7 @@ impl Store {
         if items.is_empty() && more && limit > 0 {
             return Output::ResultTooLarge;
         }
-        let stay = usize::from(more && planted_here!(context, ReturnsWhatStays));
-        let taken = items.len() - stay.min(items.len());
-        for item in &items[..taken] {
+        for item in &items {
             self.remove(&item.key, context);
         }
         let output = Box::new(Output::DeletedMany { deleted: items.len() as u64, more });

@@ -2,8 +2,6 @@
 
 use super::puts;
 use crate::{Context, Event, Keys, Life, Meta, Output, Store, Value, expiry};
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use copycat_engine::planted_here;
 
 /// The media type of a number that a command creates.
 pub(crate) const NUMBER: &str = "text/plain; charset=utf-8";
@@ -86,9 +84,6 @@ impl Store {
         let Some(record) = self.keys.get(key) else { return Output::KeyNotFound };
         let meta @ Meta { version, session, .. } = record.meta();
         if let Some(before) = meta.expiry {
-            if planted_here!(context, TouchKeepsTimer) {
-                return Output::Touched { version };
-            }
             context.cancel(before.timer);
         }
         self.insert(record.with(Meta { expiry: expiry(key, ttl_ms, context), ..meta }), session);
@@ -102,9 +97,7 @@ impl Store {
         value: Value<'_>,
         context: &mut Context<Event>,
     ) -> Output {
-        let by_time = planted_here!(context, CreatesByTime);
-        let number = if by_time { context.time() } else { context.index() };
-        let plain = puts::created(prefix, number, value.place);
+        let plain = puts::created(prefix, context.index(), value.place);
         let moved = self.key_behind_imported(prefix, &plain);
         let (is_moved, key) = (moved.is_some(), moved.unwrap_or(plain));
         // Only a put that guessed the index can have set it.

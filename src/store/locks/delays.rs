@@ -6,8 +6,6 @@ use crate::coordination::claim_bytes;
 use crate::{DelayState, Event, Output, Store, TimerData};
 use copycat_engine::SessionId;
 use copycat_engine::machine::{Context, TimerId, encode_operation};
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use copycat_engine::planted_here;
 use serde::{Deserialize, Serialize};
 
 /// What an expired session had of a lock. Part of the snapshot format.
@@ -35,9 +33,6 @@ impl Store {
         let Some(part) = self.parts.get(&session).filter(|part| part.lock_delay_ms > 0) else {
             return;
         };
-        if planted_here!(context, LockDelayIgnored) {
-            return;
-        }
         let until = context.time().saturating_add(part.lock_delay_ms);
         for name in part.locks.clone() {
             let Some(lock) = self.locks.get_mut(&*name) else { continue };

@@ -2,8 +2,6 @@
 
 use super::LockMode;
 use crate::{Context, Event, Output, SessionId, Store};
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use copycat_engine::planted_here;
 
 impl Store {
     /// Makes a holder share its lock. It gets a new token, so that late writes with the exclusive
@@ -25,9 +23,7 @@ impl Store {
         {
             self.claim_bytes -= holder.claim.bytes(name);
             token = self.grant(name, (session, LockMode::Shared, holder.claim), context);
-            if !planted_here!(context, DowngradePromotesNobody) {
-                self.promote(name, context);
-            }
+            self.promote(name, context);
         }
         Output::Granted { token, mode: LockMode::Shared }
     }

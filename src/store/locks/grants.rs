@@ -3,8 +3,6 @@
 use super::requests::{Request, covers};
 use super::{Claim, Holder, Local, Lock, Wait, Waiter, tell};
 use crate::{Context, Event, LockMode, Output, SessionId, Store};
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use copycat_engine::planted_here;
 use copycat_protocol::access::{Right, Space};
 use std::sync::Arc;
 
@@ -34,13 +32,6 @@ impl Store {
         self.last_token = token;
         let since = context.time();
         let lock = self.locks.entry(name.to_vec()).or_default();
-        #[cfg(feature = "planted-bugs")]
-        let token = if planted_here!(context, TokenPerLock) {
-            lock.grants += 1;
-            lock.grants
-        } else {
-            token
-        };
         if mode == LockMode::Exclusive {
             // Only this session is left, which has shared the lock.
             let shared = std::mem::take(&mut lock.holders).into_values().next();
@@ -79,7 +70,7 @@ impl Store {
             }
             let (claim, wait, stays) = self.take_turn(name, mode, is_whole, context);
             // The entry that ends the leaving session ends this one too. Its own release follows.
-            if !context.is_open(session) && !planted_here!(context, LockToEnded) {
+            if !context.is_open(session) {
                 continue;
             }
             free -= permits;
@@ -88,9 +79,6 @@ impl Store {
             if stays || self.is_extended && self.reads_events(session, context) {
                 let event = Event::LockAcquired { lock: name.to_vec(), token, mode };
                 self.notify(session, event, context);
-            }
-            if planted_here!(context, PromotesOnlyOne) {
-                break;
             }
         }
         if self.locks.get(name).is_some_and(Lock::is_free) {

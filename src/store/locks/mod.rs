@@ -41,7 +41,6 @@ use super::{Store, TimerData};
 use crate::history::removed::Local;
 use copycat_engine::SessionId;
 use copycat_engine::machine::{Context, Later, TimerId, encode_operation};
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
 use copycat_engine::planted_here;
 use delays::Delayed;
 use requests::Request;
@@ -135,9 +134,6 @@ pub(super) struct Lock {
     /// installation of a snapshot, it may be an upper bound; see [`more`].
     #[serde(skip)]
     changed: Local<u64>,
-    #[cfg(feature = "planted-bugs")]
-    #[serde(skip)]
-    grants: u64,
 }
 
 impl Lock {
@@ -356,17 +352,11 @@ impl Store {
         }
         let shares = held.is_some();
         let place = lock.position(session);
-        let fewer_first = planted_here!(context, FewerPermitsOvertake);
-        let its_turn = shares
-            || lock.queue.is_empty()
-            || planted_here!(context, LockOvertakes)
-            || limit > 0 && fewer_first;
-        let counted =
-            if planted_here!(context, PermitsOverdrawn) { permits.min(1) } else { permits };
+        let its_turn = shares || lock.queue.is_empty() || planted_here!(context, LockOvertakes);
         if place.is_none()
             && its_turn
             && lock.admits(session, mode)
-            && counted <= lock.free_permits()
+            && permits <= lock.free_permits()
         {
             let claim = Claim { permits, value: wish.value.map(Arc::new) };
             let token = self.grant(name, (session, mode, claim), context);
@@ -380,7 +370,7 @@ impl Store {
             && wish.refuse_deadlock
             && self.would_close_circle(name, session, permits);
         let lock = self.locks.entry(name.to_vec()).or_default();
-        if closes && !planted_here!(context, DeadlockAccepted) {
+        if closes {
             return Output::WouldDeadlock { view: lock.brief(name) };
         }
         let place = place.unwrap_or_else(|| {

@@ -2,8 +2,6 @@
 
 use super::{Local, Lock, Request, tell};
 use crate::{Context, Event, LockValue, Output, SessionId, Store, TimerId};
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use copycat_engine::planted_here;
 use imbl::OrdSet;
 use std::sync::Arc;
 
@@ -136,15 +134,12 @@ impl Store {
         timer: TimerId,
         context: &mut Context<Event>,
     ) {
-        if planted_here!(context, WaitsForEver) {
-            return;
-        }
         let is_this = |request: &Request| request.deadline.is_some_and(|it| it.timer == timer);
         let may_unblock = match self.is_extended {
             true => self.end_requests(name, session, is_this, context),
             false => self.end_merged_wait(name, session, timer, context),
         };
-        if may_unblock && !planted_here!(context, GiveUpPromotesNobody) {
+        if may_unblock {
             self.promote(name, context);
         }
     }
@@ -188,10 +183,6 @@ impl Store {
         context: &mut Context<Event>,
     ) {
         for name in names {
-            let waits = self.locks.get(&**name).is_some_and(|lock| lock.token(session).is_none());
-            if planted_here!(context, LockToEnded) && waits {
-                continue;
-            }
             self.leave(name, session, context);
             self.promote(name, context);
         }

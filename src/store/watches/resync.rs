@@ -9,8 +9,6 @@
 use crate::history::removed::Local;
 use crate::{Command, Context, Event, Output, Part, SessionId, Store};
 use copycat_engine::machine::Upkeep;
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use copycat_engine::planted_here;
 use copycat_protocol::limited;
 use imbl::OrdMap;
 use std::cmp::Reverse;
@@ -129,15 +127,7 @@ impl Resyncs {
             *events += 1;
             return;
         }
-        if planted_here!(context, FullQueueEnds) {
-            return context.publish(session, event);
-        }
-        if planted_here!(context, ResyncForgotten) {
-            return;
-        }
-        let of_locks = watch.filter(|_| planted_here!(context, ResyncDropsLocks));
-        let subject = |event: &[u8]| watch_of(event).or(of_locks);
-        context.condense(session, watch, subject, |watch| {
+        context.condense(session, watch, watch_of, |watch| {
             covered.insert(watch);
             part.watches.contains_key(&watch).then_some(Event::Resync { watch })
         });
@@ -194,14 +184,12 @@ impl Store {
 
     /// Replaces the events of these sessions' watches.
     pub(crate) fn resync(&self, sessions: &[SessionId], context: &mut Context<Event>) -> Output {
-        let tells = !planted_here!(context, UpkeepWithoutResync);
         for &session in sessions {
             let Some(part) = self.parts.get(&session).filter(|part| part.resyncs) else { continue };
             // Events of removed watches stay. Nothing would take their place, and a client may wait
             // for the last of them.
             let subject = |event: &[u8]| watch_of(event).filter(|it| part.watches.contains_key(it));
-            context
-                .condense(session, None, subject, |watch| tells.then_some(Event::Resync { watch }));
+            context.condense(session, None, subject, |watch| Some(Event::Resync { watch }));
         }
         Output::Done
     }

@@ -60,13 +60,14 @@ fn the_same_seed_gives_the_same_run() {
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn planted_bugs_are_found() {
+    use crate::planted::is_planted;
     use copycat_engine::Bug;
     let mut missed = Vec::new();
     // Only a leader that is overloaded or has no room refuses a repeat in this way, and there is
     // none here. The table's unit test finds this bug. The second one needs two breaks at once,
     // and has a test in `returns`.
     let elsewhere = [Bug::RepeatRefusedAsNotApplied, Bug::LostPreloadAwaited];
-    for &bug in Bug::DESK.iter().filter(|bug| !elsewhere.contains(bug)) {
+    for &bug in Bug::DESK.iter().filter(|&&bug| is_planted(bug) && !elsewhere.contains(&bug)) {
         let options = Options { bug: Some(bug), ..Options::default() };
         let reports = run_seeds(0..SEEDS, |seed| run(seed, &options));
         match reports.iter().find_map(|(seed, r)| Some((seed, r.violation.as_ref()?))) {

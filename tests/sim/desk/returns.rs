@@ -231,7 +231,7 @@ fn large_command_is_applied_although_all_its_preloads_are_lost() {
     };
     assert!(is_applied(Options::default()));
     #[cfg(feature = "planted-bugs")]
-    {
+    if crate::planted::is_planted(copycat_engine::Bug::LostPreloadAwaited) {
         let bug = Some(copycat_engine::Bug::LostPreloadAwaited);
         assert!(!is_applied(Options { bug, ..Options::default() }));
     }

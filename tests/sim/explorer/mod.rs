@@ -64,10 +64,7 @@ fn on_all_cores<T: Send + Sync, R: Send>(tasks: &[T], run: impl Fn(&T) -> R + Sy
 
 fn chosen() -> Vec<Start> {
     let only = std::env::var("COPYCAT_EXPLORE").unwrap_or_default();
-    let bug = std::env::var("COPYCAT_EXPLORE_BUG").ok();
-    let bug = bug.map(|name| {
-        planted::bug(&name).unwrap_or_else(|| panic!("COPYCAT_EXPLORE_BUG={name} is no bug"))
-    });
+    let bug = crate::planted::from_environment("COPYCAT_EXPLORE_BUG");
     STARTS.iter().filter(|start| start.name.contains(&only)).map(|start| start.with(bug)).collect()
 }
 

@@ -3,6 +3,7 @@
 
 use crate::explorer::search::{explore, trace};
 use crate::explorer::starts::STARTS;
+use crate::planted::{self, is_planted};
 use copycat_engine::Bug;
 
 /// Maximum number of steps to find a bug of the table.
@@ -39,18 +40,14 @@ const FOUND: &[(Bug, &str, &str)] = &[
     (Bug::ReadWithoutRound, "three, all were started again", "STALE READ"),
 ];
 
-/// Returns the bug of this name.
-pub(crate) fn bug(name: &str) -> Option<Bug> {
-    Bug::ALL.iter().chain(Bug::UNFOUND).copied().find(|bug| format!("{bug:?}") == name)
-}
-
 fn brief(violation: &str) -> String {
     violation.lines().next().unwrap_or_default().chars().take(100).collect()
 }
 
 #[test]
 fn planted_bugs_are_found() {
-    let results = crate::explorer::on_all_cores(FOUND, |&(bug, name, expected)| {
+    let found: Vec<_> = FOUND.iter().copied().filter(|&(bug, ..)| is_planted(bug)).collect();
+    let results = crate::explorer::on_all_cores(&found, |&(bug, name, expected)| {
         let start = STARTS
             .iter()
             .find(|start| start.name == name)
@@ -75,10 +72,9 @@ fn planted_bugs_are_found() {
 #[test]
 #[ignore = "a long search: COPYCAT_EXPLORE_BUG and COPYCAT_EXPLORE narrow it"]
 fn search_for_planted_bugs() {
-    let only =
-        std::env::var("COPYCAT_EXPLORE_BUG").ok().map(|name| bug(&name).expect("a bug's name"));
-    let all = Bug::ALL.iter().chain(Bug::UNFOUND).copied();
-    let bugs: Vec<Bug> = all.filter(|&bug| only.is_none_or(|only| only == bug)).collect();
+    let only = planted::from_environment("COPYCAT_EXPLORE_BUG");
+    let bugs: Vec<Bug> =
+        planted::all().filter(|&bug| only.is_none_or(|only| only == bug)).collect();
     let name = std::env::var("COPYCAT_EXPLORE").unwrap_or_default();
     let steps = crate::explorer::steps();
     crate::explorer::on_all_cores(&bugs, |&bug| {

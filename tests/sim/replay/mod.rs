@@ -97,11 +97,12 @@ proptest! {
 #[cfg(feature = "planted-bugs")]
 mod planted {
     use super::*;
+    use crate::planted::is_planted;
     use copycat_engine::Bug;
 
     #[test]
     fn incomplete_snapshots_are_detected() {
-        for bug in [
+        let bugs = [
             Bug::SnapshotWithoutAnswers,
             Bug::SnapshotWithoutKeys,
             Bug::SnapshotWithoutEvents,
@@ -109,7 +110,8 @@ mod planted {
             Bug::SnapshotWithoutTimers,
             Bug::SnapshotForgetsNextTimer,
             Bug::SnapshotForgetsTime,
-        ] {
+        ];
+        for bug in bugs.into_iter().filter(|&bug| is_planted(bug)) {
             println!("{bug:?}:");
             find(&keys::Keys, |trial| Trial { bug: Some(bug), ..trial });
         }

@@ -467,6 +467,7 @@ fn server_that_is_only_fed_accepts_an_unknown_leader() {
 
 #[cfg(feature = "planted-bugs")]
 #[test]
+#[ignore = "needs the patch: make planted"]
 fn planted_bug_makes_a_fed_server_refuse_an_unknown_leader() {
     let bug = Some(copycat_engine::Bug::FedIsHeard);
     assert!(!fed_by_a_voter_it_believes(Options { bug, ..Options::default() }));
@@ -488,7 +489,8 @@ fn late_append_takes_the_vote_only_of_a_member_that_lacks_entries() {
         lab.running(1).storage().meta().lost
     };
     assert!(!is_lost(None, LAST) && is_lost(None, LAST + 1));
-    assert!(is_lost(Some(copycat_engine::Bug::LateLossAccepted), LAST));
+    let bug = copycat_engine::Bug::LateLossAccepted;
+    assert_eq!(is_lost(Some(bug), LAST), crate::planted::is_planted(bug));
 }
 
 /// The only voter has such a log after a power failure with a durability below `always`.

@@ -239,6 +239,7 @@ fn long_copy_of_own_entries_is_no_idle_transfer() {
 
 #[cfg(feature = "planted-bugs")]
 #[test]
+#[ignore = "needs the patch: make planted"]
 fn planted_bugs_keep_a_member_behind() {
     use copycat_engine::Bug;
     let with = |bug| Options { bug: Some(bug), ..Options::default() };

@@ -298,6 +298,7 @@ fn scripts_play_as_written() {
 #[cfg(feature = "planted-bugs")]
 #[test]
 fn planted_bugs_are_seen() {
+    use crate::planted::is_planted;
     use copycat_engine::Bug;
     let seen_by = [
         (Bug::ChangesAtOnce, "changes"),
@@ -332,7 +333,7 @@ fn planted_bugs_are_seen() {
         (Bug::RepeatsNeedRoom, "full-repeat"),
         (Bug::ReadsWaitForHeartbeat, "read-next"),
     ];
-    for (bug, name) in seen_by {
+    for (bug, name) in seen_by.into_iter().filter(|&(bug, _)| is_planted(bug)) {
         let path = format!("{}/scripts/{name}.txt", env!("CARGO_MANIFEST_DIR"));
         let script = std::fs::read_to_string(&path).expect("a script");
         let options = Options { bug: Some(bug), ..Options::default() };

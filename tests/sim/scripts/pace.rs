@@ -108,6 +108,7 @@ fn passive_member_is_fed_at_once_while_it_may_have_to_replace_a_voter() {
 
 #[cfg(feature = "planted-bugs")]
 #[test]
+#[ignore = "needs the patch: make planted"]
 fn planted_bug_holds_up_a_commit() {
     let bug = Some(copycat_engine::Bug::MajorityPaced);
     let lab = &mut busy("1 2 3", Options { bug, ..Options::default() });

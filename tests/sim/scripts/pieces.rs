@@ -55,6 +55,7 @@ fn snapshot_with_missing_entries_is_offered_again() {
 
 #[cfg(feature = "planted-bugs")]
 #[test]
+#[ignore = "needs the patch: make planted"]
 fn planted_bug_sends_pieces_without_entries() {
     let bug = Some(copycat_engine::Bug::PiecesOfNothing);
     let answer = of_what_is_gone(Options { bug, ..Options::default() });

@@ -54,6 +54,7 @@ fn session_that_cannot_be_ended_causes_no_storm_of_heartbeats() {
 
 #[cfg(feature = "planted-bugs")]
 #[test]
+#[ignore = "needs the patch: make planted"]
 fn planted_bug_causes_a_storm_of_heartbeats() {
     let bug = Some(copycat_engine::Bug::RoundPerFailedEnd);
     let heartbeats = heartbeats_on_full_disks(Options { bug, ..Options::default() });
@@ -89,6 +90,7 @@ fn slow_rounds_overlap_and_each_confirms_only_the_reads_before_it() {
 
 #[cfg(feature = "planted-bugs")]
 #[test]
+#[ignore = "needs the patch: make planted"]
 fn planted_bug_confirms_later_reads() {
     let bug = Some(copycat_engine::Bug::ReadByEarlierRound);
     assert!(overlapping_reads(Options { bug, ..Options::default() })[0] > 1);

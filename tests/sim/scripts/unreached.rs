@@ -36,7 +36,7 @@ fn voter_that_has_just_stopped_does_not_count_for_the_removal_of_another() {
     assert!(removal(1, Options::default()).contains("LosesQuorum"));
     assert!(removal(2, Options::default()).contains("Left"));
     #[cfg(feature = "planted-bugs")]
-    {
+    if crate::planted::is_planted(copycat_engine::Bug::QuorumOfTheRemembered) {
         let bug = Some(copycat_engine::Bug::QuorumOfTheRemembered);
         assert!(removal(1, Options { bug, ..Options::default() }).contains("no majority"));
     }

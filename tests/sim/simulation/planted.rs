@@ -3,6 +3,7 @@
 //! seeds. Any change to the engine or to the simulator may invalidate them. `make seeds` searches
 //! the first 1,000 seeds for each bug that its seed no longer finds, and rewrites the table.
 
+use crate::planted::{is_planted, named};
 use crate::seeds::{Report, brief, run_seeds};
 use crate::simulation::world::{Setup, run};
 use copycat_engine::Bug;
@@ -11,15 +12,11 @@ use copycat_engine::Bug;
 const STEPS: u64 = 15_000;
 const TABLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/simulation/planted.txt");
 
-pub(crate) fn bug(name: &str) -> Option<Bug> {
-    Bug::ALL.iter().chain(Bug::UNFOUND).copied().find(|bug| format!("{bug:?}") == name)
-}
-
 /// Parses a row of the table, `Bug | origin | seed | VIOLATION`. Returns its bug and its
-/// cells, or `None` for any other line.
+/// cells, or `None` for any other line and for a bug that this build lacks.
 fn row(line: &str) -> Option<(Bug, Vec<&str>)> {
     let cells: Vec<&str> = line.split('|').map(str::trim).collect();
-    Some((bug(cells.first()?)?, cells))
+    Some((named(cells.first()?)?, cells))
 }
 
 fn table() -> Vec<(Bug, u64, String)> {
@@ -43,7 +40,7 @@ fn run_without(bug: Bug, seed: u64) -> Report {
 #[test]
 fn each_planted_bug_is_found_again() {
     let table = table();
-    for bug in Bug::ALL {
+    for bug in Bug::ALL.iter().filter(|&&bug| is_planted(bug)) {
         assert!(
             table.iter().any(|(listed, ..)| listed == bug),
             "{bug:?} is not in the table: make seeds"
@@ -92,7 +89,7 @@ fn search(bug: Bug) -> Option<(u64, String)> {
 fn search_for_planted_bugs() {
     let mut missed = Vec::new();
     let mut text = std::fs::read_to_string(TABLE).expect(TABLE);
-    for &bug in Bug::ALL {
+    for &bug in Bug::ALL.iter().filter(|&&bug| is_planted(bug)) {
         let Some((seed, violation)) = find(bug) else {
             missed.push(bug);
             continue;

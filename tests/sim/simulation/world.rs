@@ -65,9 +65,7 @@ impl Setup {
             .ok()
             .map(|n| n.parse().expect("a number of voters"));
         #[cfg(feature = "planted-bugs")]
-        if let Ok(name) = std::env::var("COPYCAT_SIM_BUG") {
-            let bug = crate::simulation::planted::bug(&name);
-            let bug = bug.unwrap_or_else(|| panic!("COPYCAT_SIM_BUG={name} is no bug"));
+        if let Some(bug) = crate::planted::from_environment("COPYCAT_SIM_BUG") {
             setup = Self { voters: setup.voters, ..Self::planted(bug, seed, steps) };
         }
         setup

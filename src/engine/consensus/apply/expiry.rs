@@ -11,8 +11,6 @@
 //! leaves the client at least half of the timeout after the answer. A leader that was suspended
 //! spares all sessions alike.
 
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use crate::consensus::planted;
 use crate::consensus::{CompactionMode, Engine, Kind, RoleState, encode};
 use crate::sessions::{Sessions, Unregister};
 use copycat_protocol::{Index, Now};
@@ -104,9 +102,7 @@ impl<D: Disk> Engine<D> {
             (self.state().sessions().next_deadline(), self.state().sessions().has_full());
         let applied = self.applied();
         let (drained, last) = (self.drained, self.storage.last_index());
-        let unproved = planted!(self.options, ExpireWithoutRound);
-        let planted = planted!(self.options, TimeOnCommandsOnly);
-        let time = if planted { self.state().time() } else { self.leader_time(now) };
+        let time = self.leader_time(now);
         let Some(leader) = self.leading() else { return };
         leader.expiry.at = None;
         leader.expiry.note_delays(time, last, now.monotonic.saturating_sub(leader.since));
@@ -131,7 +127,7 @@ impl<D: Disk> Engine<D> {
         let (round, judged_at, began, known) = begun.unwrap_or_else(|| begin(self));
         let Some(leader) = self.leading() else { return };
         leader.expiry.round = Some((round, judged_at, began, known));
-        let unconfirmed = leader.confirmed_round() < round && !unproved;
+        let unconfirmed = leader.confirmed_round() < round;
         if unconfirmed || drained < began || !leader.keep_alives.is_empty() {
             return;
         }
@@ -147,7 +143,7 @@ impl<D: Disk> Engine<D> {
             logged = self.append_own(now, Kind::Unregister, CompactionMode::Release, data).ok();
             // On a full disk, this is tried again, and the same round still counts. If each attempt
             // began a new one, the answers to it would cause the next attempt at once.
-            if logged.is_none() && !planted!(self.options, RoundPerFailedEnd) {
+            if logged.is_none() {
                 return;
             }
         }

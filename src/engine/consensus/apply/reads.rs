@@ -9,10 +9,9 @@
 //! Rounds overlap where each of them takes long. Otherwise, a query would wait for the end of
 //! one round and then for the whole of the next.
 
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use crate::consensus::planted;
 use crate::consensus::{Engine, Fatal, Output, Query, Refusal, Reply, RoleState, Unserved};
 use crate::machine::{Ask, GREAT_EFFORT, Outcome, Replica, StateMachine};
+use crate::options::planted;
 use crate::sessions::Submit;
 use copycat_protocol::access::TokenId;
 use copycat_protocol::{Consistency, Index, Now, RequestId};
@@ -300,10 +299,7 @@ impl<D: Disk> Engine<D> {
             return;
         }
         let read_index = self.commit;
-        let mut number = self.start_round(now);
-        if planted!(self.options, ReadByEarlierRound) {
-            number = self.reads.rounds.front().map_or(number, |first| first.number);
-        }
+        let number = self.start_round(now);
         let waiting = std::mem::take(&mut self.reads.arrived);
         self.reads.rounds.push_back(Round { number, began: now.monotonic, read_index, waiting });
     }
@@ -314,12 +310,11 @@ impl<D: Disk> Engine<D> {
             && let Some(Round { read_index, waiting, .. }) =
                 self.reads.rounds.pop_front_if(|round| round.number <= leader.confirmed_round())
         {
-            let read_index = if planted!(self.options, ReadBeforeApplied) { 0 } else { read_index };
             for w in waiting {
                 self.reads.ready.insert((read_index, w.id), w);
             }
         }
-        if self.leader.is_none() && !planted!(self.options, LeaderlessReadsHeld) {
+        if self.leader.is_none() {
             for id in self.reads.leaderless(self.commit) {
                 self.decline(id, Unserved::Behind);
             }

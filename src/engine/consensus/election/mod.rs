@@ -9,10 +9,8 @@ pub(super) mod preference;
 pub(super) mod terms;
 pub(super) mod transfer;
 
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use super::planted;
 use super::replication::promises::Promise;
-use super::{Configuration, Engine, Event, MemberType, Output, RoleState};
+use super::{Engine, Event, MemberType, Output, RoleState};
 use crate::message::Message;
 use copycat_protocol::{Index, Now, Role, ServerId, Term};
 use copycat_storage::Disk;
@@ -45,9 +43,6 @@ impl<D: Disk> Engine<D> {
     /// not wait, but an uncommitted configuration does not make it one. A server that followed
     /// another leader within T waits until that leader's lease has expired.
     pub(super) fn standing_delay(&mut self, now: Now) -> Duration {
-        if planted!(self.options, AloneUncommitted) && self.is_alone() {
-            return Duration::ZERO;
-        }
         if !self.configurations.are_alone(self.id) {
             return self.election_delay();
         }
@@ -65,40 +60,27 @@ impl<D: Disk> Engine<D> {
     /// 4.2.2). After a start, a server may not know how much is committed, so a vote in any
     /// configuration that it holds is enough. The voters decide.
     fn may_stand(&self) -> bool {
-        if planted!(self.options, StandsByCommittedOnly) {
-            let identity = self.storage.meta().identity;
-            let votes = |c: &Configuration| c.is_voter(self.id) && c.admits(self.id, identity);
-            return (votes(self.configuration()) || votes(self.configurations.committed().1))
-                && self.may_vote();
-        }
         self.may_be(MemberType::Active) && self.may_vote()
     }
 
     /// Returns whether this server should be elected now. With a hung disk it could lead others,
     /// but store nothing, and without its state it could serve nobody.
     fn is_fit(&self, now: Now) -> bool {
-        self.may_stand()
-            && !self.is_loading()
-            && !self.lacks_backup()
-            && (!self.has_hung_disk(now) || planted!(self.options, HungDiskStands))
+        self.may_stand() && !self.is_loading() && !self.lacks_backup() && !self.has_hung_disk(now)
     }
 
     /// Returns whether this server may vote. Its own configuration does not matter. A candidate
     /// asks only servers that vote in the candidate's configuration, which may be newer, and nobody
     /// might win if they refused (Raft dissertation, 4.1).
     fn may_vote(&self) -> bool {
-        !self.storage.meta().lost || planted!(self.options, LostLogVotes)
+        !self.storage.meta().lost
     }
 
     /// Returns whether a leader was heard within T. A leader counts as heard by itself while it
     /// hears a quorum.
     pub(super) fn hears_leader(&self, now: Now) -> bool {
-        if planted!(self.options, LeaseFromReceipt) {
-            return false;
-        }
         match &self.role {
             RoleState::Leader(_) => self.quorum_heard(now),
-            _ if planted!(self.options, VoteWhileLed) => false,
             _ => self.heard.is_some_and(|at| now.monotonic < at + self.vote_timeout()),
         }
     }
@@ -112,8 +94,7 @@ impl<D: Disk> Engine<D> {
     pub(super) fn start_poll(&mut self, now: Now, reason: &'static str) {
         // T may have grown since the leader was heard. Until it has passed, this server grants no
         // vote, not even its own.
-        let alone = planted!(self.options, AloneUncommitted) && self.is_alone();
-        let early = self.role() == Role::Follower && !alone && self.hears_leader(now);
+        let early = self.role() == Role::Follower && self.hears_leader(now);
         let is_fit = self.is_fit(now);
         // The only voter has no other election to wait for.
         let waits = self.is_flushing_vote() && !(self.role() == Role::Follower && self.is_alone());
@@ -299,9 +280,7 @@ impl<D: Disk> Engine<D> {
     /// Returns whether the entry at an index is durable and of the current term. Then the log is
     /// the leader's through it (Raft paper, 5.3), however little a late append proves.
     fn has_of_this_term(&self, index: Index) -> bool {
-        index <= self.storage.durable_index()
-            && self.storage.term(index) == Some(self.term())
-            && !planted!(self.options, LateLossAccepted)
+        index <= self.storage.durable_index() && self.storage.term(index) == Some(self.term())
     }
 
     /// Ends the loss of the log once this server durably holds everything that the leader had when

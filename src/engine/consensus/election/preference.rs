@@ -3,8 +3,6 @@
 //! No preference stands in the way of a leader. A server that should not lead lets the others stand
 //! for election first, once, and a leader hands over only to a voter that is in step.
 
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use crate::consensus::planted;
 use crate::consensus::{Engine, RoleState};
 use crate::machine::DIGEST_EVERY;
 use copycat_protocol::{Index, Now, ServerId};
@@ -53,7 +51,6 @@ impl<D: Disk> Engine<D> {
             || now.monotonic < leader.prefer_at
             || leader.successor().is_some()
             || !self.serves_reads()
-            || planted!(self.options, PriorityIgnored)
         {
             return;
         }

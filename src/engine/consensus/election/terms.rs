@@ -1,7 +1,5 @@
 //! Changes of term and vote, and the return to the role of a follower.
 
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use crate::consensus::planted;
 use crate::consensus::replication::follower::Follower;
 use crate::consensus::{CompactionMode, Engine, Event, Kind, Output, RoleState, Unserved};
 use copycat_protocol::{Now, Role, ServerId, Term};
@@ -18,7 +16,7 @@ impl<D: Disk> Engine<D> {
     /// Adopts the term of incoming entries if it is higher than the current one; see
     /// [`adopt_term`](Self::adopt_term).
     pub(in crate::consensus) fn raise_term(&mut self, now: Now, term: Term) {
-        if term > self.term() && !planted!(self.options, TermBehindLog) {
+        if term > self.term() {
             self.adopt_term(now, term);
         }
     }
@@ -27,10 +25,7 @@ impl<D: Disk> Engine<D> {
         let mut meta = self.storage.meta().clone();
         assert!(term >= meta.term, "term regression {} -> {term}", meta.term);
         assert!(
-            term > meta.term
-                || meta.vote == 0
-                || meta.vote == vote
-                || self.is_planted_vote_change(),
+            term > meta.term || meta.vote == 0 || meta.vote == vote,
             "second vote in term {term}: {} and {vote}",
             meta.vote
         );
@@ -60,10 +55,6 @@ impl<D: Disk> Engine<D> {
         skipped
     }
 
-    fn is_planted_vote_change(&self) -> bool {
-        planted!(self.options, StepDownClearsVote)
-    }
-
     /// Becomes a follower. This is the only place where a server does so.
     pub(in crate::consensus) fn become_follower(&mut self, now: Now, reason: &'static str) {
         let was = self.role();
@@ -72,23 +63,14 @@ impl<D: Disk> Engine<D> {
             std::mem::replace(&mut self.role, RoleState::Follower(Follower::new(deadline)));
         self.leader = None;
         let mut waiting = self.reads.leave_office();
-        if planted!(self.options, ReadsForgotten) {
-            waiting.clear();
-        }
         if let RoleState::Leader(mut leader) = office {
-            let early = leader.sequencing.leave_office();
-            if !planted!(self.options, ForgetsWaiting) {
-                waiting.extend(early);
-            }
+            waiting.extend(leader.sequencing.leave_office());
             waiting.extend(leader.keep_alives.iter().map(|&(id, _)| id));
             waiting.extend(leader.changes.iter().map(|&(id, ..)| id));
             waiting.extend(std::mem::take(&mut self.deferred).into_iter().map(|(id, _)| id));
         }
         for id in waiting {
             self.decline(id, Unserved::NotLeader { leader: None });
-        }
-        if planted!(self.options, StepDownClearsVote) && was != Role::Follower {
-            self.set_vote(self.term(), 0);
         }
         if was != Role::Follower {
             self.tell_role(reason);

@@ -1,7 +1,5 @@
 //! Leadership transfer (Ongaro's dissertation, 3.10).
 
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use crate::consensus::planted;
 use crate::consensus::{ConfigurationError, Engine, Refusal, Unserved, encode};
 use crate::machine::Outcome;
 use crate::message::Message;
@@ -120,7 +118,6 @@ impl<D: Disk> Engine<D> {
     /// Tells the successor to start its election once it has the whole log and a state.
     pub(in crate::consensus) fn continue_transfer(&mut self, from: ServerId) {
         let (last, term) = (self.storage.last_index(), self.term());
-        let planted = planted!(self.options, LeaseAfterTransfer);
         if self.leading().is_none_or(|leader| leader.transfer.is_none()) || !self.has_state(from) {
             return;
         }
@@ -133,7 +130,7 @@ impl<D: Disk> Engine<D> {
             && !transfer.sent
         {
             transfer.sent = true;
-            leader.no_lease = !planted;
+            leader.no_lease = true;
             self.send(from, Message::TimeoutNow { term });
         }
     }

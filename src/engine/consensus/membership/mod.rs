@@ -12,8 +12,6 @@ pub(super) mod joining;
 pub(super) mod level;
 
 use super::apply::executor_slot::ExecutorSlot;
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use super::planted;
 use super::replication::progress::Progress;
 use super::replication::quorum::majority;
 use super::{Change, ConfigurationError};
@@ -24,6 +22,7 @@ use super::{Configuration, Member, MemberStatus, MemberType};
 use super::{Event, MemberChange};
 use crate::machine::Outcome;
 use crate::message::Message;
+use crate::options::planted;
 use change::Known;
 use copycat_protocol::{Index, LEVEL, Now, RequestId, ServerId};
 use copycat_storage::Disk;
@@ -55,20 +54,11 @@ impl<D: Disk> Engine<D> {
     /// Returns whether this server keeps the state. A reserve member does not, once its type is
     /// committed.
     pub(super) fn is_stateful(&self) -> bool {
-        if planted!(self.options, ReserveByPromise) {
-            return self.own_type() != Some(MemberType::Reserve);
-        }
         !self.configurations.all().all(|c| c.type_of(self.id) == Some(MemberType::Reserve))
     }
 
     /// Queues a requested configuration change.
     pub(super) fn ask_for_change(&mut self, now: Now, id: RequestId, change: Change) {
-        if planted!(self.options, MoveIgnored)
-            && let Change::Join { id: member, peer, .. } = &change
-            && self.configuration().members.get(member).is_some_and(|known| known.peer != *peer)
-        {
-            return self.decline(id, Refusal::Configuration(ConfigurationError::NumberTaken));
-        }
         let asked = (now.monotonic, self.commit);
         let Some(leader) = self.leading().filter(|l| l.successor().is_none()) else {
             return self.decline(id, Unserved::NotLeader { leader: self.leader });
@@ -90,8 +80,7 @@ impl<D: Disk> Engine<D> {
     pub(super) fn change_configuration(&mut self, now: Now) {
         self.found(now);
         let settled = self.configurations.entry() <= self.commit;
-        let early = planted!(self.options, ChangeBeforeInitialize);
-        if !(self.serves_reads() || early)
+        if !self.serves_reads()
             || !(settled || planted!(self.options, ChangesAtOnce))
             || self.has_handed_over()
         {
@@ -174,9 +163,8 @@ impl<D: Disk> Engine<D> {
         let works = |id: &ServerId| *id == self.id || leader.progress.get(id).is_some_and(is_fresh);
         let counts = [next.voters().count(), next.voters().filter(works).count()];
         let [voters, available] = counts.map(|n| u32::try_from(n).unwrap_or(u32::MAX));
-        let is_safe = next.voters().eq(self.configuration().voters())
-            || counts[1] >= majority(counts[0])
-            || planted!(self.options, QuorumOfTheRemembered);
+        let is_safe =
+            next.voters().eq(self.configuration().voters()) || counts[1] >= majority(counts[0]);
         is_safe.then_some(()).ok_or(ConfigurationError::LosesQuorum { voters, available })
     }
 
@@ -210,14 +198,12 @@ impl<D: Disk> Engine<D> {
             _ => None,
         };
         let t = self.election_timeout();
-        let remembered = planted!(self.options, QuorumOfTheRemembered);
-        let answered = |p: &Progress| p.answered.or(Some(p.heard).filter(|_| remembered));
         // Only a member that has answered in this term is known to be available. A member that lost
         // its log does not count until it has recovered it.
         let heard = |id| {
             id == self.id
                 || progress(id).is_some_and(|p| {
-                    answered(p).is_some_and(|at| now.monotonic < at + t) && p.lost_until.is_none()
+                    p.answered.is_some_and(|at| now.monotonic < at + t) && p.lost_until.is_none()
                 })
         };
         // The member must also know that it is to keep the state. If it considers itself a reserve,
@@ -230,11 +216,8 @@ impl<D: Disk> Engine<D> {
                 && p.counted() + self.options.promotion_lag >= self.commit
                 && p.configuration >= known
         };
-        let unready = planted!(self.options, PromoteUnready);
         let caught_up = |id| {
-            unready
-                || progress(id).is_some_and(|p| p.answered.is_some() && close(p))
-                    && self.has_state(id)
+            progress(id).is_some_and(|p| p.answered.is_some() && close(p)) && self.has_state(id)
         };
         let level = |id| match id == self.id {
             true => Some(LEVEL),
@@ -248,7 +231,7 @@ impl<D: Disk> Engine<D> {
     /// decided, such as of a member's type or address. Earlier decisions are then stale. Returns
     /// the index of the entry, or `None` if the disk has no room for it.
     fn propose(&mut self, now: Now, mut next: Configuration, decided: bool) -> Option<Index> {
-        if decided || planted!(self.options, StatusMovesIndex) {
+        if decided {
             next.index = self.storage.last_index() + 1;
         }
         let voters: Vec<ServerId> = self.configuration().voters().collect();
@@ -414,9 +397,6 @@ impl<D: Disk> Engine<D> {
 
     /// Discards log and state if this server has become a reserve member.
     pub(super) fn discard_state(&mut self) -> Result<(), Fatal> {
-        self.discard |= planted!(self.options, DiscardBeforeCommit)
-            && self.own_type() == Some(MemberType::Reserve)
-            && self.storage.last_index() > 0;
         // A leader transfers its leadership first.
         if !self.discard || !matches!(self.role, RoleState::Follower(_)) || !self.is_resident() {
             return Ok(());
@@ -454,12 +434,6 @@ impl<D: Disk> Engine<D> {
             f.forget_log();
         }
         Ok(())
-    }
-
-    /// Returns the entry of the latest committed configuration that is durable here.
-    pub(super) fn known_configuration(&self) -> Index {
-        let planted = planted!(self.options, ReportsUndurable);
-        if planted { self.configurations.committed().0 } else { self.configuration_durable }
     }
 
     /// Adopts the committed configuration that the leader sent to this nonvoting member.

@@ -8,8 +8,6 @@
 use super::progress::Progress;
 use super::traffic::Excuse;
 use crate::consensus::MemberType;
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use crate::consensus::planted;
 use crate::consensus::{Engine, Fatal, RoleState};
 use crate::message::{AppendOutcome, Message, WireEntry};
 use copycat_protocol::{Index, Now, ServerId, Term};
@@ -249,13 +247,10 @@ impl<D: Disk> Engine<D> {
         let until = Some(now.monotonic + self.election_timeout() * ASKED);
         let commit = self.commit;
         let new = || Fed { progress: Progress::new(commit, now.monotonic), until };
-        let planted = planted!(self.options, FeedByOldMatch);
         let fed = self.feeding.fed.entry(from).or_insert_with(new);
         fed.until = until;
-        if !planted {
-            fed.progress = Progress::new(index.min(commit), now.monotonic);
-            fed.progress.is_of_last_start(start, 1, 0);
-        }
+        fed.progress = Progress::new(index.min(commit), now.monotonic);
+        fed.progress.is_of_last_start(start, 1, 0);
     }
 
     /// Stores committed entries that were fed to this passive member.
@@ -288,7 +283,7 @@ impl<D: Disk> Engine<D> {
             }
         };
         let (commit, start, wants) = (self.commit, self.start, self.wants());
-        let durable = self.durable_index();
+        let durable = self.storage.durable_index();
         let RoleState::Follower(f) = &mut self.role else { return Ok(()) };
         f.verified = f.verified.max(commit);
         f.feed.from = Some(from);
@@ -308,7 +303,7 @@ impl<D: Disk> Engine<D> {
     pub(in crate::consensus) fn acknowledge_feed(&mut self) {
         // Entries that a leader sent directly may be uncommitted, and then differ from the
         // feeder's.
-        let durable = self.durable_index().min(self.commit);
+        let durable = self.storage.durable_index().min(self.commit);
         let (wants, start) = (self.wants(), self.start);
         let RoleState::Follower(f) = &mut self.role else { return };
         let Some(from) = f.feed.from else { return };
@@ -325,9 +320,8 @@ impl<D: Disk> Engine<D> {
     /// Asks the next feeder if this passive member has been behind for an election timeout without
     /// progress.
     pub(in crate::consensus) fn look_for_feeder(&mut self, now: Now) {
-        let by_promise = planted!(self.options, FullByPromise);
-        let passive = self.own_type() == Some(MemberType::Passive)
-            || self.may_be(MemberType::Passive) && !by_promise;
+        let passive =
+            self.own_type() == Some(MemberType::Passive) || self.may_be(MemberType::Passive);
         let (id, commit, t) = (self.id, self.commit, self.election_timeout());
         let leader = self.leader.unwrap_or(0);
         let RoleState::Follower(f) = &mut self.role else {
@@ -349,10 +343,8 @@ impl<D: Disk> Engine<D> {
                     self.installing.note_fed(false);
                     f.feed.behind = Some((now.monotonic, commit));
                     let next = feeders[f.feed.asked % feeders.len()];
-                    if !planted!(self.options, HungryForEver) {
-                        let (start, index) = (self.start, self.durable_index().min(commit));
-                        self.send(next, Message::FeedRequest { start, index });
-                    }
+                    let (start, index) = (self.start, self.storage.durable_index().min(commit));
+                    self.send(next, Message::FeedRequest { start, index });
                 }
             }
             before => {

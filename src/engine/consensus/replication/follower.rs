@@ -1,8 +1,6 @@
 //! The follower: appends from the leader, and replies once they are durable.
 
 use super::feeding::FeedState;
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use crate::consensus::planted;
 use crate::consensus::{Engine, Event, Fatal, Kind, MemberType, Output, RoleState, decode};
 use crate::message::{AppendOutcome, Message, WireEntry};
 use copycat_protocol::{Index, Now, ServerId, Term};
@@ -85,28 +83,15 @@ impl<D: Disk> Engine<D> {
             self.learn_commit(commit);
             // No append matches while this server fetches a snapshot, and it must not vote
             // meanwhile.
-            if !planted!(self.options, LossAcceptedLate) {
-                self.accept_loss(recover_to, self.storage.last_index());
-            }
+            self.accept_loss(recover_to, self.storage.last_index());
             self.reject_append(from, previous_index, term, index);
             return Ok(());
         }
         let arrived = previous_index + entries.len() as u64;
         let stored = self.store(now, previous_index, entries, commit)?;
-        if planted!(self.options, TruncateWithoutConflict)
-            && stored < self.storage.last_index()
-            && stored > self.commit
-        {
-            self.cut(stored)?;
-        }
         self.learn_commit(commit);
-        let clamp = if planted!(self.options, CommitNotClamped) {
-            self.storage.last_index()
-        } else {
-            stored
-        };
-        if commit.min(clamp) > self.commit {
-            self.set_commit(commit.min(clamp));
+        if commit.min(stored) > self.commit {
+            self.set_commit(commit.min(stored));
         }
         let shared = self.shared_commit();
         let RoleState::Follower(f) = &mut self.role else { unreachable!("`follow` made it one") };
@@ -188,9 +173,6 @@ impl<D: Disk> Engine<D> {
     }
 
     fn learn_commit(&mut self, commit: Index) {
-        if planted!(self.options, ServesOldCommit) {
-            self.reads.learn(commit);
-        }
         if let RoleState::Follower(f) = &mut self.role {
             f.leader_commit = f.leader_commit.max(commit);
         }
@@ -239,9 +221,7 @@ impl<D: Disk> Engine<D> {
                     Err(AppendError::Full(_)) => return Ok(through),
                     // No segment is large enough for this entry, so the leader should not have it
                     // either.
-                    Err(e @ AppendError::TooLarge { .. })
-                        if !planted!(self.options, SegmentsNeverGrow) =>
-                    {
+                    Err(e @ AppendError::TooLarge { .. }) => {
                         if self.too_large != index {
                             self.too_large = index;
                             self.complain("an entry of the leader's log is refused", e);
@@ -250,9 +230,7 @@ impl<D: Disk> Engine<D> {
                     }
                     Err(e) => return Err(e.into()),
                 }
-                if !planted!(self.options, OwnTimeKept) || entry.time > self.clock.last().0 {
-                    self.clock.note(entry.time, now);
-                }
+                self.clock.note(entry.time, now);
                 if let Some(configuration) = configuration {
                     self.configurations.push(index, configuration);
                 }
@@ -304,12 +282,8 @@ impl<D: Disk> Engine<D> {
             Err(AppendError::Full(_)) => return Ok(false),
             Err(e) => return Err(e.into()),
         }
-        if !planted!(self.options, RecentOutliveCut) {
-            self.recent.clear();
-        }
-        if !planted!(self.options, ConfigurationNotRolledBack) {
-            self.configurations.roll_back(last);
-        }
+        self.recent.clear();
+        self.configurations.roll_back(last);
         Ok(true)
     }
 
@@ -332,7 +306,7 @@ impl<D: Disk> Engine<D> {
         let outcome =
             AppendOutcome::Rejected { previous_index, conflict_term: term, conflict_index: index };
         let (start, lost) = (self.start, self.storage.meta().lost);
-        let (digest, configuration) = (self.durable_digest(), self.known_configuration());
+        let (digest, configuration) = (self.durable_digest(), self.configuration_durable);
         let (term, is_full) = (self.term(), self.room.is_full);
         let reply = Message::AppendReply {
             term,
@@ -369,22 +343,20 @@ impl<D: Disk> Engine<D> {
         let Some(leader) = self.leader else { return };
         let votes = self.may_be(MemberType::Active);
         let term_durable = self.storage.durable_sequence() >= self.term_sequence;
-        let memory = planted!(self.options, AcknowledgeBeforeDurable);
-        let durable = if memory { self.storage.last_index() } else { self.durable_index() };
+        let durable = self.storage.durable_index();
         let Meta { term, lost, .. } = *self.storage.meta();
         let (wants, digest) = (self.wants(), self.durable_digest());
         let (start, configuration, is_full) =
-            (self.start, self.known_configuration(), self.room.is_full);
+            (self.start, self.configuration_durable, self.room.is_full);
         let RoleState::Follower(f) = &mut self.role else { return };
-        let unproved = planted!(self.options, MatchUnproved);
-        let matched = if unproved { durable } else { f.verified.min(durable) };
+        let matched = f.verified.min(durable);
         // The leader needs no reply for each entry of a nonvoting member, but one for each
         // configuration that it sent to it.
         let configured = configuration > f.configuration_told;
         let news = f.round > f.round_told || lost != f.lost_told;
         let news =
             news || if votes { matched > f.told || wants > f.wants_told } else { configured };
-        if !news || !(term_durable || memory) {
+        if !news || !term_durable {
             return;
         }
         (f.told, f.round_told, f.wants_told, f.lost_told) = (matched, f.round, wants, lost);

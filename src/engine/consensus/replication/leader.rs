@@ -6,13 +6,12 @@ use crate::consensus::apply::expiry::Expiry;
 use crate::consensus::apply::upkeep::NextUpkeep;
 use crate::consensus::election::preference::SETTLE;
 use crate::consensus::election::transfer::Transfer;
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use crate::consensus::planted;
 use crate::consensus::{Change, ConfigurationError};
 use crate::consensus::{
     CompactionMode, Engine, Event, Kind, MemberType, Output, Refusal, RoleState,
 };
 use crate::message::AppendOutcome;
+use crate::options::planted;
 use crate::sessions::KeepAlive;
 use crate::sessions::sequencing::Sequencing;
 use copycat_protocol::{Index, Now, RequestId, ServerId};
@@ -79,8 +78,6 @@ pub(in crate::consensus) struct Leader {
     pub(in crate::consensus) prefer_at: Duration,
     /// The latest state digest of each member.
     pub(in crate::consensus) digests: BTreeMap<ServerId, (Index, u32)>,
-    #[cfg(feature = "planted-bugs")]
-    reply_at: Duration,
 }
 
 impl Leader {
@@ -168,8 +165,6 @@ impl<D: Disk> Engine<D> {
             wants_level: 0,
             prefer_at: now.monotonic + t * SETTLE,
             digests: BTreeMap::new(),
-            #[cfg(feature = "planted-bugs")]
-            reply_at: Duration::ZERO,
         }));
         self.leader = Some(self.id);
         self.tell_role("a majority voted for it");
@@ -200,10 +195,7 @@ impl<D: Disk> Engine<D> {
     /// entry of its own term is committed (Raft paper, section 8). The founding must be, too.
     pub(in crate::consensus) fn serves_reads(&self) -> bool {
         match &self.role {
-            RoleState::Leader(leader) => {
-                self.is_founded() && self.commit >= leader.initialize
-                    || planted!(self.options, ReadBeforeInitialize)
-            }
+            RoleState::Leader(leader) => self.is_founded() && self.commit >= leader.initialize,
             _ => false,
         }
     }
@@ -223,7 +215,6 @@ impl<D: Disk> Engine<D> {
     /// that would make the successor's log too short to win.
     pub(in crate::consensus) fn has_handed_over(&self) -> bool {
         matches!(&self.role, RoleState::Leader(leader) if leader.successor().flatten().is_some())
-            && !planted!(self.options, EntriesAfterTransfer)
     }
 
     pub(in crate::consensus) fn pass_time_leading(&mut self, now: Now) {
@@ -267,8 +258,7 @@ impl<D: Disk> Engine<D> {
     /// carries. The round is confirmed at once if this leader is the only voter. A quorum of one is
     /// not enough for that, because the one voter may be another server.
     pub(in crate::consensus) fn start_round(&mut self, now: Now) -> u64 {
-        let planted = planted!(self.options, AloneByNumber) && self.quorum() == 1;
-        let (alone, lease) = (self.is_alone() || planted, self.lease_timeout());
+        let (alone, lease) = (self.is_alone(), self.lease_timeout());
         let Some(leader) = self.leading() else { return 0 };
         leader.round += 1;
         leader.rounds.push_back((leader.round, now.monotonic));
@@ -288,25 +278,13 @@ impl<D: Disk> Engine<D> {
     /// it.
     pub(in crate::consensus) fn lease_end(&self) -> Option<Duration> {
         let RoleState::Leader(leader) = &self.role else { return None };
-        #[cfg(feature = "planted-bugs")]
-        if planted!(self.options, LeaseFromReceipt) && leader.confirmed > 0 {
-            return Some(leader.reply_at + self.election_timeout() * 2);
-        }
         let both = [self.configuration(), self.configurations.committed().1];
-        let votes =
-            both.iter().all(|c| c.is_voter(self.id)) || planted!(self.options, LeaseWithoutVote);
+        let votes = both.iter().all(|c| c.is_voter(self.id));
         if leader.no_lease || !self.serves_reads() || !votes {
             return None;
         }
         let ((began, length), lease) = (leader.leased?, self.lease_timeout()?);
-        Some(
-            began
-                + if planted!(self.options, LeaseByNewTimeoutAtOnce) {
-                    lease
-                } else {
-                    length.min(lease)
-                },
-        )
+        Some(began + length.min(lease))
     }
 
     #[allow(clippy::too_many_arguments)] // the fields of one message
@@ -323,15 +301,10 @@ impl<D: Disk> Engine<D> {
         let last = self.storage.last_index();
         let hint = self.agreement_hint(outcome);
         let reserve = self.configuration().type_of(from) == Some(MemberType::Reserve);
-        let anyway = planted!(self.options, KnownOutlivesStart);
         let is_comparable = digest.0 >= self.storage.resumed_at();
-        let forgets = planted!(self.options, PromisesForgotten);
         let restored_at = self.restored_at();
         let Some(leader) = self.leading() else { return };
         let Some(p) = leader.progress.get_mut(&from) else { return };
-        if anyway {
-            p.start_anyway(start);
-        }
         if !p.is_of_last_start(start, round, leader.round) {
             return;
         }
@@ -357,15 +330,11 @@ impl<D: Disk> Engine<D> {
             AppendOutcome::Rejected { previous_index, conflict_term, conflict_index } => {
                 let end = (conflict_term == 0).then_some(conflict_index);
                 // A member may acknowledge the restored index before it discards its own snapshot.
-                if !forgets && p.promised > restored_at {
+                if p.promised > restored_at {
                     broken = p.breaks_promise(previous_index, end, last);
                 }
                 p.rejected(previous_index, hint);
             }
-        }
-        #[cfg(feature = "planted-bugs")]
-        {
-            leader.reply_at = now.monotonic;
         }
         if let Some(promised) = broken {
             self.complain_of(from, promised);
@@ -430,30 +399,12 @@ impl<D: Disk> Engine<D> {
     /// Commits the entries that a majority holds durably, if the last of them is of this term.
     pub(in crate::consensus) fn advance_commit(&mut self) {
         let memory = planted!(self.options, LeaderCountsMemory);
-        let memory = memory || planted!(self.options, AloneWithoutFlush) && self.quorum() == 1;
-        let own = if memory { self.storage.last_index() } else { self.durable_index() };
+        let own = if memory { self.storage.last_index() } else { self.storage.durable_index() };
         let RoleState::Leader(leader) = &self.role else { return };
-        let heard = |v: &ServerId| leader.progress.get(v).is_none_or(|p| p.match_index > 0);
-        let own_vote = self.configuration().is_voter(self.id)
-            || !planted!(self.options, LeaderWithoutVoteCounts);
-        let heard_only = planted!(self.options, QuorumOfTheHeard);
-        let counting = if planted!(self.options, CommitByOldQuorum) {
-            self.configurations.committed().1
-        } else {
-            self.configuration()
-        };
-        let mut copies: Vec<Index> = counting
-            .voters()
-            .filter(|v| !heard_only || heard(v))
-            .map(|v| {
-                if v == self.id {
-                    own
-                } else {
-                    leader.progress.get(&v).map_or(0, Progress::counted)
-                }
-            })
-            .chain((!own_vote).then_some(own))
-            .collect();
+        let copy = |v| leader.progress.get(&v).map_or(0, Progress::counted);
+        let voters = self.configuration().voters();
+        let mut copies: Vec<Index> =
+            voters.map(|v| if v == self.id { own } else { copy(v) }).collect();
         let index = reached_by_majority(&mut copies).min(self.storage.last_index());
         // Only an entry of the leader's own term is committed by counting copies (Raft paper, 5.4.2
         // and figure 8).
@@ -497,7 +448,7 @@ impl<D: Disk> Engine<D> {
         let idle = self.storage.last_index() == self.applied();
         let RoleState::Leader(leader) = &mut self.role else { return };
         leader.tick_at = None;
-        if self.has_handed_over() || planted!(self.options, TimeOnCommandsOnly) {
+        if self.has_handed_over() {
             return;
         }
         let time = self.leader_time(now);

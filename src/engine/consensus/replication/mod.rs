@@ -14,13 +14,7 @@ pub(super) mod quorum;
 pub(super) mod recent;
 pub(super) mod traffic;
 
-#[cfg(feature = "planted-bugs")]
-use super::Kind;
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use super::planted;
 use super::{Engine, Fatal, RoleState};
-#[cfg(feature = "planted-bugs")]
-use crate::machine::Replica;
 use crate::message::Message;
 use copycat_protocol::{Index, Now, ServerId};
 use copycat_storage::Disk;
@@ -94,7 +88,7 @@ impl<D: Disk> Engine<D> {
             leader.progress.get(&voter).is_none_or(|other| rank(voter, other) > rank(id, own))
         };
         let is_spare = self.configuration().voters().filter(is_ahead).count() >= self.quorum();
-        (is_spare || planted!(self.options, MajorityPaced)).then_some(until)
+        is_spare.then_some(until)
     }
 
     /// Returns the other voters that would be sent a new entry soon, and the number of them that a
@@ -140,14 +134,7 @@ impl<D: Disk> Engine<D> {
         let previous_term =
             self.storage.term(previous_index).ok_or(Fatal::Missing(previous_index))?;
         let count = self.options.append_entries;
-        #[allow(unused_mut)] // only a planted bug changes it
-        let mut entries = if with_entries { self.entries_from(next, count)? } else { Vec::new() };
-        #[cfg(feature = "planted-bugs")]
-        if planted!(self.options, ReleasedSkippedInAppends) {
-            let applied = self.executor_slot.resident().map_or(0, Replica::applied);
-            let live = |index| self.executor_slot.resident().is_some_and(|e| e.held().has(index));
-            entries.retain(|e| e.index > applied || live(e.index) || e.kind != Kind::Command as u8);
-        }
+        let entries = if with_entries { self.entries_from(next, count)? } else { Vec::new() };
         let RoleState::Leader(leader) = &mut self.role else { return Ok(false) };
         let Some(p) = leader.progress.get_mut(&to) else { return Ok(false) };
         if !entries.is_empty() {

@@ -274,11 +274,6 @@ impl Progress {
         }
     }
 
-    /// Keeps the progress across starts: a planted bug.
-    pub(in crate::consensus) fn start_anyway(&mut self, start: u64) {
-        self.start = Some((start, 0));
-    }
-
     pub(in crate::consensus) fn sent_entries(&mut self, entries: &[WireEntry]) {
         let Some(last) = entries.last().map(|entry| entry.index) else { return };
         match &mut self.mode {

@@ -1,10 +1,8 @@
 //! Messages that may leave only once a write is durable, attached to the flush that makes it so.
 
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use crate::consensus::planted;
 use crate::consensus::{Engine, Fatal};
 use crate::message::Message;
-use copycat_protocol::{Index, Now, ServerId, Term};
+use copycat_protocol::{Now, ServerId, Term};
 use copycat_storage::{Disk, Persisted};
 use std::collections::VecDeque;
 
@@ -69,10 +67,6 @@ impl<D: Disk> Engine<D> {
         {
             (self.configuration_durable, self.configuration_written) = (index, None);
         }
-        #[cfg(feature = "planted-bugs")]
-        {
-            self.planted_durable.1 = self.planted_durable.0;
-        }
         for message in self.promises.due(self.storage.durable_sequence(), self.term()) {
             match message {
                 Promise::Send { to, message } => self.send(to, message),
@@ -85,24 +79,10 @@ impl<D: Disk> Engine<D> {
 
     /// Sends a message once the last change of term or vote is durable.
     pub(in crate::consensus) fn promise(&mut self, to: ServerId, message: Message) {
-        if self.storage.durable_sequence() >= self.term_sequence
-            || planted!(self.options, VoteBeforeDurable)
-        {
+        if self.storage.durable_sequence() >= self.term_sequence {
             self.send(to, message);
         } else {
             self.promises.add(self.term_sequence, self.term(), Promise::Send { to, message });
         }
-    }
-
-    /// Returns the index through which the log is durable here.
-    pub(in crate::consensus) fn durable_index(&self) -> Index {
-        #[cfg(feature = "planted-bugs")]
-        if planted!(self.options, PersistedByIndex) {
-            return self
-                .storage
-                .durable_index()
-                .max(self.planted_durable.1.min(self.storage.last_index()));
-        }
-        self.storage.durable_index()
     }
 }

@@ -3,10 +3,9 @@
 //! Invariant: holes exist only at or below the durable snapshot, and every entry that it refers to
 //! is in the log. Compaction never looks above the snapshot, and the storage keeps its references.
 
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use crate::consensus::planted;
-use crate::consensus::{Configuration, MemberStatus, MemberType};
 use crate::consensus::{Engine, Fatal, RoleState, Work, Worked, encode};
+use crate::consensus::{MemberStatus, MemberType};
+use crate::options::planted;
 use copycat_protocol::{Index, ServerId};
 use copycat_storage::{AppendError, Bounds, Disk, Snapshot, WorkError};
 use std::time::Duration;
@@ -229,11 +228,7 @@ impl<D: Disk> Engine<D> {
             self.background.wanted &= news;
             return None;
         }
-        let configuration = if planted!(self.options, SnapshotWithoutConfiguration) {
-            encode(&(entry, Configuration::default()))
-        } else {
-            encode(&(entry, configuration.clone()))
-        };
+        let configuration = encode(&(entry, configuration.clone()));
         (self.background.applied, self.background.released) = (0, 0);
         let size = capacity(last, self.background.frozen_size, estimate);
         self.background.frozen_size = estimate;

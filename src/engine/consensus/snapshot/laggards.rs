@@ -6,8 +6,6 @@
 //!
 //! Safety does not depend on this: a member for which nothing is kept is offered a snapshot.
 
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use crate::consensus::planted;
 use crate::consensus::replication::progress::Progress;
 use crate::consensus::{Engine, Event, Output, RoleState};
 use copycat_protocol::{Index, ServerId};
@@ -42,7 +40,7 @@ impl<D: Disk> Engine<D> {
 
     /// Returns the members that go on with entries after an index below the snapshot.
     pub(in crate::consensus) fn laggards(&self) -> impl Iterator<Item = (ServerId, Index)> {
-        let keeps = !self.room.is_full && !planted!(self.options, LaggardLeftBehind);
+        let keeps = !self.room.is_full;
         let snapshot = self.storage.snapshot().filter(|_| keeps).map_or(0, |s| s.index);
         self.configuration().members.keys().filter_map(move |&id| {
             let p = self.supplied(id).filter(|p| p.match_index < snapshot)?;

@@ -14,8 +14,6 @@
 //! or never existed only after the same check as for a linearizable read.
 
 use super::apply::reads::Task;
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use super::planted;
 use super::{AppendError, Engine, Fatal, Kind, Refusal, Reply, RoleState, Unserved, encode};
 use crate::machine::CompactionMode;
 use crate::message::WireEntry;
@@ -54,9 +52,6 @@ impl<D: Disk> Engine<D> {
     /// it takes no room there. The same goes for a number of a session that has ended.
     fn is_repeat(&self, submit: &Submit, time: u64) -> bool {
         let RoleState::Leader(leader) = &self.role else { return false };
-        if planted!(self.options, RepeatsNeedRoom) {
-            return false;
-        }
         match submit {
             Submit::Command { session, sequence, .. } if *sequence > 0 => {
                 *sequence < self.expected(*session) || !self.state().sessions().is_open(*session)
@@ -112,9 +107,8 @@ impl<D: Disk> Engine<D> {
             // The server that accepted the command has checked it, too, but it may run another
             // version, or not be a server at all. The mode follows from the operation, whatever the
             // sender claims.
-            Submit::Command { operation, mode, .. } => match self.machine.mode(operation) {
+            Submit::Command { operation, .. } => match self.machine.mode(operation) {
                 Some((mode, level)) => (mode as u8, level),
-                None if planted!(self.options, MalformedApplied) => return Ok(*mode),
                 None => return Err(Refusal::Malformed.into()),
             },
             Submit::RegisterWithLockDelay { .. } => (MODE, LOCK_DELAYS),
@@ -272,11 +266,7 @@ impl<D: Disk> Engine<D> {
     /// Returns the log time by which this leader judges keys, which is the time of an entry
     /// appended now. On other servers, the value has no meaning.
     fn key_time(&mut self, now: Now) -> u64 {
-        if planted!(self.options, KeysEndOnApplyOnly) || self.leading().is_none() {
-            0
-        } else {
-            self.leader_time(now)
-        }
+        if self.leading().is_none() { 0 } else { self.leader_time(now) }
     }
 
     /// Returns how long the key of an entry appended now is remembered, in milliseconds.
@@ -292,11 +282,8 @@ impl<D: Disk> Engine<D> {
     /// Timers set by entries that are not applied here are unknown. There is also a tick if such
     /// timers may have been due for long.
     pub(super) fn end_what_is_over(&mut self, now: Now) {
-        if planted!(self.options, JudgedByOverdue) {
-            return;
-        }
         let (logged, time) = (self.clock.logged(), self.leader_time(now));
-        if time <= logged || planted!(self.options, TimeOnCommandsOnly) {
+        if time <= logged {
             return;
         }
         let known = match self.executor_slot.resident() {
@@ -431,10 +418,7 @@ impl<D: Disk> Engine<D> {
         let Submit::Command { session, sequence, ref operation, .. } = submit else {
             return Ok(());
         };
-        let hash = self.hash(session, operation);
-        if planted!(self.options, ApplyRepeats) && sequence < self.expected(session) {
-            return self.append_numbers(now, vec![id], submit);
-        }
+        let hash = hash(session, operation);
         let until = now.monotonic + self.hold();
         let Some(open) = self.state().sessions().get(session) else { return Ok(()) };
         match open.admit(sequence, hash) {
@@ -469,11 +453,6 @@ impl<D: Disk> Engine<D> {
             return Ok(());
         }
         self.append_numbers(now, vec![id], submit)
-    }
-
-    /// Returns the hash that shows whether a command with a repeated number is the same command.
-    fn hash(&self, session: SessionId, operation: &[u8]) -> u64 {
-        if planted!(self.options, MismatchAccepted) { 0 } else { hash(session, operation) }
     }
 
     /// Returns the number that a session's next command must have: one above the last one in the
@@ -513,7 +492,7 @@ impl<D: Disk> Engine<D> {
                 }
                 return Ok(());
             }
-            let hash = self.hash(session, &operation);
+            let hash = hash(session, &operation);
             let draft = Draft { kind: Kind::Command, mode, session, sequence, data: operation };
             if !self.append_for(now, &requests, draft)? {
                 return Ok(());

@@ -14,8 +14,6 @@ pub use bytes::Preload;
 use super::table::{Place, Table};
 use super::{Caller, Desk, Effect, Origin};
 use crate::machine::GREAT_EFFORT;
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use crate::options::planted;
 use crate::{Engine, Fatal, Index, Now, RequestId, Role, ServerId};
 use copycat_storage::Disk;
 use std::time::Duration;
@@ -102,9 +100,6 @@ impl<C: Caller> Desk<C> {
         now: Now,
     ) -> Result<(), Fatal> {
         self.submit_costly(engine, now)?;
-        if planted!(self, LargeForgotten) {
-            return Ok(());
-        }
         self.submit_large(engine, now)
     }
 

@@ -10,8 +10,6 @@ mod sending;
 mod window;
 
 use crate::consensus::apply::executor_slot::weight;
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use crate::consensus::planted;
 use crate::consensus::replication::traffic::Excuse;
 use crate::consensus::{ApplyJob, Engine, Fatal, RoleState, Unserved, Work};
 use crate::message::{Message, SnapshotId, Want, WireEntry};
@@ -385,7 +383,7 @@ impl<D: Disk> Engine<D> {
         let more = matches!(copied, Ok(true));
         // A complete snapshot may wait for a long compaction to end.
         let is_busy = more || receiving.is_complete();
-        if is_busy && !planted!(self.options, CopyingIsIdle) {
+        if is_busy {
             receiving.got = now.monotonic;
         }
         match copied {
@@ -456,10 +454,6 @@ impl<D: Disk> Engine<D> {
         // A candidate must not drop the snapshot. If its election timeout is shorter than a
         // transfer, it would fetch the snapshot again and again.
         if matches!(self.role, RoleState::Candidate(_)) {
-            if planted!(self.options, CandidateDropsSnapshot) {
-                self.storage.abandon_staged(staged);
-                return Ok(());
-            }
             self.become_follower(now, "a snapshot takes the place of its log");
         }
         self.raise_term(now, info.term);
@@ -488,11 +482,7 @@ impl<D: Disk> Engine<D> {
             && at <= info.index
         {
             self.pending.pop_first();
-            let none = planted!(self.options, InstallSaysNotApplied);
-            self.decline(
-                id,
-                if none { Unserved::NotLeader { leader: None } } else { Unserved::Lost },
-            );
+            self.decline(id, Unserved::Lost);
         }
         self.settle_term(info.term);
         self.set_commit(info.index);

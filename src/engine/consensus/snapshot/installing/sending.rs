@@ -1,7 +1,5 @@
 //! The side that has the snapshot.
 
-#[allow(unused_imports)] // without planted bugs the macro expands to `false`
-use super::planted;
 use super::{ENTRIES, Engine, Fatal, KEPT, Outgoing};
 use crate::message::{Message, SnapshotId, Want, WireEntry};
 use copycat_protocol::{Index, Now, ServerId};
@@ -95,7 +93,7 @@ impl<D: Disk> Engine<D> {
                     let Some(entry) = self.storage.get(index)? else {
                         // The log was replaced after the stream began, so the snapshot is no longer
                         // available here.
-                        if entries.is_empty() && !planted!(self.options, PiecesOfNothing) {
+                        if entries.is_empty() {
                             self.installing.outgoing.remove(&from);
                             self.offer(now, from, 0);
                             return Ok(());
