@@ -72,6 +72,23 @@ pub enum Command {
     },
 }
 
+impl Command {
+    /// Returns the feature level from which all members can read this command.
+    #[must_use]
+    pub fn level(&self) -> u32 {
+        match self {
+            Self::SetQuota(_)
+            | Self::SetMemory { .. }
+            | Self::Wait { .. }
+            | Self::EndWait { .. }
+            | Self::EndOrphans(_)
+            | Self::History(_)
+            | Self::Etcd(_) => LEVEL,
+            Self::Acknowledge { .. } => LEVEL_6,
+        }
+    }
+}
+
 /// The output of a [`Command`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Output {

@@ -1,6 +1,5 @@
 //! Waits for locks that end with their client's connection to a server.
 
-use crate::{Command, decode};
 use serde::{Deserialize, Serialize};
 
 /// One run of a server's process.
@@ -28,13 +27,4 @@ pub struct Ticket {
     pub host: Host,
     /// The number of the wait there.
     pub number: u64,
-}
-
-/// Returns the lock request inside of an encoded [`Command::Wait`].
-#[must_use]
-pub fn request_of(command: &[u8]) -> Option<Vec<u8>> {
-    match decode(command)? {
-        Command::Wait { request, .. } => Some(request),
-        _ => None,
-    }
 }

@@ -10,7 +10,7 @@
 
 mod access;
 mod bounds;
-mod commands;
+mod command;
 mod coordination;
 mod effort;
 mod etcd;
@@ -19,9 +19,10 @@ mod history;
 mod keys;
 pub mod large;
 mod locks;
+mod queries;
 mod quotas;
-mod rehearsal;
 mod snapshot;
+mod subject;
 mod watches;
 
 pub use copycat_protocol::changes::{ChangeKind, Changes, Follow, KeyChange};
@@ -42,13 +43,13 @@ pub use history::past::RangeView;
 pub use locks::wait_topic;
 pub use snapshot::keys as keys_in_snapshot;
 
+use command::entry::Entry;
 use copycat_engine::SessionId;
 use copycat_engine::machine::{
     Bincode, Commit, CompactionMode, Context, Extension, Frozen, HELD_BYTES, Sessions,
     SnapshotError, SnapshotReader, StateMachine, Task, Timer, TimerId, Upkeep, decode_operation,
     encode_operation,
 };
-use copycat_extension::quotas::Exceeded;
 use copycat_protocol::access::{AccessError, Need, Right, Rights, Visible};
 use history::removed::{Local, Removed};
 use imbl::{OrdMap, OrdSet};
@@ -60,7 +61,6 @@ use keys::tree::Keys;
 use locks::Lock;
 use serde::{Deserialize, Serialize};
 use snapshot::FrozenStore;
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use watches::{Change, Watches};
@@ -70,11 +70,8 @@ use watches::{Change, Watches};
 /// of the replicated state: never change it without a new feature level.
 const INLINE: usize = 64;
 
-/// Number of holders and waiters after which a page of locks ends, so that an answer has a bounded
-/// size. The last lock of a page is complete.
-const LISTED: usize = 4096;
-
 /// The lifetime that a put gives its key.
+#[derive(Clone, Copy)]
 enum Life {
     /// A lifetime from now on, in milliseconds; 0 if the key does not expire.
     New(u64),
@@ -83,8 +80,9 @@ enum Life {
 }
 
 /// The arguments of a put.
+#[derive(Clone, Copy)]
 struct Value<'a> {
-    value: Cow<'a, [u8]>,
+    value: &'a [u8],
     content_type: &'a str,
     life: Life,
     /// 0 if there is none.
@@ -139,12 +137,6 @@ fn expiry(key: &[u8], ttl_ms: u64, context: &mut Context<Event>) -> Option<Expir
         let data = encode_operation(&TimerData::Key(key.to_vec()));
         Expiry { ttl_ms, timer: context.schedule(due, data) }
     })
-}
-
-/// Declines the command being applied. Nobody sees the returned output.
-fn decline(why: &Exceeded, context: &mut Context<Event>) -> Output {
-    context.decline(why.encode());
-    Output::Done
 }
 
 /// All keys, watches and locks.
@@ -210,41 +202,6 @@ impl Store {
             self.parts.remove(&session);
         }
     }
-
-    fn list_locks(&self, after: Option<&[u8]>, limit: u64, visible: &Visible<'_>) -> Answer {
-        let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-        let mut rest = self.visible_locks(after, visible);
-        let (mut locks, mut listed) = (Vec::<LockView>::new(), 0);
-        while locks.len() < limit
-            && listed < LISTED
-            && let Some((name, lock)) = rest.next()
-        {
-            let view = lock.view(name);
-            listed += view.holders.len() + view.queue.len();
-            locks.push(view);
-        }
-        let next = rest.next().and_then(|_| locks.last().map(|view| view.lock.clone()));
-        Answer::Locks { locks, next }
-    }
-
-    /// Returns the first visible keys of a session, and the first visible locks that it holds.
-    fn holdings(&self, session: SessionId, limit: u64, visible: access::Both<'_>) -> Answer {
-        let limit = usize::try_from(limit.min(keys::list::ITEMS)).unwrap_or(usize::MAX);
-        let [keys, locks] = visible.map(|visible| self.parts.get(&session).zip(visible));
-        let keys = keys.map(|(part, visible)| {
-            let onward = |start: &[u8]| part.keys.between(start, None);
-            let keys = access::only_visible(onward(&[]), onward, |record| record.key(), visible);
-            keys.take(limit).map(|record| record.key().to_vec()).collect()
-        });
-        let locks = locks.map(|(part, visible)| {
-            let onward = |start: &[u8]| part.locks.range(Arc::<[u8]>::from(start)..);
-            let names = access::only_visible(onward(&[]), onward, |name| name, visible);
-            let holds =
-                |name: &Vec<u8>| self.locks.get(name).is_some_and(|it| it.token(session).is_some());
-            names.map(|name| name.to_vec()).filter(holds).take(limit).collect()
-        });
-        Answer::Holdings { locks: locks.unwrap_or_default(), keys: keys.unwrap_or_default() }
-    }
 }
 
 impl StateMachine for Store {
@@ -256,58 +213,11 @@ impl StateMachine for Store {
     type Event = Event;
 
     fn accepts(command: &Command) -> bool {
-        bounds::accept(command)
+        command::Command::of(command, None).is_valid()
     }
 
-    /// Returns the compaction mode of a command. A put is live as long as its value is in the log;
-    /// a small value never makes it live. A command with several operations gets the mode of the
-    /// one that is dropped last: the modes that the store uses rise in that order.
     fn mode(command: &Command) -> CompactionMode {
-        let one = |operation: &Operation| match operation {
-            Operation::Put { ttl_ms, .. } | Operation::PutEphemeral { ttl_ms, .. } => {
-                puts::mode(*ttl_ms)
-            }
-            Operation::Add { .. } | Operation::Get { .. } | Operation::List(_) => {
-                CompactionMode::Release
-            }
-            Operation::Delete { .. } | Operation::DeleteRange { .. } => CompactionMode::Tombstone,
-        };
-        let last =
-            |modes: &mut dyn Iterator<Item = CompactionMode>| modes.max_by_key(|&mode| mode as u8);
-        match command {
-            Command::Put { ttl_ms, .. }
-            | Command::Add { ttl_ms, .. }
-            | Command::Create { ttl_ms, .. } => puts::mode(*ttl_ms),
-            // All servers must have a removal before it is dropped.
-            Command::Delete { .. } | Command::DeletePrefix { .. } | Command::DeleteRange { .. } => {
-                CompactionMode::Tombstone
-            }
-            Command::Transaction { then, otherwise, .. } => {
-                last(&mut then.iter().chain(otherwise).map(one)).unwrap_or(CompactionMode::Release)
-            }
-            Command::Batch(commands) => {
-                last(&mut commands.iter().map(Self::mode)).unwrap_or(CompactionMode::Release)
-            }
-            Command::Guarded { command, .. } | Command::Returning { command, .. } => {
-                Self::mode(command)
-            }
-            // The next snapshot contains their whole effect.
-            Command::Watch { .. }
-            | Command::Unwatch { .. }
-            | Command::Lock { .. }
-            | Command::Unlock { .. }
-            | Command::Revoke { .. }
-            | Command::Acquire { .. }
-            | Command::Dismiss { .. }
-            | Command::Touch { .. }
-            | Command::Subscribe { .. }
-            | Command::Downgrade { .. }
-            | Command::Claim { .. }
-            | Command::SetLockValue { .. }
-            | Command::Inline { .. }
-            | Command::Resync { .. }
-            | Command::BoundEvents { .. } => CompactionMode::Snapshot,
-        }
+        command::Command::of(command, None).subject().mode()
     }
 
     fn level(command: &Command) -> u32 {
@@ -319,53 +229,11 @@ impl StateMachine for Store {
     }
 
     fn frees(command: &Command) -> bool {
-        match command {
-            Command::Delete { .. }
-            | Command::DeletePrefix { .. }
-            | Command::DeleteRange { .. }
-            | Command::Unwatch { .. }
-            | Command::Unlock { .. }
-            | Command::Revoke { .. }
-            | Command::Dismiss { .. }
-            | Command::Inline { .. }
-            | Command::Resync { .. }
-            | Command::BoundEvents { .. } => true,
-            Command::Transaction { then, otherwise, .. } => {
-                let deletes = |one: &Operation| {
-                    matches!(one, Operation::Delete { .. } | Operation::DeleteRange { .. })
-                };
-                let reads =
-                    |one: &Operation| matches!(one, Operation::Get { .. } | Operation::List(_));
-                let mut all = then.iter().chain(otherwise);
-                all.clone().any(deletes) && all.all(|one| deletes(one) || reads(one))
-            }
-            Command::Batch(commands) => !commands.is_empty() && commands.iter().all(Self::frees),
-            Command::Guarded { command, .. } | Command::Returning { command, .. } => {
-                Self::frees(command)
-            }
-            Command::Put { .. }
-            | Command::Add { .. }
-            | Command::Create { .. }
-            | Command::Touch { .. }
-            | Command::Watch { .. }
-            | Command::Lock { .. }
-            | Command::Acquire { .. }
-            | Command::Subscribe { .. }
-            | Command::Downgrade { .. }
-            | Command::Claim { .. }
-            | Command::SetLockValue { .. } => false,
-        }
+        command::Command::of(command, None).subject().frees()
     }
 
     fn apply(&mut self, commit: Commit<Command>, context: &mut Context<Event>) -> Output {
-        if let Err(why) = self.check_command(&commit.operation, commit.index, self.quotas.memory) {
-            return decline(&why, context);
-        }
-        self.batches.begin(commit.index, puts::load(&commit.operation));
-        let output = self.command(commit.operation, commit.session, &mut 0, context);
-        self.batches.end(commit.index);
-        self.defragment();
-        output
+        Entry::Released(commit.operation).run(self, commit.session, context).released()
     }
 
     fn apply_encoded(
@@ -373,27 +241,18 @@ impl StateMachine for Store {
         commit: Commit<&[u8]>,
         context: &mut Context<Event>,
     ) -> Option<Output> {
-        let (guard, put) = puts::borrowed(commit.operation)?;
-        let stale = guard.and_then(|(lock, token)| self.fenced(lock, token, context));
-        Some(stale.unwrap_or_else(|| match self.check_put(&put) {
-            Ok(()) => self.apply_put(put, (commit.session, 0), context),
-            Err(why) => decline(&why, context),
-        }))
+        let entry = Entry::Put(puts::borrowed(commit.operation)?);
+        Some(entry.run(self, commit.session, context).released())
     }
 
     fn accept_encoded(command: &[u8]) -> Option<(CompactionMode, u32)> {
-        if copycat_extension::is_extended(command) {
-            return extension::accept(command);
-        }
-        let Some((_, put)) = puts::borrowed(command) else {
-            let command = bounds::decode(command).filter(Self::accepts)?;
-            return Some((Self::mode(&command), command.level()));
-        };
-        bounds::is_put_small(put.key, put.content_type).then_some((puts::mode(put.ttl_ms), 1))
+        let entry = Entry::new(command)?;
+        let command = entry.command();
+        command.is_valid().then(|| (command.subject().mode(), entry.level()))
     }
 
     fn needs_encoded(command: &[u8], need: &mut dyn FnMut(Need<'_>)) -> bool {
-        let Some((guard, put)) = puts::borrowed(command) else { return false };
+        let Some((guard, put, _)) = puts::borrowed(command) else { return false };
         if let Some((lock, _)) = guard {
             need(Need::Lock(lock, Right::Read));
         }
@@ -402,7 +261,12 @@ impl StateMachine for Store {
     }
 
     fn effort(&self, task: Task<'_>) -> u64 {
-        self.estimate(task)
+        match task {
+            Task::Command(bytes) => self.of_command(bytes),
+            Task::Query(bytes) => self.estimate_as(bytes, Rights::ALL),
+            Task::Close(session) => self.of_close(session),
+            Task::Timer(timer) => self.of_timer(&timer.data),
+        }
     }
 
     fn effort_as(&self, query: &[u8], rights: Rights<'_>) -> u64 {
@@ -512,51 +376,6 @@ impl StateMachine for Store {
         let mut answer = self.answer_as(query, rights)?;
         locks::add_names(&mut answer, sessions);
         Ok(answer)
-    }
-}
-
-impl Store {
-    /// Answers a query. Lists contain only the visible names.
-    fn answer(&self, query: Query, visible: &Visible<'_>) -> Answer {
-        match query {
-            Query::Get { key } => match self.keys.get(key.as_slice()) {
-                Some(record) => {
-                    Answer::Value { item: Some(record.item(true)), changed: record.version() }
-                }
-                None => Answer::Value { item: None, changed: self.removed.last(&key) },
-            },
-            Query::Meta { key } => {
-                let record = self.keys.get(key.as_slice());
-                let changed_by = record.and_then(Record::author).map(String::from);
-                Answer::Meta { item: record.map(|record| record.item(true)), changed_by }
-            }
-            Query::List(listing) => self.scan(keys::list::scan_of(listing), visible),
-            Query::Changes(follow) => Answer::Changes(self.history.page(&follow, visible)),
-            Query::Scan(scan) => self.scan(scan, visible),
-            Query::Count { range, from } => self.count(&range, from, visible),
-            Query::Lock { lock } => {
-                Answer::Lock(self.locks.get(&lock).map(|found| found.view(&lock)))
-            }
-            Query::Locks { after, limit } => {
-                self.list_locks(after.as_deref(), limit.min(keys::list::ITEMS), visible)
-            }
-            Query::Holdings { session, limit } => {
-                self.holdings(session, limit, [Some(Visible::ALL); 2])
-            }
-            Query::Stays { lock, session } => Answer::Stays(
-                self.locks.get(&lock).is_some_and(|lock| lock.keeps_place_of(session)),
-            ),
-            Query::Place { lock, session, mode, view } => {
-                Answer::Place(self.place(&lock, session, mode, view))
-            }
-            Query::LockState { lock, most } => self.lock_state(&lock, most),
-            Query::LockStates { after, limit } => {
-                self.list_lock_states(after.as_deref(), limit.min(keys::list::ITEMS), visible)
-            }
-            Query::LockDelay { session } => {
-                Answer::LockDelay(self.parts.get(&session).map_or(0, |part| part.lock_delay_ms))
-            }
-        }
     }
 }
 

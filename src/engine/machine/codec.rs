@@ -1,7 +1,6 @@
 //! Encodings for the operations of a state machine in the log, on the wire and in snapshots.
 
-use super::StateMachine;
-use super::claiming;
+use super::{StateMachine, decoded};
 use crate::consensus::membership::configuration::Configuration;
 use crate::sessions::{KeepAlive, Keyed, Register, Unregister};
 use bincode::enc::write::SizeWriter;
@@ -128,9 +127,9 @@ pub fn is_command<M: StateMachine>(command: &[u8]) -> bool {
 #[must_use]
 pub fn unreadable<M: StateMachine>(entry: &EntryRef<'_>) -> Option<String> {
     let of = |result: Result<(), DecodeError>| result.err().map(|e| e.to_string());
-    let of_command = |command: &[u8]| match claiming::<M>(command) {
-        Some(extension) if extension.is_command(command) => None,
-        _ => M::Codec::refusal::<M::Command>(command),
+    let of_command = |command: &[u8]| match decoded::<M>(command) {
+        Some(_) => None,
+        None => M::Codec::refusal::<M::Command>(command),
     };
     match Kind::from_byte(entry.kind) {
         None => Some(format!("kind {} is of a newer version, which it needs", entry.kind)),
@@ -151,10 +150,8 @@ pub fn unreadable<M: StateMachine>(entry: &EntryRef<'_>) -> Option<String> {
 /// Returns whether the bytes encode a query of this machine.
 #[must_use]
 pub fn is_query<M: StateMachine>(query: &[u8]) -> bool {
-    match claiming::<M>(query) {
-        Some(extension) => extension.is_query(query),
-        None => M::Codec::decode::<M::Query>(query).is_some(),
-    }
+    M::extension().is_some_and(|it| it.is_query(query))
+        || M::Codec::decode::<M::Query>(query).is_some()
 }
 
 #[cfg(test)]

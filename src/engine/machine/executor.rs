@@ -14,7 +14,7 @@ use super::live::{Live, Origin};
 use super::principals::{Principal, changed_access};
 use super::timers::Timers;
 use super::{Codec, CompactionMode, StateMachine};
-use super::{Extension, claiming};
+use super::{Notice, decoded};
 use crate::consensus::membership::configuration::Configuration;
 use crate::planted_here;
 use crate::sessions::{Answer, Keyed, Outcome, Register, Session, Sessions, Tails};
@@ -343,19 +343,20 @@ impl<M: StateMachine> Executor<M> {
             Some(Err(error)) => return Outcome::Denied(error),
             None => return Outcome::Malformed,
         };
-        if let Some(extension) = M::extension() {
-            let after = access.clone();
-            extension.change_access(&mut self.machine, [&before, &after], &mut self.context);
-            self.settle();
-        }
+        let after = access.clone();
+        self.notify(Notice::Access([&before, &after]));
         Outcome::Output(Vec::new())
     }
 
     fn tell_members(&mut self, configuration: &Configuration) {
-        let Some(extension) = M::extension() else { return };
         let members = configuration.members.keys();
         let members: Vec<_> = members.map(|&id| (id, configuration.is_available(id))).collect();
-        extension.configure(&mut self.machine, &members, &mut self.context);
+        self.notify(Notice::Members(&members));
+    }
+
+    fn notify(&mut self, notice: Notice<'_>) {
+        let Some(extension) = M::extension() else { return };
+        extension.notify(&mut self.machine, notice, &mut self.context);
         self.settle();
     }
 
@@ -373,61 +374,46 @@ impl<M: StateMachine> Executor<M> {
         Ok(Some(caller))
     }
 
-    fn judge(&self, session: SessionId, command: &M::Command) -> Result<(), AccessError> {
-        self.caller(session)?.map_or(Ok(()), |caller| caller.check::<M>(command))
-    }
-
     /// Applies an operation of the state machine.
     pub(super) fn operate(&mut self, session: SessionId, time: u64, operation: &[u8]) -> Outcome {
         let (index, next_timer) = (self.context.index(), self.context.next_timer);
-        let commit = Commit { index, time, session, operation };
-        if let Some(extension) = claiming::<M>(operation).filter(|it| it.is_command(operation)) {
-            return self.operate_extended(extension, commit).unwrap_or_else(Outcome::Denied);
-        }
-        let output = if let Ok(caller) = self.caller(session)
-            && caller.is_none_or(|caller| caller.allows::<M>(operation))
-            && let Some(output) = self.machine.apply_encoded(commit, &mut self.context)
-        {
-            output
-        } else {
-            let Some(operation) = M::Codec::decode::<M::Command>(operation) else {
-                return Outcome::Malformed;
-            };
-            if let Err(error) = self.judge(session, &operation) {
-                return Outcome::Denied(error);
-            }
-            self.machine.apply(Commit { index, time, session, operation }, &mut self.context)
+        let output = match self.execute(Commit { index, time, session, operation }) {
+            Ok(Some(output)) => output,
+            Ok(None) => return Outcome::Malformed,
+            Err(error) => return Outcome::Denied(error),
         };
         if !self.freezes && !self.context.held.is_empty() {
             self.origins.insert(index, Origin { time, session, next_timer });
         }
         self.settle();
-        Outcome::Output(self.context.declined.take().unwrap_or_else(|| M::Codec::encode(&output)))
+        Outcome::Output(self.context.declined.take().unwrap_or(output))
     }
 
-    fn operate_extended(
-        &mut self,
-        extension: &dyn Extension<M>,
-        commit: Commit<&[u8]>,
-    ) -> Result<Outcome, AccessError> {
-        if let Some(caller) = self.caller(commit.session)? {
-            extension.authorize(&self.machine, commit.operation, caller.rights)?;
+    /// Checks the rights for a command and applies it. Returns `None` if it is malformed.
+    fn execute(&mut self, commit: Commit<&[u8]>) -> Result<Option<Vec<u8>>, AccessError> {
+        let Commit { index, time, session, operation } = commit;
+        if let Some(command) = decoded::<M>(operation) {
+            self.caller(session)?.map_or(Ok(()), |it| command.authorize(&self.machine, &it))?;
+            return Ok(Some(command.apply(&mut self.machine, session, &mut self.context)));
         }
-        let output = extension.apply(&mut self.machine, commit, &mut self.context);
-        self.settle();
-        Ok(self.context.declined.take().or(output).map_or(Outcome::Malformed, Outcome::Output))
+        if let Ok(caller) = self.caller(session)
+            && caller.is_none_or(|caller| caller.allows::<M>(operation))
+            && let Some(output) = self.machine.apply_encoded(commit, &mut self.context)
+        {
+            return Ok(Some(M::Codec::encode(&output)));
+        }
+        let Some(operation) = M::Codec::decode(operation) else { return Ok(None) };
+        self.caller(session)?.map_or(Ok(()), |caller| caller.check::<M>(&operation))?;
+        let commit = Commit { index, time, session, operation };
+        Ok(Some(M::Codec::encode(&self.machine.apply(commit, &mut self.context))))
     }
 
     /// Puts a feature level in use, as the entry of a configuration does.
     #[doc(hidden)]
     pub fn raise_level(&mut self, level: u32) {
-        if level <= self.context.level {
-            return;
-        }
-        self.context.level = level;
-        if let Some(extension) = M::extension() {
-            extension.upgrade(&mut self.machine, &mut self.context);
-            self.settle();
+        if level > self.context.level {
+            self.context.level = level;
+            self.notify(Notice::Upgraded);
         }
     }
 

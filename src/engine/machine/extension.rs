@@ -1,66 +1,27 @@
-//! Operations that a state machine gained after its `Command` and `Query` types were released.
-//! Only the store has any, so this interface is internal.
+//! The interface of a state machine that has outgrown its released `Command` and `Query` types, and
+//! so decodes its own operations. Only the store does, so this interface is internal.
 
-use super::principals::Principals;
-use super::{Commit, Context, Sessions, StateMachine, Upkeep};
+use super::principals::{Principal, Principals};
+use super::{Context, Sessions, StateMachine, Upkeep};
 use copycat_protocol::access::{Access, AccessError, Rights};
 use copycat_protocol::audit::Subjects;
 use copycat_protocol::{Index, SessionId};
 
-/// The further operations of the machine `M`, and its right to decline any command.
+/// The way of all commands to the machine `M`, and of the queries that its `Query` type lacks.
 ///
 /// [`StateMachine::accept_encoded`] and [`StateMachine::effort`] work on bytes, and cover these
 /// operations too. All bytes may be malformed.
 pub trait Extension<M: StateMachine>: Sync {
-    /// Returns whether an encoded command or query is meant for this extension.
-    fn claims(&self, operation: &[u8]) -> bool;
+    /// Decodes a command.
+    fn decode<'a>(&self, command: &'a [u8]) -> Option<Box<dyn Decoded<M> + 'a>>;
 
-    /// Returns whether a command can be decoded.
-    fn is_command(&self, command: &[u8]) -> bool;
-
-    /// Returns whether a query can be decoded.
+    /// Returns whether the bytes encode one of the further queries.
     fn is_query(&self, query: &[u8]) -> bool;
-
-    /// See [`StateMachine::frees`].
-    fn frees(&self, command: &[u8]) -> bool;
-
-    /// Returns whether a command only renews a session. A leader reserves places for these.
-    fn keeps_alive(&self, _command: &[u8]) -> bool {
-        false
-    }
-
-    /// Adds the keys and locks of a command to an audit record.
-    fn add_subjects(&self, command: &[u8], subjects: &mut Subjects);
 
     /// Adds the keys and locks of a query of any kind to an audit record.
     fn add_query_subjects(&self, query: &[u8], subjects: &mut Subjects);
 
-    /// Returns whether a command of any kind may have an answer of many kilobytes if it is applied
-    /// next. The result must be deterministic.
-    fn returns_much(
-        &self,
-        machine: &M,
-        command: &[u8],
-        session: SessionId,
-        context: &Context<M::Event>,
-    ) -> bool;
-
-    /// Checks the rights that a command needs, before it is logged and when it is applied.
-    ///
-    /// # Errors
-    /// Returns the missing right.
-    fn authorize(&self, machine: &M, command: &[u8], rights: Rights<'_>)
-    -> Result<(), AccessError>;
-
-    /// Applies a command. Returns its encoded output, or `None` if it is malformed.
-    fn apply(
-        &self,
-        machine: &mut M,
-        commit: Commit<&[u8]>,
-        context: &mut Context<M::Event>,
-    ) -> Option<Vec<u8>>;
-
-    /// Returns the encoded answer to a query, or `None` if it is malformed.
+    /// Returns the encoded answer to one of the further queries, or `None` for other bytes.
     ///
     /// # Errors
     /// Returns the missing right.
@@ -78,17 +39,11 @@ pub trait Extension<M: StateMachine>: Sync {
     /// disks soon, or 0.
     fn erased(&self, machine: &M) -> Index;
 
-    /// Is called when [`Context::level`] has risen.
-    fn upgrade(&self, machine: &mut M, context: &mut Context<M::Event>);
+    /// Tells the machine of a change in the engine's replicated state.
+    fn notify(&self, machine: &mut M, notice: Notice<'_>, context: &mut Context<M::Event>);
 
-    /// Is called for each configuration, with its members. Those that are available have `true`.
-    fn configure(&self, machine: &mut M, members: &[(u64, bool)], context: &mut Context<M::Event>);
-
-    /// Is called when roles or tokens have changed, with the tables before and after.
-    fn change_access(&self, machine: &mut M, tables: [&Access; 2], context: &mut Context<M::Event>);
-
-    /// Returns the reason why a leader should not log a command of any kind, if there is one.
-    /// `memory` is that of the smallest member in bytes. The result need not be deterministic.
+    /// Returns the reason why a leader should not log a command, if there is one. `memory` is that
+    /// of the smallest member in bytes. The result need not be deterministic.
     fn decline_command(&self, machine: &M, command: &[u8], memory: u64) -> Option<Vec<u8>>;
 
     /// Returns the reason why the token with this name may not have another session beside `open`
@@ -97,6 +52,45 @@ pub trait Extension<M: StateMachine>: Sync {
 
     /// Returns whether an output is such a reason, or one of [`Context::decline`].
     fn is_declined(&self, output: &[u8]) -> bool;
+}
+
+/// A command that an [`Extension`] has decoded.
+pub trait Decoded<M: StateMachine> {
+    /// See [`StateMachine::accepts`].
+    fn is_valid(&self) -> bool;
+
+    /// See [`StateMachine::frees`].
+    fn frees(&self) -> bool;
+
+    /// Returns whether it only renews sessions. A leader reserves slots for these.
+    fn keeps_alive(&self) -> bool;
+
+    /// Adds its keys and locks to an audit record.
+    fn audit(&self, subjects: &mut Subjects);
+
+    /// Returns whether its answer may have many kilobytes if it is applied next. The result must be
+    /// deterministic.
+    fn returns_much(&self, machine: &M, session: SessionId, context: &Context<M::Event>) -> bool;
+
+    /// Checks the caller's rights, before the command is logged and when it is applied.
+    ///
+    /// # Errors
+    /// Returns the missing right.
+    fn authorize(&self, machine: &M, caller: &Principal<'_>) -> Result<(), AccessError>;
+
+    /// Applies it, and returns its encoded output.
+    fn apply(&self, machine: &mut M, session: SessionId, to: &mut Context<M::Event>) -> Vec<u8>;
+}
+
+/// A change in the engine's replicated state.
+#[derive(Clone, Copy, Debug)]
+pub enum Notice<'a> {
+    /// [`Context::level`] has risen.
+    Upgraded,
+    /// A configuration has these members. Those that are available have `true`.
+    Members(&'a [(u64, bool)]),
+    /// Roles or tokens have changed. These are the tables before and after.
+    Access([&'a Access; 2]),
 }
 
 /// The state beside the machine that a query of an [`Extension`] may read.

@@ -33,9 +33,11 @@ pub use effort::total_effort;
 pub(crate) use executor::DIGEST_EVERY;
 pub use executor::{Applied, ApplyError, Executor};
 #[doc(hidden)]
-pub use extension::{Extension, QueryContext};
+pub use extension::{Decoded, Extension, Notice, QueryContext};
 pub use frozen::{FrozenExecutor, renumber_state, sessions_and_machine};
 pub(crate) use live::Live;
+#[doc(hidden)]
+pub use principals::Principal;
 pub(crate) use principals::changed_access;
 pub use replica::MachineType;
 pub(crate) use replica::Replica;
@@ -330,7 +332,7 @@ pub trait StateMachine: Send + 'static {
     }
 }
 
-/// Returns the extension of `M` if an operation is meant for it.
-fn claiming<M: StateMachine>(operation: &[u8]) -> Option<&'static dyn Extension<M>> {
-    M::extension().filter(|extension| extension.claims(operation))
+/// Decodes a command, if `M` has an [`Extension`].
+fn decoded<M: StateMachine>(command: &[u8]) -> Option<Box<dyn Decoded<M> + '_>> {
+    M::extension()?.decode(command)
 }

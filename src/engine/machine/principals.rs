@@ -102,9 +102,11 @@ impl Principals {
 }
 
 /// A caller with a live token, or any caller while tokens are off.
-pub(super) struct Principal<'a> {
+#[derive(Debug)]
+pub struct Principal<'a> {
     token: TokenId,
-    pub(super) rights: Rights<'a>,
+    /// The rights of its token.
+    pub rights: Rights<'a>,
     all: &'a Principals,
     sessions: &'a Sessions,
     is_logged: bool,
@@ -149,8 +151,19 @@ impl Principal<'_> {
 
     /// Checks all rights that a command needs.
     pub(super) fn check<M: StateMachine>(&self, command: &M::Command) -> Result<(), AccessError> {
+        self.check_all(|need| M::needs(command, need))
+    }
+
+    /// Checks all rights that `needs` reports.
+    ///
+    /// # Errors
+    /// Returns the first one that the caller lacks.
+    pub fn check_all(
+        &self,
+        needs: impl FnOnce(&mut dyn FnMut(Need<'_>)),
+    ) -> Result<(), AccessError> {
         let mut verdict = Ok(());
-        M::needs(command, &mut |need| verdict = verdict.and_then(|()| self.check_need(need)));
+        needs(&mut |need| verdict = verdict.and_then(|()| self.check_need(need)));
         verdict
     }
 

@@ -3,7 +3,7 @@
 
 use super::executor::Executor;
 use super::{Codec, StateMachine, Task};
-use super::{QueryContext, claiming};
+use super::{QueryContext, decoded};
 use crate::sessions::Session;
 use copycat_protocol::access::{Access, AccessError, ClusterRight, Right, Rights, Space, TokenId};
 use copycat_protocol::codec::Encoder;
@@ -47,16 +47,13 @@ impl<M: StateMachine> Executor<M> {
                 if is_repeat {
                     return Ok(());
                 }
-                if caller.allows::<M>(operation) {
-                    return check_any(caller.rights);
+                if let Some(command) = decoded::<M>(operation).filter(|it| it.is_valid()) {
+                    command.authorize(&self.machine, &caller)?;
+                } else if !caller.allows::<M>(operation) {
+                    let command = M::Codec::decode(operation).filter(M::accepts);
+                    let Some(command) = command else { return Ok(()) };
+                    caller.check::<M>(&command)?;
                 }
-                if let Some(extension) = claiming::<M>(operation) {
-                    extension.authorize(&self.machine, operation, caller.rights)?;
-                    return check_any(caller.rights);
-                }
-                let command = M::Codec::decode(operation).filter(M::accepts);
-                let Some(command) = command else { return Ok(()) };
-                caller.check::<M>(&command)?;
                 check_any(caller.rights)
             }
             Submit::Register { .. } | Submit::RegisterWithLockDelay { .. } => caller.check_own(0),
@@ -78,13 +75,14 @@ impl<M: StateMachine> Executor<M> {
                 if let Some(session) = ask.session().filter(|_| self.access().is_enabled()) {
                     caller?.check_own(session)?;
                 }
-                if let Some(extension) = claiming::<M>(operation) {
+                if let Some(extension) = M::extension() {
                     let (index, time, principals) =
                         (self.applied, self.time, &self.context.principals);
                     let rights = self.access().rights(token, time)?;
                     let context = QueryContext { index, time, rights, sessions, principals };
-                    let answer = extension.query(&self.machine, operation, &context)?;
-                    return Ok(answer.map(Outcome::Output));
+                    if let Some(answer) = extension.query(&self.machine, operation, &context)? {
+                        return Ok(Some(Outcome::Output(answer)));
+                    }
                 }
                 let Some(answer) = self.typed_as(token, operation)? else { return Ok(None) };
                 Outcome::Output(M::Codec::encode(&answer))

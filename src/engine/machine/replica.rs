@@ -1,7 +1,7 @@
 //! An executor without its machine's type. The engine and the server work on bytes, so they are
 //! compiled once, and not again for each state machine.
 
-use super::claiming;
+use super::decoded;
 use super::{
     Applied, ApplyError, Codec, CompactionMode, Executor, FrozenExecutor, Live, Resolve,
     SnapshotError, StateMachine, Threads, Topic, Upkeep, is_query,
@@ -203,16 +203,18 @@ impl MachineType {
                 Box::new(executor)
             }),
             mode: M::accept_encoded,
-            keeps_alive: |command| claiming::<M>(command).is_some_and(|it| it.keeps_alive(command)),
-            frees: |operation| match claiming::<M>(operation) {
-                Some(extension) => extension.frees(operation),
+            keeps_alive: |command| decoded::<M>(command).is_some_and(|it| it.keeps_alive()),
+            frees: |operation| match decoded::<M>(operation) {
+                Some(command) => command.frees(),
                 None => M::Codec::decode(operation).is_some_and(|command| M::frees(&command)),
             },
             subjects: |operation, subjects| {
-                if let Some(extension) = claiming::<M>(operation) {
-                    extension.add_subjects(operation, subjects);
+                if M::accept_encoded(operation).is_none() {
+                    return;
+                }
+                if let Some(command) = decoded::<M>(operation) {
+                    command.audit(subjects);
                 } else if !M::needs_encoded(operation, &mut |need| subjects.add_need(need))
-                    && M::accept_encoded(operation).is_some()
                     && let Some(command) = M::Codec::decode(operation)
                 {
                     M::needs(&command, &mut |need| subjects.add_need(need));

@@ -1,7 +1,7 @@
 //! Applies the entries of sessions, and the commands whose repeats must have no effect.
 
 use super::commit::UNRECORDED_LEVEL;
-use super::{Codec, Context, Executor, StateMachine};
+use super::{Context, Executor, StateMachine};
 use crate::sessions::{
     Admission, Answer, CommandName, EndReason, KeepAlive, Outcome, Pool, Register, Session,
     Unregister, WRITERS_LEVEL, hash, hash_of,
@@ -94,14 +94,12 @@ impl<M: StateMachine> Executor<M> {
             return false;
         }
         // The refusal must not tell the size of a key to a caller without the right to it.
-        let is_allowed = || {
-            let caller = context.principal(context.token, time).ok();
-            caller.zip(M::Codec::decode(operation)).is_some_and(|(it, c)| it.check::<M>(&c).is_ok())
-        };
         !keys.is_within_share(key, time, bytes)
-            || M::extension()
-                .is_some_and(|it| it.returns_much(machine, operation, session, context))
-                && is_allowed()
+            || super::decoded::<M>(operation).is_some_and(|command| {
+                let caller = context.principal(context.token, time);
+                command.returns_much(machine, session, context)
+                    && caller.is_ok_and(|it| command.authorize(machine, &it).is_ok())
+            })
     }
 
     pub(super) fn keyed(

@@ -35,12 +35,7 @@ impl Command {
                 need(Need::Range(&KeyRange::of_prefix(prefix.clone()), Write));
             }
             Self::DeleteRange { range, .. } => need(Need::Range(range, Write)),
-            Self::Create { prefix, .. } => {
-                // The key continues with 20 digits of a 64-bit number.
-                let [start, end] = [b"0", b"2"].map(|digit| [prefix.as_slice(), digit].concat());
-                let range = KeyRange { prefix: prefix.clone(), start, end: Some(end) };
-                need(Need::Range(&range, Write));
-            }
+            Self::Create { prefix, .. } => need(Need::Range(&KeyRange::of_created(prefix), Write)),
             Self::Transaction { condition, then, otherwise, .. } => {
                 condition.needs(need);
                 then.iter().chain(otherwise).for_each(|operation| operation.needs(need));
@@ -80,7 +75,9 @@ impl Command {
 }
 
 impl Predicate {
-    fn needs(&self, need: &mut dyn FnMut(Need<'_>)) {
+    /// Calls `need` with each right that this part of a transaction needs.
+    #[doc(hidden)]
+    pub fn needs(&self, need: &mut dyn FnMut(Need<'_>)) {
         match self {
             Self::All(list) | Self::Any(list) => list.iter().for_each(|one| one.needs(need)),
             Self::Not(not) => not.needs(need),
@@ -97,7 +94,9 @@ impl Predicate {
 }
 
 impl Operation {
-    fn needs(&self, need: &mut dyn FnMut(Need<'_>)) {
+    /// Calls `need` with each right that this part of a transaction needs.
+    #[doc(hidden)]
+    pub fn needs(&self, need: &mut dyn FnMut(Need<'_>)) {
         match self {
             Self::Put { key, .. } | Self::Delete { key } | Self::Add { key, .. } => {
                 need(Need::Key(key, Write));

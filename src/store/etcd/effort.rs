@@ -3,26 +3,13 @@
 use super::ranges::{reads_all, select};
 use crate::Store;
 use crate::effort::of_read;
-use copycat_engine::machine::{GREAT_EFFORT, Task, total_effort};
-use copycat_extension::etcd::{Command, Keys, Operation, Query, Range};
+use copycat_engine::machine::{GREAT_EFFORT, total_effort};
+use copycat_extension::etcd::{Keys, Operation, Query, Range};
 
 /// The number of keys that are counted, or changes that are searched, in a step.
 const SEARCHED: u64 = 32;
 
 impl Store {
-    pub(crate) fn effort_of_etcd(&self, command: &Command) -> u64 {
-        1 + match command {
-            Command::Kv(operation) => self.of_etcd_operation(operation),
-            Command::Compact(at) => {
-                (self.history.count_after(0) - self.history.count_after(at.cast_unsigned())) / 8
-            }
-            Command::Revoke(id) => {
-                self.leases.session_of(*id).map_or(0, |it| self.estimate(Task::Close(it)))
-            }
-            Command::Grant { .. } | Command::KeepAlive(_) | Command::Alarm { .. } => 0,
-        }
-    }
-
     pub(crate) fn effort_of_etcd_query(&self, query: &Query) -> u64 {
         match query {
             Query::Kv(operation) => self.of_etcd_operation(operation),
@@ -36,10 +23,6 @@ impl Store {
             Query::TimeToLive { id, .. } => self.keys_of_lease(*id).map_or(1, |it| it.len() as u64),
             Query::Leases => 1 + self.leases.count(),
         }
-    }
-
-    pub(super) fn is_costly(&self, operation: &Operation) -> bool {
-        self.of_etcd_operation(operation) >= GREAT_EFFORT
     }
 
     /// Returns the cost of counting some keys, and of reading up to `limit` of them.
@@ -64,7 +47,7 @@ impl Store {
         self.of_keys(&range.keys, limit) + later / SEARCHED + restored
     }
 
-    fn of_etcd_operation(&self, operation: &Operation) -> u64 {
+    pub(super) fn of_etcd_operation(&self, operation: &Operation) -> u64 {
         // A range may also return all that the transaction has put before it.
         let (mut sum, mut written) = (0, 0);
         operation.visit(&mut |part| {

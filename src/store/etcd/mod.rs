@@ -1,6 +1,7 @@
 //! The etcd v3 API over the store's keys, history and sessions.
 
 mod alarms;
+pub(crate) mod command;
 mod effort;
 mod events;
 mod leases;
@@ -16,8 +17,8 @@ pub(crate) use puts::{PUT, each_put, load, operation_in};
 pub(crate) use writes::PlainPut;
 
 use crate::{Context, Event, Record, Store};
-use copycat_engine::machine::{CompactionMode, QueryContext};
-use copycat_extension::etcd::{Command, Error, KeyValue, Operation, Query, Reply, Response};
+use copycat_engine::machine::QueryContext;
+use copycat_extension::etcd::{Error, KeyValue, Query, Reply, Response};
 use copycat_extension::quotas::{Exceeded, share_of};
 use copycat_protocol::access::{AccessError, Rights};
 use plan::Plan;
@@ -29,39 +30,6 @@ const RESPONSE_BYTES: u64 = 16 * 1024 * 1024;
 const READ_BYTES: u64 = 4 * 1024 * 1024;
 /// The bytes that a key takes in a response beside its name and its value.
 const FRAMING: u64 = 64;
-
-/// Returns the compaction mode of a command, if it is valid.
-pub(crate) fn accept(command: &Command) -> Option<CompactionMode> {
-    Some(match command {
-        Command::Kv(operation) => {
-            operation.validate().ok()?;
-            if deletes(operation) { CompactionMode::Tombstone } else { CompactionMode::Release }
-        }
-        Command::Revoke(_) => CompactionMode::Tombstone,
-        Command::Compact(_)
-        | Command::Alarm { .. }
-        | Command::Grant { .. }
-        | Command::KeepAlive(_) => CompactionMode::Snapshot,
-    })
-}
-
-fn deletes(operation: &Operation) -> bool {
-    let mut found = false;
-    operation.visit(&mut |it| found |= matches!(it, Operation::Delete { .. }));
-    found
-}
-
-/// Returns whether a command is logged even if the disks are full.
-pub(crate) fn frees(command: &Command) -> bool {
-    match command {
-        Command::Kv(operation) => deletes(operation) && load(operation).0 == 0,
-        Command::Compact(_)
-        | Command::Alarm { .. }
-        | Command::Revoke(_)
-        | Command::KeepAlive(_) => true,
-        Command::Grant { .. } => false,
-    }
-}
 
 /// Declines the command being applied. Nobody sees the returned response.
 fn decline(why: &Exceeded, context: &mut Context<Event>) -> Response {
@@ -133,27 +101,6 @@ impl Store {
 
     fn reply(&self, result: Result<Response, Error>) -> Reply {
         Reply { revision: self.revision(), result }
-    }
-
-    /// Applies a command. The caller trims the history afterwards.
-    pub(crate) fn apply_etcd(&mut self, command: &Command, context: &mut Context<Event>) -> Reply {
-        if let Err(error) = self.alarms.check(command) {
-            return self.reply(Err(error));
-        }
-        let result = match *command {
-            Command::Kv(ref operation) => self.transact(operation, context),
-            Command::Compact(at) if at <= self.compacted() => Err(self.compacted_error()),
-            Command::Compact(at) if at > self.revision() => Err(Error::FutureRevision),
-            Command::Compact(at) => {
-                self.history.compact_revisions(at.cast_unsigned());
-                Ok(Response::Done)
-            }
-            Command::Grant { id, ttl } => self.grant_lease(id, ttl, context),
-            Command::Revoke(id) => self.revoke_lease(id, context),
-            Command::KeepAlive(id) => self.leases.renew(id, context),
-            Command::Alarm { alarm, is_raised } => self.alarms.set(alarm, is_raised),
-        };
-        self.reply(result)
     }
 
     /// Answers a query. Returns `None` if it could write.

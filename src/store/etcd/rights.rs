@@ -21,7 +21,12 @@ fn check_keys(operation: &Operation, rights: Rights<'_>) -> Result<(), AccessErr
 
 impl Store {
     /// Checks a right to all keys of a lease.
-    fn check_lease(&self, id: i64, right: Right, rights: Rights<'_>) -> Result<(), AccessError> {
+    pub(super) fn check_lease(
+        &self,
+        id: i64,
+        right: Right,
+        rights: Rights<'_>,
+    ) -> Result<(), AccessError> {
         let Some(keys) = self.keys_of_lease(id) else { return Ok(()) };
         let Some((first, last)) = keys.iter().next().zip(keys.iter().next_back()) else {
             return Ok(());
@@ -33,7 +38,7 @@ impl Store {
             .or_else(|_| keys.iter().try_for_each(|it| rights.check(Space::Keys, it.key(), right)))
     }
 
-    pub(crate) fn authorize_etcd(
+    pub(super) fn authorize_etcd(
         &self,
         command: &Command,
         rights: Rights<'_>,

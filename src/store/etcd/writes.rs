@@ -5,7 +5,7 @@ use super::puts::{PUT, load};
 use super::{RESPONSE_BYTES, decline};
 use crate::quotas::Weight;
 use crate::{Context, Event, Life, Store, Value, bounds};
-use copycat_extension::etcd::{Error, Operation, Outcome, Reply, Response};
+use copycat_extension::etcd::{Error, Operation, Outcome, Response};
 use copycat_extension::quotas::Exceeded;
 use copycat_protocol::limited;
 use std::collections::BTreeMap;
@@ -13,9 +13,9 @@ use std::collections::BTreeMap;
 /// A valid put without options, which stays in the bytes of its entry.
 #[derive(Clone, Copy)]
 pub(crate) struct PlainPut<'a> {
-    pub(crate) key: &'a [u8],
-    value: &'a [u8],
-    lease: i64,
+    pub(super) key: &'a [u8],
+    pub(super) value: &'a [u8],
+    pub(super) lease: i64,
 }
 
 impl<'a> PlainPut<'a> {
@@ -27,7 +27,7 @@ impl<'a> PlainPut<'a> {
 }
 
 impl Write<'_> {
-    fn weight(&self) -> (&[u8], Weight) {
+    pub(super) fn weight(&self) -> (&[u8], Weight) {
         match self {
             Self::Put { kept: Some(record), .. } => (record.key(), Weight::of(record)),
             Self::Put { put, .. } => (&put.key, Weight::new(&put.key, put.value.len(), "")),
@@ -37,23 +37,13 @@ impl Write<'_> {
 }
 
 impl Store {
-    fn check_planned(&self, writes: &[Write<'_>], memory: Option<u64>) -> Result<(), Exceeded> {
+    fn check_planned(&self, writes: &[Write<'_>]) -> Result<(), Exceeded> {
         if writes.iter().all(|write| matches!(write, Write::Delete(_))) {
             return Ok(());
         }
         let mut last = BTreeMap::new();
         last.extend(writes.iter().map(Write::weight));
-        self.check_writes(last.iter().map(|(&key, &weight)| (key, weight)), memory)
-    }
-
-    /// Checks an operation on the leader. `memory` is the limit of the smallest member.
-    pub(crate) fn check_etcd(&self, operation: &Operation, memory: u64) -> Result<(), Exceeded> {
-        // A costly operation must not hold up the leader. It is checked when it is applied.
-        if load(operation).0 == 0 || self.is_costly(operation) {
-            return Ok(());
-        }
-        let plan = Plan::make(self, operation, self.history.revisions().latest + 1, RESPONSE_BYTES);
-        plan.map_or(Ok(()), |(_, writes)| self.check_planned(&writes, Some(memory)))
+        self.check_writes(last.iter().map(|(&key, &weight)| (key, weight)), self.quotas.memory)
     }
 
     pub(super) fn transact(
@@ -62,7 +52,7 @@ impl Store {
         context: &mut Context<Event>,
     ) -> Result<Response, Error> {
         let (outcome, writes) = Plan::make(self, operation, context.index(), RESPONSE_BYTES)?;
-        if let Err(why) = self.check_planned(&writes, self.quotas.memory) {
+        if let Err(why) = self.check_planned(&writes) {
             return Ok(decline(&why, context));
         }
         self.batches.begin(context.index(), load(operation));
@@ -73,7 +63,7 @@ impl Store {
                 }
                 Write::Put { put, place, session, kept: None } => {
                     let life = if put.ignore_lease { Life::Kept } else { Life::New(0) };
-                    let (value, content_type) = (put.value[..].into(), "");
+                    let (value, content_type) = (&put.value[..], "");
                     self.put(
                         &put.key,
                         Value { value, content_type, life, session, place },
@@ -84,26 +74,24 @@ impl Store {
             }
         }
         self.batches.end(context.index());
-        self.defragment();
         Ok(Response::Kv(outcome))
     }
 
     /// Has the effect of [`transact`](Self::transact), without decoding and planning.
-    pub(crate) fn apply_plain_put(
+    pub(super) fn apply_plain_put(
         &mut self,
         PlainPut { key, value, lease }: PlainPut<'_>,
         context: &mut Context<Event>,
-    ) -> Reply {
+    ) -> Result<Response, Error> {
         let session = self.alarms.check_put().and_then(|()| self.leases.session_of(lease));
-        let result = session.map(|session| {
+        session.map(|session| {
             let write = (key, Weight::new(key, value.len(), ""));
             if let Err(why) = self.check_writes([write].into_iter(), self.quotas.memory) {
                 return decline(&why, context);
             }
-            let (value, life) = (value.into(), Life::New(0));
+            let life = Life::New(0);
             self.put(key, Value { value, content_type: "", life, session, place: 0 }, context);
             Response::Kv(Outcome::Put { revision: self.revision(), prev_kv: None })
-        });
-        self.reply(result)
+        })
     }
 }

@@ -9,9 +9,10 @@
 
 pub(crate) mod changes;
 mod chunks;
+pub(crate) mod command;
 mod erasure;
-pub(crate) mod operations;
 pub(crate) mod past;
+pub(crate) mod queries;
 pub(crate) mod removed;
 mod retention;
 mod revisions;

@@ -118,7 +118,6 @@ impl Store {
                 Step::Skip => {}
             }
         }
-        self.defragment();
         Ok(count(&plan))
     }
 }

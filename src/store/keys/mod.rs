@@ -1,14 +1,17 @@
 //! Keys: their records, the tree that orders them, and their reads and writes.
 
 pub(super) mod batches;
+pub(super) mod command;
 pub(super) mod defrag;
 pub(super) mod list;
 pub(super) mod puts;
 mod queues;
 pub(super) mod record;
+mod rehearsal;
 mod removals;
 pub(super) mod returning;
 pub(super) mod sizes;
+pub(super) mod transaction;
 pub(super) mod tree;
 pub(super) mod updates;
 pub(super) mod writes;

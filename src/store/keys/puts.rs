@@ -4,28 +4,32 @@
 use crate::{Command, Condition, Operation, decode_operation, etcd};
 use copycat_engine::machine::CompactionMode;
 use copycat_protocol::limited;
-use std::borrow::Cow;
 
 /// The first bytes of an encoded [`Command::Put`] and of a [`Command::Guarded`].
 const PUT: u8 = 0;
 const GUARDED: u8 = 5;
 
 /// The fields of a [`Command::Put`], which may stay in the bytes of its entry.
+#[derive(Clone, Copy)]
 pub(crate) struct Put<'a> {
     pub(crate) key: &'a [u8],
-    pub(crate) value: Cow<'a, [u8]>,
+    pub(crate) value: &'a [u8],
     pub(crate) content_type: &'a str,
     pub(crate) ttl_ms: u64,
     pub(crate) ephemeral: bool,
-    pub(crate) condition: Condition,
 }
 
 /// The lock and the token of a [`Command::Guarded`].
-type Guard<'a> = (&'a [u8], u64);
+pub(crate) type Guard<'a> = (&'a [u8], u64);
 
 /// Returns the compaction mode of a put with this TTL.
 pub(crate) fn mode(ttl_ms: u64) -> CompactionMode {
     if ttl_ms > 0 { CompactionMode::Expiring } else { CompactionMode::Release }
+}
+
+/// Returns the mode of the part that the log drops last. The store's modes rise in that order.
+pub(crate) fn last_dropped(modes: impl Iterator<Item = CompactionMode>) -> CompactionMode {
+    modes.max_by_key(|&mode| mode as u8).unwrap_or(CompactionMode::Release)
 }
 
 /// Returns the number of puts among these operations.
@@ -68,7 +72,7 @@ pub(crate) fn single(operation: &[u8]) -> Option<(&[u8], &[u8])> {
 /// Reads an encoded command without copying it, if that is a well-formed [`Command::Put`] with at
 /// most one guard.
 #[inline]
-pub(crate) fn borrowed(operation: &[u8]) -> Option<(Option<Guard<'_>>, Put<'_>)> {
+pub(crate) fn borrowed(operation: &[u8]) -> Option<(Option<Guard<'_>>, Put<'_>, Condition)> {
     let (guard, operation) = match operation {
         [GUARDED, rest @ ..] => limited::take(rest).ok().map(|(it, rest)| (Some(it), rest))?,
         _ => (None, operation),
@@ -79,8 +83,7 @@ pub(crate) fn borrowed(operation: &[u8]) -> Option<(Option<Guard<'_>>, Put<'_>)>
         [0, 0, 0] => (0, false, Condition::Always),
         _ => limited::whole(options).ok()?,
     };
-    let value = Cow::Borrowed(value);
-    Some((guard, Put { key, value, content_type, ttl_ms, ephemeral, condition }))
+    Some((guard, Put { key, value, content_type, ttl_ms, ephemeral }, condition))
 }
 
 /// Returns the size of the keys and values of a command's puts, in bytes.

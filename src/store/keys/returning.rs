@@ -1,7 +1,7 @@
 //! Removals of many keys, and commands that return what the keys were before.
 
 use super::list;
-use crate::{Command, Context, Event, KeyRange, Operation, Output, Record, SessionId, Store};
+use crate::{Command, Context, Event, KeyRange, Output, Record, SessionId, Store};
 
 /// Returns the size of a returned key, in bytes. It decides how many keys a command removes, so it
 /// never changes without a new feature level.
@@ -29,6 +29,7 @@ fn limits(command: &Command) -> u64 {
 
 /// The right of an entry to return one item above its limit. Without it, a large item would block
 /// its queue for all consumers with that limit.
+#[derive(Default)]
 pub(crate) struct Allowance(bool);
 
 impl Allowance {
@@ -37,11 +38,9 @@ impl Allowance {
         std::mem::take(&mut self.0)
     }
 
-    /// Returns a higher limit for a transaction that takes an item, in that it also deletes.
-    pub(crate) fn raise(&mut self, operations: &[Operation], max_bytes: u64) -> Option<u64> {
-        let deletes =
-            |it: &Operation| matches!(it, Operation::Delete { .. } | Operation::DeleteRange { .. });
-        (operations.iter().any(deletes) && self.spend()).then(|| max_bytes.saturating_add(ONE_ITEM))
+    /// Returns a higher limit for a transaction that takes an item.
+    pub(crate) fn raise(&mut self, max_bytes: u64) -> Option<u64> {
+        self.spend().then(|| max_bytes.saturating_add(ONE_ITEM))
     }
 }
 
@@ -135,13 +134,13 @@ impl Store {
     /// Executes a command that changes or removes keys, and returns these as they were before.
     pub(crate) fn returning(
         &mut self,
-        command: Command,
+        command: &Command,
         max_bytes: u64,
         allowance: &mut Allowance,
-        (session, place): (SessionId, u32),
         context: &mut Context<Event>,
+        apply: impl FnOnce(&mut Self, &mut Context<Event>) -> Output,
     ) -> Output {
-        let before = match &command {
+        let before = match command {
             Command::DeletePrefix { prefix, limit } => {
                 let range = KeyRange::of_prefix(prefix.clone());
                 return self.take_range(&range, *limit, max_bytes, allowance, context);
@@ -162,7 +161,7 @@ impl Store {
             }
             _ => None,
         };
-        match self.command(command, session, &mut { place }, context) {
+        match apply(self, context) {
             output @ (Output::Put { .. } | Output::Deleted { .. }) => Output::Returned {
                 output: Box::new(output),
                 items: before.iter().map(|it| it.item(true)).collect(),

@@ -52,7 +52,7 @@ impl Store {
         let (value, place) = (number.to_string().into_bytes(), 0);
         self.put(
             key,
-            Value { value: value.into(), content_type: &content_type, life, session, place },
+            Value { value: &value, content_type: &content_type, life, session, place },
             context,
         );
     }

@@ -15,7 +15,7 @@ impl Store {
     ) -> bool {
         let Value { value, content_type, life, session, place } = value;
         let meta = Meta { in_log: value.len() > INLINE, place, session, ..Meta::default() };
-        let value = Contents::new(value, |bytes| context.share(bytes));
+        let value = Contents::new(value.into(), |bytes| context.share(bytes));
         self.write(key, (value, content_type), &life, meta, context)
     }
 

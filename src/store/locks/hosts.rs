@@ -2,19 +2,9 @@
 //! cannot withdraw them, so each names its server.
 
 use super::Request;
-use crate::{Command, Context, Event, SessionId, Store, bounds};
-use copycat_engine::machine::{Commit, StateMachine, encode_operation};
+use crate::{Context, Event, SessionId, Store};
 use copycat_extension::waits::{Host, Ticket};
 use std::sync::Arc;
-
-/// Decodes a request for a lock, and returns it after the lock's name.
-pub(crate) fn lock_request(request: &[u8]) -> Option<(Vec<u8>, Command)> {
-    let command = bounds::decode(request)?;
-    let (Command::Acquire { lock, .. } | Command::Claim { lock, .. }) = &command else {
-        return None;
-    };
-    Some((lock.clone(), command))
-}
 
 impl Request {
     fn is_at(&self, hosts: impl Fn(Host) -> bool) -> bool {
@@ -23,25 +13,14 @@ impl Request {
 }
 
 impl Store {
-    /// Applies an encoded request, and gives its wait a ticket. Returns the encoded output.
-    pub(crate) fn hosted_wait(
-        &mut self,
-        session: SessionId,
-        ticket: Ticket,
-        request: &[u8],
-        context: &mut Context<Event>,
-    ) -> Option<Vec<u8>> {
-        let (name, operation) = lock_request(request)?;
-        let (index, time) = (context.index(), context.time());
-        let output = self.apply(Commit { index, time, session, operation }, context);
-        if let crate::Output::Queued { position, .. } = output {
-            self.change_requests(&name, usize::try_from(position - 1).ok()?, |waiter| {
-                if let Some(wait) = waiter.requests.last_mut().filter(|it| it.is_wait_of(index)) {
-                    wait.ticket = Some(ticket);
-                }
-            });
-        }
-        Some(encode_operation(&output))
+    /// Gives a ticket to the wait that the entry at an index began. `position` counts from 1.
+    pub(super) fn host_wait(&mut self, name: &[u8], position: u64, index: u64, ticket: Ticket) {
+        let Ok(at) = usize::try_from(position - 1) else { return };
+        self.change_requests(name, at, |waiter| {
+            if let Some(wait) = waiter.requests.last_mut().filter(|it| it.is_wait_of(index)) {
+                wait.ticket = Some(ticket);
+            }
+        });
     }
 
     pub(crate) fn end_wait(

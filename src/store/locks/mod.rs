@@ -20,10 +20,11 @@
 //!   that it waits for.
 
 mod circles;
+pub(crate) mod command;
 mod delays;
 mod downgrade;
 mod grants;
-pub(crate) mod hosts;
+mod hosts;
 mod memory;
 mod more;
 pub(crate) mod nesting;
@@ -57,6 +58,7 @@ const TOLD: usize = 100;
 const TOLD_LATER: usize = 16;
 
 /// A request for a lock.
+#[derive(Clone)]
 pub(super) struct Wish {
     pub(super) mode: LockMode,
     pub(super) wait_ms: u64,

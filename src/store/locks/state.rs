@@ -3,7 +3,8 @@
 use super::circles::STEPS;
 use super::{Holder, Lock, Waiter};
 use crate::access::only_visible;
-use crate::{Answer, HolderState, LISTED, LockState, LockValue, Store, WaiterState};
+use crate::queries::LISTED;
+use crate::{Answer, HolderState, LockState, LockValue, Store, WaiterState};
 use copycat_engine::machine::Sessions;
 use copycat_protocol::access::Visible;
 use std::ops::Bound;

@@ -1,9 +1,8 @@
 //! The growth that a command would cause. It decides outcomes, so a change of these rules or
 //! constants needs a new feature level.
 
-use crate::keys::puts::{self, Put};
 use crate::keys::{list, updates};
-use crate::{Command, Condition, KeyRange, Operation, Record, Store, bounds};
+use crate::{Condition, KeyRange, Record, Store};
 use copycat_extension::quotas::{Exceeded, Gauge, Limit, share_of};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -13,8 +12,6 @@ use std::ops::{AddAssign, SubAssign};
 const OVERHEAD: u64 = 128;
 /// The length of the longest number that an addition writes.
 const LONGEST_NUMBER: usize = 20;
-/// The most memory that one byte of an encoded command can claim.
-const EXPANSION: u64 = 64;
 /// Locks and watches may always take this fraction of the memory quota, so that clients can still
 /// coordinate while the cluster refuses data.
 const COORDINATION_SHARE: u64 = 4;
@@ -83,20 +80,36 @@ fn check(gauge: Gauge, growth: u64, limit: impl FnOnce() -> Limit) -> Result<(),
     }
 }
 
+/// How sure it is that a part of a command is executed.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Odds {
+    Possible,
+    /// Other parts may precede it, and follow it even if it fails.
+    Certain,
+    /// It is the whole command, so the current state decides its conditions.
+    Alone,
+}
+
 /// The weight of each key that a command writes. It is exact for a single command or transaction.
 /// If a condition depends on earlier commands of a batch, the heavier outcome counts.
-struct Plan<'a> {
-    store: &'a Store,
-    index: u64,
+pub(crate) struct Plan<'a> {
+    pub(crate) store: &'a Store,
+    /// The index of the entry, or `None` before it is logged.
+    pub(crate) index: Option<u64>,
     writes: BTreeMap<Cow<'a, [u8]>, Weight>,
     /// The number of the next created key. In a batch it is above 0, which gives the longer name.
     created: u32,
     /// The number of requests for locks and watches.
-    claims: u64,
+    pub(crate) claims: u64,
 }
 
 impl<'a> Plan<'a> {
-    fn write(&mut self, key: Cow<'a, [u8]>, mut weight: Weight, is_certain: bool) {
+    /// Begins the plan of a command that has this many puts.
+    pub(crate) fn new(store: &'a Store, index: Option<u64>, puts: u32) -> Self {
+        Self { store, index, writes: BTreeMap::new(), created: u32::from(puts > 1), claims: 0 }
+    }
+
+    pub(crate) fn write(&mut self, key: Cow<'a, [u8]>, mut weight: Weight, is_certain: bool) {
         if !is_certain {
             let now = self.writes.get(&key).copied().unwrap_or_else(|| self.store.weight(&key));
             weight = weight.combine(now, u64::max);
@@ -104,7 +117,13 @@ impl<'a> Plan<'a> {
         self.writes.insert(key, weight);
     }
 
-    fn write_if(&mut self, key: &'a [u8], condition: &Condition, weight: Weight, is_certain: bool) {
+    pub(crate) fn write_if(
+        &mut self,
+        key: &'a [u8],
+        condition: &Condition,
+        weight: Weight,
+        is_certain: bool,
+    ) {
         if *condition == Condition::Always {
             self.write(key.into(), weight, is_certain);
         } else if !self.writes.is_empty() {
@@ -115,7 +134,7 @@ impl<'a> Plan<'a> {
     }
 
     /// Returns the weight of a key after an addition.
-    fn of_sum(&self, key: &[u8], by: i64) -> Weight {
+    pub(crate) fn of_sum(&self, key: &[u8], by: i64) -> Weight {
         let record = self.store.keys.get(key);
         let length = match updates::sum(&self.store.keys, key, by) {
             _ if self.writes.contains_key(key) => LONGEST_NUMBER,
@@ -125,7 +144,7 @@ impl<'a> Plan<'a> {
         Weight::new(key, length, record.map_or(updates::NUMBER, Record::content_type))
     }
 
-    fn remove_range(&mut self, range: &KeyRange, limit: u64, is_certain: bool) {
+    pub(crate) fn remove_range(&mut self, range: &KeyRange, limit: u64, is_certain: bool) {
         // Keys that the command has written may use up a part of the limit.
         let certain = if is_certain { limit.saturating_sub(self.writes.len() as u64) } else { 0 };
         for (place, record) in (0..limit).zip(list::within(&self.store.keys, range)) {
@@ -133,80 +152,21 @@ impl<'a> Plan<'a> {
         }
     }
 
-    fn operation(&mut self, operation: &'a Operation, is_certain: bool) {
-        match operation {
-            Operation::Put { key, value, content_type, .. }
-            | Operation::PutEphemeral { key, value, content_type, .. } => {
-                self.write(key.into(), Weight::new(key, value.len(), content_type), is_certain);
-            }
-            Operation::Add { key, by } => self.write(key.into(), self.of_sum(key, *by), false),
-            Operation::Delete { key } => self.write(key.into(), Weight::default(), is_certain),
-            Operation::DeleteRange { range, limit } => self.remove_range(range, *limit, is_certain),
-            Operation::Get { .. } | Operation::List(_) => {}
-        }
+    pub(crate) fn create(&mut self, prefix: &[u8], value: usize, content_type: &str) {
+        let key = self.store.next_item(prefix, self.index.unwrap_or(0), self.created);
+        self.created += 1;
+        let mut weight = self.store.weight(&key);
+        weight += Weight::new(&key, value, content_type);
+        self.write(key.into(), weight, false);
     }
 
-    /// Adds a command that is alone in its entry. If it fails, nothing grows.
-    fn whole(&mut self, command: &'a Command) {
-        match command {
-            Command::Guarded { lock, token, .. } if !self.store.token_holds(lock, *token) => {}
-            Command::Guarded { command, .. } => self.whole(command),
-            Command::Transaction { condition, then, otherwise, .. } => {
-                for operation in if self.store.holds(condition) { then } else { otherwise } {
-                    self.operation(operation, true);
-                }
-            }
-            _ => self.part(command, true),
+    /// Checks the plan against all quotas. `memory` is the limit of the smallest member.
+    pub(crate) fn check(&self, memory: Option<u64>) -> Result<(), Exceeded> {
+        let (store, most, claimed) = (self.store, memory.map(share_of), self.claims * OVERHEAD);
+        if most.is_some_and(|it| store.coordination_bytes() + claimed > it / COORDINATION_SHARE) {
+            check(Gauge { used: store.memory(), most }, claimed, || Limit::Memory)?;
         }
-    }
-
-    /// Adds a command that others may follow, also if it fails.
-    fn part(&mut self, command: &'a Command, is_certain: bool) {
-        match command {
-            Command::Put { key, value, content_type, condition, ephemeral, .. } => {
-                let weight = Weight::new(key, value.len(), content_type);
-                self.write_if(key, condition, weight, is_certain && !ephemeral);
-            }
-            Command::Add { key, by, condition, .. } => {
-                self.write_if(key, condition, self.of_sum(key, *by), false);
-            }
-            Command::Create { prefix, value, content_type, .. } => {
-                let key = self.store.next_item(prefix, self.index, self.created);
-                self.created += 1;
-                let mut weight = self.store.weight(&key);
-                weight += Weight::new(&key, value.len(), content_type);
-                self.write(key.into(), weight, false);
-            }
-            Command::Delete { key, condition } => {
-                self.write_if(key, condition, Weight::default(), is_certain);
-            }
-            Command::DeletePrefix { prefix, limit } => {
-                self.remove_range(&KeyRange::of_prefix(prefix.clone()), *limit, is_certain);
-            }
-            Command::DeleteRange { range, limit } => self.remove_range(range, *limit, is_certain),
-            Command::Transaction { then, otherwise, .. } => {
-                then.iter().chain(otherwise).for_each(|it| self.operation(it, false));
-            }
-            Command::Batch(commands) => commands.iter().for_each(|it| self.part(it, is_certain)),
-            Command::Guarded { command, .. } | Command::Returning { command, .. } => {
-                self.part(command, false);
-            }
-            Command::Watch { .. }
-            | Command::Subscribe { .. }
-            | Command::Lock { .. }
-            | Command::Acquire { .. }
-            | Command::Claim { .. }
-            | Command::SetLockValue { .. } => self.claims += 1,
-            Command::Unwatch { .. }
-            | Command::Unlock { .. }
-            | Command::Revoke { .. }
-            | Command::Dismiss { .. }
-            | Command::Downgrade { .. }
-            | Command::Touch { .. }
-            | Command::Inline { .. }
-            | Command::Resync { .. }
-            | Command::BoundEvents { .. } => {}
-        }
+        store.check_writes(self.writes.iter().map(|(key, weight)| (&**key, *weight)), memory)
     }
 }
 
@@ -248,45 +208,5 @@ impl Store {
             check(quota.keys, growth.keys, || Limit::PrefixKeys(quota.prefix.clone()))?;
         }
         self.check_totals(total.growth(), memory)
-    }
-
-    /// Works like [`check_command`](Self::check_command) for a put whose guard holds.
-    pub(crate) fn check_put(&self, put: &Put<'_>) -> Result<(), Exceeded> {
-        let write = (put.key, Weight::new(put.key, put.value.len(), put.content_type));
-        match self.check_writes([write].into_iter(), self.quotas.memory) {
-            Err(exceeded) if put.condition.holds(self.version(put.key)) => Err(exceeded),
-            _ => Ok(()),
-        }
-    }
-
-    /// Checks the command of the entry at an index against all quotas.
-    pub(crate) fn check_command(
-        &self,
-        command: &Command,
-        index: u64,
-        memory: Option<u64>,
-    ) -> Result<(), Exceeded> {
-        if <Self as crate::StateMachine>::frees(command) {
-            return Ok(());
-        }
-        let created = u32::from(puts::puts(command) > 1);
-        let mut plan = Plan { store: self, index, writes: BTreeMap::new(), created, claims: 0 };
-        plan.whole(command);
-        let (most, claimed) = (memory.map(share_of), plan.claims * OVERHEAD);
-        if most.is_some_and(|it| self.coordination_bytes() + claimed > it / COORDINATION_SHARE) {
-            check(Gauge { used: self.memory(), most }, claimed, || Limit::Memory)?;
-        }
-        self.check_writes(plan.writes.iter().map(|(key, weight)| (&**key, *weight)), memory)
-    }
-
-    /// Checks an encoded command on the leader, if it may exceed the memory of the smallest member.
-    pub(crate) fn check_before_log(&self, command: &[u8], memory: u64) -> Result<(), Exceeded> {
-        if self.memory() + command.len() as u64 * EXPANSION <= share_of(memory) {
-            return Ok(());
-        }
-        if let Some(operation) = crate::etcd::operation_in(command) {
-            return self.check_etcd(&operation, memory);
-        }
-        bounds::decode(command).map_or(Ok(()), |it| self.check_command(&it, 0, Some(memory)))
     }
 }

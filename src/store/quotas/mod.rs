@@ -3,7 +3,8 @@
 //! A command is declined as a whole, and only if it makes something grow that then exceeds its
 //! limit. So data above a limit can still be overwritten and deleted.
 
-mod growth;
+pub(crate) mod command;
+pub(crate) mod growth;
 #[cfg(test)]
 mod tests;
 

@@ -23,10 +23,12 @@ mod turns;
 mod updates;
 
 use super::*;
+use crate::queries::LISTED;
 use copycat_engine::Kind;
 use copycat_engine::machine::{
     Executor, Outcome, Topic, decode_output, decode_query_output, encode_operation,
 };
+use copycat_extension::quotas::Exceeded;
 use copycat_storage::EntryRef;
 
 /// Returns the topic that is touched when a key changes.

@@ -1,30 +1,14 @@
-//! The dispatch of the commands and queries of the history, with their rights and costs.
+//! The queries of the history, with their rights and costs.
 
-use crate::{Context, Event, Query as KeyQuery, Store, access};
+use crate::{Query as KeyQuery, Store, access};
 use copycat_engine::Index;
 use copycat_engine::machine::QueryContext;
-use copycat_extension::Output;
-use copycat_extension::history::{Answer, Command, Diff, Error, Query, Scope, Undo, Versions};
-use copycat_protocol::access::{AccessError, ClusterRight, Need, Right, Rights, Space, Visible};
+use copycat_extension::history::{Answer, Diff, Error, Query, Scope, Undo, Versions};
+use copycat_protocol::access::{AccessError, ClusterRight, Need, Space, Visible};
 use copycat_protocol::audit::Subjects;
 
 /// The number of changes that are searched in a step of cost.
 const SEARCHED: u64 = 32;
-
-/// Returns whether clients may send a command.
-pub(crate) fn accepts(command: &Command) -> bool {
-    matches!(command, Command::Undo(_) | Command::Compact(_) | Command::SetBudget(_))
-}
-
-pub(crate) fn frees(command: &Command) -> bool {
-    !matches!(command, Command::Undo(_))
-}
-
-pub(crate) fn add_subjects(command: &Command, subjects: &mut Subjects) {
-    if let Command::Undo(undo) = command {
-        subjects.add_need(Need::Range(&undo.range, Right::Write));
-    }
-}
 
 pub(crate) fn add_query_subjects(query: &Query, subjects: &mut Subjects) {
     match query {
@@ -37,18 +21,10 @@ pub(crate) fn add_query_subjects(query: &Query, subjects: &mut Subjects) {
 }
 
 impl Store {
-    fn effort_of_undo(&self, undo: &Undo) -> u64 {
+    pub(super) fn effort_of_undo(&self, undo: &Undo) -> u64 {
         let (Scope::Index(index) | Scope::To { index, .. }) = undo.scope;
         let changes = self.history.after(index.saturating_sub(1));
         copycat_engine::machine::total_effort(changes.map(|change| self.of_key(change.key())))
-    }
-
-    pub(crate) fn effort_of_history(&self, command: &Command) -> u64 {
-        match command {
-            Command::Undo(undo) => 1 + self.effort_of_undo(undo),
-            Command::SetLag { .. } => 1,
-            _ => 1 + self.history.count_after(0) / 8,
-        }
     }
 
     pub(crate) fn effort_of_history_query(&self, query: Query) -> u64 {
@@ -63,42 +39,6 @@ impl Store {
             }
             Query::Preview(undo, _) => self.effort_of_undo(&undo),
         }
-    }
-
-    pub(crate) fn authorize_history(
-        &self,
-        command: &Command,
-        rights: Rights<'_>,
-    ) -> Result<(), AccessError> {
-        match command {
-            Command::Undo(undo) => self.authorize_undo(undo, rights),
-            _ => rights.check_cluster(ClusterRight::Admin),
-        }
-    }
-
-    /// Applies a command. The caller trims the history afterwards.
-    pub(crate) fn apply_history(
-        &mut self,
-        command: Command,
-        context: &mut Context<Event>,
-    ) -> Output {
-        let latest = context.index() - 1;
-        match command {
-            Command::Undo(undo) => {
-                return self.undo(&undo, context).map_or_else(Output::HistoryError, Output::Undone);
-            }
-            Command::Compact(index) if index > latest => {
-                return Output::HistoryError(Error::Future { latest });
-            }
-            Command::Compact(index) => self.compact(index, context.index()),
-            Command::Clear => {
-                self.history.raise_floor(self.history.kept.last().map_or(0, |last| last.index));
-            }
-            Command::SetBudget(bytes) => self.history.extent.budget = bytes,
-            Command::SetDefaultBudget(bytes) => self.history.extent.default_budget = bytes,
-            Command::SetLag { from, ms } => self.history.set_lag(from, ms),
-        }
-        Output::Done
     }
 
     /// Answers a query with the caller's current rights. Returns `None` if it is malformed.

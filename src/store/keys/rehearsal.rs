@@ -1,10 +1,29 @@
 //! The rehearsal of a transaction. A transaction that cannot be executed as a whole must have no
 //! effect, and whether it can also depends on the effects of its own operations.
 
-use super::{Context, Event, Keys, Operation, Output, Record, SessionId, Store};
 use crate::keys::{list, updates};
+use crate::{Context, Event, Keys, Operation, Output, Record, SessionId, Store};
+use std::collections::BTreeMap;
 
 impl Store {
+    /// Returns how many bytes of values these operations would read, which are puts, deletions and
+    /// gets. [`rehearse`](Self::rehearse) counts for all others.
+    fn read_bytes(&self, operations: &[Operation]) -> u64 {
+        let (mut written, mut bytes) = (BTreeMap::<&[u8], usize>::new(), 0);
+        for operation in operations {
+            match operation {
+                Operation::Put { key, value, .. } => drop(written.insert(key, value.len())),
+                Operation::Delete { key } => drop(written.insert(key, 0)),
+                Operation::Get { key } => {
+                    let stored = || self.keys.get(key.as_slice()).map_or(0, |r| r.value().len());
+                    bytes += written.get(key.as_slice()).copied().unwrap_or_else(stored) as u64;
+                }
+                _ => {}
+            }
+        }
+        bytes
+    }
+
     /// Returns the output of the transaction if these operations cannot be executed: they would
     /// read more than `max_bytes`, add to a value that is not a number, or bind a key to a session
     /// that is not open. `own` is the session of the transaction.
