@@ -57,6 +57,8 @@ mod calls;
 pub mod client;
 mod clock;
 mod compat;
+mod durability;
+mod error;
 mod platform;
 pub mod prelude;
 #[doc(hidden)]

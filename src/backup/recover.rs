@@ -4,10 +4,11 @@
 use super::contents::parts;
 use super::target::{Target, at};
 use super::{Encoder, Restore, Restored};
+use crate::durability::is_unflushed;
 use crate::engine::machine::{CompactionMode, Executor, operation};
 use crate::engine::{Configuration, Index, Kind, ServerId, Term, decode, encode};
+use crate::error::ServerError;
 use crate::secret;
-use crate::server::{ServerError, is_unflushed};
 use crate::store::Store;
 use copycat_protocol::access::{AccessChange, Hash, MEMBER, NewToken};
 use copycat_storage::{Archive, DirectoryError, Disk, Entry, FileDisk, Seed, Snapshot, Storage};

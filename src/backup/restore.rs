@@ -4,7 +4,7 @@ use super::contents::{configuration_in, renumbered};
 use super::{BackupError, Contents, Part, Reader};
 use crate::clock::wall_ms;
 use crate::engine::{Configuration, FeatureLevel, ServerId, Settings, encode};
-use crate::server::ServerError;
+use crate::error::ServerError;
 use copycat_storage::{Disk, FileDisk, InstallError, Meta, Seed, Storage, clear_directory};
 use std::fs::File;
 use std::io::{BufReader, Read};

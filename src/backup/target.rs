@@ -1,6 +1,6 @@
 //! The directory that a recovery fills. It may be a mount point, so nothing is written beside it.
 
-use crate::server::ServerError;
+use crate::error::ServerError;
 use copycat_storage::{Disk, FileDisk, clear_directory, create_directory};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};

@@ -16,7 +16,6 @@ mod cluster;
 mod descriptors;
 mod disk;
 mod driver;
-mod error;
 #[cfg(feature = "etcd")]
 mod etcd;
 #[cfg(test)]
@@ -40,16 +39,15 @@ mod waiters;
 use crate::clock;
 #[allow(deprecated)]
 pub use crate::compat::{Answer, Refusal};
+pub use crate::durability::Durability;
+#[doc(hidden)]
+pub use crate::durability::stamp::is_copy;
+pub use crate::error::{ServerError, ServerErrorKind};
 pub use builder::Builder;
 pub use builder::plan::Storage;
 pub use cluster::{Cluster, ClusterMember};
-pub use disk::durability::Durability;
-pub(crate) use disk::durability::is_unflushed;
 #[doc(hidden)]
 pub use disk::open::remedy;
-#[doc(hidden)]
-pub use disk::stamp::is_copy;
-pub use error::{ServerError, ServerErrorKind};
 #[doc(hidden)]
 pub use memory::process_memory;
 #[cfg(test)]

@@ -9,9 +9,9 @@ pub(super) mod start;
 mod web;
 
 use super::budgets;
-use super::disk::durability::Durability;
 use super::{Server, ServerError};
 use crate::calls::TIMEOUT;
+use crate::durability::Durability;
 use crate::engine::machine::{MachineType, StateMachine};
 use crate::engine::{LEVEL, MemberType, NamedSettings, ServerId, Setting};
 use crate::transport::{Tcp, Transport};

@@ -1,7 +1,7 @@
 //! The settings and functions that a server is made from.
 
+use crate::durability::Durability;
 use crate::engine::{MemberType, NamedSettings, ServerId};
-use crate::server::disk::durability::Durability;
 use crate::server::port::Port;
 use crate::transport::Transport;
 use async_channel::Receiver;

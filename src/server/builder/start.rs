@@ -2,6 +2,7 @@
 
 use super::plan::{Serve, ServeEtcd, Settings};
 use super::pods;
+use crate::durability;
 use crate::engine::consensus::record_join;
 use crate::engine::machine::MachineType;
 use crate::engine::{
@@ -12,7 +13,6 @@ use crate::server::audit::Audit;
 use crate::server::backups;
 use crate::server::clock;
 use crate::server::descriptors::Descriptors;
-use crate::server::disk::durability;
 use crate::server::disk::flusher::Flusher;
 use crate::server::disk::open::{self as disks, Kept, Traces, place, random};
 use crate::server::disk::worker::Worker;

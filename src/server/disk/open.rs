@@ -1,7 +1,7 @@
 //! Opening a server's storage, and repairing it if it is damaged.
 
-use super::durability::prepare;
-use super::stamp::Stamp;
+use crate::durability::prepare;
+use crate::durability::stamp::Stamp;
 use crate::engine::{Configuration, Index, ServerId, decode};
 use crate::server::builder::plan::{Settings, Storage as Place};
 use crate::server::clock;

@@ -1,8 +1,8 @@
 //! Handing writes to the flusher, as the durability requires.
 
 use super::{Driver, Stopped, advice};
+use crate::durability::{Durability, UNFLUSHED};
 use crate::engine::{Event as EngineEvent, Input, Now};
-use crate::server::disk::durability::{Durability, UNFLUSHED};
 use std::time::Duration;
 use tracing::info;
 

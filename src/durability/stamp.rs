@@ -25,7 +25,7 @@ pub(crate) struct Stamp {
     /// The counter of the meta file at the start, until a higher one is in the stamp.
     opened: Option<u64>,
     /// True if the server has started on a copy.
-    pub(in crate::server) is_of_copy: bool,
+    pub(crate) is_of_copy: bool,
 }
 
 /// Returns whether a data directory is a copy on which no server has started yet.
@@ -36,7 +36,7 @@ pub fn is_copy(directory: &Path) -> bool {
 }
 
 /// Returns whether the last server on a directory ended because a flush failed.
-pub(in crate::server) fn has_failed(directory: &Path) -> bool {
+pub(crate) fn has_failed(directory: &Path) -> bool {
     fs::read_to_string(directory.join("LOCK")).is_ok_and(|text| text == FAILED)
 }
 

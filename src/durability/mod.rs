@@ -1,10 +1,13 @@
 //! The durability levels: their record on disk, and the effect of a power failure under the weaker
 //! ones.
 
-use super::cache::Cache;
-use super::stamp::has_failed;
+mod cache;
+pub(crate) mod stamp;
+
 use crate::engine::{Engine, Now};
+use cache::Cache;
 use copycat_storage::{Disk, Meta, Storage};
+use stamp::has_failed;
 use std::path::Path;
 use std::time::Duration;
 
@@ -44,11 +47,7 @@ impl Durability {
 /// Records the durability level in `meta`. Returns whether acknowledged writes may be lost. This is
 /// the case if the last run had a level below `always`, its page cache is gone or a flush failed,
 /// and the server was neither stopped in order nor idle with everything flushed.
-pub(in crate::server) fn prepare(
-    meta: &mut Meta,
-    durability: Durability,
-    directory: Option<&Path>,
-) -> bool {
+pub(crate) fn prepare(meta: &mut Meta, durability: Durability, directory: Option<&Path>) -> bool {
     note(meta, durability, Cache::of(directory), directory.is_some_and(has_failed))
 }
 
@@ -70,7 +69,7 @@ fn note(meta: &mut Meta, durability: Durability, cache: Cache, has_failed: bool)
 /// Handles the possible loss of acknowledged writes. Returns the message about it. If there are
 /// other servers, this server counts as one that lost its log until it has caught up with its
 /// leader. A single server continues with what it has, because there is nobody to ask.
-pub(in crate::server) fn after_power_loss(meta: &mut Meta, alone: bool, last_index: u64) -> String {
+pub(crate) fn after_power_loss(meta: &mut Meta, alone: bool, last_index: u64) -> String {
     let why = "the disk or the power failed while it ran with a durability below always and was \
          not idle, so that the last writes that it acknowledged may be gone";
     if alone {
@@ -87,11 +86,11 @@ pub(in crate::server) fn after_power_loss(meta: &mut Meta, alone: bool, last_ind
 }
 
 /// The most entries that the only voter acknowledges without a flush.
-pub(in crate::server) const UNFLUSHED: u64 = 1 << 17;
+pub(crate) const UNFLUSHED: u64 = 1 << 17;
 
 /// Durably fills the indexes that the only voter may have given out before a power failure, so that
 /// no version, fencing token or session id is issued twice.
-pub(in crate::server) fn skip_lost_indexes<D: Disk>(
+pub(crate) fn skip_lost_indexes<D: Disk>(
     engine: &mut Engine<D>,
     now: Now,
 ) -> Result<(), Box<dyn std::error::Error>> {
@@ -111,7 +110,7 @@ pub(in crate::server) fn skip_lost_indexes<D: Disk>(
 /// effect as an orderly stop, and is durably removed before anything is acknowledged again. A power
 /// failure while the log is idle therefore loses nothing.
 #[derive(Debug, Default)]
-pub(in crate::server) struct Rest {
+pub(crate) struct Rest {
     /// The value of [`log_writes`] when the record was written.
     noted: Option<u64>,
 }
@@ -124,7 +123,7 @@ fn log_writes<D: Disk>(storage: &Storage<D>) -> u64 {
 impl Rest {
     /// Writes or removes the record. Must be called after the engine's turn and before its writes
     /// are flushed. `idle` tells that nothing was appended for a while.
-    pub(in crate::server) fn look<D: Disk>(
+    pub(crate) fn look<D: Disk>(
         &mut self,
         durability: Durability,
         idle: bool,
@@ -149,14 +148,14 @@ impl Rest {
 /// was killed still refuses to replace committed entries with those of a leader that was elected on
 /// an older copy of a directory.
 #[derive(Debug, Default)]
-pub(in crate::server) struct CommitRecord {
+pub(crate) struct CommitRecord {
     renewed: Duration,
 }
 
 impl CommitRecord {
     /// Renews the record if that is due and more is committed. Only for the level `always`: at the
     /// others, committed entries may not be on this disk yet.
-    pub(in crate::server) fn look<D: Disk>(&mut self, now: Duration, engine: &mut Engine<D>) {
+    pub(crate) fn look<D: Disk>(&mut self, now: Duration, engine: &mut Engine<D>) {
         let (commit, due) = (engine.commit_index(), self.renewed + engine.record_interval());
         let storage = engine.storage_mut();
         let committed = commit.min(storage.durable_index());
