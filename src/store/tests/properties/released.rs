@@ -168,3 +168,17 @@ impl Dice {
         }
     }
 }
+
+/// Programs and the HTTP API's audit log use `Command::needs`, while the store asks the subjects.
+#[test]
+fn subjects_need_what_the_released_type_says() {
+    use copycat_protocol::audit::Subjects;
+    let dice = &mut Dice::new(0);
+    dice.sessions = vec![7, 8];
+    for _ in 0..5000 {
+        let (command, [mut found, mut due]) = (dice.command(7), <[Subjects; 2]>::default());
+        crate::command::Command::of(&command, None).subject().audit(&mut found);
+        command.needs(&mut |need| due.add_need(need));
+        assert_eq!(found, due, "{command:?}");
+    }
+}
