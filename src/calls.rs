@@ -37,8 +37,8 @@ pub enum Error {
     /// There is no leader. Not applied.
     #[error("there is no leader: a majority of the servers must run and reach each other")]
     NoLeader,
-    /// The server has too many requests in progress. Not applied.
-    #[error("too many requests are under way")]
+    /// The server has reached a limit, which its log names. Not applied.
+    #[error("a limit is reached: see the servers' logs, or run `copycat doctor`")]
     Overloaded,
     /// The session ended before the operation was sent. Not applied.
     #[error("the session is lost: {0}")]

@@ -52,16 +52,19 @@ groups:
 
       - alert: CopycatRequestsFail
         expr: |
-          sum by (job) (rate(copycat_requests_total{outcome=~"failed|unknown"}[5m]))
-            / sum by (job) (rate(copycat_requests_total[5m])) > 0.01
+          sum by (job, protocol) (
+            rate(copycat_client_requests_total{outcome=~"failed|unknown"}[5m]))
+            / sum by (job, protocol) (rate(copycat_client_requests_total[5m])) > 0.01
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $value | humanizePercentage }} of the requests fail"
+          summary: "{{ $value | humanizePercentage }} of the {{ $labels.protocol }} requests fail"
           runbook_url: "docs/operations.md#copycatrequestsfail"
 
       - alert: CopycatOverloaded
-        expr: rate(copycat_refused_total{code="overloaded"}[3m]) > 0
+        expr: |
+          rate(copycat_limit_reached_total{limit!="token_rate"}[3m]) > 0
+            or on (job, instance) rate(copycat_refused_total{code="overloaded"}[3m]) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -70,8 +73,9 @@ groups:
 
       - alert: CopycatWritesSlow
         expr: |
-          histogram_quantile(0.99, sum by (job, le) (
-            rate(copycat_request_seconds_bucket{operation="write"}[5m]))) > 0.5
+          histogram_quantile(0.99, sum by (job, protocol, le) (
+            rate(copycat_client_request_seconds_bucket{operation=~"write|transaction|command"}[5m])
+          )) > 0.5
         for: 10m
         labels: { severity: warning }
         annotations:
@@ -100,14 +104,26 @@ groups:
 
       - alert: CopycatQuotaNearlyFull
         expr: |
-          max by (job) (copycat_memory_bytes / copycat_memory_quota_bytes) > 0.8
-            or max by (job) (copycat_stored_bytes / copycat_stored_quota_bytes) > 0.8
-            or max by (job) (copycat_fullest_prefix_percent / 100) > 0.8
+          max by (job) (copycat_memory_bytes / copycat_memory_quota_bytes) >= 0.8
+            or max by (job) (copycat_stored_bytes / copycat_stored_quota_bytes) >= 0.8
+            or max by (job) (copycat_fullest_prefix_percent / 100) >= 0.8
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "The data takes {{ $value | humanizePercentage }} of a quota"
           runbook_url: "docs/operations.md#copycatquotanearlyfull"
+
+      # The quotas on data have the alert above, and the history is meant to be full.
+      - alert: CopycatLimitNearlyFull
+        expr: |
+          max by (job, limit) (
+            copycat_limit_used{limit!~"(memory|stored|prefix|history)_.*"} / copycat_limit_bound
+          ) >= 0.8
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the limit {{ $labels.limit }} is in use"
+          runbook_url: "docs/operations.md#copycatlimitnearlyfull"
 
       - alert: CopycatEventsPile
         expr: max by (job) (copycat_event_queue_depth_max) > 8000

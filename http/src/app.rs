@@ -1,18 +1,18 @@
 //! The state that the middleware and the handlers share.
 
 use crate::backend::{Backend, Command, KeyRange, Keys};
-use crate::budget::{Budgets, NoRoom};
+use crate::budget::Budgets;
 use crate::config::HttpConfig;
-use crate::history::History;
 use crate::problem::Problem;
 use crate::recorder::{Recorder, Tape};
 use crate::slow::Slow;
-use async_lock::SemaphoreGuardArc;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use copycat_protocol::Code;
 use copycat_protocol::access::{Need, Token};
 use copycat_protocol::audit::Subjects;
+use copycat_protocol::limits::Limit;
+use copycat_runtime::meter::{Meter, Slot};
 use std::convert::Infallible;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -29,7 +29,7 @@ pub(crate) struct App {
     pub(crate) config: Arc<HttpConfig>,
     /// Generates the numbers of event streams.
     pub(crate) streams: Arc<Numbers>,
-    pub(crate) history: Arc<History>,
+    pub(crate) meter: Meter,
     pub(crate) tape: Arc<Tape>,
     pub(crate) slow: Arc<Slow>,
     pub(crate) budget: Budgets,
@@ -46,15 +46,16 @@ impl App {
         config: HttpConfig,
         openapi: fn(bool, &str) -> String,
     ) -> Self {
+        let meter = backend.meter();
         Self {
             token: None,
             subjects: None,
             streams: Arc::default(),
-            history: Arc::default(),
             slow: Arc::new(Slow::new(config.slow, backend.id())),
             tape: Arc::default(),
             log_turn: Arc::default(),
-            budget: Budgets::new(config.bytes_in, config.bytes_out),
+            budget: Budgets::new(&config, &meter),
+            meter,
             config: Arc::new(config),
             backend,
             openapi,
@@ -63,8 +64,8 @@ impl App {
 
     /// Returns the recorder of the last hour, with the history of an earlier run.
     pub(crate) fn recorder(&self) -> Recorder {
-        let Self { backend, config, history, slow, tape, .. } = self.clone();
-        Recorder::new(backend, config, history, slow, tape)
+        let Self { backend, config, meter, slow, tape, .. } = self.clone();
+        Recorder::new(backend, config, meter, slow, tape)
     }
 
     /// Adds subjects to the audit record of the current request.
@@ -95,7 +96,7 @@ impl App {
     /// memory for it.
     pub(crate) fn check_room(&self) -> Result<(), Problem> {
         if !self.budget.answers.admits(1) {
-            return Err(Problem::overloaded(NoRoom.to_string()));
+            return Err(Problem::of_limit(Limit::HttpBytesOut));
         }
         Ok(())
     }
@@ -117,7 +118,7 @@ impl FromRequestParts<Shared> for Acting {
 
 /// The slot of a running request, in its extensions. A response that continues after its handler
 /// has returned keeps a clone.
-pub(crate) type InFlight = Arc<SemaphoreGuardArc>;
+pub(crate) type InFlight = Arc<Slot>;
 
 /// A generator of numbers. It starts at a random number, so that two servers, or two runs of the
 /// same server, do not generate the same ones.

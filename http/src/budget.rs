@@ -1,9 +1,9 @@
 //! The memory budgets for long requests and for long answers, shared by all connections.
 
-use crate::backend::BudgetUse;
+use crate::config::HttpConfig;
+use copycat_protocol::limits::Limit;
 use copycat_runtime::budget::{Budget, Share};
-use std::error::Error;
-use std::fmt;
+use copycat_runtime::meter::Meter;
 
 /// The budgets of the HTTP port.
 #[derive(Clone, Debug)]
@@ -15,19 +15,15 @@ pub(crate) struct Budgets {
 }
 
 impl Budgets {
-    pub(crate) fn new(bytes_in: usize, bytes_out: usize) -> Self {
-        Self { bodies: Budget::new(bytes_in), answers: Budget::new(bytes_out) }
+    pub(crate) fn new(config: &HttpConfig, meter: &Meter) -> Self {
+        Self {
+            bodies: Budget::new(config.bytes_in).metered(meter, Limit::HttpBytesIn),
+            answers: Budget::new(config.bytes_out).metered(meter, Limit::HttpBytesOut),
+        }
     }
 
     pub(crate) fn shares(&self) -> Shares {
         Shares { body: self.bodies.share(), answer: self.answers.share() }
-    }
-
-    pub(crate) fn uses(&self) -> [BudgetUse; 2] {
-        [("in", &self.bodies), ("out", &self.answers)].map(|(direction, budget)| {
-            let (held, limit, full) = budget.figures();
-            BudgetUse { port: "http", direction, held, limit, full }
-        })
     }
 }
 
@@ -44,15 +40,3 @@ impl Shares {
         self.answer.give_back(usize::MAX);
     }
 }
-
-/// Error of a body or an answer for which there is no room.
-#[derive(Debug)]
-pub(crate) struct NoRoom;
-
-impl fmt::Display for NoRoom {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("too many large requests and responses are in flight")
-    }
-}
-
-impl Error for NoRoom {}

@@ -53,8 +53,9 @@ mod budget;
 mod compat;
 mod config;
 mod extract;
-mod history;
 mod json;
+#[doc(hidden)]
+pub mod listener;
 mod metrics;
 mod middleware;
 mod openapi;
@@ -79,7 +80,7 @@ pub use backend::{
     Unanswered, WaiterState, Watched, WatchedLock,
 };
 #[doc(hidden)]
-pub use backend::{BackupFailure, BackupStatus, EtcdFigures, GoodBackup, KeyView};
+pub use backend::{BackupFailure, BackupStatus, GoodBackup, KeyView};
 pub use backend::{BudgetUse, Inspection, SessionNote, Troubles};
 pub use backend::{ChangeKind, Changes, Follow, KeyChange};
 pub use compat::*;
@@ -90,8 +91,6 @@ pub use extract::size::parse_size;
 #[doc(hidden)]
 pub use json::{decode::check_put, show_extended};
 pub use public::PublicUrl;
-#[doc(hidden)]
-pub use serve::other_port;
 pub use serve::{Incident, serve};
 pub use status::{
     Checks, ClusterView, LogView, MemberView, SegmentView, ServerView, SettingsView, SnapshotView,

@@ -1,13 +1,13 @@
 //! The measurements of a server as text for Prometheus.
 //!
-//! A scrape reads values that are counted anyway, so it costs the same whatever the server holds.
 //! `docs/operations.md` lists the metrics; a test compares that list with what is served.
 
-use crate::backend::{
-    Backend, BackupStatus, BudgetUse, Distribution, EtcdFigures, Figures, Process,
-};
-use crate::history::History;
+use crate::backend::{Backend, BackupStatus, BudgetUse, Distribution, Figures, Process};
+use crate::config::HttpConfig;
 use crate::status::{ClusterView, ServerView};
+use copycat_protocol::limits::{Limit, Usage};
+use copycat_runtime::meter::Meter;
+use copycat_runtime::requests::{Protocol, Series, Totals};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, NoLabelSet, prometheus_text, text as open};
 use prometheus_client::metrics::MetricType;
@@ -174,39 +174,43 @@ impl Scrape {
         self.add(name, help, Values::Counter(labelled(label, values)));
     }
 
-    fn requests(&mut self, history: &History) {
-        let (totals, errors) = history.totals();
-        let labels = |total: &crate::history::Total| {
-            let (operation, consistency) = total.kind.names();
-            vec![
-                ("operation", operation.to_string()),
-                ("consistency", consistency.unwrap_or_default().to_string()),
-            ]
-        };
-        let counts = totals.iter().flat_map(|total| {
-            total.endings().map(move |(ending, count)| {
-                let mut labels = labels(total);
-                labels.push(("outcome", ending.name().into()));
-                (labels, count.into())
-            })
-        });
-        self.add(
-            "copycat_requests",
-            "Requests by the way they ended.",
-            Values::Counter(counts.collect()),
-        );
-        let times = totals.iter().filter(|total| total.kind.is_timed());
-        self.add(
-            "copycat_request_seconds",
-            "Time from a request's head to its response, without requests that wait.",
-            Values::Histogram(times.map(|total| (labels(total), total.times)).collect()),
-        );
-        self.counters(
-            "copycat_refused",
-            "Responses that are errors.",
-            "code",
-            errors.into_iter().map(|(code, count)| (code.name().into(), count)),
-        );
+    /// Adds the counts and latencies of one protocol, or of all with the protocol as a label.
+    fn series(&mut self, name: &str, all: &[Series], only: Option<Protocol>) {
+        let (mut counts, mut times) = (Vec::new(), Vec::new());
+        for series in all.iter().filter(|it| only.is_none_or(|only| it.protocol == only)) {
+            let (operation, consistency) = series.kind.names();
+            let mut labels: Labels = vec![
+                ("operation", operation.into()),
+                ("consistency", consistency.unwrap_or_default().into()),
+            ];
+            labels.extend(only.is_none().then(|| ("protocol", series.protocol.name().into())));
+            for (ending, count) in series.endings() {
+                let outcome = [("outcome", ending.name().into())];
+                counts.push(([&labels[..], &outcome].concat(), count.into()));
+            }
+            times.extend(series.kind.is_timed().then(|| (labels, series.times.into())));
+        }
+        self.add(format!("{name}s"), "Requests by the way they ended.", Values::Counter(counts));
+        let help = "Time from a request's head to its response, without requests that wait.";
+        self.add(format!("{name}_seconds"), help, Values::Histogram(times));
+    }
+
+    fn requests(&mut self, Totals { series, errors, methods }: Totals) {
+        self.series("copycat_client_request", &series, None);
+        self.series("copycat_request", &series, Some(Protocol::Http));
+        let errors = errors.into_iter().map(|(code, count)| (code.name().into(), count));
+        self.counters("copycat_refused", "Responses that are errors.", "code", errors);
+        let (mut calls, mut times) = (Vec::new(), Vec::new());
+        for (method, (codes, took)) in methods {
+            for (code, count) in codes {
+                calls.push((vec![("method", method.into()), ("code", code.into())], count.into()));
+            }
+            times.extend(took.map(|took| (vec![("method", method.into())], took.into())));
+        }
+        let help = "Finished calls of the etcd API.";
+        self.add("copycat_etcd_requests", help, Values::Counter(calls));
+        let help = "Time from a call's head to its response, without calls that wait.";
+        self.add("copycat_etcd_request_seconds", help, Values::Histogram(times));
     }
 
     fn raft(&mut self, server: &ServerView, cluster: &ClusterView, figures: &Figures) {
@@ -342,29 +346,31 @@ impl Scrape {
         self.gauge("copycat_backup_failures", "Failures since the last verified backup.", failures);
     }
 
-    fn etcd(&mut self, etcd: &EtcdFigures) {
-        let calls = etcd.calls.iter().map(|&(method, ref code, count)| {
-            (vec![("method", method.into()), ("code", code.clone())], count.into())
-        });
-        let help = "Finished calls of the etcd API.";
-        self.add("copycat_etcd_requests", help, Values::Counter(calls.collect()));
-        let times = etcd.times.iter().map(|&(name, times)| (vec![("method", name.into())], times));
-        let help = "Time from a call's head to its response, without calls that wait.";
-        self.add("copycat_etcd_request_seconds", help, Values::Histogram(times.collect()));
-        self.gauge("copycat_etcd_streams", "Open streams, and calls that wait.", etcd.streams);
-        self.gauge("copycat_etcd_watches", "Watches of the etcd API.", etcd.watches);
+    fn limits(&mut self, meter: &Meter, all: &[Usage]) {
+        let name = |limit: Limit| limit.row().name.to_string();
+        let each = |value: fn(&Usage) -> u64| all.iter().map(move |it| (name(it.limit), value(it)));
+        self.gauges("copycat_limit_used", "Usage of a limit.", "limit", each(|it| it.used));
+        self.gauges("copycat_limit_bound", "Bound of a limit.", "limit", each(|it| it.bound));
+        let hits = Limit::ALL.iter().map(|&limit| (name(limit), meter.hits(limit)));
+        let help = "Times that a limit refused or delayed clients.";
+        self.counters("copycat_limit_reached", help, "limit", hits);
     }
 
-    fn connections(&mut self, http: u64, etcd: Option<u64>, figures: &Figures) {
-        let [peers, clients] = figures.connections;
+    fn connections(&mut self, meter: &Meter, figures: &Figures) {
+        let used = |limit| meter.usage(limit).map(|it| it.used);
+        if let Some((streams, watches)) = used(Limit::EtcdStreams).zip(used(Limit::EtcdWatches)) {
+            self.gauge("copycat_etcd_streams", "Open streams, and calls that wait.", streams);
+            self.gauge("copycat_etcd_watches", "Watches of the etcd API.", watches);
+        }
+        let [peers, clients] = figures.connections.map(Some);
+        let [http, etcd] = [Limit::HttpConnections, Limit::EtcdConnections].map(used);
+        let ports = [("http", http), ("peer", peers), ("client", clients), ("etcd", etcd)];
+        let ports = ports.into_iter().filter_map(|(port, count)| Some((port.into(), count?)));
         self.gauges(
             "copycat_connections",
             "Open connections that others have made.",
             "port",
-            [("http", http), ("peer", peers), ("client", clients)]
-                .into_iter()
-                .chain(etcd.map(|count| ("etcd", count)))
-                .map(|(port, count)| (port.into(), count)),
+            ports,
         );
         self.gauges(
             "copycat_tls_not_after_seconds",
@@ -374,7 +380,17 @@ impl Scrape {
         );
     }
 
-    fn budgets(&mut self, budgets: &[BudgetUse]) {
+    fn budgets(&mut self, meter: &Meter, mut budgets: Vec<BudgetUse>) {
+        for (port, direction, which) in [
+            ("http", "in", Limit::HttpBytesIn),
+            ("http", "out", Limit::HttpBytesOut),
+            ("etcd", "in", Limit::EtcdBytesIn),
+            ("etcd", "out", Limit::EtcdBytesOut),
+        ] {
+            let Some(Usage { used, bound, .. }) = meter.usage(which) else { continue };
+            let [held, limit] = [used, bound].map(|it| it.try_into().unwrap_or(usize::MAX));
+            budgets.push(BudgetUse { port, direction, held, limit, full: meter.hits(which) });
+        }
         let each = |value: fn(&BudgetUse) -> u64| {
             let labels =
                 |b: &BudgetUse| vec![("port", b.port.into()), ("direction", b.direction.into())];
@@ -425,16 +441,32 @@ fn labelled<N: Into<Number>>(
     values.into_iter().map(|(value, number)| (vec![(label, value)], number.into())).collect()
 }
 
+/// Returns the usage of all limits that are in force at a server.
+pub(crate) async fn limits(
+    backend: &dyn Backend,
+    meter: &Meter,
+    config: &HttpConfig,
+    figures: &Figures,
+) -> Vec<Usage> {
+    let mut all = backend.limits().await;
+    all.extend(Limit::ALL.iter().filter_map(|&limit| meter.usage(limit)));
+    if let Some([open, most]) = figures.process.descriptors {
+        all.push(Limit::Descriptors.at(open, config.descriptors.min(most)));
+    }
+    Usage::fullest(all)
+}
+
 /// Returns all metrics of a server.
 pub(crate) fn text(
     backend: &dyn Backend,
     figures: &Figures,
-    history: &History,
+    (meter, limits): (&Meter, &[Usage]),
     format: Format,
 ) -> String {
     let server = backend.server();
     let mut scrape = Scrape::default();
-    scrape.requests(history);
+    scrape.requests(meter.requests.totals());
+    scrape.limits(meter, limits);
     scrape.raft(&server, &backend.cluster(), figures);
     let is_ready = backend.checks().0.iter().all(|(_, check)| check.is_ok());
     scrape.gauge("copycat_ready", "1 if /readyz answers 200, else 0.", u64::from(is_ready));
@@ -443,9 +475,8 @@ pub(crate) fn text(
         scrape.backups(&status);
     }
     scrape.state(&server, figures, backend.keys().is_some());
-    let etcd = backend.etcd_figures().inspect(|etcd| scrape.etcd(etcd));
-    scrape.connections(history.connections(), etcd.as_ref().map(|it| it.connections), figures);
-    scrape.budgets(&[&figures.budgets[..], &etcd.unwrap_or_default().budgets].concat());
+    scrape.connections(meter, figures);
+    scrape.budgets(meter, figures.budgets.clone());
     let commit = figures.commit.unwrap_or("unknown").to_string();
     let build = vec![("version", server.version.to_string()), ("commit", commit)];
     let help = "The program's version, and the commit that it was built from.";

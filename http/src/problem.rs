@@ -6,13 +6,18 @@ use axum::response::{IntoResponse, Response};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use copycat_extension::quotas::{Exceeded, Limit};
 use copycat_protocol::access::AccessError;
+use copycat_protocol::limits;
 use copycat_protocol::sessions::SessionError;
 use copycat_protocol::{Code, CommandOutcome as Outcome, ConfigurationError, Refusal};
 use serde_json::{Map, Value, json};
 
 /// An error as the client sees it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Problem(Box<Parts>);
+
+/// The error in a response, if it is about a limit that the backend could not name.
+#[derive(Clone)]
+pub(crate) struct Unnamed(pub(crate) Problem);
 
 /// The error in a response, for those that count them.
 #[derive(Clone, Copy, Debug)]
@@ -21,7 +26,7 @@ pub(crate) struct Failure {
     pub(crate) outcome: Outcome,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Parts {
     code: Code,
     detail: String,
@@ -98,8 +103,12 @@ impl Problem {
         Self::new(Code::Overloaded, detail).retry_after_a_second()
     }
 
-    pub(crate) fn too_many_requests(detail: &str) -> Self {
-        Self::new(Code::TooManyRequests, detail).retry_after_a_second()
+    /// Creates the error for a limit that is reached: 429 if it is one of this client, else 503.
+    pub(crate) fn of_limit(limit: limits::Limit) -> Self {
+        use limits::Limit::{AddressConnections, SessionWatches};
+        let is_own = matches!(limit, AddressConnections | SessionWatches);
+        let code = if is_own { Code::TooManyRequests } else { Code::Overloaded };
+        Self::new(code, limit.to_string()).retry_after_a_second()
     }
 
     pub(crate) fn internal() -> Self {
@@ -282,6 +291,9 @@ impl IntoResponse for Problem {
         let mut response = Response::new(Body::from(self.body()));
         *response.status_mut() = self.status();
         response.extensions_mut().insert(Failure { code: self.0.code, outcome: self.0.outcome });
+        if self.0.code == Code::Overloaded && self.0.detail == Refusal::Overloaded.to_string() {
+            response.extensions_mut().insert(Unnamed(self.clone()));
+        }
         *response.headers_mut() = self.0.headers;
         let kind = HeaderValue::from_static("application/problem+json");
         response.headers_mut().insert(header::CONTENT_TYPE, kind);

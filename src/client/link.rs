@@ -198,7 +198,9 @@ impl Search {
                 }
                 (Welcome::Refused(refusal), ..) => return Err(io::Error::other(refusal)),
                 (Welcome::Full, ..) => {
-                    return Err(io::Error::other("it has reached its maximum number of clients"));
+                    return Err(io::Error::other(
+                        "it has reached its maximum number of clients: see its log",
+                    ));
                 }
             }
         }

@@ -1,7 +1,7 @@
 //! Quotas: limits on stored bytes, keys and sessions.
 
 use crate::{DECLINED, encode_behind};
-use copycat_protocol::limited;
+use copycat_protocol::{limited, limits};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -73,6 +73,21 @@ pub struct Usage {
     pub tokens: Vec<(String, Gauge)>,
 }
 
+impl Usage {
+    /// Returns the usage of each quota that is set, and that of their number.
+    pub fn limits(&self) -> impl Iterator<Item = limits::Usage> {
+        use limits::Limit::{Memory, PrefixBytes, PrefixKeys, Quotas, Stored, TokenSessions};
+        [(Stored, self.bytes), (Memory, self.memory), (TokenSessions, self.sessions)]
+            .into_iter()
+            .chain(
+                self.prefixes.iter().flat_map(|p| [(PrefixBytes, p.bytes), (PrefixKeys, p.keys)]),
+            )
+            .chain(self.tokens.iter().map(|&(_, gauge)| (TokenSessions, gauge)))
+            .filter_map(|(limit, gauge)| Some(limit.at(gauge.used, gauge.most?)))
+            .chain([Quotas.at(self.prefixes.len().max(self.tokens.len()), MOST)])
+    }
+}
+
 /// The limit that a command would exceed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Limit {
@@ -86,6 +101,20 @@ pub enum Limit {
     PrefixKeys(Vec<u8>),
     /// The sessions of the caller's token.
     Sessions,
+}
+
+impl Limit {
+    /// Returns its row in the table of limits.
+    #[must_use]
+    pub fn in_table(&self) -> limits::Limit {
+        match self {
+            Self::Bytes => limits::Limit::Stored,
+            Self::Memory => limits::Limit::Memory,
+            Self::PrefixBytes(_) => limits::Limit::PrefixBytes,
+            Self::PrefixKeys(_) => limits::Limit::PrefixKeys,
+            Self::Sessions => limits::Limit::TokenSessions,
+        }
+    }
 }
 
 /// The reason why a command was declined.
@@ -126,7 +155,8 @@ impl fmt::Display for Exceeded {
                 return write!(
                     f,
                     "this would exceed the memory quota of {most} bytes, which follows from the \
-                     smallest member's memory ({used} in use): delete keys, or add memory"
+                     smallest member's memory ({used} in use): delete keys, or add memory \
+                     (`--available-memory`)"
                 );
             }
         };

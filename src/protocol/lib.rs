@@ -15,6 +15,8 @@ mod golden;
 pub mod ids;
 pub mod keys;
 pub mod limited;
+#[doc(hidden)]
+pub mod limits;
 pub mod locks;
 pub mod members;
 pub mod payload;

@@ -19,7 +19,7 @@ pub enum Refusal {
     #[error("no leader can be reached: a majority of the servers must run and reach each other")]
     NoLeader,
     /// A limit is reached. Not applied.
-    #[error("too many requests are under way")]
+    #[error("a limit is reached: see the servers' logs, or run `copycat doctor`")]
     Overloaded,
     /// The request is larger than a log entry may be. Not applied.
     #[error("larger than a log entry may be")]
@@ -45,7 +45,10 @@ pub enum Refusal {
     #[error("{0}")]
     Session(SessionError),
     /// The session has too many unacknowledged replies. Not applied.
-    #[error("the session has too many unacknowledged replies: acknowledge them with a keep-alive")]
+    #[error(
+        "the session has too many unacknowledged replies: acknowledge them with a keep-alive, or \
+         raise `copycat cluster settings --session-answers` or `--session-answer-bytes`"
+    )]
     SessionBusy,
     /// The configuration was not changed, or leadership was not transferred.
     #[error("{0}")]

@@ -1,6 +1,8 @@
 //! A memory budget for long requests or replies, shared by all connections of a port. Memory is
 //! taken as bytes arrive, not by the announced length.
 
+use crate::meter::{Meter, Source};
+use copycat_protocol::limits::Limit;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -32,12 +34,31 @@ struct State {
     /// The number of frames that found no room.
     full: u64,
     closed_at: Option<Instant>,
+    meter: Option<(Meter, Limit)>,
+}
+
+impl State {
+    /// Counts a frame unless it fits. Returns whether it does.
+    fn count(&mut self, fits: bool) -> bool {
+        self.full += u64::from(!fits);
+        if !fits && let Some((meter, limit)) = &self.meter {
+            meter.hit(*limit);
+        }
+        fits
+    }
+}
+
+impl Source for Mutex<State> {
+    fn usage(&self) -> (usize, usize) {
+        let state = self.lock().unwrap_or_else(PoisonError::into_inner);
+        (state.held, state.limit)
+    }
 }
 
 impl Budget {
     /// Creates a budget of this size.
     pub fn new(bytes: usize) -> Self {
-        let state = State { limit: bytes, held: 0, full: 0, closed_at: None };
+        let state = State { limit: bytes, held: 0, full: 0, closed_at: None, meter: None };
         Self { state: Arc::new(Mutex::new(state)), trusted: 0 }
     }
 
@@ -45,6 +66,14 @@ impl Budget {
     #[must_use]
     pub fn trusting(self, trusted: usize) -> Self {
         Self { trusted, ..self }
+    }
+
+    /// Reports the budget to a meter from now on, and returns a clone.
+    #[doc(hidden)]
+    pub fn metered(&self, meter: &Meter, limit: Limit) -> Self {
+        meter.add(limit, &self.state);
+        self.lock().meter = Some((meter.clone(), limit));
+        self.clone()
     }
 
     /// Changes the size.
@@ -78,8 +107,7 @@ impl Budget {
     /// Works like [`has_room`](Self::has_room), and counts a frame that does not fit.
     pub fn admits(&self, bytes: usize) -> bool {
         let has_room = self.has_room(bytes);
-        self.lock().full += u64::from(!has_room);
-        has_room
+        self.lock().count(has_room)
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -129,8 +157,7 @@ impl Share {
         self.bytes += bytes;
         state.held += bytes;
         let fits = self.bytes <= FREE || others + self.bytes.min(most(state.limit)) <= state.limit;
-        state.full += u64::from(!fits);
-        fits
+        state.count(fits)
     }
 
     /// Gives back this many bytes, or all if there are fewer.
@@ -149,7 +176,7 @@ impl Share {
         if self.try_grow(bytes) {
             return Ok(());
         }
-        self.budget.lock().full += 1;
+        self.budget.lock().count(false);
         let begun = Instant::now();
         while !self.try_grow(bytes) {
             if begun.elapsed() >= PATIENCE && self.may_close() {

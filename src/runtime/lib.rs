@@ -5,6 +5,10 @@
 
 pub mod budget;
 mod fairness;
+#[doc(hidden)]
+pub mod meter;
+#[doc(hidden)]
+pub mod requests;
 mod socket;
 mod task;
 #[cfg(test)]

@@ -5,6 +5,7 @@
 
 use crate::clock;
 use async_channel::{Receiver, Sender};
+use copycat_protocol::limits::Limit;
 use copycat_runtime as runtime;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
@@ -12,7 +13,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::SeqCst};
 use std::time::Duration;
 
 /// The maximum number of waits, including those being withdrawn. Further ones are refused.
-const WAITS: usize = 32 * 1024;
+const WAITS: usize = Limit::LockWaits.row().default;
 /// The longest time by which waits delay a stop. The cluster ends the rest when it misses the
 /// server.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -48,6 +49,10 @@ impl Attendance {
     pub(crate) fn attend(self: &Arc<Self>) -> Option<Attended> {
         let attended = Attended { all: self.clone(), number: self.next.fetch_add(1, SeqCst) };
         (self.open.fetch_add(1, SeqCst) < WAITS).then_some(attended)
+    }
+
+    pub(crate) fn count(&self) -> usize {
+        self.open.load(SeqCst)
     }
 
     pub(crate) fn is_stopping(&self) -> bool {

@@ -8,12 +8,13 @@ use crate::clock;
 use async_channel::{Receiver, Sender};
 use copycat_protocol::Index;
 use copycat_protocol::access::{Access, AccessError, Token, TokenId};
+use copycat_protocol::limits::{Limit, Usage};
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 /// The default number of connections that one token may have to a server.
-pub(super) const CONNECTIONS: usize = 4096;
+pub(super) const CONNECTIONS: usize = Limit::TokenConnections.row().default;
 /// The interval at which a server without a current state asks the leader for the table, unless a
 /// request needs it sooner.
 pub(super) const ASK_EVERY: Duration = Duration::from_secs(1);
@@ -59,6 +60,8 @@ struct Use {
     connections: usize,
     /// The time at which the token's requests so far would be over, at its rate.
     paid_at: Duration,
+    /// The last even and the last odd second with requests, each with their number.
+    seconds: [(u64, u64); 2],
 }
 
 impl State {
@@ -188,7 +191,25 @@ impl Gate {
             return Err(AccessError::TooFast);
         }
         used.paid_at = paid_at;
+        let (second, count) = &mut used.seconds[usize::from(now.as_secs() % 2 == 1)];
+        (*second, *count) = (now.as_secs(), if *second == now.as_secs() { *count + 1 } else { 1 });
         Ok(())
+    }
+
+    /// Returns the usage of the limits on roles and tokens, and of those of each token.
+    pub(crate) fn limits(&self, now: Duration) -> Vec<Usage> {
+        let State { access, connections, uses, .. } = &*self.lock();
+        let (tokens, roles) = (access.tokens().len(), access.roles().len());
+        let mut all = vec![Limit::Tokens.fixed(tokens), Limit::Roles.fixed(roles)];
+        for (&id, used) in uses {
+            let recent = used.seconds.iter().filter(|(second, _)| second + 1 >= now.as_secs());
+            let rate = recent.map(|&(_, count)| count).max().unwrap_or(0);
+            all.extend(
+                access.token(id).map(|it| Limit::TokenRate.at(rate, it.requests_per_second)),
+            );
+            all.push(Limit::TokenConnections.at(used.connections, *connections));
+        }
+        all
     }
 
     /// Counts a connection of a token, until the result is dropped.
@@ -236,6 +257,9 @@ mod tests {
         };
         assert_eq!([0, 99, 300, 9000].map(|ms| passed(2, ms)), [10, 0, 3, 10]);
         assert_eq!(passed(1, 9000), 100);
+        for (second, rate) in [(10, 10), (11, 0)] {
+            assert!(gate.limits(SECOND * second).contains(&Limit::TokenRate.at(rate, 10)));
+        }
     }
 
     #[test]

@@ -6,6 +6,7 @@ use super::requests::{Refusal, Reply, ReplyTo, Request};
 use crate::engine::{Engine, Identity, Message, RequestId, ServerId, Traffic, Worked};
 use async_channel::{Receiver, Sender};
 use async_lock::{Semaphore, SemaphoreGuardArc};
+use copycat_protocol::limits::Limit;
 use copycat_runtime::budget::Share;
 use copycat_storage::{
     AnyDisk, Entry, MappedFile, Persisted, Prepared, SegmentInfo, SnapshotInfo, SnapshotStream,
@@ -15,7 +16,7 @@ use std::time::Duration;
 
 /// The maximum number of events that wait for the driver. If there are more, messages of peers are
 /// lost and clients are refused.
-const INBOX: usize = 16 * 1024;
+const INBOX: usize = Limit::Inbox.row().default;
 
 /// A log segment, and the reason why it is kept.
 #[derive(Debug)]
@@ -262,6 +263,11 @@ impl Inbox {
     /// Adds an event if there is room. Returns whether there was.
     pub(crate) fn offer(&self, event: Event) -> bool {
         self.try_offer(event).is_ok()
+    }
+
+    #[cfg(feature = "http")]
+    pub(crate) fn count(&self) -> usize {
+        self.events.len()
     }
 
     /// Returns whether the driver has ended.

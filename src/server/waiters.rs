@@ -5,12 +5,13 @@
 
 use crate::engine::machine::Topic;
 use async_channel::{Receiver, Sender};
+use copycat_protocol::limits::Limit;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The maximum number of requests that wait on one server. Further ones are refused as overloaded.
-const WAITERS: usize = 16 * 1024;
+const WAITERS: usize = Limit::Waiters.row().default;
 
 /// The maximum number of requests that are woken at once. The driver shares their thread, so a
 /// write waits for so many answers in each of its turns.
@@ -57,9 +58,13 @@ impl Waiters {
         Some(Waiter { waiters: self.clone(), id, topic, woken })
     }
 
+    pub(super) fn count(&self) -> usize {
+        self.0.count.load(Ordering::SeqCst)
+    }
+
     /// Returns whether there are any waiters.
     pub(super) fn any(&self) -> bool {
-        self.0.count.load(Ordering::SeqCst) > 0
+        self.count() > 0
     }
 
     /// Wakes the waiters for these topics, which entries through `index` have changed.

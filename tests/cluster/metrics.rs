@@ -6,7 +6,7 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
-fn scrape(server: SocketAddr) -> Vec<Family> {
+pub fn scrape(server: SocketAddr) -> Vec<Family> {
     let text = get(server, "/metrics").text();
     parse(&text, Format::Prometheus).unwrap_or_else(|e| panic!("{e}: {text}"))
 }
@@ -40,7 +40,8 @@ fn measurements_and_view_show_a_dead_follower() {
     // All servers have the same metrics and the same state, and one of them leads.
     let names = |families: &[Family]| -> BTreeSet<String> {
         // Those that only a leader has, or that depend on what was asked.
-        let some = |name: &&String| !name.contains("lag") && !name.starts_with("copycat_re");
+        let some =
+            |name: &&String| !["lag", "_request", "_refused"].iter().any(|it| name.contains(it));
         families.iter().map(|family| &family.name).filter(some).cloned().collect()
     };
     let all = wait_for("all servers to have all keys and connections", || {

@@ -26,8 +26,8 @@ pub use copycat_protocol::{
 };
 pub use locks::{LockOutput, LockRequest, WatchedLock};
 pub use monitoring::{
-    BudgetUse, Distribution, EtcdFigures, Figures, FollowerStages, Inspection, Process, Report,
-    SessionNote, Stages, Troubles,
+    BudgetUse, Distribution, Figures, FollowerStages, Inspection, Process, Report, SessionNote,
+    Stages, Troubles,
 };
 pub use sessions::{EventPage, KeptAlive, Registered, SessionPage, SessionView};
 pub use snapshots::{Backup, Compaction, SnapshotTaken};
@@ -37,6 +37,8 @@ use async_trait::async_trait;
 use copycat_extension::{self as extension, Failure};
 use copycat_protocol::access::{Access, AccessChange, ClusterRight, Hash, Token, TokenId};
 use copycat_protocol::audit::Record;
+use copycat_protocol::limits::Usage;
+use copycat_runtime::meter::Meter;
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
@@ -433,10 +435,17 @@ pub trait Backend: Send + Sync + 'static {
         None
     }
 
-    /// Returns the measurements of that port.
+    /// Returns the meter that this server's ports share. It is asked for once.
     #[doc(hidden)]
-    fn etcd_figures(&self) -> Option<EtcdFigures> {
-        None
+    fn meter(&self) -> Meter {
+        Meter::default()
+    }
+
+    /// Returns the usage of the limits that the meter does not follow. It waits only briefly for a
+    /// busy server.
+    #[doc(hidden)]
+    async fn limits(&self) -> Vec<Usage> {
+        Vec::new()
     }
 
     /// Returns notes that do not affect readiness, such as members that this server cannot reach,

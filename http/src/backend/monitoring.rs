@@ -2,6 +2,7 @@
 
 use super::{ClusterEvent, EndReason};
 use crate::status::SegmentView;
+use copycat_runtime::requests::Times;
 use serde::Serialize;
 use serde_json::Value;
 use std::time::{Duration, SystemTime};
@@ -59,20 +60,6 @@ pub struct BudgetUse {
     pub full: u64,
 }
 
-/// The measurements of the etcd port.
-#[doc(hidden)]
-#[derive(Clone, Debug, Default)]
-pub struct EtcdFigures {
-    /// Finished calls by method and gRPC code.
-    pub calls: Vec<(&'static str, String, u64)>,
-    /// Durations by method, of calls that do not wait.
-    pub times: Vec<(&'static str, Distribution)>,
-    pub connections: u64,
-    pub streams: u64,
-    pub watches: u64,
-    pub budgets: Vec<BudgetUse>,
-}
-
 /// The distribution of durations, by powers of two.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Distribution {
@@ -81,6 +68,13 @@ pub struct Distribution {
     pub counts: [u64; 32],
     /// Sum of all durations.
     pub sum: Duration,
+}
+
+#[doc(hidden)]
+impl From<Times> for Distribution {
+    fn from(Times { counts, sum }: Times) -> Self {
+        Self { counts, sum }
+    }
 }
 
 /// Figures that the system has about a process. `None` if it does not report them.

@@ -1,12 +1,12 @@
 //! Request bodies: their size limits, and the media type of values.
 
 use crate::backend::LockValue;
-use crate::budget::NoRoom;
 use crate::config::{HttpConfig, TooSlow};
 use crate::problem::Problem;
 use axum::body::Body;
 use axum::http::{HeaderMap, header};
 use copycat_protocol::Code;
+use copycat_protocol::limits::Limit;
 use copycat_protocol::locks::LOCK_VALUE_BYTES;
 use http_body_util::BodyExt;
 use std::error::Error;
@@ -119,8 +119,8 @@ fn broken(e: &axum::Error) -> Problem {
             let detail = "the body did not arrive in time";
             return Problem::new(Code::BodyTimeout, detail).retryable().closing();
         }
-        if e.is::<NoRoom>() {
-            return Problem::overloaded(NoRoom.to_string()).closing();
+        if let Some(&limit) = e.downcast_ref::<Limit>() {
+            return Problem::of_limit(limit).closing();
         }
         cause = e.source();
     }

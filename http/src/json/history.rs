@@ -1,5 +1,6 @@
 //! Shapes of `GET /v1/server/history` and `GET /v1/cluster/history`.
 
+use copycat_runtime::requests::{Protocol, Series};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use utoipa::ToSchema;
@@ -7,6 +8,10 @@ use utoipa::ToSchema;
 /// Requests of one kind that this server answered in one second.
 #[derive(Clone, Debug, Deserialize, Serialize, ToSchema)]
 pub(crate) struct OperationRate {
+    /// `etcd` or `native`. HTTP requests have none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub(crate) protocol: Option<String>,
     /// `read`, `write`, `transaction`, `command`, `lock`, `session`, or `wait` for requests that
     /// are held until something happens.
     pub(crate) operation: String,
@@ -15,7 +20,7 @@ pub(crate) struct OperationRate {
     pub(crate) consistency: Option<String>,
     /// Number of requests.
     pub(crate) count: u64,
-    /// Number of requests that were answered with 429 or 5xx.
+    /// Number of requests that were answered with 429 or 5xx, or the like in their protocol.
     pub(crate) failed: u64,
     /// Median latency in microseconds, at most an eighth too high; `null` for waits.
     #[schema(required)]
@@ -70,8 +75,11 @@ pub(crate) struct HistoryPoint {
     pub(crate) memory_bytes: Option<u64>,
     /// Number of open sessions.
     pub(crate) sessions: usize,
-    /// Requests that were answered in this second, one item per kind.
+    /// HTTP requests that were answered in this second, one item per kind.
     pub(crate) operations: Vec<OperationRate>,
+    /// The same for etcd and native requests.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) other_operations: Vec<OperationRate>,
     /// The lag of each member. Empty on servers that do not lead.
     pub(crate) members: Vec<MemberLag>,
 }
@@ -99,6 +107,9 @@ pub(crate) struct Frame {
     pub(crate) patch: Value,
     /// The HTTP requests of all members that answered: summed counts, and the highest latencies.
     pub(crate) operations: Vec<OperationRate>,
+    /// The same for etcd and native requests.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) other_operations: Vec<OperationRate>,
     /// New events of all members, as in `/v1/cluster/events`, each with the member as `seen_by`.
     /// Further types are `start`, `quorum_lost` and `quorum_restored`.
     #[schema(value_type = Vec<Object>)]
@@ -120,10 +131,27 @@ pub(crate) struct FramePage {
 }
 
 impl OperationRate {
+    /// Returns the figures of the last second of a series.
+    pub(crate) fn of(Series { protocol, kind, second, .. }: &Series) -> Self {
+        let within = |percent| kind.is_timed().then(|| second.within(percent));
+        Self {
+            protocol: (*protocol != Protocol::Http).then(|| protocol.name().into()),
+            operation: kind.names().0.into(),
+            consistency: kind.names().1.map(Into::into),
+            count: second.count,
+            failed: second.failed,
+            p50_us: within(50),
+            p99_us: within(99),
+            max_us: within(100),
+        }
+    }
+
     /// Adds requests to a list with one item per kind.
     pub(crate) fn add_to(self, all: &mut Vec<Self>) {
-        let kind = (&self.operation, &self.consistency);
-        let Some(sum) = all.iter_mut().find(|o| (&o.operation, &o.consistency) == kind) else {
+        let kind = (&self.protocol, &self.operation, &self.consistency);
+        let Some(sum) =
+            all.iter_mut().find(|o| (&o.protocol, &o.operation, &o.consistency) == kind)
+        else {
             return all.push(self);
         };
         sum.count = sum.count.saturating_add(self.count);

@@ -15,6 +15,7 @@ mod events;
 mod extended;
 mod history;
 mod keys;
+pub(crate) mod limits;
 mod locks;
 mod log;
 mod machine;

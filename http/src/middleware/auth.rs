@@ -26,7 +26,8 @@ fn need(method: &Method, path: &str) -> ClusterRight {
             _,
         )
         | (_, "auth/self") => ClusterRight::None,
-        ("cluster" | "quotas", _) | (_, "server" | "server/history" | "dashboard" | "/metrics")
+        ("cluster" | "quotas", _)
+        | (_, "server" | "server/history" | "server/limits" | "dashboard" | "/metrics")
             if method.is_safe() =>
         {
             ClusterRight::Read

@@ -2,8 +2,9 @@
 //!
 //! Credentials that browsers add by themselves are never allowed. A page sends its own token.
 
-use super::guard::{is_listed, is_sibling};
+use super::guard::is_sibling;
 use super::visit::Visit;
+use crate::listener::guard::is_listed;
 use axum::extract::Request;
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;

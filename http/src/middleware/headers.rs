@@ -48,7 +48,7 @@ impl Api {
     /// Returns the bytes of a response with this error, for a connection that is closed without a
     /// request having been read.
     pub(crate) fn whole(&self, problem: Problem) -> Vec<u8> {
-        self.app.history.note_error(problem.code());
+        self.app.meter.requests.record_error(problem.code());
         let (status, body) = (problem.status(), problem.body());
         let mut response = problem.closing().into_response();
         self.sign(&mut response, &self.ids.next_id(), true);

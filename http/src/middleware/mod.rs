@@ -2,8 +2,9 @@
 
 mod audit;
 mod auth;
+mod classify;
 mod cors;
-pub(crate) mod guard;
+mod guard;
 mod headers;
 mod limit;
 pub(crate) mod observe;
@@ -13,16 +14,16 @@ mod unsupported;
 pub(crate) mod visit;
 
 use crate::app::{Numbers, Shared};
+use crate::listener::Guard;
 use crate::problem::Problem;
 use crate::routes::{self, queries};
-use async_lock::Semaphore;
 use axum::extract::Request;
 use axum::middleware::{from_fn, map_request};
 use axum::response::Response;
-use guard::Guard;
+use copycat_protocol::limits::Limit;
+use copycat_runtime::meter::Slots;
 use std::convert::Infallible;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use tower::ServiceBuilder;
 use tower::util::BoxCloneSyncService;
 
@@ -36,12 +37,12 @@ pub(crate) struct Api {
     guard: Guard,
     ids: Numbers,
     /// The slots of running requests.
-    slots: Arc<Semaphore>,
+    slots: Slots,
 }
 
 impl Api {
     pub(crate) fn new(app: Shared, local: SocketAddr) -> Self {
-        let slots = Arc::new(Semaphore::new(app.config.requests));
+        let slots = app.meter.slots(Limit::HttpRequests, app.config.requests);
         Self { guard: Guard::new(local, &app.config), ids: Numbers::default(), slots, app }
     }
 

@@ -1,22 +1,24 @@
 //! Accounts for each request: it is counted, the times of its stages go into its response, and it
 //! is listed if it was slow or failed.
 
+use super::classify::{self, is_failure};
 use super::visit::{TRACE_PARENT, Visit, trace_id};
 use crate::app::App;
 use crate::backend::Consistency;
 use crate::extract::key::{self, decoded};
 use crate::extract::name;
-use crate::history::{Kind, is_failure};
 use crate::json::{SlowRequest, StageTimes};
-use crate::problem::{Failure, Problem};
+use crate::problem::{Failure, Problem, Unnamed};
 use crate::routes::{CONSISTENCY, INDEX, SERVED_BY, queries};
 use crate::slow::is_refusal;
 use crate::timing::{Timing, micros};
 use axum::extract::Request;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, header};
 use axum::middleware::Next;
 use axum::response::Response;
 use copycat_protocol::access::without_secrets;
+use copycat_protocol::limits::Limit;
+use copycat_runtime::requests::{Finished, Kind, Protocol};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -33,7 +35,7 @@ const PATH: usize = 1024;
 
 /// Returns true if requests with this method and path are commands, whose stages can be traced.
 pub(crate) fn takes_trace(method: &Method, uri: &Uri) -> bool {
-    !method.is_safe() && uri.path() != queries::PATH && Kind::of(method, uri).is_some()
+    !method.is_safe() && uri.path() != queries::PATH && classify::kind(method, uri).is_some()
 }
 
 /// Reads `?trace` of a command and removes it, so that no route has to know it.
@@ -85,7 +87,7 @@ impl Observed {
     fn new(request: &Request) -> Self {
         // These clones share the bytes.
         let (method, uri) = (request.method().clone(), request.uri().clone());
-        let kind = Kind::of(&method, &uri);
+        let kind = classify::kind(&method, &uri);
         let parent = request.headers().get(TRACE_PARENT).cloned();
         Self { method, uri, kind, start: Instant::now(), is_traced: false, parent }
     }
@@ -125,13 +127,16 @@ impl App {
             self.log_trace(&request, parent, response);
         }
         let served = response.headers().get(CONSISTENCY).map(HeaderValue::as_bytes);
-        let kind = request.kind.map(|kind| kind.served(served));
+        let kind = request.kind.map(|kind| classify::served(kind, served));
         if let Some(kind) = kind {
-            self.history.note(kind, response, took);
+            let mut finished = Finished::new(kind, classify::ending(response), took);
+            finished.has_failed = is_failure(response.status());
+            self.meter.requests.record(Protocol::Http, [finished]);
         }
         let failure = response.extensions().get::<Failure>().copied();
         if let Some(failure) = failure {
-            self.history.note_error(failure.code);
+            self.meter.requests.record_error(failure.code);
+            self.name_limit(&request, response);
         }
         let is_slow = kind.is_some_and(Kind::is_timed) && self.slow.is_slow(took);
         let is_api = request.uri.path().starts_with("/v1");
@@ -159,6 +164,24 @@ impl App {
             stages: StageTimes::from(&timing),
         };
         self.slow.add(listed.about(subject(&request.uri).as_deref()));
+    }
+
+    /// Names the limit in a refusal of the backend. If several that apply to the request were
+    /// reached while it ran, it names them all.
+    fn name_limit(&self, request: &Observed, response: &mut Response) {
+        let Some(Unnamed(problem)) = response.extensions_mut().remove() else { return };
+        let writes = takes_trace(&request.method, &request.uri);
+        let registers = writes && request.uri.path() == "/v1/sessions";
+        let reached = self.meter.overloaded_since(request.start).filter(|limit| match limit {
+            Limit::Sessions | Limit::Registrations | Limit::RegistrationBytes => registers,
+            _ if limit.row().scope == "cluster" => writes && !registers,
+            _ => true,
+        });
+        let texts: Vec<_> = reached.map(|limit| limit.to_string()).collect();
+        if !texts.is_empty() {
+            response.headers_mut().remove(header::CONTENT_LENGTH);
+            *response.body_mut() = problem.about(texts.join("; ")).body().into();
+        }
     }
 
     /// Logs a request with a valid `traceparent`. If its trace is sampled, so does the member that

@@ -46,6 +46,7 @@ pub(super) fn all(has_keys: bool) -> Value {
     add::<json::FeedPage<'_>>(&mut schemas);
     add::<json::HistoryPage>(&mut schemas);
     add::<json::FramePage>(&mut schemas);
+    add::<json::limits::Limits>(&mut schemas);
     add::<json::SlowRequests>(&mut schemas);
     add::<json::ClusterReport>(&mut schemas);
     add::<json::Dashboard>(&mut schemas);

@@ -11,14 +11,18 @@ mod tape;
 
 pub(crate) use tape::Tape;
 
-use crate::backend::{Backend, Distribution, Inspection, Report};
+use crate::backend::{Backend, Distribution, Figures, Inspection, Report};
 use crate::config::HttpConfig;
-use crate::history::History;
+use crate::json::limits::LimitInfo;
 use crate::json::{FeedEvent, Frame, HistoryPoint, MemberLag, OperationRate, SlowRequest, TimeLag};
+use crate::metrics;
 use crate::patch::{apply, patch};
 use crate::slow::Slow;
 use crate::timing::micros;
+use copycat_protocol::limits::{Limit, Usage};
 use copycat_runtime as runtime;
+use copycat_runtime::meter::Meter;
+use futures_lite::future::zip;
 use quorum::Quorum;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
@@ -57,8 +61,13 @@ struct Sample {
 struct Second {
     time_ms: u64,
     operations: Vec<OperationRate>,
+    #[serde(default)]
+    other_operations: Vec<OperationRate>,
     requests: Vec<SlowRequest>,
 }
+
+/// The HTTP requests of a second, and those of other protocols.
+type Rates = (Vec<OperationRate>, Vec<OperationRate>);
 
 fn millis(time: SystemTime) -> u64 {
     micros(time.duration_since(UNIX_EPOCH).unwrap_or_default()) / 1000
@@ -73,7 +82,7 @@ fn by(field: &str, list: Value) -> Value {
 pub(crate) struct Recorder {
     backend: Arc<dyn Backend>,
     config: Arc<HttpConfig>,
-    history: Arc<History>,
+    meter: Meter,
     slow: Arc<Slow>,
     tape: Arc<Tape>,
     sample: Sample,
@@ -90,7 +99,7 @@ impl Recorder {
     pub(crate) fn new(
         backend: Arc<dyn Backend>,
         config: Arc<HttpConfig>,
-        history: Arc<History>,
+        meter: Meter,
         slow: Arc<Slow>,
         tape: Arc<Tape>,
     ) -> Self {
@@ -98,7 +107,7 @@ impl Recorder {
         let mut recorder = Self {
             backend,
             config,
-            history,
+            meter,
             slow,
             tape,
             sample,
@@ -141,9 +150,13 @@ impl Recorder {
             runtime::sleep(Duration::from_millis(1001 - millis(SystemTime::now()) % 1000)).await;
             let span = std::mem::replace(&mut begun, Instant::now()).elapsed();
             let span_ms = micros(span).div_ceil(1000);
-            let (operations, inspection) =
-                (self.history.end_second(), self.backend.inspect().await);
-            self.publish(operations.clone(), &inspection, started);
+            let series = self.meter.requests.end_second();
+            let operations: Rates =
+                series.iter().map(OperationRate::of).partition(|it| it.protocol.is_none());
+            let figures = self.backend.figures();
+            let limits = metrics::limits(&*self.backend, &self.meter, &self.config, &figures);
+            let (limits, inspection) = zip(limits, self.backend.inspect()).await;
+            self.publish(operations.clone(), (figures, &limits, &inspection), started);
             runtime::sleep(SETTLE).await;
             let previous_ms = self.tape.last();
             // The wall clock may go back, but the times of the records may not.
@@ -163,7 +176,7 @@ impl Recorder {
     }
 
     /// Returns this server's own figures, and whether its disk is full.
-    fn point(&self, frame: &Frame, operations: Vec<OperationRate>) -> (HistoryPoint, bool) {
+    fn point(&self, frame: &Frame, (operations, other_operations): Rates) -> (HistoryPoint, bool) {
         let (server, members) = (self.backend.server(), self.backend.cluster().members);
         let lags = members.iter().filter_map(|member| {
             Some(MemberLag { id: member.id, lag: member.lag?, lag_ms: member.lag_ms.unwrap_or(0) })
@@ -179,13 +192,20 @@ impl Recorder {
             memory_bytes: server.memory_bytes,
             sessions: server.sessions,
             operations,
+            other_operations,
             members: lags.collect(),
         };
         (point, members.iter().any(|m| m.id == server.id && m.disk_full == Some(true)))
     }
 
-    fn publish(&mut self, operations: Vec<OperationRate>, inspection: &Inspection, started: u64) {
-        let (time_ms, figures) = (millis(SystemTime::now()), self.backend.figures());
+    fn publish(
+        &mut self,
+        (operations, other_operations): Rates,
+        (figures, limits, inspection): (Figures, &[Usage], &Inspection),
+        started: u64,
+    ) {
+        let time_ms = millis(SystemTime::now());
+        let limits = limits.iter().map(|it| (it.limit.row().name, [it.used, it.bound]));
         let before = std::mem::replace(&mut self.flushes, figures.flushes);
         let count = |times: Distribution| times.counts.iter().sum::<u64>();
         let flushing = micros(self.flushes.sum.saturating_sub(before.sum));
@@ -200,6 +220,7 @@ impl Recorder {
             "certificate": first.map(|(file, at)| json!({ "file": file, "end_ms": millis(at) })),
             "compacting": inspection.is_compacting,
             "machine": figures.machine.into_iter().collect::<Value>(),
+            "limits": limits.collect::<Value>(),
             "checks": self.backend.checks().told(),
         });
         let seconds = &mut self.sample.seconds;
@@ -207,7 +228,7 @@ impl Recorder {
         let mut requests =
             [false, true].map(|refused| self.slow.latest(REQUESTS, refused, false)).concat();
         requests.retain(|request| (since..time_ms).contains(&request.time_ms));
-        seconds.push(Second { time_ms, operations, requests });
+        seconds.push(Second { time_ms, operations, other_operations, requests });
         seconds.drain(..seconds.len().saturating_sub(SECONDS));
         let latest = inspection.events.iter().rev().take(EVENTS).rev();
         let recent = latest.filter(|event| event.time_ms + EVENT_AGE > time_ms);
@@ -268,6 +289,7 @@ impl Recorder {
                 (micros(self.backend.settings().election_timeout) / 1000).into(),
             ),
             ("time_lags", json!(self.sample.time_lags)),
+            ("limits", Limit::ALL.iter().map(|&it| json!(LimitInfo::from(it))).collect()),
             ("cluster", cluster),
             ("servers", servers.into()),
             ("segments", segments.unwrap_or_else(|| self.state["segments"].clone())),
@@ -297,6 +319,10 @@ impl Recorder {
         let seen = self.seconds.insert(id, last.time_ms).unwrap_or(last.time_ms.saturating_sub(1));
         for second in sample.seconds.into_iter().filter(|second| second.time_ms > seen) {
             second.operations.into_iter().for_each(|one| one.add_to(&mut frame.operations));
+            second
+                .other_operations
+                .into_iter()
+                .for_each(|one| one.add_to(&mut frame.other_operations));
             let foreign = second.requests.into_iter().filter(|r| r.server != self.backend.id());
             foreign.for_each(|request| self.slow.add(request));
         }

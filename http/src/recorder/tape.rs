@@ -77,7 +77,15 @@ impl Kept {
             let Record { point, frame } = std::mem::replace(&mut sum, line.record());
             apply(&mut self.edge, &sum.frame.patch);
             point.operations.into_iter().for_each(|o| o.add_to(&mut sum.point.operations));
+            point
+                .other_operations
+                .into_iter()
+                .for_each(|o| o.add_to(&mut sum.point.other_operations));
             frame.operations.into_iter().for_each(|o| o.add_to(&mut sum.frame.operations));
+            frame
+                .other_operations
+                .into_iter()
+                .for_each(|o| o.add_to(&mut sum.frame.other_operations));
             sum.frame.events.splice(0..0, frame.events);
             sum.frame.span_ms = sum.frame.span_ms.saturating_add(frame.span_ms);
         }

@@ -43,6 +43,7 @@ use crate::backend::Reply;
 use crate::extract::key;
 use crate::extract::name;
 use crate::extract::params;
+pub(crate) use crate::listener::guard::is_api;
 use crate::problem::Problem;
 use crate::status::ServerView;
 use axum::Router;
@@ -62,11 +63,6 @@ pub(crate) const RESOURCE_POLICY: HeaderName =
 
 /// The path of the measurements. Like the paths below `/v1`, it is not for pages of other sites.
 pub(crate) const METRICS: &str = "/metrics";
-
-/// Returns true if pages of other sites have no access to this path.
-pub(crate) fn is_api(path: &str) -> bool {
-    path.starts_with("/v1") || path == METRICS
-}
 
 /// Returns the router of all paths that this server has.
 pub(crate) fn router(app: Shared) -> Router {
@@ -107,6 +103,7 @@ fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
         ("/v1/cluster/leader", post(cluster::transfer)),
         ("/v1/server", get(cluster::server)),
         ("/v1/server/history", get(history::history)),
+        ("/v1/server/limits", get(monitoring::limits)),
         ("/v1/server/slow", get(monitoring::slow)),
         ("/v1/dashboard", get(dashboard::dashboard)),
         ("/v1/log", get(log::log)),

@@ -1,4 +1,4 @@
-//! Pages for monitoring: `/metrics`, `/v1/server/slow` and `/v1/cluster/view`.
+//! Pages for monitoring: `/metrics`, `/v1/server/limits`, `/v1/server/slow` and `/v1/cluster/view`.
 
 use super::{Acting, App, accept, compress, of_server};
 use crate::backend::{Refusal, Report};
@@ -30,13 +30,20 @@ pub(super) async fn metrics(Acting(app): Acting, headers: HeaderMap) -> Response
     let open = accept::names(&headers, metrics::OPEN_METRICS);
     let format = if open { Format::OpenMetrics } else { Format::Prometheus };
     let mut figures = app.backend.figures();
-    figures.budgets.extend(app.budget.uses());
+    let limits = metrics::limits(&*app.backend, &app.meter, &app.config, &figures).await;
     figures.certificates.extend(app.config.tls.iter().flat_map(copycat_tls::Tls::ends));
-    let text = metrics::text(&*app.backend, &figures, &app.history, format);
+    let text = metrics::text(&*app.backend, &figures, (&app.meter, &limits), format);
     let mut response = compress::response(StatusCode::OK, format.kind(), text.into(), &headers);
     let varying = HeaderValue::from_static("Accept, Accept-Encoding");
     response.headers_mut().insert(header::VARY, varying);
     response
+}
+
+pub(super) async fn limits(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
+    Params::parse(uri.query(), super::cluster::READ)?.timeout()?;
+    let all = metrics::limits(&*app.backend, &app.meter, &app.config, &app.backend.figures()).await;
+    let limits = json::limits::Limits { limits: all.into_iter().map(Into::into).collect() };
+    Ok(of_server(json::response(StatusCode::OK, &limits), &app.backend.server()))
 }
 
 pub(super) async fn slow(

@@ -10,6 +10,7 @@ use crate::problem::Problem;
 use axum::http::header;
 use copycat_extension::Failure;
 use copycat_protocol::Code;
+use copycat_protocol::limits::Limit;
 use std::time::Duration;
 
 /// Carries out a command. A reply that says that nothing was changed becomes an error.
@@ -125,9 +126,7 @@ fn refused(output: &Output) -> Option<Problem> {
             let detail = format!("session {session}, which a put names, is not open");
             Some(Problem::new(Code::SessionExpired, detail).with("reason", "unknown"))
         }
-        Output::TooManyWatches => Some(Problem::too_many_requests(
-            "the session has reached its limit of watches: remove one",
-        )),
+        Output::TooManyWatches => Some(Problem::of_limit(Limit::SessionWatches)),
         _ => None,
     }
 }

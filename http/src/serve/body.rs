@@ -1,9 +1,10 @@
 //! A request body with a time limit, within the memory budget.
 
-use super::watch::Watched;
-use crate::budget::NoRoom;
 use crate::config::TooSlow;
+use crate::listener::watch::Watched;
+use crate::middleware::visit::Visitor;
 use bytes::Bytes;
+use copycat_protocol::limits::Limit;
 use http_body::{Body, Frame, SizeHint};
 use hyper::body::Incoming;
 use std::error::Error;
@@ -15,6 +16,7 @@ use std::task::{Context, Poll, ready};
 pub(super) struct TimedBody {
     pub(super) inner: Incoming,
     pub(super) watched: Arc<Watched>,
+    pub(super) visitor: Arc<Visitor>,
     /// True once the end was read. A chunked body does not report that by itself.
     pub(super) ended: bool,
 }
@@ -38,9 +40,9 @@ impl Body for TimedBody {
         self.ended = frame.is_none();
         if let Some(Ok(frame)) = &frame
             && let Some(data) = frame.data_ref()
-            && !self.watched.visitor.memory().body.add_request(data.len())
+            && !self.visitor.memory().body.add_request(data.len())
         {
-            return Poll::Ready(Some(Err(Box::new(NoRoom))));
+            return Poll::Ready(Some(Err(Box::new(Limit::HttpBytesIn))));
         }
         Poll::Ready(frame.map(|frame| frame.map_err(Into::into)))
     }
@@ -57,7 +59,7 @@ impl Body for TimedBody {
 impl Drop for TimedBody {
     fn drop(&mut self) {
         self.watched.body.clear();
-        self.watched.visitor.arrival.note();
+        self.visitor.arrival.note();
         if !self.ended && !self.inner.is_end_stream() {
             self.watched.unread.store(true, Ordering::Relaxed);
         }

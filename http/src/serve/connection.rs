@@ -3,14 +3,14 @@
 use super::body::TimedBody;
 use super::detach::detached;
 use super::refusal;
-use super::socket::{self, Duplex};
-use super::stream::{READ_BUFFER, WatchedStream};
-use super::timer::HeadTimer;
 use super::unread;
-use super::watch::{Order, Place, Watched};
 use crate::config::HttpConfig;
 use crate::extract::params;
-use crate::middleware::visit::Visit;
+use crate::listener::Accepted;
+use crate::listener::socket::{self, Duplex};
+use crate::listener::stream::{Replies, WatchedStream};
+use crate::listener::watch::{Order, Watched};
+use crate::middleware::visit::{Visit, Visitor};
 use crate::middleware::{Api, Stack};
 use crate::problem::Problem;
 use axum::body::Body;
@@ -27,11 +27,9 @@ use hyper::service::service_fn;
 use std::convert::Infallible;
 use std::future::poll_fn;
 use std::io;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::Poll;
-use std::time::Duration;
 use tower::ServiceExt;
 use tracing::debug;
 
@@ -67,7 +65,7 @@ async fn open(
 fn answer(
     request: Request<Incoming>,
     (api, stack): (&Arc<Api>, &Stack),
-    watched: &Arc<Watched>,
+    (watched, visitor): (&Arc<Watched>, &Arc<Visitor>),
 ) -> impl Future<Output = Result<Response, Infallible>> {
     // Set before hyper reads on, which it does before it first polls the future.
     let waits = request.uri().path().ends_with("/events") || params::waits(request.uri());
@@ -80,9 +78,14 @@ fn answer(
         let version = request.version();
         let mut request = request.map(|inner| match inner.is_end_stream() {
             true => Body::empty(),
-            false => Body::new(TimedBody { inner, watched: watched.clone(), ended: false }),
+            false => Body::new(TimedBody {
+                inner,
+                watched: watched.clone(),
+                visitor: visitor.clone(),
+                ended: false,
+            }),
         });
-        Visit::begin(api.clone(), watched.visitor.clone(), &mut request);
+        Visit::begin(api.clone(), visitor.clone(), &mut request);
         let mut response = stack.clone().oneshot(request).await?;
         watched.reading.store(false, Ordering::Relaxed);
         watched.waiting.store(false, Ordering::Relaxed);
@@ -94,54 +97,30 @@ fn answer(
         if version == Version::HTTP_10 && response.headers().contains_key(header::CONNECTION) {
             *response.version_mut() = version;
         }
-        Ok(unread::tracked(response, watched.clone()))
+        Ok(unread::tracked(response, watched, visitor))
     }
 }
 
 /// Serves a connection until the client or the server ends it.
-pub(super) async fn run(stream: Socket, api: Arc<Api>, stack: Stack, place: Place) {
-    let (watched, _connected) = (&place.watched, api.app.history.connect());
+pub(super) async fn run(stream: Socket, api: Arc<Api>, stack: Stack, accepted: Accepted) {
+    let watched = &accepted.place.watched;
+    let visitor = Arc::new(Visitor::new(accepted.address, api.app.budget.shares()));
+    let replies = Box::new((api.clone(), visitor.clone()));
     let stream = match open(stream, &api, &api.app.config, watched).await {
-        Ok(stream) => WatchedStream::new(stream, watched.clone(), Some(api.clone())),
+        Ok(stream) => WatchedStream::new(stream, watched.clone(), Some(replies)),
         Err(e) => return debug!("a connection ended before it began: {e}"),
     };
-    let service = service_fn(|request| answer(request, (&api, &stack), watched));
-    let connection = http1(watched).serve_connection(stream, service);
-    drive(watched, connection, http1::Connection::graceful_shutdown).await;
+    let service = service_fn(|request| answer(request, (&api, &stack), (watched, &visitor)));
+    let connection = accepted.http1().serve_connection(stream, service);
+    accepted.drive_lingering(connection, http1::Connection::graceful_shutdown).await;
 }
 
-/// Returns hyper's settings for a connection.
-pub(super) fn http1(watched: &Arc<Watched>) -> http1::Builder {
-    let mut builder = http1::Builder::new();
-    builder
-        .timer(HeadTimer(watched.clone()))
-        // The timer has the limits; this only switches it on.
-        .header_read_timeout(Duration::from_secs(1))
-        .max_buf_size(READ_BUFFER)
-        // Otherwise hyper copies responses into a buffer, which stays as long as the longest
-        // one for as long as the connection is open.
-        .writev(true);
-    builder
-}
+impl Replies for (Arc<Api>, Arc<Visitor>) {
+    fn instead_of(&self, status: u16) -> Vec<u8> {
+        self.0.whole(unread::unreadable(status))
+    }
 
-/// Polls hyper's connection until it ends or is cut off. Calls `finish` when the server stops.
-pub(super) fn drive<C: Future<Output = hyper::Result<()>> + Unpin>(
-    watched: &Watched,
-    mut connection: C,
-    finish: impl Fn(Pin<&mut C>),
-) -> impl Future<Output = ()> {
-    let mut finishing = false;
-    poll_fn(move |cx| {
-        watched.waker.register(cx.waker());
-        match watched.ordered() {
-            Order::Cut => return Poll::Ready(()),
-            Order::Finish if !finishing => {
-                finishing = true;
-                finish(Pin::new(&mut connection));
-            }
-            Order::Finish | Order::Serve => {}
-        }
-        let polled = Pin::new(&mut connection).poll(cx);
-        polled.map(|ended| ended.unwrap_or_else(|e| debug!("a connection ended: {e}")))
-    })
+    fn sent(&self) {
+        self.1.memory().clear();
+    }
 }

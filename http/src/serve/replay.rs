@@ -2,7 +2,7 @@
 
 use crate::config::HttpConfig;
 use crate::json;
-use crate::middleware::guard::Guard;
+use crate::listener::Guard;
 use crate::problem::Problem;
 use crate::routes::page;
 use async_std::net::TcpListener;

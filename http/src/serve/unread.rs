@@ -4,13 +4,14 @@
 //! hyper offers no hook, so its reply is replaced on the way to the socket. Bytes that are written
 //! while no handler's reply is outstanding can only be hyper's own.
 
-use super::watch::Watched;
-use crate::budget::NoRoom;
+use crate::listener::watch::Watched;
+use crate::middleware::visit::Visitor;
 use crate::problem::Problem;
 use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
 use copycat_protocol::Code;
+use copycat_protocol::limits::Limit;
 use http_body::{Body as _, Frame, SizeHint};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -33,18 +34,24 @@ pub(super) fn unreadable(status: u16) -> Problem {
 
 /// Tracks when a reply is complete. hyper takes a body of one piece, whose length is known,
 /// together with the head; any other body is complete when it is dropped.
-pub(super) fn tracked(response: Response, watched: Arc<Watched>) -> Response {
+pub(super) fn tracked(
+    response: Response,
+    watched: &Arc<Watched>,
+    visitor: &Arc<Visitor>,
+) -> Response {
     if response.body().size_hint().exact().is_some() {
         watched.owed.whole();
         return response;
     }
-    response.map(|inner| Body::new(GoingOn { inner, watched }))
+    response.map(|inner| {
+        Body::new(GoingOn { inner, watched: watched.clone(), visitor: visitor.clone() })
+    })
 }
 
 /// A piece of a body. It stays in memory, and in the budget, until its last byte is accepted.
 struct Piece {
     data: Bytes,
-    watched: Arc<Watched>,
+    visitor: Arc<Visitor>,
 }
 
 impl AsRef<[u8]> for Piece {
@@ -55,12 +62,13 @@ impl AsRef<[u8]> for Piece {
 
 impl Drop for Piece {
     fn drop(&mut self) {
-        self.watched.visitor.memory().answer.give_back(self.data.len());
+        self.visitor.memory().answer.give_back(self.data.len());
     }
 }
 
 struct GoingOn {
     inner: Body,
+    visitor: Arc<Visitor>,
     watched: Arc<Watched>,
 }
 
@@ -76,11 +84,11 @@ impl http_body::Body for GoingOn {
         // hyper asks for more only once the client has accepted most of what there was.
         if let Some(Ok(frame)) = &frame
             && let Some(data) = frame.data_ref()
-            && !self.watched.visitor.memory().answer.add_reply(data.len())
+            && !self.visitor.memory().answer.add_reply(data.len())
         {
-            return Poll::Ready(Some(Err(axum::Error::new(NoRoom))));
+            return Poll::Ready(Some(Err(axum::Error::new(Limit::HttpBytesOut))));
         }
-        let counted = |data| Bytes::from_owner(Piece { data, watched: self.watched.clone() });
+        let counted = |data| Bytes::from_owner(Piece { data, visitor: self.visitor.clone() });
         Poll::Ready(frame.map(|frame| Ok(frame?.map_data(counted))))
     }
 
@@ -99,46 +107,27 @@ impl Drop for GoingOn {
     }
 }
 
-/// A reply that is sent instead of hyper's.
-pub(super) struct Instead {
-    bytes: Vec<u8>,
-    sent: usize,
-}
-
-impl Instead {
-    pub(super) fn new(bytes: Vec<u8>) -> Self {
-        Self { bytes, sent: 0 }
-    }
-
-    pub(super) fn left(&self) -> &[u8] {
-        &self.bytes[self.sent..]
-    }
-
-    pub(super) fn advance(&mut self, sent: usize) {
-        self.sent = self.bytes.len().min(self.sent + sent);
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::budget::Budgets;
     use crate::config::HttpConfig;
-    use crate::serve::watch::Connections;
+    use crate::listener::watch::Connections;
     use futures_lite::{StreamExt, future, stream};
 
     #[test]
     fn piece_of_a_stream_counts_until_all_of_it_is_sent() {
-        let budget = Budgets::new(0, 1000);
-        let connections = Arc::new(Connections::new(&HttpConfig::default(), budget.clone()));
+        let budget = Budgets::new(&HttpConfig::default(), &Default::default());
+        let visitor = Arc::new(Visitor::new([127, 0, 0, 1].into(), budget.shares()));
+        let connections = Arc::new(Connections::new(&HttpConfig::default()));
         let place = connections.begin([127, 0, 0, 1].into());
-        let body = Body::from_stream(stream::once(Ok::<_, NoRoom>(vec![7; 100])));
-        let response = tracked(Response::new(body), place.watched.clone());
+        let body = Body::from_stream(stream::once(Ok::<_, Limit>(vec![7; 100])));
+        let response = tracked(Response::new(body), &place.watched, &visitor);
         let mut pieces = response.into_body().into_data_stream();
         let piece = future::block_on(pieces.next());
         place.watched.wrote(99);
-        assert_eq!(budget.uses()[1].held, 100);
+        assert_eq!(budget.answers.figures().0, 100);
         drop(piece);
-        assert_eq!(budget.uses()[1].held, 0);
+        assert_eq!(budget.answers.figures().0, 0);
     }
 }

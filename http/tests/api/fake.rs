@@ -12,6 +12,8 @@ use copycat_http::{
     Reply, Report, SegmentView, ServerView, SessionPage, SessionView, Setting, SettingsView,
     SnapshotTaken, SnapshotView, Stages, Unanswered, serve,
 };
+use copycat_protocol::limits::Limit;
+use copycat_runtime::meter::{Meter, Slots};
 use futures_lite::{StreamExt, stream};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
@@ -25,6 +27,7 @@ pub(crate) const STEP: Duration = Duration::from_millis(5);
 #[derive(Default)]
 pub(crate) struct Fake {
     state: Mutex<State>,
+    etcd: std::sync::OnceLock<[Slots; 2]>,
     pub(crate) access: Mutex<Arc<copycat_protocol::access::Access>>,
     /// True to run a state machine without keys and locks.
     pub(crate) keyless: bool,
@@ -524,9 +527,13 @@ impl Backend for Fake {
         Some(copycat_http::BackupStatus { last: Some(Default::default()), ..Default::default() })
     }
 
-    fn etcd_figures(&self) -> Option<copycat_http::EtcdFigures> {
-        let (calls, times) = (vec![("Put", "OK".into(), 1)], vec![("Put", Default::default())]);
-        Some(copycat_http::EtcdFigures { calls, times, ..Default::default() })
+    fn meter(&self) -> Meter {
+        let meter = Meter::default();
+        meter.requests.record_method("Put", "OK", Some(Duration::ZERO));
+        self.etcd.get_or_init(|| {
+            [Limit::EtcdStreams, Limit::EtcdWatches].map(|it| meter.fixed_slots(it))
+        });
+        meter
     }
 
     fn checks(&self) -> Checks {

@@ -18,6 +18,7 @@ mod fences;
 mod guard;
 mod intermediaries;
 mod keys;
+mod limits;
 mod lists;
 mod locks;
 mod machine;

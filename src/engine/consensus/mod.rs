@@ -23,6 +23,7 @@ mod explore;
 mod io;
 mod judging;
 mod latency;
+mod limits;
 pub(crate) mod membership;
 mod memory;
 mod replication;

@@ -6,10 +6,11 @@
 
 use crate::node::{REQUESTS, Request};
 use crate::{Consistency, Index, RequestId};
+use copycat_protocol::limits::Limit;
 use std::collections::BTreeMap;
 
 /// The maximum size of the queries in bytes.
-const BYTES: usize = 32 << 20;
+const BYTES: usize = Limit::AheadBytes.row().default;
 /// The least size that a query counts as, so that they take at most half of the desk.
 const LEAST: usize = BYTES / (REQUESTS / 2);
 
@@ -17,7 +18,7 @@ const LEAST: usize = BYTES / (REQUESTS / 2);
 #[derive(Debug, Default)]
 pub(super) struct Ahead {
     sizes: BTreeMap<(Index, RequestId), usize>,
-    bytes: usize,
+    pub(super) bytes: usize,
 }
 
 impl Ahead {

@@ -27,13 +27,14 @@ pub use table::Origin;
 use super::{Engine, Fatal, Input, Now, Query, RequestId, Role, ServerId, Unserved};
 use crate::options::planted;
 use admission::{Admission, Cost};
+use copycat_protocol::limits::{Limit, Usage};
 use copycat_storage::Disk;
 use returns::Returns;
 use std::time::Duration;
 use table::{Pending, Place, Table};
 
 /// Maximum number of pending requests on a server.
-const REQUESTS: usize = 16 * 1024;
+const REQUESTS: usize = Limit::Pending.row().default;
 /// The interval at which parked requests are offered to a leader again.
 const RETRY: Duration = Duration::from_millis(50);
 /// Time that a request waits for a leader to appear, in election timeouts.
@@ -120,6 +121,12 @@ impl<C: Caller> Desk<C> {
         }
     }
 
+    /// Returns the usage of the queues for requests, here and in the engine.
+    #[doc(hidden)]
+    pub fn limits<D: Disk>(&self, engine: &Engine<D>) -> Vec<Usage> {
+        [&self.table.limits(engine.least_memory())[..], &engine.queue_limits()].concat()
+    }
+
     /// Accepts a request.
     ///
     /// # Errors
@@ -146,7 +153,7 @@ impl<C: Caller> Desk<C> {
             return Ok(());
         }
         if !self.table.fits(&request, || engine.least_memory()) {
-            self.answer(origin, Err(Refusal::Overloaded), deadline);
+            self.answer(origin, Err(engine.overloaded(Limit::PendingBytes)), deadline);
             return Ok(());
         }
         match self.table.admit(origin, request, now.monotonic, timeout, engine.commit_index()) {
@@ -155,12 +162,12 @@ impl<C: Caller> Desk<C> {
                     if last != id {
                         engine.step(now, Input::Cancel(last))?;
                     }
-                    self.finish(last, Err(Refusal::Overloaded));
+                    self.finish(last, Err(engine.overloaded(Limit::AheadBytes)));
                 }
                 self.hand_over(engine, now, id)
             }
             Err(origin) => {
-                self.answer(origin, Err(Refusal::Overloaded), deadline);
+                self.answer(origin, Err(engine.overloaded(Limit::Pending)), deadline);
                 Ok(())
             }
         }

@@ -4,6 +4,7 @@ use super::ahead::Ahead;
 use super::{REQUESTS, Refusal, Request};
 use crate::sessions::{SessionError, Submit};
 use crate::{Consistency, Index, RequestId, ServerId};
+use copycat_protocol::limits::{Limit, Usage};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -135,6 +136,15 @@ impl<C> Table<C> {
         self.bytes < LEAST_BYTES
             || size(request) <= SMALL
             || memory().is_none_or(|memory| self.bytes < memory / MEMORY_SHARE)
+    }
+
+    pub(super) fn limits(&self, memory: Option<u64>) -> [Usage; 3] {
+        let bytes = memory.map_or(0, |memory| (memory / MEMORY_SHARE).max(LEAST_BYTES));
+        [
+            Limit::Pending.fixed(self.by_id.len()),
+            Limit::PendingBytes.at(self.bytes, bytes),
+            Limit::AheadBytes.fixed(self.ahead.bytes),
+        ]
     }
 
     /// Adds a request, parked. Returns its origin as the error if the table is full.

@@ -11,6 +11,7 @@ use super::{Outcome, SessionError};
 use bincode::{Decode, Encode};
 use copycat_protocol::Index;
 use copycat_protocol::codec::{DecodeError, Decoder, Encoder};
+use copycat_protocol::limits::Limit;
 use copycat_protocol::sessions::Answer;
 use imbl::OrdMap;
 use std::collections::BTreeSet;
@@ -26,6 +27,16 @@ const SWEEP_MS: u64 = 250;
 pub(crate) enum Pool {
     Commands,
     Registrations,
+}
+
+impl Pool {
+    /// Returns the limits on the number of its keys, and on their size.
+    pub(crate) fn limits(self) -> [Limit; 2] {
+        match self {
+            Self::Commands => [Limit::Keys, Limit::KeyBytes],
+            Self::Registrations => [Limit::Registrations, Limit::RegistrationBytes],
+        }
+    }
 }
 
 #[derive(Debug, Encode, Decode)]
@@ -126,6 +137,10 @@ impl Keys {
     /// Returns the size of the kept answers and their keys, in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes_of(Pool::Commands) + self.bytes_of(Pool::Registrations)
+    }
+
+    pub(crate) fn count_of(&self, pool: Pool) -> u64 {
+        self.shares[pool as usize].all.keys
     }
 
     pub(crate) fn bytes_of(&self, pool: Pool) -> u64 {

@@ -43,7 +43,8 @@ pub(crate) use session::{Admission, Session};
 pub(crate) use writers::{WRITERS_LEVEL, Writers};
 
 use copycat_protocol::codec::{DecodeError, Decoder, Encoder};
-use copycat_protocol::{Index, SessionId};
+use copycat_protocol::limits::{Limit, Usage};
+use copycat_protocol::{Index, SessionId, Settings};
 use depths::Depths;
 use ended::Ended;
 use imbl::OrdMap;
@@ -142,6 +143,24 @@ impl Sessions {
     #[must_use]
     pub fn longest_queue(&self) -> u64 {
         self.depths.longest()
+    }
+
+    /// Returns a function that finds the fullest session for each limit, in a frozen copy.
+    pub(crate) fn limits(&self, settings: Settings) -> impl FnOnce() -> Vec<Usage> + use<> {
+        let usage = move |(answers, bytes): (usize, u64), depth: Depth, most: Limits| {
+            [
+                Limit::SessionAnswers.at(answers, settings.session_answers),
+                Limit::SessionAnswerBytes.at(bytes, settings.session_answer_bytes),
+                Limit::SessionEvents.at(depth.events, most.events),
+                Limit::SessionEventBytes.at(depth.bytes, most.event_bytes),
+            ]
+        };
+        let (open, new) =
+            (self.open.clone(), usage((0, 0), Depth::default(), settings.session_limits));
+        move || {
+            let each = open.values().flat_map(|it| usage(it.kept(), it.events.depth(), it.limits));
+            Usage::fullest(each.chain(new))
+        }
     }
 
     /// Returns the sum of the [weights](Depth::weight) of all event queues, in bytes.

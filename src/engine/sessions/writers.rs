@@ -5,6 +5,7 @@
 //! follows these rules, so they never change without a new feature level.
 
 use copycat_protocol::codec::{DecodeError, Decoder, Encoder};
+use copycat_protocol::limits::{Limit, Usage};
 use imbl::{OrdMap, OrdSet};
 use sha2::{Digest, Sha256};
 
@@ -46,6 +47,10 @@ pub(crate) struct Writers {
 }
 
 impl Writers {
+    pub(crate) fn usage(&self) -> Usage {
+        Limit::Writers.at(self.len(), MOST)
+    }
+
     pub(super) fn len(&self) -> usize {
         self.by_id.len()
     }

@@ -1,6 +1,6 @@
 //! The bodies of responses, from the services to the socket.
 
-use super::meter::lock;
+use super::lock;
 use super::visit::{Visit, Visitor};
 use crate::services::{stream_error, trailers};
 use axum::body::Body;
@@ -55,7 +55,7 @@ impl Drop for Unsent {
 pub(super) async fn stalled(visitor: &Visitor) {
     loop {
         runtime::sleep(visitor.port.config.write_timeout / 2).await;
-        let (now, has_room) = (Instant::now(), visitor.port.meter.replies.has_room(usize::MAX));
+        let (now, has_room) = (Instant::now(), visitor.port.replies.has_room(usize::MAX));
         let is_late =
             |&(deadline, is_long): &(Instant, bool)| deadline < now && !(is_long && has_room);
         if lock(&visitor.unsent).values().any(is_late) {

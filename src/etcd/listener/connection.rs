@@ -4,7 +4,8 @@ use super::authority::Mask;
 use super::visit::{Visit, Visitor};
 use super::{Port, http2, layers};
 use axum::body::Body;
-use copycat_http::other_port::{Accepted, Opened};
+use copycat_http::listener::{Accepted, Opened};
+use copycat_protocol::limits::Limit;
 use copycat_runtime::{self as runtime, Socket};
 use futures_lite::future::{or, pending};
 use hyper::Request;
@@ -21,7 +22,6 @@ const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Serves a connection until the client or the server ends it.
 pub(super) async fn run(port: Arc<Port>, socket: Socket, accepted: Accepted) {
-    let _counted = port.meter.connections.take(usize::MAX);
     let stopped = async {
         let _ = port.stop.recv().await;
         Err(io::Error::other("the server stops"))
@@ -29,16 +29,17 @@ pub(super) async fn run(port: Arc<Port>, socket: Socket, accepted: Accepted) {
     let mut mask = Mask::new();
     let rewrite = Box::new(move |bytes: &mut [u8]| mask.apply(bytes));
     let opening = or(accepted.open(socket, port.config.tls.as_ref(), rewrite), stopped);
-    let limit = accepted.refusal.map_or(port.config.header_timeout, |_| PATIENCE);
+    let limit = accepted.refusal().map_or(port.config.header_timeout, |_| PATIENCE);
     let Opened { stream, is_http2, lacks_tls, common_name } =
         match runtime::io_timeout(limit, opening).await {
             Ok(opened) => opened,
             Err(e) => return tracing::debug!("an etcd connection ended before it began: {e}"),
         };
     let plain = "this port speaks TLS: use https:// and the certificate of the CA (--cacert)";
-    let refusal = accepted.refusal.map(Status::unavailable);
+    let refusal = accepted.refusal().map(|limit| Status::unavailable(limit.to_string()));
     let refusal = refusal.or_else(|| lacks_tls.then(|| Status::failed_precondition(plain)));
-    let (address, (streams, acting, unsent)) = (accepted.address, Default::default());
+    let streams = port.services.meter.fixed_slots(Limit::ConnectionStreams);
+    let (address, (acting, unsent)) = (accepted.address, Default::default());
     let visitor = Visitor { port, address, common_name, refusal, streams, acting, unsent };
     let visitor = Arc::new(visitor);
     let client = visitor.clone();

@@ -4,11 +4,12 @@
 //! together share a write.
 
 use super::body;
-use super::layers::{Responding, STREAMS};
-use super::meter::lock;
+use super::layers::Responding;
+use super::lock;
 use super::visit::Visitor;
 use axum::response::Response;
-use copycat_http::other_port::Accepted;
+use copycat_http::listener::Accepted;
+use copycat_protocol::limits::Limit;
 use copycat_runtime as runtime;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
@@ -27,7 +28,7 @@ use std::time::{Duration, Instant};
 
 /// The limit of streams that clients are told. They queue further calls silently, so it lies above
 /// the one at which long calls are refused.
-const ANNOUNCED: u16 = 2 * STREAMS;
+const ANNOUNCED: usize = 2 * Limit::ConnectionStreams.row().default;
 /// The unread bytes of requests that a connection may have, and one of its streams. h2 counts each
 /// small unread frame as 256 bytes, and ends the connection at half of its window. The ratio lets a
 /// stream fill its window with the smallest messages, such as keep-alives of many leases.
@@ -95,9 +96,9 @@ where
         .timer(Timer)
         .keep_alive_interval(config.idle_timeout / 2)
         .keep_alive_timeout(config.write_timeout)
-        .max_concurrent_streams(u32::from(ANNOUNCED))
+        .max_concurrent_streams(u32::try_from(ANNOUNCED).ok())
         // A client may cancel all of its calls at once.
-        .max_pending_accept_reset_streams(usize::from(ANNOUNCED))
+        .max_pending_accept_reset_streams(ANNOUNCED)
         .max_header_list_size(u32::try_from(config.header_bytes).unwrap_or(u32::MAX))
         .initial_connection_window_size(WINDOWS[0])
         .initial_stream_window_size(WINDOWS[1])

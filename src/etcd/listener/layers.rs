@@ -15,12 +15,8 @@ use futures_lite::future::{Boxed, or};
 use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::time::Instant;
 use tonic::Status;
 use tower::{ServiceBuilder, ServiceExt};
-
-/// The maximum number of streams and waiting calls of one connection. Further ones are refused.
-pub(super) const STREAMS: u16 = 2048;
 
 /// The future of a response.
 pub(super) type Responding = Boxed<Result<Response, Infallible>>;
@@ -47,13 +43,13 @@ fn refuse_as(kind: Option<HeaderValue>, status: Status) -> Response {
 
 /// Measures a call, and turns a panic into an error.
 async fn observe(request: Request, next: Next) -> Response {
-    let (visit, begun) = (Visit::of(&request), Instant::now());
+    let visit = Visit::of(&request);
     let kind = request.headers().get(header::CONTENT_TYPE).cloned();
     let response = AssertUnwindSafe(next.run(request)).catch_unwind().await.unwrap_or_else(|_| {
         tracing::error!("the etcd call {} panicked; please report it", visit.name());
         refuse_as(kind, status_of(&Refusal::Internal))
     });
-    visit.took.get_or_init(|| begun.elapsed());
+    visit.responded(&response);
     if let Some(code) = visit.final_code(&response) {
         visit.code.get_or_init(|| code);
     }
@@ -70,7 +66,8 @@ async fn guard(request: Request, next: Next) -> Response {
         && request.method() == Method::POST
         && is_grpc(headers.get(header::CONTENT_TYPE))
         && !headers.contains_key(header::ORIGIN);
-    if !is_program && let Err((code, why)) = port.guard.check(&request, || port.server.addresses())
+    if !is_program
+        && let Err((code, why)) = port.guard.verdict(&request, || port.server.addresses())
     {
         if !matches!(code, Code::ForeignHost | Code::ForeignOrigin) {
             return refuse(headers, Status::invalid_argument(why));
@@ -98,16 +95,15 @@ fn take_slots(visit: &Visit, method: &Method) -> Result<(), Status> {
     if visit.is_public() && method.is_safe() {
         return Ok(());
     }
-    let full = || status_of(&Refusal::Overloaded);
+    let full = |_| status_of(&Refusal::Overloaded);
     let slots = if visit.admits_strangers() {
-        (port.meter.public.take(port.config.requests).ok_or_else(full)?, None)
+        (port.public.take().map_err(full)?, None)
     } else if visit.is_long() {
-        let own = visitor.streams.take(STREAMS.into()).ok_or_else(|| {
-            Status::resource_exhausted(format!("a connection may have {STREAMS} open streams"))
-        })?;
-        (port.meter.streams.take(port.config.requests).ok_or_else(full)?, Some(own))
+        let own =
+            visitor.streams.take().map_err(|it| Status::resource_exhausted(it.to_string()))?;
+        (port.streams.take().map_err(full)?, Some(own))
     } else {
-        (port.meter.calls.take(port.config.requests).ok_or_else(full)?, None)
+        (port.calls.take().map_err(full)?, None)
     };
     visit.slots.get_or_init(|| slots);
     Ok(())
@@ -162,13 +158,13 @@ async fn interruption(visit: Arc<Visit>) -> Status {
 /// Runs the service of a call.
 async fn call(request: Request) -> Result<Response, Infallible> {
     let visit = Visit::of(&request);
-    let meter = &visit.visitor.port.meter;
+    let port = &visit.visitor.port;
     let call = Call {
         backend: visit.caller.get().cloned().expect("the caller was admitted"),
-        shared: meter.services.clone(),
-        requests: meter.requests.clone(),
-        replies: meter.replies.clone(),
-        body_timeout: visit.visitor.port.config.body_timeout,
+        shared: port.services.clone(),
+        requests: port.requests.clone(),
+        replies: port.replies.clone(),
+        body_timeout: port.config.body_timeout,
     };
     let kind = request.headers().get(header::CONTENT_TYPE).cloned();
     let responding = services::respond(request, call).boxed();

@@ -5,24 +5,25 @@ mod body;
 mod connection;
 mod http2;
 mod layers;
-mod meter;
 mod visit;
 
-pub use meter::Meter;
-
 use crate::Backend;
+use crate::services::Shared;
 use async_channel::Receiver;
 use async_std::net::TcpListener;
 use async_trait::async_trait;
 use copycat_http::HttpConfig;
-use copycat_http::other_port::{self, Guard};
+use copycat_http::listener::{self, Guard};
 use copycat_protocol::Refusal;
 use copycat_protocol::access::Token;
 use copycat_protocol::audit::Record;
+use copycat_protocol::limits::Limit;
 use copycat_runtime as runtime;
+use copycat_runtime::budget::Budget;
+use copycat_runtime::meter::{Meter, Slots};
 use std::io;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// A server, before the caller is known.
 #[async_trait]
@@ -61,8 +62,19 @@ struct Port {
     server: Box<dyn Server>,
     config: HttpConfig,
     guard: Guard,
-    meter: Arc<Meter>,
+    services: Arc<Shared>,
+    requests: Budget,
+    replies: Budget,
+    calls: Slots,
+    /// Streams and calls that wait have their own slots, so that they cannot crowd out the others.
+    streams: Slots,
+    /// So have the calls that need no token.
+    public: Slots,
     stop: Receiver<()>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Serves until `stop` is closed. It then ends all streams, and lets running calls finish.
@@ -73,14 +85,26 @@ pub async fn serve(
     listener: TcpListener,
     server: Box<dyn Server>,
     config: HttpConfig,
-    meter: Arc<Meter>,
+    meter: Meter,
     stop: Receiver<()>,
 ) -> io::Result<()> {
     let guard = Guard::new(listener.local_addr()?, &config);
-    let port = Arc::new(Port { server, config, guard, meter, stop });
+    let port = Arc::new(Port {
+        services: Shared::new(&meter).into(),
+        requests: Budget::new(config.bytes_in).metered(&meter, Limit::EtcdBytesIn),
+        replies: Budget::new(config.bytes_out).metered(&meter, Limit::EtcdBytesOut),
+        calls: meter.slots(Limit::EtcdRequests, config.requests),
+        streams: meter.slots(Limit::EtcdStreams, config.requests),
+        public: meter.slots(Limit::EtcdRequests, config.requests),
+        server,
+        config,
+        guard,
+        stop,
+    });
     let serve = |socket, accepted| {
         runtime::spawn(connection::run(port.clone(), socket, accepted));
     };
-    other_port::accept(runtime::Listener::new(listener)?, &port.config, &port.stop, serve).await;
+    let (listener, limit) = (runtime::Listener::new(listener)?, Limit::EtcdConnections);
+    listener::accept(listener, &port.config, (&meter, limit), &port.stop, serve).await;
     Ok(())
 }

@@ -1,18 +1,27 @@
 //! The state of one connection and of one call, which the layers share.
 
-use super::meter::{Slot, Slots, lock};
-use super::{Caller, Port};
+use super::{Caller, Port, lock};
 use crate::services::{self, Method};
 use axum::extract::Request;
 use axum::response::Response;
 use copycat_protocol::Refusal;
 use copycat_protocol::access::{Token, TokenId};
 use copycat_protocol::audit::Record;
+use copycat_runtime::meter::{Slot, Slots};
+use copycat_runtime::requests::{Ending, Finished, Kind, Protocol};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 use tonic::{Code, Status};
+
+/// The names of gRPC's codes by their numbers, in Go's spelling as in etcd's metrics.
+#[rustfmt::skip]
+const CODES: [&str; 17] = [
+    "OK", "Canceled", "Unknown", "InvalidArgument", "DeadlineExceeded", "NotFound", "AlreadyExists",
+    "PermissionDenied", "ResourceExhausted", "FailedPrecondition", "Aborted", "OutOfRange",
+    "Unimplemented", "Internal", "Unavailable", "DataLoss", "Unauthenticated",
+];
 
 /// A backend, and the token with which it acts.
 type Acting = (Option<TokenId>, Arc<dyn Caller>);
@@ -55,15 +64,17 @@ pub(super) struct Visit {
     pub(super) caller: OnceLock<Arc<dyn Caller>>,
     pub(super) slots: OnceLock<(Slot, Option<Slot>)>,
     pub(super) code: OnceLock<Code>,
-    pub(super) took: OnceLock<Duration>,
+    begun: Instant,
+    /// The time until the head of the response, and the kind and ending that it names.
+    head: OnceLock<(Duration, Option<Kind>, Option<Ending>)>,
 }
 
 impl Visit {
     /// Adds a visit to the extensions of a request.
     pub(super) fn begin(visitor: Arc<Visitor>, request: &mut Request) {
         let method = services::method(request.uri().path());
-        let (caller, slots, code, took) = Default::default();
-        let visit = Self { visitor, method, caller, slots, code, took };
+        let (caller, slots, code, head) = Default::default();
+        let visit = Self { visitor, method, caller, slots, code, head, begun: Instant::now() };
         request.extensions_mut().insert(Arc::new(visit));
     }
 
@@ -89,6 +100,13 @@ impl Visit {
         self.is_public() || matches!(self.method, Some(Method::MemberList))
     }
 
+    /// Records the head of the response.
+    pub(super) fn responded(&self, response: &Response) {
+        let named = response.extensions();
+        self.head
+            .get_or_init(|| (self.begun.elapsed(), named.get().copied(), named.get().copied()));
+    }
+
     /// Returns the code of a response, unless it begins a stream.
     pub(super) fn final_code(&self, response: &Response) -> Option<Code> {
         let is_unary =
@@ -112,7 +130,23 @@ impl Visit {
 impl Drop for Visit {
     fn drop(&mut self) {
         let code = self.code.take().unwrap_or(Code::Cancelled);
-        let took = self.took.take().filter(|_| !self.is_long());
-        self.visitor.port.meter.count(self.name(), code, took);
+        let (head, requests) = (self.head.take(), &self.visitor.port.services.meter.requests);
+        let took = head.map(|(took, ..)| took).filter(|_| !self.is_long());
+        requests.record_method(self.name(), CODES[code as usize], took);
+        let (took, kind, ending) = head.unwrap_or_else(|| (self.begun.elapsed(), None, None));
+        let Some(kind) = kind.or_else(|| self.method?.kind()) else { return };
+        // The renewals of a stream that has begun are recorded one by one.
+        if self.method == Some(Method::LeaseKeepAlive) && ending.is_none() {
+            return;
+        }
+        let ending = match (kind, ending.unwrap_or_else(|| services::ending(code, ""))) {
+            // This is how clients end their streams and waits.
+            (Kind::Wait, _) if matches!(code, Code::Cancelled | Code::DeadlineExceeded) => {
+                Ending::Ok
+            }
+            (Kind::Read(_), Ending::Unknown) => Ending::Failed,
+            (_, ending) => ending,
+        };
+        requests.record(Protocol::Etcd, [Finished::new(kind, ending, took)]);
     }
 }

@@ -6,13 +6,16 @@ use crate::messages::ResponseHeader;
 use crate::{Backend, Standing};
 use axum::http::HeaderMap;
 use copycat_extension::etcd::{self, Command, Query, Response};
+use copycat_protocol::limits::Limit;
 use copycat_protocol::{Consistency, Index, Read, Refusal, Reply};
 use copycat_runtime::budget::{Budget, Share};
+use copycat_runtime::meter::{self, Meter, Slots};
+use copycat_runtime::requests::Kind;
 use copycat_runtime::{sleep, timeout};
 use futures_lite::{FutureExt, future};
-use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicU64, AtomicUsize};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tonic::Status;
 
@@ -22,9 +25,7 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(7);
 pub(super) const PAUSE: Duration = Duration::from_millis(100);
 /// The interval at which a stream checks the state of its server.
 pub(super) const CHECK: Duration = Duration::from_millis(500);
-/// The memory of all watches, observers and waiters for locks. Further ones are refused.
-const WATCHES_BYTES: usize = 64 << 20;
-/// The memory that each of them counts as, besides its keys.
+/// The memory that a watch, an observer or a waiter for a lock counts as, besides its keys.
 const WATCH_BYTES: usize = 1024;
 
 /// The resources that the listener provides for a request.
@@ -45,57 +46,35 @@ pub struct Call {
 /// The state that all calls of a listener share.
 #[derive(Debug)]
 pub struct Shared {
-    pub(super) progress_interval: Duration,
-    watches: AtomicUsize,
+    pub(crate) meter: Meter,
+    watches: Slots,
     memory: Budget,
     /// The highest index of a reply. A follower may pass one on before it has applied that index.
     replied: AtomicU64,
 }
 
 impl Shared {
-    /// Creates the state. Idle watches that ask for progress get it at this interval.
-    #[must_use]
-    pub fn new(progress_interval: Duration) -> Self {
-        let memory = Budget::new(WATCHES_BYTES);
-        Self { progress_interval, watches: 0.into(), memory, replied: 0.into() }
+    pub(crate) fn new(meter: &Meter) -> Self {
+        let (bytes, watches) = (Limit::EtcdWatchBytes, meter.fixed_slots(Limit::EtcdWatches));
+        let memory = Budget::new(bytes.row().default).metered(meter, bytes);
+        Self { meter: meter.clone(), watches, memory, replied: 0.into() }
     }
 
-    /// Returns the number of watches, observers and waiters for locks.
-    pub fn watches(&self) -> usize {
-        self.watches.load(Relaxed)
-    }
-
-    /// Admits one more of them, whose keys have this size.
-    pub(super) fn admit(self: &Arc<Self>, key_bytes: usize) -> Result<Slot> {
+    /// Admits a watch, an observer or a waiter for a lock, whose keys have this size.
+    pub(super) fn admit(&self, key_bytes: usize) -> Result<Slot> {
         // The stream, its wait and the server each have a copy of the keys.
         let bytes = WATCH_BYTES + 3 * key_bytes;
-        if !self.memory.has_room(bytes) {
+        if !self.memory.admits(bytes) {
             return Err(errors::overloaded());
         }
         let mut share = self.memory.share();
         share.add(bytes);
-        self.watches.fetch_add(1, Relaxed);
-        Ok(Slot { shared: self.clone(), _share: share })
-    }
-}
-
-impl Default for Shared {
-    fn default() -> Self {
-        Self::new(Duration::from_secs(5))
+        Ok((self.watches.take().map_err(|_| errors::overloaded())?, share))
     }
 }
 
 /// An admission, which ends when it is dropped.
-pub(super) struct Slot {
-    shared: Arc<Shared>,
-    _share: Share,
-}
-
-impl Drop for Slot {
-    fn drop(&mut self) {
-        self.shared.watches.fetch_sub(1, Relaxed);
-    }
-}
+pub(super) type Slot = (meter::Slot, Share);
 
 /// A reply of the store.
 pub(super) struct Answer {
@@ -111,6 +90,8 @@ pub(super) struct Context {
     pub(super) call: Call,
     pub(super) protocol: Protocol,
     pub(super) method: Method,
+    /// The kind under which the call is recorded, if that is not the one of its method.
+    pub(super) kind: OnceLock<Kind>,
     deadline: Option<Instant>,
     needs_leader: bool,
 }
@@ -133,7 +114,7 @@ impl Context {
             Some(Some(time)) => Instant::now().checked_add(time),
             None => None,
         };
-        Ok(Self { call, protocol, method, deadline, needs_leader })
+        Ok(Self { call, protocol, method, kind: OnceLock::new(), deadline, needs_leader })
     }
 
     /// Returns a context for work that outlives the call.
@@ -209,6 +190,9 @@ impl Context {
 
     fn note(&self, reply: Reply<etcd::Reply>) -> Answer {
         self.call.shared.replied.fetch_max(reply.index, Relaxed);
+        if matches!(reply.output.result, Err(etcd::Error::TooManyLeases)) {
+            self.call.shared.meter.hit(Limit::Sessions);
+        }
         Answer { index: reply.index, revision: reply.output.revision, result: reply.output.result }
     }
 

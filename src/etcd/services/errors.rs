@@ -4,6 +4,7 @@ use copycat_extension::etcd::{AlarmKind, Error};
 use copycat_protocol::Refusal;
 use copycat_protocol::access::AccessError;
 use copycat_protocol::code::Code as Native;
+use copycat_runtime::requests::Ending;
 use tonic::{Code, Status};
 
 pub(super) fn etcd(code: Code, text: &str) -> Status {
@@ -104,6 +105,17 @@ pub(super) fn of_error(error: Error) -> Status {
         Error::NotFinalized => Status::failed_precondition(
             "copycat: the etcd API needs feature level 5: run `copycat cluster level --finalize`",
         ),
+    }
+}
+
+/// Returns the ending of a call with this code and message.
+pub(crate) fn ending(code: Code, message: &str) -> Ending {
+    match code {
+        Code::Ok => Ending::Ok,
+        Code::Cancelled | Code::DeadlineExceeded | Code::Internal => Ending::Unknown,
+        Code::Unavailable if message.starts_with(timed_out().message()) => Ending::Unknown,
+        Code::Unavailable | Code::ResourceExhausted | Code::DataLoss => Ending::Failed,
+        _ => Ending::Refused,
     }
 }
 

@@ -7,10 +7,15 @@ use copycat_extension::etcd::{
     self, Command, Error, Keys, Operation, Outcome, Query, Relation, Response, SortOrder,
     SortTarget, Target,
 };
+use copycat_protocol::Consistency;
+use copycat_runtime::requests::Kind;
 use tonic::{Code, Status};
 
 pub(super) async fn range(cx: &Context, request: RangeRequest) -> Result<RangeResponse> {
     let is_serializable = request.serializable;
+    if is_serializable {
+        cx.kind.get_or_init(|| Kind::Read(Consistency::Sequential));
+    }
     run(cx, of_range(request)?, is_serializable).await?.response_range.ok_or_else(unexpected)
 }
 

@@ -5,7 +5,9 @@ use super::errors::{of_error, of_refusal, unexpected};
 use super::{Context, Incoming, Outgoing, Result};
 use crate::messages::*;
 use copycat_extension::etcd::{Command, Error, Query, Response};
+use copycat_runtime::requests::{Ending, Finished, Kind, Protocol};
 use futures_util::StreamExt;
+use std::time::Instant;
 
 /// The number of keep-alives of one stream that wait for their commit together.
 const PIPELINE: usize = 64;
@@ -34,8 +36,15 @@ async fn renew(
     cx: &Context,
     request: Result<LeaseKeepAliveRequest>,
 ) -> Result<LeaseKeepAliveResponse> {
-    let id = request?.id;
-    let answer = retry(TIMEOUT, || cx.execute(Command::KeepAlive(id))).await.map_err(of_refusal)?;
+    let (id, begun) = (request?.id, Instant::now());
+    let answer = retry(TIMEOUT, || cx.execute(Command::KeepAlive(id))).await;
+    let ending = match &answer {
+        Ok(answer) => answer.result.as_ref().map_or(Ending::Refused, |_| Ending::Ok),
+        Err(refusal) => Ending::of(*refusal),
+    };
+    let finished = Finished::new(Kind::Session, ending, begun.elapsed());
+    cx.call.shared.meter.requests.record(Protocol::Etcd, [finished]);
+    let answer = answer.map_err(of_refusal)?;
     let ttl = match answer.result {
         Ok(Response::Lease { ttl, .. }) => ttl,
         Ok(_) => return Err(unexpected()),

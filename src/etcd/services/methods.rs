@@ -1,6 +1,8 @@
 //! The methods and their paths.
 
 use super::Protocol;
+use copycat_protocol::Consistency;
+use copycat_runtime::requests::Kind;
 use tonic::Status;
 
 /// Defines each method with its own path, and its paths below the gateway's prefix.
@@ -69,6 +71,21 @@ methods! {
 }
 
 impl Method {
+    /// Returns the kind under which its calls are recorded, unless they are about the server.
+    pub(crate) fn kind(self) -> Option<Kind> {
+        use Method::*;
+        Some(match self {
+            Range | LeaseTimeToLive | LeaseLeases | Leader => Kind::Read(Consistency::Linearizable),
+            Put | DeleteRange | Compact => Kind::Write,
+            Txn => Kind::Transaction,
+            LeaseGrant | LeaseRevoke | LeaseKeepAlive => Kind::Session,
+            Unlock | Proclaim | Resign => Kind::Lock,
+            Watch | Lock | Campaign | Observe => Kind::Wait,
+            MemberList | Status | Alarm | MoveLeader | Defragment | Authenticate | AuthStatus
+            | HealthCheck | HealthWatch | Version | Health | Ready | Live => return None,
+        })
+    }
+
     /// Returns whether it needs no token.
     #[must_use]
     pub fn is_public(self) -> bool {

@@ -12,6 +12,7 @@ mod outgoing;
 mod watch;
 
 pub use context::{Call, Shared};
+pub(crate) use errors::ending;
 pub use errors::status_of;
 pub use methods::{Method, method};
 pub(crate) use outgoing::{stream_error, trailers};
@@ -118,7 +119,12 @@ async fn unary<'a, Q: Message, A: Message, F: Future<Output = Result<A>>>(
     handle: impl FnOnce(&'a Context, Q) -> F,
 ) -> Result<Response<Body>> {
     let request = input.only().await?;
-    outgoing::single(cx, &handle(cx, request).await?)
+    let result = handle(cx, request).await.and_then(|message| outgoing::single(cx, &message));
+    let mut response = result.unwrap_or_else(|status| outgoing::error(cx.protocol, status));
+    if let Some(&kind) = cx.kind.get() {
+        response.extensions_mut().insert(kind);
+    }
+    Ok(response)
 }
 
 async fn stream<F: Future<Output = Result<()>> + Send + 'static>(

@@ -74,11 +74,14 @@ pub(crate) fn trailers(status: &Status) -> Frame<Bytes> {
 /// Returns the response to a call that failed before its first message.
 pub(super) fn error(protocol: Protocol, status: Status) -> Response<Body> {
     let (code, text) = (status.code(), status.message());
-    if protocol == Protocol::Json {
+    let ending = errors::ending(code, text);
+    let mut response = if protocol == Protocol::Json {
         let error = json!({"error": text, "code": code as i32, "message": text});
-        return response(code, JSON, error.to_string());
-    }
-    let mut response = status.into_http();
+        response(code, JSON, error.to_string())
+    } else {
+        status.into_http()
+    };
+    response.extensions_mut().insert(ending);
     response.extensions_mut().insert(code);
     response
 }

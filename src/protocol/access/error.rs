@@ -79,7 +79,7 @@ pub enum AccessError {
     #[error("the token has exceeded its requests_per_second")]
     TooFast,
     /// The token has too many connections to this server.
-    #[error("the token has too many connections to this server")]
+    #[error("the token has too many connections to this server (--connections-per-token)")]
     TooManyConnections,
     /// Tokens are on already.
     #[error("tokens are on already, and the first one is shown only once")]
@@ -103,7 +103,11 @@ pub enum AccessError {
     #[error("this is the last token with the role admin and no expiry: create another one first")]
     LastAdmin,
     /// A bound of the table is exceeded.
-    #[error("the limit of roles or tokens is reached: delete some")]
+    #[error(
+        "the limit of {} roles or {} tokens is reached: delete some",
+        super::ROLES,
+        super::TOKENS
+    )]
     Full,
 }
 

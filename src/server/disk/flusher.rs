@@ -69,7 +69,7 @@ fn run(queue: &Receiver<FlushJob<AnyDisk>>, inbox: &Inbox, monitor: &Monitor) {
     while let Ok(job) = queue.recv() {
         let begun = clock::monotonic();
         let persisted = job.run();
-        monitor.flushes.add(clock::monotonic().saturating_sub(begun));
+        monitor.flushes().add(clock::monotonic().saturating_sub(begun));
         inbox.deliver(Event::Persisted(persisted));
     }
 }

@@ -543,7 +543,8 @@ impl Driver {
         let news = news || self.state.is_removed || self.state.lacks_figures && !is_lent;
         self.views.publish(now.monotonic, status, news, || {
             self.state.lacks_figures = is_lent;
-            View { is_removed: self.state.is_removed, ..View::of(&self.engine) }
+            let queues = self.desk.limits(&self.engine);
+            View { is_removed: self.state.is_removed, queues, ..View::of(&self.engine) }
         });
         self.learn_settings()
     }

@@ -1,18 +1,28 @@
 //! Requests. The desk decides about them, and its decisions are carried out here.
 
 use super::{Driver, Stopped};
-use crate::engine::Now;
 use crate::engine::node::{Effect, Return};
+use crate::engine::{Now, Refusal};
 use crate::server::peer::frame::Frame;
 
 impl Driver {
     /// Sends the requests and replies that the desk has decided on.
     pub(super) fn carry_out(&mut self, now: Now) {
+        let reached = self.engine.take_reached();
+        if !reached.is_empty() {
+            reached.iter().for_each(|&limit| _ = self.door.monitor.meter.overloaded(limit));
+            self.measured.reached = reached;
+        }
         for effect in self.desk.take_effects() {
             match effect {
                 Effect::Answer { caller, result } => caller.answer(result),
                 Effect::Return(answer) if self.links.takes(answer.server, None) => {
                     let Return { server, id, result, .. } = answer;
+                    if matches!(result, Err(Refusal::Overloaded)) {
+                        for limit in &self.measured.reached {
+                            self.links.send(server, Frame::Reached(limit.row().name.into()));
+                        }
+                    }
                     // Only commands have stages.
                     let command = result.as_ref().ok().filter(|reply| reply.consistency.is_none());
                     let index = command.map(|reply| reply.index);

@@ -38,7 +38,7 @@ impl EtcdBackend {
         let Some(token) = &self.token else { return Ok(()) };
         let end = clock::monotonic() + timeout;
         loop {
-            match self.port.gate.count(token, clock::monotonic()) {
+            match self.port.count(token) {
                 Err(_) if clock::monotonic() < end => runtime::sleep(THROTTLE).await,
                 counted => return counted.map_err(Refusal::Access),
             }

@@ -13,7 +13,7 @@ use super::port::{Port, Typed};
 use async_lock::Semaphore;
 use async_trait::async_trait;
 use backend::EtcdBackend;
-use copycat_etcd::listener::{self, Caller, Meter};
+use copycat_etcd::listener::{self, Caller};
 use copycat_http::HttpConfig;
 use copycat_protocol::Refusal;
 use copycat_protocol::access::{Access, AccessError, ClusterRight, Token};
@@ -40,7 +40,7 @@ pub(super) fn prepare(mut config: HttpConfig, address: Option<String>) -> ServeE
         tracing::info!("server {id}: etcd API at {scheme}://{advertised}");
         let etcd = &port.monitor().etcd;
         etcd.set_url(id, Some(format!("{scheme}://{advertised}")));
-        let meter = etcd.meter.get_or_init(|| Meter::new(&config).into()).clone();
+        let meter = port.monitor().meter.clone();
         config.names.extend(address.into_iter().chain([advertised]));
         // Accepted connections inherit this.
         if let Err(e) = SockRef::from(&socket).set_tcp_keepalive(&KEEP_ALIVE) {

@@ -37,6 +37,8 @@ use copycat_http::{
     Keys, NamedSettings, Poll, Read, Refusal, Registered, Reply, Report, SegmentView, ServerView,
     SessionPage, SessionView, SettingsView, SnapshotTaken, Stages, Told, Unanswered,
 };
+use copycat_protocol::limits::Usage;
+use copycat_runtime::meter::Meter;
 use keys::StoreKeys;
 use machine::Operations;
 use serde_json::Value;
@@ -355,9 +357,12 @@ impl Backend for ServerBackend {
         self.port.monitor().etcd.url(self.port.id())
     }
 
-    #[cfg(feature = "etcd")]
-    fn etcd_figures(&self) -> Option<copycat_http::EtcdFigures> {
-        self.port.monitor().etcd.meter.get().map(|meter| meter.figures())
+    fn meter(&self) -> Meter {
+        self.port.monitor().meter.clone()
+    }
+
+    async fn limits(&self) -> Vec<Usage> {
+        self.port.limits().await
     }
 
     fn notes(&self) -> Vec<String> {

@@ -160,7 +160,7 @@ impl ServerBackend {
     pub(super) fn measured(&self) -> Figures {
         let (view, monitor) = (self.port.view(), self.port.monitor());
         let get = |count: &AtomicU64| count.load(Ordering::Relaxed);
-        let (counts, sum) = monitor.flushes.get();
+        let flushes = Distribution::from(*monitor.flushes());
         let ended = END_REASONS.into_iter().zip(monitor.sessions_ended.iter().map(get));
         let snapshot = get(&monitor.snapshot_us);
         let (longest_event_queue, mut machine) = view
@@ -190,7 +190,7 @@ impl ServerBackend {
             commit: option_env!("COPYCAT_COMMIT"),
             leader_changes: get(&monitor.leader_changes),
             round_trips: monitor.round_trips().into_iter().collect(),
-            flushes: Distribution { counts, sum },
+            flushes,
             flushed_entries: get(&monitor.flushed_entries),
             log_bytes: [live, view.log_bytes - live, hole],
             disk_free: view.disk_free,

@@ -9,6 +9,7 @@ use async_channel::Receiver;
 use copycat_extension::waits::Ticket;
 use copycat_extension::{self as extension, Answer, Query};
 use copycat_protocol::Consistency;
+use copycat_protocol::limits::Limit;
 use copycat_runtime as runtime;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -77,7 +78,8 @@ impl Wait {
     /// Returns an error if the server has too many waits or is stopping.
     pub(super) fn bind(&mut self) -> Result<(), Refusal> {
         let attendance = self.place.port.attendance();
-        self.bound = Some(attendance.attend().ok_or(Refusal::Overloaded)?);
+        let full = || self.place.port.overloaded(Limit::LockWaits);
+        self.bound = Some(attendance.attend().ok_or_else(full)?);
         if attendance.is_stopping() { Err(Refusal::ShuttingDown) } else { Ok(()) }
     }
 

@@ -7,12 +7,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// The maximum length of a URL: a scheme, a DNS name and a port. A longer one is ignored.
 const URL_BYTES: usize = 300;
 
-/// The known URLs, and the measurements of this server's port.
+/// The known URLs.
 #[derive(Default)]
 pub(crate) struct EtcdPorts {
     urls: Mutex<BTreeMap<ServerId, Option<String>>>,
-    #[cfg(feature = "etcd")]
-    pub(crate) meter: std::sync::OnceLock<std::sync::Arc<copycat_etcd::listener::Meter>>,
 }
 
 impl EtcdPorts {

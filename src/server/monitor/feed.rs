@@ -20,7 +20,7 @@ const REPEATS: usize = 16;
 #[derive(Clone, Debug)]
 pub(in crate::server) struct Feeds {
     shared: Arc<Mutex<Recent>>,
-    waiters: Waiters,
+    pub(in crate::server) waiters: Waiters,
     listeners: Arc<Mutex<Heard>>,
 }
 

@@ -17,6 +17,9 @@ pub(super) mod watchdog;
 use super::budgets::Budgets;
 use crate::engine::ServerId;
 use crate::engine::sessions::EndReason;
+use copycat_protocol::limits::Usage;
+use copycat_runtime::meter::Meter;
+use copycat_runtime::requests::Times;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -34,10 +37,13 @@ type Reporter = Box<dyn Fn() -> Vec<u8> + Send + Sync>;
 /// The measurements of a server, shared by its parts.
 #[derive(Default)]
 pub(crate) struct Monitor {
+    pub(crate) meter: Meter,
+    /// The last known usage of the limits of the replicated state.
+    pub(crate) state_limits: Mutex<Vec<Usage>>,
     /// The number of times that this server learned of a new leader, itself included.
     pub(crate) leader_changes: AtomicU64,
     /// The durations of the log's flushes.
-    pub(crate) flushes: Times,
+    flushes: Mutex<Times>,
     /// The number of entries that became durable.
     pub(crate) flushed_entries: AtomicU64,
     /// The numbers of finished minor and major compactions.
@@ -69,6 +75,10 @@ impl fmt::Debug for Monitor {
 }
 
 impl Monitor {
+    pub(crate) fn flushes(&self) -> MutexGuard<'_, Times> {
+        self.flushes.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn trips(&self) -> MutexGuard<'_, BTreeMap<ServerId, Duration>> {
         self.round_trips.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -99,33 +109,6 @@ impl Monitor {
     }
 }
 
-/// The number of doublings that are told apart: from a microsecond to half an hour.
-pub(crate) const DOUBLINGS: usize = 32;
-
-/// The distribution of durations, by powers of two.
-#[derive(Debug, Default)]
-pub(crate) struct Times {
-    /// The number of durations below 1, 2, 4, 8 … microseconds, and not below the bound before. The
-    /// last one also counts all longer ones.
-    doublings: [AtomicU64; DOUBLINGS],
-    sum_us: AtomicU64,
-}
-
-impl Times {
-    pub(crate) fn add(&self, took: Duration) {
-        let us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
-        let doubling = (u64::BITS - us.leading_zeros()) as usize;
-        self.doublings[doubling.min(DOUBLINGS - 1)].fetch_add(1, Ordering::Relaxed);
-        self.sum_us.fetch_add(us, Ordering::Relaxed);
-    }
-
-    /// Returns the counts by doubling, and the sum.
-    pub(crate) fn get(&self) -> ([u64; DOUBLINGS], Duration) {
-        let counts = std::array::from_fn(|at| self.doublings[at].load(Ordering::Relaxed));
-        (counts, Duration::from_micros(self.sum_us.load(Ordering::Relaxed)))
-    }
-}
-
 /// An open connection. It is counted until this is dropped.
 #[derive(Debug)]
 pub(crate) struct Open(Arc<AtomicU64>);
@@ -146,17 +129,6 @@ impl Drop for Open {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn durations_are_counted_by_powers_of_two() {
-        let times = Times::default();
-        for us in [0, 1, 2, 3, 4, 1023, 1024, u64::MAX / 1000] {
-            times.add(Duration::from_micros(us));
-        }
-        let (counts, _) = times.get();
-        assert_eq!(&counts[..4], [1, 1, 2, 1]);
-        assert_eq!((counts[10], counts[11], counts[DOUBLINGS - 1]), (1, 1, 1));
-    }
 
     #[test]
     fn connection_is_counted_while_it_is_open() {

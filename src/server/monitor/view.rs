@@ -6,6 +6,7 @@ use crate::engine::machine::restored;
 use crate::engine::{Configuration, Engine, Index, Role, ServerId, Settings, Status};
 use crate::server::peer::Unreached;
 use async_channel::{Receiver, Sender};
+use copycat_protocol::limits::Usage;
 use copycat_storage::{Disk, SnapshotInfo};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -39,6 +40,10 @@ pub(crate) struct View {
     pub(crate) log_space: u64,
     /// The free space of the disk in bytes, if the system reports it.
     pub(crate) disk_free: Option<u64>,
+    /// The part of it that the server keeps free, in bytes.
+    pub(crate) reserve: u64,
+    /// The usage of the queues for requests.
+    pub(crate) queues: Vec<Usage>,
     /// The lowest known memory limit of the members that keep the state, in bytes.
     pub(crate) least_memory: Option<u64>,
     /// Figures of the state. They are those of before while another thread applies entries.
@@ -91,6 +96,8 @@ impl View {
             log_space: segments.iter().map(|segment| u64::from(segment.size)).sum(),
             least_memory: engine.least_memory(),
             disk_free: engine.free_space(),
+            reserve: engine.storage().reserve(),
+            queues: Vec::new(),
             figures: engine.sessions().zip(engine.figures()).map(|(sessions, machine)| {
                 StateFigures { longest_queue: sessions.longest_queue(), machine }
             }),

@@ -4,13 +4,23 @@
 //! for several.
 
 use copycat_runtime::budget::Share;
+use copycat_runtime::requests::Kind;
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 /// The range of sizes that are expected of a reply. A new client begins with the largest one: some
 /// replies must be small before it can have many queries in progress.
 const EXPECTED: RangeInclusive<usize> = 64 * 1024..=1024 * 1024;
+
+/// A request: the client's id for it, its kind, and the time of its arrival.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Asked {
+    pub(super) id: u64,
+    pub(super) kind: Kind,
+    pub(super) at: Instant,
+}
 
 #[derive(Debug, Default)]
 pub(super) struct Gauge {
@@ -24,9 +34,8 @@ struct State {
     bytes: usize,
     /// The expected size of the next reply. It follows a large reply at once, and falls slowly.
     expected: usize,
-    /// The requests by assigned number: the client's id, the size in bytes, and the memory of a
-    /// long frame.
-    requests: HashMap<u64, (u64, usize, Share)>,
+    /// The requests by assigned number, with their sizes in bytes and the memory of a long frame.
+    requests: HashMap<u64, (Asked, usize, Share)>,
 }
 
 impl Default for State {
@@ -57,26 +66,26 @@ impl Gauge {
 
     /// Adds a request that takes this many bytes, including its reply. Returns the number that is
     /// assigned to it.
-    pub(super) fn enter(&self, id: u64, bytes: usize, share: Share) -> u64 {
+    pub(super) fn enter(&self, asked: Asked, bytes: usize, share: Share) -> u64 {
         let mut state = self.lock();
         state.next += 1;
         state.bytes += bytes;
         let number = state.next;
-        state.requests.insert(number, (id, bytes, share));
+        state.requests.insert(number, (asked, bytes, share));
         number
     }
 
-    /// Removes a request that was answered with this many bytes. Returns the client's id for it.
-    pub(super) fn leave(&self, number: u64, answer: usize) -> u64 {
+    /// Removes a request that was answered with this many bytes, and returns it.
+    pub(super) fn leave(&self, number: u64, answer: usize) -> Option<Asked> {
         let mut state = self.lock();
         let falling = state.expected - state.expected / 8;
         state.expected = answer.max(falling).max(*EXPECTED.start());
-        let Some((id, bytes, _)) = state.requests.remove(&number) else { return 0 };
+        let (asked, bytes, _) = state.requests.remove(&number)?;
         state.bytes -= bytes;
         drop(state);
         // If the channel is full, the waiter has already been woken.
         let _ = self.left.0.try_send(());
-        id
+        Some(asked)
     }
 
     /// Waits until there are fewer than `requests` requests with fewer than `bytes` bytes in total.
@@ -105,14 +114,16 @@ mod tests {
             let gauge = Gauge::default();
             let soon = Duration::from_millis(20);
             let share = || Budget::new(0).share();
-            let (first, second) = (gauge.enter(7, 10, share()), gauge.enter(7, 90, share()));
+            let asked = Asked { id: 7, kind: Kind::Command, at: Instant::now() };
+            let (first, second) =
+                (gauge.enter(asked, 10, share()), gauge.enter(asked, 90, share()));
             assert!(timeout(soon, gauge.room(3, 101)).await.is_ok());
             assert!(timeout(soon, gauge.room(2, 101)).await.is_err(), "two requests");
             assert!(timeout(soon, gauge.room(3, 100)).await.is_err(), "a hundred bytes");
             let waiting = gauge.room(2, 100);
-            assert_eq!(gauge.leave(first, 0), 7);
+            assert_eq!(gauge.leave(first, 0), Some(asked));
             assert!(timeout(Duration::from_secs(10), waiting).await.is_ok());
-            assert_eq!((gauge.leave(second, 0), gauge.lock().bytes), (7, 0));
+            assert_eq!((gauge.leave(second, 0), gauge.lock().bytes), (Some(asked), 0));
         });
     }
 

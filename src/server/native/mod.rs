@@ -24,20 +24,19 @@ use async_channel::{Receiver, Sender};
 use async_lock::Mutex;
 use async_std::io::{self, Read, Write, WriteExt};
 use copycat_protocol::access::ClusterRight;
+use copycat_protocol::limits::Limit;
 use copycat_runtime as runtime;
 use copycat_runtime::budget::{Budget, Share};
+use copycat_runtime::meter::Slots;
+use copycat_runtime::requests::{Ending, Finished, Kind, Protocol};
 use futures_lite::future::or;
-use gauge::Gauge;
+use gauge::{Asked, Gauge};
 use pace::Pace;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use trail::Trail;
 use unsent::{Unsent, size, weight};
 
-/// The maximum number of clients, if there are enough descriptors. Further clients are told that
-/// the server is full.
-const CLIENTS: usize = 4096;
 /// The maximum number of requests of one client in progress.
 const OUTSTANDING: usize = 1024;
 /// The maximum size of these requests and their replies in bytes, give or take one request. The
@@ -66,8 +65,7 @@ type Answered = (u64, Result<Reply, Refusal>);
 #[derive(Clone)]
 pub(crate) struct Clients {
     port: Arc<Port>,
-    /// The number of connected clients.
-    count: Arc<AtomicUsize>,
+    slots: Slots,
     descriptors: Descriptors,
     /// The address to which clients are redirected, if they are not served on this port.
     elsewhere: Option<Arc<str>>,
@@ -88,7 +86,11 @@ fn cluster(port: &Port) -> Cluster {
 
 impl Clients {
     pub(crate) fn new(port: Arc<Port>, descriptors: Descriptors) -> Self {
-        Self { port, count: Arc::default(), descriptors, elsewhere: None, pausing: Arc::default() }
+        let (meter, budgets) = (&port.monitor().meter, &port.monitor().budgets);
+        budgets.requests.metered(meter, Limit::NativeBytesIn);
+        budgets.replies.metered(meter, Limit::NativeBytesOut);
+        let slots = meter.fixed_slots(Limit::NativeConnections);
+        Self { port, slots, descriptors, elsewhere: None, pausing: Arc::default() }
     }
 
     /// Returns a service that redirects clients to another address.
@@ -120,12 +122,15 @@ impl Clients {
         (hello, address): (&wire::Hello, &str),
         budget: &Budget,
     ) -> io::Result<()> {
-        let place = Place::take(&self.count).filter(|_| self.descriptors.has_room());
+        let place = match self.descriptors.has_room() {
+            true => self.slots.take(),
+            false => Err(self.port.monitor().meter.hit(Limit::Descriptors)),
+        };
         let (mut port, mut trail) = (self.port.clone(), Trail::new(&self.port, address));
         let welcome = match &self.elsewhere {
             Some(address) => Welcome::Elsewhere(address.to_string()),
             _ if !hello.is_ours() => Welcome::Version(wire::VERSION),
-            _ if place.is_none() => Welcome::Full,
+            _ if place.is_err() => Welcome::Full,
             _ => match self.admit(hello, &mut trail).await {
                 Ok(acting) => {
                     port = acting;
@@ -171,23 +176,6 @@ impl Clients {
         let ended = or(or(read, write), or(news, events)).await;
         drop(place);
         ended
-    }
-}
-
-/// A client's place among the [`CLIENTS`].
-struct Place(Arc<AtomicUsize>);
-
-impl Place {
-    fn take(count: &Arc<AtomicUsize>) -> Option<Self> {
-        // Dropping it decrements the count, also if there was no place left.
-        let place = Self(count.clone());
-        (count.fetch_add(1, Ordering::SeqCst) < CLIENTS).then_some(place)
-    }
-}
-
-impl Drop for Place {
-    fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
@@ -318,11 +306,17 @@ impl Client<'_> {
             let sent = || io::Error::from(io::ErrorKind::BrokenPipe);
             match wire::parse(&bytes)? {
                 ToServer::Request { id, request } => {
-                    let is_command = matches!(request, wire::Request::Command { .. });
+                    let kind = match request {
+                        wire::Request::Command { .. } => Kind::Command,
+                        wire::Request::Query { consistency, .. } => Kind::Read(consistency),
+                        _ => Kind::Session,
+                    };
+                    let (asked, is_command) =
+                        (Asked { id, kind, at: Instant::now() }, kind == Kind::Command);
                     let begun = (is_command && bytes.len() >= pace::TIMED).then(clock::monotonic);
                     let checked = (self.trail.describe(id, &request), self.way(request));
                     let took = begun.map(|begun| clock::monotonic().saturating_sub(begun));
-                    answered += self.request(id, checked, (bytes.len(), share))?;
+                    answered += self.request(asked, checked, (bytes.len(), share))?;
                     drop(bytes);
                     if let Some(took) = took {
                         pace.took(took, pausing).await;
@@ -344,7 +338,7 @@ impl Client<'_> {
     /// of the reply if there is one already.
     fn request(
         &self,
-        id: u64,
+        asked: Asked,
         (described, way): (Option<trail::Begun>, Way),
         (bytes, share): (usize, Share),
     ) -> io::Result<usize> {
@@ -354,7 +348,7 @@ impl Client<'_> {
             // Its output is small, or one of the answers of a session, which are bounded.
             Way::Driver(_) => (0, 0),
         };
-        let number = self.gauge.enter(id, bytes + answered + expected, share);
+        let number = self.gauge.enter(asked, bytes + answered + expected, share);
         self.trail.begin(number, described);
         self.unsent.expect(number, expected);
         let reply = ReplyTo::Numbered(number, self.answers.clone());
@@ -376,7 +370,7 @@ impl Client<'_> {
         // A client that is slowed down must not lose its session for that.
         if let Some(token) = &self.trail.token
             && !matches!(request, wire::Request::KeepAlive { .. })
-            && let Err(error) = self.port.gate.count(token, clock::monotonic())
+            && let Err(error) = self.port.count(token)
         {
             return Way::Back(Err(Refusal::Access(error)));
         }
@@ -412,9 +406,8 @@ impl Client<'_> {
     ) -> io::Result<()> {
         let mut buffer = Vec::new();
         loop {
-            let answer = async {
-                answered.recv().await.ok().map(|(number, result)| self.reply(number, result))
-            };
+            let mut ended = Vec::new();
+            let answer = async { answered.recv().await.ok().map(|it| self.reply(it, &mut ended)) };
             let push = async { pushed.recv().await.ok() };
             // Both channels live as long as this connection.
             let Some(first) = or(answer, push).await else { return Ok(()) };
@@ -422,7 +415,7 @@ impl Client<'_> {
             put(&mut buffer, first)?;
             while buffer.len() < WRITE_BYTES {
                 let next = match answered.try_recv() {
-                    Ok((number, result)) => self.reply(number, result),
+                    Ok(answer) => self.reply(answer, &mut ended),
                     Err(_) => match pushed.try_recv() {
                         Ok(push) => push,
                         Err(_) => break,
@@ -431,6 +424,10 @@ impl Client<'_> {
                 counted += weight(&next);
                 put(&mut buffer, next)?;
             }
+            let now = Instant::now();
+            let finished =
+                ended.into_iter().map(|(it, end)| Finished::new(it.kind, end, now - it.at));
+            self.port.monitor().meter.requests.record(Protocol::Native, finished);
             runtime::io_timeout(WRITE_TIMEOUT, writer.write_all(&buffer)).await?;
             self.unsent.sent(counted);
             buffer.clear();
@@ -441,13 +438,20 @@ impl Client<'_> {
         }
     }
 
-    fn reply(&self, number: u64, result: Result<Reply, Refusal>) -> ToClient {
+    /// Returns the frame of a reply, and adds its request to those that are recorded together.
+    fn reply(&self, (number, result): Answered, ended: &mut Vec<(Asked, Ending)>) -> ToClient {
         self.trail.end(number, &result);
         // A refusal for lack of room does not mean that replies have become shorter.
         let is_refused = matches!(result, Err(Refusal::Overloaded));
         let bytes = if is_refused { self.gauge.expected() } else { size(&result) };
-        let id = self.gauge.leave(number, bytes);
-        ToClient::Reply { id, result }
+        let asked = self.gauge.leave(number, bytes);
+        ended.extend(asked.map(|it| match &result {
+            Ok(reply) => {
+                (Asked { kind: reply.consistency.map_or(it.kind, Kind::Read), ..it }, Ending::Ok)
+            }
+            Err(refusal) => (it, Ending::of(*refusal)),
+        }));
+        ToClient::Reply { id: asked.map_or(0, |it| it.id), result }
     }
 }
 

@@ -302,6 +302,8 @@ pub(crate) enum Frame {
     EtcdUrl(Option<String>),
     /// The sender's encoded note about automatic backups.
     BackupNote(Vec<u8>),
+    /// The name of a limit for which the next reply is a refusal.
+    Reached(String),
 }
 
 /// The place in a frame of the chunks with a number.
@@ -339,6 +341,7 @@ impl Frame {
             Self::Question { .. } | Self::Answer { .. } | Self::Stages { .. } => version >= 7,
             Self::Last => version >= 7,
             Self::Memory(_) | Self::EtcdUrl(_) | Self::BackupNote(_) => version >= 9,
+            Self::Reached(_) => version >= 10,
             Self::Chunk { .. } | Self::Spliced { .. } | Self::Forget { .. } => false,
         }
     }

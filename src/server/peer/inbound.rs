@@ -20,6 +20,7 @@ use crate::transport::secured::{self, Proof};
 use crate::transport::{Connection, Listener, Transport};
 use async_channel::Receiver;
 use async_std::io::{BufReader, WriteExt};
+use copycat_protocol::limits::Limit;
 use copycat_runtime as runtime;
 use futures_lite::{AsyncWrite, FutureExt};
 use std::io;
@@ -361,6 +362,11 @@ impl Hall {
                     inbox.offer(Event::Answered { from, id, answer: Some(answer) });
                 }
                 Frame::Memory(_) | Frame::EtcdUrl(_) | Frame::BackupNote(_) if !guest.member => {}
+                Frame::Reached(name) => {
+                    if let Some(limit) = Limit::named(&name).filter(|_| guest.member) {
+                        door.monitor.meter.overloaded(limit);
+                    }
+                }
                 Frame::BackupNote(note) => door.monitor.backups.deliver(from, note),
                 Frame::EtcdUrl(url) => door.monitor.etcd.set_url(from, url),
                 Frame::Memory(bytes) => {

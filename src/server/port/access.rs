@@ -14,6 +14,7 @@ use copycat_protocol::access::{
     SECRET_PREFIX, Space, Token, TokenId,
 };
 use copycat_protocol::codec::Decoder;
+use copycat_protocol::limits::Limit;
 use copycat_runtime as runtime;
 use futures_lite::future::or;
 use std::sync::Arc;
@@ -33,8 +34,18 @@ pub(super) type Asker = Sender<Result<(), Refusal>>;
 impl Port {
     /// Returns a port for one connection, whose requests are those of a token.
     pub(crate) fn acting(&self, token: TokenId) -> Result<Arc<Self>, Refusal> {
-        let connected = self.gate.connect(token).map_err(Refusal::Access)?;
+        let connected = self
+            .gate
+            .connect(token)
+            .inspect_err(|_| _ = self.monitor.meter.hit(Limit::TokenConnections))
+            .map_err(Refusal::Access)?;
         Ok(Arc::new(Self { token, _connected: Some(Arc::new(connected)), ..self.clone() }))
+    }
+
+    /// Counts a request against its token's rate.
+    pub(crate) fn count(&self, token: &Token) -> Result<(), AccessError> {
+        let counted = self.gate.count(token, clock::monotonic());
+        counted.inspect_err(|_| _ = self.monitor.meter.hit(Limit::TokenRate))
     }
 
     /// Returns a port for requests of the server itself or the embedding program, with all rights.
@@ -199,7 +210,7 @@ impl Port {
             (token, rights.and_then(|rights| rights.check_cluster(need)))
         };
         let (mut token, mut verdict) = judge();
-        if let Some(Err(error)) = token.as_ref().map(|it| self.gate.count(it, clock::monotonic())) {
+        if let Some(Err(error)) = token.as_ref().map(|it| self.count(it)) {
             return (token, Err(Refusal::Access(error)));
         }
         let doubted = token.is_none() || verdict.is_err() || need == ClusterRight::Admin;

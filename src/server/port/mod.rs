@@ -8,6 +8,8 @@
 mod access;
 #[cfg(feature = "http")]
 mod extended;
+#[cfg(feature = "http")]
+mod limits;
 mod pause;
 mod poll;
 mod polls;
@@ -34,7 +36,9 @@ use crate::engine::sessions::{EventPage, KeepAlive, SessionError, Submit};
 use crate::engine::{Consistency, Index, ServerId, SessionId};
 use access::Asker;
 use async_channel::{Receiver, Sender};
+use copycat_extension::quotas::Exceeded;
 use copycat_protocol::access::{ANONYMOUS, ClusterRight, TokenId};
+use copycat_protocol::limits::Limit;
 use copycat_runtime as runtime;
 use polls::Polls;
 use std::sync::Arc;
@@ -145,23 +149,47 @@ impl Port {
         timeout: Duration,
         reply: ReplyTo,
     ) -> Result<(), Refusal> {
-        self.inbox.try_offer(Event::Request { request: self.sign(request)?, timeout, reply })
+        self.offer(Event::Request { request: self.sign(request)?, timeout, reply })
     }
 
     /// Sends a request to the driver and waits for the reply.
     pub(crate) async fn ask(&self, request: Request, timeout: Duration) -> Answered {
-        self.inbox.ask(self.sign(request)?, timeout).await
+        self.hand_in(request, timeout)?.recv().await.unwrap_or(Err(Refusal::LeaderLost))
     }
 
     /// Logs and applies a submission.
     pub(crate) async fn submit(&self, submit: Submit, timeout: Duration) -> Answered {
-        self.ask(Request::Submit(submit), timeout).await
+        self.ask(Request::Submit(submit), timeout).await.inspect(|it| _ = self.note_declined(it))
+    }
+
+    /// Records that a limit is reached, and returns the refusal.
+    pub(crate) fn overloaded(&self, limit: Limit) -> Refusal {
+        self.monitor.meter.overloaded(limit)
+    }
+
+    fn offer(&self, event: Event) -> Result<(), Refusal> {
+        match self.inbox.try_offer(event) {
+            Err(Refusal::Overloaded) => Err(self.overloaded(Limit::Inbox)),
+            other => other,
+        }
+    }
+
+    /// Returns whether a command was declined, and records the quota that it has reached.
+    fn note_declined(&self, reply: &Reply) -> bool {
+        let is_declined = self.machine.is_declined(&reply.output);
+        if is_declined
+            && let Outcome::Output(bytes) = &reply.output
+            && let Some(exceeded) = Exceeded::decode(bytes)
+        {
+            self.monitor.meter.hit(exceeded.limit.in_table());
+        }
+        is_declined
     }
 
     /// Turns the reply to a declined command into the refusal that all clients know.
     pub(crate) fn refuse_declined(&self, result: Answered) -> Answered {
         match result {
-            Ok(reply) if self.machine.is_declined(&reply.output) => Err(Refusal::StorageFull),
+            Ok(reply) if self.note_declined(&reply) => Err(Refusal::StorageFull),
             other => other,
         }
     }
@@ -287,7 +315,7 @@ impl Port {
         question: Question,
     ) -> Result<Receiver<Option<Vec<u8>>>, Refusal> {
         let (reply, answer) = async_channel::bounded(1);
-        self.inbox.try_offer(Event::Ask { member, question, reply })?;
+        self.offer(Event::Ask { member, question, reply })?;
         Ok(answer)
     }
 
@@ -302,7 +330,7 @@ impl Port {
         event: impl FnOnce(Sender<T>) -> Event,
     ) -> Result<T, Refusal> {
         let (reply, answer) = async_channel::bounded(1);
-        self.inbox.try_offer(event(reply))?;
+        self.offer(event(reply))?;
         let answer = runtime::timeout(timeout, answer.recv()).await;
         answer
             .map_err(|_| Refusal::Timeout { maybe_applied: true })?
@@ -315,7 +343,7 @@ impl Port {
     /// # Errors
     /// Returns an error if there are too many waiters.
     pub(crate) fn wait(&self, topic: Topic) -> Result<Waiter, Refusal> {
-        self.waiters.register(topic).ok_or(Refusal::Overloaded)
+        self.waiters.register(topic).ok_or_else(|| self.overloaded(Limit::Waiters))
     }
 
     /// Returns the events in this server's feed after an id, or all that are kept if it is `None`.
@@ -325,7 +353,7 @@ impl Port {
     /// Returns an error if there are too many waiters, the server has ended, or the token has lost
     /// its right by then.
     pub(crate) async fn feed(&self, after: Option<u64>, wait: Duration) -> Result<Page, Refusal> {
-        let waiter = self.feeds.wait().ok_or(Refusal::Overloaded)?;
+        let waiter = self.feeds.wait().ok_or_else(|| self.overloaded(Limit::Waiters))?;
         let mut found = self.feeds.behind(after);
         if !wait.is_zero()
             && !found.is_trimmed
@@ -346,7 +374,7 @@ impl Port {
     /// # Errors
     /// Returns an error if there are too many waiters.
     pub(crate) fn wait_for_news(&self) -> Result<Waiter, Refusal> {
-        self.feeds.wait().ok_or(Refusal::Overloaded)
+        self.feeds.wait().ok_or_else(|| self.overloaded(Limit::Waiters))
     }
 
     /// Returns whether the server has ended or is about to.

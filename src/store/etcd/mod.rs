@@ -19,7 +19,7 @@ pub(crate) use writes::PlainPut;
 use crate::{Context, Event, Record, Store};
 use copycat_engine::machine::QueryContext;
 use copycat_extension::etcd::{Error, KeyValue, Query, Reply, Response};
-use copycat_extension::quotas::{Exceeded, share_of};
+use copycat_extension::quotas::Exceeded;
 use copycat_protocol::access::{AccessError, Rights};
 use plan::Plan;
 
@@ -116,8 +116,7 @@ impl Store {
             Query::Leases => Some(self.leases.list(context.sessions)),
             Query::Status => {
                 let bytes = self.sizes.weight.bytes;
-                let is_full = self.quotas.bytes.is_some_and(|most| bytes >= most)
-                    || self.quotas.memory.is_some_and(|it| self.memory() >= share_of(it));
+                let is_full = self.is_full();
                 let alarms = self.alarms.0.iter().copied().collect();
                 Some(Ok(Response::Status { bytes, is_full, alarms }))
             }

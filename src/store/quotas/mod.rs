@@ -15,6 +15,8 @@ use copycat_extension::quotas::{
     Exceeded, Gauge, Limit, MOST, PrefixUsage, Quota, Usage, share_of,
 };
 use copycat_extension::{Command, Output};
+use copycat_protocol::keys::limits::KEY_BYTES;
+use copycat_protocol::limits;
 pub(crate) use growth::Weight;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -132,6 +134,23 @@ impl Store {
             sessions,
             tokens: tokens.into_iter().collect(),
         }
+    }
+
+    /// Returns whether a quota on all data leaves so little that even a small put may be refused.
+    pub(crate) fn is_full(&self) -> bool {
+        let lacks = |used: u64, most: u64| {
+            let small = (most / 16).clamp(64, KEY_BYTES as u64).min(most / 2);
+            used + small >= most
+        };
+        self.quotas.bytes.is_some_and(|most| lacks(self.sizes.weight.bytes, most))
+            || self.quotas.memory.is_some_and(|all| lacks(self.memory(), share_of(all)))
+    }
+
+    /// Returns a function that finds the session with the most watches, in a frozen copy.
+    #[doc(hidden)]
+    pub fn watch_limit(&self) -> impl FnOnce() -> limits::Usage + Send + use<> {
+        let (parts, limit) = (self.parts.clone(), limits::Limit::SessionWatches);
+        move || limit.fixed(parts.values().map(|part| part.watches.len()).max().unwrap_or(0))
     }
 
     /// Returns the figures for monitoring. A limit that is not set has none.

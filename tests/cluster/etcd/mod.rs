@@ -4,6 +4,7 @@ mod chaos;
 mod client;
 mod differential;
 mod etcdctl;
+mod monitoring;
 mod protection;
 mod services;
 

@@ -324,7 +324,7 @@ fn excess_is_refused_while_an_idle_watch_lasts_until_the_server_stops() {
     let mut idle = watch(&clients[0], "k");
     wait_for("the refusal of a connection", || {
         let refused = put_value(&Grpc::connect(at).ok()?, "k", Vec::new()).unwrap_err();
-        (refused.message == "too many connections from this address").then_some(())
+        refused.message.contains("--connections-per-address").then_some(())
     });
     let client = clients.into_iter().nth(1).unwrap();
     await_metric(server, "copycat_connections", &[("port", "etcd")], |open| open == 2.0);
@@ -422,8 +422,11 @@ fn full_quota_refuses_puts_and_raises_the_alarm_until_keys_are_deleted() {
     let client = Grpc::connect(at).unwrap();
     let alarm = || json(&ask(at, "POST", "/v3/maintenance/alarm", &[], b"{}"))["alarms"].take();
     assert_eq!(ask(http, "PUT", "/v1/quotas", &[], br#"{"bytes":2048}"#).status, 200);
-    put_value(&client, "a", vec![0; 2047]).unwrap();
-    let refused = put_value(&client, "b", Vec::new()).unwrap_err();
+    put_value(&client, "a", vec![0; 1800]).unwrap();
+    put_value(&client, "large", vec![0; 1000]).unwrap_err();
+    assert_eq!(alarm(), Value::Null, "small puts still fit");
+    put_value(&client, "a", vec![0; 2044]).unwrap();
+    let refused = put_value(&client, "tiny", Vec::new()).unwrap_err();
     assert_eq!(refused.message, "etcdserver: mvcc: database space exceeded");
     assert_eq!((&alarm()[0]["alarm"], get(at, "/health").status), (&json!("NOSPACE"), 503));
     client.call::<()>("KV/DeleteRange", &everything()).unwrap();

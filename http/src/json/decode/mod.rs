@@ -25,7 +25,8 @@ use copycat_protocol::Code;
 /// Maximum number of keys that a command or a batch deletes by prefix or range.
 pub(crate) const DELETED_KEYS: u64 = 10_000;
 /// Maximum number of watches of a session.
-pub(crate) const WATCHES: u64 = 1000;
+pub(crate) const WATCHES: u64 =
+    copycat_protocol::limits::Limit::SessionWatches.row().default as u64;
 /// Maximum size in bytes of the values in the result of a transaction or a batch.
 pub(crate) const READ_BYTES: u64 = 4 * 1024 * 1024;
 /// The same for a request with an idempotency key. Its result is kept for repeats, in one table for

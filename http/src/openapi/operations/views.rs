@@ -40,6 +40,11 @@ pub(super) fn all() -> Vec<Operation> {
         .takes(monitoring::SLOW, &[])
         .answers(200, "The requests, latest first.", vec![(JSON, shape("SlowRequests"))])
         .fails(&[TIMED]),
+        Operation::new("get", "/v1/server/limits", "get_limits", "The usage of limits")
+            .about("The limits of the cluster and of this server, as this server knows them.")
+            .takes(cluster::READ, &[])
+            .answers(200, "The limits.", vec![(JSON, shape("Limits"))])
+            .fails(&[TIMED]),
         Operation::new(
             "post",
             "/v1/cluster/members/{member}",

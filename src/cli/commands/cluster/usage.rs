@@ -4,13 +4,11 @@ use super::view::columns;
 use crate::cli::Failure;
 use crate::cli::http::client::{Call, Client};
 use bytesize::ByteSize;
+use copycat_protocol::limits::NEARLY_FULL;
 use serde_json::Value;
 use std::fmt;
 
 pub(in crate::cli) const PATH: &str = "/v1/quotas";
-
-/// The usage in percent from which a quota needs attention.
-const NEARLY_FULL: u64 = 80;
 
 /// One amount and its limit.
 pub(in crate::cli) struct Row {

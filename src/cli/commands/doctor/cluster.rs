@@ -1,9 +1,10 @@
 //! The cluster: its members, as each of them answers itself.
 
-use super::{Finding, notes};
+use super::{Finding, limits, notes};
 use crate::cli::http::answer::Answer;
 use crate::cli::http::client::{Call, Client};
 use crate::cli::{Endpoints, Failure};
+use copycat_protocol::limits::Usage;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant, SystemTime};
@@ -25,6 +26,7 @@ struct Seen {
     /// The reason why it does not answer, or why it is not ready.
     trouble: Option<String>,
     notes: Vec<String>,
+    limits: Vec<Usage>,
     round_trip: Duration,
     /// The difference between its clock and that of this machine.
     apart: Duration,
@@ -67,6 +69,7 @@ fn ask(cluster: &Endpoints, member: &Value) -> Seen {
         return Seen { trouble: Some(failure.text), ..seen };
     }
     seen.round_trip = begun.elapsed();
+    seen.limits = limits::read(&client, TIME).unwrap_or_default();
     let verbose = vec![("verbose", b"true".to_vec())];
     let ready =
         client.with_timeout(TIME).call(&Call { query: verbose, ..Call::new("GET", "/readyz") });
@@ -102,6 +105,12 @@ pub(super) fn findings(
         all.extend(one.notes.iter().filter_map(|note| notes::finding(one.id(), note, &running)));
     }
     all.extend(timeout.map(|timeout| pace(timeout, &seen, slowest_flush)));
+    let mut usage: Vec<_> = seen.iter().map(|one| (Some(one.id()), one.limits.clone())).collect();
+    // Behind a proxy, only the endpoint may be reachable.
+    if usage.iter().all(|(_, limits)| limits.is_empty()) {
+        usage.extend(limits::read(&client, TIME).map(|limits| (None, limits)));
+    }
+    all.extend(limits::findings(&usage));
     Ok(all)
 }
 

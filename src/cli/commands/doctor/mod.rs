@@ -2,6 +2,7 @@
 
 mod backups;
 mod cluster;
+mod limits;
 mod machine;
 mod notes;
 mod quotas;

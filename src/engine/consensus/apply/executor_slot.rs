@@ -7,11 +7,12 @@
 //! it is out, nothing is applied, queried, frozen, replaced or discarded here. Work that needs the
 //! executor waits. Entries count as applied only when it is back.
 
-use crate::consensus::{Applied, Engine, Fatal, Refusal, RoleState};
+use crate::consensus::{Applied, Engine, Fatal, RoleState};
 use crate::machine::{Executor, Live, Replica, StateMachine, changed_access};
 use crate::message::WireEntry;
 use crate::sessions::{Sessions, Submit};
 use copycat_protocol::access::Access;
+use copycat_protocol::limits::Limit;
 use copycat_protocol::{Index, Now, Payload, RequestId};
 use copycat_storage::Disk;
 use std::sync::Arc;
@@ -349,7 +350,7 @@ impl<D: Disk> Engine<D> {
         if self.deferred.len() < self.options.waiting_queries {
             self.deferred.push((id, submit));
         } else {
-            self.decline(id, Refusal::Overloaded);
+            self.decline_at(id, Limit::Deferred);
         }
         None
     }

@@ -14,6 +14,7 @@ use crate::machine::{Ask, GREAT_EFFORT, Outcome, Replica, StateMachine};
 use crate::options::planted;
 use crate::sessions::Submit;
 use copycat_protocol::access::TokenId;
+use copycat_protocol::limits::Limit;
 use copycat_protocol::{Consistency, Index, Now, RequestId};
 use copycat_storage::Disk;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -80,7 +81,7 @@ pub(in crate::consensus) struct Reads {
 }
 
 impl Reads {
-    fn len(&self) -> usize {
+    pub(in crate::consensus) fn len(&self) -> usize {
         self.arrived.len()
             + self.rounds.iter().map(|round| round.waiting.len()).sum::<usize>()
             + self.ready.len()
@@ -156,7 +157,7 @@ impl Reads {
 impl<D: Disk> Engine<D> {
     pub(in crate::consensus) fn query(&mut self, now: Now, id: RequestId, query: Query) {
         if self.reads.len() >= self.options.waiting_queries {
-            return self.decline(id, Refusal::Overloaded);
+            return self.decline_at(id, Limit::Deferred);
         }
         let Query { consistency, index, ask } = query;
         let waiting = Waiting { id, consistency, task: Task::Ask(ask) };
@@ -275,7 +276,7 @@ impl<D: Disk> Engine<D> {
     /// query.
     pub(in crate::consensus) fn look(&mut self, id: RequestId, task: Task) {
         if self.reads.len() >= self.options.waiting_queries {
-            return self.decline(id, Refusal::Overloaded);
+            return self.decline_at(id, Limit::Deferred);
         }
         self.reads.arrived.push(Waiting { id, consistency: Consistency::Linearizable, task });
     }

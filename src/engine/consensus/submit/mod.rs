@@ -23,6 +23,7 @@ use crate::sessions::{
     hash, hash_of,
 };
 use copycat_protocol::access::TokenId;
+use copycat_protocol::limits::Limit;
 use copycat_protocol::{Index, LOCK_DELAYS, Now, Payload, RequestId, SessionId, Setting, Settings};
 use copycat_storage::Disk;
 
@@ -90,7 +91,7 @@ impl<D: Disk> Engine<D> {
             Submit::Register { .. } | Submit::RegisterWithLockDelay { .. }
                 if self.state().sessions().len() as u64 >= self.settings().sessions =>
             {
-                true
+                return Some(self.overloaded(Limit::Sessions).into());
             }
             _ if uncommitted < self.options.uncommitted_entries => false,
             Submit::Command { operation, .. } if self.machine.keeps_alive(operation) => {
@@ -98,7 +99,9 @@ impl<D: Disk> Engine<D> {
             }
             _ => true,
         };
-        full.then_some(Refusal::Overloaded.into())
+        let is_keep_alive = matches!(submit, Submit::KeepAlive(_));
+        let limit = if is_keep_alive { Limit::Deferred } else { Limit::Uncommitted };
+        full.then(|| self.overloaded(limit).into())
     }
 
     /// Checks that all members can read a submission. Returns the compaction mode of its entry.
@@ -347,9 +350,27 @@ impl<D: Disk> Engine<D> {
         match outcome {
             Outcome::Refused(error) => self.decline(id, Refusal::Session(error)),
             Outcome::Denied(error) => self.decline(id, Refusal::Access(error)),
-            Outcome::Overloaded => self.decline(id, Refusal::Overloaded),
+            Outcome::Overloaded => {
+                let entry = self.storage.get(index).ok().flatten();
+                let is_numbered = entry.is_some_and(|entry| entry.kind == Kind::Command as u8);
+                let limit = if is_numbered { Limit::SessionAnswerBytes } else { Limit::KeyBytes };
+                self.decline_at(id, limit);
+            }
             output => self.reply(id, Reply { term, event_index, ..self.answer_of(index, output) }),
         }
+    }
+
+    /// Returns the maximum number of idempotency keys in a pool, and their maximum size.
+    pub(super) fn bounds_of(&self, pool: Pool) -> (u64, u64) {
+        let Settings { keys, key_bytes, sessions, .. } = *self.settings();
+        if pool == Pool::Registrations {
+            // The share of one caller is enough for all sessions.
+            let bytes = sessions.saturating_mul(REGISTRATION).max(key_bytes / 2);
+            return (sessions.saturating_mul(2).max(keys), bytes);
+        }
+        // When a command is applied, the bytes of both pools count.
+        let taken = self.state().sessions().keys.bytes_of(Pool::Registrations);
+        (keys, self.within_memory(key_bytes.saturating_sub(taken)))
     }
 
     fn keyed(
@@ -364,16 +385,9 @@ impl<D: Disk> Engine<D> {
             Admission::Repeat(answer) => self.tell(id, answer),
             Admission::Refused(error) => self.decline(id, Refusal::Session(error)),
             Admission::New => {
-                let Settings { keys, key_bytes, sessions, .. } = *self.settings();
-                let (pool, most) = if draft.kind == Kind::Register {
-                    // The share of one caller is enough for all sessions.
-                    let bytes = sessions.saturating_mul(REGISTRATION).max(key_bytes / 2);
-                    (Pool::Registrations, (sessions.saturating_mul(2).max(keys), bytes))
-                } else {
-                    // When a command is applied, the bytes of both pools count.
-                    let taken = self.state().sessions().keys.bytes_of(Pool::Registrations);
-                    (Pool::Commands, (keys, self.within_memory(key_bytes.saturating_sub(taken))))
-                };
+                let pool =
+                    if draft.kind == Kind::Register { Pool::Registrations } else { Pool::Commands };
+                let most = self.bounds_of(pool);
                 let RoleState::Leader(leader) = &self.role else { return Ok(()) };
                 let (coming, kept) =
                     (leader.sequencing.coming(&key), &self.state().sessions().keys);
@@ -387,7 +401,9 @@ impl<D: Disk> Engine<D> {
                     None if !kept.has_room(pool, &key, coming, time, most)
                         && !kept.replaces(pool, &key, time) =>
                     {
-                        self.decline(id, Refusal::Overloaded);
+                        let lacks_bytes =
+                            kept.has_room(pool, &key, coming, time, (most.0, u64::MAX));
+                        self.decline_at(id, pool.limits()[usize::from(lacks_bytes)]);
                     }
                     None => {
                         // Servers of version 0.1.0 drop expired keys only after an entry was

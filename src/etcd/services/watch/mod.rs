@@ -12,7 +12,9 @@ use super::errors::{self, is_transient, of_error, of_refusal};
 use super::{Context, Incoming, Outgoing, Result};
 use crate::messages::{WatchCreateRequest, WatchRequest, WatchResponse};
 use copycat_extension::etcd::{Error, Keys, Query};
+use copycat_protocol::limits::Limit;
 use copycat_protocol::{Index, Refusal};
+use copycat_runtime::meter::{self, Slots};
 use copycat_runtime::sleep;
 use futures_lite::future::{self, Boxed};
 use futures_lite::{FutureExt, StreamExt};
@@ -22,10 +24,11 @@ use groups::{Group, Subject, Wakeup};
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::task::Poll;
+use std::time::Duration;
 use tonic::Status;
 
-/// The maximum number of watches of one stream. Further ones are refused.
-const WATCHES: usize = 16 * 1024;
+/// The interval at which idle watches get progress notifications, if they ask for them.
+const PROGRESS: Duration = Duration::from_secs(5);
 /// A bound that is longer than any key selects the same keys as this many of its bytes.
 const BOUND_BYTES: usize = copycat_protocol::keys::limits::KEY_BYTES + 1;
 /// The id in a response that is about no single watch.
@@ -46,10 +49,11 @@ struct Watch {
     is_owed_progress: bool,
     /// False while it reads the revisions from before its creation.
     is_live: bool,
-    _slot: Slot,
+    _slot: (Slot, meter::Slot),
 }
 
 struct Stream {
+    slots: Slots,
     cx: Context,
     output: Outgoing,
     subjects: HashMap<i64, Arc<Subject>>,
@@ -67,8 +71,8 @@ struct Stream {
 }
 
 pub(super) async fn serve(cx: Context, input: Incoming, output: Outgoing) -> Result<()> {
-    let interval = cx.call.shared.progress_interval;
     let mut stream = Stream {
+        slots: cx.call.shared.meter.fixed_slots(Limit::StreamWatches),
         cx,
         output,
         subjects: HashMap::new(),
@@ -80,7 +84,7 @@ pub(super) async fn serve(cx: Context, input: Incoming, output: Outgoing) -> Res
         revision: 0,
         progress_requests: 0,
     };
-    let (mut requests, mut tick) = (Some(input.all()), sleep(interval).boxed());
+    let (mut requests, mut tick) = (Some(input.all()), sleep(PROGRESS).boxed());
     // Watches go on after the client has closed its half of the stream.
     while requests.is_some() || !stream.groups.is_empty() {
         let request = future::poll_fn(|task| {
@@ -90,7 +94,7 @@ pub(super) async fn serve(cx: Context, input: Incoming, output: Outgoing) -> Res
                 }
             }
             if tick.poll(task).is_ready() {
-                tick = sleep(interval).boxed();
+                tick = sleep(PROGRESS).boxed();
                 stream.end_interval();
                 return Poll::Ready(Ok(None));
             }
@@ -178,7 +182,7 @@ impl Stream {
         if request.watch_id != 0 && self.subjects.contains_key(&request.watch_id) {
             return self.refuse("mvcc: duplicate watch ID provided on the WatchStream").await;
         }
-        let Some(slot) = slot.ok().filter(|_| self.subjects.len() < WATCHES) else {
+        let Some(slot) = slot.ok().zip(self.slots.take().ok()) else {
             return self.refuse(&reason(&errors::overloaded())).await;
         };
         let compacted = match answer.result.map(drop) {

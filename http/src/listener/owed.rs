@@ -11,24 +11,24 @@ const FLUSH: u8 = 2;
 
 /// Tracks whether a handler's reply is outstanding.
 #[derive(Debug, Default)]
-pub(super) struct Owed(AtomicU8);
+pub(crate) struct Owed(AtomicU8);
 
 impl Owed {
-    pub(super) fn begin(&self) {
+    pub(crate) fn begin(&self) {
         self.0.store(ANSWER, Ordering::Relaxed);
     }
 
-    pub(super) fn whole(&self) {
+    pub(crate) fn whole(&self) {
         self.0.store(FLUSH, Ordering::Relaxed);
     }
 
     /// Records that hyper's buffer is empty. Returns true if that was the end of a reply.
-    pub(super) fn flushed(&self) -> bool {
+    pub(crate) fn flushed(&self) -> bool {
         self.0.compare_exchange(FLUSH, NOTHING, Ordering::Relaxed, Ordering::Relaxed).is_ok()
     }
 
     /// Returns the status of hyper's own reply, if these bytes are the start of one.
-    pub(super) fn status(&self, bytes: &[u8]) -> Option<u16> {
+    pub(crate) fn status(&self, bytes: &[u8]) -> Option<u16> {
         if self.0.load(Ordering::Relaxed) != NOTHING {
             return None;
         }

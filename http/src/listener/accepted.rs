@@ -1,58 +1,34 @@
-//! The limits, deadlines and checks of the HTTP port, for a port with another API.
+//! One connection of a listener: its handshake, and hyper under its deadlines.
 
-use super::connection;
-use super::refusal::REFUSALS;
 use super::socket::{Duplex, speaks_tls};
-use super::stream::{Rewrite, WatchedStream};
-use super::watch::{Connections, Place};
-use crate::budget::Budgets;
-use crate::config::HttpConfig;
-use crate::middleware::guard;
-use async_channel::Receiver;
-use axum::extract::Request;
-use axum::http::Version;
-use copycat_protocol::Code;
-use copycat_runtime::{Listener, Socket};
+use super::stream::{READ_BUFFER, Rewrite, WatchedStream};
+use super::timer::HeadTimer;
+use super::watch::{Order, Place};
+use copycat_protocol::limits::Limit;
+use copycat_runtime::Socket;
+use copycat_runtime::meter::Slot;
 use copycat_tls::Tls;
 use futures_lite::AsyncReadExt;
 use hyper::rt::{Read, Write};
 use hyper::server::conn::http1;
+use std::future::poll_fn;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::task::Poll;
+use std::time::Duration;
+use tracing::debug;
 
 /// The first bytes of HTTP/2 (RFC 9113, section 3.4).
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
-/// Passes each new connection to `serve` until `stop` is closed, and then drains them.
-pub async fn accept(
-    listener: Listener,
-    config: &HttpConfig,
-    stop: &Receiver<()>,
-    serve: impl Fn(Socket, Accepted),
-) {
-    let [admitted, refused] =
-        [(); 2].map(|()| Arc::new(Connections::new(config, Budgets::new(0, 0))));
-    let take = |socket, address: IpAddr, place| {
-        let (place, refusal) = match place {
-            Ok(place) => (place, None),
-            Err(_) if refused.len() >= REFUSALS => return,
-            Err(why) => (refused.begin(address), Some(super::Refusal::text(why))),
-        };
-        serve(socket, Accepted { place, address: address.to_canonical(), refusal });
-    };
-    super::accept(listener, config, admitted, stop, take).await;
-}
-
 /// A connection, which counts against the limits until it is dropped.
 pub struct Accepted {
-    place: Place,
+    pub(super) slot: Result<Slot, Limit>,
+    pub(crate) place: Place,
     /// The client's address.
     pub address: IpAddr,
-    /// The limit that it exceeds. It then has no deadlines, and the caller must end it soon.
-    pub refusal: Option<&'static str>,
 }
 
 /// A connection whose protocol is known.
@@ -68,6 +44,11 @@ pub struct Opened<S> {
 }
 
 impl Accepted {
+    /// Returns the limit that it exceeds. It then has no deadlines, and must be ended soon.
+    pub fn refusal(&self) -> Option<Limit> {
+        self.slot.as_ref().err().copied()
+    }
+
     /// Makes the TLS handshake, and detects the version of HTTP. The caller must set a timeout.
     pub async fn open(
         &self,
@@ -99,46 +80,51 @@ impl Accepted {
         Ok(Opened { stream, is_http2, lacks_tls, common_name })
     }
 
-    /// Returns the settings for HTTP/1, with the deadlines of header blocks.
-    pub fn http1(&self) -> http1::Builder {
-        connection::http1(&self.place.watched)
-    }
-
     /// Polls hyper's connection until it ends or is cut off. Calls `finish` when the server stops.
     pub fn drive<C: Future<Output = hyper::Result<()>> + Unpin>(
         &self,
         connection: C,
         finish: fn(Pin<&mut C>),
     ) -> impl Future<Output = ()> {
-        connection::drive(&self.place.watched, connection, move |connection| {
+        self.drive_lingering(connection, move |connection| {
             self.place.watched.unread.store(false, Ordering::Relaxed);
             finish(connection);
         })
     }
-}
 
-/// The checks of `Host`, `Origin` and the size of the headers.
-pub struct Guard(guard::Guard);
-
-impl Guard {
-    /// Creates the guard of the port at `local`.
-    pub fn new(local: SocketAddr, config: &HttpConfig) -> Self {
-        Self(guard::Guard::new(local, config))
+    /// Returns hyper's settings for a connection.
+    pub fn http1(&self) -> http1::Builder {
+        let mut builder = http1::Builder::new();
+        builder
+            .timer(HeadTimer(self.place.watched.clone()))
+            // The timer has the limits; this only switches it on.
+            .header_read_timeout(Duration::from_secs(1))
+            .max_buf_size(READ_BUFFER)
+            // Otherwise hyper copies responses into a buffer, which stays as long as the longest
+            // one for as long as the connection is open.
+            .writev(true);
+        builder
     }
 
-    /// Checks a request. `members` returns the addresses that the members advertise for this API.
-    pub fn check(
+    /// Works like [`drive`](Self::drive), but reads on after an unread request even at a stop.
+    pub(crate) fn drive_lingering<C: Future<Output = hyper::Result<()>> + Unpin>(
         &self,
-        request: &Request,
-        members: impl FnOnce() -> Vec<String>,
-    ) -> Result<(), (Code, String)> {
-        // `:authority` makes `Host` optional, as it is in HTTP/1.0.
-        let version = match request.version() {
-            Version::HTTP_2 if request.uri().authority().is_some() => Version::HTTP_10,
-            other => other,
-        };
-        let checked =
-            self.0.check(request.method(), request.uri(), version, request.headers(), members);
-        checked.map_err(|problem| (problem.code(), problem.detail().into()))
+        mut connection: C,
+        finish: impl Fn(Pin<&mut C>),
+    ) -> impl Future<Output = ()> {
+        let (watched, mut finishing) = (&self.place.watched, false);
+        poll_fn(move |cx| {
+            watched.waker.register(cx.waker());
+            match watched.ordered() {
+                Order::Cut => return Poll::Ready(()),
+                Order::Finish if !finishing => {
+                    finishing = true;
+                    finish(Pin::new(&mut connection));
+                }
+                Order::Finish | Order::Serve => {}
+            }
+            let polled = Pin::new(&mut connection).poll(cx);
+            polled.map(|ended| ended.unwrap_or_else(|e| debug!("a connection ended: {e}")))
+        })
     }
 }

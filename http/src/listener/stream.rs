@@ -1,9 +1,7 @@
 //! The byte stream of a connection, with its deadlines.
 
 use super::socket::Duplex;
-use super::unread::{Instead, unreadable};
 use super::watch::Watched;
-use crate::middleware::Api;
 use futures_lite::io::{AsyncRead, AsyncWrite};
 use hyper::rt::ReadBufCursor;
 use std::cell::RefCell;
@@ -15,39 +13,47 @@ use std::task::{Context, Poll, ready};
 
 /// Size of hyper's read buffer in bytes. hyper itself refuses a longer header block, with 431; for
 /// shorter ones, the configured limit applies.
-pub(super) const READ_BUFFER: usize = 64 * 1024;
+pub(crate) const READ_BUFFER: usize = 64 * 1024;
 /// Number of bytes of an unwanted request that are discarded before the connection is closed
 /// anyway.
 const LINGER_BYTES: usize = 8 << 20;
 const PIECE: usize = 16 * 1024;
 
 /// A function that may change bytes before hyper reads them.
-pub(super) type Rewrite = Box<dyn FnMut(&mut [u8]) + Send>;
+pub(crate) type Rewrite = Box<dyn FnMut(&mut [u8]) + Send>;
+
+/// The part of an API that follows its replies to the socket.
+pub(crate) trait Replies: Send {
+    /// Returns the bytes that replace hyper's own reply to an unreadable request.
+    fn instead_of(&self, status: u16) -> Vec<u8>;
+    /// Records that the client has accepted a whole reply.
+    fn sent(&self);
+}
 
 /// A stream that keeps to the deadlines of its connection.
-pub(super) struct WatchedStream {
+pub(crate) struct WatchedStream {
     inner: Box<dyn Duplex>,
     watched: Arc<Watched>,
     /// Set once our side is closed: the number of bytes that may still be discarded.
     closing: Option<usize>,
-    /// `None` on another port, where hyper's own replies are sent as they are.
-    api: Option<Arc<Api>>,
+    /// Without it, hyper's own replies are sent as they are.
+    api: Option<Box<dyn Replies>>,
     /// A problem document that is being sent instead of hyper's reply to an unreadable request.
-    instead: Option<Instead>,
+    instead: Option<Vec<u8>>,
     /// True while the end of the client's stream is hidden from hyper.
     hides_end: bool,
     /// True if hyper waits for bytes, and so notices the end of the stream by itself.
     is_awaited: bool,
     /// Bytes that hyper has not asked for yet, up to about [`READ_BUFFER`].
-    pub(super) ahead: Vec<u8>,
-    pub(super) rewrite: Option<Rewrite>,
+    pub(crate) ahead: Vec<u8>,
+    pub(crate) rewrite: Option<Rewrite>,
 }
 
 impl WatchedStream {
-    pub(super) fn new(
+    pub(crate) fn new(
         inner: Box<dyn Duplex>,
         watched: Arc<Watched>,
-        api: Option<Arc<Api>>,
+        api: Option<Box<dyn Replies>>,
     ) -> Self {
         Self {
             inner,
@@ -160,14 +166,14 @@ impl WatchedStream {
     ) -> Option<Poll<io::Result<usize>>> {
         if self.instead.is_none() {
             let status = self.watched.owed.status(bytes)?;
-            self.instead = Some(Instead::new(self.api.as_ref()?.whole(unreadable(status))));
+            self.instead = Some(self.api.as_ref()?.instead_of(status));
             // More bytes of that request may still arrive.
             self.watched.unread.store(true, Ordering::Relaxed);
         }
         let instead = self.instead.as_mut()?;
-        while !instead.left().is_empty() {
-            match Pin::new(&mut self.inner).poll_write(cx, instead.left()) {
-                Poll::Ready(Ok(sent @ 1..)) => instead.advance(sent),
+        while !instead.is_empty() {
+            match Pin::new(&mut self.inner).poll_write(cx, instead) {
+                Poll::Ready(Ok(sent @ 1..)) => drop(instead.drain(..sent)),
                 Poll::Ready(Ok(0)) => {
                     return Some(Poll::Ready(Err(io::ErrorKind::WriteZero.into())));
                 }
@@ -210,7 +216,12 @@ impl hyper::rt::Write for WatchedStream {
         if polled.is_pending() {
             return self.stalled();
         }
-        self.watched.flushed();
+        self.watched.write.clear();
+        if self.watched.owed.flushed()
+            && let Some(api) = &self.api
+        {
+            api.sent();
+        }
         if !self.is_awaited && self.watched.waiting.load(Ordering::Relaxed) {
             self.read_ahead(cx)?;
         }

@@ -3,10 +3,9 @@
 //! most [`LONGEST_TICK`] late.
 
 use super::owed::Owed;
-use crate::budget::Budgets;
 use crate::config::HttpConfig;
-use crate::middleware::visit::Visitor;
 use atomic_waker::AtomicWaker;
+use copycat_runtime::meter::Source;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::net::IpAddr;
@@ -46,11 +45,11 @@ impl Clock {
 }
 
 /// The connections of a server.
-pub(super) struct Connections {
+pub(crate) struct Connections {
     clock: Arc<Clock>,
     limits: Limits,
     tick: Duration,
-    budget: Budgets,
+    per_address: usize,
     all: Mutex<All>,
     /// Wakes the ticker, which rests while there is no connection.
     ticker: AtomicWaker,
@@ -76,7 +75,7 @@ struct Limits {
 }
 
 impl Connections {
-    pub(super) fn new(config: &HttpConfig, budget: Budgets) -> Self {
+    pub(crate) fn new(config: &HttpConfig) -> Self {
         let tick = (config.header_timeout / 4).clamp(SHORTEST_TICK, LONGEST_TICK);
         let ms = |limit: Duration| u64::try_from(limit.as_millis() + 1).unwrap_or(u64::MAX / 2);
         let limits = Limits {
@@ -87,10 +86,11 @@ impl Connections {
             linger: ms(LINGER),
         };
         let clock = Arc::new(Clock { start: Instant::now(), ticked: AtomicU64::new(0) });
-        Self { clock, limits, tick, budget, all: Mutex::default(), ticker: AtomicWaker::new() }
+        let per_address = config.connections_per_address;
+        Self { clock, limits, tick, per_address, all: Mutex::default(), ticker: AtomicWaker::new() }
     }
 
-    pub(super) fn tick(&self) -> Duration {
+    pub(crate) fn tick(&self) -> Duration {
         self.tick
     }
 
@@ -98,17 +98,17 @@ impl Connections {
         self.all.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.lock().open.len()
     }
 
     /// Returns the number of connections from this address.
-    pub(super) fn from(&self, address: IpAddr) -> usize {
+    pub(crate) fn from(&self, address: IpAddr) -> usize {
         self.lock().by_address.get(&address.to_canonical()).copied().unwrap_or(0)
     }
 
     /// Adds a connection. It is removed when the returned value is dropped.
-    pub(super) fn begin(self: &Arc<Self>, address: IpAddr) -> Place {
+    pub(crate) fn begin(self: &Arc<Self>, address: IpAddr) -> Place {
         let address = address.to_canonical();
         let watched = Arc::new(Watched {
             clock: self.clock.clone(),
@@ -121,7 +121,6 @@ impl Connections {
             reading: AtomicBool::new(false),
             waiting: AtomicBool::new(false),
             owed: Owed::default(),
-            visitor: Arc::new(Visitor::new(address, self.budget.shares())),
             head: Deadline::default(),
             body: Deadline::default(),
             write: Deadline::default(),
@@ -142,7 +141,7 @@ impl Connections {
     }
 
     /// Waits until there is a connection.
-    pub(super) async fn any(&self) {
+    pub(crate) async fn any(&self) {
         std::future::poll_fn(|cx| {
             self.ticker.register(cx.waker());
             if self.len() > 0 { Poll::Ready(()) } else { Poll::Pending }
@@ -151,7 +150,7 @@ impl Connections {
     }
 
     /// Advances the clock, and wakes the connections with a deadline that has passed.
-    pub(super) fn look(&self) {
+    pub(crate) fn look(&self) {
         let now = self.clock.now();
         self.clock.ticked.store(now, Ordering::Relaxed);
         for watched in self.lock().open.values() {
@@ -165,24 +164,30 @@ impl Connections {
     }
 
     /// Tells every connection to finish its request and close.
-    pub(super) fn finish(&self) {
+    pub(crate) fn finish(&self) {
         let mut all = self.lock();
         all.finishing = true;
         all.open.values().for_each(|watched| watched.order(Order::Finish));
     }
 
     /// Tells every connection to close now.
-    pub(super) fn cut(&self) {
+    pub(crate) fn cut(&self) {
         self.lock().open.values().for_each(|watched| watched.order(Order::Cut));
     }
 }
 
+impl Source for Connections {
+    fn usage(&self) -> (usize, usize) {
+        (self.lock().by_address.values().copied().max().unwrap_or(0), self.per_address)
+    }
+}
+
 /// The registration of a connection. Dropping it removes the connection.
-pub(super) struct Place {
+pub(crate) struct Place {
     id: u64,
     address: IpAddr,
     connections: Arc<Connections>,
-    pub(super) watched: Arc<Watched>,
+    pub(crate) watched: Arc<Watched>,
 }
 
 impl Drop for Place {
@@ -200,7 +205,7 @@ impl Drop for Place {
 
 /// The order that a connection has to follow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Order {
+pub(crate) enum Order {
     Serve = 0,
     Finish = 1,
     Cut = 2,
@@ -208,7 +213,7 @@ pub(super) enum Order {
 
 /// The time by which something must have happened, or 0 if nothing is awaited.
 #[derive(Debug, Default)]
-pub(super) struct Deadline(AtomicU64);
+pub(crate) struct Deadline(AtomicU64);
 
 impl Deadline {
     fn set(&self, at: u64) {
@@ -216,7 +221,7 @@ impl Deadline {
     }
 
     /// Clears the deadline: nothing is awaited any longer.
-    pub(super) fn clear(&self) {
+    pub(crate) fn clear(&self) {
         self.set(0);
     }
 
@@ -231,28 +236,27 @@ impl Deadline {
 }
 
 /// The deadlines of a connection. Only its own task sets them; the ticker reads them.
-pub(super) struct Watched {
+pub(crate) struct Watched {
     clock: Arc<Clock>,
     limits: Limits,
-    pub(super) waker: AtomicWaker,
+    pub(crate) waker: AtomicWaker,
     order: AtomicU8,
     /// True until the first byte of the next request arrives.
     idle: AtomicBool,
     /// True until the first header block is awaited.
     fresh: AtomicBool,
     /// True if the last request was not read to its end.
-    pub(super) unread: AtomicBool,
+    pub(crate) unread: AtomicBool,
     /// True while the handler of a request runs that neither changes anything nor waits.
-    pub(super) reading: AtomicBool,
+    pub(crate) reading: AtomicBool,
     /// True while the handler of a request runs that may wait.
-    pub(super) waiting: AtomicBool,
+    pub(crate) waiting: AtomicBool,
     /// Tracks whether a handler's reply is outstanding.
-    pub(super) owed: Owed,
-    pub(super) visitor: Arc<Visitor>,
-    pub(super) head: Deadline,
-    pub(super) body: Deadline,
-    pub(super) write: Deadline,
-    pub(super) linger: Deadline,
+    pub(crate) owed: Owed,
+    pub(crate) head: Deadline,
+    pub(crate) body: Deadline,
+    pub(crate) write: Deadline,
+    pub(crate) linger: Deadline,
 }
 
 impl Watched {
@@ -265,7 +269,7 @@ impl Watched {
         self.waker.wake();
     }
 
-    pub(super) fn ordered(&self) -> Order {
+    pub(crate) fn ordered(&self) -> Order {
         match self.order.load(Ordering::Acquire) {
             0 => Order::Serve,
             1 => Order::Finish,
@@ -273,21 +277,21 @@ impl Watched {
         }
     }
 
-    pub(super) fn passed(&self, deadline: &Deadline) -> bool {
+    pub(crate) fn passed(&self, deadline: &Deadline) -> bool {
         deadline.passed(self.clock.ticked.load(Ordering::Relaxed))
     }
 
     /// Starts the deadline of a header block. The first one has its own time limit, because the
     /// client connected in order to send it. A further one has the idle time until its first byte
     /// arrives.
-    pub(super) fn await_head(&self) {
+    pub(crate) fn await_head(&self) {
         let fresh = self.fresh.swap(false, Ordering::Relaxed);
         self.idle.store(!fresh, Ordering::Relaxed);
         self.head.set(self.now() + if fresh { self.limits.head } else { self.limits.idle });
     }
 
     /// Records that bytes have arrived.
-    pub(super) fn received(&self) {
+    pub(crate) fn received(&self) {
         if self.idle.load(Ordering::Relaxed) && self.head.is_set() {
             self.idle.store(false, Ordering::Relaxed);
             self.head.set(self.now() + self.limits.head);
@@ -295,44 +299,36 @@ impl Watched {
     }
 
     /// Starts the deadline of a body, unless it is already running.
-    pub(super) fn await_body(&self) {
+    pub(crate) fn await_body(&self) {
         if !self.body.is_set() {
             self.body.set(self.now() + self.limits.body);
         }
     }
 
     /// Starts the deadline of a client that accepts no bytes, unless it is already running.
-    pub(super) fn await_write(&self) {
+    pub(crate) fn await_write(&self) {
         if !self.write.is_set() {
             self.write.set(self.now() + self.limits.write);
         }
     }
 
     /// Records that the client has accepted bytes, which extends its deadline.
-    pub(super) fn wrote(&self, bytes: usize) {
+    pub(crate) fn wrote(&self, bytes: usize) {
         if let at @ 1.. = self.write.0.load(Ordering::Relaxed) {
             let earned = u64::try_from(bytes.saturating_mul(1000) / SLOWEST).unwrap_or(u64::MAX);
             self.write.set(at.saturating_add(earned).min(self.now() + self.limits.write));
         }
     }
 
-    /// Records that the client has accepted everything that there was.
-    pub(super) fn flushed(&self) {
-        self.write.clear();
-        if self.owed.flushed() {
-            self.visitor.memory().clear();
-        }
-    }
-
     /// Gives a closing connection more time while its client still sends at a fair rate.
-    pub(super) fn discarded(&self, before: usize, bytes: usize) {
+    pub(crate) fn discarded(&self, before: usize, bytes: usize) {
         if before % SENDING.0 + bytes >= SENDING.0 {
             self.linger.set(self.now() + SENDING.1);
         }
     }
 
     /// Starts the deadline of a connection that is about to close, unless it is already running.
-    pub(super) fn await_end(&self) {
+    pub(crate) fn await_end(&self) {
         if !self.linger.is_set() {
             self.linger.set(self.now() + self.limits.linger);
         }
@@ -349,7 +345,7 @@ mod tests {
         // Of the true time, so that only the ticks count.
         const AHEAD: u64 = 3_600_000;
         let config = HttpConfig { write_timeout: Duration::from_secs(30), ..HttpConfig::default() };
-        let connections = Arc::new(Connections::new(&config, Budgets::new(0, 0)));
+        let connections = Arc::new(Connections::new(&config));
         // Returns the second in which a client that accepts so much per second is cut off.
         let cut_off = |bytes: usize| {
             let place = connections.begin(Ipv4Addr::LOCALHOST.into());
@@ -371,7 +367,7 @@ mod tests {
         place.watched.wrote(1000 * SLOWEST);
         connections.clock.ticked.store(now + 31_000, Ordering::Relaxed);
         assert!(place.watched.passed(&place.watched.write), "nothing is saved up");
-        place.watched.flushed();
+        place.watched.write.clear();
         assert!(!place.watched.passed(&place.watched.write));
     }
 }

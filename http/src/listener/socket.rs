@@ -9,12 +9,12 @@ use std::io;
 const HANDSHAKE: u8 = 22;
 
 /// Waits for the first byte, and returns whether it begins a TLS handshake.
-pub(super) async fn speaks_tls(socket: &Socket) -> io::Result<bool> {
+pub(crate) async fn speaks_tls(socket: &Socket) -> io::Result<bool> {
     Ok(socket.peek().await? == HANDSHAKE)
 }
 
 /// A stream in both directions.
-pub(super) trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(crate) trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl Duplex for Socket {}
 impl Duplex for Stream<Socket> {}

@@ -1,0 +1,134 @@
+//! The listener below the HTTP API and the etcd API: it accepts connections within their limits,
+//! keeps their deadlines, and checks the origin of requests. It knows neither API.
+
+mod accepted;
+pub(crate) mod guard;
+mod owed;
+pub(crate) mod socket;
+pub(crate) mod stream;
+mod timer;
+pub(crate) mod watch;
+
+pub use accepted::{Accepted, Opened};
+pub use guard::Guard;
+
+use crate::config::HttpConfig;
+use async_channel::Receiver;
+use copycat_protocol::limits::Limit;
+use copycat_runtime::meter::Meter;
+use copycat_runtime::{self as runtime, Socket};
+use futures_lite::FutureExt;
+use std::io;
+use std::net::IpAddr;
+use std::os::fd::{AsFd, AsRawFd};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tracing::{debug, warn};
+use watch::Connections;
+
+/// Maximum number of concurrent refusals. Beyond that, connections are closed without a response.
+const REFUSALS: usize = 64;
+/// Longest and shortest wait before the next attempt to accept a connection, after the system could
+/// not provide one (no more file descriptors).
+const BACK_OFF: [Duration; 2] = [Duration::from_secs(1), Duration::from_millis(10)];
+/// Number of reserved file descriptors that may be used to tell clients that their connections are
+/// refused.
+const REFUSED_ABOVE: u64 = 8;
+/// Interval at which a stopping server checks whether its connections have ended.
+const LOOK: Duration = Duration::from_millis(5);
+/// Time for connections that are cut off to end.
+const LAST_LOOK: Duration = Duration::from_millis(100);
+
+/// Passes each new connection to `serve` until `stop` is closed, and then drains them. They count
+/// against `limit`.
+pub async fn accept(
+    listener: runtime::Listener,
+    config: &HttpConfig,
+    (meter, limit): (&Meter, Limit),
+    stop: &Receiver<()>,
+    serve: impl Fn(Socket, Accepted),
+) {
+    let [connections, refused] = [(); 2].map(|()| Arc::new(Connections::new(config)));
+    let slots = meter.slots(limit, config.connections);
+    meter.add(Limit::AddressConnections, &connections);
+    let HttpConfig { drain, descriptors, .. } = *config;
+    let ticking = {
+        let connections = connections.clone();
+        runtime::spawn(async move {
+            loop {
+                connections.any().await;
+                runtime::sleep(connections.tick()).await;
+                connections.look();
+            }
+        })
+    };
+    while let Some((stream, address)) = next(&listener, stop).await {
+        let above =
+            u64::try_from(stream.as_fd().as_raw_fd()).unwrap_or(u64::MAX).checked_sub(descriptors);
+        if above.is_some_and(|above| above >= REFUSED_ABOVE) {
+            continue;
+        }
+        let slot = match slots.take() {
+            Ok(_) if above.is_some() => Err(meter.hit(Limit::Descriptors)),
+            Ok(_) if connections.from(address) >= config.connections_per_address => {
+                Err(meter.hit(Limit::AddressConnections))
+            }
+            slot => slot,
+        };
+        let place = match slot {
+            Ok(_) => connections.begin(address),
+            Err(_) if refused.len() >= REFUSALS => continue,
+            Err(_) => refused.begin(address),
+        };
+        serve(stream, Accepted { slot, place, address: address.to_canonical() });
+    }
+    drop(listener);
+    connections.finish();
+    all_gone(&connections, drain).await;
+    connections.cut();
+    all_gone(&connections, LAST_LOOK).await;
+    ticking.cancel().await;
+}
+
+/// Returns the next connection, or `None` once the server must stop.
+async fn next(listener: &runtime::Listener, stop: &Receiver<()>) -> Option<(Socket, IpAddr)> {
+    let [longest, mut wait] = BACK_OFF;
+    let mut said = false;
+    // A flood of connections must not keep other tasks from running.
+    runtime::yield_now().await;
+    loop {
+        match unless(stop, listener.accept()).await? {
+            Ok((stream, address)) => return Some((stream, address.ip())),
+            Err(e) if is_the_clients(&e) => debug!("a client gave up before it was accepted: {e}"),
+            Err(e) => {
+                if !said {
+                    warn!("cannot accept connections: {e}; trying again: check ulimit -n");
+                    said = true;
+                }
+                unless(stop, runtime::sleep(wait)).await?;
+                wait = (wait * 2).min(longest);
+            }
+        }
+    }
+}
+
+/// Returns the output of a future, or `None` if the server must stop first.
+async fn unless<T>(stop: &Receiver<()>, future: impl Future<Output = T>) -> Option<T> {
+    let stopped = async {
+        let _ = stop.recv().await;
+        None
+    };
+    stopped.or(async { Some(future.await) }).await
+}
+
+fn is_the_clients(e: &io::Error) -> bool {
+    use io::ErrorKind::{ConnectionAborted, ConnectionRefused, ConnectionReset, Interrupted};
+    matches!(e.kind(), ConnectionAborted | ConnectionRefused | ConnectionReset | Interrupted)
+}
+
+async fn all_gone(connections: &Connections, patience: Duration) {
+    let deadline = Instant::now() + patience;
+    while connections.len() > 0 && Instant::now() < deadline {
+        runtime::sleep(LOOK).await;
+    }
+}
