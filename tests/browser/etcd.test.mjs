@@ -43,5 +43,7 @@ test("a lease shows as a session, and the log describes writes without values", 
     await ui.row(page, "Entries", words).waitFor();
   }
   assert.equal(await page.getByText("secret").count(), 0);
+  await visit(page, "overview");
+  await page.locator(".charts > *", { hasText: /Requests by protocol.*etcd/s }).waitFor();
   assert.deepEqual(faults, []);
 });

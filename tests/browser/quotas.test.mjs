@@ -22,7 +22,8 @@ test("quotas show in the overview, the alarms and the log", async () => {
   const { index } = (await set({ prefix: "<b>/", keys: 1 })).json;
   await cluster.put("<b>/a", "12345");
   const { page, faults } = await ui.look(1);
-  await alarm(page, "The quota of a prefix is full.");
+  await alarm(page, "The limit on keys under one prefix is reached.");
+  await ui.row(page, "Limits", /keys under one prefix.*1 of 1/).waitFor();
   await page.locator(".quotas", { hasText: "10 B of 2.0 KiB" }).waitFor();
   await page.getByRole("link", { name: "Prefixes and tokens" }).click();
   await ui.row(page, "Quotas", /Keys under "<b>\/".*1 of 1/).waitFor();

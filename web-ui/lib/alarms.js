@@ -3,6 +3,7 @@
 import { quoted } from "./api.js";
 import { wallTime } from "./dating.js";
 import { count, duration, micros, number, servers, time, visible, who } from "./format.js";
+import { usages } from "./limits.js";
 import { momentOf } from "./moment.js";
 import { quorum } from "./quorum.js";
 import { tape, total } from "./tape.js";
@@ -29,8 +30,6 @@ const SLOW = 250000;
 /** Milliseconds for which news and failed requests are shown, and for which trouble is. */
 const NEWS = 15000;
 const TROUBLE = 60000;
-/** The usage in percent from which a quota needs attention. */
-const NEARLY_FULL = 80;
 const DAY = 86400000;
 
 /** @param {Moment} moment @returns {Generator<Alarm>} */
@@ -64,22 +63,17 @@ function* ofCluster({ members, cluster, server }) {
 }
 
 /** @param {Moment} moment @returns {Generator<Alarm>} */
-function* ofQuotas({ members, server }) {
-  const of = members.find((m) => m.leads)?.report.machine ?? server.machine ?? {};
-  for (const [name, percent, cure] of [
-    ["The memory quota", (100 * of.memory_bytes) / of.memory_quota_bytes, "add memory"],
-    ["The quota on stored bytes", (100 * of.stored_bytes) / of.stored_quota_bytes, "raise it"],
-    ["The quota of a prefix", of.fullest_prefix_percent, "raise it"],
-  ]) {
-    if (!(percent >= NEARLY_FULL)) continue;
+function* ofLimits(moment) {
+  for (const { name, title, percent, amount, remedy } of usages(moment).filter((it) => it.warns)) {
+    const state = percent < 100 ? `${Math.floor(percent)} % used` : "reached";
     yield {
-      id: name,
+      id: `limit ${name}`,
       kind: "warn",
-      title: `${name} is ${percent < 100 ? `${Math.floor(percent)} % full` : "full"}.`,
-      next: `Delete keys, or ${cure}. Writes that would exceed it are refused.`,
+      title: `The limit on ${title} is ${state}.`,
+      next: `Usage is ${amount}: ${remedy}.`.replaceAll("`", ""),
       page: "overview",
       params: { quotas: "all" },
-      commands: [{ path: "/v1/quotas" }],
+      commands: ["copycat doctor", { path: "/v1/server/limits" }],
     };
   }
 }
@@ -212,7 +206,7 @@ function* ofRecent({ time: now, index, cluster }) {
   if (failed) {
     const all = count(total(recent, "count"), "request");
     const title = `${number(failed)} of ${all} failed in ${duration(NEWS)}.`;
-    const next = "They got 429 or 5xx. The Requests page lists each with its code.";
+    const next = "The Requests page lists those over HTTP. For others, see the servers' logs.";
     const commands = [{ path: "/v1/server/slow?all" }];
     yield { id: "failed", kind: "warn", title, next, page: "lens", commands };
   }
@@ -237,7 +231,7 @@ function* ofRecent({ time: now, index, cluster }) {
 /** Returns the alarms of a moment, the worst first. @param {Moment} moment */
 export function alarms(moment) {
   const members = moment.members.flatMap((m) => [...ofMember(m, moment)]);
-  const others = [...ofQuotas(moment), ...ofSessions(moment), ...ofRecent(moment)];
+  const others = [...ofLimits(moment), ...ofSessions(moment), ...ofRecent(moment)];
   const found = [...ofCluster(moment), ...members, ...ofBackups(moment), ...others];
   return ["bad", "warn", "info"].flatMap((kind) => found.filter((a) => a.kind === kind));
 }

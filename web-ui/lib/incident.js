@@ -34,7 +34,8 @@ export async function saveIncident() {
     span_ms: f.span,
     previous_ms: all[i - 1]?.time ?? 0,
     patch: patch(all[i - 1]?.state, f.state),
-    operations: f.operations,
+    operations: f.operations.filter((o) => !o.protocol),
+    other_operations: f.operations.filter((o) => o.protocol),
   }));
   const at_ms = chosenTime() || frames[frames.length - 1].time_ms;
   const text = JSON.stringify({ format: FORMAT, version: 1, at_ms, frames, events: tape.events });

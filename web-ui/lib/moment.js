@@ -55,6 +55,8 @@ export function momentOf(state, time, index) {
     source: state.source,
     /** @type {any[]} */
     segments: Object.values(state.segments ?? {}),
+    /** @type {import("./limits.js").Limit[]} */
+    limits: state.limits?.filter(Boolean) ?? [],
     /** @type {{deadlocks: any[][], resyncs: any[], lost: any[]}} */
     troubles: { deadlocks: [], resyncs: [], lost: [], ...state.troubles },
   };

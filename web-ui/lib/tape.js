@@ -93,8 +93,9 @@ export function addEvents(events) {
 export function addFrames(frames) {
   if (frames.length === 0) return;
   const kept = tape.frames.filter((f) => f.time < frames[0].time_ms);
-  for (const { time_ms: time, span_ms: span, previous_ms, patch, operations } of frames) {
+  for (const { time_ms: time, span_ms: span, previous_ms, patch, ...rest } of frames) {
     const state = merge(previous_ms ? kept.at(-1)?.state : null, patch);
+    const operations = [...rest.operations, ...(rest.other_operations ?? [])];
     kept.push({ time, span, state, operations });
   }
   tape.frames = rolledUp(kept);
@@ -118,11 +119,12 @@ function rolledUp(frames) {
     const sums = new Map();
     for (const o of [...last.operations, ...f.operations]) {
       const sum = { ...o };
-      const before = sums.get(kindOf(o)) ?? {};
+      const series = `${o.protocol} ${kindOf(o)}`;
+      const before = sums.get(series) ?? {};
       for (const name of ["count", "failed"]) sum[name] += before[name] ?? 0;
       for (const name of ["p50_us", "p99_us", "max_us"])
         if (before[name] > sum[name]) sum[name] = before[name];
-      sums.set(kindOf(o), sum);
+      sums.set(series, sum);
     }
     kept[kept.length - 1] = { ...f, span: last.span + f.span, operations: [...sums.values()] };
   }

@@ -11,6 +11,7 @@ import { here, href } from "../lib/route.js";
 import { indexAt, kindOf, tape, total } from "../lib/tape.js";
 import { FIGURES, MemberTable, Role, Status } from "./members/columns.js";
 import { Backups } from "./overview/backups.js";
+import { Limits } from "./overview/limits.js";
 import { Quotas } from "./overview/quotas.js";
 
 /** @typedef {import("../lib/tape.js").Frame} Frame */
@@ -28,6 +29,7 @@ const KINDS = Object.entries({
   session: 9,
   wait: 10,
 });
+const PROTOCOLS = Object.entries({ HTTP: 1, etcd: 2, native: 3 });
 
 /** @param {import("../lib/moment.js").PageProps} props */
 export default function Overview({ moment }) {
@@ -43,6 +45,7 @@ export default function Overview({ moment }) {
       </div>
     `}
     <${Charts} moment=${moment} />
+    <${Limits} moment=${moment} />
     <${Quotas} moment=${moment} />
     <${Backups} moment=${moment} />
     <${Panel} title="Recent events" actions=${html`<a href=${href("tail")}>All events</a>`}>
@@ -104,10 +107,15 @@ function Card({ member: m, moment }) {
   `;
 }
 
-/** @param {Frame} frame @param {string} kind */
-function requests(frame, kind) {
-  return frame.operations.find((o) => kindOf(o) === kind);
-}
+/** @typedef {{count: number, failed: number, p99_us: number | null}} Requests */
+/** @typedef {(frame: Frame, requests: Requests[]) => number | undefined} Figure */
+
+/** @param {"count" | "failed"} name @returns {Figure} */
+const rate = (name) => (frame, operations) =>
+  (total([{ ...frame, operations }], name) * 1000) / frame.span;
+
+/** @type {Figure} */
+const latency = (_, all) => Math.max(0, ...all.map((o) => o.p99_us ?? 0)) || undefined;
 
 /** Returns the entries committed a second. @param {Frame} frame @param {number} index */
 function commits(frame, index) {
@@ -125,12 +133,16 @@ function commits(frame, index) {
 function Charts({ moment }) {
   const { from, to } = axisOf(moment);
   const frames = tape.frames.slice(indexAt(from), indexAt(to) + 1);
-  const used = new Set(frames.flatMap((f) => f.operations.map(kindOf)));
-  /** @param {(frame: Frame, requests: any) => number} of */
-  const byKind = (of) =>
-    KINDS.filter(([name]) => used.has(name)).map(([name, color]) => {
-      return { name, color, of: (/** @type {Frame} */ f) => of(f, requests(f, name)) };
+  /** @param {[string, number][]} groups @param {typeof kindOf} groupOf */
+  const by = (groups, groupOf) => (/** @type {Figure} */ figure) => {
+    const used = new Set(frames.flatMap((f) => f.operations.map(groupOf)));
+    return groups.filter(([name]) => used.has(name)).map(([name, color]) => {
+      /** @param {Frame} f */
+      const of = (f) => figure(f, f.operations.filter((o) => groupOf(o) === name));
+      return { name, color, of };
     });
+  };
+  const [byKind, byProtocol] = [by(KINDS, kindOf), by(PROTOCOLS, (o) => o.protocol ?? "HTTP")];
   /** @param {(state: any, id: number) => number} of */
   const byMember = (of) =>
     moment.members.filter((m) => m.type !== "reserve").slice(0, 9).map(({ id }, i) => {
@@ -139,10 +151,16 @@ function Charts({ moment }) {
     });
   const failed = (/** @type {Frame} */ f) => (total([f], "failed") * 1000) / f.span;
   const lagOf = (/** @type {any} */ m) => (m?.match_index ? m.lag_ms : undefined);
+  const protocols = [
+    ["Failures by protocol", byProtocol(rate("failed")), short],
+    ["Requests by protocol", byProtocol(rate("count")), short],
+    ["Latency by protocol, p99", byProtocol(latency), micros],
+  ];
   const charts = [
-    ["Failed requests per second", [{ name: "429 and 5xx", color: 6, of: failed }], short],
-    ["HTTP requests per second", byKind((f, o) => ((o?.count ?? 0) * 1000) / f.span), short],
-    ["Latency, p99", byKind((_, o) => o?.p99_us), micros],
+    ["Failed requests per second", [{ name: "all protocols", color: 6, of: failed }], short],
+    ["Requests per second", byKind(rate("count")), short],
+    ["Latency, p99", byKind(latency), micros],
+    ...(byProtocol(latency).some(({ name }) => name !== "HTTP") ? protocols : []),
     ["Commits per second", [{ name: "entries", color: 1, of: commits }], short],
     ["Lag behind the leader", byMember((s, id) => lagOf(s.cluster.members[id])), duration],
     ["Fsync latency", byMember((s, id) => s.servers[id]?.flush_us), micros],
