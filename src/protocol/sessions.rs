@@ -118,7 +118,9 @@ impl std::fmt::Display for EndReason {
         f.write_str(match self {
             Self::Closed => "its client closed it",
             Self::TimedOut => "it was not kept alive",
-            Self::QueueFull => "it left too many events unacknowledged",
+            Self::QueueFull => {
+                "it left too many events unacknowledged (--session-events, --session-event-bytes)"
+            }
             Self::Forgotten => "long ago, or when the cluster was restored",
         })
     }
