@@ -8,6 +8,9 @@ use copycat_protocol::keys::Item;
 use copycat_protocol::ranges::KeyRange;
 use serde::{Deserialize, Serialize};
 
+/// The maximum number of indexes in one undo.
+pub const UNDO_INDEXES: usize = 10_000;
+
 /// A command on the history.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
@@ -45,6 +48,8 @@ pub enum Query {
     Diff(Diff),
     /// Returns the effect that an undo would have, with up to this many of its steps.
     Preview(Undo, u64),
+    /// Asks whether the history could hold a delete of the first so many keys of a range.
+    Undoable(KeyRange, u64),
 }
 
 /// The answer to a [`Query`].
@@ -74,6 +79,13 @@ pub enum Answer {
     },
     /// The effect of the undo, and its first keys in order.
     Preview(Undone, Vec<(Vec<u8>, Step)>),
+    /// The part of a delete that could be undone.
+    Undoable {
+        /// The number of keys that fit into the history.
+        keys: u64,
+        /// True if those are all.
+        is_whole: bool,
+    },
 }
 
 /// The reason why an operation on the history had no effect.
@@ -99,6 +111,13 @@ pub enum Error {
         key: Vec<u8>,
         /// The index of its next change.
         index: Index,
+    },
+    /// A preview has found that the undo would exceed a quota.
+    Exceeded(crate::quotas::Exceeded),
+    /// The cluster cannot undo several indexes at once until it uses feature level 6.
+    NotAtomic {
+        /// True if undoing one would not push the others out of the history.
+        one_by_one: bool,
     },
 }
 
@@ -187,7 +206,7 @@ pub struct Undo {
 }
 
 /// The indexes that an undo reverts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Scope {
     /// One index. Keys that merely expired beside its command stay away. The caller needs the right
     /// to write the keys of that index.
@@ -199,6 +218,26 @@ pub enum Scope {
         /// A change in the range after this index, such as that of a preview, is a conflict.
         unchanged_since: Option<Index>,
     },
+    /// Several indexes in rising order, as if they were one. It needs feature level 6.
+    Indexes(Vec<Index>),
+}
+
+impl Scope {
+    /// Returns the indexes that it names.
+    #[must_use]
+    pub fn indexes(&self) -> &[Index] {
+        match self {
+            Self::Index(index) | Self::To { index, .. } => std::slice::from_ref(index),
+            Self::Indexes(all) => all,
+        }
+    }
+
+    /// Returns whether the indexes rise, and are neither none nor too many.
+    #[must_use]
+    pub fn is_valid(&self) -> bool {
+        (1..=UNDO_INDEXES).contains(&self.indexes().len())
+            && self.indexes().is_sorted_by(|a, b| a < b)
+    }
 }
 
 /// The effect of an undo on one key.
@@ -208,7 +247,7 @@ pub enum Step {
     Restore,
     /// The key did not exist, and is deleted.
     Delete,
-    /// The key was ephemeral and has left its session, so it stays as it is.
+    /// The key stays as it is, because it has left its session or a session has created it since.
     Skip,
 }
 

@@ -76,7 +76,9 @@ impl Command {
     /// Returns the feature level from which all members can read this command.
     #[must_use]
     pub fn level(&self) -> u32 {
+        use history::{Command::Undo, Scope};
         match self {
+            Self::History(Undo(undo)) if matches!(undo.scope, Scope::Indexes(_)) => LEVEL_6,
             Self::SetQuota(_)
             | Self::SetMemory { .. }
             | Self::Wait { .. }

@@ -10,7 +10,7 @@ use copycat_protocol::keys::limits::{KEY_BYTES as KEY, is_content_type};
 /// add up to it.
 pub(crate) const READ_BYTES: u64 = 4 * 1024 * 1024;
 /// Maximum number of keys that a command deletes by prefix or by range.
-const DELETED_KEYS: u64 = 10_000;
+pub(crate) const DELETED_KEYS: u64 = 10_000;
 /// Maximum number of parts of a command.
 const PARTS: u64 = 256 * 1024;
 /// Maximum size of those parts and their conditions in memory, in bytes.

@@ -2,10 +2,10 @@
 
 #![allow(clippy::unwrap_used)]
 
-use crate::lab::{Lab, SECOND, alone, ask_history, call, command, node, pass, scan_all};
+use crate::lab::{Lab, SECOND, alone, ask_history, call, command, join, node, pass, scan_all};
 use copycat_engine::machine::{CompactionMode, MachineType};
 use copycat_engine::sessions::Submit;
-use copycat_engine::{Input, Now, Options};
+use copycat_engine::{Input, MemberType, Now, Options};
 use copycat_extension::history::{self, Error, Scope, Undo};
 use copycat_sim::{Node, bootstrap};
 use copycat_storage::{Disk, MemDisk};
@@ -149,6 +149,23 @@ fn deleted_batches_free_a_full_disk() {
         assert!((200..400).any(|at| is_refused(&mut lab, at)));
         call(&mut lab, delete_all()).unwrap();
         pass(&mut lab, 20 * SECOND);
+    }
+}
+
+#[test]
+fn full_minority_and_small_passive_member_cost_no_history() {
+    for member_type in [MemberType::Passive, MemberType::Active] {
+        let mut lab = alone();
+        join(&mut lab, 2, MemberType::Active);
+        join(&mut lab, 3, member_type);
+        if member_type == MemberType::Passive {
+            lab.node_mut(1).engine_mut().set_memory(3, 100_000);
+        }
+        (0..10).for_each(|key| _ = insist(&mut lab, command(&put(key, value(key, 10_000), 0))));
+        let index = insist(&mut lab, delete_all());
+        lab.node(3).disk.set_capacity(Some(1));
+        pass(&mut lab, 5 * SECOND);
+        assert_eq!(past(&lab, 1, index - 1).map(|keys| keys.len()), Ok(10), "{member_type:?}");
     }
 }
 

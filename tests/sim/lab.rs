@@ -5,6 +5,7 @@ use copycat_engine::machine::{
 };
 use copycat_engine::node::{Caller, Request};
 use copycat_engine::sessions::Submit;
+use copycat_engine::{Change, Input, MemberType};
 use copycat_engine::{Options, Refusal, Reply};
 use copycat_extension::history;
 use copycat_sim::{Cluster, News, Node};
@@ -34,6 +35,20 @@ pub(crate) fn alone() -> Lab {
     let mut lab = Lab::new(1, vec![node(1)]);
     pass(&mut lab, SECOND);
     lab
+}
+
+/// Adds a member to a cluster that server 1 leads.
+pub(crate) fn join(lab: &mut Lab, id: u64, member_type: MemberType) {
+    let (peer, http, identity) = (format!("s{id}:1"), format!("s{id}:2"), node(id).identity);
+    let (now, level) = (lab.now(), copycat_engine::LEVEL);
+    let met = Input::Peer { id, identity, cluster: 0, http: http.clone(), level };
+    lab.node_mut(1).step(now, met).expect("no failure");
+    let change = Change::Join { id, identity, peer, http, member_type };
+    lab.node_mut(1).step(now, Input::Change { id: 1, change }).expect("no failure");
+    pass(lab, SECOND / 5);
+    let known = lab.engine(1).configuration().clone();
+    lab.add(Node { joined: Some((known.index, known)), ..node(id) });
+    pass(lab, 2 * SECOND);
 }
 
 /// Lets microseconds pass, and returns the answers. Panics if a server fails.

@@ -2,10 +2,9 @@
 
 #![allow(clippy::unwrap_used)]
 
-use crate::lab::{Lab, SECOND, alone, call, node, pass, put};
-use copycat_engine::{Change, Input};
+use crate::lab::{Lab, SECOND, alone, call, join, pass, put};
 use copycat_protocol::MemberType;
-use copycat_sim::{Node, bootstrap};
+use copycat_sim::bootstrap;
 use copycat_store::Store;
 
 /// Returns a cluster whose voter is down with one key, while its passive member has six.
@@ -13,16 +12,7 @@ fn after_a_loss() -> Lab {
     // Runs are deterministic, so the shorter one leaves an earlier state of the same disk.
     let [mut earlier, mut lab] = [1, 6].map(|keys| {
         let mut lab = alone();
-        let (peer, http, member_type) = ("s2:1".into(), "s2:2".into(), MemberType::Passive);
-        let change = Change::Join { id: 2, identity: node(2).identity, peer, http, member_type };
-        let (now, level) = (lab.now(), copycat_engine::LEVEL);
-        let met = Input::Peer { id: 2, identity: 22, cluster: 0, http: "s2:2".into(), level };
-        lab.node_mut(1).step(now, met).unwrap();
-        lab.node_mut(1).step(now, Input::Change { id: 1, change }).unwrap();
-        pass(&mut lab, SECOND / 5);
-        let known = lab.engine(1).configuration().clone();
-        lab.add(Node { joined: Some((known.index, known)), ..node(2) });
-        pass(&mut lab, 2 * SECOND);
+        join(&mut lab, 2, MemberType::Passive);
         (0..keys).for_each(|key| assert!(call(&mut lab, put(key)).is_ok()));
         pass(&mut lab, 2 * SECOND);
         lab.kill(1);

@@ -1,4 +1,4 @@
-//! Shapes of `/v1/undo` and `/v1/compact`.
+//! Shapes of `/v1/undo`, `/v1/undoable` and `/v1/compact`.
 
 use super::command::KeyName;
 use super::decode;
@@ -7,12 +7,12 @@ use super::text::{self, Encoding};
 use crate::backend::KeyRange;
 use crate::extract::scan::{LARGEST_PAGE, PAGE};
 use crate::problem::Problem;
-use copycat_extension::history::{Scope, Step, Undo, Undone};
+use copycat_extension::history::{Scope, Step, UNDO_INDEXES, Undo, Undone};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 with_range! {
-    /// The changes to revert: those of `index`, or all after `to`.
+    /// The changes to revert: those of `index` or `indexes`, or all after `to`.
     UndoRequest {
         /// Only this key. Not together with `prefix`, `start` or `end`.
         #[schema(min_length = 1, max_length = 4096)]
@@ -20,6 +20,9 @@ with_range! {
         key_encoding: Option<Encoding>,
         /// The index whose changes are reverted.
         index: Option<u64>,
+        /// Several indexes, which are all reverted or none. It needs feature level 6.
+        #[schema(min_items = 1, max_items = 10_000)]
+        indexes: Option<Vec<u64>>,
         /// The index of the state to return to. It needs a key or a range; an empty prefix is all.
         to: Option<u64>,
         /// With `to`: a change in the range after this index, such as a dry run's, is a conflict.
@@ -45,11 +48,23 @@ impl UndoRequest {
     pub(crate) fn checked(mut self) -> Result<Undo, Problem> {
         let bad = |field, detail| Err(Problem::bad_request(field, detail));
         let has_range = self.prefix.is_some() || self.start.is_some() || self.end.is_some();
-        let scope = match (self.index, self.to, self.unchanged_since) {
+        let named = match (self.index, self.indexes.take()) {
+            (Some(_), Some(_)) => return bad("indexes", "cannot be combined with index"),
+            (None, Some(all)) if !(1..=UNDO_INDEXES).contains(&all.len()) => {
+                return bad("indexes", "give 1 to 10,000 indexes");
+            }
+            (None, Some(mut all)) => {
+                all.sort_unstable();
+                all.dedup();
+                Some(if let [index] = all[..] { Scope::Index(index) } else { Scope::Indexes(all) })
+            }
+            (index, None) => index.map(Scope::Index),
+        };
+        let scope = match (named, self.to, self.unchanged_since) {
             (None, None, _) => return bad("index", "missing: give index, or to with a prefix"),
             (Some(_), Some(_), _) => return bad("to", "cannot be combined with index"),
             (Some(_), None, Some(_)) => return bad("unchanged_since", "needs to"),
-            (Some(index), None, None) => Scope::Index(index),
+            (Some(scope), None, None) => scope,
             (None, ..) if !has_range && self.key.is_none() => {
                 return bad("prefix", "missing: to needs a key or a range; an empty prefix is all");
             }
@@ -65,7 +80,8 @@ impl UndoRequest {
     }
 }
 
-/// The effect of an undo on a key. An ephemeral key that has left its session is skipped.
+/// The effect of an undo on a key. An ephemeral or leased key is skipped if the undo would revive
+/// it, or take it from the session that created it.
 #[derive(Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 enum UndoAction {
@@ -119,6 +135,16 @@ impl UndoResult {
         let more = steps.map(|steps| (steps.len() as u64) < restored + deleted + skipped);
         Self { index, dry_run: steps.is_some(), restored, deleted, skipped, keys, more }
     }
+}
+
+/// Whether the history could hold a delete.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct Undoable {
+    /// True if the whole delete could be undone.
+    pub(crate) undoable: bool,
+    /// The number of its keys that fit into the history.
+    pub(crate) keys: u64,
+    pub(crate) index: u64,
 }
 
 /// The history to forget.

@@ -175,6 +175,7 @@ pub(super) fn schema() -> Value {
     });
     for (name, kind, description) in [
         ("latest", "integer", "The latest index, if a later one was asked for."),
+        ("one_by_one", "boolean", "True if the history has space to undo the indexes in turn."),
         ("key", "string", "The key whose change prevents an undo."),
         ("key_encoding", "string", "`base64`, unless it is text."),
         ("index", "integer", "The index of that change."),

@@ -120,7 +120,7 @@ fn tag(path: &'static str) -> &'static str {
     match path.split('/').nth(2).filter(|_| path.starts_with("/v1/")) {
         Some("kv" | "changes") => "keys",
         Some("transactions" | "commands" | "queries" | "acknowledgements") => "commands",
-        Some("deleted" | "diff" | "undo" | "compact") => "history",
+        Some("deleted" | "diff" | "undo" | "undoable" | "compact") => "history",
         Some(name) => name,
         None => "pages",
     }

@@ -172,6 +172,7 @@ fn of_pages(name: &str, operation: &str) -> Option<Meaning> {
         ("limit", "delete_keys") => {
             ("At most this many keys; 10,000 if left out.", between(1, 10_000))
         }
+        ("limit", "check_undoable") => ("Only the first so many keys; all if left out.", number()),
         ("limit", "poll_changes") => (
             "Ends the page after this many changes (1,000 by default) or 1 MiB. Changes with the \
              same index stay together, so a page can be longer.",

@@ -89,6 +89,7 @@ pub(super) fn all(has_keys: bool) -> Value {
     add::<json::past::VersionPage<'_>>(&mut schemas);
     add::<json::past::DiffPage<'_>>(&mut schemas);
     add::<json::undo::UndoRequest>(&mut schemas);
+    add::<json::undo::Undoable>(&mut schemas);
     add::<json::undo::UndoResult>(&mut schemas);
     add::<json::undo::CompactRequest>(&mut schemas);
     add::<json::undo::CompactResult>(&mut schemas);

@@ -31,6 +31,8 @@ fn unclear_requests_never_reach_the_history() {
     }
     for (body, field) in [
         (json!({}), "index"),
+        (json!({ "indexes": [] }), "indexes"),
+        (json!({ "index": 1, "indexes": [2] }), "indexes"),
         (json!({ "to": 1 }), "prefix"),
         (json!({ "index": 1, "to": 1 }), "to"),
         (json!({ "index": 1, "unchanged_since": 1 }), "unchanged_since"),

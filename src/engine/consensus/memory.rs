@@ -1,7 +1,7 @@
 //! The memory limits of the members, and the commands that a leader declines because of them.
 
 use super::{Engine, Refusal};
-use copycat_protocol::{MemberType, Outcome, RequestId, ServerId, Submit};
+use copycat_protocol::{Outcome, RequestId, ServerId, Submit};
 use copycat_storage::Disk;
 
 /// Queued events may take this fraction of the least memory, and so may idempotency keys.
@@ -15,21 +15,19 @@ impl<D: Disk> Engine<D> {
         self.room.memory.insert(member, bytes);
     }
 
-    /// Returns the lowest known memory limit of the members that keep the state, in bytes.
+    /// Returns the lowest known memory limit of the voters, in bytes.
     pub fn least_memory(&self) -> Option<u64> {
         self.memory_limits().flatten().min()
     }
 
-    /// Lowers a bound in bytes to the share of memory that the smallest member has for it.
+    /// Lowers a bound in bytes to the share of memory that the smallest voter has for it.
     pub(super) fn within_memory(&self, bytes: u64) -> u64 {
         self.least_memory().map_or(bytes, |memory| bytes.min(memory / SHARE))
     }
 
-    /// Returns the limit of each member that keeps the state, if it is known.
+    /// Returns the limit of each voter, if it is known. Other members never limit the voters.
     pub(super) fn memory_limits(&self) -> impl Iterator<Item = Option<u64>> {
-        let members = self.configuration().members.iter();
-        let stateful = members.filter(|(_, member)| member.member_type != MemberType::Reserve);
-        stateful.map(|(id, _)| self.room.memory.get(id).copied())
+        self.configuration().voters().map(|id| self.room.memory.get(&id).copied())
     }
 
     /// Declines a new command if the applied state leaves no memory for it, and returns whether it

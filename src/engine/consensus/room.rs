@@ -99,7 +99,7 @@ impl<D: Disk> Engine<D> {
 
     /// Returns whether so many voters are full that those with room are not a majority. Voters that
     /// are not heard cannot be part of a majority now.
-    fn quorum_is_full(&self, now: Now) -> bool {
+    pub(super) fn quorum_is_full(&self, now: Now) -> bool {
         let RoleState::Leader(leader) = &self.role else { return false };
         let t = self.vote_timeout();
         let (mut full, mut with_room) = (0, 0);

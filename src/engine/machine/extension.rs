@@ -101,6 +101,8 @@ pub struct QueryContext<'a> {
     pub index: Index,
     /// The log time of that entry in milliseconds.
     pub time: u64,
+    /// The feature level in use.
+    pub level: u32,
     /// The caller's rights.
     pub rights: Rights<'a>,
     /// The client sessions.

@@ -79,7 +79,8 @@ impl<M: StateMachine> Executor<M> {
                     let (index, time, principals) =
                         (self.applied, self.time, &self.context.principals);
                     let rights = self.access().rights(token, time)?;
-                    let context = QueryContext { index, time, rights, sessions, principals };
+                    let level = self.context.level();
+                    let context = QueryContext { index, time, level, rights, sessions, principals };
                     if let Some(answer) = extension.query(&self.machine, operation, &context)? {
                         return Ok(Some(Outcome::Output(answer)));
                     }

@@ -15,12 +15,14 @@ pub struct Upkeep<'a> {
     pub dead_bytes: u64,
     /// The bound on [`Sessions::queued_weight`], in bytes.
     pub event_bytes: u64,
-    /// The memory limit of the smallest member that has reported one, in bytes.
+    /// The memory limit of the smallest voter that has reported one, in bytes.
     pub memory: Option<u64>,
-    /// True if all members that keep the state have reported their memory limits.
+    /// True if all voters have reported their memory limits.
     pub knows_all_memory: bool,
-    /// True if the disk of an available member is full.
+    /// True if the disk of an available voter is full.
     pub is_full: bool,
+    /// True from the time when full disks stop all writes, until no voter's disk is full.
+    pub lacks_space: bool,
     /// The first index of the leader's term that was not applied at its last upkeep.
     pub first_new: Index,
     /// The milliseconds by which log time is behind the leader's wall clock, if that is set.

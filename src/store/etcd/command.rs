@@ -111,7 +111,7 @@ impl<'a> Subject<'a> for Command<'a> {
                 Compact(at) if at <= store.compacted() => Err(store.compacted_error()),
                 Compact(at) if at > store.revision() => Err(Error::FutureRevision),
                 Compact(at) => {
-                    store.history.compact_revisions(at.cast_unsigned());
+                    store.history.compact_revisions(at.cast_unsigned(), context.level());
                     Ok(Response::Done)
                 }
                 Grant { id, ttl } => store.grant_lease(id, ttl, context),

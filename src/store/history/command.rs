@@ -13,7 +13,8 @@ use copycat_protocol::audit::Subjects;
 impl<'a> Subject<'a> for Command {
     fn validate(&self, _: &mut Sums) -> bool {
         match self {
-            Self::Undo(_) | Self::Compact(_) | Self::SetBudget(_) => true,
+            Self::Undo(undo) => undo.scope.is_valid(),
+            Self::Compact(_) | Self::SetBudget(_) => true,
             Self::SetDefaultBudget(_) | Self::SetLag { .. } | Self::Clear => false,
         }
     }

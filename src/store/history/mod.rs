@@ -4,19 +4,21 @@
 //! [`changes`], without the replaced values, and starts again when it installs a snapshot.
 //!
 //! # Invariants
-//! - `kept` contains all changes above `floor`, in order. Older ones go at the next trim.
+//! - `kept` and `touches` have all changes above `floor`, in order. Older ones go at the next trim.
 //! - A replaced record whose value is in the log keeps holding its entry, which has no other put.
 
 pub(crate) mod changes;
 mod chunks;
 pub(crate) mod command;
 mod erasure;
+mod forecast;
 pub(crate) mod past;
 pub(crate) mod queries;
 pub(crate) mod removed;
 mod retention;
 mod revisions;
 pub(crate) mod snapshot;
+mod touches;
 mod undo;
 mod versions;
 
@@ -128,6 +130,7 @@ pub(crate) struct History {
     is_replicated: bool,
     extent: Extent,
     kept: Chunks<Kept>,
+    touches: Chunks<touches::Touch>,
     /// The hash of each change's key. Searching these reads little memory.
     hashes: VecDeque<u32>,
     totals: Totals,
@@ -148,6 +151,7 @@ impl PartialEq for History {
         !self.is_replicated && !other.is_replicated
             || (&self.extent, self.totals) == (&other.extent, other.totals)
                 && self.kept.from(0).eq(other.kept.from(0))
+                && self.touches.from(0).eq(other.touches.from(0))
     }
 }
 
@@ -160,6 +164,7 @@ impl History {
             is_replicated: false,
             extent: Extent { floor, default_budget: CHANGES_BYTES, ..Extent::default() },
             kept: Chunks::default(),
+            touches: Chunks::default(),
             hashes: VecDeque::new(),
             totals: Totals::default(),
             oldest: (0, 0),

@@ -3,8 +3,8 @@
 use crate::{Query as KeyQuery, Store, access};
 use copycat_engine::Index;
 use copycat_engine::machine::QueryContext;
-use copycat_extension::history::{Answer, Diff, Error, Query, Scope, Undo, Versions};
-use copycat_protocol::access::{AccessError, ClusterRight, Need, Space, Visible};
+use copycat_extension::history::{Answer, Diff, Error, Query, Undo, Versions};
+use copycat_protocol::access::{AccessError, ClusterRight, Need, Right, Space, Visible};
 use copycat_protocol::audit::Subjects;
 
 /// The number of changes that are searched in a step of cost.
@@ -15,18 +15,13 @@ pub(crate) fn add_query_subjects(query: &Query, subjects: &mut Subjects) {
         Query::Past(_, query) => access::add_subjects(query, subjects),
         Query::Versions(Versions { range, .. })
         | Query::Diff(Diff { range, .. })
+        | Query::Undoable(range, _)
         | Query::Preview(Undo { range, .. }, _) => subjects.add_need(Need::Part(range)),
         Query::Summary | Query::IndexAt(_) => {}
     }
 }
 
 impl Store {
-    pub(super) fn effort_of_undo(&self, undo: &Undo) -> u64 {
-        let (Scope::Index(index) | Scope::To { index, .. }) = undo.scope;
-        let changes = self.history.after(index.saturating_sub(1));
-        copycat_engine::machine::total_effort(changes.map(|change| self.of_key(change.key())))
-    }
-
     pub(crate) fn effort_of_history_query(&self, query: Query) -> u64 {
         let search = |after| 1 + self.history.count_after(after) / SEARCHED;
         match query {
@@ -38,6 +33,7 @@ impl Store {
                 search(0) + limit.min(self.history.count_after(0))
             }
             Query::Preview(undo, _) => self.effort_of_undo(&undo),
+            Query::Undoable(range, _) => self.of_query(KeyQuery::Count { range, from: None }),
         }
     }
 
@@ -45,24 +41,28 @@ impl Store {
     pub(crate) fn query_history(
         &self,
         query: Query,
-        &QueryContext { index: latest, rights, .. }: &QueryContext<'_>,
+        &QueryContext { index: latest, level, rights, .. }: &QueryContext<'_>,
     ) -> Result<Option<Result<Answer, Error>>, AccessError> {
         let visible = match &query {
             Query::Past(_, query) => access::visible(query, rights)?,
             Query::Versions(Versions { range, .. }) | Query::Diff(Diff { range, .. }) => {
                 rights.visible(Space::Keys, range)?
             }
+            Query::Undoable(range, _) => {
+                rights.check_range(range, Right::Read).map(|()| Visible::ALL)?
+            }
+            Query::Preview(undo, _) if !undo.scope.is_valid() => return Ok(None),
             Query::Preview(undo, _) => self.authorize_undo(undo, rights).map(|()| Visible::ALL)?,
             Query::IndexAt(_) => rights.visible(Space::Keys, &crate::KeyRange::default())?,
             Query::Summary => rights.check_cluster(ClusterRight::Read).map(|()| Visible::ALL)?,
         };
-        Ok(self.answer_history(query, latest, &visible).transpose())
+        Ok(self.answer_history(query, (latest, level), &visible).transpose())
     }
 
     fn answer_history(
         &self,
         query: Query,
-        latest: Index,
+        (latest, level): (Index, u32),
         visible: &Visible<'_>,
     ) -> Result<Option<Answer>, Error> {
         let history = &self.history;
@@ -81,8 +81,13 @@ impl Store {
                     return Err(Error::Trimmed { oldest });
                 }
                 let later = history.kept.partition_point(|change| history.time_of(change) <= time);
-                let next = history.kept.from(later).next();
-                Answer::IndexAt(next.map_or(latest, |next| oldest.max(next.index - 1)))
+                let change = history.kept.from(later).map(|it| it.index).take(1);
+                let later = history.touches.partition_point(|it| {
+                    it.time.saturating_add_signed(history.lag(it.index)) <= time
+                });
+                let next =
+                    change.chain(history.touches.from(later).map(|it| it.index).take(1)).min();
+                Answer::IndexAt(next.map_or(latest, |next| oldest.max(next - 1)))
             }
             Query::Versions(versions) => self.versions(&versions, visible),
             Query::Diff(diff) => {
@@ -90,7 +95,8 @@ impl Store {
                 history.check(diff.from, latest).and(history.check(to, latest))?;
                 self.diff(&diff, to, visible)
             }
-            Query::Preview(undo, limit) => self.preview(&undo, limit, latest)?,
+            Query::Preview(undo, limit) => self.preview(&undo, limit, (latest, level))?,
+            Query::Undoable(range, limit) => self.undoable(&range, limit, level),
         }))
     }
 }

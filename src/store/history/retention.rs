@@ -1,9 +1,12 @@
 //! The bounds of the history: its budget, the quotas, and full disks.
 
+use super::touches::Touch;
 use super::{History, Totals};
+use crate::quotas::Weight;
 use crate::{Context, Event, Store};
 use copycat_engine::Index;
 use copycat_engine::machine::Upkeep;
+use copycat_extension::LEVEL_6;
 use copycat_extension::history::{Command, Summary};
 use copycat_extension::quotas::share_of;
 
@@ -15,7 +18,7 @@ const LITTLE: u64 = 64 * 1024;
 const LAG_TOLERANCE: u64 = 1000;
 
 impl History {
-    fn budget(&self) -> u64 {
+    pub(super) fn budget(&self) -> u64 {
         match self.is_replicated {
             true => self.extent.budget.unwrap_or(self.extent.default_budget),
             false => self.own_budget,
@@ -26,7 +29,9 @@ impl History {
     fn bytes_of_oldest(&mut self, index: Index) -> u64 {
         if self.oldest.0 != index {
             let changes = self.kept.from(0).take_while(|change| change.index == index);
-            self.oldest = (index, changes.map(|change| change.totals().bytes).sum());
+            let touches = self.touches.from(0).take_while(|touch| touch.index == index);
+            let sizes = changes.map(|it| it.totals().bytes).chain(touches.map(Touch::bytes));
+            self.oldest = (index, sizes.sum());
         }
         self.oldest.1
     }
@@ -38,13 +43,30 @@ impl History {
         if !self.is_replicated || budget == 0 {
             return bytes > budget;
         }
-        self.kept.last().is_some_and(|newest| newest.index > oldest)
+        self.newest_index() > Some(oldest)
             && (bytes > room.bytes
                 || stored > room.stored
                 || bytes > budget && bytes > self.bytes_of_oldest(oldest) + budget / 2)
     }
 
-    fn drop_oldest(&mut self, context: &mut Context<Event>) {
+    fn newest_index(&self) -> Option<Index> {
+        self.kept.last().map(|it| it.index).max(self.touches.last().map(|it| it.index))
+    }
+
+    fn oldest_index(&self) -> Option<Index> {
+        let firsts =
+            [self.kept.first().map(|it| it.index), self.touches.first().map(|it| it.index)];
+        firsts.into_iter().flatten().min()
+    }
+
+    /// Drops one change or touch of the oldest index.
+    fn drop_oldest(&mut self, oldest: Index, context: &mut Context<Event>) {
+        if let Some(touch) = self.touches.first().filter(|touch| touch.index == oldest) {
+            self.totals.bytes -= touch.bytes();
+            self.extent.floor_time = touch.time;
+            self.touches.pop();
+            return self.raise_floor(oldest);
+        }
         let Some(change) = self.kept.pop() else { return };
         self.hashes.pop_front();
         self.totals.combine(change.totals(), u64::strict_sub);
@@ -97,7 +119,7 @@ impl History {
     pub(crate) fn upkeep(&self, upkeep: &Upkeep<'_>) -> impl Iterator<Item = Command> {
         // Older changes keep their times, since log time also falls behind while a leader sleeps.
         let from = upkeep.first_new;
-        let newest = self.kept.last().map_or(self.extent.floor, |newest| newest.index);
+        let newest = self.newest_index().unwrap_or(self.extent.floor);
         let is_misdated =
             |&ms: &i64| newest >= from && self.lag(newest).abs_diff(ms) > LAG_TOLERANCE;
         let (own, logged) = (self.own_budget, self.extent.default_budget);
@@ -105,28 +127,36 @@ impl History {
         let wanted = [
             differs.then_some(Command::SetDefaultBudget(own)),
             upkeep.lag_ms.filter(is_misdated).map(|ms| Command::SetLag { from, ms }),
-            (upkeep.is_full && self.totals.stored > LITTLE).then_some(Command::Clear),
+            (upkeep.lacks_space && self.totals.stored > LITTLE).then_some(Command::Clear),
         ];
         wanted.into_iter().flatten()
     }
 }
 
 impl Store {
+    /// Returns the sizes that the quotas leave to the history, once some keys are `freed`.
+    pub(super) fn history_room(&self, freed: Weight, level: u32) -> Totals {
+        let left = |quota: Option<u64>, used| match quota {
+            None => u64::MAX,
+            Some(most) if level < LEVEL_6 => most.saturating_sub(used).max(most / LEAST_SHARE),
+            // Deleted keys take the space that they leave, and later changes need some beside it.
+            Some(most) => most.saturating_sub(used).saturating_add(most / LEAST_SHARE),
+        };
+        Totals {
+            bytes: left(self.quotas.memory.map(share_of), self.memory() - freed.memory),
+            stored: left(self.quotas.bytes, self.sizes.weight.bytes - freed.bytes),
+            held: u64::MAX,
+        }
+    }
+
     /// Drops the oldest indexes until the history is within its bounds.
     pub(crate) fn trim_history(&mut self, context: &mut Context<Event>) {
-        let left = |quota: Option<u64>, used| {
-            quota.map_or(u64::MAX, |most| most.saturating_sub(used).max(most / LEAST_SHARE))
-        };
-        let room = Totals {
-            bytes: left(self.quotas.memory.map(share_of), self.memory()),
-            stored: left(self.quotas.bytes, self.sizes.weight.bytes),
-            held: u64::MAX,
-        };
+        let room = self.history_room(Weight::default(), context.level());
         let history = &mut self.history;
-        while let Some(oldest) = history.kept.first().map(|change| change.index)
+        while let Some(oldest) = history.oldest_index()
             && (oldest <= history.extent.floor || history.is_over(oldest, room))
         {
-            history.drop_oldest(context);
+            history.drop_oldest(oldest, context);
         }
     }
 }

@@ -28,9 +28,12 @@ impl History {
         revisions.lost = revisions.latest - 1;
     }
 
-    /// Lets the next trim drop the changes before a revision.
-    pub(crate) fn compact_revisions(&mut self, revision: Index) {
+    /// Hides the states before a revision from the etcd API. Below feature level 6, the next trim
+    /// also drops their changes.
+    pub(crate) fn compact_revisions(&mut self, revision: Index, level: u32) {
         self.extent.revisions.compacted = Some(revision);
-        self.raise_floor(revision.saturating_sub(1));
+        if level < copycat_extension::LEVEL_6 {
+            self.raise_floor(revision.saturating_sub(1));
+        }
     }
 }

@@ -1,13 +1,16 @@
 //! Undo: a new write that gives keys the values which they had before.
 
 use super::Kept;
-use super::versions::{is_same, net};
+use super::touches::Touch;
+use super::versions::is_same;
 use crate::keys::list::{ITEMS, PAGE_BYTES};
 use crate::quotas::Weight;
-use crate::{ChangeKind, Context, Event, KeyRange, Record, Store};
-use copycat_engine::Index;
+use crate::{ChangeKind, Context, Event, Expiry, Meta, Record, Store};
+use copycat_engine::{Index, machine::total_effort};
 use copycat_extension::history::{Answer, Error, Scope, Step, Undo, Undone};
+use copycat_extension::{LEVEL_6, quotas::Exceeded};
 use copycat_protocol::access::{AccessError, Right, Rights, Space};
+use std::collections::BTreeMap;
 
 /// The steps of an undo in key order, each with the record that is restored, deleted or skipped.
 type Plan = Vec<(Step, Record)>;
@@ -18,7 +21,13 @@ fn count(plan: &Plan) -> Undone {
 }
 
 /// Returns the step that takes a key from its current record back to an old one, if it needs any.
-fn step(old: Option<&Record>, current: Option<&Record>) -> Option<(Step, Record)> {
+fn step(old: Option<&Record>, current: Option<&Record>, level: u32) -> Option<(Step, Record)> {
+    // A key that a live session has created may be its lock, or its place in a lock's queue.
+    if let Some(current) = current.filter(|it| level >= LEVEL_6 && it.meta().session != 0)
+        && old.is_none_or(|old| old.meta().created_index != current.meta().created_index)
+    {
+        return Some((Step::Skip, current.clone()));
+    }
     let Some(record) = old else { return Some((Step::Delete, current?.clone())) };
     let [then, now] = [old, current].map(|record| {
         let meta = record.map(Record::meta).unwrap_or_default();
@@ -30,19 +39,72 @@ fn step(old: Option<&Record>, current: Option<&Record>) -> Option<(Step, Record)
     (then != now || !is_same([old, current])).then(|| (Step::Restore, record.clone()))
 }
 
+/// Returns the index of the last state that has none of the reverted changes.
+fn base(scope: &Scope) -> Index {
+    let first = scope.indexes().first().copied().unwrap_or(0);
+    first.saturating_sub(u64::from(!matches!(scope, Scope::To { .. })))
+}
+
+/// A key before its first reverted change or touch.
+struct Earlier<'a> {
+    /// The index of that change.
+    index: Index,
+    record: Option<&'a Record>,
+    /// The record's TTL, if a reverted touch has changed it.
+    ttl_ms: Option<u64>,
+}
+
+impl Earlier<'_> {
+    fn record(&self) -> Option<Record> {
+        let (Some(record), Some(ttl_ms)) = (self.record, self.ttl_ms) else {
+            return self.record.cloned();
+        };
+        let expiry = (ttl_ms > 0).then_some(Expiry { ttl_ms, timer: 0 });
+        Some(record.with(Meta { expiry, ..record.meta() }))
+    }
+}
+
 impl Store {
-    /// Returns the changes in a range that the undo of one index reverts. Timers fire with whatever
-    /// entry comes next, so expiries count only where nothing else happened.
-    fn changes_of<'a>(
-        &'a self,
-        index: Index,
-        range: &'a KeyRange,
-    ) -> impl Iterator<Item = &'a Kept> {
-        let own = self.history.after(index.saturating_sub(1));
-        let own = own.take_while(move |change| change.index == index);
-        let mut own = own.filter(|change| range.contains(change.key())).peekable();
-        let only_expiries = own.peek().is_some_and(|first| first.kind == ChangeKind::Expired);
-        own.filter(move |change| only_expiries || change.kind != ChangeKind::Expired)
+    /// Returns the changes and the touches that an undo reverts, in order. Timers fire with
+    /// whatever entry comes next, so the expiries of a named index count only if it did nothing
+    /// else.
+    fn reverted(&self, Undo { range, scope }: &Undo) -> (Vec<&Kept>, Vec<&Touch>) {
+        let (mut changes, mut touches) = (Vec::new(), Vec::new());
+        let is_all = matches!(scope, Scope::To { .. });
+        for &index in scope.indexes() {
+            let (after, last) =
+                if is_all { (index, Index::MAX) } else { (index.saturating_sub(1), index) };
+            let own = self.history.touches_after(after).take_while(|it| it.index <= last);
+            touches.extend(own.filter(|touch| range.contains(&touch.key)));
+            let own = self.history.after(after).take_while(|it| it.index <= last);
+            let mut own = own.filter(|change| range.contains(change.key())).peekable();
+            let only_expiries = touches.last().is_none_or(|touch: &&Touch| touch.index < index)
+                && own.peek().is_some_and(|first| first.kind == ChangeKind::Expired);
+            changes
+                .extend(own.filter(|it| is_all || only_expiries || it.kind != ChangeKind::Expired));
+        }
+        (changes, touches)
+    }
+
+    /// Returns the keys that an undo concerns.
+    fn earlier(&self, undo: &Undo) -> BTreeMap<&[u8], Earlier<'_>> {
+        let ((changes, touches), mut all) = (self.reverted(undo), BTreeMap::new());
+        for change in changes {
+            let (index, record) = (change.index, change.before.as_ref());
+            all.entry(change.key()).or_insert(Earlier { index, record, ttl_ms: None });
+        }
+        for &Touch { index, ref key, version, ttl_ms, .. } in touches {
+            let earlier = all.entry(key).or_insert_with(|| Earlier {
+                index,
+                record: self.keys.get(key),
+                ttl_ms: None,
+            });
+            earlier.index = earlier.index.min(index);
+            if earlier.record.is_some_and(|record| record.version() == version) {
+                earlier.ttl_ms.get_or_insert(ttl_ms);
+            }
+        }
+        all
     }
 
     pub(super) fn authorize_undo(
@@ -50,44 +112,88 @@ impl Store {
         undo: &Undo,
         rights: Rights<'_>,
     ) -> Result<(), AccessError> {
-        match (rights.check_range(&undo.range, Right::Write), undo.scope) {
-            (Err(_), Scope::Index(index)) => {
+        match (rights.check_range(&undo.range, Right::Write), &undo.scope) {
+            (Err(_), Scope::Index(_) | Scope::Indexes(_)) => {
                 rights.visible(Space::Keys, &undo.range)?;
-                let mut changes = self.changes_of(index, &undo.range);
-                changes.try_for_each(|it| rights.check(Space::Keys, it.key(), Right::Write))
+                let (changes, touches) = self.reverted(undo);
+                let mut keys =
+                    changes.iter().map(|it| it.key()).chain(touches.iter().map(|it| &it.key[..]));
+                keys.try_for_each(|key| rights.check(Space::Keys, key, Right::Write))
             }
             (verdict, _) => verdict,
         }
     }
 
-    fn plan_undo(&self, Undo { range, scope }: &Undo, latest: Index) -> Result<Plan, Error> {
-        let (changed, since) = match *scope {
-            Scope::Index(index) => {
-                self.history.check(index, latest)?;
-                self.history.check(index.saturating_sub(1), latest)?;
-                let changed = net(self.changes_of(index, range), u64::MAX);
-                if changed.is_empty() {
-                    return Err(Error::NothingToUndo);
-                }
-                (changed, index)
-            }
-            Scope::To { index, unchanged_since } => {
-                self.history.check(index, latest)?;
-                let changes = self.history.after(index).filter(|it| range.contains(it.key()));
-                (net(changes, u64::MAX), unchanged_since.unwrap_or(latest))
-            }
-        };
-        if let Some(later) = self.history.after(since).find(|it| changed.contains_key(it.key())) {
-            return Err(Error::Conflict { key: later.key().to_vec(), index: later.index });
-        }
-        Ok(changed
-            .into_iter()
-            .filter_map(|(key, [old, _])| step(old, self.keys.get(key)))
-            .collect())
+    /// Returns the key and index of each change after an index, and then those of each touch.
+    fn changed_after(&self, index: Index) -> impl Iterator<Item = (&[u8], Index)> {
+        let touches = self.history.touches_after(index).map(|it| (&it.key[..], it.index));
+        self.history.after(index).map(|it| (it.key(), it.index)).chain(touches)
     }
 
-    pub(super) fn preview(&self, undo: &Undo, limit: u64, latest: Index) -> Result<Answer, Error> {
-        let (plan, mut bytes) = (self.plan_undo(undo, latest)?, 0);
+    /// Returns whether an index in the history has changed no key, and so is probably mistyped.
+    fn is_idle(&self, index: Index) -> bool {
+        let before = index.saturating_sub(1);
+        self.history.after(before).next().is_none_or(|it| it.index > index)
+            && self.history.touches_after(before).next().is_none_or(|it| it.index > index)
+    }
+
+    pub(super) fn effort_of_undo(&self, undo: &Undo) -> u64 {
+        let changed = self.changed_after(base(&undo.scope));
+        let searches = undo.scope.indexes().len() as u64;
+        total_effort(changed.map(|(key, _)| self.of_key(key)).chain([searches]))
+    }
+
+    fn plan_undo(&self, undo: &Undo, latest: Index, level: u32) -> Result<Plan, Error> {
+        let (indexes, base) = (undo.scope.indexes(), base(&undo.scope));
+        indexes.iter().chain([&base]).try_for_each(|&index| self.history.check(index, latest))?;
+        let all = self.earlier(undo);
+        let conflict = match undo.scope {
+            Scope::To { unchanged_since, .. } => {
+                let mut unseen = self.changed_after(unchanged_since.unwrap_or(latest));
+                unseen.find(|(key, _)| all.contains_key(key))
+            }
+            _ if all.is_empty() || indexes.iter().any(|&index| self.is_idle(index)) => {
+                return Err(Error::NothingToUndo);
+            }
+            _ => self.changed_after(base).find(|(key, index)| {
+                indexes.binary_search(index).is_err()
+                    && all.get(key).is_some_and(|earlier| earlier.index < *index)
+            }),
+        };
+        if let Some((key, index)) = conflict {
+            return Err(Error::Conflict { key: key.to_vec(), index });
+        }
+        let steps = all.into_iter().filter_map(|(key, earlier)| {
+            step(earlier.record().as_ref(), self.keys.get(key), level)
+        });
+        Ok(steps.collect())
+    }
+
+    fn check_plan(&self, plan: &Plan) -> Result<(), Exceeded> {
+        let writes = plan.iter().filter_map(|(step, record)| match step {
+            Step::Restore => Some((record.key(), Weight::of(record))),
+            Step::Delete => Some((record.key(), Weight::default())),
+            Step::Skip => None,
+        });
+        self.check_writes(writes, self.quotas.memory)
+    }
+
+    pub(super) fn preview(
+        &self,
+        undo: &Undo,
+        limit: u64,
+        (latest, level): (Index, u32),
+    ) -> Result<Answer, Error> {
+        let (plan, mut bytes) = (self.plan_undo(undo, latest, level)?, 0);
+        let has_several = matches!(undo.scope, Scope::Indexes(_));
+        // Otherwise, the query may come from a server that cannot read this error.
+        if level >= LEVEL_6 || has_several {
+            self.check_plan(&plan).map_err(Error::Exceeded)?;
+        }
+        if level < LEVEL_6 && has_several {
+            let one_by_one = self.outlasts_undo(base(&undo.scope), level);
+            return Err(Error::NotAtomic { one_by_one });
+        }
         let first = (0..limit.min(ITEMS)).zip(&plan).map_while(|(_, (step, record))| {
             bytes += record.key().len() as u64;
             (bytes <= PAGE_BYTES).then(|| (record.key().to_vec(), *step))
@@ -101,13 +207,8 @@ impl Store {
         undo: &Undo,
         context: &mut Context<Event>,
     ) -> Result<Undone, Error> {
-        let plan = self.plan_undo(undo, context.index() - 1)?;
-        let writes = plan.iter().filter_map(|(step, record)| match step {
-            Step::Restore => Some((record.key(), Weight::of(record))),
-            Step::Delete => Some((record.key(), Weight::default())),
-            Step::Skip => None,
-        });
-        if let Err(exceeded) = self.check_writes(writes, self.quotas.memory) {
+        let plan = self.plan_undo(undo, context.index() - 1, context.level())?;
+        if let Err(exceeded) = self.check_plan(&plan) {
             context.decline(exceeded.encode());
             return Ok(Undone::default());
         }

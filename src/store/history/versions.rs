@@ -12,10 +12,7 @@ use std::collections::BTreeMap;
 pub(crate) type Net<'a> = [Option<&'a Record>; 2];
 
 /// Returns the net effect of changes on each of the first `most` keys that they concern.
-pub(super) fn net<'a>(
-    changes: impl Iterator<Item = &'a Kept>,
-    most: u64,
-) -> BTreeMap<&'a [u8], Net<'a>> {
+fn net<'a>(changes: impl Iterator<Item = &'a Kept>, most: u64) -> BTreeMap<&'a [u8], Net<'a>> {
     let mut net = BTreeMap::<&[u8], Net<'_>>::new();
     for change in changes {
         let is_full = net.len() as u64 >= most;

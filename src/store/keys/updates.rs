@@ -81,12 +81,13 @@ impl Store {
         ttl_ms: u64,
         context: &mut Context<Event>,
     ) -> Output {
-        let Some(record) = self.keys.get(key) else { return Output::KeyNotFound };
+        let Some(record) = self.keys.get(key).cloned() else { return Output::KeyNotFound };
         let meta @ Meta { version, session, .. } = record.meta();
         if let Some(before) = meta.expiry {
             context.cancel(before.timer);
         }
         self.insert(record.with(Meta { expiry: expiry(key, ttl_ms, context), ..meta }), session);
+        self.record_touch(&record, ttl_ms, context);
         Output::Touched { version }
     }
 

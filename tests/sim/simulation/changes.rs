@@ -25,6 +25,8 @@ pub(crate) struct History {
     floors: BTreeMap<Index, Index>,
     /// The last index at which the history began, or was cleared for a full disk.
     emptied: Index,
+    /// The indexes at which a key got another TTL without a new version.
+    touches: Vec<Index>,
 }
 
 /// Leaves out the TTL, which a touch changes without a new version.
@@ -42,6 +44,11 @@ impl History {
         let mut gone = std::mem::take(&mut self.keys);
         for item in items {
             let Listed::Key(item) = item else { continue };
+            if item.version < index
+                && gone.get(&item.key).is_some_and(|it| it.ttl_ms != item.ttl_ms)
+            {
+                self.touches.push(index);
+            }
             let (key, kind) = match gone.remove_entry(&item.key) {
                 Some((key, _)) => (key, ChangeKind::Replaced),
                 None => (item.key.clone(), ChangeKind::Created),
@@ -169,6 +176,8 @@ impl History {
                 let begun =
                     if self.floors.contains_key(&applied) { self.emptied } else { snapshot };
                 let bytes: u64 = self.between(oldest - 1, applied).iter().map(size).sum();
+                let touches = self.touches.iter().filter(|at| (oldest..=applied).contains(at));
+                let bytes = bytes + 300 * touches.count() as u64;
                 if oldest <= after || oldest > begun && bytes <= WINDOW {
                     return Err(format!("TRIMMED EARLY: to {oldest} at {applied}, {bytes} bytes"));
                 }

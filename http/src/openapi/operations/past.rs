@@ -23,7 +23,8 @@ pub(super) fn all() -> Vec<Operation> {
         read("/v1/history", "describe_history", "The extent of the history", reads::HISTORY)
             .about(
                 "With `time` or `age`, the index whose state was current then. With `key`, the \
-                 answer of `/v1/history/{key}`. Only the extent needs `cluster:read`.",
+                 answer of `/v1/history/{key}`. With `prefix`, the changes of all keys under it, \
+                 the newest first. Only the extent needs `cluster:read`.",
             )
             .answers(200, "The extent, the versions or the index.", vec![(JSON, any)])
             .fails(&[PAST]),
@@ -36,10 +37,17 @@ pub(super) fn all() -> Vec<Operation> {
         read("/v1/diff", "diff", "Compares the keys at two indexes", reads::DIFF)
             .answers(200, "The differences.", vec![(JSON, shape("DiffPage"))])
             .fails(&[PAST]),
+        read("/v1/undoable", "check_undoable", "Whether a delete could be undone", reads::UNDOABLE)
+            .about(
+                "Ask before you delete a range. The answer assumes steps of 10,000 keys. Later \
+                 writes push any delete out of the history in the end.",
+            )
+            .answers(200, "The forecast.", vec![(JSON, shape("Undoable"))]),
         write("/v1/undo", "undo", "Reverts changes by one new, atomic write")
             .about(
-                "With `index`, a key that has changed since is a 412, and an index without \
-                 changes a 404. With `to`, later changes are overwritten. A restored key gets its \
+                "With `index` or `indexes`, a key that has changed since is a 412, and an index \
+                 without changes a 404. \
+                 With `to`, later changes are overwritten. A restored key gets its \
                  whole TTL again. The caller needs the right to write the keys, or with `to` the \
                  whole range.",
             )

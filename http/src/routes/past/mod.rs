@@ -8,7 +8,7 @@ use crate::backend::{self, Consistency, Read, Reply};
 use crate::json::past::with_key;
 use crate::problem::Problem;
 use copycat_extension::history::{Answer, Error, Query, Summary};
-use copycat_extension::{self as extension, LEVEL};
+use copycat_extension::{self as extension, LEVEL, LEVEL_6};
 use copycat_protocol::Code;
 use std::time::Duration;
 
@@ -33,6 +33,14 @@ fn problem(error: Error, field: &str) -> Problem {
             );
             Problem::new(Code::LevelTooLow, detail)
         }
+        Error::NotAtomic { one_by_one } => {
+            let detail = format!(
+                "nothing was undone, because undoing these indexes together needs feature level \
+                 {LEVEL_6}: upgrade all servers, then run `copycat cluster level --finalize`"
+            );
+            Problem::new(Code::LevelTooLow, detail).with("one_by_one", one_by_one)
+        }
+        Error::Exceeded(exceeded) => Problem::of_quota(&exceeded),
         Error::NothingToUndo => {
             Problem::new(Code::KeyNotFound, "nothing to undo: this index changed no such key")
         }

@@ -1,4 +1,4 @@
-//! `/v1/history`, `/v1/deleted` and `/v1/diff`.
+//! `/v1/history`, `/v1/deleted`, `/v1/undoable` and `/v1/diff`.
 
 use super::ask;
 use crate::app::{Acting, App};
@@ -13,12 +13,24 @@ use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
 use copycat_extension::history::{Answer, Diff, Query, Versions};
 
-pub(crate) const HISTORY: &[&str] =
-    &["time", "age", "key", "limit", "cursor", "values", "consistency", "index", "timeout"];
+pub(crate) const HISTORY: &[&str] = &[
+    "time",
+    "age",
+    "key",
+    "prefix",
+    "limit",
+    "cursor",
+    "values",
+    "consistency",
+    "index",
+    "timeout",
+];
 pub(crate) const OF_KEY: &[&str] =
     &["limit", "cursor", "values", "consistency", "index", "timeout"];
 pub(crate) const DELETED: &[&str] =
     &["prefix", "start", "end", "limit", "cursor", "values", "consistency", "index", "timeout"];
+pub(crate) const UNDOABLE: &[&str] =
+    &["prefix", "start", "end", "limit", "consistency", "index", "timeout"];
 pub(crate) const DIFF: &[&str] = &[
     "from",
     "to",
@@ -45,11 +57,11 @@ pub(crate) async fn history(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let params = Params::parse(uri.query(), HISTORY)?;
-    if params.bytes("key").is_some() {
-        refuse(&params, &["time", "age"], "cannot be combined with key")?;
+    if params.bytes("key").or(params.bytes("prefix")).is_some() {
+        refuse(&params, &["time", "age"], "cannot be combined with key or prefix")?;
         return versions(&app, scan::key_or_range(&params)?, false, &params, &headers).await;
     }
-    refuse(&params, &["limit", "cursor", "values"], "needs a key")?;
+    refuse(&params, &["limit", "cursor", "values"], "needs a key or a prefix")?;
     let query = at::time(&params)?.map_or(Query::Summary, Query::IndexAt);
     let reply = ask(&app, query, params.read(&headers)?, "time").await?;
     let response = match reply.output {
@@ -81,6 +93,21 @@ pub(crate) async fn deleted(
 ) -> Result<Response, Problem> {
     let params = Params::parse(uri.query(), DELETED)?;
     versions(&app, scan::key_or_range(&params)?, true, &params, &headers).await
+}
+
+pub(crate) async fn undoable(
+    Acting(app): Acting,
+    uri: Uri,
+    headers: HeaderMap,
+) -> Result<Response, Problem> {
+    let params = Params::parse(uri.query(), UNDOABLE)?;
+    let range = scan::key_or_range(&params)?;
+    app.note_range(&range);
+    let query = Query::Undoable(range, params.number("limit")?.unwrap_or(u64::MAX));
+    let reply = ask(&app, query, params.read(&headers)?, "index").await?;
+    let Answer::Undoable { keys, is_whole } = reply.output else { return Err(Problem::internal()) };
+    let body = json::undo::Undoable { undoable: is_whole, keys, index: reply.index };
+    Ok(stamped(json::response(StatusCode::OK, &body), &reply))
 }
 
 async fn versions(

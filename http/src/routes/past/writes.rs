@@ -14,7 +14,7 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
 use copycat_extension::history::{Answer, Command, Query, Scope};
-use copycat_extension::{self as extension, Failure, LEVEL, Output};
+use copycat_extension::{self as extension, Failure, LEVEL, LEVEL_6, Output};
 use copycat_protocol::access::{Need, Right};
 use std::time::Duration;
 
@@ -58,12 +58,13 @@ pub(crate) async fn undo(Acting(app): Acting, request: Request) -> Result<Respon
     let body = read_json(&app.config, &parts.headers, body).await?;
     let Object::<shapes::UndoRequest>(request) = json::parse(&body, app.config.json_depth)?;
     let (preview, undo) = (request.preview()?, request.checked()?);
-    let (field, subject, index) = match undo.scope {
-        Scope::Index(index) => ("index", "undo", index),
-        Scope::To { index, .. } => ("to", "undo_to", index),
+    let (field, subject) = match undo.scope {
+        Scope::Index(_) => ("index", "undo"),
+        Scope::Indexes(_) => ("indexes", "undo"),
+        Scope::To { .. } => ("to", "undo_to"),
     };
     app.note(|subjects| {
-        subjects.add(subject, index.to_string().as_bytes());
+        undo.scope.indexes().iter().for_each(|it| subjects.add(subject, it.to_string().as_bytes()));
         subjects.add_need(Need::Range(&undo.range, Right::Write));
     });
     if let Some(limit) = preview {
@@ -78,6 +79,10 @@ pub(crate) async fn undo(Acting(app): Acting, request: Request) -> Result<Respon
         return Ok(stamped(json::response(StatusCode::OK, &body), &reply));
     }
     check_level(&app, Query::IndexAt(u64::MAX), timeout).await?;
+    if matches!(undo.scope, Scope::Indexes(_)) && app.backend.used_level() < Some(LEVEL_6.into()) {
+        // The leader refuses this preview below that level, which the command would finalize.
+        ask(&app, Query::Preview(undo.clone(), 0), fresh(timeout), field).await?;
+    }
     let reply = execute(&app, Command::Undo(undo), caller, timeout, field).await?;
     let Output::Undone(undone) = reply.output else { return Err(internal()) };
     let body = shapes::UndoResult::new(undone, None, reply.index);

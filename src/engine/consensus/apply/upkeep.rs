@@ -21,6 +21,8 @@ pub(in crate::consensus) struct NextUpkeep {
     after: Index,
     /// The applied index at the last upkeep.
     seen: Index,
+    /// See [`Upkeep::lacks_space`].
+    lacks_space: bool,
 }
 
 impl<D: Disk> Engine<D> {
@@ -30,7 +32,7 @@ impl<D: Disk> Engine<D> {
         let (applied, interval) = (self.applied(), self.heartbeat_interval());
         let is_ready = self.can_check_sessions();
         let Some(leader) = self.leading() else { return Ok(()) };
-        let NextUpkeep { at, after, seen } = leader.upkeep;
+        let NextUpkeep { at, after, seen, lacks_space } = leader.upkeep;
         if !is_ready || leader.successor().is_some() || now.monotonic < at || applied < after {
             return Ok(());
         }
@@ -40,8 +42,12 @@ impl<D: Disk> Engine<D> {
         // Released entries free space only after a snapshot, which they may make larger.
         let full = leader.progress.iter().filter(|(_, member)| member.is_full);
         let full: Vec<_> = full.map(|(&id, _)| id).collect();
-        let is_full =
-            self.room.is_full || full.into_iter().any(|id| self.configuration().is_available(id));
+        let counts = |id| full.contains(&id) && self.configuration().is_available(id);
+        let is_full = self.room.is_full || self.configuration().voters().any(counts);
+        let lacks_space = is_full && (lacks_space || self.quorum_is_full(now));
+        if let Some(leader) = self.leading() {
+            leader.upkeep.lacks_space = lacks_space;
+        }
         let lag_ms = now.wall.checked_signed_diff(self.leader_time(now));
         // Damage is left to the snapshots, which read the held entries in turn.
         let resolve = |index| operation(&self.storage.get(index).ok()??);
@@ -53,6 +59,7 @@ impl<D: Disk> Engine<D> {
             memory: self.least_memory(),
             knows_all_memory: self.memory_limits().all(|limit| limit.is_some()),
             is_full,
+            lacks_space,
             first_new,
             lag_ms: lag_ms.filter(|_| now.wall >= CLOCK_SET),
             sessions: self.state().sessions(),

@@ -158,7 +158,7 @@ fn history_needs_the_rights_to_its_keys() {
             only_deleted: false,
         }),
         Query::Preview(undo("", Scope::Index(mixed)), 9),
-        Query::Preview(undo("", to), 9),
+        Query::Preview(undo("", to.clone()), 9),
         Query::Summary,
     ] {
         assert_eq!(m.try_ask(query.clone()), None, "{query:?}");

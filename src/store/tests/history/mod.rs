@@ -2,6 +2,7 @@
 
 mod cases;
 mod etcd;
+mod forecast;
 mod model;
 
 use crate::{Answer as KeyAnswer, Command as KeyCommand, Query as KeyQuery};

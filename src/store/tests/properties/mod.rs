@@ -8,6 +8,7 @@ mod permits;
 mod released;
 mod rights;
 mod snapshots;
+mod undo;
 
 use crate::{Answer, LockState, Query, SessionId, Store};
 use copycat_engine::machine::{Applied, Ask, Executor, Outcome};

@@ -34,7 +34,7 @@ impl Dice {
     }
 
     /// Returns one of the first `kinds` kinds of writes.
-    fn key_command(&mut self, kinds: u64) -> Command {
+    pub(super) fn key_command(&mut self, kinds: u64) -> Command {
         let (key, prefix, value) = (self.name(), self.prefix(), self.value());
         let (ttl_ms, ephemeral, limit) = (self.duration(), self.one_in(4), 1 + self.below(4));
         let conditions =

@@ -1,0 +1,46 @@
+//! Whether writes will fit into the history, by the rules of its retention.
+
+use super::{OVERHEAD, Totals};
+use crate::bounds::DELETED_KEYS;
+use crate::keys::list;
+use crate::quotas::Weight;
+use crate::{KeyRange, Store};
+use copycat_engine::Index;
+use copycat_extension::history::Answer;
+
+/// This fraction of each bound is left to other writers, so that there is time for an undo.
+const SPARE_SHARE: u64 = 32;
+
+fn is_within(bytes: u64, most: u64) -> bool {
+    bytes <= most - most / SPARE_SHARE
+}
+
+impl Store {
+    /// Counts the keys of a range whose delete, in steps of the greatest size, could be undone.
+    pub(super) fn undoable(&self, range: &KeyRange, limit: u64, level: u32) -> Answer {
+        let (budget, mut freed) = (self.history.budget(), Weight::default());
+        let (mut keys, mut bytes, mut later_steps) = (0, 0, 0);
+        let is_whole = (0..limit).zip(list::within(&self.keys, range)).all(|(number, record)| {
+            let size = OVERHEAD + record.bytes() + record.content_type().len() as u64;
+            bytes += size;
+            later_steps += if number < DELETED_KEYS { 0 } else { size };
+            freed += Weight::of(record);
+            let room = self.history_room(freed, level);
+            let fits = budget > 0
+                && (is_within(bytes, budget) || is_within(later_steps, budget / 2))
+                && is_within(bytes, room.bytes)
+                && is_within(freed.bytes, room.stored);
+            keys += u64::from(fits);
+            fits
+        });
+        Answer::Undoable { keys, is_whole }
+    }
+
+    /// Returns whether the changes after an index stay while they are undone one by one. An undo
+    /// adds as much to the history as its write did, and restored keys take as much of the quotas.
+    pub(super) fn outlasts_undo(&self, index: Index, level: u32) -> bool {
+        let bytes: u64 = self.history.after(index).map(|change| change.totals().bytes).sum();
+        let Totals { bytes: memory, stored, .. } = self.history_room(Weight::default(), level);
+        is_within(2 * bytes, self.history.budget()) && is_within(3 * bytes, memory.min(stored))
+    }
+}
