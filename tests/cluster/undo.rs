@@ -117,8 +117,8 @@ fn undo_has_a_dry_run_and_names_a_conflict() {
     for wrong in ["undo", "undo --to 1", "undo --to 1 --prefix=", "delete a --dry-run"] {
         server.fails(2, &words(wrong));
     }
-    let twice = server.fails(4, &words(&format!("undo {index} {index} --key a/1")));
-    assert!(twice.contains(&format!("undone: {index}; left: {index}")), "{twice}");
+    let twice = server.out(&format!("undo {index} {index} --key a/1"));
+    assert!(twice.starts_with("restored keys: 1,"), "{twice}");
     server.out("put a/3 three");
     server.out(&format!("undo --prefix a/ --to {before}"));
     assert_eq!(server.out("list --values"), "a/\\u{1b}\ttwo\na/1\tone\n");
@@ -163,6 +163,72 @@ fn hint_undoes_a_delete_of_several_steps_and_one_that_failed() {
     let table = follow(&said, "to find it: ");
     let newest = table.split_whitespace().find_map(|word| word.parse::<u64>().ok()).unwrap();
     assert!(server.out(&format!("undo {newest}")).starts_with("restored keys: 2,"));
+}
+
+/// Puts 15,000 keys, which take two steps to delete and 4.7 MB of history.
+fn fill(server: &Alone) {
+    for batch in Vec::from_iter(0..15_000).chunks(1000) {
+        let put = |n| json!({ "put": { "key": format!("a/{n:05}"), "value": "x".repeat(30) } });
+        let commands: Vec<_> = batch.iter().map(|n| json!({ "command": put(n) })).collect();
+        server.post("POST", "/v1/commands", &json!(commands).to_string());
+    }
+}
+
+#[test]
+fn delete_is_undone_whole_or_warns_first() {
+    let (_turn, server) = (beside(), Alone::start());
+    server.out("cluster settings --history-bytes 4MiB");
+    fill(&server);
+    let said = server.run(&words("delete --prefix a/"));
+    assert!(!said.err.contains("warning"), "{}", said.err);
+    assert!(follow(&said, "to undo: ").starts_with("restored keys: 15000,"));
+    server.out("cluster settings --history-bytes 1MiB");
+    for line in ["delete --prefix a/ --dry-run", "delete --prefix a/"] {
+        let said = server.run(&words(line));
+        assert!(said.status.success(), "{}", said.err);
+        assert!(said.err.starts_with("warning: this delete is too large to undo"), "{}", said.err);
+    }
+}
+
+#[test]
+fn conflict_of_one_index_stops_all_at_each_level() {
+    let _turn = beside();
+    for flags in [&[][..], &["--hold-level", "5"]] {
+        let server = Alone(Cluster::start_some(1, flags, |_, _, _| {}));
+        let [a, b, again] = ["put a 1", "put b 1", "put b 2"].map(|line| server.index(line));
+        server.fails(4, &words(&format!("undo {a} {b}")));
+        assert_eq!(server.out("list --values"), "a\t1\nb\t2\n");
+        server.out(&format!("undo {a} {again}"));
+        assert_eq!(server.out("list --values"), "b\t1\n");
+    }
+}
+
+#[test]
+fn undo_that_would_evict_its_own_steps_at_level_5_changes_nothing() {
+    let _turn = beside();
+    let flags = ["--hold-level", "5", "--changes", "4MiB"];
+    let server = Alone(Cluster::start_some(1, &flags, |_, _, _| {}));
+    fill(&server);
+    let steps = &server.parsed(&words("delete --prefix a/"))["indexes"];
+    let said = server.run(&words(&format!("undo {} {}", steps[0], steps[1])));
+    assert!(said.err.contains("--finalize"), "{}", said.err);
+    assert_eq!(server.out("list --count"), "0\n");
+}
+
+#[test]
+fn history_lists_the_changes_under_a_prefix() {
+    let (_turn, server) = (beside(), Alone::start());
+    for line in ["put a/1 x", "put b x", "put a/\x1b x", "delete a/1"] {
+        server.out(line);
+    }
+    let table = server.out("history --prefix a/");
+    let cells = |line: &str| {
+        let cells: Vec<_> = line.split_whitespace().collect();
+        format!("{} {}", cells[2], cells[4])
+    };
+    let rows: Vec<_> = table.lines().map(cells).collect();
+    assert_eq!(rows, ["CHANGE KEY", "deleted a/1", "created a/\\u{1b}", "created a/1"]);
+    assert!(server.out("history --prefix c").starts_with("no changes since"));
 }
 
 #[test]

@@ -278,12 +278,16 @@ impl Delete {
             return Err(Failure::with_code(text, 2));
         }
         let bounds = range::bounds([&self.prefix, &self.start, &self.end].map(Clone::clone));
-        if self.dry_run {
-            return self.preview(bounds);
-        }
         let mut deletion = Deletion { bounds, steps: Vec::new(), is_in_doubt: false };
-        let result = self.in_steps(&mut deletion);
         let takes_from_queue = self.returns && self.limit.is_some();
+        let warn = || !takes_from_queue && deletion.warn(&self.target.cluster, self.limit);
+        if self.dry_run {
+            return self.preview(deletion.bounds.clone()).map(|()| _ = warn());
+        }
+        if warn() {
+            Deletion::pause();
+        }
+        let result = self.in_steps(&mut deletion);
         if !takes_from_queue || result.is_err() {
             deletion.print_hint(&self.target.cluster);
         }

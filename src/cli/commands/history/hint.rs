@@ -1,6 +1,6 @@
-//! The command that undoes the delete of a range.
+//! Whether the delete of a range can be undone, and the command that undoes it.
 //!
-//! It names the index of each step. A return to the state before the first one would also revert
+//! That names the index of each step. A return to the state before the first one would also revert
 //! the writes of other clients.
 
 use crate::cli::http::client::{Call, Client, Query, number};
@@ -11,7 +11,12 @@ use crate::cli::output::out;
 use crate::cli::{DEFAULT_ENDPOINT, Endpoints};
 use copycat_text::escape::is_control;
 use std::env;
+use std::io::{IsTerminal, stderr, stdin};
 use std::os::unix::ffi::OsStrExt;
+use std::time::Duration;
+
+/// The time that a person gets to stop a delete. A question would block scripts in a terminal.
+const GRACE: Duration = Duration::from_secs(10);
 
 /// The progress of a delete.
 pub(in crate::cli) struct Deletion {
@@ -48,6 +53,35 @@ fn flags(cluster: &Endpoints) -> String {
 }
 
 impl Deletion {
+    /// Warns on standard error if the history cannot hold the delete of up to `limit` keys.
+    /// Returns whether that is because of its size. Servers of earlier releases cannot tell.
+    pub(in crate::cli) fn warn(&self, cluster: &Endpoints, limit: Option<u64>) -> bool {
+        let query =
+            self.bounds.iter().cloned().chain(limit.map(|it| number("limit", it))).collect();
+        let call = Call { query, ..Call::new("GET", "/v1/undoable") };
+        let answer = Client::new(cluster).with_timeout(ATTEMPT).call(&call);
+        let forecast = answer.and_then(|answer| answer.expect(&[200])?.json()).unwrap_or_default();
+        let fitting = forecast["keys"].as_u64().filter(|_| forecast["undoable"] == false);
+        match fitting {
+            None => {}
+            Some(0) => out::note("this cannot be undone: the history will keep none of these keys"),
+            Some(keys) => out::note(format_args!(
+                "warning: this delete is too large to undo: the history can hold only {keys} of \
+                 its keys; to keep them, first run `copycat export`, or raise `copycat cluster \
+                 settings --history-bytes`"
+            )),
+        }
+        fitting > Some(0)
+    }
+
+    /// Gives a person at a terminal the time to stop the delete.
+    pub(in crate::cli) fn pause() {
+        if stdin().is_terminal() && stderr().is_terminal() {
+            out::note(format_args!("deleting in {} s; press Ctrl-C to stop", GRACE.as_secs()));
+            std::thread::sleep(GRACE);
+        }
+    }
+
     /// Returns the steps that are in the history, or all if no server can tell. Asks with a past
     /// read, which needs no right on the cluster.
     fn kept(&self, cluster: &Endpoints, first: u64) -> &[(u64, u64)] {
@@ -76,7 +110,6 @@ impl Deletion {
         if some < all {
             out::note(format_args!("warning: the history has only the last {some} of {all} keys"));
         }
-        // The oldest step comes first, since each undo may push it out of the history.
         let indexes: String = kept.iter().map(|(index, _)| format!(" {index}")).collect();
         let has_flag = cluster.token_file.is_none()
             && cluster.bearer().is_some()

@@ -2,16 +2,18 @@
 
 use super::{PAGE, items};
 use crate::cli::commands::keys::key;
-use crate::cli::http::answer::UNKNOWN;
+use crate::cli::http::answer::{Answer, UNKNOWN};
 use crate::cli::http::client::Client;
 use crate::cli::http::lease::{ATTEMPT, PATIENCE};
 use crate::cli::http::moment::Moment;
 use crate::cli::http::range;
 use crate::cli::output::items::{name, shown};
+use crate::cli::output::out;
 use crate::cli::{Failure, Target};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::{ArgGroup, Args};
+use copycat_extension::history::UNDO_INDEXES;
 use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::time::Instant;
@@ -27,11 +29,12 @@ const COUNTS: [&str; 3] = ["restored", "deleted", "skipped"];
 #[command(
     after_help = "An undo is a new, atomic write, which can be undone in turn. If a key has \
     changed since INDEX, nothing is changed and the exit code is 4. --to overwrites all later \
-    changes instead. Ephemeral keys are not revived.\n\nExamples:\n  copycat undo 1234\n  \
+    changes instead. Ephemeral and leased keys are neither revived nor deleted.\
+    \n\nExamples:\n  copycat undo 1234\n  \
     copycat undo --prefix config/ --to 10m --dry-run\n  copycat undo --key greeting --to 17"
 )]
 pub(in crate::cli) struct Undo {
-    /// Index of the write to revert, as `copycat history` shows it; several are reverted in turn
+    /// Index of the write to revert, as `copycat history` shows it; several are reverted as one
     #[arg(value_name = "INDEX")]
     indexes: Vec<u64>,
     /// State to return to: an index, a time such as 2026-05-01T12:00:00Z, or an age such as 10m
@@ -55,7 +58,7 @@ pub(in crate::cli) struct Undo {
     /// With --to, revert every key
     #[arg(long, conflicts_with_all = ["key", "prefix", "start", "end", "indexes"])]
     all: bool,
-    /// Only print the effect, with up to 1,000 keys for each index
+    /// Only print the effect, with up to 1,000 keys
     #[arg(long)]
     dry_run: bool,
     #[command(flatten)]
@@ -92,6 +95,32 @@ fn text(answer: &Value) -> String {
     format!("{steps}{more}would restore keys: {restored}, delete: {deleted}, {end}")
 }
 
+fn send(client: &Client, body: &Value) -> Result<Answer, Failure> {
+    // A second application would overwrite what others have written since the first.
+    let mut call = client.keyed(PATH, body)?;
+    if body["dry_run"] == true {
+        call.headers.clear();
+    }
+    client.insist(&call, ATTEMPT * 6, Instant::now() + PATIENCE)
+}
+
+fn effect(answer: Answer) -> Result<Value, Failure> {
+    if answer.code() == "version_mismatch" {
+        let problem = answer.problem();
+        let (key, index) = (name(&problem), &problem["index"]);
+        let text = format!("cannot undo: the key {key} has changed since, at index {index}");
+        return Err(Failure::with_code(text, 4));
+    }
+    let answer = Some(answer.expect(&[200])?.json()?).filter(Value::is_object);
+    answer.ok_or_else(|| Failure::with_code("the server's answer is no object", UNKNOWN))
+}
+
+/// Returns whether a cluster below feature level 6 leaves several indexes to its client. Servers of
+/// earlier releases cannot read the request.
+fn wants_one_by_one(answer: &Answer) -> bool {
+    answer.problem()["one_by_one"] == true || answer.code() == "bad_request"
+}
+
 impl Undo {
     /// Returns the body of a request, without its index or state.
     fn body(&self) -> Result<Value, Failure> {
@@ -117,23 +146,6 @@ impl Undo {
         Ok(body)
     }
 
-    fn send(&self, client: &Client, body: &Value) -> Result<Value, Failure> {
-        // A second application would overwrite what others have written since the first.
-        let mut call = client.keyed(PATH, body)?;
-        if self.dry_run {
-            call.headers.clear();
-        }
-        let answer = client.insist(&call, ATTEMPT * 6, Instant::now() + PATIENCE)?;
-        if answer.code() == "version_mismatch" {
-            let problem = answer.problem();
-            let (key, index) = (name(&problem), &problem["index"]);
-            let text = format!("cannot undo: the key {key} has changed since, at index {index}");
-            return Err(Failure::with_code(text, 4));
-        }
-        let answer = Some(answer.expect(&[200])?.json()?).filter(Value::is_object);
-        answer.ok_or_else(|| Failure::with_code("the server's answer is no object", UNKNOWN))
-    }
-
     /// Adds to a failure how many of the indexes were undone before it.
     fn failed(&self, Failure { text, code }: Failure, done: usize) -> Failure {
         if self.dry_run {
@@ -149,18 +161,46 @@ impl Undo {
         Failure::with_code(format!("{text}; indexes undone: {undone}; left: {left}"), code)
     }
 
-    pub(in crate::cli) fn run(self) -> Result<(), Failure> {
-        let (client, mut body) = (self.target.client(), self.body()?);
-        let (field, indexes) = match &self.to {
-            Some(to) => ("to", &vec![to.index(&client)?]),
-            None => ("index", &self.indexes),
-        };
-        let mut total = Value::Null;
-        for (done, &index) in indexes.iter().enumerate() {
-            body[field] = index.into();
-            let mut answer = self.send(&client, &body).map_err(|e| self.failed(e, done))?;
+    /// Sends a request for each index, and adds up their effects.
+    fn one_by_one(&self, client: &Client, dry_run: bool) -> Result<Value, Failure> {
+        let (mut body, mut total) = (self.body()?, Value::Null);
+        body["dry_run"] = dry_run.into();
+        for (done, &index) in self.indexes.iter().enumerate() {
+            body["index"] = index.into();
+            let answer = send(client, &body).and_then(effect);
+            let mut answer = answer.map_err(|e| self.failed(e, if dry_run { 0 } else { done }))?;
             add(&mut answer, &total);
             total = answer;
+        }
+        Ok(total)
+    }
+
+    pub(in crate::cli) fn run(self) -> Result<(), Failure> {
+        if self.indexes.len() > UNDO_INDEXES {
+            let text =
+                format!("give at most {UNDO_INDEXES} indexes, or use --to; nothing was sent");
+            return Err(Failure::with_code(text, 2));
+        }
+        let (client, mut body) = (self.target.client(), self.body()?);
+        match (&self.to, &self.indexes[..]) {
+            (Some(to), _) => body["to"] = to.index(&client)?.into(),
+            (None, &[index]) => body["index"] = index.into(),
+            (None, indexes) => body["indexes"] = indexes.into(),
+        }
+        let total = match send(&client, &body) {
+            Ok(answer) if self.indexes.len() > 1 && wants_one_by_one(&answer) => {
+                let preview = self.one_by_one(&client, true)?;
+                out::note("warning: below feature level 6, the indexes are undone one by one");
+                if self.dry_run { preview } else { self.one_by_one(&client, false)? }
+            }
+            answer => answer.and_then(effect).map_err(|e| self.failed(e, 0))?,
+        };
+        if let (true, Some(to), Some(seen)) =
+            (self.dry_run, body["to"].as_u64(), total["index"].as_u64())
+        {
+            out::note(format_args!(
+                "to do exactly this or nothing, pass --to {to} --unchanged-since {seen}"
+            ));
         }
         match self.dry_run {
             true => self.target.print(&total, text),

@@ -17,17 +17,19 @@ const EXCERPT: usize = 40;
 #[command(
     after_help = "The newest change comes first. AUTHOR is the name of its token. The table \
     shortens long values: JSON and `copycat get KEY --at INDEX` have them whole.\n\nExamples:\n  \
-    copycat history greeting\n  copycat history --deleted --prefix config/"
+    copycat history greeting\n  copycat history --prefix config/ --limit 20\n  \
+    copycat history --deleted --prefix config/"
 )]
 pub(in crate::cli) struct History {
     /// Key whose versions are listed
-    #[arg(required_unless_present = "deleted", conflicts_with_all = ["deleted", "prefix"])]
+    #[arg(required_unless_present_any = ["deleted", "prefix"])]
+    #[arg(conflicts_with_all = ["deleted", "prefix"])]
     key: Option<OsString>,
     /// List the recently deleted keys that are still absent
     #[arg(long)]
     deleted: bool,
-    /// With --deleted, list only keys with this prefix
-    #[arg(long, requires = "deleted")]
+    /// List the changes of all keys with this prefix, or with --deleted only their removals
+    #[arg(long)]
     prefix: Option<OsString>,
     /// Maximum number of changes; without it, all are listed
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
@@ -57,11 +59,12 @@ fn table(versions: &[Value], title: &str, last: fn(&Value) -> String) -> String 
 
 impl History {
     pub(in crate::cli) fn run(self) -> Result<(), Failure> {
+        let is_range = self.key.is_none();
         let key = self.key.or(self.prefix).unwrap_or_default().into_vec();
-        let (path, query) = if self.deleted {
+        let (path, query) = if is_range {
             let mut query = vec![("prefix", key)];
             query.extend((self.target.output == Format::Text).then(|| ("values", "none".into())));
-            ("/v1/deleted", query)
+            (if self.deleted { "/v1/deleted" } else { HISTORY }, query)
         } else if key.is_empty() {
             return Err(Failure::with_code("the key is empty; nothing was sent", 2));
         } else {
@@ -70,12 +73,13 @@ impl History {
         let limit = self.limit.unwrap_or(u64::MAX);
         let answer = join_pages(&self.target.client(), (path, query), "versions", limit)?;
         let (versions, oldest) = (items(&answer["versions"]), &answer["oldest"]);
-        if versions.is_empty() && !self.deleted {
+        if versions.is_empty() && !is_range {
             let text = format!("no such key in the history, which begins at index {oldest}");
             return Err(Failure::with_code(text, 3));
         }
-        self.target.print(&answer, |_| match self.deleted {
-            true if versions.is_empty() => format!("no deleted keys since index {oldest}"),
+        let what = if self.deleted { "deleted keys" } else { "changes" };
+        self.target.print(&answer, |_| match is_range {
+            true if versions.is_empty() => format!("no {what} since index {oldest}"),
             true => table(versions, "KEY", name),
             false => table(versions, "VALUE", excerpt),
         })
