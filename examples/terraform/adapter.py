@@ -18,7 +18,6 @@ from urllib.request import ProxyHandler, build_opener
 SERVER = os.environ.get("COPYCAT", "http://127.0.0.1:8700").rstrip("/")
 # A state holds secrets, so it never goes to the proxy that the environment names.
 DIRECT = build_opener(ProxyHandler({}))
-NO_ID = b"""the unlock names no lock: run curl -X UNLOCK ADDRESS -d '{"ID":"LOCK_ID"}'"""
 
 
 def transact(condition, then, otherwise=()):
@@ -42,11 +41,8 @@ def serve(method, url, body):
         condition = {"any": [free, ours]}
         then = [{"put": ours}, {"put": {**info, "value": body.decode()}}]
     elif method == "UNLOCK":
-        # `terraform force-unlock` omits its ID, and so could break the lock of a running apply.
-        if not body:
-            print(NO_ID.decode(), file=sys.stderr)
-            return 400, NO_ID
-        ours = {**lock, "value": json.loads(body)["ID"]}
+        # `terraform force-unlock` sends no ID.
+        ours = {**lock, "value": json.loads(body)["ID"]} if body else {**lock, "exists": True}
         condition, then = {"any": [free, ours]}, [{"delete": lock}, {"delete": info}]
     else:
         named = parse_qs(url.query).get("ID")
