@@ -9,6 +9,9 @@ use std::str::FromStr;
 /// The names of an enumeration's values, from 0 on. It is empty for other types.
 pub(crate) type Names = &'static [&'static str];
 
+/// The significant digits with which Lua's cjson writes numbers.
+const LUA_DIGITS: usize = 14;
+
 /// A message, or the type of a field.
 pub(crate) trait Json: Default + PartialEq {
     fn read(value: Value, names: Names) -> Result<Self, String>;
@@ -51,6 +54,13 @@ fn integer<T: FromStr>(value: Value) -> Result<T, String> {
         other => other.to_string(),
     };
     let digits = text.strip_suffix(".0").unwrap_or(&text);
+    // A watch from a rounded revision would skip events.
+    if digits.len() < text.len()
+        && digits.len() > LUA_DIGITS
+        && digits.trim_end_matches('0').len() <= LUA_DIGITS
+    {
+        return Err(format!("{digits} may be rounded to {LUA_DIGITS} digits: send it as a string"));
+    }
     digits.parse().map_err(|_| "expected an integer in the range of its type".into())
 }
 
@@ -160,5 +170,18 @@ impl<T: Json> Json for Vec<T> {
             item.write(text, names);
         }
         text.push(']');
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn rounded_numbers_are_refused() {
+        let read = |text| super::integer::<i64>(serde_json::from_str(text).expect("JSON")).ok();
+        assert_eq!(["1.0000000000001e+14", "1e+15", "4.6116860184274e+18"].map(read), [None; 3]);
+        for exact in ["100000000000010", "\"100000000000010\""] {
+            assert_eq!(read(exact), Some(100_000_000_000_010));
+        }
+        assert_eq!(["60.0", "100000000000011.0"].map(read), [Some(60), Some(100_000_000_000_011)]);
     }
 }
