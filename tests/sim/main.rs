@@ -18,6 +18,7 @@ mod level;
 #[cfg(feature = "planted-bugs")]
 mod planted;
 mod quotas;
+mod rebuilt;
 mod replay;
 mod restored;
 mod scripts;

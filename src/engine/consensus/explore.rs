@@ -47,6 +47,7 @@ where
             commit: self.commit,
             configurations: self.configurations.clone(),
             discard: self.discard,
+            offsets_sessions: self.offsets_sessions,
             background: self.background.clone(),
             room: self.room.clone(),
             installing: self.installing.clone(),

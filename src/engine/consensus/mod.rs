@@ -115,6 +115,8 @@ pub struct Engine<D: Disk> {
     configurations: Configurations,
     /// True if the state must be discarded because this member is now a reserve.
     discard: bool,
+    /// See [`offset_sessions`](Self::offset_sessions).
+    offsets_sessions: bool,
     background: Background,
     room: Room,
     installing: Installing<D>,
@@ -229,6 +231,7 @@ impl<D: Disk> Engine<D> {
             commit: 0,
             configurations,
             discard: false,
+            offsets_sessions: false,
             background: Background::default(),
             room: Room::default(),
             recent: Recent::default(),

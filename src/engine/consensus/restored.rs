@@ -12,7 +12,7 @@
 use super::{CompactionMode, Engine, Fatal, Kind, RoleState, encode};
 use crate::machine::restored;
 use crate::message::SnapshotId;
-use crate::sessions::{EndReason, Unregister};
+use crate::sessions::{EndReason, Unregister, ids};
 use copycat_protocol::{Index, Now};
 use copycat_storage::{Disk, Meta};
 
@@ -44,9 +44,19 @@ impl<D: Disk> Engine<D> {
         self.storage.snapshot().filter(|_| is_founding).map(|it| it.index)
     }
 
-    /// Draws the id of a new cluster.
-    pub(super) fn draw_cluster_id(&mut self) -> u128 {
-        restored::cluster_id([self.draw(), self.draw()], self.founding_index())
+    /// Gives a cluster that this server founds session ids that no earlier cluster had. Otherwise,
+    /// they are plain indexes.
+    #[doc(hidden)]
+    pub fn offset_sessions(&mut self) {
+        self.offsets_sessions = true;
+    }
+
+    /// Draws the id of a new cluster that uses this feature level.
+    pub(super) fn draw_cluster_id(&mut self, level: u32) -> u128 {
+        let restored_at = self.founding_index();
+        let id = restored::cluster_id([self.draw(), self.draw()], restored_at);
+        let has_offset = self.offsets_sessions && restored_at.is_none() && level >= ids::LEVEL;
+        if has_offset { ids::marked(id) } else { id }
     }
 
     /// Ends the sessions of the backup, since their clients may rely on grants that it lacks. A new
@@ -58,7 +68,8 @@ impl<D: Disk> Engine<D> {
         }
         let open = self.state().sessions().list(0, usize::MAX).into_iter().map(|it| it.session);
         let end = |session| Unregister { session, reason: EndReason::Forgotten, judged_by: 0 };
-        let items: Vec<_> = open.filter(|&session| session <= index).map(end).collect();
+        let last = index + self.state().sessions().offset;
+        let items: Vec<_> = open.filter(|&session| session <= last).map(end).collect();
         for some in items.chunks(ENDED) {
             let data = encode(&some);
             let Ok(at) = self.append_own(now, Kind::Unregister, CompactionMode::Release, data)

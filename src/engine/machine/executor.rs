@@ -17,7 +17,7 @@ use super::{Codec, CompactionMode, StateMachine};
 use super::{Notice, decoded};
 use crate::consensus::membership::configuration::Configuration;
 use crate::planted_here;
-use crate::sessions::{Answer, Keyed, Outcome, Register, Session, Sessions, Tails};
+use crate::sessions::{Answer, Keyed, Outcome, Register, Session, Sessions, Tails, ids};
 use copycat_protocol::access::AccessError;
 use copycat_protocol::{DecodeError, Kind, decode, encode};
 use copycat_protocol::{Index, Payload, SessionId, Term};
@@ -286,6 +286,7 @@ impl<M: StateMachine> Executor<M> {
             Kind::Configuration => {
                 if let Ok(configuration) = decode::<Configuration>(entry.data) {
                     self.context.settings = configuration.settings;
+                    self.context.sessions.offset = ids::offset_of(configuration.cluster);
                     self.raise_level(configuration.feature_level.used);
                     self.tell_members(&configuration);
                 }

@@ -29,7 +29,8 @@ use std::collections::VecDeque;
 /// and lack the settings. Those of a cluster that never had tokens have a 2, so that servers of
 /// feature level 2 read them. The others end with roles, tokens and the owners of sessions. At
 /// feature level 5 they have a 4, and the level comes last. From level 6 on, the writers follow.
-const VERSION: u8 = 5;
+/// With a 6, the offset of session ids follows those.
+const VERSION: u8 = 6;
 
 /// The position of an executor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
@@ -56,6 +57,7 @@ pub struct FrozenExecutor {
     timers: Timers,
     sessions: FrozenSessions,
     writers: Writers,
+    session_offset: u64,
     principals: Principals,
     machine: FrozenMachine,
 }
@@ -105,7 +107,8 @@ impl FrozenExecutor {
         let had_tokens = self.principals.access.index() > 0;
         let version = match self.level {
             ..=UNRECORDED_LEVEL => 2 + u8::from(had_tokens),
-            WRITERS_LEVEL.. => VERSION,
+            WRITERS_LEVEL.. if self.session_offset > 0 => VERSION,
+            WRITERS_LEVEL.. => 5,
             _ => 4,
         };
         to.put(&version);
@@ -133,6 +136,9 @@ impl FrozenExecutor {
         }
         if version >= 5 {
             self.writers.save(&mut to);
+        }
+        if version >= 6 {
+            to.put(&self.session_offset);
         }
         let mut held = Vec::with_capacity(self.live.len());
         for index in self.live.indexes() {
@@ -199,6 +205,7 @@ impl<M: StateMachine> Executor<M> {
             timers: if planted { Timers::default() } else { self.timers.clone() },
             sessions: self.context.sessions.freeze(),
             writers: self.context.sessions.keys.writers.clone(),
+            session_offset: self.context.sessions.offset,
             principals: self.context.principals.clone(),
             machine: match self.machine.freeze() {
                 Some(machine) => FrozenMachine::Whole(machine),
@@ -273,6 +280,9 @@ impl<M: StateMachine> Executor<M> {
         };
         if let Some(5..) = bytes.first() {
             self.context.sessions.keys.writers = Writers::load(&mut from)?;
+        }
+        if let Some(6..) = bytes.first() {
+            self.context.sessions.offset = from.take()?;
         }
         from.end()?;
         let Place { applied, term, time, digest, next_timer } = place;

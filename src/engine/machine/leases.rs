@@ -6,6 +6,13 @@ use crate::sessions::{EndReason, Register, Unregister};
 use copycat_protocol::SessionId;
 
 impl<E> Context<E> {
+    /// Returns the id of a session that the current entry opens.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn next_session(&self) -> SessionId {
+        self.index() + self.sessions.offset
+    }
+
     /// Returns the number of open sessions of the current command's token.
     #[doc(hidden)]
     #[must_use]
@@ -17,7 +24,7 @@ impl<E> Context<E> {
     /// cluster has reached its limit, or this entry has already opened one.
     #[doc(hidden)]
     pub fn open_session(&mut self, name: String, timeout_ms: u64) -> Option<SessionId> {
-        let (session, settings) = (self.index(), self.settings.unwrap_or_default());
+        let (session, settings) = (self.next_session(), self.settings.unwrap_or_default());
         if self.sessions.len() as u64 >= settings.sessions || self.is_open(session) {
             return None;
         }
@@ -25,8 +32,8 @@ impl<E> Context<E> {
         let register =
             Register { timeout_ms, name, key: None, limits, window_ms: 0, lock_delay_ms: 0 };
         self.principals.add_session(session, self.token);
-        self.sessions.register(session, self.time(), register);
-        self.sessions.renewed_by = session;
+        self.sessions.register(self.index(), self.time(), register);
+        self.sessions.renewed_by = self.index();
         self.touch_session(session);
         Some(session)
     }

@@ -181,12 +181,13 @@ impl<M: StateMachine> Executor<M> {
         {
             return Self::answer(entry, None, Outcome::Output(why));
         }
-        self.context.principals.add_session(entry.index, token);
+        let session = self.context.next_session();
+        self.context.principals.add_session(session, token);
         let end = time.saturating_add(register.window_ms);
         self.context.lock_delay_ms = register.lock_delay_ms;
         let outcome = self.context.sessions.register(entry.index, time, register);
-        self.context.touch_session(entry.index);
-        self.machine.register(entry.index, &mut self.context);
+        self.context.touch_session(session);
+        self.machine.register(session, &mut self.context);
         self.settle();
         let answer = Self::answer(entry, Some(0), outcome);
         if let Some((key, hash)) = named {

@@ -7,8 +7,8 @@
 //! yet, is in `sequencing`.
 //!
 //! # Invariants
-//! - The id of a session is the index of the entry that registered it. An ended session never comes
-//!   back.
+//! - The id of a session follows from the index of the entry that registered it (see `ids`). An
+//!   ended session never comes back.
 //! - Only an entry ends a session. A *timed out* entry is void if the session was kept alive after
 //!   the decision, or is not overdue in log time.
 //! - Replies are kept exactly for the sequence numbers in `acknowledged + 1 ..= sequence`.
@@ -19,6 +19,8 @@
 mod depths;
 mod ended;
 mod events;
+#[doc(hidden)]
+pub mod ids;
 mod keys;
 mod notes;
 mod published;
@@ -80,6 +82,8 @@ pub struct Sessions {
     notes: notes::Notes,
     /// The index of the last command that opened or renewed a session. No snapshot contains it.
     pub(crate) renewed_by: Index,
+    /// The difference between the id of a session and the index of its registration.
+    pub(crate) offset: u64,
 }
 
 /// Returns a hash that tells a repeat of a command from a different command.
@@ -133,7 +137,7 @@ impl Sessions {
     /// server has applied the log.
     #[must_use]
     pub fn missing(&self, id: SessionId, applied: Index) -> SessionError {
-        if id == 0 || id > applied {
+        if id <= self.offset || id - self.offset > applied {
             return SessionError::NotFound;
         }
         SessionError::Ended(self.ended.reason(id))
@@ -212,10 +216,10 @@ impl Sessions {
 
     pub(crate) fn register(&mut self, index: Index, time: u64, register: Register) -> Outcome {
         let session = Session::new(index, time, register);
-        let timeout_ms = session.timeout_ms;
-        self.by_deadline.insert((session.deadline(), index));
-        self.open.insert(index, Arc::new(session));
-        Outcome::Registered { session: index, timeout_ms }
+        let (id, timeout_ms) = (index + self.offset, session.timeout_ms);
+        self.by_deadline.insert((session.deadline(), id));
+        self.open.insert(id, Arc::new(session));
+        Outcome::Registered { session: id, timeout_ms }
     }
 
     pub(crate) fn touch(&mut self, id: SessionId, index: Index, time: u64) {

@@ -306,8 +306,9 @@ fn engine(
         override_restored_settings(settings, &mut storage);
         fit_segments(settings, &own, &mut storage);
         let (options, now, machine) = (options.clone(), clock::now(), machine.clone());
-        let engine =
+        let mut engine =
             Engine::new(settings.id, options, seed, now, storage, machine, initial.clone())?;
+        engine.offset_sessions();
         Ok((engine.logged_access()?, engine))
     };
     let Kept { storage, mut unflushed, .. } = kept;

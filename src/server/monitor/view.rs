@@ -239,6 +239,11 @@ impl Views {
         }
     }
 
+    /// Returns the cluster's id, or 0 if this server does not know it yet.
+    pub(crate) fn cluster(&self) -> u128 {
+        self.lock().1.configuration.cluster
+    }
+
     /// Returns the latest view.
     pub(crate) fn get(&self) -> View {
         let view = self.lock().1.clone();

@@ -74,9 +74,8 @@ async fn follow(
     // Registered before the first query, so that no event is missed in between.
     let waiter =
         port.wait(Topic::Session(session)).map_err(|_| io::Error::other("too many wait"))?;
-    // A state below the session's id, or below what the client has seen, says nothing about the
-    // session.
-    let mut floor = session.max(after);
+    // A state below what the client has seen says nothing about its next events.
+    let mut floor = port.registered_by(session, REQUEST_TIMEOUT).await.max(after);
     loop {
         match port.events(session, Some(after), floor, REQUEST_TIMEOUT).await {
             Ok((_, page)) => {

@@ -72,6 +72,16 @@ impl Port {
         self.query(ask, Read { consistency, index: 0, timeout }).await
     }
 
+    /// Returns an index from which on the state knows a session. Earlier states say nothing of it.
+    pub(crate) async fn registered_by(&self, session: u64, timeout: Duration) -> Index {
+        if self.views.cluster() == 0
+            && let Ok(reply) = self.confirm(session, Consistency::Linearizable, timeout).await
+        {
+            return reply.index;
+        }
+        session.saturating_sub(crate::engine::sessions::ids::offset_of(self.views.cluster()))
+    }
+
     /// Refuses a poll that must not supersede others: that of a stranger, one that a later poll
     /// has overtaken, and one from another history.
     async fn admit_poll(&self, poll: &Poll, timeout: Duration) -> Result<(), Refusal> {
@@ -150,13 +160,13 @@ impl Port {
         announced: &mut Option<Announcement>,
         timeout: Duration,
     ) -> Result<Polled, Refusal> {
-        // A state below the session's id says nothing about the session.
         let session = poll.session;
-        let mut floor = session;
+        let first = self.registered_by(session, timeout).await;
+        let mut floor = first;
         // If this server has applied less than its client has seen, it usually catches up. But
         // there may be no such index yet, so it gets only as long as the poll may last.
         let (mut seen, mut patience) =
-            (poll.after.filter(|&after| after > session).unwrap_or(0), timeout);
+            (poll.after.filter(|&after| after > first).unwrap_or(0), timeout);
         let begun = clock::monotonic();
         let (mut wait, mut failed) = (poll.wait, None);
         loop {
@@ -173,7 +183,7 @@ impl Port {
             };
             let (reply, page) = match or(or(look, told), changed).await {
                 Looked::Changed(index) => {
-                    (floor, patience) = (session.max(index), timeout);
+                    (floor, patience) = (first.max(index), timeout);
                     continue;
                 }
                 Looked::Announced(heard) => {
@@ -181,7 +191,7 @@ impl Port {
                     continue;
                 }
                 Looked::Page(Err(Refusal::Timeout { .. } | Refusal::NoLeader)) if catches_up => {
-                    (seen, floor, patience) = (0, session, timeout);
+                    (seen, floor, patience) = (0, first, timeout);
                     continue;
                 }
                 Looked::Page(found) => found?,

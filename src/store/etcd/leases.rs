@@ -68,9 +68,10 @@ impl Leases {
         }
     }
 
-    /// Returns a free id that was never assigned. It follows the index, which a restore raises.
-    fn assign(&mut self, index: u64) -> i64 {
-        self.last_assigned = (self.last_assigned + 1).max(ASSIGNED | index.cast_signed());
+    /// Returns a free id that was never assigned. It follows the session's, which differs after a
+    /// restore or a rebuild.
+    fn assign(&mut self, session: SessionId) -> i64 {
+        self.last_assigned = (self.last_assigned + 1).max(ASSIGNED | session.cast_signed());
         while self.by_id.contains_key(&self.last_assigned) {
             self.last_assigned += 1;
         }
@@ -138,7 +139,7 @@ impl Store {
         if let Err(why) = self.quotas.check_session(token, context.own_sessions()) {
             return Ok(decline(&why, context));
         }
-        let id = if id == 0 { self.leases.assign(context.index()) } else { id };
+        let id = if id == 0 { self.leases.assign(context.next_session()) } else { id };
         let (name, ttl) = (format!("etcd lease {id:016x}"), ttl.max(SHORTEST));
         let session = context.open_session(name, ttl.cast_unsigned() * 1000);
         self.leases.insert(id, session.ok_or(Error::TooManyLeases)?, ttl);

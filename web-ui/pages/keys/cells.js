@@ -60,13 +60,13 @@ export function Life({ id, item }) {
   const left = end && isFresh() && !isLeaderless()
     ? `${duration(wallTime(end) - serverNow())} left`
     : `${duration(item.ttl_ms)}${isLeaderless() ? ", expiry paused" : ""}`;
-  const owner = item.session && html`<${Owner} session=${item.session} />`;
+  const owner = item.session && html`<${Owner} session=${item.session} index=${item.version} />`;
   if (item.ttl_ms) return html`${left} ${owner}`;
   return owner || html`<span class="muted">until deleted</span>`;
 }
 
-/** @param {{session: number}} props */
-function Owner({ session }) {
-  const found = useLater(mayCluster("read") ? `/v1/sessions/${session}?index=${session}` : "");
+/** @param {{session: number, index: number}} props */
+function Owner({ session, index }) {
+  const found = useLater(mayCluster("read") ? `/v1/sessions/${session}?index=${index}` : "");
   return html`with <${SessionLink} of=${found ?? { session }} />`;
 }

@@ -267,8 +267,8 @@ impl<D: Disk> Engine<D> {
     /// called in each poll, so it copies nothing unless there is something new.
     fn learned_of_members(&mut self, now: Now) -> Option<Configuration> {
         let (fresh, own) = (self.configuration().cluster == 0, self.options.settings);
-        let cluster = if fresh { self.draw_cluster_id() } else { 0 };
         let level = self.with_known(now, |_, known| self.wanted_level(known));
+        let cluster = if fresh { self.draw_cluster_id(level.used) } else { 0 };
         let RoleState::Leader(leader) = &self.role else { return None };
         let current = self.configurations.current();
         let missing = self.election_timeout() * 2;
