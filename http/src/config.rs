@@ -85,6 +85,21 @@ impl HttpConfig {
     }
 }
 
+impl HttpConfig {
+    /// Returns the limits of an imported key: those of the log, unless these were lowered.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn for_import(&self) -> Self {
+        let (usual, mut raised) = (Self::default(), self.clone());
+        if self.value_bytes >= usual.value_bytes && self.json_bytes >= usual.json_bytes {
+            raised.value_bytes = copycat_protocol::LARGEST_ENTRY.try_into().unwrap_or(usize::MAX);
+            // An export writes base64 if text would take more than twice the size.
+            raised.json_bytes = raised.value_bytes.saturating_mul(2);
+        }
+        raised
+    }
+}
+
 impl Default for HttpConfig {
     fn default() -> Self {
         Self {

@@ -98,8 +98,6 @@ fn import_validates_all_input_before_it_writes() {
     // The fault comes after a whole batch.
     let late = |line: &str| "{\"key\":\"a\",\"value\":\"b\"}\n".repeat(500) + line;
     let etcd = |kvs| json!({ "header": {}, "kvs": kvs }).to_string();
-    let large = json!({ "key": "Ymln", "value": "eHh4".repeat(400_000) });
-    let large = etcd(json!([{ "key": "YQ==", "value": "eA==" }, large]));
     let keys_only = etcd(json!([{ "key": "YQ==" }]));
     for (flags, file, why) in [
         ("", &*late(r#"{"key":"p","value":80}"#), r#"line 501: key "p": value: invalid type"#),
@@ -110,7 +108,6 @@ fn import_validates_all_input_before_it_writes() {
         ("", &late("{"), "standard input: line 501: invalid JSON"),
         ("", "[]", "--from-consul"),
         ("", &keys_only, "use --from-etcd"),
-        ("--from-etcd", &large, r#"item 2: key "big": value: a value has at most 1048576"#),
         ("--from-etcd", &keys_only, "--keys-only"),
         ("--from-etcd", r#"{"header":{},"count":"4"}"#, "--count-only"),
         ("--from-consul", r#"[{"key":"a"},{"key":"b","value":"?"}]"#, r#"key "b": value"#),
@@ -129,4 +126,6 @@ fn import_validates_all_input_before_it_writes() {
     let said = import("--skip 499", &late(r#"{"key":"p","value":"123456789"}"#));
     refused(&said, r#"line 501: key "p": 413"#);
     refused(&said, "continue with --skip 500");
+    let large = etcd(json!([{ "key": "Ymln", "value": "eHh4".repeat(400_000) }]));
+    refused(&import("--from-etcd", &large), r#"item 1: key "big": 413"#);
 }

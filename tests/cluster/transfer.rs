@@ -252,6 +252,25 @@ fn keys_of_native_clients_are_imported() {
         keys.put("a", "").ttl(std::time::Duration::MAX).content_type("text/ä;\tb").await.unwrap();
         keys.put("b", "").content_type("a\r\nInjected: 1").await.unwrap();
         keys.put([0xff; 4096], vec![1; 1 << 20]).await.unwrap();
+        let client = copycat::Client::<copycat::store::Store>::builder([native.to_string()])
+            .connect()
+            .await
+            .unwrap();
+        for (key, value) in
+            [("etcd's largest", vec![b'x'; 3 << 19]), ("long line", vec![0; 4 << 20])]
+        {
+            let (key, content_type, ephemeral) = (key.into(), "a/b".into(), false);
+            let condition = copycat::store::Condition::Always;
+            let put = copycat::store::Command::Put {
+                key,
+                value,
+                content_type,
+                ttl_ms: 0,
+                ephemeral,
+                condition,
+            };
+            client.submit(put).await.unwrap();
+        }
     });
     let run = |command, file| {
         let said = copycat(&[command, file, "--endpoint", &http.to_string()]);

@@ -22,7 +22,7 @@ fn need(method: &Method, path: &str) -> ClusterRight {
     match (path.split('/').next().unwrap_or_default(), path) {
         (
             "kv" | "changes" | "transactions" | "commands" | "queries" | "sessions" | "locks"
-            | "history" | "deleted" | "diff" | "undo" | "undoable" | "acknowledgements",
+            | "history" | "deleted" | "diff" | "undo" | "undoable" | "import" | "acknowledgements",
             _,
         )
         | (_, "auth/self") => ClusterRight::None,

@@ -118,7 +118,7 @@ fn refer(from: &Value, all: &Value, found: &mut Map<String, Value>) {
 /// Returns the group of an operation in generated clients and pages: the first segment of its path.
 fn tag(path: &'static str) -> &'static str {
     match path.split('/').nth(2).filter(|_| path.starts_with("/v1/")) {
-        Some("kv" | "changes") => "keys",
+        Some("kv" | "changes" | "import") => "keys",
         Some("transactions" | "commands" | "queries" | "acknowledgements") => "commands",
         Some("deleted" | "diff" | "undo" | "undoable" | "compact") => "history",
         Some(name) => name,

@@ -14,6 +14,7 @@ pub(crate) mod feed;
 pub(crate) mod health;
 pub(crate) mod history;
 mod holders;
+pub(crate) mod import;
 mod item;
 pub(crate) mod kv;
 mod list;
@@ -124,6 +125,7 @@ fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
         ("/v1/undo", post(past::writes::undo)),
         ("/v1/compact", post(past::writes::compact)),
         ("/v1/transactions", post(commands::transactions)),
+        (import::PATH, post(import::import)),
         ("/v1/commands", post(commands::commands)),
         (acknowledgements::PATH, post(acknowledgements::acknowledge)),
         (queries::PATH, post(queries::queries)),
@@ -154,6 +156,7 @@ pub(crate) fn is_of_keys(path: &str) -> bool {
         "/v1/deleted",
         "/v1/diff",
         "/v1/undo",
+        import::PATH,
         "/v1/undoable",
         "/v1/compact",
         quotas::PATH,

@@ -95,7 +95,13 @@ fn line(item: &Value) -> Option<String> {
         let ttl = if ms % 1000 == 0 { format!("{}s", ms / 1000) } else { format!("{ms}ms") };
         put.insert("ttl".into(), ttl.into());
     }
-    Some(Value::Object(put).to_string() + "\n")
+    let mut put = Value::Object(put);
+    let mut line = put.to_string();
+    if line.len() as u64 >= crate::cli::input::JSON_BYTES {
+        put["large"] = true.into();
+        line = put.to_string();
+    }
+    Some(line + "\n")
 }
 
 /// Returns the fields of a key that an export needs, as the HTTP API lists them.

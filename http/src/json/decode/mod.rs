@@ -330,6 +330,14 @@ pub fn check_put(fields: &serde_json::Value, config: &HttpConfig) -> Result<(), 
     checked.map(drop).map_err(|fault| format!("{}: {}", fault.field, fault.detail))
 }
 
+/// Decodes the put of `/v1/import`.
+pub(crate) fn imported(shape: PutCommand, config: &HttpConfig) -> Result<backend::Command, Fault> {
+    if shape.returns {
+        return Err(Fault::bad("return", "an import returns nothing"));
+    }
+    put(shape, Bounds { config, session: false, read_bytes: 0 })
+}
+
 fn put(shape: PutCommand, bounds: Bounds<'_>) -> Result<backend::Command, Fault> {
     let PutCommand {
         key,

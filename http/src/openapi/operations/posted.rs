@@ -30,6 +30,18 @@ pub(super) fn acknowledge() -> Operation {
 
 pub(super) fn all() -> Vec<Operation> {
     vec![
+        Operation::new("post", crate::routes::import::PATH, "import_key", "Puts one large value")
+            .about(
+                "`copycat import` uses this for values above 1 MiB, which the etcd API and native \
+                 clients can store. The limit is the cluster's largest entry, unless the server's \
+                 `--value-bytes` or `--json-bytes` is lowered. `ephemeral` and `return` are \
+                 refused.",
+            )
+            .takes(cluster::CHANGE, COMMAND)
+            .body(JSON, shape("PutCommand"))
+            .answers(200, "The key was written.", vec![(JSON, shape("Written"))])
+            .stamped(OF_COMMAND)
+            .fails(&[BACKEND, TIMED, NUMBERED, JSON_BODY, OPERATIONS, CONDITIONAL]),
         Operation::new(
             "post",
             "/v1/transactions",

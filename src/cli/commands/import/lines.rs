@@ -3,6 +3,7 @@
 use super::record::{Record, Sink, Summary};
 use crate::cli::Failure;
 use crate::cli::input::JSON_BYTES;
+use copycat_protocol::LARGEST_ENTRY;
 use serde_json::{Map, Value};
 use std::io::{BufRead, ErrorKind};
 
@@ -18,7 +19,7 @@ pub(super) fn read(mut from: impl BufRead, skip: u64, sink: Sink<'_>) -> Result<
     let mut is_cut = false;
     loop {
         let number = summary.lines + 1;
-        let line = match copycat_text::line(&mut from, number, JSON_BYTES) {
+        let line = match copycat_text::line(&mut from, number, 2 * LARGEST_ENTRY) {
             Ok(Some(line)) => line,
             Ok(None) => break,
             // A large export of etcd is one long line.
@@ -32,6 +33,11 @@ pub(super) fn read(mut from: impl BufRead, skip: u64, sink: Sink<'_>) -> Result<
             continue;
         }
         let mut put = parse(&line).map_err(|why| Failure::new(format!("line {number}: {why}")))?;
+        // Outside of an export, such a line is more likely a mistake than a value.
+        if put.remove("large") != Some(true.into()) && line.len() as u64 > JSON_BYTES {
+            let why = format!(r#"longer than {JSON_BYTES} bytes, and without "large":true"#);
+            return Err(Failure::new(format!("line {number}: {why}")));
+        }
         is_cut = put.remove("version").is_some();
         if put.get("end") == Some(&true.into()) && !put.contains_key("key") {
             continue;

@@ -79,9 +79,31 @@ struct Importer {
 }
 
 impl Importer {
+    fn send_large(&mut self, record: &Record) -> Result<(), Failure> {
+        let (call, place) =
+            (self.client.keyed("/v1/import", &record.put)?, record.place(self.unit));
+        let answer = self.client.insist(&call, ATTEMPT * 6, Instant::now() + self.patience)?;
+        let answer = answer
+            .expect(&[200, 412])
+            .map_err(|failure| Failure { text: format!("{place}: {}", failure.text), ..failure })?;
+        if answer.status == 200 {
+            out::note(format_args!("{place}: imported, but it is too large for a put over HTTP"));
+            self.done.keys += 1;
+        } else {
+            self.done.existing += 1;
+        }
+        (self.done.lines, self.patience) = (record.number, BATCH_PATIENCE);
+        Ok(())
+    }
+
     /// Carries out a batch. If it is too large for the servers, sends it in parts.
     fn send(&mut self, batch: &[Record]) -> Result<(), Failure> {
         let Some(last) = batch.last() else { return Ok(()) };
+        // A large value fills its batch, so it is the last.
+        if last.is_large() {
+            self.send(&batch[..batch.len() - 1])?;
+            return self.send_large(last);
+        }
         let commands: Value =
             batch.iter().map(|it| json!({ "command": { "put": it.put } })).collect();
         // A second application would undo what others have written since the first.
@@ -147,8 +169,7 @@ impl Import {
 
     /// Reads all input, and fails with the first keys that every server would refuse.
     fn validate(&self, from: impl Read) -> Result<Summary, Failure> {
-        // The default limit of a value is also the highest.
-        let (limits, mut faults) = (HttpConfig::default(), Vec::new());
+        let (limits, mut faults) = (HttpConfig::default().for_import(), Vec::new());
         let read = self.read(from, &mut |record| {
             let Err(why) = check_put(&record.put, &limits) else { return Ok(()) };
             if faults.len() == FAULTS {

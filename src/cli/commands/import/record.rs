@@ -3,6 +3,7 @@
 use crate::cli::Failure;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use copycat_http::{HttpConfig, check_put};
 use serde_json::Value;
 
 /// The number of characters of a key that an error shows.
@@ -32,6 +33,12 @@ pub(super) struct Summary {
 }
 
 impl Record {
+    /// Returns whether the value of a valid record is too large for a batch.
+    pub(super) fn is_large(&self) -> bool {
+        let usual = HttpConfig::default();
+        self.bytes > usual.value_bytes && check_put(&self.put, &usual).is_err()
+    }
+
     /// Returns the position and the key, for an error. `unit` is "line" or "item".
     pub(super) fn place(&self, unit: &str) -> String {
         let place = format!("{unit} {}", self.number);
