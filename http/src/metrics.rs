@@ -315,7 +315,7 @@ impl Scrape {
                 "stored_bytes" => "Size of all keys and values.",
                 "stored_quota_bytes" => "The quota on the size of all keys and values.",
                 "memory_bytes" => "Estimated memory of the keys, locks and watches.",
-                "memory_quota_bytes" => "The quota that follows from the smallest member's memory.",
+                "memory_quota_bytes" => "The quota that follows from the smallest voter's memory.",
                 "fullest_prefix_percent" => "The highest usage of a prefix's quota.",
                 "history_bytes" => "Size of the history of keys.",
                 "history_budget_bytes" => "The budget of the history.",

@@ -62,7 +62,7 @@ pub struct Options {
     pub snapshot_bytes: u64,
     /// The size in bytes of the unacknowledged events of all sessions above which this leader asks
     /// its state machine to make room ([`Upkeep`](crate::machine::Upkeep)). An eighth of the
-    /// smallest member's memory applies if that is less.
+    /// smallest voter's memory applies if that is less.
     pub event_bytes: u64,
     /// Replace unreachable members by standby members, see [`Configuration`](super::Configuration).
     pub auto_replace: bool,

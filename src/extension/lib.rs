@@ -35,7 +35,7 @@ const DECODED_BYTES: usize = 48 * 1024 * 1024;
 pub enum Command {
     /// Sets or removes a quota.
     SetQuota(Quota),
-    /// Records the memory of the smallest member. Only a leader logs this.
+    /// Records the memory of the smallest voter. Only a leader logs this.
     SetMemory {
         /// The member's memory limit in bytes.
         bytes: u64,

@@ -63,7 +63,7 @@ pub struct PrefixUsage {
 pub struct Usage {
     /// The bytes of all keys.
     pub bytes: Gauge,
-    /// The estimated memory of the data, and its [share](share_of) on the smallest member.
+    /// The estimated memory of the data, and its [share](share_of) on the smallest voter.
     pub memory: Gauge,
     /// The prefixes with a quota, in order.
     pub prefixes: Vec<PrefixUsage>,
@@ -93,7 +93,7 @@ impl Usage {
 pub enum Limit {
     /// The bytes of all keys.
     Bytes,
-    /// The memory of the smallest member.
+    /// The memory of the smallest voter.
     Memory,
     /// The bytes of the keys with this prefix.
     PrefixBytes(Vec<u8>),
@@ -155,7 +155,7 @@ impl fmt::Display for Exceeded {
                 return write!(
                     f,
                     "this would exceed the memory quota of {most} bytes, which follows from the \
-                     smallest member's memory ({used} in use): delete keys, or add memory \
+                     smallest voter's memory ({used} in use): delete keys, or add memory \
                      (`--available-memory`)"
                 );
             }

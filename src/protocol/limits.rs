@@ -59,7 +59,7 @@ macro_rules! limits {
     };
 }
 
-const EIGHTH: &str = "at most an eighth of the smallest member's memory";
+const EIGHTH: &str = "at most an eighth of the smallest voter's memory";
 const BUFFER: &str = "at most a 32nd of the server's memory, but at least 8 MiB";
 const NUMBER: &str = "number the keys or shorten the idempotency window";
 const ACKNOWLEDGE: &str = "make clients acknowledge them sooner";
@@ -72,7 +72,7 @@ const SPREAD: &str = "spread clients over more servers";
 limits! {
     "cluster" {
         Memory "memory_bytes" "memory for keys, locks and watches", 0, "--available-memory",
-            "delete keys or add memory", "a quarter of the smallest member's memory";
+            "delete keys or add memory", "a quarter of the smallest voter's memory";
         Stored "stored_bytes" "stored bytes", 0, "copycat quota set --bytes", "delete keys", "none";
         PrefixBytes "prefix_bytes" "bytes under one prefix", 0,
             "copycat quota set --prefix P --bytes", "delete keys there", "none";
@@ -120,6 +120,9 @@ limits! {
     "server" {
         Disk "disk_bytes" "disk space", 0, "", "delete keys or enlarge the disk",
             "the server's files and the free space; its reserve counts as used";
+        PassiveMemory "passive_memory_bytes" "memory for the data on a passive member", 0,
+            "--available-memory", "add memory or remove the member",
+            "a quarter of its memory; it refuses no write, so the member may run out";
         Descriptors "descriptors" "file descriptors", 0, "ulimit -n", REUSE,
             "a quarter of the process's limit, at most 4,096, is kept for the log and peers";
         HttpConnections "http_connections" "HTTP connections", 16 * KI, "--connections", REUSE, "";
@@ -136,7 +139,7 @@ limits! {
         Inbox "queued_requests" "queued requests and messages", 16 * KI, "", FEWER, "";
         Pending "pending_requests" "pending commands and reads", 16 * KI, "", FEWER, "";
         PendingBytes "pending_bytes" "bytes of pending commands", 0, "--available-memory", FEWER,
-            "a 32nd of the smallest member's memory, but at least 8 MiB";
+            "a 32nd of the smallest voter's memory, but at least 8 MiB";
         Uncommitted "uncommitted_entries" "uncommitted entries", 16 * KI, "", FEWER, "in each term";
         Deferred "deferred_requests" "requests that wait for the log", 16 * KI, "", FEWER, "";
         AheadBytes "future_read_bytes" "reads that wait for a future index", 32 * MI, "",

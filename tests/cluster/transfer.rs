@@ -257,7 +257,7 @@ fn keys_of_native_clients_are_imported() {
             .await
             .unwrap();
         for (key, value) in
-            [("etcd's largest", vec![b'x'; 3 << 19]), ("long line", vec![0; 4 << 20])]
+            [("etcd's largest", vec![b'x'; 3 << 19]), ("long line", vec![0; 7 << 19])]
         {
             let (key, content_type, ephemeral) = (key.into(), "a/b".into(), false);
             let condition = copycat::store::Condition::Always;

@@ -50,7 +50,7 @@ struct TokenQuota {
 pub(crate) struct Quotas {
     /// The bytes of all keys and values.
     bytes: QuotaUsage,
-    /// The estimated memory of the data. The limit is a quarter of the smallest member's memory.
+    /// The estimated memory of the data. The limit is a quarter of the smallest voter's memory.
     memory: QuotaUsage,
     /// The sessions of the busiest token among those without a quota of their own.
     sessions: QuotaUsage,

@@ -280,7 +280,8 @@ impl Delete {
         let bounds = range::bounds([&self.prefix, &self.start, &self.end].map(Clone::clone));
         let mut deletion = Deletion { bounds, steps: Vec::new(), is_in_doubt: false };
         let takes_from_queue = self.returns && self.limit.is_some();
-        let warn = || !takes_from_queue && deletion.warn(&self.target.cluster, self.limit);
+        // With --return, the caller gets a copy.
+        let warn = || !self.returns && deletion.warn(&self.target.cluster, self.limit);
         if self.dry_run {
             return self.preview(deletion.bounds.clone()).map(|()| _ = warn());
         }

@@ -13,7 +13,7 @@ use std::os::unix::ffi::{OsStrExt, OsStringExt};
 #[command(args_conflicts_with_subcommands = true)]
 #[command(after_help = "A write that would grow beyond a quota is refused with 507. Reads, \
                   deletes, releases and keep-alives continue. The memory quota is a quarter of \
-                  the smallest member's --available-memory.\n\nExamples:\n  copycat quota\n  \
+                  the smallest voter's --available-memory.\n\nExamples:\n  copycat quota\n  \
                   copycat quota set --bytes 2GiB")]
 pub(in crate::cli) struct Quota {
     #[command(subcommand)]

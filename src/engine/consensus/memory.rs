@@ -20,6 +20,12 @@ impl<D: Disk> Engine<D> {
         self.memory_limits().flatten().min()
     }
 
+    /// Returns this server's memory limit in bytes, if it has no vote and so lowers no quota.
+    #[doc(hidden)]
+    pub fn passive_memory(&self) -> Option<u64> {
+        self.room.memory.get(&self.id).copied().filter(|_| !self.configuration().is_voter(self.id))
+    }
+
     /// Lowers a bound in bytes to the share of memory that the smallest voter has for it.
     pub(super) fn within_memory(&self, bytes: u64) -> u64 {
         self.least_memory().map_or(bytes, |memory| bytes.min(memory / SHARE))

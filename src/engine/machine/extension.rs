@@ -43,7 +43,7 @@ pub trait Extension<M: StateMachine>: Sync {
     fn notify(&self, machine: &mut M, notice: Notice<'_>, context: &mut Context<M::Event>);
 
     /// Returns the reason why a leader should not log a command, if there is one. `memory` is that
-    /// of the smallest member in bytes. The result need not be deterministic.
+    /// of the smallest voter in bytes. The result need not be deterministic.
     fn decline_command(&self, machine: &M, command: &[u8], memory: u64) -> Option<Vec<u8>>;
 
     /// Returns the reason why the token with this name may not have another session beside `open`

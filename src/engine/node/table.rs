@@ -11,7 +11,7 @@ use std::time::Duration;
 /// The number of places beyond [`REQUESTS`] that only keep-alives get.
 pub(super) const KEEP_ALIVES: usize = REQUESTS / 2;
 
-/// Pending commands may take one part in this many of the smallest member's memory.
+/// Pending commands may take one part in this many of the smallest voter's memory.
 const MEMORY_SHARE: u64 = 32;
 /// The bytes that pending commands may take with any memory.
 const LEAST_BYTES: u64 = 8 << 20;
@@ -130,7 +130,7 @@ impl<C> Table<C> {
         }
     }
 
-    /// Returns whether the smallest member has the memory for another request. That member may
+    /// Returns whether the smallest voter has the memory for another request. That member may
     /// lead, and then gets the commands of all others, whatever their own budgets are.
     pub(super) fn fits(&self, request: &Request, memory: impl FnOnce() -> Option<u64>) -> bool {
         self.bytes < LEAST_BYTES

@@ -260,7 +260,7 @@ impl<M: StateMachine> Builder<M> {
 
     /// Sets the memory that the server may use, in bytes. By default, this is the lowest of the
     /// process's cgroup limit, its resource limits and the machine's RAM. The store refuses to grow
-    /// beyond a quarter of the smallest member's memory.
+    /// beyond a quarter of the smallest voter's memory.
     pub fn available_memory(mut self, bytes: u64) -> Self {
         self.settings.available_memory = Some(bytes);
         self

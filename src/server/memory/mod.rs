@@ -31,7 +31,7 @@ pub fn process_memory() -> Option<u64> {
     [*ram, cgroups.limit(), data, addressable].into_iter().flatten().min()
 }
 
-/// Returns the memory quota in force. A leader enforces the smallest member's limit before it has
+/// Returns the memory quota in force. A leader enforces the smallest voter's limit before it has
 /// logged that.
 #[cfg(feature = "http")]
 pub(crate) fn quota(logged: Option<u64>, least_memory: Option<u64>) -> Option<u64> {

@@ -8,7 +8,7 @@ use crate::server::inbox::{Event, Inspector};
 use crate::server::memory;
 use crate::store::Store;
 use async_channel::Sender;
-use copycat_extension::{Answer, Query, decode, encode};
+use copycat_extension::{Answer, Query, decode, encode, quotas::share_of};
 use copycat_protocol::access::MEMBER;
 use copycat_protocol::limits::{Limit, Usage};
 use copycat_runtime as runtime;
@@ -21,7 +21,11 @@ const PATIENCE: Duration = Duration::from_millis(200);
 const MANY: usize = 1024;
 
 /// Returns the usage of the store's quotas and of its history.
-fn of_store(store: &Executor<Store>, least_memory: Option<u64>) -> Vec<Usage> {
+fn of_store(
+    store: &Executor<Store>,
+    least_memory: Option<u64>,
+    passive: Option<u64>,
+) -> Vec<Usage> {
     let figures = store.machine().figures();
     let figure = |name| figures.iter().find(|it| it.0 == name).map_or(0, |it| it.1);
     let mut all = vec![Limit::History.at(figure("history_bytes"), figure("history_budget_bytes"))];
@@ -31,6 +35,7 @@ fn of_store(store: &Executor<Store>, least_memory: Option<u64>) -> Vec<Usage> {
     {
         quotas.memory.most = memory::quota(quotas.memory.most, least_memory);
         all.extend(quotas.limits());
+        all.extend(passive.map(|own| Limit::PassiveMemory.at(quotas.memory.used, share_of(own))));
     }
     all
 }
@@ -65,7 +70,8 @@ impl Port {
         let event = |reply: Sender<_>| {
             Event::InspectState(Inspector(Box::new(move |engine| {
                 let store = engine.executor::<Store>();
-                let quotas = store.map(|store| of_store(store, engine.least_memory()));
+                let quotas = store
+                    .map(|store| of_store(store, engine.least_memory(), engine.passive_memory()));
                 let watches = store.map(|store| store.machine().watch_limit());
                 drop(reply.try_send((engine.session_limits(), quotas, watches)));
             })))

@@ -76,7 +76,7 @@ impl<'a> Entry<'a> {
         }
     }
 
-    /// Checks all quotas. `memory` is the limit of the smallest member.
+    /// Checks all quotas. `memory` is the limit of the smallest voter.
     fn check(
         &self,
         store: &Store,
@@ -172,7 +172,7 @@ impl Store {
         Interplay::default().after(&command).effort(alone)
     }
 
-    /// Checks an encoded command on the leader, if it may exceed the memory of the smallest member.
+    /// Checks an encoded command on the leader, if it may exceed the memory of the smallest voter.
     pub(crate) fn check_before_log(&self, command: &[u8], memory: u64) -> Result<(), Exceeded> {
         if self.memory() + command.len() as u64 * EXPANSION <= share_of(memory) {
             return Ok(());

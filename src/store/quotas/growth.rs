@@ -160,7 +160,7 @@ impl<'a> Plan<'a> {
         self.write(key.into(), weight, false);
     }
 
-    /// Checks the plan against all quotas. `memory` is the limit of the smallest member.
+    /// Checks the plan against all quotas. `memory` is the limit of the smallest voter.
     pub(crate) fn check(&self, memory: Option<u64>) -> Result<(), Exceeded> {
         let (store, most, claimed) = (self.store, memory.map(share_of), self.claims * OVERHEAD);
         if most.is_some_and(|it| store.coordination_bytes() + claimed > it / COORDINATION_SHARE) {
@@ -182,7 +182,7 @@ impl Store {
         check(memory, growth.memory, || Limit::Memory)
     }
 
-    /// Checks the new weights of distinct keys. `memory` is the limit of the smallest member.
+    /// Checks the new weights of distinct keys. `memory` is the limit of the smallest voter.
     pub(crate) fn check_writes<'a>(
         &self,
         writes: impl Iterator<Item = (&'a [u8], Weight)> + Clone,

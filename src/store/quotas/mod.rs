@@ -29,7 +29,7 @@ const LOGGED_FROM: u64 = 1024 * 1024;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Quotas {
     pub(crate) bytes: Option<u64>,
-    /// The memory limit of the smallest member in bytes.
+    /// The memory limit of the smallest voter in bytes.
     pub(crate) memory: Option<u64>,
     /// Sorted by prefix.
     prefixes: Vec<PrefixUsage>,
@@ -165,7 +165,7 @@ impl Store {
         figures.into_iter().filter_map(|(name, value)| Some((name, value?)))
     }
 
-    /// Returns the command that records the smallest member's memory, if that has changed. The
+    /// Returns the command that records the smallest voter's memory, if that has changed. The
     /// limit rises only if all members have reported theirs: the smallest one may be down.
     pub(crate) fn wanted_memory(&self, upkeep: &Upkeep<'_>) -> Option<Command> {
         let bytes = upkeep.memory?;

@@ -151,9 +151,9 @@ fn every_limit_is_measured_and_has_the_default_of_the_table() {
         run(server, &format!("quota set {quota}"));
     }
     await_usage(server, "prefix_keys", [1.0, 4.0]);
-    // Tokens are off.
-    let of_tokens = [Limit::TokenRate, Limit::TokenConnections];
-    for row in Limit::ALL.iter().filter(|it| !of_tokens.contains(it)).map(|it| it.row()) {
+    // Tokens are off, and this server votes.
+    let absent = [Limit::TokenRate, Limit::TokenConnections, Limit::PassiveMemory];
+    for row in Limit::ALL.iter().filter(|it| !absent.contains(it)).map(|it| it.row()) {
         let labels = [("limit", row.name)];
         let bound =
             wait_for(row.name, || value(&scrape(server.http), "copycat_limit_bound", &labels));

@@ -5,7 +5,7 @@ use crate::cli::commands::cluster::usage;
 use crate::cli::http::client::Client;
 
 const REMEDY: &str = "delete keys or end sessions, or raise the limit with copycat quota set; the \
-                      memory quota rises with the memory of the smallest member";
+                      memory quota rises with the memory of the smallest voter";
 
 pub(super) fn finding(client: &Client) -> Finding {
     match usage::read(client) {
