@@ -63,6 +63,7 @@ mod polls;
 mod program;
 mod prompt;
 mod public_url;
+mod rebuilt;
 mod recover;
 mod requests;
 mod scheduled;
