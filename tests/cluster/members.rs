@@ -396,16 +396,16 @@ fn initial_member_that_starts_late_follows_a_leader_that_joined() {
 fn small_passive_member_stops_no_write_and_is_reported() {
     use crate::harness::{Cluster, beside, copycat};
     let _turn = beside();
-    // Server 1 has a quota of 2.5 MiB, and server 2 of 5 MiB.
-    let cluster = Cluster::start_some(2, &["--available-memory", "{id}0MiB"], |_, _, _| {});
+    // Server 1 has a quota of 4 MiB, and server 2 of 6.5 MiB.
+    let cluster = Cluster::start_some(2, &["--available-memory", "{id}6MiB"], |_, _, _| {});
     let http = cluster.servers[1].http;
     let succeeds = |method, path: &str, body: &[u8]| {
         wait_for(path, || (ask(http, method, path, &[], body).status < 300).then_some(()));
     };
     succeeds("POST", "/v1/cluster/members/1", br#"{"type":"passive"}"#);
-    (0..3).for_each(|key| succeeds("PUT", &format!("/v1/kv/{key}"), &vec![0; 1 << 20]));
+    (0..5).for_each(|key| succeeds("PUT", &format!("/v1/kv/{key}"), &vec![0; 1 << 20]));
     wait_for("a finding", || {
         let said = copycat(&["doctor", "--endpoint", &http.to_string()]);
-        said.out.contains("passive member at server 1: 3.0 MiB of 2.5 MiB").then_some(())
+        said.out.contains("passive member at server 1: 5.0 MiB of 4.0 MiB").then_some(())
     });
 }
