@@ -5,10 +5,19 @@
 
 from collections import Counter, defaultdict
 from itertools import pairwise
+from typing import NamedTuple
 
 from journal import Alarm, Call, Event, Hold, Mark, Watch
 
 APPLIED = ("ok", "applied")
+
+
+class Cut(NamedTuple):
+    """The index of a backup, and the times between which it was taken."""
+
+    index: int
+    begin: float
+    end: float
 
 
 def grouped(items, key):
@@ -62,6 +71,38 @@ def replicas(states):
             yield "servers differ", f"servers 1 and {n + 1} differ in {key}"
 
 
+def undone(state, values, n):
+    for key in sorted({key for key, _ in state.items() ^ values.items()}):
+        fault = "lacks" if key not in state else "has a wrong"
+        yield "wrong undo", f"server {n + 1} {fault} {key}"
+
+
+def version_of(call):
+    """Returns the index of an acknowledged put, or 0 if it is not known."""
+    return int(call.result or 0) if (call.verb, call.outcome) == ("put", "ok") else 0
+
+
+def as_of(records, cut):
+    """Returns the calls with the outcomes that they have in a backup: by index, or else by time."""
+    def outcome(call):
+        if version := version_of(call):
+            return "ok" if version <= cut.index else "not_applied"
+        if call.begin > cut.end or call.outcome == "not_applied":
+            return "not_applied"
+        return call.outcome if call.end < cut.begin else "unknown"
+
+    return {Call: [call._replace(outcome=outcome(call)) for call in records[Call]]}
+
+
+def freshness(records, cut):
+    """A backup reaches every put that was acknowledged before it began, and there is one."""
+    newest = max((version_of(it) for it in records[Call] if it.end < cut.begin), default=0)
+    if not newest:
+        yield "idle client", "no put was acknowledged before the backup"
+    if newest > cut.index:
+        yield "stale backup", f"it ends at {cut.index}, but {newest} was acknowledged before"
+
+
 def events(records):
     """Each watcher sees each put once and in order. A put without a known version is counted."""
     written = grouped(calls(records, "put"), lambda it: it.key[: it.key.rfind("/") + 1])
@@ -88,9 +129,12 @@ def events(records):
             yield "repeated write", f"{who} saw {times} more puts of {key} than were applied"
 
 
-def jobs(records, state):
-    """Workers store a job's digest at done/KEY, and count in runs/KEY that they finished it."""
-    finished = Counter()
+def jobs(records, state, queued=()):
+    """Workers store a job's digest at done/KEY, and count in runs/KEY that they finished it.
+
+    In a backup, a job may be in the queue instead. `queued` has the digests of those.
+    """
+    finished = Counter(queued)
     for key, digest in state.items():
         if key.startswith("done/"):
             finished[digest] += int(state.get("runs/" + key.removeprefix("done/"), 0))

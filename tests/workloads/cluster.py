@@ -13,6 +13,8 @@ import servers
 from servers import ENVIRONMENT, HOST, PATIENCE, eventually
 
 MEMORY = 1 << 30
+# The seconds that a command may take to move all of the data, on a busy machine.
+BULK_PATIENCE = 600
 
 
 class Cluster(servers.Cluster):
@@ -31,14 +33,43 @@ class Cluster(servers.Cluster):
             peers = ",".join(peer.split(":")[1] for peer in self.peers)
             self.command(f"init cluster --http-port {ports} --peer-port {peers} --backup-to saved")
             self.token = (self.path / "cluster/admin.token").read_text().strip()
-            self.processes.extend(map(self.spawn, range(3)))
-            for n in range(3):
-                self.await_ready(n)
+            self.start_all()
         except BaseException:
             print(self.log())
             self.__exit__()
             raise
         return self
+
+    def start_all(self):
+        self.processes.extend(map(self.spawn, range(3)))
+        for n in range(3):
+            self.await_ready(n)
+
+    def operate(self, *line, **options):
+        """Runs a command as an admin who knows all servers, and returns its finished process."""
+        admin = {"COPYCAT_CA": self.ca, "COPYCAT_TOKEN": self.token}
+        done = subprocess.run(
+            [self.binary, *line], cwd=self.path, capture_output=True, text=True,
+            env=ENVIRONMENT | admin | {"COPYCAT_ENDPOINT": ",".join(self.urls)},
+            timeout=BULK_PATIENCE, **options,
+        )
+        assert done.returncode == 0, f"{' '.join(line)}: {done.stderr}"
+        return done
+
+    def load(self, values):
+        lines = (json.dumps({"key": key, "value": it}) + "\n" for key, it in values.items())
+        self.operate("import", "-", input="".join(lines))
+
+    def restore(self, file):
+        """Takes the steps of docs/backup.md."""
+        self.stop()
+        for n in range(3):
+            home = self.path / f"cluster/servers/{n + 1}"
+            (home / "data").rename(home / "data.old")
+            self.operate("snapshot", "restore", file, "--config", f"{home}/copycat.toml")
+        self.start_all()
+        for n in range(3):
+            self.page("prefix=&count", n)
 
     def spawn(self, n):
         line = [self.binary, "server", "--config", f"cluster/servers/{n + 1}/copycat.toml"]
@@ -101,9 +132,9 @@ class Cluster(servers.Cluster):
                 sums[name.split("{")[0]] += float(value)
         return sums
 
-    def page(self, query):
+    def page(self, query, n=0):
         def read():
-            found = self.call(f"GET kv?{query}")
+            found = self.call(f"GET kv?{query}", n)
             return "index" in found and found
 
         return eventually(read, f"the list {query}")

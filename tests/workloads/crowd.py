@@ -23,6 +23,9 @@ class Crowd:
         return self
 
     def __exit__(self, *_):
+        self.end()
+
+    def end(self):
         # Chromium has a process group of its own, which its parent ends at SIGTERM.
         for ending in (signal.SIGTERM, signal.SIGKILL):
             for process in self.processes.values():
@@ -31,6 +34,7 @@ class Crowd:
             for process in self.processes.values():
                 with suppress(subprocess.TimeoutExpired):
                     process.wait(5)
+        self.processes.clear()
 
     def start(self, name, line, variables):
         usual = {key: it for key, it in ENVIRONMENT.items() if not key.lower().endswith("_proxy")}

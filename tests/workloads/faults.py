@@ -14,7 +14,7 @@ def kill_leader(cluster, seconds):
     say(f"server {leader + 1} is back")
 
 
-def pause_follower(cluster, _seconds):
+def pause_follower(cluster):
     follower = (cluster.leader() + 1) % 3
     cluster.pause(follower)
     say(f"paused server {follower + 1}, a follower")
@@ -24,15 +24,18 @@ def pause_follower(cluster, _seconds):
     say(f"server {follower + 1} is back")
 
 
-# Each step begins after its share of the run, and leaves the cluster healthy. The first and last
-# minute of a long run have none, because their write rates are compared.
-STEPS = [(0.2, kill_leader), (0.5, pause_follower)]
-
-
-def inflict(cluster, seconds):
+def inflict(cluster, seconds, mistake, backup):
     """Returns when the run's time is over. Slow steps make it longer, and never overlap."""
+    # Each step begins after its share of the run, and leaves the cluster healthy. The first and
+    # last minute of a long run have none, because their write rates are compared.
+    steps = [
+        (0.2, lambda: kill_leader(cluster, seconds)),
+        (0.5, lambda: pause_follower(cluster)),
+        (0.7, mistake.delete_and_undo),
+        (0.85, backup.save),
+    ]
     begin = time.monotonic()
-    for share, step in STEPS:
+    for share, step in steps:
         time.sleep(max(0, begin + share * seconds - time.monotonic()))
-        step(cluster, seconds)
+        step()
     time.sleep(max(0, begin + seconds - time.monotonic()))

@@ -47,6 +47,36 @@ class Checks(unittest.TestCase):
         self.finds(checks.replicas([{"k": "x"}, {"k": "x"}]))
         self.finds(checks.replicas([{"k": "x"}, {"k": "y"}]), "servers differ")
 
+    def test_undone(self):
+        self.finds(checks.undone({"k": "x"}, {"k": "x"}, 0))
+        for state in ({}, {"k": "y"}, {"k": "x", "other": "x"}):
+            self.finds(checks.undone(state, {"k": "x"}, 0), "wrong undo")
+
+    def test_a_backup_has_the_puts_up_to_its_index(self):
+        records = history(*(call("put", version, version) for version in "456"))
+        saved = checks.as_of(records, checks.Cut(5, 11, 13))
+        for value, *kinds in [
+            ["4", "lost write"], ["5"], ["6", "untruthful outcome", "lost write"]
+        ]:
+            self.finds(checks.puts(saved, {"p/k": value}, {}), *kinds)
+
+    def test_a_backup_has_other_writes_by_their_time(self):
+        for begin, sums in [(8, [0]), (11, [0, 1]), (13, [1])]:
+            saved = checks.as_of(history(call("add", "1")), checks.Cut(5, begin, begin + 1))
+            passing = [n for n in range(3) if not any(checks.counters(saved, {"p/k": n}))]
+            self.assertEqual(passing, sums)
+
+    def test_a_job_in_a_backup_is_queued_or_finished(self):
+        records, done = history(call("push", "digest")), {"done/1": "digest", "runs/1": "1"}
+        self.finds(checks.jobs(records, {}, ["digest"]))
+        self.finds(checks.jobs(records, done, ["digest"]), "repeated job")
+
+    def test_freshness(self):
+        records = history(call("put", "x", "5"))
+        self.finds(checks.freshness(records, checks.Cut(5, 13, 14)))
+        self.finds(checks.freshness(records, checks.Cut(4, 13, 14)), "stale backup")
+        self.finds(checks.freshness(records, checks.Cut(4, 11, 14)), "idle client")
+
     def test_events(self):
         def seeing(versions, *more):
             puts = [call("put", "x", "1"), call("put", "y", "2"), *more]

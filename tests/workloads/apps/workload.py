@@ -6,10 +6,10 @@
     command line, curl            10          4                 2               2
 """
 
-import json
 import os
 import shutil
 import sys
+from hashlib import sha256
 from pathlib import Path
 
 import checks
@@ -54,9 +54,7 @@ class Apps:
 
     def prepare(self):
         cluster, python = self.cluster, [sys.executable, "-m"]
-        lines = (json.dumps({"key": key, "value": it}) + "\n" for key, it in self.initial.items())
-        (cluster.path / "initial.ndjson").write_text("".join(lines))
-        cluster.command("import initial.ndjson")
+        cluster.load(self.initial)
         full = cluster.new_token("full", f"{KEYS} --locks lock-=write --sessions")
         plain = cluster.new_token("no-sessions", KEYS)
         index = str(cluster.page("prefix=jobs/")["index"])
@@ -99,13 +97,20 @@ class Apps:
         crowd.settle(lambda: self.cluster.page("prefix=jobs/&count")["count"])
         crowd.settle(lambda: sum(kind == "lost event" for kind, _ in checks.events(read())))
 
-    def verify(self):
-        read, records = self.cluster.contents, self.crowd.journal.read()
+    def verify_keys(self, records, queued=()):
+        read = self.cluster.contents
         states = [read("app/", n) | read("done/", n) | read("runs/", n) for n in range(3)]
         yield from checks.replicas(states)
         yield from checks.puts(records, states[0], self.initial)
         yield from checks.counters(records, states[0])
-        yield from checks.jobs(records, states[0])
+        yield from checks.jobs(records, states[0], queued)
+
+    def verify_restored(self, records):
+        jobs = self.cluster.contents("jobs/", 0).values()
+        yield from self.verify_keys(records, [sha256(job.encode()).hexdigest() for job in jobs])
+
+    def verify(self):
+        yield from self.verify_keys(records := self.crowd.journal.read())
         yield from checks.events(records)
         yield from checks.holders(records)
         yield from checks.activity(records, TASKS)
