@@ -10,6 +10,7 @@ import { forbidden, mayAll, maySome } from "../lib/rights.js";
 import { change, here, route } from "../lib/route.js";
 import { Table } from "../lib/table.js";
 import { KeyCount, Life, Preview } from "./keys/cells.js";
+import { Changes } from "./keys/changes.js";
 import { Deleted } from "./keys/deleted.js";
 import { Editor } from "./keys/key.js";
 import { Progress, useMatches } from "./keys/matches.js";
@@ -21,12 +22,18 @@ const LONG = 20;
 /** Maximum number of names that are listed. */
 const MOST = 200000;
 
+/** The views of the history. @type {Record<string, {List: any, query: string, hint: string}>} */
+const PAST = {
+  changes: { List: Changes, query: "history?limit=1000", hint: "changes, newest first" },
+  deleted: { List: Deleted, query: `deleted?limit=${PAGE}`, hint: "deleted keys, newest first" },
+};
+
 /** @param {import("../lib/moment.js").PageProps} props */
 export default function Keys({ say }) {
   const { params } = route();
   const prefix = percent(unpercent(params.get("prefix") || ""));
-  const view = ["list", "deleted"].find((name) => name === params.get("view")) ?? "tree";
-  const maySearch = view !== "deleted" && maySome("read", "keys", prefix);
+  const view = ["list", "changes", "deleted"].find((name) => name === params.get("view")) ?? "tree";
+  const maySearch = !PAST[view] && maySome("read", "keys", prefix);
   const part = (maySearch && params.get("filter")) || "";
   const tree = view === "tree" && !part;
   const key = percent(unpercent(params.get("key") || ""));
@@ -37,9 +44,9 @@ export default function Keys({ say }) {
   // Without a leader, the server can only offer its own state.
   const stale = live.state.cluster.leader ? "" : "&consistency=sequential";
   const base = `/v1/kv?prefix=${prefix}&values=none&limit=${PAGE}${separator}${stale}`;
-  const isDeleted = view === "deleted" && maySome("read", "keys", prefix);
-  const path = isDeleted ? `/v1/deleted?prefix=${prefix}&values=none&limit=${PAGE}` : base;
-  const listing = useListing(isDeleted || part ? "" : base, round, prefix);
+  const past = maySome("read", "keys", prefix) && PAST[view];
+  const path = past ? `/v1/${past.query}&prefix=${prefix}&values=none` : base;
+  const listing = useListing(past || part ? "" : base, round, prefix);
   const matches = useMatches(`prefix=${prefix}${stale}`, part, round);
   const list = part ? matches : listing;
   const search = (/** @type {Event} */ e) => {
@@ -97,7 +104,7 @@ export default function Keys({ say }) {
     list.busy && list.rows.length === 0 ? "loading…" : count(list.rows.length, "name") + rest;
   const isUnknown = !part && list.problem && !list.problem.isOfToken && list.rows.length === 0;
   const found = isUnknown ? "" : part ? count(rows.length, "match", "matches") : names;
-  const said = isDeleted ? "deleted keys, newest first" : found;
+  const said = past ? past.hint : found;
   const anywhere = here({ prefix: null, filter: typedOf(prefix) });
   const empty = part ? `No matches${list.next || list.problem ? " so far" : ""}.` : html`
     <${Empty} call=${example}>
@@ -140,6 +147,7 @@ export default function Keys({ say }) {
             options=${[
               ["tree", "Tree"],
               ["list", "List"],
+              ["changes", "Recent changes"],
               ["deleted", "Recently deleted"],
             ]}
             onChange=${(/** @type {string} */ v) => change({ view: v === "tree" ? null : v })}
@@ -164,8 +172,8 @@ export default function Keys({ say }) {
             </button>
           </p>
         `}
-        ${isDeleted ? html`
-          <${Deleted} path=${path} prefix=${prefix} selected=${key} round=${round} say=${say} />
+        ${past ? html`
+          <${past.List} path=${path} prefix=${prefix} selected=${key} round=${round} say=${say} />
         ` : html`
           <${Table}
             label="Keys"

@@ -4,15 +4,12 @@ import { named } from "../../lib/api.js";
 import { bytes, indexWidth, number, time, timeWidth, visible } from "../../lib/format.js";
 import { html, useState } from "../../lib/html.js";
 import { ListedName } from "../../lib/names.js";
-import { here } from "../../lib/route.js";
 import { Table } from "../../lib/table.js";
-import { Extent, useHistory } from "./history.js";
+import { Footer, historyLink, newest, useHistory } from "./history.js";
 import { mayUndo, Undo } from "./undo.js";
 
 const nameOf = (/** @type {any} */ row) => named(row, "key");
 const idOf = (/** @type {any} */ row) => nameOf(row).id;
-const link = (/** @type {any} */ row) =>
-  here({ key: idOf(row), history: "1", create: null, version: null, against: null });
 
 /**
  * @param {object} props
@@ -23,7 +20,7 @@ const link = (/** @type {any} */ row) =>
  * @param {(text: string) => void} props.say
  */
 export function Deleted({ path, prefix, selected, round, say }) {
-  const history = useHistory(path, idOf, round);
+  const history = useHistory(path, newest(idOf), round);
   const [undoing, setUndoing] = useState(/** @type {any} */ (null));
   const rows = history.data?.versions ?? [];
   /** @type {import("../../lib/table.js").Column[]} */
@@ -42,7 +39,7 @@ export function Deleted({ path, prefix, selected, round, say }) {
       title: "Index",
       width: indexWidth(rows[0]?.index ?? 0),
       align: "end",
-      from: 560,
+      from: 620,
       cell: (r) => number(r.index),
     },
   ];
@@ -63,20 +60,13 @@ export function Deleted({ path, prefix, selected, round, say }) {
         columns=${columns}
         rows=${rows}
         rowKey=${idOf}
-        link=${link}
+        link=${historyLink}
         selected=${selected}
         height=${34}
         empty=${`The history has no deleted keys${prefix ? " with this prefix" : ""}.`}
       />
     `}
-    <div class="row extent">
-      <${Extent} history=${history} />
-      <span class="spring"></span>
-      ${history.data && html`
-        <span class="note">As of index ${number(history.data.index)}</span>
-        <button type="button" onClick=${history.reload}>Refresh</button>
-      `}
-    </div>
+    <${Footer} history=${history} />
     ${undoing && html`
       <${Undo}
         change=${undoing}

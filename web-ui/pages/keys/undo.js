@@ -8,6 +8,7 @@ import { html, useState } from "../../lib/html.js";
 import { Choice, NameText, Trouble } from "../../lib/parts.js";
 import { may } from "../../lib/rights.js";
 import { isRemoval } from "./history.js";
+import { LARGE } from "./writes.js";
 
 /** Maximum number of keys that a preview names. */
 const NAMED = 100;
@@ -41,17 +42,21 @@ async function send(call, options) {
 /**
  * @param {object} props
  * @param {any} props.change
+ * @param {import("./writes.js").Write} [props.write] all that is known of the change's write
  * @param {string} [props.prefix] a prefix to which the user may narrow the undo
  * @param {() => void} props.onClose
  * @param {(report: string) => void} props.onDone
  */
-export function Undo({ change, prefix = "", onClose, onDone }) {
-  const { index, kind, author, time_ms } = change;
+export function Undo({ change, write, prefix = "", onClose, onDone }) {
+  const { index, author, time_ms } = change;
+  const { indexes = [index], count: keys = 1, kind = change.kind } = write ?? {};
+  const [isOneKey, isOneStep] = [keys === 1, indexes.length === 1];
   // An expiry may share its index with an unrelated write, which a wider undo would revert instead.
   const isExpiry = kind === "expired";
-  const [scope, setScope] = useState(isExpiry ? "key" : "all");
+  const [scope, setScope] = useState(!isExpiry ? "all" : isOneKey ? "key" : "prefix");
   const name = named(change, "key");
-  const body = { index, ...(scope !== "all" && fields(scope, scope === "key" ? name.id : prefix)) };
+  const range = scope !== "all" && fields(scope, scope === "key" ? name.id : prefix);
+  const body = { ...(isOneStep ? { index } : { indexes }), ...range };
   const dryRun = callOf({ ...body, dry_run: true, limit: NAMED });
   const { data, problem } = useAsked(
     async (signal) => ({ ...(await send(dryRun, { signal })).json, scope }),
@@ -63,13 +68,14 @@ export function Undo({ change, prefix = "", onClose, onDone }) {
   const scopes = [
     ["all", "Whole change"],
     ...(prefix ? [["prefix", "This prefix"]] : []),
-    ["key", "This key"],
+    ...(isOneKey ? [["key", "This key"]] : []),
   ];
+  const mayBeStep = kind === "deleted" && plan?.restored >= LARGE && plan.restored > keys;
   const done = (/** @type {any} */ { json: { restored, deleted } }) =>
     onDone(`The undo restored ${count(restored, "key")} and deleted ${number(deleted)}.`);
   return html`
     <${Confirm}
-      title=${`Undo change ${number(index)}`}
+      title=${isOneStep ? `Undo change ${number(index)}` : `Undo ${indexes.length} steps`}
       verb="Undo"
       call=${callOf(body)}
       send=${send}
@@ -79,14 +85,21 @@ export function Undo({ change, prefix = "", onClose, onDone }) {
       onDone=${done}
     >
       <p>
-        Key <${NameText} name=${name} show=${visible} /> ${isExpiry ? kind : `was ${kind}`}${" "}
+        ${isOneKey ? html`Key <${NameText} name=${name} show=${visible} />` : count(keys, "key")}
+        ${isExpiry ? " " : isOneKey ? " was " : " were "}${kind}${" "}
         at ${time(time_ms)}${author && ` by ${visible(author)}`}.
       </p>
-      ${!isExpiry && html`
+      ${!isExpiry && scopes.length > 1 && html`
         <div><${Choice} label="Scope" value=${scope} options=${scopes} onChange=${setScope} /></div>
       `}
       <p role="status">${plan ? effect(plan) : !problem && "Loading the preview…"}</p>
       ${plan?.keys.length > 0 && html`<${Steps} plan=${plan} />`}
+      ${mayBeStep && html`
+        <p class="caution">
+          If this is one step of a larger delete, its undo may push the others out of the history.
+          To undo them all, open Recent changes with the prefix that was deleted.
+        </p>
+      `}
       <${Trouble} problem=${failure} />
     <//>
   `;

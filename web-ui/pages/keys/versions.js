@@ -6,7 +6,7 @@ import { plain } from "../../lib/hex.js";
 import { html, useEffect, useMemo, useState } from "../../lib/html.js";
 import { may } from "../../lib/rights.js";
 import { change, here, route } from "../../lib/route.js";
-import { Extent, isRemoval, useHistory } from "./history.js";
+import { Extent, isRemoval, newest, useHistory } from "./history.js";
 import { replace } from "./replace.js";
 import { mayUndo, Undo } from "./undo.js";
 import { Diff, comparable, decoded, keyPath, unchanged } from "./value.js";
@@ -80,7 +80,7 @@ function Comparison({ versions, at, against }) {
 
 /** @param {Props} props */
 function List({ id, item, onRestored, onUndone }) {
-  const history = useHistory(`/v1/history?key=${id}&limit=${PAGE}`, (v) => v.index);
+  const history = useHistory(`/v1/history?key=${id}&limit=${PAGE}`, newest((v) => v.index));
   const [restoring, setRestoring] = useState(/** @type {any} */ (null));
   const [undoing, setUndoing] = useState(/** @type {any} */ (null));
   const { versions = [], index: readAt = Infinity } = history.data ?? {};

@@ -1,0 +1,115 @@
+// All writes under a prefix that the history has, each with its time, its author and its undo.
+
+import { named, typedOf } from "../../lib/api.js";
+import { count, indexWidth, number, time, timeWidth, visible } from "../../lib/format.js";
+import { html, useMemo, useState } from "../../lib/html.js";
+import { ListedName } from "../../lib/names.js";
+import { here } from "../../lib/route.js";
+import { Table } from "../../lib/table.js";
+import { Footer, historyLink, useHistory } from "./history.js";
+import { mayUndo, Undo } from "./undo.js";
+import { fold, idOf, mayLackStep, withWholeDeletes } from "./writes.js";
+
+/** @typedef {import("./writes.js").Write} Write */
+
+/** Number of writes that are looked for at a time. */
+const WRITES = 100;
+
+/** @type {import("./history.js").Reader} */
+const READER = {
+  add: (writes, changes) => fold(writes, changes, mayUndo),
+  needsMore: (added) => added.length <= WRITES || mayLackStep(added),
+};
+
+/** @param {Write} write */
+function nameOf({ change, count: keys, folder }) {
+  if (keys === 1) return named(change, "key");
+  return { text: count(keys, "key") + (folder && ` in ${typedOf(folder)}`), isText: true };
+}
+
+/**
+ * @param {object} props
+ * @param {string} props.path
+ * @param {string} props.prefix
+ * @param {number} props.round reloads the list when it changes
+ * @param {(text: string) => void} props.say
+ */
+export function Changes({ path, prefix, round, say }) {
+  const history = useHistory(path, READER, round);
+  const [undoing, setUndoing] = useState(/** @type {Write | null} */ (null));
+  const { versions: writes = [], next } = history.data ?? {};
+  // The oldest write may go on in the next page.
+  const rows = useMemo(() => withWholeDeletes(next ? writes.slice(0, -1) : writes), [history.data]);
+  const within = (/** @type {Write} */ { folder }) => (folder.startsWith(prefix) ? folder : prefix);
+  /** @param {Write} write */
+  const link = (write) =>
+    write.count === 1 ? historyLink(write.change) : here({ prefix: within(write) });
+  /** @param {Write} write */
+  const action = (write) => {
+    if (!write.isUndoable) return write.change.session && html`<span class="tag">ephemeral</span>`;
+    // An undo of this index would revert the other write, so these keys return one by one.
+    const isOther = (/** @type {Write} */ it) => it !== write && it.indexes[0] === write.indexes[0];
+    if (write.kind === "expired" && write.count > 1 && writes.some(isOther))
+      return html`<a href=${here({ view: "deleted", prefix: within(write) })}>By key</a>`;
+    return html`<button type="button" class="small" onClick=${() => setUndoing(write)}>Undo<//>`;
+  };
+  /** @type {import("../../lib/table.js").Column[]} */
+  const columns = [
+    {
+      title: "Keys",
+      cell: (r) =>
+        r.count > 1
+          ? html`<b class="name">${visible(nameOf(r).text)}</b>`
+          : html`<${ListedName} row=${r} rows=${rows} name=${nameOf} />`,
+    },
+    { title: "Change", width: "4.2rem", cell: (r) => r.kind },
+    {
+      title: "Time",
+      width: `calc(${timeWidth(rows.at(-1)?.change.time_ms)} - 1.5rem)`,
+      cell: (r) => time(r.change.time_ms),
+    },
+    {
+      title: "Author",
+      width: "minmax(0, 0.4fr)",
+      from: 480,
+      cell: (r) => visible(r.change.author ?? "–"),
+    },
+    {
+      title: "Index",
+      width: indexWidth(rows[0]?.change.index ?? 0),
+      align: "end",
+      from: 760,
+      cell: (r) => number(r.change.index),
+    },
+  ];
+  if (rows.some(action))
+    columns.push({ title: "Actions", width: "5rem", align: "end", cell: action });
+  const undone = (/** @type {string} */ report) => {
+    say(report);
+    history.reload();
+  };
+  const none = `The history has no changes${prefix ? " with this prefix" : ""}.`;
+  return html`
+    ${history.data && !history.data.isOff && html`
+      <${Table}
+        label="Recent changes"
+        columns=${columns}
+        rows=${rows}
+        rowKey=${idOf}
+        link=${link}
+        height=${34}
+        empty=${next ? "The newest write goes on in older changes." : none}
+      />
+    `}
+    <${Footer} history=${history} />
+    ${undoing && html`
+      <${Undo}
+        change=${undoing.change}
+        write=${undoing}
+        prefix=${prefix}
+        onClose=${() => setUndoing(null)}
+        onDone=${undone}
+      />
+    `}
+  `;
+}

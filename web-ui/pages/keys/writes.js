@@ -1,0 +1,96 @@
+// Folds the changes of keys into the writes that made them, so that a large one takes one row.
+
+import { named, unpercent } from "../../lib/api.js";
+
+/** Number of keys in each step of a large delete, except for its last one. */
+const STEP = 10000;
+/** Maximum time between two such steps, in milliseconds. */
+const PAUSE = 30000;
+/** Number of keys from which a delete may well have further steps. */
+export const LARGE = 100;
+
+/**
+ * @typedef {object} Write
+ * @property {any} change its newest change
+ * @property {number[]} indexes in ascending order
+ * @property {string} kind that of all its changes, or else `changed`
+ * @property {number} count the number of its changes
+ * @property {string} first the key of its oldest change, as in a URL
+ * @property {string} folder the deepest folder that has all its keys, as in a URL
+ * @property {boolean} isUndoable true if any of its changes is
+ */
+
+/** @param {string} folder or a key @param {string} other */
+function sharedFolder(folder, other) {
+  let shared = "";
+  for (const level of folder.split("%2F").slice(0, -1)) {
+    if (!other.startsWith(`${shared}${level}%2F`)) break;
+    shared += `${level}%2F`;
+  }
+  return shared;
+}
+
+/** @param {Write} newer @param {Write} older @returns {Write} */
+function joined(newer, older) {
+  return {
+    change: newer.change,
+    indexes: [...new Set([...older.indexes, ...newer.indexes])],
+    kind: newer.kind === older.kind ? newer.kind : "changed",
+    count: newer.count + older.count,
+    first: older.first,
+    folder: sharedFolder(newer.folder, older.folder),
+    isUndoable: newer.isUndoable || older.isUndoable,
+  };
+}
+
+/** Expiries may share their index with an unrelated write. @param {Write} write */
+export const idOf = ({ change, kind }) => `${change.index} ${kind === "expired"}`;
+
+/**
+ * Appends older changes to a list of writes. Both have the newest first.
+ * @param {Write[]} writes @param {any[]} changes @param {(change: any) => boolean} mayUndo
+ */
+export function fold(writes, changes, mayUndo) {
+  const all = [...writes];
+  for (const change of changes) {
+    const [{ index, kind }, first, last] = [change, named(change, "key").id, all.at(-1)];
+    const [folder, isUndoable] = [sharedFolder(first, first), mayUndo(change)];
+    const write = { change, indexes: [index], kind, count: 1, first, folder, isUndoable };
+    if (last && idOf(last) === idOf(write)) all[all.length - 1] = joined(last, write);
+    else all.push(write);
+  }
+  return all;
+}
+
+/** Returns true if older changes may have another step of a delete. @param {Write[]} writes */
+export function mayLackStep(writes) {
+  const since = writes.at(-1)?.change.time_ms + PAUSE;
+  const large = writes.filter((it) => it.kind === "deleted" && it.count >= LARGE);
+  return large.some((it) => it.change.time_ms < since);
+}
+
+/** Returns a text that sorts as the bytes of a key do. @param {string} id */
+const order = (id) => String.fromCharCode(...unpercent(id));
+
+/**
+ * Joins the steps of each large delete. The history does not link them, so a full step is joined
+ * with the same author's delete that soon goes on at the nearest key of the same top folder.
+ * @param {Write[]} writes
+ */
+export function withWholeDeletes(writes) {
+  /** @type {{write: Write, began: number}[]} */
+  const all = [];
+  for (const step of writes) {
+    const { author, time_ms: began } = step.change;
+    const isFull = step.kind === "deleted" && step.count === STEP;
+    const [next] = (isFull ? all : [])
+      .filter((it) => it.began - began <= PAUSE)
+      .filter(({ write }) => write.kind === "deleted" && write.change.author === author)
+      .filter(({ write }) => !step.folder || sharedFolder(step.folder, write.first))
+      .filter(({ write }) => order(write.first) > order(named(step.change, "key").id))
+      .sort((a, b) => (order(a.write.first) <= order(b.write.first) ? -1 : 1));
+    if (next) Object.assign(next, { write: joined(next.write, step), began });
+    else all.push({ write: step, began });
+  }
+  return all.map((it) => it.write);
+}
