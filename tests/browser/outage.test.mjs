@@ -105,6 +105,18 @@ test("without a quorum, expiry is paused, and each server shows the outage later
   await ui.row(page, "Sessions", /survivor.*min/).waitFor();
   await page.getByText("Data may be stale").waitFor({ state: "detached" });
   await recorded();
+  const turn = async (type) => (await events(1, 0)).findLast((e) => e.type === type).time_ms;
+  const [lost, back] = [await turn("quorum_lost"), await turn("quorum_restored")];
+  const isShaded = (plot) =>
+    [...plot.querySelectorAll(".shade.outage")].some((it) => it.offsetWidth > plot.offsetWidth / 2);
+  for (const name of ["Overview", "Elections"]) {
+    await visit(page, `${name.toLowerCase()}?zoom=${lost}-${back}`);
+    await says(page, "h1", name);
+    await page.locator(".plot .shade.outage").first().waitFor();
+    for (const plot of await page.locator(".plot").all())
+      await until("its shade", () => plot.evaluate(isShaded));
+  }
+  await visit(page, "sessions");
 
   // The page loads its last two minutes first. Fewer put the outage before them without a wait.
   await page.route(/lib\/tape\.js/, async (route) => {

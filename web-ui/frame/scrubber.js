@@ -1,7 +1,7 @@
 // The scrubber: the last hour with its leaders, alarms and marks, and the moment that is shown.
 
 import { alarmsAt } from "../lib/alarms.js";
-import { Marks, between, pointed, share, stretches } from "../lib/axis.js";
+import { Marks, between, outages, pointed, share, stretches } from "../lib/axis.js";
 import { restart } from "../lib/connection.js";
 import { mayLeave } from "../lib/draft.js";
 import { isMilestone } from "../lib/events.js";
@@ -43,18 +43,6 @@ function ruler() {
     timeAt: (/** @type {number} */ x) =>
       middle + (2 * x - 1) * (x < 0.5 ? middle - from : to - middle),
   };
-}
-
-/**
- * Returns the times without a quorum. Events also have those that no frame shows: this server was
- * down, or its frames were rolled up.
- * @param {number} end
- */
-function outages(end) {
-  const turns = tape.events.filter((e) => /^quorum_/.test(e.type));
-  return turns.flatMap((e, i) =>
-    e.type === "quorum_lost" ? [{ from: e.time_ms, to: turns[i + 1]?.time_ms ?? end }] : [],
-  );
 }
 
 function drawTrack() {

@@ -4,7 +4,7 @@
 import { isMilestone, mark, sentence } from "./events.js";
 import { time, timeOfDay } from "./format.js";
 import { scale, useWidth } from "./hooks.js";
-import { html, useEffect, useState } from "./html.js";
+import { html, useEffect, useMemo, useState } from "./html.js";
 import { axisOf, isGap, travel } from "./moment.js";
 import { Choice } from "./parts.js";
 import { change, here, route } from "./route.js";
@@ -58,6 +58,32 @@ export function stretches(of) {
     else found.push({ value, from: frame.time, to: next.time });
   });
   return found;
+}
+
+/**
+ * Returns the times without a quorum. Events also have those that no frame shows: this server was
+ * down, or its frames were rolled up.
+ * @param {number} end
+ */
+export function outages(end) {
+  const turns = tape.events.filter((e) => /^quorum_/.test(e.type));
+  return turns.flatMap((e, i) =>
+    e.type === "quorum_lost" ? [{ from: e.time_ms, to: turns[i + 1]?.time_ms ?? end }] : [],
+  );
+}
+
+/** Shades the times without a leader or quorum, or without frames. @param {{axis: Axis}} props */
+function Shades({ axis }) {
+  const led = useMemo(() => stretches((it) => (it.cluster.leader ? "" : "outage")), [tape.frames]);
+  const lost = outages(tape.frames.at(-1)?.time ?? 0).map((it) => ({ ...it, value: "outage" }));
+  const seen = [...led, ...lost].filter((it) => it.value && it.to > axis.from && it.from < axis.to);
+  return seen.map(({ value, from, to }) => html`
+    <i
+      class=${`shade ${value}`}
+      style=${between(share(axis, from), share(axis, to))}
+      data-name=${value === "outage" ? "outage" : "no data"}
+    ></i>
+  `);
 }
 
 /**
@@ -120,6 +146,7 @@ export function Plot({ moment, label, children }) {
       onPointerMove=${(/** @type {Event} */ e) => point(under(e))}
       onPointerLeave=${() => point(0)}
     >
+      <${Shades} axis=${axis} />
       ${ticks.map((at) => html`
         <i class="tick" style=${between(place(at))}>
           ${(1 - place(at)) * width > 16 * scale() && html`<span>${timeOfDay(at)}</span>`}

@@ -40,12 +40,14 @@ export function Reads() {
     for (const kind of KINDS) {
       const call = { path: `/v1/kv?key=${id}&meta&consistency=${kind}` };
       const got = readable ? await ask(call).catch((e) => e) : forbidden("read this key");
+      // A read that got no service is null. One that was refused has no latency to show.
+      const ms = !(got instanceof Problem) ? got.ms : got.status && got.status < 500 ? 0 : null;
       setFound((f) => ({
         ...f,
         [kind]: {
           call,
           got,
-          history: [...(f[kind]?.history || []), got instanceof Problem ? null : got.ms].slice(-40),
+          history: [...(f[kind]?.history || []), ms].slice(-40),
         },
       }));
     }
@@ -151,9 +153,8 @@ function visibleLines(text) {
 function Spark({ values }) {
   if (values.length < 2) return null;
   const most = Math.max(1, ...values.map((v) => v || 0));
-  const points = values.map(
-    (v, i) => `${(i / (values.length - 1)) * 200},${v === null ? 38 : 38 - (v / most) * 34}`,
-  );
+  const step = 200 / (values.length - 1);
+  const points = values.map((v, i) => `${i * step},${38 - ((v ?? 0) / most) * 34}`);
   return html`
     <figure class="spark">
       <svg
@@ -162,6 +163,9 @@ function Spark({ values }) {
         role="img"
         aria-label=${`Latency of the last ${values.length} reads, at most ${most.toFixed(1)} ms`}
       >
+        ${values.map((v, i) => v === null && html`
+          <rect class="shade outage" x=${(i - 0.5) * step} width=${step} height="40" />
+        `)}
         <polyline points=${points.join(" ")} />
       </svg>
       <figcaption>
