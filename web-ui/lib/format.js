@@ -85,11 +85,6 @@ export function timeWidth(ms) {
   return `${clock(ms || Date.now()).length * 0.48 + 0.3}rem`;
 }
 
-/** Returns the width of a column of indexes, of which this is the highest. @param {number} n */
-export function indexWidth(n) {
-  return `${Math.max(3.5, number(n).length * 0.56)}rem`;
-}
-
 /** Lists servers in words: "servers 1, 2 and 3". @param {number[]} ids */
 export function servers(ids) {
   if (ids.length < 2) return ids.length ? `server ${ids[0]}` : "no server";

@@ -1,8 +1,8 @@
 // Components that several pages use: buttons, badges, panels, curl commands.
 
 import { Problem, curl } from "./api.js";
-import { who } from "./format.js";
 import { html, useEffect, useState } from "./html.js";
+import { listedSession } from "./ids.js";
 import { mayCluster } from "./rights.js";
 import { change, href, route } from "./route.js";
 
@@ -145,8 +145,9 @@ export function Empty({ children, call }) {
 
 /** A list of names and values. @param {{of: any[][]}} props */
 export function Facts({ of }) {
+  const isLong = (/** @type {any} */ it) => typeof it === "string" && /\d(,\d{3}){3}/.test(it);
   return html`
-    <dl class="facts">
+    <dl class=${`facts ${of.some(([, value]) => isLong(value)) ? "long" : ""}`}>
       ${of.map(([name, value]) => html`<div key=${name}><dt>${name}</dt><dd>${value}</dd></div>`)}
     </dl>
   `;
@@ -214,8 +215,9 @@ export function NameText({ name, show }) {
  * @param {{of: {session: number, name?: string}}} props
  */
 export function SessionLink({ of }) {
-  if (!mayCluster("read")) return who(of);
-  return html`<a href=${href("sessions", { session: String(of.session) })}>${who(of)}</a>`;
+  const name = listedSession(of);
+  if (!mayCluster("read")) return name;
+  return html`<a href=${href("sessions", { session: String(of.session) })}>${name}</a>`;
 }
 
 /** A text field with a label. @param {any} props */

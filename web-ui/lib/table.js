@@ -1,17 +1,22 @@
 // A table that renders only its visible rows.
 
+import { number } from "./format.js";
 import { scale } from "./hooks.js";
 import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from "./html.js";
+import { whole } from "./ids.js";
 import { here, route, step } from "./route.js";
 
 /** Number of rows that are rendered beyond each edge. */
 const MARGIN = 8;
+/** The width of a column of indexes that each `from` allows for, in rem. */
+const USUAL = 6;
 
 /**
  * @typedef {object} Column
  * @property {string} title
  * @property {(row: any) => any} cell
  * @property {string} [width] as in grid-template-columns
+ * @property {(row: any) => number} [index] widens the column to fit the highest of these
  * @property {string} [align] `end` for numbers
  * @property {(row: any) => number | string} [order] makes the column sortable
  * @property {number} [from] shown where the table is at least this wide, in px
@@ -25,6 +30,25 @@ function sorted(rows, columns, sort) {
   if (!order) return rows;
   const sign = sort.startsWith("-") ? -1 : 1;
   return rows.toSorted((a, b) => (order(a) < order(b) ? -sign : order(a) > order(b) ? sign : 0));
+}
+
+/** Returns the rem that a column's indexes need. @param {any[]} rows @param {Column} column */
+function indexWidth(rows, { index }) {
+  const highest = index && rows.reduce((most, row) => Math.max(most, index(row) || 0), 0);
+  return highest ? number(highest).length * 0.55 + 0.3 : 0;
+}
+
+/**
+ * Returns the columns that fit. Long indexes, as after a restore, displace the least important.
+ * @param {Column[]} columns @param {number[]} needs of their indexes @param {number} width px
+ */
+function fitting(columns, needs, width) {
+  const extra = (/** @type {number} */ rem) => Math.max(0, rem - USUAL) * 15;
+  const surplus = (/** @type {number} */ upTo) =>
+    columns.reduce((sum, { from = 0 }, i) => sum + (from > upTo ? 0 : extra(needs[i])), 0);
+  return columns
+    .map((it, i) => (it.index ? { ...it, width: `max(${it.width}, ${needs[i]}rem)` } : it))
+    .filter(({ from }) => !from || width >= (from + surplus(from)) * scale());
 }
 
 /** @param {{column: Column, sort: string}} props */
@@ -105,7 +129,8 @@ export function Table({
     if (onEnd && last >= rows.length - MARGIN) onEnd();
   }, [last, rows.length]);
 
-  const shown = columns.filter((column) => !column.from || view.width >= column.from * scale());
+  const needs = useMemo(() => columns.map((it) => indexWidth(given, it)), [given, columns.length]);
+  const shown = fitting(columns, needs, view.width);
   const template = {
     gridTemplateColumns: shown.map((column) => column.width || "minmax(0, 1fr)").join(" "),
   };
@@ -188,7 +213,7 @@ export function Table({
                 <div role="gridcell" key=${column.title} class=${column.align || ""}>
                   ${link && place === 0
                     ? html`<a class="plain" tabindex="-1" href=${link(row)}>${column.cell(row)}</a>`
-                    : column.cell(row)}
+                    : whole(column.cell(row))}
                 </div>
               `)}
             </div>

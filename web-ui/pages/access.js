@@ -62,7 +62,7 @@ export default function Access({ say }) {
     {
       title: "Token",
       width: "minmax(0, 1.5fr)",
-      cell: (t) => html`<b>${t.name}</b> <span class="muted">${t.id}</span>`,
+      cell: (t) => html`<b>${t.name}</b> <span class="muted whole">${t.id}</span>`,
     },
     { title: "Roles", cell: (t) => t.roles.join(", ") },
     { title: "Rate", width: "4rem", from: 480, cell: (t) => number(t.requests_per_second) },

@@ -86,11 +86,18 @@ export default function Keys({ say }) {
     },
     {
       title: "TTL",
-      width: "minmax(10rem, 1.2fr)",
+      width: "minmax(max(13rem, 25%), 1.2fr)",
       from: 560,
       cell: (r) => r.item && html`<${Life} id=${r.name.id} item=${r.item} />`,
     },
-    { title: "Version", width: "6.5rem", align: "end", from: 800, cell: (r) => r.item?.version },
+    {
+      title: "Version",
+      width: "6.5rem",
+      align: "end",
+      from: 800,
+      index: (r) => r.item?.version,
+      cell: (r) => r.item?.version,
+    },
   ];
   const rows = useMemo(
     () => list.rows.toSorted((/** @type {any} */ a, /** @type {any} */ b) => b.folder - a.folder),

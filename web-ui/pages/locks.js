@@ -2,10 +2,11 @@
 
 import { percent, unpercent } from "../lib/api.js";
 import { wallTime } from "../lib/dating.js";
-import { count, number, time, visible, who } from "../lib/format.js";
+import { count, number, time, visible } from "../lib/format.js";
 import { blockers, deadlocks, isElection, waitsOf } from "../lib/graph.js";
 import { useAsked } from "../lib/hooks.js";
 import { html, useMemo, useState } from "../lib/html.js";
+import { listedSession } from "../lib/ids.js";
 import { allLocks, nextTask } from "../lib/locks.js";
 import { ListedName } from "../lib/names.js";
 import { Curl, Empty, Filter, Panel, SessionLink, Trouble } from "../lib/parts.js";
@@ -39,9 +40,16 @@ export default function Locks({ say }) {
   /** @type {import("../lib/table.js").Column[]} */
   const columns = [
     { title: "Lock", cell: (l) => html`<${ListedName} row=${l} rows=${rows} name=${nameOf} />` },
-    { title: "Held by", width: "minmax(0, 1.4fr)", cell: holders },
+    { title: "Held by", width: "minmax(10rem, 1.4fr)", cell: holders },
     { title: "Value", from: 760, cell: (l) => html`<code>${excerpt(l.holders[0])}</code>` },
-    { title: "Fencing token", width: "7rem", align: "end", from: 560, cell: fence },
+    {
+      title: "Fencing token",
+      width: "7rem",
+      align: "end",
+      from: 560,
+      index: (l) => l.holders.at(-1)?.token,
+      cell: fence,
+    },
     {
       title: "Held for",
       width: "6rem",
@@ -100,9 +108,9 @@ const fence = (/** @type {any} */ lock) => number(lock.holders.at(-1)?.token);
 /** @param {any} lock */
 function holders(lock) {
   const { holders: [first, ...rest], delays } = lock;
-  if (isElection(lock)) return html`<span class="tag">leader</span> ${who(first)}`;
+  if (isElection(lock)) return html`<span class="tag">leader</span> ${listedSession(first)}`;
   if (!first) return html`<span class="muted">nobody${delays ? " yet" : ""}</span>`;
-  return who(first) + (rest.length ? ` and ${rest.length} more` : "");
+  return [listedSession(first), rest.length > 0 && ` and ${rest.length} more`];
 }
 
 /** @param {any} lock */
@@ -161,9 +169,12 @@ function Blockers({ trees }) {
   const columns = [
     {
       title: "Session",
-      cell: (r) => r.rows ? html`<b>${who(r.root)}</b>${permits(r.root, r.rows[0].lock)}` : html`
+      width: "minmax(12rem, 1fr)",
+      cell: (r) => r.rows ? html`
+        <b>${listedSession(r.root)}</b>${permits(r.root, r.rows[0].lock)}
+      ` : html`
         <span class="twig" style=${{ marginLeft: `${Math.min(r.depth, 8) - 0.7}rem` }}></span>
-        ${who(r.waiter)}${permits(r.waiter, r.lock)}
+        ${listedSession(r.waiter)}${permits(r.waiter, r.lock)}
       `,
     },
     {

@@ -74,7 +74,12 @@ export default function Log({ moment, say }) {
   `;
   /** @type {import("../lib/table.js").Column[]} */
   const columns = [
-    { title: "From", width: "8.2rem", cell: (s) => html`<b>${number(s.first_index)}</b>` },
+    {
+      title: "From",
+      width: "8.2rem",
+      index: (s) => s.first_index,
+      cell: (s) => number(s.first_index),
+    },
     { title: "Rewritten", width: "4.8rem", from: 1100, cell: (s) => `${s.generation - 1} ×` },
     { title: "Contents", cell: (s) => html`<${Contents} segment=${s} marks=${marks} />` },
     { title: "Entries", width: "minmax(14rem, 1fr)", from: 900, cell: inNumbers },

@@ -5,6 +5,7 @@ import { Chart } from "../lib/chart.js";
 import { mark, sentence } from "../lib/events.js";
 import { clock, duration, micros, number, short } from "../lib/format.js";
 import { html } from "../lib/html.js";
+import { whole } from "../lib/ids.js";
 import { axisOf, eventsOf, isGap, timeAfter } from "../lib/moment.js";
 import { Empty, Facts, Panel } from "../lib/parts.js";
 import { here, href } from "../lib/route.js";
@@ -57,7 +58,9 @@ export default function Overview({ moment }) {
           <li key=${`${e.seen_by} ${e.id}`}>
             <time>${clock(e.time_ms)}</time>
             <span class=${`mark ${mark(e).kind}`} aria-hidden="true">${mark(e).form}</span>
-            <a class="plain one-line" href=${here({ at: timeAfter(e) })}>${sentence(e)}</a>
+            <a class="plain one-line" href=${here({ at: timeAfter(e) })}>
+              ${whole(sentence(e))}
+            </a>
           </li>
         `)}
       </ol>

@@ -5,6 +5,7 @@ import { wallTime } from "../lib/dating.js";
 import { count, duration, number, time, visible, who } from "../lib/format.js";
 import { useAsked } from "../lib/hooks.js";
 import { html, useMemo } from "../lib/html.js";
+import { listedSession } from "../lib/ids.js";
 import { isLeaderless, live, serverNow } from "../lib/live.js";
 import { allLocks } from "../lib/locks.js";
 import { ListedName } from "../lib/names.js";
@@ -18,7 +19,8 @@ import { Session } from "./sessions/session.js";
 /** Number of sessions above which the list is read seldom. */
 const MANY = 1000;
 
-const nameOf = (/** @type {any} */ session) => ({ text: who(session), isText: true });
+const idOf = (/** @type {any} */ { session }) => session;
+const nameOf = (/** @type {any} */ session) => ({ text: session.name, isText: true });
 
 /** @param {AbortSignal} signal */
 async function load(signal) {
@@ -81,10 +83,12 @@ export default function Sessions({ moment, say }) {
   const columns = [
     {
       title: "Session",
-      width: "minmax(0, 2fr)",
+      width: "minmax(9.5rem, 2fr)",
       order: (s) => s.name,
-      cell: (s) => html`<${ListedName} row=${s} rows=${rows} name=${nameOf} />`,
+      cell: (s) =>
+        s.name ? html`<${ListedName} row=${s} rows=${rows} name=${nameOf} />` : listedSession(s),
     },
+    { title: "Id", width: "3.5rem", from: 560, index: idOf, order: idOf, cell: idOf },
     {
       title: "State",
       width: "6.2rem",
@@ -101,12 +105,12 @@ export default function Sessions({ moment, say }) {
     },
     {
       title: "Holds",
-      from: 620,
+      from: 720,
       order: (s) => s.holds.length,
       cell: (s) => visible(s.holds.slice(0, 20).join(", ")),
     },
     { title: "Principal", from: 800, order: (s) => s.principal ?? "", cell: (s) => s.principal },
-    figure("Queue", "queue_depth", 520),
+    figure("Queue", "queue_depth", 640),
     figure("Sequence", "sequence", 900),
     figure("Server", "server", 1000),
   ];

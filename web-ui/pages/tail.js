@@ -5,6 +5,7 @@ import { stretches } from "../lib/axis.js";
 import { dated } from "../lib/dating.js";
 import { clock, count, duration, number, timeWidth, visible } from "../lib/format.js";
 import { html, useEffect, useMemo, useRef, useState } from "../lib/html.js";
+import { whole } from "../lib/ids.js";
 import { hasKeys, isFresh } from "../lib/live.js";
 import { eventsOf } from "../lib/moment.js";
 import { ListedName } from "../lib/names.js";
@@ -65,6 +66,7 @@ export default function Tail({ moment }) {
     {
       title: source === "cluster" ? "Term" : "Index",
       width: "7.5rem",
+      index: (/** @type {any} */ r) => Number(r.index),
       align: /** @type {"end"} */ ("end"),
       from: 480,
       cell: (/** @type {any} */ r) => r.index && number(Number(r.index)),
@@ -83,7 +85,7 @@ export default function Tail({ moment }) {
       title: "Description",
       cell: (/** @type {any} */ r) => source === "keys" && r.what !== "gap"
         ? html`<${ListedName} row=${r} rows=${shown} name=${textOf} />`
-        : html`<span class="one-line name">${visible(r.text)}</span>`,
+        : html`<span class="one-line name">${whole(visible(r.text))}</span>`,
     },
   ];
   const example = { method: "PUT", path: `/v1/kv/${prefix}hello`, body: "world" };

@@ -1,7 +1,7 @@
 // All writes under a prefix that the history has, each with its time, its author and its undo.
 
 import { named, typedOf } from "../../lib/api.js";
-import { count, indexWidth, number, time, timeWidth, visible } from "../../lib/format.js";
+import { count, number, time, timeWidth, visible } from "../../lib/format.js";
 import { html, useMemo, useState } from "../../lib/html.js";
 import { ListedName } from "../../lib/names.js";
 import { here } from "../../lib/route.js";
@@ -76,9 +76,10 @@ export function Changes({ path, prefix, round, say }) {
     },
     {
       title: "Index",
-      width: indexWidth(rows[0]?.change.index ?? 0),
+      width: "3.5rem",
+      index: (r) => r.change.index,
       align: "end",
-      from: 760,
+      from: 640,
       cell: (r) => number(r.change.index),
     },
   ];

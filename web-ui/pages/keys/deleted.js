@@ -1,7 +1,7 @@
 // The keys that were deleted or have expired within the history, and are still absent.
 
 import { named } from "../../lib/api.js";
-import { bytes, indexWidth, number, time, timeWidth, visible } from "../../lib/format.js";
+import { bytes, number, time, timeWidth, visible } from "../../lib/format.js";
 import { html, useState } from "../../lib/html.js";
 import { ListedName } from "../../lib/names.js";
 import { Table } from "../../lib/table.js";
@@ -37,9 +37,10 @@ export function Deleted({ path, prefix, selected, round, say }) {
     { title: "Size", width: "4.5rem", align: "end", from: 800, cell: (r) => bytes(r.size) },
     {
       title: "Index",
-      width: indexWidth(rows[0]?.index ?? 0),
+      width: "3.5rem",
+      index: (r) => r.index,
       align: "end",
-      from: 620,
+      from: 560,
       cell: (r) => number(r.index),
     },
   ];

@@ -3,7 +3,7 @@
 import { get } from "../../lib/api.js";
 import { entryInWords } from "../../lib/commands.js";
 import { dated } from "../../lib/dating.js";
-import { bytes, clock, count, indexWidth, number, timeWidth } from "../../lib/format.js";
+import { bytes, clock, count, number, timeWidth } from "../../lib/format.js";
 import { html, useEffect, useRef, useState } from "../../lib/html.js";
 import { live } from "../../lib/live.js";
 import { Curl, Empty, Panel, Trouble } from "../../lib/parts.js";
@@ -52,7 +52,8 @@ export function Entries({ from, segment, until }) {
   const columns = [
     {
       title: "Index",
-      width: indexWidth(state.next),
+      width: "3.5rem",
+      index: (/** @type {any} */ e) => e.index,
       align: "end",
       cell: (/** @type {any} */ e) => number(e.index),
     },
@@ -70,7 +71,13 @@ export function Entries({ from, segment, until }) {
       cell: (/** @type {any} */ e) => html`<time>${dated(e, clock)}</time>`,
     },
     { title: "Kind", width: "7rem", from: 480, cell: (/** @type {any} */ e) => e.kind },
-    { title: "Token", width: "6.5rem", from: 620, cell: (/** @type {any} */ e) => e.token_id },
+    {
+      title: "Token",
+      width: "6.5rem",
+      from: 620,
+      index: (/** @type {any} */ e) => e.token_id,
+      cell: (/** @type {any} */ e) => e.token_id,
+    },
     { title: "Mode", width: "6rem", from: 800, cell: (/** @type {any} */ e) => e.mode },
     {
       title: "Bytes",

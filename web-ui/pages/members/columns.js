@@ -36,7 +36,13 @@ export const FIGURES = [
   { title: "Free space", from: 700, cell: room },
   { title: "Round trip", from: 800, cell: (m) => micros(m.trip) },
   { title: "Fsync", from: 620, cell: (m) => micros(m.report.flush_us) },
-  { title: "Applied", width: "7.5rem", from: 900, cell: (m) => number(m.report.applied_index) },
+  {
+    title: "Applied",
+    width: "7.5rem",
+    from: 900,
+    index: (m) => m.report.applied_index,
+    cell: (m) => number(m.report.applied_index),
+  },
   { title: "Memory", from: 1000, cell: (m) => bytes(m.report.memory_bytes) },
 ];
 
