@@ -70,6 +70,46 @@ test("a prefix delete is listed, previewed and undone, except for ephemeral keys
   await row(/app\/owner.*ephemeral/).waitFor();
 });
 
+test("each recent write takes one row, and a delete of two steps is undone whole", async () => {
+  await cluster.put("r/mode", "safe");
+  await cluster.put("r/mode", "fast");
+  await cluster.put("r/other", "x");
+  for (let batch = 0; batch < 91; batch += 1) {
+    const put = (_, i) => ({ put: { key: `r/big/${batch}-${i}`, value: "" } });
+    await call("POST", "transactions", `{"then":${JSON.stringify(Array(110).fill().map(put))}}`);
+  }
+  const first = await call("DELETE", "kv?prefix=r/big/&limit=10000");
+  await call("DELETE", "kv/r/other");
+  const second = await call("DELETE", "kv?prefix=r/big/&limit=10000");
+  await cluster.put("unrelated", "x");
+  // The steps are joined only if they come within 30 s, which a stalled machine may miss.
+  await page.route(/history\?limit/, async (route) => {
+    const json = await (await route.fetch()).json();
+    for (const change of json.versions) change.time_ms = Date.UTC(2030, 0, 1, 12, 34, 56);
+    await route.fulfill({ json });
+  });
+  await visit(page, "keys?view=changes&prefix=r/");
+  await page.locator('[aria-rowcount="97"]').waitFor();
+  await row(/r\/other.*deleted.*12:34:56/).waitFor();
+  await page.unrouteAll();
+  await inspect("changes");
+  await button("Undo", row(/10,010 keys in r\/big\/.*deleted/)).click();
+  await says("dialog", /10,010 keys were deleted.*restores 10,010 keys and deletes 0/);
+  await says("dialog .curl", `"indexes":[${first.index},${second.index}]`);
+  await inspect("steps");
+  const count = async () => (await call("GET", "kv?prefix=r/big/&count")).count;
+  assert.equal(await count(), 0);
+  await confirm();
+  assert.equal(await count(), 10010);
+  assert.deepEqual(await values("r/other"), []);
+  await visit(page, "keys?view=changes&prefix=r/m");
+  await page.locator('[aria-rowcount="3"]').waitFor();
+  await button("Undo", row("replaced")).click();
+  await confirm();
+  await page.locator('[aria-rowcount="4"]').waitFor();
+  assert.deepEqual(await values("r/mode"), ["safe"]);
+});
+
 test("a conflict names its key, also after the preview, and a narrow undo avoids it", async () => {
   for (const name of ["<b>\u202e", "in/1", "in/2"]) await cluster.put(`c/${name}`, "old");
   await call("DELETE", "kv?prefix=c/");
@@ -188,6 +228,10 @@ test("a read-only token sees authors and its own keys, and is offered no undo", 
   assert.equal(await page.locator(".table-row").count(), 1);
   assert.equal(await button(/Undo|Restore/).count(), 0);
   await inspect("reader");
+  await page.getByRole("radio", { name: "Recent changes" }).click();
+  await row(/team\/open.*created.*deployer/).waitFor();
+  assert.equal(await page.locator(".table-row").count(), 2);
+  assert.equal(await button("Undo").count(), 0);
   await deleted("other/");
   await says(".trouble", "may not read");
 });

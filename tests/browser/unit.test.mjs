@@ -18,6 +18,7 @@ import { dump, parse, plain } from "../../web-ui/lib/hex.js";
 globalThis.location ??= { origin: "http://127.0.0.1:8700", hash: "" };
 const { curl, fromTyped, nameOf, percent, typedOf, unpercent } =
   await import("../../web-ui/lib/api.js");
+const { fold, withWholeDeletes } = await import("../../web-ui/pages/keys/writes.js");
 
 const member = (id, more = {}) => ({
   id,
@@ -222,4 +223,19 @@ test("sizes and times", () => {
   assert.deepEqual([999.7, 179700, 3599800].map(duration), ["1.0 s", "3 min", "1 h"]);
   zone.utc = true;
   assert.equal(clock(86400123), "1970-01-02 00:00:00.123");
+});
+
+test("only the steps of one delete are joined", () => {
+  const change = (index, key, more) => ({ index, key, kind: "deleted", time_ms: 1, ...more });
+  const step = Array.from({ length: 10000 }, (_, i) => change(1, `a/${29999 - i}`));
+  const writes = (changes) => fold([], changes, () => true);
+  const [full, short] = [writes(step), writes(step.slice(1))];
+  const rows = (older, ...newer) =>
+    withWholeDeletes([...writes(newer), ...older]).map((it) => it.indexes.join("+")).join();
+  assert.equal(rows(full, change(4, "a/5"), change(3, "a/3"), change(2, "a/4")), "4,1+3,2");
+  assert.equal(rows(short, change(2, "a/3")), "2,1");
+  for (const key of ["a/1", "b/3"]) assert.equal(rows(full, change(2, key)), "2,1");
+  for (const other of [{ author: "cron" }, { time_ms: 60000 }, { kind: "expired" }])
+    assert.equal(rows(full, change(2, "a/3", other)), "2,1");
+  assert.equal(rows([], change(2, "a", { kind: "expired" }), change(2, "b")), "2,2");
 });
