@@ -179,7 +179,7 @@ impl Writer {
 }
 
 /// The maximum number of keys that one call deletes.
-const STEP: u64 = 10_000;
+pub(super) const STEP: u64 = 10_000;
 /// The maximum size of a value in bytes, which no server can raise.
 const VALUE_BYTES: u64 = 1024 * 1024;
 

@@ -36,11 +36,16 @@ impl Store {
         Answer::Undoable { keys, is_whole }
     }
 
-    /// Returns whether the changes after an index stay while they are undone one by one. An undo
-    /// adds as much to the history as its write did, and restored keys take as much of the quotas.
-    pub(super) fn outlasts_undo(&self, index: Index, level: u32) -> bool {
-        let bytes: u64 = self.history.after(index).map(|change| change.totals().bytes).sum();
+    /// Returns whether the changes after `base` stay while some indexes are undone one by one. An
+    /// undo adds as much to the history as its write did, and its keys take as much of the quotas.
+    pub(super) fn outlasts_undo(&self, base: Index, indexes: &[Index], level: u32) -> bool {
+        let (mut kept, mut added) = (0, 0);
+        for change in self.history.after(base) {
+            kept += change.totals().bytes;
+            added += indexes.binary_search(&change.index).map_or(0, |_| change.totals().bytes);
+        }
         let Totals { bytes: memory, stored, .. } = self.history_room(Weight::default(), level);
-        is_within(2 * bytes, self.history.budget()) && is_within(3 * bytes, memory.min(stored))
+        is_within(kept + added, self.history.budget())
+            && is_within(kept + 2 * added, memory.min(stored))
     }
 }

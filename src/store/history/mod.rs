@@ -280,7 +280,9 @@ impl Store {
         context: &mut Context<Event>,
     ) {
         let (history, index, time) = (&mut self.history, context.index(), context.time());
-        if history.kept.last().map_or(history.extent.floor, |last| last.index) < index {
+        // A dropped touch may have raised the floor to this index.
+        let told = history.extent.floor.min(history.extent.revisions.latest);
+        if history.kept.last().map_or(told, |last| last.index) < index {
             context.touch(&[ANY_KEY]);
         }
         let replaced = before.as_ref().map_or(0, Record::version);

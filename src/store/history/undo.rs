@@ -191,7 +191,7 @@ impl Store {
             self.check_plan(&plan).map_err(Error::Exceeded)?;
         }
         if level < LEVEL_6 && has_several {
-            let one_by_one = self.outlasts_undo(base(&undo.scope), level);
+            let one_by_one = self.outlasts_undo(base(&undo.scope), undo.scope.indexes(), level);
             return Err(Error::NotAtomic { one_by_one });
         }
         let first = (0..limit.min(ITEMS)).zip(&plan).map_while(|(_, (step, record))| {

@@ -36,7 +36,8 @@ fn problem(error: Error, field: &str) -> Problem {
         Error::NotAtomic { one_by_one } => {
             let detail = format!(
                 "nothing was undone, because undoing these indexes together needs feature level \
-                 {LEVEL_6}: upgrade all servers, then run `copycat cluster level --finalize`"
+                 {LEVEL_6}: run `copycat cluster level --finalize` after the upgrade, or return \
+                 the prefix to the state before the first index with `copycat undo --to`"
             );
             Problem::new(Code::LevelTooLow, detail).with("one_by_one", one_by_one)
         }

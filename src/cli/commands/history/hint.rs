@@ -59,8 +59,14 @@ impl Deletion {
         let query =
             self.bounds.iter().cloned().chain(limit.map(|it| number("limit", it))).collect();
         let call = Call { query, ..Call::new("GET", "/v1/undoable") };
-        let answer = Client::new(cluster).with_timeout(ATTEMPT).call(&call);
-        let forecast = answer.and_then(|answer| answer.expect(&[200])?.json()).unwrap_or_default();
+        let answer = Client::new(cluster).call(&call);
+        let forecast = match answer {
+            Ok(answer) if answer.status < 429 => answer.json().unwrap_or_default(),
+            _ => {
+                out::note("warning: no server could tell whether this delete can be undone");
+                return false;
+            }
+        };
         let fitting = forecast["keys"].as_u64().filter(|_| forecast["undoable"] == false);
         match fitting {
             None => {}

@@ -1,7 +1,7 @@
 //! `copycat undo`
 
 use super::{PAGE, items};
-use crate::cli::commands::keys::key;
+use crate::cli::commands::keys::{STEP, key};
 use crate::cli::http::answer::{Answer, UNKNOWN};
 use crate::cli::http::client::Client;
 use crate::cli::http::lease::{ATTEMPT, PATIENCE};
@@ -121,6 +121,19 @@ fn wants_one_by_one(answer: &Answer) -> bool {
     answer.problem()["one_by_one"] == true || answer.code() == "bad_request"
 }
 
+/// Refuses the steps of a large delete if undoing one may push the next out of the history, which
+/// a server of an earlier release does not check.
+fn check_space(client: &Client, preview: &Value) -> Result<(), Failure> {
+    let has_space = |it: Value| it["bytes"].as_u64() < it["budget"].as_u64().map(|all| all / 2);
+    if counts(preview)[0] < STEP || super::extent(client).is_ok_and(has_space) {
+        return Ok(());
+    }
+    Err(Failure::new(
+        "nothing was undone, because this server's release could lose a part of these keys: use \
+         --prefix, and --to with the index before the first one",
+    ))
+}
+
 impl Undo {
     /// Returns the body of a request, without its index or state.
     fn body(&self) -> Result<Value, Failure> {
@@ -190,6 +203,9 @@ impl Undo {
         let total = match send(&client, &body) {
             Ok(answer) if self.indexes.len() > 1 && wants_one_by_one(&answer) => {
                 let preview = self.one_by_one(&client, true)?;
+                if answer.code() == "bad_request" {
+                    check_space(&client, &preview)?;
+                }
                 out::note("warning: below feature level 6, the indexes are undone one by one");
                 if self.dry_run { preview } else { self.one_by_one(&client, false)? }
             }

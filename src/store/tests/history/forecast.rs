@@ -62,3 +62,15 @@ fn compact_of_etcd_ends_undo_only_at_level_5() {
         assert_eq!(m.executor.machine().len(), keys);
     }
 }
+
+#[test]
+fn put_after_a_touch_wakes_watchers_without_history() {
+    let mut m = Logged::at_level(6);
+    m.run(Command::SetBudget(Some(0)));
+    m.write(&put("a", 1));
+    m.executor.listen(true);
+    let touch = KeyCommand::Touch { key: "a".into(), ttl_ms: 5, condition: Condition::Always };
+    m.write(&KeyCommand::Batch(vec![touch, put("b", 1)]));
+    let topic = copycat_engine::machine::Topic::Machine(crate::ANY_KEY.into());
+    assert!(m.executor.take_touched().contains(&topic));
+}
