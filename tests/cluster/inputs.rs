@@ -98,6 +98,8 @@ fn import_validates_all_input_before_it_writes() {
     // The fault comes after a whole batch.
     let late = |line: &str| "{\"key\":\"a\",\"value\":\"b\"}\n".repeat(500) + line;
     let etcd = |kvs| json!({ "header": {}, "kvs": kvs }).to_string();
+    let huge = json!({ "key": "Ymln", "value": "eHh4".repeat(3 << 20) });
+    let huge = etcd(json!([{ "key": "YQ==", "value": "eA==" }, huge]));
     let keys_only = etcd(json!([{ "key": "YQ==" }]));
     for (flags, file, why) in [
         ("", &*late(r#"{"key":"p","value":80}"#), r#"line 501: key "p": value: invalid type"#),
@@ -108,6 +110,7 @@ fn import_validates_all_input_before_it_writes() {
         ("", &late("{"), "standard input: line 501: invalid JSON"),
         ("", "[]", "--from-consul"),
         ("", &keys_only, "use --from-etcd"),
+        ("--from-etcd", &huge, r#"item 2: key "big": value: a value has at most 8388608"#),
         ("--from-etcd", &keys_only, "--keys-only"),
         ("--from-etcd", r#"{"header":{},"count":"4"}"#, "--count-only"),
         ("--from-consul", r#"[{"key":"a"},{"key":"b","value":"?"}]"#, r#"key "b": value"#),

@@ -33,9 +33,12 @@ pub(super) fn read(mut from: impl BufRead, skip: u64, sink: Sink<'_>) -> Result<
             continue;
         }
         let mut put = parse(&line).map_err(|why| Failure::new(format!("line {number}: {why}")))?;
-        // Outside of an export, such a line is more likely a mistake than a value.
-        if put.remove("large") != Some(true.into()) && line.len() as u64 > JSON_BYTES {
-            let why = format!(r#"longer than {JSON_BYTES} bytes, and without "large":true"#);
+        // No earlier release could store such a value, so it is a mistake unless an export says so.
+        let text = put.get("value").and_then(Value::as_str).map_or(0, str::len) as u64;
+        let is_base64 = put.get("encoding").is_some_and(|it| it == "base64");
+        let bytes = if is_base64 { text / 4 * 3 } else { text };
+        if put.remove("large") != Some(true.into()) && bytes > JSON_BYTES {
+            let why = format!(r#"a value longer than {JSON_BYTES} bytes needs "large":true"#);
             return Err(Failure::new(format!("line {number}: {why}")));
         }
         is_cut = put.remove("version").is_some();

@@ -6,7 +6,7 @@ mod record;
 mod source;
 
 use crate::cli::http::answer::UNKNOWN;
-use crate::cli::http::client::Client;
+use crate::cli::http::client::{Call, Client};
 use crate::cli::http::lease::{ATTEMPT, PATIENCE};
 use crate::cli::output::out;
 use crate::cli::{Failure, Target, input};
@@ -16,6 +16,7 @@ use indicatif::{ProgressBar, ProgressStyle};
 use record::{Record, Sink, Summary};
 use serde_json::{Value, json};
 use source::Source;
+use std::cell::LazyCell;
 use std::io::Read;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -143,6 +144,20 @@ fn located(batch: &[Record], unit: &str, error: &str) -> String {
     }
 }
 
+/// Returns the limits of a large value, as far as the cluster tells them to this caller.
+fn limits_of(client: &Client) -> HttpConfig {
+    let mut limits = HttpConfig::default().for_import();
+    // Earlier releases lack the route.
+    if client.call(&Call::new("GET", "/v1/import")).is_ok_and(|it| it.status == 404) {
+        return HttpConfig::default();
+    }
+    let settings = client.call(&Call::new("GET", "/v1/cluster/settings")).and_then(|it| it.json());
+    if let Some(bytes) = settings.unwrap_or_default()["largest_entry"].as_u64() {
+        limits.value_bytes = bytes.try_into().unwrap_or(usize::MAX);
+    }
+    limits
+}
+
 /// Shows the progress of `read` on standard error, if that is a terminal.
 fn with_bar<T>(template: &str, size: u64, read: impl FnOnce(&ProgressBar) -> T) -> T {
     let style = ProgressStyle::with_template(template);
@@ -168,10 +183,12 @@ impl Import {
     }
 
     /// Reads all input, and fails with the first keys that every server would refuse.
-    fn validate(&self, from: impl Read) -> Result<Summary, Failure> {
-        let (limits, mut faults) = (HttpConfig::default().for_import(), Vec::new());
+    fn validate(&self, from: impl Read, client: &Client) -> Result<Summary, Failure> {
+        let (usual, mut faults) = (HttpConfig::default(), Vec::new());
+        let raised = LazyCell::new(|| limits_of(client));
         let read = self.read(from, &mut |record| {
-            let Err(why) = check_put(&record.put, &limits) else { return Ok(()) };
+            let limits = if record.is_large() { &*raised } else { &usual };
+            let Err(why) = check_put(&record.put, limits) else { return Ok(()) };
             if faults.len() == FAULTS {
                 return Err(Failure::new("more keys are invalid"));
             }
@@ -210,7 +227,7 @@ impl Import {
         let mut source = Source::new(file).map_err(unread)?;
         let Summary { lines, of_sessions, warning } =
             with_bar("{spinner} validating, {binary_bytes}", 0, |bar| {
-                self.validate(bar.wrap_read(&mut source))
+                self.validate(bar.wrap_read(&mut source), &client)
             })?;
         if lines < skip {
             return Err(Failure::with_code(format!("--skip {skip}: there are {lines} {unit}s"), 2));
