@@ -15,7 +15,7 @@ pub type Term = u64;
 /// A number that the driver assigns to a request to match its reply.
 pub type RequestId = u64;
 
-/// The id of a client session: the index of the entry that registered it. Zero means *no session*.
+/// The id of a client session, which its cluster never uses again. Zero means *no session*.
 pub type SessionId = u64;
 
 /// Clock readings for one step of the engine.

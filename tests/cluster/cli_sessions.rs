@@ -105,7 +105,7 @@ fn lock_returns_the_exit_code_of_its_command_or_an_error() {
     let (found, out) = code(r#"echo "$COPYCAT_LOCK_NAME $COPYCAT_LOCK_TOKEN $COPYCAT_SESSION""#);
     let numbers = out.strip_prefix("code/1 ").and_then(|numbers| numbers.trim().split_once(' '));
     let (token, session) = numbers.unwrap_or_else(|| panic!("{out}"));
-    assert!(token.parse::<u64>().unwrap() > session.parse::<u64>().unwrap(), "{out}");
+    assert!([token, session].iter().all(|it| it.parse::<u64>().unwrap() > 0), "{out}");
     assert_eq!(found, Some(0));
     let missing = copycat(&["lock", "code", "--endpoint", server, "--", "/no/such/command"]);
     assert_eq!(missing.status.code(), Some(127));

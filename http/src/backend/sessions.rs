@@ -6,7 +6,7 @@ use std::time::Duration;
 /// A newly registered session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Registered {
-    /// The session's id: the index at which it was registered.
+    /// The session's id, which the cluster never uses again.
     pub session: u64,
     /// Time in milliseconds after which the session ends without a keep-alive.
     pub timeout_ms: u64,

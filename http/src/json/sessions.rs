@@ -31,7 +31,7 @@ fn keep_alive_ms(timeout_ms: u64) -> u64 {
 /// A newly registered session.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Begun {
-    /// The session's id: the index at which it was registered.
+    /// The session's id, which the cluster never uses again.
     session: u64,
     /// Time in milliseconds after which the session ends without a keep-alive.
     timeout_ms: u64,
@@ -104,7 +104,7 @@ pub(crate) struct KeyOf<'a> {
 /// A session.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct Session<'a> {
-    /// The session's id: the index at which it was registered.
+    /// The session's id, which the cluster never uses again.
     session: u64,
     /// The name that the client gave the session.
     name: &'a str,

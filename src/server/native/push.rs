@@ -98,7 +98,11 @@ async fn follow(
             Err(Refusal::ShuttingDown) => return Err(ended()),
             // No leader is known, or the server is overloaded. The state may be recent enough
             // later.
-            Err(_) => runtime::sleep(RETRY).await,
+            Err(_) => {
+                runtime::sleep(RETRY).await;
+                // This server may have learned the offset of session ids meanwhile.
+                floor = port.registered_by(session, REQUEST_TIMEOUT).await.max(after);
+            }
         }
     }
 }
