@@ -63,7 +63,7 @@ groups:
 
       - alert: CopycatOverloaded
         expr: |
-          rate(copycat_limit_reached_total{limit!="token_rate"}[3m]) > 0
+          rate(copycat_limit_reached_total{limit!~"token_(rate|sessions)|prefix_.*"}[3m]) > 0
             or on (job, instance) rate(copycat_refused_total{code="overloaded"}[3m]) > 0
         for: 5m
         labels: { severity: warning }

@@ -66,6 +66,7 @@ pub async fn accept(
         let above =
             u64::try_from(stream.as_fd().as_raw_fd()).unwrap_or(u64::MAX).checked_sub(descriptors);
         if above.is_some_and(|above| above >= REFUSED_ABOVE) {
+            meter.hit(Limit::Descriptors);
             continue;
         }
         let slot = match slots.take() {

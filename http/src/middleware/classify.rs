@@ -13,6 +13,8 @@ pub(super) fn kind(method: &Method, uri: &Uri) -> Option<Kind> {
     let path = uri.path().strip_prefix("/v1/")?;
     let (first, rest) = path.split_once('/').unwrap_or((path, ""));
     let read = method.is_safe();
+    let names_keys =
+        || params::pairs(uri.query()).any(|(name, _)| name == "key" || name == "prefix");
     Some(match first {
         "kv" | "locks" if params::waits(uri) => Kind::Wait,
         "changes" => Kind::Wait,
@@ -20,9 +22,9 @@ pub(super) fn kind(method: &Method, uri: &Uri) -> Option<Kind> {
         "kv" | "locks" | "sessions" if read => Kind::Read(asked(uri)),
         "queries" => Kind::Read(Consistency::Linearizable),
         // The extent of the history is polled for monitoring.
-        "history" if rest.is_empty() => return None,
-        "history" | "deleted" | "diff" => Kind::Read(asked(uri)),
-        "kv" | "undo" => Kind::Write,
+        "history" if rest.is_empty() && !names_keys() => return None,
+        "history" | "deleted" | "diff" | "undoable" => Kind::Read(asked(uri)),
+        "kv" | "undo" | "import" => Kind::Write,
         "transactions" => Kind::Transaction,
         "commands" => Kind::Command,
         "locks" => Kind::Lock,
@@ -84,6 +86,8 @@ mod tests {
         assert_eq!(of("GET", "/v1/kv/a?wait=1s"), Some(Kind::Wait));
         assert_eq!(of("GET", "/v1/sessions/1/events"), Some(Kind::Wait));
         assert_eq!(of("PUT", "/v1/kv/a"), Some(Kind::Write));
+        assert_eq!(of("POST", "/v1/import"), Some(Kind::Write));
+        assert_eq!(of("GET", "/v1/history?prefix=a"), of("GET", "/v1/kv/a"));
         assert_eq!(of("POST", "/v1/transactions"), Some(Kind::Transaction));
         assert_eq!(of("POST", "/v1/sessions/4/keep-alive"), Some(Kind::Session));
         assert_eq!(of("DELETE", "/v1/locks/a/holders/4"), Some(Kind::Lock));

@@ -144,6 +144,8 @@ impl Drop for Visit {
             (Kind::Wait, _) if matches!(code, Code::Cancelled | Code::DeadlineExceeded) => {
                 Ending::Ok
             }
+            // The client lost interest long before any timeout.
+            (Kind::Read(_), _) if code == Code::Cancelled && took.as_secs() == 0 => Ending::Refused,
             (Kind::Read(_), Ending::Unknown) => Ending::Failed,
             (_, ending) => ending,
         };

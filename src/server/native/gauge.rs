@@ -88,6 +88,11 @@ impl Gauge {
         Some(asked)
     }
 
+    /// Returns the requests that have no reply yet.
+    pub(super) fn unanswered(&self) -> Vec<Asked> {
+        self.lock().requests.values().map(|&(asked, ..)| asked).collect()
+    }
+
     /// Waits until there are fewer than `requests` requests with fewer than `bytes` bytes in total.
     pub(super) async fn room(&self, requests: usize, bytes: usize) {
         let is_full = || {

@@ -174,6 +174,11 @@ impl Clients {
         let news = push::news(&port, cluster, client.pushes.clone());
         let events = push::events(&port, followed, client.pushes.clone(), &unsent);
         let ended = or(or(read, write), or(news, events)).await;
+        let lost = client.gauge.unanswered().into_iter().map(|Asked { kind, at, .. }| {
+            let ending = if let Kind::Read(_) = kind { Ending::Failed } else { Ending::Unknown };
+            Finished::new(kind, ending, at.elapsed())
+        });
+        port.monitor().meter.requests.record(Protocol::Native, lost);
         drop(place);
         ended
     }

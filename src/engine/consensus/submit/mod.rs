@@ -479,15 +479,15 @@ impl<D: Disk> Engine<D> {
         leader.sequencing.last_number(session).map_or(applied, |(last, _)| last.max(applied)) + 1
     }
 
-    /// Returns whether a session has left so many answers unacknowledged that it may not submit new
-    /// commands.
-    fn is_busy(&self, session: SessionId) -> bool {
+    /// Returns the limit on unacknowledged answers that keeps a session from submitting commands.
+    fn busy_at(&self, session: SessionId) -> Option<Limit> {
         let (kept, bytes) = self.state().sessions().get(session).map_or((0, 0), Session::kept);
-        let RoleState::Leader(leader) = &self.role else { return false };
+        let RoleState::Leader(leader) = &self.role else { return None };
         let coming = leader.sequencing.last_number(session).map_or(0, |(_, count)| count);
         let Settings { session_answers: most, session_answer_bytes: most_bytes, .. } =
             *self.settings();
-        (kept + coming) as u64 >= most || bytes >= most_bytes
+        let by_count = ((kept + coming) as u64 >= most).then_some(Limit::SessionAnswers);
+        by_count.or((bytes >= most_bytes).then_some(Limit::SessionAnswerBytes))
     }
 
     /// Appends the command whose turn it is, and the held commands that follow it.
@@ -502,7 +502,8 @@ impl<D: Disk> Engine<D> {
             let Submit::Command { operation, mode, session, sequence, .. } = submit else {
                 return Ok(());
             };
-            if self.is_busy(session) {
+            if let Some(limit) = self.busy_at(session) {
+                self.overloaded(limit);
                 for id in requests {
                     self.decline(id, Refusal::SessionBusy);
                 }
