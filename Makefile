@@ -148,7 +148,7 @@ fuzz: build ## all endpoints as /openapi.json has them, and as it has not, on a 
 clients: build ## the Python and TypeScript packages under faults, their recipes, generated clients, Terraform
 	@.ci/clients $(PROGRAM)
 
-workloads: build ## real applications at default settings, through a killed leader and a paused follower; 12 minutes
+workloads: build ## real applications at default settings, through faults, a wrong delete and a restore; 12 minutes
 	@tests/workloads/run $(PROGRAM) apps $(WORKLOAD_SECONDS)
 
 short-workloads: build ## one minute of the `apps` workload
