@@ -1,10 +1,10 @@
 //! Backups in a directory. A file gets its name only after it is flushed and verified.
 
-use super::medium::{Medium, Verify};
+use super::medium::{Listing, Medium, Stamp, Verify};
 use super::name::Name;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, BufWriter, ErrorKind, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
 /// The suffix of a file that is not verified yet.
@@ -49,14 +49,16 @@ impl Directory {
         path.ancestors().skip(1).take(missing).try_for_each(sync)
     }
 
-    fn names(&self, suffix: &str) -> io::Result<Vec<Name>> {
+    fn names(&self, suffix: &str) -> io::Result<Listing> {
         let entries = match fs::read_dir(&self.0) {
-            Err(e) if e.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
+            Err(e) if e.kind() == ErrorKind::NotFound => return Ok(Listing::new()),
             entries => entries?,
         };
         let name = |entry: fs::DirEntry| {
             let name = Name::parse(entry.file_name().to_str()?.strip_suffix(suffix)?)?;
-            entry.path().is_file().then_some(name)
+            let file = entry.path().metadata().ok().filter(fs::Metadata::is_file)?;
+            let version = format!("{}.{}", file.ctime(), file.ctime_nsec());
+            Some((name, Stamp { bytes: file.len(), version }))
         };
         entries.filter_map(|entry| entry.map(name).transpose()).collect()
     }
@@ -82,7 +84,7 @@ impl Medium for Directory {
         Ok(Box::new(File::open(self.0.join(file))?))
     }
 
-    fn list(&self) -> io::Result<Vec<Name>> {
+    fn list(&self) -> io::Result<Listing> {
         self.names("")
     }
 
@@ -91,7 +93,7 @@ impl Medium for Directory {
     }
 
     fn sweep(&self, newer: Name) -> io::Result<()> {
-        let mut stale = self.names(PARTIAL)?.into_iter().filter(|&name| newer.supersedes(name));
+        let mut stale = self.names(PARTIAL)?.into_keys().filter(|&name| newer.supersedes(name));
         stale.try_for_each(|name| match fs::remove_file(self.path(name, PARTIAL)) {
             Err(e) if e.kind() == ErrorKind::NotFound => Ok(()),
             removed => removed,

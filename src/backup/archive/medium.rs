@@ -1,7 +1,22 @@
 //! The operations that directories and buckets share.
 
 use super::name::Name;
-use std::io::{self, Read};
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind, Read};
+
+/// The facts about a file that change whenever it is written.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Stamp {
+    pub(super) bytes: u64,
+    pub(super) version: String,
+}
+
+pub(super) type Listing = BTreeMap<Name, Stamp>;
+
+/// Returns true for a failure of the network or of a server, which says nothing about a file.
+pub(super) fn is_outage(error: &io::Error) -> bool {
+    matches!(error.kind(), ErrorKind::Other | ErrorKind::TimedOut)
+}
 
 /// A check of the stored bytes.
 pub(super) type Verify<'a> = &'a dyn Fn(&mut dyn Read) -> io::Result<()>;
@@ -12,8 +27,8 @@ pub(super) trait Medium: Send + Sync {
 
     fn read(&self, file: &str) -> io::Result<Box<dyn Read>>;
 
-    /// Returns the complete backups in any order.
-    fn list(&self) -> io::Result<Vec<Name>>;
+    /// Returns the files that are named like complete backups.
+    fn list(&self) -> io::Result<Listing>;
 
     fn delete(&self, name: Name) -> io::Result<()>;
 

@@ -4,24 +4,31 @@ mod directory;
 mod location;
 mod medium;
 mod name;
+mod retention;
 #[cfg(feature = "cli")]
 mod s3;
+mod verdicts;
 
 pub use location::Location;
 pub use name::Name;
+pub use retention::Retention;
+pub use verdicts::Verdicts;
 
-use super::reader::Reader;
-use medium::Medium;
+use super::BackupError;
+use super::reader::{Header, Reader};
+use medium::{Listing, Medium, Stamp, is_outage};
 use std::io::{self, BufReader, ErrorKind, Read};
 use std::time::Duration;
 
-/// The time without progress after which an attempt at an S3 request fails.
+/// The time without progress after which an attempt at an S3 request fails, and the time for which
+/// a request is retried.
 const SILENCE: Duration = Duration::from_secs(30);
 
 /// The backups at a location.
 pub struct Archive {
     location: Location,
     medium: Box<dyn Medium>,
+    verdicts: Verdicts,
 }
 
 fn at(place: impl std::fmt::Display, error: &io::Error) -> io::Error {
@@ -51,13 +58,16 @@ impl Location {
             #[cfg(not(feature = "cli"))]
             Self::S3 { .. } => return Err(at(self, &io::Error::other("this build lacks S3"))),
         };
-        Ok(Archive { location: self.clone(), medium })
+        Ok(Archive { location: self.clone(), medium, verdicts: Verdicts::default() })
     }
 }
 
+fn read_through(stored: impl Read) -> Result<Header, BackupError> {
+    Reader::new(BufReader::with_capacity(1 << 18, stored))?.verify()
+}
+
 fn verify(name: Name, stored: &mut dyn Read) -> io::Result<()> {
-    let why = match Reader::new(BufReader::with_capacity(1 << 18, stored)).and_then(Reader::verify)
-    {
+    let why = match read_through(stored) {
         Ok(header) if header.index == name.index => return Ok(()),
         Ok(header) => format!("the backup has index {}", header.index),
         Err(e) => e.to_string(),
@@ -65,7 +75,16 @@ fn verify(name: Name, stored: &mut dyn Read) -> io::Result<()> {
     Err(io::Error::other(format!("verification failed: {why}")))
 }
 
+/// A function that is told of each step of a long call, with the bytes that the step will read.
+type Progress<'a> = &'a dyn Fn(u64);
+
 impl Archive {
+    /// Uses and extends the verdicts of earlier calls at this location.
+    #[must_use]
+    pub fn remembering(self, verdicts: Verdicts) -> Self {
+        Self { verdicts, ..self }
+    }
+
     /// Stores a backup, reads it back and verifies it. Returns its size in bytes. After a failure,
     /// including one of `from`, this tries to delete all that it has written.
     pub fn save(&self, name: Name, from: &mut dyn Read) -> io::Result<u64> {
@@ -78,14 +97,65 @@ impl Archive {
         })
     }
 
-    /// Deletes the cluster's backups from before `made` except for `keep - 1`, and its partial
-    /// ones. Returns the number of deleted backups. One failure does not stop the others.
+    /// Remembers that a backup has just been saved, so that it need not be read again.
+    pub fn vouch(&self, name: Name, bytes: u64) {
+        let stamp = self.listing().ok().and_then(|mut all| all.remove(&name));
+        if let Some(stamp) = stamp.filter(|stamp| stamp.bytes == bytes) {
+            self.verdicts.set(name, stamp, true);
+        }
+    }
+
+    /// Returns whether a file can be read, and passes verification.
+    fn is_good(&self, name: Name, stamp: &Stamp, progress: Progress<'_>) -> io::Result<bool> {
+        if let Some(known) = self.verdicts.get(name, stamp) {
+            return Ok(known);
+        }
+        progress(stamp.bytes);
+        let (place, stored) = (self.location.of(name), self.medium.read(&name.to_string()));
+        let error = stored.map_err(BackupError::Io).and_then(read_through).err();
+        match &error {
+            Some(BackupError::Io(e)) if is_outage(e) => return Err(at(place, e)),
+            // Another member has pruned it.
+            Some(BackupError::Io(e)) if e.kind() == ErrorKind::NotFound => return Ok(false),
+            Some(BackupError::Io(_)) => {}
+            _ => self.verdicts.set(name, stamp.clone(), error.is_none()),
+        }
+        if let Some(error) = &error {
+            tracing::warn!("{place} does not count as a backup: {error}; check the target");
+        }
+        Ok(error.is_none())
+    }
+
+    /// Returns the cluster's newest backup that passes verification, and its size in bytes.
+    pub fn last_good(
+        &self,
+        cluster: u128,
+        progress: Progress<'_>,
+    ) -> io::Result<Option<(Name, u64)>> {
+        for (name, stamp) in self.listing()?.into_iter().rev() {
+            if name.cluster == cluster && self.is_good(name, &stamp, progress)? {
+                return Ok(Some((name, stamp.bytes)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Works like [`retain`](Self::retain), for the newest `keep` backups.
     pub fn prune(&self, made: Name, keep: usize) -> io::Result<usize> {
-        let obsolete = name::obsolete(self.list()?, made, keep);
+        self.retain(made, Retention { newest: keep, days: 0 }, &|_| ())
+    }
+
+    /// Deletes the cluster's backups from before `made` that are not to be kept, and its partial
+    /// ones. Returns the number of deleted backups. One file's failure does not stop the others.
+    pub fn retain(&self, made: Name, keep: Retention, progress: Progress<'_>) -> io::Result<usize> {
+        let all = self.listing()?;
+        let is_good = |name| self.is_good(name, &all[&name], progress);
+        let obsolete = keep.obsolete(all.keys().copied().collect(), made, is_good)?;
         let mut result = Ok(obsolete.len());
         for name in obsolete {
+            progress(0);
             match self.medium.delete(name).map_err(|e| at(self.location.of(name), &e)) {
-                Err(e) if e.kind() == ErrorKind::TimedOut => return Err(e),
+                Err(e) if is_outage(&e) => return Err(e),
                 Err(e) if e.kind() != ErrorKind::NotFound => result = Err(e),
                 _ => {}
             }
@@ -96,10 +166,13 @@ impl Archive {
 
     /// Returns the complete backups by cluster, and within each from the oldest to the newest.
     pub fn list(&self) -> io::Result<Vec<Name>> {
-        let mut names = self.medium.list().map_err(|e| at(&self.location, &e))?;
-        names.sort_unstable();
-        names.dedup();
-        Ok(names)
+        Ok(self.listing()?.into_keys().collect())
+    }
+
+    fn listing(&self) -> io::Result<Listing> {
+        let all = self.medium.list().map_err(|e| at(&self.location, &e))?;
+        self.verdicts.retain(|name| all.contains_key(name));
+        Ok(all)
     }
 
     /// Opens a file of any name.

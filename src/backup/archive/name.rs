@@ -1,4 +1,4 @@
-//! The names of automatic backups, and the choice of those to delete.
+//! The names of automatic backups.
 
 use std::fmt;
 use std::time::{Duration, UNIX_EPOCH};
@@ -52,13 +52,4 @@ impl Name {
     pub(super) fn supersedes(self, other: Self) -> bool {
         self.cluster == other.cluster && other < Self { time_ms: self.time_ms.min(LAST_MS), ..self }
     }
-}
-
-/// Returns the backups to delete once `made` is verified. Later ones neither go nor count, since
-/// another server may still be verifying them.
-pub(super) fn obsolete(mut names: Vec<Name>, made: Name, keep: usize) -> Vec<Name> {
-    names.retain(|&name| made.supersedes(name));
-    names.sort_unstable();
-    names.truncate(names.len().saturating_sub(keep.saturating_sub(1)));
-    names
 }

@@ -1,15 +1,21 @@
 //! Backups in an S3 bucket. An object appears only when it is complete.
 
+mod download;
+mod endpoint;
+mod keys;
 mod request;
 mod settings;
 
-use super::medium::{Medium, Verify};
+use super::medium::{Listing, Medium, Stamp, Verify};
 use super::name::{Name, STEM};
-use request::{Client, child, lacks, parse};
+use download::Download;
+use endpoint::{child, lacks, parse};
+use request::Client;
 use roxmltree::{Document, Node};
 use rusty_s3::Method::{Delete, Get, Post, Put};
 use settings::{Lookup, Settings};
 use std::io::{self, Error, ErrorKind, Read};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The size of an upload's parts in bytes, which is also the memory that it needs.
@@ -23,7 +29,7 @@ const PARTS: u32 = 10_000;
 const PAGES: u32 = 1000;
 
 pub(super) struct Folder {
-    client: Client,
+    client: Arc<Client>,
     /// The beginning of all keys. It is empty or ends with a slash.
     prefix: String,
 }
@@ -33,6 +39,12 @@ fn refill(part: &mut Vec<u8>, from: &mut dyn Read) -> io::Result<usize> {
     from.take(PART as u64).read_to_end(part)
 }
 
+fn stamp(item: Node<'_, '_>) -> Stamp {
+    let [size, tag, time] =
+        ["Size", "ETag", "LastModified"].map(|name| child(item, name).unwrap_or_default());
+    Stamp { bytes: size.parse().unwrap_or(0), version: format!("{tag} {time}") }
+}
+
 impl Folder {
     pub(super) fn open(
         bucket: &str,
@@ -40,7 +52,7 @@ impl Folder {
         variable: Lookup<'_>,
         silence: Duration,
     ) -> io::Result<Self> {
-        let client = Client::new(Settings::read(bucket, variable)?, silence)?;
+        let client = Arc::new(Client::new(Settings::read(bucket, variable)?, silence)?);
         let prefix = if prefix.is_empty() { String::new() } else { format!("{prefix}/") };
         Ok(Self { client, prefix })
     }
@@ -127,11 +139,11 @@ impl Medium for Folder {
     }
 
     fn read(&self, file: &str) -> io::Result<Box<dyn Read>> {
-        Ok(Box::new(self.client.download(&self.key(file))?.into_reader()))
+        Ok(Box::new(Download::begin(&self.client, self.key(file))?))
     }
 
-    fn list(&self) -> io::Result<Vec<Name>> {
-        let (mut names, mut token) = (Vec::new(), None::<String>);
+    fn list(&self) -> io::Result<Listing> {
+        let (mut names, mut token) = (Listing::new(), None::<String>);
         let prefix = self.key(STEM);
         for _ in 0..PAGES {
             let mut query = vec![("list-type", "2"), ("delimiter", "/"), ("prefix", &prefix)];
@@ -139,7 +151,7 @@ impl Medium for Folder {
             let page = self.client.call(Get, "", &query, &[])?;
             let page = parse(page.body(), "ListBucketResult")?;
             let root = page.root_element();
-            names.extend(root.children().filter_map(|item| self.name(item)));
+            names.extend(root.children().filter_map(|item| Some((self.name(item)?, stamp(item)))));
             if child(root, "IsTruncated") != Some("true") {
                 return Ok(names);
             }

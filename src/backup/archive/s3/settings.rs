@@ -11,8 +11,23 @@ const LARGEST: u64 = 1 << 20;
 
 pub(super) struct Settings {
     pub(super) bucket: Bucket,
-    pub(super) keys: Credentials,
+    /// The S3 server, unless it is Amazon's.
+    endpoint: Option<String>,
+    pub(super) identity: Identity,
     pub(super) ca: Option<PathBuf>,
+}
+
+pub(super) enum Identity {
+    Keys(Credentials),
+    Web(Role),
+}
+
+/// A role whose temporary keys STS gives in exchange for a token.
+pub(super) struct Role {
+    pub(super) arn: String,
+    pub(super) session: String,
+    pub(super) token_file: PathBuf,
+    pub(super) sts: String,
 }
 
 pub(super) type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
@@ -68,15 +83,33 @@ fn keys(source: Lookup<'_>) -> io::Result<Option<Credentials>> {
     }
 }
 
+fn at_amazon(service: &str, region: &str) -> String {
+    let domain = if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" };
+    format!("https://{service}.{region}.{domain}")
+}
+
+/// Returns the URL of STS. A token that is meant for another server must not go to Amazon.
+fn sts(given: Option<String>, s3: Option<&str>, region: &str) -> io::Result<String> {
+    let url = given.or_else(|| s3.is_none().then(|| at_amazon("sts", region)));
+    let is_valid = |url: &String| {
+        let parsed = url.parse::<ureq::http::Uri>();
+        !url.contains(['@', '?', '#'])
+            && parsed.is_ok_and(|it| matches!(it.scheme_str(), Some("http" | "https")))
+    };
+    let why = "for web identity, set AWS_ENDPOINT_URL_STS to https://HOST[:PORT]";
+    url.filter(is_valid).ok_or_else(|| Error::other(why))
+}
+
 fn bucket(name: &str, endpoint: Option<String>, region: String) -> io::Result<Bucket> {
-    if !region.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c)) {
+    if !(1..64).contains(&region.len())
+        || !region.chars().all(|c| c.is_ascii_alphanumeric() || "-_".contains(c))
+    {
         return Err(Error::other("AWS_REGION is not a name such as eu-west-1"));
     }
     // Amazon's certificates do not cover bucket names with dots.
     let is_host = name.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-'));
     let style = if endpoint.is_none() && is_host { UrlStyle::VirtualHost } else { UrlStyle::Path };
-    let domain = if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" };
-    let endpoint = endpoint.unwrap_or_else(|| format!("https://s3.{region}.{domain}"));
+    let endpoint = endpoint.unwrap_or_else(|| at_amazon("s3", &region));
     let url = format!("{}/", endpoint.trim_end_matches('/')).parse().ok();
     url.filter(|_| !endpoint.contains(['@', '?', '#']))
         .and_then(|url| Bucket::new(url, style, name.to_string(), region).ok())
@@ -96,13 +129,6 @@ impl Settings {
             None => keys(&|name| stored.get(&name.to_lowercase()).cloned())?,
             given => given,
         };
-        let keys = keys.ok_or_else(|| {
-            let why = format!(
-                "no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or \
-                 AWS_SHARED_CREDENTIALS_FILE to a file with keys in [{profile}]"
-            );
-            Error::new(ErrorKind::PermissionDenied, why)
-        })?;
         let endpoint = setting(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"], "endpoint_url");
         // Data that is meant for another server must not go to Amazon.
         if endpoint.is_none() && setting(&["AWS_ENDPOINT"], "services").is_some() {
@@ -110,14 +136,57 @@ impl Settings {
             return Err(Error::other(why));
         }
         let region = setting(&["AWS_REGION", "AWS_DEFAULT_REGION"], "region");
-        let bucket = bucket(name, endpoint, region.unwrap_or_else(|| "us-east-1".into()))?;
-        Ok(Self { bucket, keys, ca: setting(&["AWS_CA_BUNDLE"], "ca_bundle").map(PathBuf::from) })
+        let bucket = bucket(name, endpoint.clone(), region.unwrap_or_else(|| "us-east-1".into()))?;
+        let token_file = setting(&["AWS_WEB_IDENTITY_TOKEN_FILE"], "web_identity_token_file");
+        let identity = match (keys, token_file) {
+            (Some(keys), _) => Identity::Keys(keys),
+            (None, Some(file)) => {
+                let arn = setting(&["AWS_ROLE_ARN"], "role_arn");
+                let session = setting(&["AWS_ROLE_SESSION_NAME"], "role_session_name");
+                let given = setting(&["AWS_ENDPOINT_URL_STS", "AWS_ENDPOINT_URL"], "endpoint_url");
+                Identity::Web(Role {
+                    arn: arn.ok_or_else(|| Error::other("web identity needs AWS_ROLE_ARN"))?,
+                    session: session.unwrap_or_else(|| "copycat".into()),
+                    token_file: file.into(),
+                    sts: sts(given, endpoint.as_deref(), bucket.region())?,
+                })
+            }
+            (None, None) => {
+                let why = format!(
+                    "no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or \
+                     AWS_WEB_IDENTITY_TOKEN_FILE and AWS_ROLE_ARN, or AWS_SHARED_CREDENTIALS_FILE \
+                     to a file with keys in [{profile}]"
+                );
+                return Err(Error::new(ErrorKind::PermissionDenied, why));
+            }
+        };
+        let ca = setting(&["AWS_CA_BUNDLE"], "ca_bundle").map(PathBuf::from);
+        Ok(Self { bucket, endpoint, identity, ca })
+    }
+
+    /// Returns the bucket in another region. An endpoint that the user has named stays.
+    pub(super) fn bucket_in(&self, region: &str) -> Option<Bucket> {
+        bucket(self.bucket.name(), self.endpoint.clone(), region.into()).ok()
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn default_endpoints_follow_the_region() {
+        let url = |s3, region| sts(None, s3, region).ok();
+        assert_eq!(url(None, "eu-west-1").unwrap(), "https://sts.eu-west-1.amazonaws.com");
+        assert_eq!(url(None, "cn-north-1").unwrap(), "https://sts.cn-north-1.amazonaws.com.cn");
+        assert_eq!(url(Some("http://127.0.0.1:9000"), "eu-west-1"), None);
+
+        let keys = |name: &str| name.contains("ACCESS_KEY").then(|| "key".into());
+        let settings = Settings::read("b", &keys).unwrap();
+        let moved = settings.bucket_in("eu-west-1").unwrap();
+        assert_eq!(moved.base_url().as_str(), "https://b.s3.eu-west-1.amazonaws.com/");
+        assert_eq!(settings.bucket_in("other.example/"), None);
+    }
 
     #[test]
     fn bucket_is_part_of_the_host_only_at_amazon() {

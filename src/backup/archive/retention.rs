@@ -1,0 +1,48 @@
+//! The choice of the backups to delete, without clocks or I/O.
+
+use super::name::Name;
+use std::collections::BTreeSet;
+
+const DAY_MS: u64 = 24 * 3600 * 1000;
+
+/// The good backups of a cluster that stay at a target.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Retention {
+    /// The number of the newest ones.
+    pub newest: usize,
+    /// The number of days before today, in UTC, whose last backup stays too.
+    pub days: u64,
+}
+
+impl Retention {
+    /// Returns the backups to delete once `made` is verified, oldest first. Later ones neither go
+    /// nor count, since another server may still be verifying them. A file that is not good counts
+    /// for nothing, and goes when a good one in its place would.
+    pub(crate) fn obsolete<E>(
+        self,
+        mut names: Vec<Name>,
+        made: Name,
+        mut is_good: impl FnMut(Name) -> Result<bool, E>,
+    ) -> Result<Vec<Name>, E> {
+        names.retain(|&name| made.supersedes(name));
+        names.sort_unstable();
+        let Some(&previous) = names.last().filter(|_| names.len() >= self.newest) else {
+            return Ok(Vec::new());
+        };
+        let day = |name: Name| name.time_ms / DAY_MS;
+        // One member whose clock is far ahead must not make all days look old.
+        let first_day = day(made).min(day(previous) + 1).saturating_sub(self.days);
+        let (mut kept, mut days, mut obsolete) = (1, BTreeSet::from([day(made)]), Vec::new());
+        for name in names.into_iter().rev() {
+            let is_daily = self.days > 0 && day(name) >= first_day && !days.contains(&day(name));
+            if kept >= self.newest && !is_daily {
+                obsolete.push(name);
+            } else if is_good(name)? {
+                kept += 1;
+                days.insert(day(name));
+            }
+        }
+        obsolete.reverse();
+        Ok(obsolete)
+    }
+}
