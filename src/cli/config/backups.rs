@@ -1,27 +1,63 @@
 //! The options of automatic backups.
 
 use super::values::{duration, expanded};
-use clap::Args;
-use copycat::backup::archive::Location;
+use clap::builder::TypedValueParser;
+use clap::parser::ValueSource;
+use clap::{Arg, Args, Command};
+use copycat::backup::archive::{Location, Retention};
 use copycat::server::Builder;
 use copycat::store::Store;
+use std::ffi::OsStr;
 use std::time::Duration;
+
+/// The number of days of which one backup stays, unless `--backup-keep` is given.
+const DAYS: u64 = 7;
 
 #[derive(Args)]
 #[command(next_help_heading = "Automatic backups")]
 pub(in crate::cli) struct Backups {
-    /// Directory or `s3://BUCKET/PREFIX` for backups; one of the members that have this option
-    /// takes and verifies each
+    /// Directory or `s3://BUCKET/PREFIX` for backups; the members that have this option take and
+    /// verify them in turn
     #[arg(long, value_name = "TARGET", value_parser = location)]
-    backup_to: Option<Location>,
+    pub(in crate::cli) backup_to: Option<Location>,
     /// Interval between backups; the shortest among the members applies
     #[arg(long, value_name = "TIME", default_value = "1h", requires = "backup_to",
         value_parser = interval)]
     backup_every: Duration,
-    /// Number of this cluster's backups that stay at the target
-    #[arg(long, value_name = "N", default_value_t = 24, requires = "backup_to",
-        value_parser = clap::value_parser!(u16).range(1..))]
-    backup_keep: u16,
+    /// Number of this cluster's newest backups that stay at the target; without this option, one of
+    /// each of the last seven days stays too
+    #[arg(long, value_name = "N", default_value = "24", requires = "backup_to",
+        value_parser = Keep)]
+    backup_keep: Retention,
+}
+
+/// The parser of `--backup-keep`, which tells the default from the same number given by a user.
+#[derive(Clone)]
+struct Keep;
+
+impl TypedValueParser for Keep {
+    type Value = Retention;
+
+    fn parse_ref(
+        &self,
+        command: &Command,
+        arg: Option<&Arg>,
+        value: &OsStr,
+    ) -> Result<Retention, clap::Error> {
+        let newest = clap::value_parser!(u16).range(1..).parse_ref(command, arg, value)?;
+        Ok(Retention { newest: newest.into(), days: 0 })
+    }
+
+    fn parse_ref_(
+        &self,
+        command: &Command,
+        arg: Option<&Arg>,
+        value: &OsStr,
+        source: ValueSource,
+    ) -> Result<Retention, clap::Error> {
+        let days = if source == ValueSource::DefaultValue { DAYS } else { 0 };
+        Ok(Retention { days, ..self.parse_ref(command, arg, value)? })
+    }
 }
 
 fn location(text: &str) -> Result<Location, String> {
@@ -39,7 +75,7 @@ fn interval(text: &str) -> Result<Duration, String> {
 impl Backups {
     pub(in crate::cli) fn apply(&self, server: Builder<Store>) -> Builder<Store> {
         match self.backup_to.clone() {
-            Some(to) => server.backups(to, self.backup_every, self.backup_keep.into()),
+            Some(to) => server.backups_retaining(to, self.backup_every, self.backup_keep),
             None => server,
         }
     }

@@ -3,7 +3,7 @@
 
 use super::note::{Attempt, Millis, Saved};
 use super::schedule::Schedule;
-use crate::backup::archive::{Archive, Location, Name};
+use crate::backup::archive::{Archive, Location, Name, Retention, Verdicts};
 use crate::clock;
 use crate::server::http::ServerBackend;
 use crate::server::inbox::{Event, Inspector};
@@ -13,23 +13,26 @@ use async_channel::{Receiver, Sender};
 use copycat_http::{Backend, Backup};
 use copycat_runtime as runtime;
 use futures_lite::StreamExt;
-use std::io::{self, Cursor, Read};
+use std::io::{self, Cursor, ErrorKind, Read};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// The timeout of a call to the driver. The schedule usually gives up earlier.
+/// The timeout of an inspection, and of a call to the driver.
 const PATIENCE: Duration = Duration::from_secs(3600);
 /// The maximum speed at which a backup is read, which leaves CPU and disk to requests.
 const BYTES_PER_SECOND: u64 = 32 * 1024 * 1024;
 /// The number of bytes after which the mapped pages that were read are released.
 const RELEASE: u64 = 8 * 1024 * 1024;
+/// The maximum number of threads at a target. A call may hang for good, as on a mount that was
+/// replaced, and must not block the later ones.
+const THREADS: usize = 16;
 
 /// The options of a member that takes backups.
 #[derive(Clone, Debug)]
 pub(in crate::server) struct Plan {
     pub(in crate::server) to: Location,
     pub(in crate::server) every: Duration,
-    pub(in crate::server) keep: usize,
+    pub(in crate::server) keep: Retention,
 }
 
 /// The schedule, shared by the tasks of a server.
@@ -76,13 +79,19 @@ pub(super) struct Target {
     plan: Plan,
     port: Arc<Port>,
     schedule: Shared,
-    /// Held by the thread, so that a target that hangs costs only one.
-    busy: Arc<async_lock::Mutex<()>>,
+    verdicts: Verdicts,
+    threads: Arc<async_lock::Semaphore>,
 }
 
 impl Target {
     pub(super) fn new(plan: Plan, port: Arc<Port>, schedule: Shared) -> Self {
-        Self { plan, port, schedule, busy: Arc::default() }
+        let threads = Arc::new(async_lock::Semaphore::new(THREADS));
+        Self { plan, port, schedule, verdicts: Verdicts::default(), threads }
+    }
+
+    /// Returns the time between two inspections. The listing of a bucket costs money.
+    pub(super) fn pace(&self) -> Millis {
+        if matches!(self.plan.to, Location::S3 { .. }) { 60_000 } else { 5000 }
     }
 
     pub(super) fn warn(&self, text: &str) {
@@ -90,7 +99,7 @@ impl Target {
     }
 
     fn hangs(&self) -> String {
-        format!("{} has not answered an earlier request", self.plan.to)
+        format!("{} has not answered earlier requests", self.plan.to)
     }
 
     /// Runs blocking work on a thread, which nothing joins.
@@ -98,10 +107,11 @@ impl Target {
         &self,
         work: impl FnOnce(Archive) -> io::Result<T> + Send + 'static,
     ) -> Result<T, String> {
-        let busy = self.busy.try_lock_arc().ok_or_else(|| self.hangs())?;
+        let busy = self.threads.try_acquire_arc().ok_or_else(|| self.hangs())?;
         let (location, (reply, answer)) = (self.plan.to.clone(), async_channel::bounded(1));
+        let verdicts = self.verdicts.clone();
         let run = move || {
-            let result = location.open().and_then(work);
+            let result = location.open().and_then(|archive| work(archive.remembering(verdicts)));
             drop(busy);
             let _ = reply.try_send(result);
         };
@@ -110,19 +120,32 @@ impl Target {
         answer.recv().await.map_err(|_| "its thread has panicked")?.map_err(|e| e.to_string())
     }
 
-    fn saved(&self, name: Name, bytes: Option<u64>) -> Saved {
-        Saved { index: name.index, bytes, location: self.plan.to.of(name) }
+    fn saved(&self, name: Name, bytes: u64) -> Saved {
+        Saved { index: name.index, bytes: Some(bytes), location: self.plan.to.of(name) }
     }
 
-    /// Tells the schedule which backups of the cluster the target has.
-    pub(super) async fn list(self: Arc<Self>, cluster: u128) {
-        let names = self.call(|archive| archive.list()).await.unwrap_or_else(|error| {
-            self.warn(&format!("cannot list earlier backups: {error}"));
-            Vec::new()
-        });
-        let own = names.into_iter().filter(|name| name.cluster == cluster);
-        let found = own.map(|name| (name.time_ms, self.saved(name, None))).collect();
-        self.schedule.lock().listed(now(), clock::wall_ms(), found);
+    /// Tells the schedule the cluster's newest good backup at the target.
+    pub(super) async fn inspect(&self, cluster: u128, in_care: Option<Attempt>) {
+        let call = self.call(move |archive| archive.last_good(cluster, &|_| ()));
+        let result = runtime::timeout(PATIENCE, call).await.unwrap_or_else(|_| Err(self.hangs()));
+        let (in_care, found) = match result {
+            Ok(found) => (in_care, found.map(|(it, bytes)| (it.time_ms, self.saved(it, bytes)))),
+            // An outage is no proof of a loss.
+            Err(error) => {
+                self.warn(&format!("cannot list earlier backups: {error}"));
+                (None, None)
+            }
+        };
+        let lost = self.schedule.lock().inspected(now(), clock::wall_ms(), in_care, found);
+        if let Some(Saved { location, .. }) = lost {
+            self.warn(&format!("the last backup, {location}, is damaged or out of reach"));
+        }
+    }
+
+    /// Returns the function by which a thread extends an attempt's deadline.
+    fn progress(&self, attempt: Attempt) -> impl Fn(u64) + Send + use<> {
+        let schedule = self.schedule.clone();
+        move |bytes| schedule.lock().advanced(now(), attempt, bytes)
     }
 
     /// Takes a backup, and tells the schedule the result.
@@ -142,14 +165,30 @@ impl Target {
         let name = Name { cluster, index: backup.index, time_ms };
         let (sender, coming) = async_channel::bounded(1);
         let mut pieces = Pieces { coming, current: Some(Cursor::default()) };
-        let save = self.call(move |archive| archive.save(name, &mut pieces));
+        let (keep, progress) = (self.plan.keep, self.progress(attempt));
+        let save = self.call(move |archive| {
+            let saved = archive.save(name, &mut pieces);
+            drop(pieces);
+            match saved.as_ref().map_err(io::Error::kind) {
+                Ok(&bytes) => archive.vouch(name, bytes),
+                // Otherwise a full target would never be pruned, even with a lower --backup-keep.
+                Err(ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {
+                    if let Ok(Some((last, _))) = archive.last_good(cluster, &progress) {
+                        let _ = archive.retain(last, keep, &progress);
+                    }
+                }
+                Err(_) => {}
+            }
+            saved
+        });
         let (bytes, fed) =
             futures_lite::future::zip(save, self.feed(attempt, backup, sender)).await;
         let bytes = fed.and(bytes)?;
-        let (id, saved, keep) = (self.port.id(), self.saved(name, Some(bytes)), self.plan.keep);
+        let (id, saved, progress) =
+            (self.port.id(), self.saved(name, bytes), self.progress(attempt));
         tracing::info!("server {id}: saved and verified {} ({bytes} bytes)", saved.location);
         self.schedule.lock().verified(now(), attempt, saved);
-        let pruned = self.call(move |archive| archive.prune(name, keep)).await;
+        let pruned = self.call(move |archive| archive.retain(name, keep, &progress)).await;
         pruned.map(drop).map_err(|e| format!("it is saved, but old ones cannot be deleted: {e}"))
     }
 

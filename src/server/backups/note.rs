@@ -11,7 +11,7 @@ pub(super) type Millis = i64;
 /// term. A backup that was found at a target has term 0, and its Unix time as the number.
 pub(super) type Attempt = (Term, u64);
 
-/// A verified backup.
+/// A verified backup. The default stands for one that was lost, and has no substitute.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub(super) struct Saved {
     pub(super) index: Index,

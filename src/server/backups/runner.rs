@@ -1,7 +1,7 @@
 //! The task that connects a member's schedule to its clock, its peers and its target.
 
 use super::job::{Plan, Shared, Target, now};
-use super::note::Millis;
+use super::note::{Attempt, Millis};
 use super::schedule::{Raft, Schedule};
 use crate::engine::{MemberType, Role, decode, encode};
 use crate::server::inbox::{Event, Inbox};
@@ -15,6 +15,8 @@ use std::time::Duration;
 
 /// The interval between two steps, in a cluster that takes backups.
 const TICK: Duration = Duration::from_millis(200);
+/// The time for which the view's figures may be those from before a member caught up.
+const STALE: Millis = 2000;
 
 fn status(schedule: &Schedule, now: Millis) -> Option<BackupStatus> {
     Some(BackupStatus {
@@ -42,9 +44,20 @@ struct Runner {
     inbox: Inbox,
     schedule: Shared,
     target: Option<Arc<Target>>,
-    /// The latest task that has used the target. The first one lists it.
+    /// The task of the latest attempt.
     task: Option<JoinHandle<()>>,
-    has_begun: bool,
+    inspection: Option<Inspection>,
+    /// The time since which this member has the current state.
+    current_since: Option<Millis>,
+}
+
+/// The latest inspection of the target.
+struct Inspection {
+    began: Millis,
+    in_care: Option<Attempt>,
+    task: JoinHandle<()>,
+    /// Closed when the task has ended.
+    ended: Receiver<()>,
 }
 
 impl Runner {
@@ -54,15 +67,41 @@ impl Runner {
         }
     }
 
+    /// Inspects the target at the start, and then regularly while the last backup is in this
+    /// member's care, or none is known.
+    fn inspect(&mut self, target: Arc<Target>, cluster: u128, raft: &Raft) {
+        let (schedule, began) = (self.schedule.lock(), now());
+        let in_care = schedule.in_care(began, raft);
+        let is_wanted = in_care.is_some() || schedule.last().is_none();
+        drop(schedule);
+        if self.inspection.as_ref().is_none_or(|it| {
+            let is_due = in_care > it.in_care || began - it.began >= target.pace();
+            is_wanted && is_due && it.ended.is_closed()
+        }) {
+            let (running, ended) = async_channel::bounded(1);
+            let task = runtime::spawn(async move {
+                target.inspect(cluster, in_care).await;
+                drop(running);
+            });
+            self.inspection = Some(Inspection { began, in_care, task, ended });
+        }
+    }
+
     async fn step(&mut self) {
         let view = self.port.view();
         let (status, cluster) = (&view.status, view.status.cluster);
         let has_state = status.member_type.is_some_and(|it| it != MemberType::Reserve);
+        self.current_since =
+            (status.ready && has_state).then(|| self.current_since.unwrap_or_else(now));
+        let is_settled = self.current_since.is_some_and(|since| now() - since > STALE);
+        let figures = view.figures.as_ref().filter(|_| is_settled);
+        let has_keys = figures.map(|it| !it.machine.contains(&("keys", 0)));
         let raft = Raft {
             term: status.term,
             leads: status.role == Role::Leader,
             // The backup of a cluster that requires tokens must not restore to an open one.
             is_able: status.ready && has_state && cluster != 0 && !self.port.gate.awaits_tokens(),
+            has_keys: if cluster == 0 { Some(false) } else { has_keys },
             members: view.configuration.members.into_keys().collect(),
         };
         let actions = self.schedule.lock().step(now(), &raft);
@@ -76,11 +115,9 @@ impl Runner {
         }
         if let Some(attempt) = actions.begin {
             self.cancel().await;
-            self.task = Some(runtime::spawn(target.back_up(cluster, attempt)));
-        } else if !self.has_begun {
-            self.task = Some(runtime::spawn(target.list(cluster)));
+            self.task = Some(runtime::spawn(target.clone().back_up(cluster, attempt)));
         }
-        self.has_begun = true;
+        self.inspect(target, cluster, &raft);
     }
 
     /// Waits for the next tick or note. Without backups in the cluster, there are no ticks.
@@ -113,7 +150,8 @@ pub(in crate::server) fn run(
     let shown = schedule.clone();
     port.monitor().backups.show(move || status(&shown.lock(), now()));
     let target = plan.map(|plan| Arc::new(Target::new(plan, port.clone(), schedule.clone())));
-    let mut runner = Runner { port, inbox, schedule, target, task: None, has_begun: false };
+    let mut runner =
+        Runner { port, inbox, schedule, target, task: None, inspection: None, current_since: None };
     async move {
         let steps = async {
             loop {
@@ -123,5 +161,8 @@ pub(in crate::server) fn run(
         };
         let _ = or(ended.recv(), steps).await;
         runner.cancel().await;
+        if let Some(inspection) = runner.inspection {
+            inspection.task.cancel().await;
+        }
     }
 }

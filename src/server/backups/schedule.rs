@@ -4,9 +4,14 @@
 //! accepts only recent orders of its current term, and a new leader first waits for a note of its
 //! term from each member. Two backups therefore overlap only if a member goes unheard for seconds.
 //! That costs an extra backup, so the schedule needs no log entry, and no feature level.
+//!
+//! The member that has the last good backup keeps inspecting it. If it is lost, its record is
+//! revised to name an older backup. Of two records of one attempt, that of the older backup wins,
+//! so no member can bring the lost one back.
 
 use super::note::{Attempt, Failed, Millis, Note, Order, Record, Saved, State};
 use crate::engine::{ServerId, Term};
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 const SECOND: Millis = 1000;
@@ -22,6 +27,12 @@ const FIRST_RETRY: Millis = 5 * SECOND;
 const LONGEST_RETRY: Millis = 5 * MINUTE;
 /// The time after which a missing first backup is overdue even without a failure.
 const FIRST_BACKUP: Millis = 10 * MINUTE;
+/// The time from a new cluster's first key to an extra backup, since its first one is empty.
+const FIRST_KEYS: Millis = MINUTE;
+/// The time for which a member may be silent before the others look for its backup.
+pub(super) const ABSENCE: Millis = MINUTE;
+/// After a failure, a member comes last for this multiple of the time that its attempt has cost.
+const REST: Millis = 10;
 /// The maximum number of characters in an error.
 const ERROR_LENGTH: usize = 500;
 
@@ -31,6 +42,8 @@ pub(super) struct Raft {
     pub(super) leads: bool,
     /// True if this member has the current state.
     pub(super) is_able: bool,
+    /// Whether the cluster has any key, if this member knows.
+    pub(super) has_keys: Option<bool>,
     pub(super) members: Vec<ServerId>,
 }
 
@@ -48,6 +61,16 @@ pub(super) struct Actions {
 struct Running {
     began: Millis,
     deadline: Millis,
+}
+
+/// What a member has seen of the cluster's first keys.
+#[derive(Clone, Copy, Default)]
+enum FirstKeys {
+    #[default]
+    Unknown,
+    Awaited,
+    At(Millis),
+    BeforeStart,
 }
 
 /// One member's part of the schedule.
@@ -69,19 +92,26 @@ pub(super) struct Schedule {
     /// The order that this leader has given, and when, until it is accepted or expires.
     order: Option<(Millis, Order)>,
     orders: u64,
-    /// The time of each member's latest attempt, unless that has succeeded.
+    first_keys: FirstKeys,
+    /// The time of each member's latest attempt, or the end of its rest, unless it has succeeded.
     tried: BTreeMap<ServerId, Millis>,
     last: Option<Record<Saved>>,
     failure: Option<Record<Failed>>,
+    /// The latest backup that was lost, with the number of recent losses before it.
+    loss: Option<Record<u32>>,
 }
 
-/// Keeps the later of two records. Returns whether that is the new one.
-fn merge<T>(known: &mut Option<Record<T>>, new: Record<T>) -> bool {
-    let key = |record: &Record<T>| (record.attempt, record.server);
+/// Keeps the later of two records. `rank` compares results of one attempt. Returns whether the new
+/// record is kept.
+fn merge<T>(known: &mut Option<Record<T>>, new: Record<T>, rank: fn(&T, &T) -> Ordering) -> bool {
+    let order = |known: &Record<T>| {
+        let by_attempt = known.attempt.cmp(&new.attempt);
+        by_attempt.then(rank(&known.result, &new.result)).then(known.server.cmp(&new.server))
+    };
     match known {
-        Some(known) if key(known) >= key(&new) => {
+        Some(known) if order(known).is_ge() => {
             // A delayed note makes a record look too young. Rounding errors must not add up.
-            if key(known) == key(&new) && new.at.saturating_add(SECOND) < known.at {
+            if order(known).is_eq() && new.at.saturating_add(SECOND) < known.at {
                 known.at = new.at;
             }
             false
@@ -91,6 +121,12 @@ fn merge<T>(known: &mut Option<Record<T>>, new: Record<T>) -> bool {
             true
         }
     }
+}
+
+/// Compares backups by age. Members may mount one target at different paths.
+fn by_age(a: &Saved, b: &Saved) -> Ordering {
+    let [a, b] = [a, b].map(|it| (it.index, it.location.rsplit('/').next()));
+    b.cmp(&a)
 }
 
 impl Schedule {
@@ -116,12 +152,12 @@ impl Schedule {
 
     /// Returns the last good backup.
     pub(super) fn last(&self) -> Option<&Record<Saved>> {
-        self.last.as_ref()
+        self.last.as_ref().filter(|last| last.result != Saved::default())
     }
 
     /// Returns the latest failure, unless a good backup has followed it.
     pub(super) fn failure(&self) -> Option<&Record<Failed>> {
-        let last = self.last().map(|last| last.attempt);
+        let last = self.last.as_ref().map(|last| last.attempt);
         self.failure.as_ref().filter(|failure| Some(failure.attempt) >= last)
     }
 
@@ -157,29 +193,68 @@ impl Schedule {
     }
 
     fn record_backup(&mut self, record: Record<Saved>) {
-        let server = record.server;
-        if merge(&mut self.last, record) {
+        let Record { attempt, server, .. } = record;
+        if let Some(lost) = self.last.as_ref().filter(|last| last.attempt == attempt)
+            && by_age(&record.result, &lost.result).is_gt()
+            && self.loss.as_ref().is_none_or(|loss| loss.attempt != attempt)
+        {
+            let result = self.loss.as_ref().map_or(0, |loss| loss.result.saturating_add(1));
+            self.loss = Some(Record { attempt, server, at: lost.at, result });
+        }
+        if merge(&mut self.last, record, by_age) {
             self.tried.remove(&server);
         }
     }
 
     fn record_failure(&mut self, record: Record<Failed>) {
         let (server, at) = (record.server, record.at);
-        if merge(&mut self.failure, record) {
-            self.tried.insert(server, at);
+        let is_own_order = self.leads && record.attempt == (self.term, self.orders);
+        if merge(&mut self.failure, record, |_, _| Ordering::Equal) {
+            let ordered = self.tried.get(&server).filter(|_| is_own_order);
+            let cost = ordered.map_or(0, |&ordered| at.saturating_sub(ordered).clamp(0, STALL));
+            self.tried.insert(server, at + REST * cost);
         }
     }
 
-    /// Handles this cluster's backups at the target, with their Unix times. `wall` is the current
-    /// one. A backup from the future is ignored, because its age is unknown.
-    pub(super) fn listed(&mut self, now: Millis, wall: u64, found: Vec<(u64, Saved)>) {
+    /// Returns the attempt of the last good backup, if this member has to inspect it: because it
+    /// has taken it, or because the member that did is gone.
+    pub(super) fn in_care(&self, now: Millis, raft: &Raft) -> Option<Attempt> {
+        let last = self.last().filter(|_| self.running.is_none())?;
+        let heard = self.notes.get(&last.server).filter(|(_, note)| note.every.is_some());
+        let is_gone = raft.is_able && now - heard.map_or(self.since, |(at, _)| *at) >= ABSENCE;
+        (last.server == self.id || is_gone).then_some(last.attempt)
+    }
+
+    /// Handles the newest good backup at the target, with its Unix time. `wall` is the current one.
+    /// `in_care` is from the start of the inspection. Returns the last good backup if it is lost.
+    pub(super) fn inspected(
+        &mut self,
+        now: Millis,
+        wall: u64,
+        in_care: Option<Attempt>,
+        found: Option<(u64, Saved)>,
+    ) -> Option<Saved> {
         self.has_listed = true;
-        for (time, result) in found {
-            if let Some(age) = wall.checked_signed_diff(time).filter(|&age| age > -MINUTE) {
-                let (attempt, at) = ((0, time), now - age.max(0));
-                self.record_backup(Record { attempt, server: self.id, at, result });
-            }
+        let lost = self.last().filter(|last| {
+            Some(last.attempt) == in_care
+                && found.as_ref().is_none_or(|(_, it)| by_age(it, &last.result).is_gt())
+        });
+        let (lost, server) = (lost.cloned(), self.id);
+        let found = found.and_then(|(time, result)| {
+            // A backup from the future is ignored, because its age is unknown.
+            let age = wall.checked_signed_diff(time).filter(|&age| age > -MINUTE)?;
+            Some(Record { attempt: (0, time), server, at: now - age.max(0), result })
+        });
+        let revised = lost.as_ref().map(|lost| {
+            // Release 0.3.0 takes only the time from a revision, which makes a backup due.
+            let none = (lost.at.saturating_sub(self.every.unwrap_or(0)), Saved::default());
+            let (at, result) = found.clone().map_or(none, |it| (it.at, it.result));
+            Record { attempt: lost.attempt, server, at, result }
+        });
+        if let Some(record) = revised.or(found) {
+            self.record_backup(record);
         }
+        lost.map(|lost| lost.result)
     }
 
     fn running(&mut self, attempt: Attempt) -> Option<&mut Running> {
@@ -224,9 +299,13 @@ impl Schedule {
             (self.term, self.leads, self.term_since) = (raft.term, raft.leads, now);
             self.order = None;
         }
-        // A follower gets another chance in the end, so that the work does not stay with a leader.
-        let memory = every.saturating_mul(10).max(60 * MINUTE);
-        self.tried.retain(|_, at| now.saturating_sub(*at) < memory);
+        self.loss.take_if(|loss| now.saturating_sub(loss.at) / 3 > every);
+        self.first_keys = match (self.first_keys, raft.has_keys) {
+            (FirstKeys::Unknown, Some(false)) => FirstKeys::Awaited,
+            (FirstKeys::Unknown, Some(true)) => FirstKeys::BeforeStart,
+            (FirstKeys::Awaited, Some(true)) => FirstKeys::At(now),
+            (known, _) => known,
+        };
         if self.running.as_ref().is_some_and(|running| now >= running.deadline) {
             self.finished(now, self.accepted, Some("it made no progress for minutes"));
             actions.abandon = true;
@@ -251,9 +330,16 @@ impl Schedule {
     }
 
     fn is_due(&self, now: Millis, every: Millis) -> bool {
-        let pause = |count: u32| (FIRST_RETRY << (count.clamp(1, 16) - 1)).min(LONGEST_RETRY);
+        let doubled = |times: u32| FIRST_RETRY << times.min(24);
+        let pause = |count: u32| doubled(count.saturating_sub(1)).min(LONGEST_RETRY);
         let is_over = |since: Millis, time: Millis| now.saturating_sub(since) >= time;
-        self.last().is_none_or(|last| is_over(last.at, every))
+        let lacks_first_keys = |taken: Millis| match self.first_keys {
+            FirstKeys::At(at) => is_over(at, FIRST_KEYS) && taken < at + FIRST_KEYS / 2,
+            _ => false,
+        };
+        self.last().is_none_or(|last| is_over(last.at, every) || lacks_first_keys(last.at))
+            // A target that loses every backup must not get them without a pause.
+            && self.loss.as_ref().is_none_or(|it| is_over(it.at, doubled(it.result).min(every)))
             && self.failure().is_none_or(|it| is_over(it.at, pause(it.result.count).min(every)))
     }
 
@@ -279,8 +365,13 @@ impl Schedule {
         let idle = self.notes.iter().filter(|(_, (at, note))| {
             now - at < SILENCE && note.state == State::Idle && note.term == self.term
         });
-        // Members that fail take turns. Otherwise the same follower takes every backup.
-        let chosen = idle.min_by_key(|&(id, _)| (self.tried.get(id), *id == self.id));
+        // Followers take turns, because their directories may be unshared. The leader steps in
+        // before any takes two in a row. Those that have failed since the last backup come last.
+        let (holder, taken) = self.last().map(|last| (last.server, last.at)).unzip();
+        let chosen = idle.min_by_key(|&(&id, _)| {
+            let failed = self.tried.get(&id).filter(|&&at| Some(at) > taken);
+            (failed, Some(id) == holder, id == self.id, Some(id) < holder)
+        });
         // An order that echoes an older note would expire on its way.
         if let Some((&server, (_, note))) = chosen.filter(|(_, (at, _))| now - at < 2 * REPEAT) {
             self.orders += 1;

@@ -1,7 +1,9 @@
-//! The schedules of five members under seeded elections, crashes, partitions and wrong clocks.
+//! The schedules of five members under seeded elections, crashes, partitions and wrong clocks,
+//! and the retention of weeks of backups.
 
 use super::note::{Attempt, Millis, Note, Saved};
-use super::schedule::{Raft, SILENCE, STALL, Schedule};
+use super::schedule::{ABSENCE, Raft, SILENCE, STALL, Schedule};
+use crate::backup::archive::{Name, Retention};
 use copycat_testkit::Rng;
 use std::collections::VecDeque;
 
@@ -49,6 +51,8 @@ struct World {
     attempts: Vec<Attempt>,
     good: Vec<(Millis, usize)>,
     overlaps: usize,
+    every: Millis,
+    has_keys: bool,
 }
 
 impl World {
@@ -62,8 +66,20 @@ impl World {
             attempts: Vec::new(),
             good: Vec::new(),
             overlaps: 0,
+            every: EVERY,
+            has_keys: true,
         };
         world.restart_all();
+        world
+    }
+
+    /// Returns a cluster that has just taken the first of its hourly backups.
+    fn hourly(seed: u64, has_keys: bool) -> Self {
+        let mut world =
+            Self { every: 3_600_000, has_keys, ..Self::new(seed, [Target::Good; MEMBERS]) };
+        world.restart_all();
+        world.await_backup(SILENCE + SLACK);
+        world.run_until(SILENCE, World::agrees);
         world
     }
 
@@ -85,7 +101,7 @@ impl World {
         self.crash(at);
         let clock = self.below(1 << 30);
         let member = &mut self.members[at];
-        let every = (member.target != Target::Missing).then_some(EVERY);
+        let every = (member.target != Target::Missing).then_some(self.every);
         member.schedule = Some(Schedule::new(at as u64, every, clock));
         (member.offset, member.has_listed) = (clock - self.now, every.is_none());
     }
@@ -112,9 +128,18 @@ impl World {
         if !member.is_cut_off && self.rng.chance(1, 2) {
             member.term = self.leaders.len() as u64 - 1;
         }
-        if !member.has_listed && member.target != Target::Hanging && self.rng.chance(1, 2) {
+        let raft = Raft {
+            term: member.term,
+            leads: self.leaders[usize::try_from(member.term).unwrap()] == at,
+            is_able: !member.is_cut_off,
+            has_keys: Some(self.has_keys),
+            members: (0..MEMBERS as u64).collect(),
+        };
+        let in_care = schedule.in_care(now, &raft).filter(|_| member.target == Target::Good);
+        let inspects = !member.has_listed || in_care.is_some();
+        if inspects && member.target != Target::Hanging && self.rng.chance(1, 2) {
             member.has_listed = true;
-            schedule.listed(now, wall(self.now), member.directory.clone());
+            schedule.inspected(now, wall(self.now), in_care, member.directory.last().cloned());
         }
         while let Some((_, from, note)) = member.inbox.pop_front_if(|it| it.0 <= self.now) {
             schedule.receive(now, from, note);
@@ -122,17 +147,14 @@ impl World {
         let hangs = member.target == Target::Hanging;
         if let Some((attempt, began, _)) = member.job.take_if(|job| !hangs && job.2 <= self.now) {
             if member.target == Target::Good {
-                let saved = Saved { index: self.good.len() as u64, ..Saved::default() };
+                let saved = Saved { index: self.good.len() as u64 + 1, ..Saved::default() };
                 member.directory.push((wall(began), saved.clone()));
                 self.good.push((began, at));
                 schedule.verified(now, attempt, saved);
             }
             schedule.finished(now, attempt, (member.target != Target::Good).then_some("full"));
         }
-        let leads = self.leaders[usize::try_from(member.term).unwrap()] == at;
-        let (term, is_able) = (member.term, !member.is_cut_off);
-        let members = (0..MEMBERS as u64).collect();
-        let actions = schedule.step(now, &Raft { term, leads, is_able, members });
+        let actions = schedule.step(now, &raft);
         member.job.take_if(|_| actions.abandon);
         if let Some(attempt) = actions.begin {
             let is_free = member.job.is_none() && member.target != Target::Missing;
@@ -141,7 +163,7 @@ impl World {
             self.attempts.push(attempt);
             self.overlaps += self.members.iter().filter(|it| it.job.is_some()).count() - 1;
         }
-        let Some(note) = actions.send.filter(|_| is_able) else { return };
+        let Some(note) = actions.send.filter(|_| raft.is_able) else { return };
         for to in (0..MEMBERS).filter(|&to| to != at) {
             let arrival = self.now + self.below(2 * TICK);
             if !self.members[to].is_cut_off && !self.rng.chance(1, 50) {
@@ -236,6 +258,9 @@ fn backups_resume_after_any_faults() {
         for _ in 0..3 {
             world.await_backup(3 * (STALL + EVERY + SLACK));
         }
+        // Members that still failed would delay a backup at each of their turns.
+        (world.members[1].target, world.members[2].target) = (Good, Good);
+        world.run(SLACK);
         world.overlaps = 0;
         let from = world.good.len() - 1;
         for _ in 0..3 {
@@ -285,7 +310,7 @@ fn age_survives_an_outage_of_all_members() {
 #[test]
 fn backup_from_the_future_does_not_count() {
     let mut world = World::new(0, [Target::Good; MEMBERS]);
-    world.members[1].directory.push((1 << 41, Saved::default()));
+    world.members[1].directory.push((1 << 41, Saved { index: 1, ..Saved::default() }));
     world.await_backup(SLACK);
 }
 
@@ -305,4 +330,104 @@ fn alarm_lasts_until_no_member_has_a_target() {
     world.run(EVERY);
     assert!(world.all(|it, now| it.every(now).is_none()));
     assert!(world.members.iter().all(|member| member.inbox.is_empty()));
+}
+
+#[test]
+fn no_member_takes_two_in_a_row_and_a_failed_one_returns() {
+    use Target::{Failing, Good, Missing};
+    for seed in seeds() {
+        let mut world = World::new(seed, [Good, Good, Failing, Missing, Missing]);
+        (0..5).for_each(|_| world.await_backup(EVERY + 2 * SLACK));
+        world.members[2].target = Good;
+        world.run_until(5 * (EVERY + SLACK), |world| world.good.last().unwrap().1 == 2);
+        assert!(world.good.windows(2).all(|two| two[0].1 != two[1].1), "seed {seed}");
+    }
+}
+
+#[test]
+fn member_that_hangs_does_not_delay_every_round() {
+    use Target::{Good, Hanging, Missing};
+    let mut world = World::new(0, [Good, Hanging, Good, Missing, Missing]);
+    world.await_backup(STALL + SILENCE + 2 * SLACK);
+    (0..20).for_each(|_| world.await_backup(EVERY + SLACK));
+}
+
+#[test]
+fn lost_backup_is_forgotten_by_all_and_replaced_once() {
+    for seed in seeds() {
+        let mut world = World::hourly(seed, true);
+        for count in 1..=2 {
+            let holder = world.good[count - 1].1;
+            let lost = world.members[holder].directory.pop().unwrap().1;
+            match seed % 3 {
+                0 => world.restart(holder),
+                1 => world.crash(holder),
+                _ => {}
+            }
+            let is_forgotten = |it: &Schedule, _| it.last().is_none_or(|last| last.result != lost);
+            world.run_until(ABSENCE + SILENCE, |world| world.all(is_forgotten));
+            world.run(2 * SLACK);
+            assert!(world.good.len() == count + 1 && world.agrees(), "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn replacements_slow_down_if_all_are_lost() {
+    let mut world = World::hourly(0, true);
+    for _ in 0..1000 {
+        world.members.iter_mut().for_each(|member| member.directory.clear());
+        world.run(1000);
+    }
+    assert!((6..=10).contains(&world.good.len()), "{:?}", world.good);
+}
+
+#[test]
+fn only_the_first_keys_get_an_extra_backup() {
+    let mut world = World::hourly(0, false);
+    for (has_keys, count) in [(false, 1), (true, 2), (false, 2), (true, 2)] {
+        world.has_keys = has_keys;
+        world.elect();
+        world.run(60_000 + SLACK);
+        assert_eq!(world.good.len(), count);
+    }
+}
+
+const HOUR: u64 = 3_600_000;
+const WEEK: Retention = Retention { newest: 24, days: 7 };
+
+fn of_hour(hour: u64) -> Name {
+    Name { cluster: 1, index: hour, time_ms: hour * HOUR }
+}
+
+#[test]
+fn good_backups_of_a_week_outlive_damage_and_outages() {
+    for (seed, days) in seeds().zip([7, 0].into_iter().cycle()) {
+        let (mut rng, keep) = (Rng::new(seed), Retention { days, ..WEEK });
+        let (mut files, mut good, mut hour) = (Vec::new(), Vec::new(), 1000);
+        for _ in 0..400 {
+            hour += if rng.chance(1, 100) { 60 } else { 1 };
+            files.push(of_hour(hour));
+            if rng.chance(1, 4) {
+                continue;
+            }
+            good.push(of_hour(hour));
+            let is_good = |name| Ok::<_, ()>(good.binary_search(&name).is_ok());
+            let obsolete = keep.obsolete(files.clone(), of_hour(hour), is_good).unwrap();
+            files.retain(|name| !obsolete.contains(name));
+            let daily = (1..=days)
+                .filter_map(|ago| good.iter().rfind(|it| it.index / 24 == hour / 24 - ago));
+            let mut promised = good.iter().rev().take(24).chain(daily);
+            assert!(promised.all(|name| files.contains(name)), "seed {seed}");
+            let kept = files.iter().filter(|&&name| is_good(name) == Ok(true)).count() as u64;
+            assert!(kept <= 24 + days && files.len() < 80, "seed {seed}");
+        }
+    }
+}
+
+#[test]
+fn clock_that_is_a_year_ahead_spares_the_daily_backups() {
+    let files = (24..8 * 24).map(of_hour).collect();
+    let obsolete = WEEK.obsolete(files, of_hour(365 * 24), |_| Ok::<_, ()>(true)).unwrap();
+    assert!(obsolete.len() == 6 * 23 + 1 && obsolete.iter().all(|name| name.index % 24 != 23));
 }

@@ -2,7 +2,7 @@
 
 use super::Builder;
 use super::plan::{Serve, Settings, Storage};
-use crate::backup::archive::Location;
+use crate::backup::archive::{Location, Retention};
 use crate::engine::machine::{MachineType, StateMachine};
 use crate::server::backups::Plan;
 use crate::server::descriptors::Descriptors;
@@ -104,6 +104,12 @@ impl Builder<Store> {
     /// Lets this server take automatic backups, and keep the newest `keep` at the target.
     #[doc(hidden)]
     pub fn backups(self, to: Location, every: Duration, keep: usize) -> Self {
+        self.backups_retaining(to, every, Retention { newest: keep, days: 0 })
+    }
+
+    /// Works like [`backups`](Self::backups), and can keep daily ones too.
+    #[doc(hidden)]
+    pub fn backups_retaining(self, to: Location, every: Duration, keep: Retention) -> Self {
         self.with(|s| s.backups = Some(Plan { to, every, keep }))
     }
 

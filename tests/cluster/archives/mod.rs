@@ -5,4 +5,5 @@ mod commands;
 mod disaster;
 mod faults;
 mod kit;
+mod retention;
 mod targets;

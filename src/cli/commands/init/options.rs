@@ -38,7 +38,7 @@ pub(super) struct Options {
     #[arg(long, value_name = "TIME", requires = "backup_to",
         value_parser = |it: &str| config::checked("backup-every", it))]
     pub(super) backup_every: Option<String>,
-    /// Number of backups to keep [default: that of `copycat server`]
+    /// Number of backups to keep [default: 24, and one of each of the last seven days]
     #[arg(long, value_name = "N", requires = "backup_to",
         value_parser = |it: &str| config::checked("backup-keep", it))]
     pub(super) backup_keep: Option<String>,

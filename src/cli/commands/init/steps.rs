@@ -46,7 +46,7 @@ pub(super) fn next(plan: &Plan, dir: &str) -> String {
             format!("The user copycat must own {path}, and the unit needs it in ReadWritePaths=.")
         }));
         lines.extend(plan.backups.iter().map(|path| {
-            format!("Any server may take a backup, so mount the same storage at {path} on all.")
+            format!("The servers take backups in turn, so mount the same storage at {path} on all.")
         }));
     } else {
         lines.push("Start the servers. Each keeps its data in its folder, which can move:".into());

@@ -1,0 +1,75 @@
+//! The backups that real servers keep, and those that they call good.
+
+use super::kit::backup;
+use crate::harness::{Cluster, Directory, Server, beside, peek, turn, wait_for};
+use copycat::backup::archive::Name;
+use std::collections::BTreeSet;
+use std::fs;
+
+/// Waits until a server reports a last good backup other than this one, and returns its path.
+fn other_than(server: &Server, old: &str) -> String {
+    wait_for("another backup", || {
+        let view = peek(server.http, "/v1/server")?;
+        view["backup"]["last"]["location"].as_str().filter(|&it| it != old).map(String::from)
+    })
+}
+
+#[test]
+fn damaged_backup_is_replaced_although_other_members_remember_it() {
+    let (_turn, files) = (turn(), Directory::new());
+    let to = format!("--backup-to={}", files.join("to").display());
+    let mut cluster = Cluster::start_with(&[&to], |_, _, _| {});
+    let first = other_than(&cluster.servers[0], "");
+    let mut bytes = fs::read(&first).unwrap();
+    cluster.servers.iter_mut().for_each(Server::kill);
+    bytes[100] ^= 1;
+    fs::write(&first, bytes).unwrap();
+    cluster.servers.iter_mut().for_each(Server::start);
+    let second = other_than(&cluster.servers[0], "");
+    assert_ne!(second, first);
+
+    fs::write(&second, "").unwrap();
+    for server in &cluster.servers {
+        assert_ne!(other_than(server, &second), first);
+    }
+}
+
+#[test]
+fn unshared_directories_get_backups_in_turn() {
+    let (_turn, files) = (turn(), Directory::new());
+    let to = format!("--backup-to={}", files.join("{id}").display());
+    let cluster = Cluster::start_with(&[&to, "--backup-every=1s"], |_, _, _| {});
+    let mut holders = BTreeSet::new();
+    wait_for("a second server with a backup", || {
+        let view = peek(cluster.servers[0].http, "/v1/server")?;
+        holders.extend(view["backup"]["last"]["server"].as_u64());
+        (holders.len() > 1).then_some(())
+    });
+}
+
+#[test]
+fn good_daily_backups_stay_unless_a_number_is_given() {
+    let _turn = beside();
+    for keep in [None, Some("--backup-keep=24")] {
+        let files = Directory::new();
+        let to = format!("--backup-to={}", files.join("").display());
+        let flags: Vec<_> = [&to, "--backup-every=1s"].into_iter().chain(keep).collect();
+        let mut cluster = Cluster::start_some(1, &flags, |_, _, _| {});
+        let first = other_than(&cluster.servers[0], "");
+        let first = Name::parse(first.rsplit('/').next().unwrap()).unwrap();
+        cluster.servers[0].kill();
+        let plant = |days_ago: u64, ms: u64, bytes: &[u8]| {
+            let time_ms = (first.time_ms / 86_400_000 - days_ago) * 86_400_000 + ms;
+            let path = files.join(&Name { index: 0, time_ms, ..first }.to_string());
+            fs::write(&path, bytes).unwrap();
+            path
+        };
+        let good = backup(0, 10);
+        let [too_old, earlier, daily] = [(9, 0), (6, 0), (6, 1)].map(|it| plant(it.0, it.1, &good));
+        plant(6, 2, &good[..100]);
+        let recent: Vec<_> = (0..30).map(|ms| plant(1, ms, &good)).collect();
+        cluster.servers[0].start();
+        wait_for("pruning", || (!recent[0].exists()).then_some(()));
+        assert_eq!([too_old, earlier, daily].map(|it| it.exists()), [false, false, keep.is_none()]);
+    }
+}
