@@ -24,9 +24,10 @@ backup:
   # s3://BUCKET/PREFIX, or /backups with `claimName`. Empty means no backups.
   to: ""
   every: 1h
-  keep: 24
+  # Keeps only this many backups. Unset means the newest 24, and one of each of the last seven days.
+  keep: null
   # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and optionally AWS_REGION and
-  # AWS_ENDPOINT_URL.
+  # AWS_ENDPOINT_URL. Web identity needs `serviceAccountName` instead.
   secretName: ""
   # A ReadWriteMany claim, which all pods mount at /backups.
   claimName: ""
@@ -56,6 +57,8 @@ allowHosts: []
 extraArgs: []
 extraEnv: []
 
+# An existing ServiceAccount, such as one that EKS gives a role for the backups.
+serviceAccountName: ""
 podAnnotations: {}
 podSecurityContext:
   runAsNonRoot: true

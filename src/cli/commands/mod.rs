@@ -20,6 +20,7 @@ pub(super) mod list;
 pub(super) mod lock;
 pub(super) mod log;
 pub(super) mod man;
+mod pod_restore;
 pub(super) mod quota;
 pub(super) mod recover;
 pub(super) mod semaphore;

@@ -1,6 +1,6 @@
 //! `copycat server`
 
-use super::backup_source::Source;
+use super::pod_restore::restore;
 use crate::cli::config::addresses::{self, Addresses, Members, bootstrap};
 use crate::cli::config::backups::Backups;
 use crate::cli::config::limits;
@@ -12,12 +12,11 @@ use crate::cli::reload::Reload;
 use crate::cli::{Failure, allocator, duration, service, signals, size_in};
 use clap::{Args, ValueEnum};
 use copycat::Tls;
-use copycat::backup::Restore;
 use copycat::engine::{MEMBERS, MemberType, Setting};
 use copycat::server::{Builder, Durability, Storage};
 use copycat::store::Store;
 use copycat_http::{HttpConfig, PublicUrl};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 #[derive(Args)]
@@ -302,15 +301,6 @@ impl Tuning {
     }
 }
 
-/// Restores a backup as a cluster of one member, which the other pods then join.
-fn restore(from: &Path, data: &Path, id: u64, peer: &str) -> Result<(), Failure> {
-    let source = Source::open(from)?;
-    tracing::info!("server {id}: restoring {}", source.name);
-    let (backup, bootstrap) = (source.name.clone().into(), vec![(id, peer.into())]);
-    let job = Restore { backup, data: data.into(), id, bootstrap, skip: Restore::SKIP };
-    source.read(|bytes| Ok(job.stream(bytes)?)).map(drop)
-}
-
 impl Server {
     fn id(&self) -> Result<u64, Failure> {
         let of_pod = || Ok(Pod::at(self.advertise_peer.as_ref().unwrap_or(&self.peer))?.id);
@@ -389,7 +379,10 @@ impl Server {
             (None, Some(replicas)) => {
                 let (others, data) = (Pod::at(&advertised)?.others(replicas), self.data);
                 let restorer = self.restore_from.map(|from| {
-                    move || restore(&from, &data, id, &advertised).map_err(|failure| failure.text)
+                    let to = self.tuning.backups.backup_to.clone();
+                    move || {
+                        restore(&from, to.as_ref(), &data, id, &advertised).map_err(|it| it.text)
+                    }
                 });
                 server.among_pods(others, restorer)?
             }

@@ -21,6 +21,22 @@ pub(super) fn clear_unfinished_restore(settings: &Settings) -> Result<(), Server
     Ok(())
 }
 
+/// Fails unless the target is known to have no backups. Clients would take an empty cluster for the
+/// one that was lost.
+#[cfg(feature = "http")]
+fn require_no_backups(settings: &Settings) -> Result<(), ServerError> {
+    let Some(plan) = &settings.backups else { return Ok(()) };
+    let names = plan.to.open().and_then(|archive| archive.list()).map_err(|e| {
+        ServerError::new(format!("all pods are empty, and there may be backups to restore: {e}"))
+    })?;
+    let Some(newest) = names.into_iter().max_by_key(|name| name.time_ms) else { return Ok(()) };
+    Err(ServerError::new(format!(
+        "all pods are empty, but there are backups: restore the newest with --restore-from {}, or \
+         give --backup-to an empty place to begin without data",
+        plan.to.of(newest)
+    )))
+}
+
 /// Brings a pod into its cluster, unless its storage knows one. A founder gets its bootstrap list,
 /// and with a backup another storage. Also returns the configuration that has just admitted the
 /// pod, and the index of its entry.
@@ -45,6 +61,10 @@ pub(super) fn enter(
         }
         // There may be members beyond the pods that this one knows of.
         check_unclaimed(me, listener, tls).map_err(ServerError::new)?;
+        #[cfg(feature = "http")]
+        if pods.restore.is_none() {
+            require_no_backups(settings)?;
+        }
         tracing::info!("server {}: all pods are empty, so it founds the cluster", me.id);
         if let Some(restore) = &pods.restore
             && let AnyDisk::File(disk) = kept.storage.disk()

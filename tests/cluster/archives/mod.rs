@@ -5,5 +5,6 @@ mod commands;
 mod disaster;
 mod faults;
 mod kit;
+mod pods;
 mod retention;
 mod targets;

@@ -119,7 +119,11 @@ def backup_index() -> int:
 
 def validate(kube: ControlPlane) -> None:
     kube.helm(f"lint --strict {CHART} {SECURE}")
-    kube.validate(SECURE)
+    assert "--backup-keep" not in json.dumps(kube.validate(SECURE))
+    kube.call(f"{CORE}/serviceaccounts", {"metadata": {"name": "role"}})
+    spec = kube.validate(f"{PLAIN},backup.to=s3://b,backup.keep=3,serviceAccountName=role")["spec"]
+    assert spec["serviceAccountName"] == "role"
+    assert "--backup-keep=3" in spec["containers"][0]["args"]
     kube.validate(PLAIN)
     pod = kube.validate(
         f"{PLAIN},replicas=1,listenHost=[::],backup.to=/backups,backup.claimName=shared,"
@@ -161,8 +165,8 @@ node.prepare()
 create_secrets_and_bucket()
 kube = ControlPlane()
 validate(kube)
-one = kube.upgrade(f"{SECURE},replicas=1")
-three, five = kube.upgrade("--set replicas=3"), kube.upgrade("--set replicas=5")
+one = kube.upgrade(f"{SECURE},replicas=1,backup.to=s3://bucket/other")
+three, five = kube.upgrade(f"{SECURE},replicas=3"), kube.upgrade("--set replicas=5")
 restoring = kube.upgrade("--set replicas=3,backup.restoreFrom=s3://bucket/kv")
 kube.process.kill()
 passed("kube-apiserver accepts the release and its upgrades")
@@ -240,6 +244,13 @@ pods[2].lose_volume()
 pods[0], pods[2] = Pod(restoring[0]), Pod(restoring[2])
 assert await_voters() != original
 passed("empty pods restore the last backup, also after an interrupted restore")
+
+while pods:
+    pods.pop().lose_volume()
+pods += map(Pod, three)
+wait("the refusal", lambda: pods[0].said("but there are backups"))
+assert not pods[0].said("founds")
+passed("empty pods found no empty cluster beside backups")
 
 while pods:
     pods.pop().lose_volume()

@@ -43,12 +43,13 @@ labels:
 {{- if not (or .Values.insecure (and .Values.tls.secretName .Values.auth.secretName)) }}
 {{- fail "set tls.secretName and auth.secretName, or insecure=true" }}
 {{- end }}
+{{- $credentials := or .Values.backup.secretName .Values.serviceAccountName .Values.extraEnv }}
 {{- range list .Values.backup.to .Values.backup.restoreFrom }}
 {{- if and (hasPrefix "/" .) (not $.Values.backup.claimName) }}
 {{- fail "backups in a directory need backup.claimName" }}
 {{- end }}
-{{- if and (hasPrefix "s3:" .) (not (or $.Values.backup.secretName $.Values.extraEnv)) }}
-{{- fail "backups in S3 need credentials: set backup.secretName" }}
+{{- if and (hasPrefix "s3:" .) (not $credentials) }}
+{{- fail "backups in S3 need credentials: set backup.secretName or serviceAccountName" }}
 {{- end }}
 {{- end }}
 {{- end }}

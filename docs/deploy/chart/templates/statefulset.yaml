@@ -24,6 +24,9 @@ spec:
       # A Service named copycat would set COPYCAT_* variables, which are options.
       enableServiceLinks: false
       automountServiceAccountToken: false
+      {{- with .Values.serviceAccountName }}
+      serviceAccountName: {{ quote . }}
+      {{- end }}
       terminationGracePeriodSeconds: 60
       securityContext:
         {{- toYaml .Values.podSecurityContext | nindent 8 }}
@@ -79,7 +82,9 @@ spec:
             {{- with .Values.backup.to }}
             - {{ printf "--backup-to=%s" . | quote }}
             - --backup-every={{ $.Values.backup.every }}
-            - --backup-keep={{ int $.Values.backup.keep }}
+            {{- with $.Values.backup.keep }}
+            - --backup-keep={{ int . }}
+            {{- end }}
             {{- end }}
             {{- with .Values.backup.restoreFrom }}
             - {{ printf "--restore-from=%s" . | quote }}

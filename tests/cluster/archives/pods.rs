@@ -1,0 +1,61 @@
+//! A pod that has lost its volume, beside the backups of its cluster.
+
+use crate::harness::{
+    Directory, Process, ask, beside, free_ports, get, is_ready, json, local, peek, wait_for,
+};
+use std::fs;
+
+#[test]
+fn empty_pod_never_ignores_backups() {
+    let (_turn, files, port) = (beside(), Directory::new(), free_ports(2));
+    let (http, peer) = (local(port), local(port + 1));
+    let start = |restore: Option<&str>| {
+        let _ = fs::remove_dir_all(files.join("data"));
+        let _ = fs::remove_file(files.join("log"));
+        let line = format!(
+            "server --replicas=1 --http={http} --peer={peer} --advertise-peer=kv-0.localhost:{} \
+             --backup-every=1s --backup-keep=1000",
+            peer.port()
+        );
+        let mut line: Vec<_> = line.split(' ').map(String::from).collect();
+        line.extend(["data", "backup-to"].map(|it| format!("--{it}={}", files.join(it).display())));
+        line.extend(restore.map(|from| format!("--restore-from={from}")));
+        let mut pod = Process::start(files.join("log"), &line);
+        wait_for("a decision", || (pod.has_ended().is_some() || is_ready(http)).then_some(()));
+        pod
+    };
+    let refusal = |restore: Option<&str>| {
+        let mut pod = start(restore);
+        assert!(pod.has_ended().is_some_and(|it| !it.success()), "{}", pod.output());
+        pod.output()
+    };
+    let back_up = |value: &str| {
+        let put = || json(&ask(http, "PUT", "/v1/kv/k", &[], value.as_bytes()))["version"].as_u64();
+        let index = wait_for("a write", put);
+        wait_for("a backup", || {
+            let last = peek(http, "/v1/server")?["backup"]["last"].take();
+            last["location"]
+                .as_str()
+                .filter(|_| last["index"].as_u64() >= Some(index))
+                .map(String::from)
+        })
+    };
+    let has = |value| wait_for(value, || (get(http, "/v1/kv/k").text() == value).then_some(()));
+
+    fs::write(files.join("backup-to"), "").unwrap();
+    assert!(refusal(None).contains("there may be backups"));
+    fs::remove_file(files.join("backup-to")).unwrap();
+    let pod = start(None);
+    let [old, _] = ["old", "mistake"].map(back_up);
+    pod.kill();
+    assert!(refusal(None).contains("but there are backups"));
+
+    let pod = start(Some(&old));
+    wait_for("a warning", || pod.output().find("is newer"));
+    has("old");
+    back_up("new");
+    pod.kill();
+    let said = refusal(Some(&old));
+    let _pod = start(said.rsplit("--restore-from ").next().unwrap().split(", or").next());
+    has("new");
+}
