@@ -290,6 +290,11 @@ pub(crate) fn run() -> ExitCode {
             return code;
         }
     };
+    // Before a server opens its log, which may be the misplaced file.
+    let paths = config::Paths::of(&line.settings);
+    if let Err(failure) = paths.require_apart(&paths.data(matches!(cli.command, Command::Dev(_)))) {
+        return report(failure);
+    }
     if let Some(text) = cli.command.activity().filter(|_| out::is_in_foreground()) {
         progress::begin(text);
     }
@@ -334,7 +339,7 @@ fn carry_out(command: Command) -> ExitCode {
         Command::Bench(c) => c.run(),
         Command::Shell(c) => c.run(),
         Command::Cert(c) => c.run(),
-        Command::Config(c) => c.run(commands::server::Server::check),
+        Command::Config(c) => c.run(commands::server::Server::check_next_start),
         Command::Doctor(c) => c.run(),
         Command::Check(c) => c.run(),
         Command::Recover(c) => c.run(false),

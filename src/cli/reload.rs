@@ -1,6 +1,6 @@
 //! SIGHUP: applies what a server can change while it runs, and names what has to wait.
 
-use super::config::{self, Setting};
+use super::config::{self, Paths, Setting};
 use super::output::repeats;
 use super::{Cli, Command, Failure};
 use clap::FromArgMatches;
@@ -41,14 +41,8 @@ impl Reload {
 
     /// Returns what is to be done at each SIGHUP.
     pub(super) fn on_hangup(self) -> impl FnMut() + Send + 'static {
-        move || match self.again() {
-            Ok(waiting) if waiting.is_empty() => tracing::info!("SIGHUP: the log was reopened"),
-            Ok(waiting) => tracing::warn!(
-                "SIGHUP: the log was reopened; these settings have changed, and take effect at the \
-                 next start: {}",
-                waiting.join(", ")
-            ),
-            Err(failure) => {
+        move || {
+            if let Err(failure) = self.again() {
                 tracing::warn!(
                     "SIGHUP: the settings and the log stay as they are: {}; correct that",
                     failure.text
@@ -57,18 +51,39 @@ impl Reload {
         }
     }
 
-    /// Applies what can be applied, and returns the names of the other options that have changed.
-    fn again(&self) -> Result<Vec<String>, Failure> {
+    /// Applies what can be applied, and logs what the next start will make of the rest.
+    fn again(&self) -> Result<(), Failure> {
         // The operator waits for the result, even if it is the same as before.
         repeats::flush();
         self.tls.iter().for_each(Tls::reload);
         let (cli, settings) = read()?;
+        let (paths, is_dev) = (Paths::of(&settings), matches!(cli.command, Command::Dev(_)));
+        paths.require_apart(
+            &[paths.data(is_dev), Paths::of(&self.settings).data(is_dev)].concat(),
+        )?;
         match &cli.command {
             Command::Server(server) => server.logs().reload()?,
             Command::Dev(dev) => dev.logs().reload()?,
             _ => {}
         }
-        Ok(waiting(&self.settings, &settings))
+        let waiting = waiting(&self.settings, &settings).join(", ");
+        let next_start = paths.require_writable().and_then(|()| match &cli.command {
+            // Only after a change, since a token may have come from a pipe.
+            Command::Server(server) if !waiting.is_empty() => server.check_next_start(),
+            _ => Ok(()),
+        });
+        match next_start {
+            Ok(()) if waiting.is_empty() => tracing::info!("SIGHUP: the log was reopened"),
+            Ok(()) => tracing::warn!(
+                "SIGHUP: the log was reopened; these settings have changed, and take effect at the \
+                 next start: {waiting}"
+            ),
+            Err(failure) => tracing::error!(
+                "SIGHUP: the log was reopened, but the next start will fail: {}; correct that",
+                failure.text
+            ),
+        }
+        Ok(())
     }
 }
 

@@ -44,6 +44,8 @@ pub use crate::durability::Durability;
 pub use crate::durability::stamp::is_copy;
 pub use crate::error::{ServerError, ServerErrorKind};
 pub use builder::Builder;
+#[doc(hidden)]
+pub use builder::places::is_in_data;
 pub use builder::plan::Storage;
 pub use cluster::{Cluster, ClusterMember};
 #[doc(hidden)]

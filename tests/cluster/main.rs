@@ -56,6 +56,7 @@ mod metrics;
 mod moved;
 mod narrow;
 mod native;
+mod next_start;
 mod outdated;
 mod outputs;
 mod owner;

@@ -3,16 +3,16 @@
 use super::pod_restore::restore;
 use crate::cli::config::addresses::{self, Addresses, Members, bootstrap};
 use crate::cli::config::backups::Backups;
-use crate::cli::config::limits;
 use crate::cli::config::pods::Pod;
 use crate::cli::config::ports::{self, Ports};
 use crate::cli::config::tokens::Tokens;
+use crate::cli::config::{limits, stored};
 use crate::cli::output::logging::Logs;
 use crate::cli::reload::Reload;
 use crate::cli::{Failure, allocator, duration, service, signals, size_in};
 use clap::{Args, ValueEnum};
 use copycat::Tls;
-use copycat::engine::{MEMBERS, MemberType, Setting};
+use copycat::engine::{MEMBERS, MemberType, NamedSettings, Setting};
 use copycat::server::{Builder, Durability, Storage};
 use copycat::store::Store;
 use copycat_http::{HttpConfig, PublicUrl};
@@ -194,27 +194,18 @@ struct OfCluster {
 }
 
 impl OfCluster {
-    /// Applies the settings that were given, and no others.
-    fn apply(&self, mut server: Builder<Store>) -> Builder<Store> {
-        if let Some(timeout) = self.election_timeout {
-            server = server.election_timeout(timeout);
-        }
-        if let Some(bytes) = self.largest_entry {
-            server = server.largest_entry(bytes);
-        }
-        if let Some(most) = self.session_answers {
-            server = server.session_answers(usize::try_from(most).unwrap_or(usize::MAX));
-        }
-        if let Some(most) = self.session_events {
-            server = server.session_events(most);
-        }
-        if let Some(bytes) = self.session_event_bytes {
-            server = server.session_event_bytes(bytes);
-        }
-        if let Some(window) = self.idempotency_window {
-            server = server.idempotency_window(window);
-        }
-        server
+    /// Returns the settings that were given, and no others.
+    fn given(&self) -> NamedSettings {
+        let millis = |time: Option<Duration>| time?.as_millis().try_into().ok();
+        let all = [
+            (Setting::ElectionTimeout, millis(self.election_timeout)),
+            (Setting::LargestEntry, self.largest_entry),
+            (Setting::SessionAnswers, self.session_answers.map(u64::from)),
+            (Setting::SessionEvents, self.session_events),
+            (Setting::SessionEventBytes, self.session_event_bytes),
+            (Setting::IdempotencyWindow, millis(self.idempotency_window)),
+        ];
+        all.into_iter().filter_map(|(setting, value)| Some((setting, value?))).collect()
     }
 }
 
@@ -281,10 +272,11 @@ impl Tuning {
         limits.public_url.clone_from(&self.public_url);
         limits.allow_origins.clone_from(&self.allow_origin);
         let server = self
-            .cluster
-            .apply(self.requests.apply_native(self.tokens.apply(server), buffer))
+            .requests
+            .apply_native(self.tokens.apply(server), buffer)
+            .cluster_settings(self.cluster.given())
             .durability(self.durability)
-            .segment_size(self.segment_size)
+            .segment_size(self.segment_size.next_multiple_of(4096))
             .changes(self.changes)
             .auto_replace(self.auto_replace)
             .trust_copy(self.trust_copy)
@@ -312,9 +304,15 @@ impl Server {
         &self.logs
     }
 
+    /// Makes the checks of a start without one, also while the server runs.
+    pub(in crate::cli) fn check_next_start(&self) -> Result<(), Failure> {
+        self.check()?;
+        stored::check(&self.data, self.id()?, &self.tuning.cluster.given())
+    }
+
     /// Checks the addresses and the certificates. Returns the peer address that other servers are
     /// given, and the certificates.
-    pub(in crate::cli) fn check(&self) -> Result<(String, Option<Tls>), Failure> {
+    fn check(&self) -> Result<(String, Option<Tls>), Failure> {
         self.tuning.tokens.check()?;
         let tls = self.ports.protect(
             &self.http,

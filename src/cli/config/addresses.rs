@@ -32,6 +32,13 @@ pub(in crate::cli) fn are_same(a: &str, b: &str) -> bool {
     a.eq_ignore_ascii_case(b) || of_a.iter().any(|socket| of_b.contains(socket))
 }
 
+/// Returns true if a listener at a wildcard address also takes another address.
+fn covers(wildcard: SocketAddr, other: SocketAddr) -> bool {
+    wildcard.ip().is_unspecified()
+        && (wildcard.is_ipv4(), wildcard.port()) == (other.is_ipv4(), other.port())
+        && other.port() != 0
+}
+
 /// Parses a host name as it appears in requests.
 pub(in crate::cli) fn host_name(text: &str) -> Result<String, String> {
     let text = text.trim();
@@ -160,7 +167,34 @@ impl Addresses<'_> {
         Ok(listed.clone())
     }
 
+    /// Fails if no machine could listen on all of the addresses.
+    fn look_at_listeners(&self) -> Result<(), Failure> {
+        let all = [
+            ("--http", Some(self.http), 8700),
+            ("--peer", Some(self.peer), 9700),
+            ("--client", self.client, 9800),
+            ("--etcd", self.etcd, 2379),
+        ];
+        let mut taken: Vec<(&str, SocketAddr)> = Vec::new();
+        for (flag, address, usual) in all {
+            let Some(address) = address else { continue };
+            let host = address.rsplit_once(':').map_or("", |(host, _)| host);
+            if port(address).is_none() || host_name(host).as_deref() != Ok(host) {
+                return wrong(format!(
+                    "{flag} {address}: give HOST:PORT, such as 127.0.0.1:{usual}"
+                ));
+            }
+            let Ok(at) = address.parse::<SocketAddr>() else { continue };
+            if let Some((other, _)) = taken.iter().find(|it| covers(it.1, at) != covers(at, it.1)) {
+                return wrong(format!("{other} and {flag} overlap: give each a port of its own"));
+            }
+            taken.push((flag, at));
+        }
+        Ok(())
+    }
+
     fn look_at_own(&self) -> Result<(), Failure> {
+        self.look_at_listeners()?;
         if port(self.peer) == Some(0) {
             return wrong(format!(
                 "--peer {}: name a port, the other servers must know it",
@@ -173,9 +207,6 @@ impl Addresses<'_> {
                  address: pass --advertise-http HOST:PORT",
                 self.http
             ));
-        }
-        if let Some(etcd) = self.etcd.filter(|etcd| port(etcd).is_none()) {
-            return wrong(format!("--etcd {etcd}: give HOST:PORT, such as 127.0.0.1:2379"));
         }
         if let Some(etcd) = self.etcd.filter(|at| self.advertise_etcd.is_none() && is_wildcard(at))
         {

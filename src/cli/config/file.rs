@@ -32,6 +32,10 @@ pub(super) struct Entry {
 }
 
 impl File {
+    pub(super) fn has(&self, key: &str) -> bool {
+        self.entries.iter().any(|entry| entry.key == key)
+    }
+
     /// Reads the named file, or the first that exists of [`PLACES`]. Returns `None` if there is
     /// none. `all` tells whether to look at the last place too.
     pub(super) fn find(named: Option<PathBuf>, all: bool) -> Result<Option<Self>, Failure> {

@@ -10,9 +10,11 @@ pub(super) mod environment;
 mod file;
 mod layers;
 pub(super) mod limits;
+mod paths;
 pub(super) mod pods;
 pub(super) mod ports;
 mod print;
+pub(super) mod stored;
 pub(super) mod tokens;
 pub(super) mod values;
 mod variables;
@@ -20,6 +22,7 @@ mod variables;
 use super::output::out;
 use super::{Cli, Failure};
 use clap::builder::BoolishValueParser;
+use clap::error::ContextKind;
 use clap::{
     Arg, ArgAction, Args, Command, CommandFactory, FromArgMatches, Subcommand, value_parser,
 };
@@ -29,6 +32,7 @@ use std::path::PathBuf;
 #[cfg(test)]
 pub(super) use layers::Source;
 pub(super) use layers::{Setting, complete, file_of};
+pub(super) use paths::Paths;
 pub(super) use print::print;
 
 /// The subcommands whose options can come from a file.
@@ -143,16 +147,23 @@ struct Check {
 }
 
 /// Returns the server that a file describes, or `None` if flags must complete it.
-fn described<S: FromArgMatches>(command: &Command, file: &File) -> Option<S> {
-    let server = command.find_subcommand("server")?;
+fn described<S: FromArgMatches>(command: &Command, file: &File) -> Result<Option<S>, Failure> {
+    let Some(server) = command.find_subcommand("server") else { return Ok(None) };
     let is_known = |key: &str| options(server).any(|arg| arg.get_long() == Some(key));
     let entries = file.entries.iter().filter(|entry| is_known(&entry.key));
     let mut line = vec!["copycat".to_string(), "server".to_string()];
     line.extend(entries.map(|entry| format!("--{}={}", entry.key, entry.value)));
     // Variables may complete the file, but a wrong one must not hide its faults.
     let alone = || environment::without(command.clone()).try_get_matches_from(&line);
-    let matches = command.clone().try_get_matches_from(&line).or_else(|_| alone()).ok()?;
-    S::from_arg_matches(matches.subcommand_matches("server")?).ok()
+    let matches = command.clone().try_get_matches_from(&line).or_else(|_| alone());
+    let is_whole = ["data", "http", "peer"].iter().all(|key| file.has(key))
+        && (file.has("replicas") || file.has("id") && (file.has("bootstrap") || file.has("join")));
+    if let Some(missing) = matches.as_ref().err().and_then(|e| e.get(ContextKind::InvalidArg))
+        && is_whole
+    {
+        return Err(Failure::with_code(format!("its other settings need {missing}"), 2));
+    }
+    Ok(matches.ok().and_then(|it| S::from_arg_matches(it.subcommand_matches("server")?).ok()))
 }
 
 impl Config {
@@ -173,10 +184,14 @@ impl Config {
             return Err(Failure::with_code(last, 2));
         }
         layers::contradictions(&command, &file)?;
-        if let Some(server) = described(&command, &file) {
-            let place = file.path.display();
-            let named =
-                |wrong: Failure| Failure { text: format!("{place}: {}", wrong.text), ..wrong };
+        let place = file.path.display();
+        let named = |wrong: Failure| Failure { text: format!("{place}: {}", wrong.text), ..wrong };
+        let values = file.entries.iter().map(|entry| (&*entry.key, &*entry.value));
+        let paths = Paths::new(values, Some(&file.path));
+        let is_dev = file.has("servers") && !file.has("peer");
+        paths.require_apart(&paths.data(is_dev)).map_err(named)?;
+        paths.require_writable().map_err(named)?;
+        if let Some(server) = described(&command, &file).map_err(named)? {
             check(&server).map_err(named)?;
         }
         let count = file.entries.len();

@@ -2,6 +2,7 @@
 
 pub(super) mod cores;
 mod etcd;
+pub(super) mod places;
 pub(super) mod plan;
 mod pods;
 pub(super) mod start;
@@ -291,6 +292,12 @@ impl<M: StateMachine> Builder<M> {
     /// 10 minutes. This is a cluster setting: see [`election_timeout`](Self::election_timeout).
     pub fn idempotency_window(self, window: Duration) -> Self {
         self.with(|s| s.given.set_time(Setting::IdempotencyWindow, window))
+    }
+
+    /// Replaces all cluster settings that were given so far.
+    #[doc(hidden)]
+    pub fn cluster_settings(self, given: NamedSettings) -> Self {
+        self.with(|s| s.given = given)
     }
 
     /// Sets whether the server refuses all clients until tokens are on. Together with

@@ -1,7 +1,7 @@
 //! The start of a server: its storage, its addresses, its cluster and its threads.
 
 use super::plan::{Serve, ServeEtcd, Settings};
-use super::pods;
+use super::{places, pods};
 use crate::durability;
 use crate::engine::consensus::record_join;
 use crate::engine::machine::MachineType;
@@ -368,6 +368,7 @@ pub(in crate::server) fn start(
     if settings.id == 0 || settings.bootstrap.iter().any(|(id, _)| *id == 0) {
         return Err(ServerError::new("0 is not a valid server id: the first is 1"));
     }
+    places::check(&settings)?;
     let peer = peer_address(&settings)?;
     let told = told_address(&settings, &peer)?;
     settings.peer = Some(peer.clone());

@@ -80,6 +80,8 @@ fn wrong_options_write_nothing() {
         ("--peer-port 8702", "used twice"),
         ("--data /data", "inside their folders"),
         ("--host a.test --backup-to /var/lib/copycat/b", "outside the data"),
+        ("--host a.test --backup-to /var/x/../lib/copycat/b", "outside the data"),
+        ("--data .", "other files"),
         ("--backup-keep 3", "--backup-to"),
         ("--backup-to s3://", "--backup-to"),
         ("--backup-to b --backup-every 5", "unit"),

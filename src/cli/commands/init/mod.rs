@@ -70,6 +70,7 @@ impl Init {
         let wrong = |why: String| Failure::with_code(why, 2);
         let plan = Plan::new(self.options).map_err(wrong)?;
         let dir = plan::absolute(&self.dir).map_err(wrong)?;
+        plan.check_places(&dir).map_err(wrong)?;
         let token = copycat::secret::generate().map_err(Failure::new)?.0 + "\n";
         claim(&self.dir, &token)?;
         fill(&dir, &plan, &token).map_err(|Failure { text, .. }| {

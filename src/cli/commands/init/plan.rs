@@ -3,6 +3,7 @@
 use super::options::Options;
 use crate::cli::config::addresses::are_same;
 use crate::cli::config::values::{CONFIG_DIR, expanded};
+use copycat::server::is_in_data;
 use serde_json::{Value, json};
 use std::net::IpAddr;
 use std::path::Path;
@@ -108,10 +109,23 @@ impl Plan {
         let data = text(&Path::new(CONFIG_DIR).join(data))?;
         let backups = options.backup_to.as_ref().filter(|target| !target.contains("://"));
         let backups = backups.map(|target| absolute(&expanded(target.into()))).transpose()?;
-        if backups.as_ref().is_some_and(|path| Path::new(path).starts_with(&data)) {
-            return Err(format!("--backup-to: give a place outside the data directory {data}"));
-        }
         Ok(Self { options, members, data, backups })
+    }
+
+    /// Fails if a server whose folder is in `dir` would have other files in its data directory.
+    pub(super) fn check_places(&self, dir: &str) -> Result<(), String> {
+        for member in &self.members {
+            let folder = format!("{dir}/servers/{}", member.id);
+            let data = self.data.replacen(CONFIG_DIR, &folder, 1);
+            let is_inside = |path: &String| is_in_data(path.as_ref(), data.as_ref());
+            if self.backups.iter().any(is_inside) {
+                return Err(format!("--backup-to: give a place outside the data directory {data}"));
+            }
+            if is_inside(&folder) {
+                return Err(format!("--data: {data} would hold other files: name another place"));
+            }
+        }
+        Ok(())
     }
 
     /// Returns the names in a member's certificate.
