@@ -2,6 +2,7 @@
 
 use bincode::de::{Decoder as _, DecoderImpl, read::Reader};
 use bincode::error::DecodeError as Refused;
+use std::io::{self, Write};
 use thiserror::Error;
 
 /// An error for malformed bytes.
@@ -110,21 +111,94 @@ impl Reader for Rest<'_> {
 pub struct Encoder {
     bytes: Vec<u8>,
     rest: Option<Box<dyn Fn() + Send + Sync>>,
+    output: Output,
+    /// The number of bytes that were encoded before `bytes`.
+    passed: usize,
+}
+
+type Sink = Box<dyn FnMut(&[u8]) + Send + Sync>;
+
+/// What becomes of an encoder's bytes.
+#[derive(Default)]
+enum Output {
+    #[default]
+    Kept,
+    Counted,
+    Passed(Sink),
 }
 
 /// Number of bytes between two rests of an encoder. Each few of them cost a cache miss.
-const SLICE: usize = 128 * 1024;
+const SLICE: usize = 256 * 1024;
+/// The number of bytes that counting a longer string is worth, when it comes to resting.
+const COUNTED: usize = 64;
+
+/// Appends bytes as they are. Even a single huge value is passed on in slices. This never fails.
+impl Write for Encoder {
+    #[inline]
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.put_raw(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
 
 impl std::fmt::Debug for Encoder {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Encoder").field("written", &self.bytes.len()).finish_non_exhaustive()
+        f.debug_struct("Encoder").field("written", &self.written()).finish_non_exhaustive()
     }
 }
 
 impl Encoder {
     /// Creates an encoder that appends to `bytes`, and calls `rest` now and then.
     pub fn resting(bytes: Vec<u8>, rest: impl Fn() + Send + Sync + 'static) -> Self {
-        Self { bytes, rest: Some(Box::new(rest)) }
+        Self { bytes, rest: Some(Box::new(rest)), ..Self::default() }
+    }
+
+    /// Creates an encoder that only [counts](Self::written) bytes, and calls `rest` now and then.
+    pub fn counting(rest: impl Fn() + Send + Sync + 'static) -> Self {
+        Self { output: Output::Counted, ..Self::resting(Vec::new(), rest) }
+    }
+
+    /// Creates an encoder that passes its bytes to `sink`, the last ones when it is finished.
+    pub fn streaming(sink: impl FnMut(&[u8]) + Send + Sync + 'static) -> Self {
+        Self { output: Output::Passed(Box::new(sink)), ..Self::default() }
+    }
+
+    /// Returns the number of bytes so far.
+    pub fn written(&self) -> usize {
+        self.passed + self.bytes.len()
+    }
+
+    /// Empties the buffer, unless this encoder keeps its bytes.
+    fn pass(&mut self) {
+        match &mut self.output {
+            Output::Kept => return,
+            Output::Counted => {}
+            Output::Passed(sink) => sink(&self.bytes),
+        }
+        self.passed += self.bytes.len();
+        self.bytes.clear();
+    }
+
+    /// Appends bytes without their length.
+    #[inline]
+    pub fn put_raw(&mut self, bytes: &[u8]) {
+        if bytes.len() <= COUNTED {
+            self.put_by(|to| to.extend_from_slice(bytes));
+        } else {
+            self.put_long(bytes);
+        }
+    }
+
+    fn put_long(&mut self, bytes: &[u8]) {
+        if let Output::Counted = self.output {
+            self.passed += bytes.len() - COUNTED;
+            return self.put_by(|to| to.extend_from_slice(&[0; COUNTED]));
+        }
+        bytes.chunks(SLICE).for_each(|slice| self.put_by(|to| to.extend_from_slice(slice)));
     }
 
     /// Rests, if this encoder does. This is for long work that encodes nothing.
@@ -137,16 +211,14 @@ impl Encoder {
         let before = self.bytes.len();
         append(&mut self.bytes);
         if before / SLICE != self.bytes.len() / SLICE {
+            self.pass();
             self.rest();
         }
     }
 
     /// Appends a structure.
     pub fn put<T: bincode::Encode>(&mut self, value: &T) {
-        self.put_by(|bytes| {
-            bincode::encode_into_std_write(value, bytes, config())
-                .expect("a bounded structure encodes into memory");
-        });
+        bincode::encode_into_std_write(value, self, config()).expect("a bounded structure encodes");
     }
 
     /// Appends the number of values, then each value.
@@ -160,11 +232,13 @@ impl Encoder {
     /// Appends a byte string of any length.
     pub fn put_bytes(&mut self, bytes: &[u8]) {
         self.put(&(bytes.len() as u64));
-        self.put_by(|to| to.extend_from_slice(bytes));
+        self.put_raw(bytes);
     }
 
-    /// Appends the bytes that a function encodes, as [`put_bytes`](Self::put_bytes) would.
+    /// Appends the bytes that a function encodes, as [`put_bytes`](Self::put_bytes) would. They
+    /// stay in memory until their length is known.
     pub fn put_nested(&mut self, nested: impl FnOnce(Self) -> Self) {
+        let output = std::mem::take(&mut self.output);
         // Lengths from 64 KiB to 4 GiB take this much room, so those bytes do not have to move.
         let start = self.bytes.len();
         self.put(&u32::MAX);
@@ -172,10 +246,12 @@ impl Encoder {
         *self = nested(std::mem::take(self));
         let length = encode(&((self.bytes.len() - first) as u64));
         self.bytes.splice(start..first, length);
+        self.output = output;
     }
 
-    /// Returns all encoded bytes.
-    pub fn finish(self) -> Vec<u8> {
+    /// Returns all encoded bytes, unless they were only counted or passed on.
+    pub fn finish(mut self) -> Vec<u8> {
+        self.pass();
         self.bytes
     }
 }
@@ -282,6 +358,23 @@ mod tests {
             plain.put_bytes(&vec![7; length]);
             assert!(nested.finish() == plain.finish(), "{length}");
         }
+    }
+
+    #[test]
+    fn counted_and_streamed_bytes_are_those_that_are_kept() {
+        let fill = |mut to: Encoder| {
+            to.put_all((0..2 * COUNTED).map(|length| "x".repeat(length)));
+            to.put(&(vec![7_u8; 5 * SLICE], vec![u64::MAX; SLICE / 2]));
+            (to.written(), to.finish())
+        };
+        let (length, kept) = fill(Encoder::default());
+        let (sender, pieces) = std::sync::mpsc::channel();
+        let streaming = Encoder::streaming(move |it| sender.send(it.to_vec()).expect("it is open"));
+        for to in [Encoder::counting(|| ()), streaming] {
+            assert_eq!(fill(to), (length, Vec::new()));
+        }
+        let pieces: Vec<_> = pieces.iter().collect();
+        assert!(pieces.concat() == kept && pieces.iter().all(|piece| piece.len() < 2 * SLICE));
     }
 
     #[test]

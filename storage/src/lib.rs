@@ -44,8 +44,8 @@ pub use job::{FlushJob, Persisted};
 pub use log::{Bounds, Compacted, CompactionJob, Lookup, PrepareJob, Prepared, SegmentInfo};
 pub use meta::Meta;
 pub use snapshot::{
-    Incoming, InstallError, Reference, Refused, Snapshot, SnapshotInfo, SnapshotJob,
-    SnapshotSource, SnapshotStream, StageJob, Staged, Written, renumber_snapshot,
+    Incoming, InstallError, Reference, Refused, Rest, Sink, Snapshot, SnapshotInfo, SnapshotJob,
+    SnapshotSource, SnapshotState, SnapshotStream, StageJob, Staged, Written, renumber_snapshot,
 };
 pub use storage::{
     DEFAULT_SEGMENT, Keep, MAX_SEGMENT, MIN_SEGMENT, Opened, Options, Seed, Storage,

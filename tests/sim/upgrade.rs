@@ -9,7 +9,7 @@ use copycat_engine::{
     Worked, decode, encode,
 };
 use copycat_sim::Node;
-use copycat_storage::{Entry, MemDisk, Meta, Seed, Storage};
+use copycat_storage::{Entry, MemDisk, Meta, Seed, Snapshot, Storage, WorkError};
 use copycat_store::{Query as StoreQuery, Store};
 use std::time::Duration;
 
@@ -161,8 +161,14 @@ fn a_snapshot_of_version_0_1_0_is_read() {
     server.wait(2000);
     assert!(server.node.engine_mut().request_snapshot());
     let work = server.node.engine_mut().work().unwrap().run(usize::MAX, || true).unwrap();
-    let Worked::Written(mut contents) = work else { panic!("{work:?}") };
-    let (length, rest) = contents.payload.split_first_chunk::<4>().unwrap();
+    assert!(matches!(work, Worked::Snapshot(Ok(_))), "{work:?}");
+    // Take the contents from its file, and let another snapshot replace it.
+    let file = disk.get("snapshot.tmp").unwrap();
+    let field = |at: usize| u64::from_le_bytes(*file[at..].first_chunk().unwrap());
+    let mut contents = Snapshot { index: field(16), time: field(32), ..Snapshot::default() };
+    let payload = &file[file.len() - usize::try_from(field(40)).unwrap()..];
+    server.node.engine_mut().storage_mut().snapshotted(Err(WorkError::Missing(0))).unwrap_err();
+    let (length, rest) = payload.split_first_chunk::<4>().unwrap();
     let (configuration, state) = rest.split_at(u32::from_le_bytes(*length) as usize);
     let (index, now): (u64, Configuration) = decode(configuration).unwrap();
     assert!(now.settings.is_some());

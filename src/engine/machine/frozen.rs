@@ -13,7 +13,7 @@
 use super::commit::{Commit, TimerId, UNRECORDED_LEVEL};
 use super::live::{Live, Origin};
 use super::principals::Principals;
-use super::snapshot::{Frozen, INDEXES, Resolve, SnapshotError, SnapshotReader, SnapshotWriter};
+use super::snapshot::{Frozen, Resolve, SnapshotError, SnapshotReader, SnapshotWriter};
 use super::timers::Timers;
 use super::{Codec, Executor, StateMachine};
 use crate::planted_here;
@@ -102,51 +102,88 @@ impl FrozenExecutor {
         self.write_with(Encoder::default())
     }
 
-    /// Like [`write`](Self::write), behind the bytes that an encoder has.
-    pub(crate) fn write_with(self, mut to: Encoder) -> (Vec<u8>, Vec<Index>) {
+    /// Returns the number of held entries, and their indexes in order.
+    pub(crate) fn held(&self) -> (usize, Box<dyn Iterator<Item = Index> + Send>) {
+        (self.live.len(), Box::new(self.live.clone().into_indexes()))
+    }
+
+    fn version(&self) -> u8 {
         let had_tokens = self.principals.access.index() > 0;
-        let version = match self.level {
+        match self.level {
             ..=UNRECORDED_LEVEL => 2 + u8::from(had_tokens),
             WRITERS_LEVEL.. if self.session_offset > 0 => VERSION,
             WRITERS_LEVEL.. => 5,
             _ => 4,
-        };
-        to.put(&version);
+        }
+    }
+
+    /// Writes everything before the bytes that the machine writes itself.
+    fn write_front(&self, to: &mut Encoder) {
+        to.put(&self.version());
         to.put(&self.place);
         to.put(&self.settings);
         to.put_all(self.digests.iter());
-        self.live.save(&mut to);
-        self.timers.save(&mut to);
-        self.sessions.save(&mut to);
-        match self.machine {
-            FrozenMachine::Whole(machine) => {
-                to.put(&true);
-                to.put_nested(|to| SnapshotWriter::write_machine(to, machine, &self.live));
-            }
-            FrozenMachine::Entries(origins) => {
-                to.put(&false);
-                to.put_all(origins.iter());
-            }
+        self.live.save(to);
+        self.timers.save(to);
+        self.sessions.save(to);
+        to.put(&matches!(self.machine, FrozenMachine::Whole(_)));
+        if let FrozenMachine::Entries(origins) = &self.machine {
+            to.put_all(origins.iter());
         }
+    }
+
+    /// Writes everything after those bytes.
+    fn write_back(&self, to: &mut Encoder) {
+        let version = self.version();
         if version >= 3 {
-            self.principals.save(&mut to);
+            self.principals.save(to);
         }
         if version >= 4 {
             to.put(&self.level);
         }
         if version >= 5 {
-            self.writers.save(&mut to);
+            self.writers.save(to);
         }
         if version >= 6 {
             to.put(&self.session_offset);
         }
-        let mut held = Vec::with_capacity(self.live.len());
-        for index in self.live.indexes() {
-            held.push(index);
-            if held.len().is_multiple_of(INDEXES) {
-                to.rest();
+    }
+
+    /// Returns the size of the snapshot in bytes, and that of the machine's part.
+    pub(crate) fn measure(&self, rest: impl Fn() + Send + Sync + 'static) -> (usize, usize) {
+        let (mut to, mut length) = (Encoder::counting(rest), 0);
+        if let FrozenMachine::Whole(machine) = &self.machine {
+            to = SnapshotWriter::measure_machine(to, machine.as_ref());
+            length = to.written();
+            to.put(&length);
+        }
+        self.write_front(&mut to);
+        self.write_back(&mut to);
+        (to.written(), length)
+    }
+
+    /// Appends the snapshot to an encoder, and returns that. The machine's part is built in memory
+    /// unless its `length` was [measured](Self::measure).
+    pub(crate) fn encode(mut self, mut to: Encoder, length: Option<usize>) -> Encoder {
+        self.write_front(&mut to);
+        let machine = std::mem::replace(&mut self.machine, FrozenMachine::Entries(OrdMap::new()));
+        if let FrozenMachine::Whole(machine) = machine {
+            let write = |to| SnapshotWriter::write_machine(to, machine, &self.live);
+            if let Some(length) = length {
+                to.put(&length);
+                to = write(to);
+            } else {
+                to.put_nested(write);
             }
         }
+        self.write_back(&mut to);
+        to
+    }
+
+    /// Like [`write`](Self::write), behind the bytes that an encoder has.
+    pub(crate) fn write_with(self, to: Encoder) -> (Vec<u8>, Vec<Index>) {
+        let held = self.live.indexes().collect();
+        let to = self.encode(to, None);
         (to.finish(), held)
     }
 }

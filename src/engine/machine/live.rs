@@ -159,6 +159,13 @@ impl Live {
         })
     }
 
+    /// Returns the same indexes without borrowing.
+    pub(super) fn into_indexes(self) -> impl Iterator<Item = Index> {
+        self.chunks.into_iter().flat_map(|(number, chunk)| {
+            chunk.indexes().map(|at| number * CHUNK + u64::from(at)).collect::<Vec<_>>()
+        })
+    }
+
     pub(super) fn save(&self, to: &mut Encoder) {
         to.put(&(self.count as u64));
         let mut before = 0;

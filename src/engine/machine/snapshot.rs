@@ -17,12 +17,14 @@ use thiserror::Error;
 /// A frozen copy of a state machine. It is written on another thread than the one that applies
 /// entries.
 pub trait Frozen: Send {
-    /// Writes the state.
+    /// Writes the state. A server first calls this to measure the snapshot, and then
+    /// [`write_and_drop`](Self::write_and_drop) to fill its file. If the two sizes differ, it
+    /// builds its snapshots in memory instead.
     fn write(&self, writer: &mut SnapshotWriter);
 
-    /// Writes the same bytes as [`write`](Self::write), and drops the state. A server calls this
-    /// one. Its writer rests now and then, so a large state can drop each part once it is written,
-    /// instead of keeping a processor busy at the end.
+    /// Writes the same bytes as [`write`](Self::write), and drops the state. A server's writer
+    /// rests now and then, so a large state can drop each part once it is written, instead of
+    /// keeping a processor busy at the end.
     fn write_and_drop(self: Box<Self>, writer: &mut SnapshotWriter) {
         self.write(writer);
     }
@@ -60,10 +62,20 @@ impl From<DecodeError> for SnapshotError {
 pub struct SnapshotWriter {
     to: Encoder,
     references: Vec<Index>,
+    purpose: Purpose,
 }
 
-/// Number of indexes that are looked at between two rests.
-pub(super) const INDEXES: usize = 16 * 1024;
+/// The use of a writer, which decides what becomes of the references.
+#[derive(Default)]
+enum Purpose {
+    /// They are collected for the caller.
+    #[default]
+    Standalone,
+    /// They are ignored.
+    Measuring,
+    /// They must be among these held entries.
+    Snapshot(Live),
+}
 
 impl std::fmt::Debug for SnapshotWriter {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -83,16 +95,15 @@ impl SnapshotWriter {
     /// # Panics
     /// If the machine refers to an entry that is not held.
     pub(super) fn write_machine(to: Encoder, machine: Box<dyn Frozen>, held: &Live) -> Encoder {
-        let mut writer = Self { to, references: Vec::with_capacity(held.len()) };
+        let mut writer = Self { to, purpose: Purpose::Snapshot(held.clone()), ..Self::new() };
         machine.write_and_drop(&mut writer);
-        for some in writer.references.chunks(INDEXES) {
-            let unknown = some.iter().find(|&&index| !held.has(index));
-            assert!(
-                unknown.is_none(),
-                "the machine refers to entry {unknown:?}, which it does not hold"
-            );
-            writer.to.rest();
-        }
+        writer.to
+    }
+
+    /// Appends a machine to an encoder that counts, and returns that.
+    pub(super) fn measure_machine(to: Encoder, machine: &dyn Frozen) -> Encoder {
+        let mut writer = Self { to, purpose: Purpose::Measuring, ..Self::new() };
+        machine.write(&mut writer);
         writer.to
     }
 
@@ -106,15 +117,24 @@ impl SnapshotWriter {
     /// # Panics
     /// If the value's `Serialize` implementation fails.
     pub fn write<T: Serialize>(&mut self, value: &T) {
-        self.to.put_by(|bytes| {
-            bincode::serde::encode_into_std_write(value, bytes, config())
-                .expect("a value below 64 MiB, written into memory");
-        });
+        bincode::serde::encode_into_std_write(value, &mut self.to, config())
+            .expect("a value that can be serialized");
     }
 
     /// Writes a reference to a held entry instead of the data that it carries.
+    ///
+    /// # Panics
+    /// If a server writes a snapshot, and the machine does not hold the entry.
     pub fn write_reference(&mut self, held: &Held) {
-        self.references.push(held.index);
+        match &self.purpose {
+            Purpose::Standalone => self.references.push(held.index),
+            Purpose::Measuring => {}
+            Purpose::Snapshot(live) => assert!(
+                live.has(held.index),
+                "the machine refers to entry {}, which it does not hold",
+                held.index
+            ),
+        }
         self.write(&held.index);
     }
 

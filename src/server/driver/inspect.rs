@@ -78,7 +78,11 @@ impl Driver {
 
     /// Returns the entries with these indexes, up to `bytes` in total, but at least one.
     pub(super) fn pick(&self, indexes: &[u64], bytes: usize) -> Result<Vec<Entry>, String> {
-        self.read(indexes.iter().copied(), bytes)
+        let entries = self.read(indexes.iter().copied(), bytes)?;
+        if let Some((first, last)) = entries.first().zip(entries.last()) {
+            self.engine.storage().release_memory_between(first.index, last.index);
+        }
+        Ok(entries)
     }
 
     fn read(&self, indexes: impl Iterator<Item = u64>, bytes: usize) -> Result<Vec<Entry>, String> {

@@ -138,12 +138,14 @@ impl Driver {
     /// Records the start of a snapshot or a compaction.
     pub(super) fn record_work<D: Disk>(&mut self, now: Duration, work: &Work<D>) {
         match work {
-            Work::Write { .. } => self.measured.snapshot_since = Some(now),
+            Work::Write { .. } | Work::Snapshot(_) => {
+                self.measured.snapshot_since.get_or_insert(now);
+            }
             Work::Compact(job) => {
                 self.measured.is_major = job.is_major();
                 self.door.monitor.is_compacting.store(true, Ordering::Relaxed);
             }
-            Work::Snapshot(_) | Work::Stage(_) => {}
+            Work::Stage(_) => {}
         }
     }
 
@@ -162,6 +164,7 @@ impl Driver {
                         .store(u64::try_from(us).unwrap_or(u64::MAX).max(1), Ordering::Relaxed);
                 }
             }
+            Worked::Snapshot(Err(_)) => self.measured.snapshot_since = None,
             Worked::Compacted(compacted) if compacted.error().is_none() => {
                 monitor.compactions[usize::from(self.measured.is_major)]
                     .fetch_add(1, Ordering::Relaxed);

@@ -11,7 +11,7 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::disk::{Disk, DiskFile, Flush};
+use crate::disk::{Disk, DiskFile, Flush, Trail};
 use crate::entry;
 use crate::error::WorkError;
 use crate::log::header::{self, SegmentHeader};
@@ -107,13 +107,15 @@ pub(crate) struct Scanned<F> {
     contents: Contents,
     dropped: usize,
     looked: Looked,
+    trail: Trail,
 }
 
 impl<F> Scanned<F> {
     fn new(segment: Segment<F>) -> Self {
         let SegmentHeader { id, version, .. } = segment.header;
         let looked = Looked { id, version, left: Left::default() };
-        Self { segment, keep: Vec::new(), contents: Contents::default(), dropped: 0, looked }
+        let (keep, contents, trail) = Default::default();
+        Self { segment, keep, contents, dropped: 0, looked, trail }
     }
 }
 
@@ -294,7 +296,7 @@ impl<D: Disk> CompactionJob<D> {
             Some(begun) => begun,
             None => Scanned::new(source.open(&self.disk)?),
         };
-        let Scanned { segment, keep, contents, dropped, looked: Looked { left, .. } } =
+        let Scanned { segment, keep, contents, dropped, looked: Looked { left, .. }, trail } =
             &mut scanned;
         let from = keep.len() + *dropped;
         let to = segment.entries().min(from + (bytes / entry::HEADER).max(1));
@@ -303,6 +305,7 @@ impl<D: Disk> CompactionJob<D> {
         let mut next: Vec<_> = self.keep.iter().map(|s| s.references_below(passed)).collect();
         for position in from..to {
             let index = segment.index_at(position);
+            segment.follow(trail, index);
             let header = segment.peek(index)?.ok_or(WorkError::Missing(index))?;
             let released = source.marks.get(position);
             let referred =
@@ -322,6 +325,9 @@ impl<D: Disk> CompactionJob<D> {
         if to < segment.entries() {
             self.scanning = Some(scanned);
             return Ok(None);
+        }
+        for file in self.keep.iter().map(|snapshot| &snapshot.file).chain([&segment.file]) {
+            file.release(0..file.len());
         }
         self.sources.pop_front();
         Ok(Some(scanned))
@@ -407,7 +413,7 @@ impl<D: Disk> CompactionJob<D> {
             return Ok(());
         };
         let mut left = bytes;
-        while let Some(scanned) = writing.group.front() {
+        while let Some(scanned) = writing.group.front_mut() {
             let Some(index) = scanned.keep.get(writing.at) else {
                 writing.group.pop_front();
                 writing.at = 0;
@@ -416,6 +422,7 @@ impl<D: Disk> CompactionJob<D> {
             if left == 0 {
                 return Ok(());
             }
+            scanned.segment.follow(&mut scanned.trail, *index);
             let entry = scanned.segment.get(*index)?.ok_or(WorkError::Missing(*index))?;
             writing.writer.push_flushing(entry)?;
             writing.at += 1;

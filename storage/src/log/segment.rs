@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use crate::bytes::{at, narrow, put};
-use crate::disk::{Disk, DiskFile};
+use crate::disk::{Disk, DiskFile, Trail};
 use crate::entry::{self, Bad, EntryRef};
 use crate::error::Corrupt;
 use crate::log::buffer::Buffer;
@@ -350,6 +350,13 @@ impl<F: DiskFile> Segment<F> {
             Places::Sparse(table) => table.start,
         };
         self.file.release(header::HEADER as u64..u64::from(table));
+    }
+
+    /// Moves the trail of a reader to the entry at `index`.
+    pub(crate) fn follow(&self, trail: &mut Trail, index: u64) {
+        if let Some(offset) = self.offset(index) {
+            trail.follow(&self.file, at(offset));
+        }
     }
 
     /// Returns the size of the entry at `position` in bytes.

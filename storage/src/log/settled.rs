@@ -74,6 +74,12 @@ impl<D: Disk> Log<D> {
         self.segments.partition_point(|s| s.first() <= index).checked_sub(1)
     }
 
+    pub(crate) fn release_memory_between(&self, first: u64, last: u64) {
+        let from = self.segment_of(first).unwrap_or(0);
+        let read = self.segments[from..].iter().take_while(|segment| segment.first() <= last);
+        read.for_each(Segment::release_memory);
+    }
+
     /// Returns the entry that a snapshot refers to.
     pub(crate) fn referred(
         &self,

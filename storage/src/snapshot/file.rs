@@ -25,9 +25,10 @@
 //! index; CRC32C u32 of each block; zeros to a multiple of 8. The rest of the file is the payload.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use crate::bytes::{align8, put, u16_at, u32_at, u64_at};
-use crate::disk::DiskFile;
+use crate::disk::{DiskFile, Trail};
 use crate::entry::EntryRef;
 use crate::error::{Corrupt, OpenError};
 
@@ -86,6 +87,15 @@ pub struct Reference {
 }
 
 impl Reference {
+    pub(crate) fn encode(&self) -> [u8; REFERENCE] {
+        let mut out = [0; REFERENCE];
+        put(&mut out, 0, &self.index.to_le_bytes());
+        put(&mut out, 8, &self.term.to_le_bytes());
+        put(&mut out, 16, &self.length.to_le_bytes());
+        put(&mut out, 20, &self.digest.to_le_bytes());
+        out
+    }
+
     /// Returns whether this refers to `entry`.
     pub(crate) fn describes(&self, entry: EntryRef<'_>) -> bool {
         (entry.index, entry.term) == (self.index, self.term) && entry.digest() == self.digest
@@ -218,40 +228,6 @@ pub(crate) fn corrupt(file: &str, offset: usize, index: u64, reason: &'static st
     Corrupt { file: file.to_owned(), offset: offset as u64, index, reason }
 }
 
-/// The tables of a snapshot that is being written. They are filled in the order of the file.
-#[derive(Default)]
-pub(crate) struct Tables(Vec<u8>);
-
-impl Tables {
-    /// Begins the tables for so many references and bytes of payload.
-    pub(crate) fn new(runs: &[(u64, u64)], references: usize, payload: usize) -> Tables {
-        let mut bytes = Vec::with_capacity(tables_len(runs.len(), references, payload));
-        bytes.extend(runs.iter().flat_map(|run| [run.0, run.1]).flat_map(u64::to_le_bytes));
-        Tables(bytes)
-    }
-
-    pub(crate) fn push_reference(&mut self, reference: &Reference) {
-        self.0.extend(reference.index.to_le_bytes());
-        self.0.extend(reference.term.to_le_bytes());
-        self.0.extend(reference.length.to_le_bytes());
-        self.0.extend(reference.digest.to_le_bytes());
-    }
-
-    pub(crate) fn push_block(&mut self, block: &[u8]) {
-        self.0.extend(crc32c::crc32c(block).to_le_bytes());
-    }
-
-    /// Returns the bytes, once all blocks are there.
-    pub(crate) fn complete(&mut self) -> &[u8] {
-        self.0.resize(align8(self.0.len()), 0);
-        &self.0
-    }
-
-    pub(crate) fn into_bytes(self) -> Vec<u8> {
-        self.0
-    }
-}
-
 /// Returns a snapshot file with a higher index, as if the entries up to there had had no effect.
 /// `edit` adapts the payload. Returns `None` if that fails, or if the file is damaged.
 pub fn renumber_snapshot(
@@ -263,9 +239,10 @@ pub fn renumber_snapshot(
     let SnapshotInfo { term, time, references, checksum, .. } = old.info;
     let kept = file[HEADER..][..tables_len(old.runs, size(references), 0)].to_vec();
     let tables = |payload: &[u8]| {
-        let mut tables = Tables(kept.clone());
-        payload.chunks(BLOCK).for_each(|block| tables.push_block(block));
-        (crc32c::crc32c(tables.complete()), tables.0)
+        let mut tables = kept.clone();
+        tables.extend(payload.chunks(BLOCK).flat_map(|block| crc32c::crc32c(block).to_le_bytes()));
+        tables.resize(align8(tables.len()), 0);
+        (crc32c::crc32c(&tables), tables)
     };
     file.drain(..old.front());
     // New checksums must not vouch for damaged bytes.
@@ -371,7 +348,12 @@ impl<F: DiskFile> SnapshotFile<F> {
     /// planning of compactions ask for them often, and a search costs a dozen page faults.
     /// Compaction only merges segments, so it adds no such index.
     pub(crate) fn count_below(&mut self, firsts: impl Iterator<Item = u64>) {
-        self.below = firsts.map(|first| (first, self.references_below(first))).collect();
+        let mut trail = Trail::default();
+        for first in firsts {
+            let count = self.references_below(first);
+            trail.follow(&self.file, self.reference_at(count));
+            self.below.insert(first, count);
+        }
     }
 
     /// Returns the number of references with an index below this one.
@@ -412,6 +394,20 @@ impl<F: DiskFile> SnapshotFile<F> {
         *next < self.references() && self.reference(*next).index == index
     }
 
+    /// Releases the pages that a reader has passed, which now reads this range of the file.
+    pub(crate) fn release_behind(&self, range: Range<usize>) {
+        Trail::at(range.start).follow(&self.file, range.end);
+    }
+
+    /// Checks the whole payload without keeping it in memory.
+    pub(crate) fn check_payload(&self) -> Result<(), Corrupt> {
+        let mut trail = Trail::default();
+        (0..self.head.blocks()).try_for_each(|i| {
+            trail.follow(&self.file, self.head.front() + i * BLOCK);
+            self.block(i).map(drop)
+        })
+    }
+
     /// Returns block number `i` of the payload after checking it.
     pub(crate) fn block(&self, i: usize) -> Result<&[u8], Corrupt> {
         let bytes = self.file.bytes();
@@ -444,6 +440,7 @@ impl<F: DiskFile> SnapshotFile<F> {
         let bytes = self.file.bytes();
         let from = size(offset).min(bytes.len());
         let to = from.saturating_add(most).min(bytes.len());
+        self.release_behind(from..to);
         let front = self.head.front();
         if to > front && to > from {
             for i in from.max(front).saturating_sub(front) / BLOCK..=(to - 1 - front) / BLOCK {

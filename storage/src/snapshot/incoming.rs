@@ -172,7 +172,7 @@ impl<D: Disk> Incoming<D> {
         if bytes.len() as u64 > info.size - self.received {
             return Err(InstallError::Unusable("more bytes than the snapshot has".to_owned()));
         }
-        self.snapshot.file.write(offset, bytes);
+        self.snapshot.file.append(offset, bytes, &[]);
         let before = self.received;
         self.received += bytes.len() as u64;
         if before < front && self.received >= front {
@@ -404,9 +404,7 @@ impl<D: Disk> StageJob<D> {
 
     fn steps(self) -> Result<Staged<D>, InstallError> {
         let Incoming { disk, mut snapshot, begun, segments, made, .. } = self.incoming;
-        for i in 0..snapshot.head.blocks() {
-            snapshot.block(i)?;
-        }
+        snapshot.check_payload()?;
         for segment in &segments {
             segment.file.flusher(0..segment.file.len()).run()?;
         }

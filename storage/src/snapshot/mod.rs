@@ -7,7 +7,9 @@
 mod file;
 mod incoming;
 mod job;
+mod resolver;
 mod source;
+mod writer;
 
 use std::sync::{Arc, Weak};
 
@@ -18,6 +20,7 @@ pub use source::SnapshotSource;
 
 pub(crate) use file::{NAME, RECEIVING, SnapshotFile, WRITING, corrupt};
 pub(crate) use incoming::Begun;
+pub(crate) use job::Contents;
 pub(crate) use source::referred;
 
 use crate::disk::DiskFile;
@@ -35,6 +38,24 @@ pub struct Snapshot {
     pub references: Vec<u64>,
     /// The state itself.
     pub payload: Vec<u8>,
+}
+
+/// A function that a long job calls now and then. It may sleep, and returns false to end the job.
+pub type Rest = Arc<dyn Fn() -> bool + Send + Sync>;
+
+/// A function that takes the next bytes of a payload. It rests after each call.
+pub type Sink = Box<dyn FnMut(&[u8]) + Send + Sync>;
+
+/// A state that is encoded directly into a snapshot's file.
+pub trait SnapshotState: Send {
+    /// Returns the number of log entries that it refers to, and their indexes in rising order.
+    fn references(&self) -> (usize, Box<dyn Iterator<Item = u64> + Send>);
+
+    /// Returns the size of the payload in bytes. This is called once, before `write`.
+    fn measure(&mut self, rest: Rest) -> usize;
+
+    /// Passes the payload to `sink`, piece by piece.
+    fn write(self: Box<Self>, sink: Sink);
 }
 
 /// A complete snapshot under a temporary name.
@@ -163,7 +184,11 @@ impl<F: DiskFile> SnapshotStream<F> {
     /// Returns the log entry reference at this place, in order of index, or `None` behind the last
     /// one.
     pub fn reference(&self, place: usize) -> Option<Reference> {
-        (place < self.snapshot.references()).then(|| self.snapshot.reference(place))
+        let snapshot = &self.snapshot;
+        (place < snapshot.references()).then(|| {
+            snapshot.release_behind(snapshot.reference_at(place)..snapshot.reference_at(place + 1));
+            snapshot.reference(place)
+        })
     }
 
     /// Returns at most `most` bytes of the file from `offset` on, or none at its end. The first

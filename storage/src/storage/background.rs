@@ -9,9 +9,9 @@ use crate::error::{AppendError, Corrupt, WorkError};
 use crate::log::{Bounds, Compacted, CompactionJob, Lookup};
 use crate::meta::Meta;
 use crate::snapshot::{
-    Begun, Commit, Incoming, InstallError, NAME, RECEIVING, Reference, Refused, Snapshot,
-    SnapshotInfo, SnapshotJob, SnapshotSource, SnapshotStream, StageJob, Staged, WRITING, Work,
-    Written,
+    Begun, Commit, Contents, Incoming, InstallError, NAME, RECEIVING, Reference, Refused, Snapshot,
+    SnapshotInfo, SnapshotJob, SnapshotSource, SnapshotState, SnapshotStream, StageJob, Staged,
+    WRITING, Work, Written,
 };
 use crate::storage::Storage;
 
@@ -111,19 +111,34 @@ impl<D: Disk> Storage<D> {
     /// # Panics
     /// Panics if the snapshot's index is not in the log.
     pub fn take_snapshot(&mut self, snapshot: Snapshot) -> Option<SnapshotJob<D>> {
-        let busy = self.snapshots.work != Work::Idle
-            || self.snapshots.commit.is_some()
-            || self.has_failed();
-        let busy = busy || self.log.is_anew();
-        if busy || snapshot.index <= self.snapshots.floor() {
+        self.snapshot_job(snapshot.index, snapshot.time, snapshot.into())
+    }
+
+    /// Works like [`Storage::take_snapshot`] for the state at an index and a log time, whose
+    /// payload is never in memory as a whole.
+    pub fn take_snapshot_of(
+        &mut self,
+        index: u64,
+        time: u64,
+        state: Box<dyn SnapshotState>,
+    ) -> Option<SnapshotJob<D>> {
+        self.snapshot_job(index, time, state.into())
+    }
+
+    /// Returns whether a newer snapshot can be started now.
+    pub fn can_take_snapshot(&self) -> bool {
+        let is_idle = self.snapshots.work == Work::Idle && self.snapshots.commit.is_none();
+        is_idle && !self.has_failed() && !self.log.is_anew()
+    }
+
+    fn snapshot_job(&mut self, index: u64, time: u64, what: Contents) -> Option<SnapshotJob<D>> {
+        if !self.can_take_snapshot() || index <= self.snapshots.floor() {
             return None;
         }
-        let term = self.log.term(snapshot.index);
-        let term =
-            term.filter(|_| snapshot.index > 0).expect("a snapshot at an index that is in the log");
+        let term = self.log.term(index).expect("a snapshot at an index that is in the log");
         self.snapshots.work = Work::Snapshot;
         let last = self.snapshots.current.clone();
-        Some(SnapshotJob::new(self.disk.clone(), &self.log, (snapshot, term), last))
+        Some(SnapshotJob::new(self.disk.clone(), &self.log, (index, term, time), what, last))
     }
 
     /// Takes the result of the outstanding snapshot job. The next flush, which makes the log
@@ -161,6 +176,12 @@ impl<D: Disk> Storage<D> {
         // A power cut may still undo a snapshot that was installed a moment ago, but its contents
         // are true.
         self.snapshots.stream()
+    }
+
+    /// Works like [`Storage::release_memory`] for the entries from `first` to `last` and their
+    /// neighbours. The reader of a stream calls it for the entries that it has copied.
+    pub fn release_memory_between(&self, first: u64, last: u64) {
+        self.log.release_memory_between(first, last);
     }
 
     /// Returns whether compaction keeps entries only for a stream, because a newer snapshot has

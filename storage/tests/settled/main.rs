@@ -16,6 +16,7 @@ mod helpers;
 mod installs;
 mod memory;
 mod snapshots;
+mod streamed;
 
 /// Runs each test on both kinds of disk.
 macro_rules! on_both {

@@ -31,7 +31,7 @@ fn snapshot_of_damage(lab: &mut Lab) -> Result<(), Fatal> {
     let bytes = disk.get(LOG).expect("the log");
     let offset = bytes.windows(100).position(|part| part == [b'x'; 100]).expect("the value");
     disk.corrupt(LOG, offset as u64, 1).expect("it is there");
-    for order in ["snapshot 1", "work 1", "done 1", "work 1"] {
+    for order in ["snapshot 1", "work 1"] {
         lab.order(order);
     }
     assert!(matches!(lab.nodes[&1].work, Some(Work::Snapshot(_))), "{}", lab.trace);
@@ -66,7 +66,7 @@ fn server_stops_when_a_compaction_leaves_its_files_in_doubt() {
         let mut lab = with_a_value("cluster 1 2 3 leader=1");
         lab.order("fill 1 10");
         settle(&mut lab);
-        for order in ["snapshot 1", "work 1", "done 1", "work 1", "done 1", "flush 1", "work 1"] {
+        for order in ["snapshot 1", "work 1", "done 1", "flush 1", "work 1"] {
             lab.order(order);
         }
         assert!(matches!(lab.nodes[&1].work, Some(Work::Compact(_))), "{}", lab.trace);

@@ -347,7 +347,7 @@ fn a_snapshot_that_is_installed_raises_the_term() {
         lab.order(order);
         (0..4).for_each(|_| lab.beat());
     }
-    for order in ["snapshot 1", "work 1", "done 1", "work 1", "done 1", "flush 1", "start 2"] {
+    for order in ["snapshot 1", "work 1", "done 1", "flush 1", "start 2"] {
         lab.order(order);
     }
     assert_eq!((lab.at(1).1, lab.at(2).1), (2, 1));

@@ -3,11 +3,13 @@
 //! Invariant: holes exist only at or below the durable snapshot, and every entry that it refers to
 //! is in the log. Compaction never looks above the snapshot, and the storage keeps its references.
 
+use super::work::Streamed;
 use crate::consensus::{Engine, Fatal, RoleState, Work, Worked, encode};
 use crate::consensus::{MemberStatus, MemberType};
 use crate::options::planted;
 use copycat_protocol::{Index, ServerId};
 use copycat_storage::{AppendError, Bounds, Disk, Snapshot, WorkError};
+use std::io::ErrorKind::InvalidInput;
 use std::time::Duration;
 
 /// Least number of snapshots from one major compaction to the next. A major compaction searches the
@@ -30,13 +32,6 @@ fn growth(least: u64, last: u64, server: ServerId, quiet_seconds: u64) -> u64 {
     let is_quiet = quiet_seconds >= QUIET_SECONDS + server % 4;
     let bytes = (last + last / 16 * (server % 8)) / if is_quiet { 8 } else { 1 };
     if last < LARGE { least } else { least.max(bytes) }
-}
-
-/// Returns the bytes to reserve for a snapshot, given the size of the last one and the machine's
-/// estimates then and now. Too many cost only addresses. An estimate lacks timers and sessions.
-fn capacity(last: u64, then: u64, now: u64) -> usize {
-    let added = now.saturating_sub(then).saturating_mul(2).min(last.max(LARGE) * 2);
-    usize::try_from(last + last / 8 + added).unwrap_or_default()
 }
 
 /// The least time between two snapshots of a log that grows fast.
@@ -101,6 +96,8 @@ pub(in crate::consensus) struct Background {
     pub(in crate::consensus) released: u64,
     /// The machine's estimate of its snapshot's size at that time, in bytes.
     frozen_size: u64,
+    /// True if snapshots are built in memory, because one did not have its measured size.
+    is_buffered: bool,
     /// Snapshot contents that wait to be written.
     contents: Option<Snapshot>,
     /// Index of the last durable snapshot that was noticed.
@@ -205,7 +202,7 @@ impl<D: Disk> Engine<D> {
     }
 
     fn snapshotting(&mut self) -> Option<Work<D>> {
-        if self.storage.is_snapshot_pending() {
+        if !self.storage.can_take_snapshot() {
             return None;
         }
         if let Some(contents) = self.background.contents.take() {
@@ -230,14 +227,18 @@ impl<D: Disk> Engine<D> {
         }
         let configuration = encode(&(entry, configuration.clone()));
         (self.background.applied, self.background.released) = (0, 0);
-        let size = capacity(last, self.background.frozen_size, estimate);
         self.background.frozen_size = estimate;
         self.background.copied = self.background.copied.saturating_sub(grown);
         // Values with a TTL go only with a major compaction, which must not be put off, too.
         self.background.snapshots += (grown / enough.max(LARGE)).saturating_sub(1);
         (self.background.wanted, self.background.frozen_at) = (false, now);
-        let (frozen, time) = (Box::new(self.state().freeze()), self.state().time());
-        Some(Work::Write { frozen, configuration, time, size })
+        let (frozen, time) = (self.state().freeze(), self.state().time());
+        if self.background.is_buffered {
+            let size = usize::try_from(last + last / 8).unwrap_or_default();
+            return Some(Work::Write { frozen: Box::new(frozen), configuration, time, size });
+        }
+        let (index, state) = (frozen.index(), Box::new(Streamed::new(frozen, &configuration)));
+        self.storage.take_snapshot_of(index, time, state).map(Work::Snapshot)
     }
 
     fn compacting(&mut self) -> Option<Work<D>> {
@@ -299,11 +300,18 @@ impl<D: Disk> Engine<D> {
                 self.background.contents =
                     Some(contents).filter(|_| newer && !void && self.is_stateful());
             }
-            Worked::Snapshot(result) => {
-                if let Err(e) = self.storage.snapshotted(result) {
-                    self.work_has_failed("a snapshot was not written", e)?;
+            Worked::Snapshot(result) => match self.storage.snapshotted(result) {
+                Ok(_) => {}
+                // The entries that it refers to were discarded, too.
+                Err(_) if void => {}
+                Err(WorkError::Io(e))
+                    if e.kind() == InvalidInput && !self.background.is_buffered =>
+                {
+                    (self.background.is_buffered, self.background.wanted) = (true, true);
+                    self.complain("snapshots are built in memory from now on", e);
                 }
-            }
+                Err(e) => self.work_has_failed("a snapshot was not written", e)?,
+            },
             Worked::Compacted(compacted) => {
                 let (is_cut, segments) = (compacted.is_cut(), compacted.segments());
                 if compacted.is_major() {
@@ -431,12 +439,6 @@ mod tests {
         assert_eq!(sizes.map(|grown| waits(grown, soon, plenty)), [false, true, true, false]);
         assert!(!waits(LARGE, PAUSE, plenty));
         assert!(waits(LARGE, soon, 8 * LARGE + 8) && !waits(LARGE, soon, 8 * LARGE));
-    }
-
-    #[test]
-    fn buffer_of_a_snapshot_has_room_for_growth_but_not_for_any_estimate() {
-        assert_eq!([0, 500, 600].map(|now| capacity(800, 500, now)), [900, 900, 1100]);
-        assert_eq!(capacity(0, 0, u64::MAX) as u64, 2 * LARGE);
     }
 
     #[test]

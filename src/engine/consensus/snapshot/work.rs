@@ -3,15 +3,56 @@
 use crate::machine::FrozenExecutor;
 use copycat_protocol::codec::Encoder;
 use copycat_storage::{
-    Compacted, CompactionJob, Disk, InstallError, Snapshot, SnapshotJob, StageJob, Staged,
-    WorkError, Written,
+    Compacted, CompactionJob, Disk, InstallError, Rest, Sink, Snapshot, SnapshotJob, SnapshotState,
+    StageJob, Staged, WorkError, Written,
 };
+use std::io::ErrorKind::Interrupted;
+use std::sync::Arc;
+
+/// Returns the beginning of a snapshot's payload: the encoded configuration, after its length.
+fn front(configuration: &[u8]) -> Vec<u8> {
+    let length = u32::try_from(configuration.len()).unwrap_or(u32::MAX).to_le_bytes();
+    [&length, configuration].concat()
+}
+
+/// A frozen state that is encoded directly into its file.
+pub(super) struct Streamed {
+    front: Vec<u8>,
+    frozen: FrozenExecutor,
+    /// The size of the machine's part in bytes, once it is measured.
+    machine: Option<usize>,
+}
+
+impl Streamed {
+    pub(super) fn new(frozen: FrozenExecutor, configuration: &[u8]) -> Self {
+        Self { front: front(configuration), frozen, machine: None }
+    }
+}
+
+impl SnapshotState for Streamed {
+    fn references(&self) -> (usize, Box<dyn Iterator<Item = u64> + Send>) {
+        self.frozen.held()
+    }
+
+    fn measure(&mut self, rest: Rest) -> usize {
+        let (all, machine) = self.frozen.measure(move || _ = rest());
+        self.machine = Some(machine);
+        self.front.len() + all
+    }
+
+    fn write(self: Box<Self>, sink: Sink) {
+        let mut to = Encoder::streaming(sink);
+        to.put_raw(&self.front);
+        self.frozen.encode(to, self.machine).finish();
+    }
+}
 
 /// A job for another thread. Only one runs at a time, and its result is returned as
 /// [`Input::Worked`](crate::consensus::Input::Worked).
 #[allow(clippy::large_enum_variant)] // there is only one at a time
 pub enum Work<D: Disk> {
-    /// Encode the frozen state, after the encoded configuration.
+    /// Encode the frozen state in memory, after the encoded configuration. Only a machine whose
+    /// size cannot be measured needs this; see [`Frozen::write`](crate::machine::Frozen::write).
     Write {
         /// The frozen state.
         frozen: Box<FrozenExecutor>,
@@ -74,20 +115,21 @@ impl<D: Disk> Work<D> {
         slice: usize,
         rest: impl Fn() -> bool + Send + Sync + 'static,
     ) -> Option<Worked<D>> {
+        let rest: Rest = Arc::new(rest);
         Some(match self {
             Self::Write { frozen, configuration, time, size } => {
-                let (index, mut front) = (frozen.index(), Vec::with_capacity(size));
-                let length = u32::try_from(configuration.len()).unwrap_or(u32::MAX).to_le_bytes();
-                front.extend(length.into_iter().chain(configuration));
+                let (index, mut front) = (frozen.index(), front(&configuration));
+                front.reserve(size);
                 let (payload, references) =
                     frozen.write_with(Encoder::resting(front, move || _ = rest()));
                 Worked::Written(Snapshot { index, time, references, payload })
             }
             Self::Snapshot(mut job) => loop {
-                match job.step(slice) {
+                match job.step_resting(slice, &rest) {
                     Ok(None) if rest() => {}
                     Ok(None) => return None,
                     Ok(Some(written)) => break Worked::Snapshot(Ok(written)),
+                    Err(WorkError::Io(e)) if e.kind() == Interrupted && !rest() => return None,
                     Err(e) => break Worked::Snapshot(Err(e)),
                 }
             },

@@ -43,7 +43,6 @@ impl Alone {
         assert!(alone.engine.storage().segments().len() > 2, "there is something to compact");
         assert!(alone.engine.request_snapshot());
         alone.work();
-        alone.work();
         alone
     }
 

@@ -137,7 +137,7 @@ impl Lab {
 
     /// Lets a server take a snapshot.
     fn take_snapshot(&mut self, id: u64) {
-        for order in ["snapshot", "work", "done", "work", "done", "flush"] {
+        for order in ["snapshot", "work", "done", "flush"] {
             self.order(&format!("{order} {id}"));
         }
     }

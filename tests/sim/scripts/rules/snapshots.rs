@@ -50,7 +50,7 @@ fn offer_of_entries_that_are_in_the_log_commits_them() {
 #[test]
 fn snapshot_is_installed_when_an_own_one_has_been_flushed() {
     let lab = &mut three();
-    lab.run("snapshot 1; work 1; done 1; work 1; done 1; hang 1");
+    lab.run("snapshot 1; work 1; done 1; hang 1");
     write_past(lab);
     fetch(lab, 3, 1);
     lab.run("done 1");

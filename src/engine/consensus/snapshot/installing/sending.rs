@@ -106,6 +106,9 @@ impl<D: Disk> Engine<D> {
                         break;
                     }
                 }
+                if let Some((first, last)) = entries.first().zip(entries.last()) {
+                    self.storage.release_memory_between(first.index, last.index);
+                }
                 Message::Pieces { snapshot, entries }
             }
         };

@@ -1,0 +1,157 @@
+//! Looking up the log entries that a new snapshot refers to.
+
+use std::sync::Arc;
+
+use crate::bytes::at;
+use crate::disk::{Disk, DiskFile, Trail};
+use crate::entry::{self, EntryRef};
+use crate::error::WorkError;
+use crate::log::{Log, Segment, Source};
+use crate::snapshot::file::{HEADER, REFERENCE, Reference, SnapshotFile};
+
+/// The approximate number of segments' worth of entries that a snapshot reads although the last one
+/// refers to them. Each snapshot reads others, so damage is found in a large log, too.
+const SCRUBBED: u64 = 2;
+/// The number of successive indexes whose entries are read again together.
+const STRIPE: u64 = 256;
+/// The part of a step's bytes that a reference takes if its entry is not read.
+const COPIED: usize = 16;
+
+/// The last snapshot, while its tables are checked. They may have changed since they were written.
+struct Unchecked<F> {
+    snapshot: Arc<SnapshotFile<F>>,
+    /// The number of references that are passed, and the size of their entries in bytes.
+    next: usize,
+    entries: u64,
+    /// The offset up to which the tables are passed, and the checksum so far.
+    offset: usize,
+    checksum: u32,
+}
+
+impl<F: DiskFile> Unchecked<F> {
+    fn new(snapshot: Arc<SnapshotFile<F>>) -> Self {
+        Self { snapshot, next: 0, entries: 0, offset: HEADER, checksum: 0 }
+    }
+
+    /// Reads on, and takes the bytes from `left`. Returns whether all of the tables are passed.
+    fn step(&mut self, left: &mut usize) -> bool {
+        let snapshot = &self.snapshot;
+        let to = snapshot.references().min(self.next + left.div_ceil(REFERENCE));
+        let size = |i| entry::footprint(at(snapshot.reference(i).length)) as u64;
+        self.entries += (self.next..to).map(size).sum::<u64>();
+        let is_last = to == snapshot.references();
+        let end = if is_last { snapshot.head.front() } else { snapshot.reference_at(to) };
+        let bytes = &snapshot.file.bytes()[self.offset..end];
+        self.checksum = crc32c::crc32c_append(self.checksum, bytes);
+        snapshot.release_behind(self.offset..end);
+        (self.next, self.offset, *left) = (to, end, left.saturating_sub(bytes.len()));
+        is_last
+    }
+}
+
+/// The last snapshot, whose references spare the next one from reading the same entries again.
+struct Earlier<F> {
+    snapshot: Arc<SnapshotFile<F>>,
+    /// The number of its first reference that is not passed yet.
+    next: usize,
+    /// The number of parts that its entries are divided into, and the part that is read again.
+    parts: u64,
+    scrubbed: u64,
+    trail: Trail,
+}
+
+impl<F: DiskFile> Earlier<F> {
+    /// Returns `None` if all its entries are to be read again. `index` is that of the new snapshot.
+    fn new(passed: Unchecked<F>, segment_size: u32, index: u64) -> Option<Self> {
+        let Unchecked { snapshot, entries, checksum, .. } = passed;
+        let parts = entries / (SCRUBBED * u64::from(segment_size));
+        if parts < 2 || checksum != snapshot.info().checksum {
+            return None;
+        }
+        let scrubbed = u64::from(crc32c::crc32c(&index.to_le_bytes())) % parts;
+        Some(Self { snapshot, next: 0, parts, scrubbed, trail: Trail::default() })
+    }
+
+    /// Returns the reference to an entry, unless the entry must be read. Indexes must rise.
+    fn reference(&mut self, index: u64) -> Option<Reference> {
+        let is_known = self.snapshot.refers_from(&mut self.next, index);
+        self.trail.follow(&self.snapshot.file, self.snapshot.reference_at(self.next));
+        let is_copied = is_known && index / STRIPE % self.parts != self.scrubbed;
+        is_copied.then(|| self.snapshot.reference(self.next))
+    }
+}
+
+/// Reads entries at rising indexes from a log that another thread appends to.
+struct Reader<D: Disk> {
+    disk: D,
+    /// The log's segments, oldest first.
+    sources: Vec<Source>,
+    open: Option<(usize, Segment<D::File>)>,
+    trail: Trail,
+}
+
+impl<D: Disk> Reader<D> {
+    fn new(disk: D, sources: Vec<Source>) -> Reader<D> {
+        Reader { disk, sources, open: None, trail: Trail::default() }
+    }
+
+    fn get(&mut self, index: u64) -> Result<EntryRef<'_>, WorkError> {
+        let place = self.sources.partition_point(|source| source.header.first <= index);
+        let place = place.checked_sub(1).ok_or(WorkError::Missing(index))?;
+        if self.open.as_ref().is_none_or(|(open, _)| *open != place) {
+            self.open = Some((place, self.sources[place].open(&self.disk)?));
+        }
+        let (_, segment) = self.open.as_ref().ok_or(WorkError::Missing(index))?;
+        segment.follow(&mut self.trail, index);
+        segment.get(index)?.ok_or(WorkError::Missing(index))
+    }
+}
+
+/// Turns rising indexes into references.
+pub(super) struct Resolver<D: Disk> {
+    log: Reader<D>,
+    last: Option<Unchecked<D::File>>,
+    earlier: Option<Earlier<D::File>>,
+    /// The index of the new snapshot.
+    index: u64,
+    segment_size: u32,
+}
+
+impl<D: Disk> Resolver<D> {
+    pub(super) fn new(
+        disk: D,
+        log: &Log<D>,
+        index: u64,
+        last: Option<Arc<SnapshotFile<D::File>>>,
+    ) -> Self {
+        let (segment_size, log) = (log.segment_size(), Reader::new(disk, log.sources(index)));
+        Self { log, last: last.map(Unchecked::new), earlier: None, index, segment_size }
+    }
+
+    /// Checks the last snapshot, and takes the bytes from `left`. Returns whether that is done.
+    pub(super) fn prepare(&mut self, left: &mut usize) -> bool {
+        if let Some(last) = self.last.take_if(|last| last.step(left)) {
+            self.earlier = Earlier::new(last, self.segment_size, self.index);
+        }
+        self.last.is_none()
+    }
+
+    /// Returns the reference to an entry, and its cost in bytes.
+    pub(super) fn resolve(&mut self, index: u64) -> Result<(Reference, usize), WorkError> {
+        if index > self.index {
+            return Err(WorkError::Missing(index));
+        }
+        if let Some(reference) = self.earlier.as_mut().and_then(|it| it.reference(index)) {
+            return Ok((reference, COPIED));
+        }
+        let entry = self.log.get(index)?;
+        let (term, digest, size) = (entry.term, entry.digest(), entry.data.len());
+        let length = u32::try_from(size).map_err(|_| WorkError::Missing(index))?;
+        Ok((Reference { index, term, length, digest }, entry::HEADER + size))
+    }
+
+    /// Returns the first index of each segment.
+    pub(super) fn firsts(&self) -> impl Iterator<Item = u64> {
+        self.log.sources.iter().map(|source| source.header.first)
+    }
+}
