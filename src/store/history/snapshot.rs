@@ -74,7 +74,7 @@ impl Store {
     ) -> Result<(), SnapshotError> {
         let missing = || SnapshotError::Malformed("a change in the history lacks a record".into());
         let (extent, replaced, count): (Extent, u64, u64) = reader.read()?;
-        let (replaced, _) = records::read(reader, replaced, format, &mut self.authors.0)?;
+        let (replaced, _) = records::read(reader, replaced, format, self)?;
         let (mut replaced, mut changes) = (replaced.iter(), Vec::new());
         let (mut index, mut time) = (0_u64, 0_u64);
         for _ in 0..count {

@@ -178,7 +178,7 @@ pub(super) fn read(
         return Err(SnapshotError::Version(version));
     }
     let mut store = Store { last_token, last_watch, history, ..Store::default() };
-    let (records, tallies) = records::read(reader, count, version, &mut store.authors.0)?;
+    let (records, tallies) = records::read(reader, count, version, &mut store)?;
     if tallies.iter().any(|tally| tally.is_unsorted) {
         return Err(SnapshotError::Malformed("keys out of order".into()));
     }

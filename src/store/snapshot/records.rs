@@ -2,7 +2,7 @@
 
 use crate::keys::puts::{self, single};
 use crate::keys::record::{Author, Contents};
-use crate::{Authors, Batches, Expiry, Meta, Record, Sizes, Store};
+use crate::{Authors, Batches, Expiry, Keys, Meta, Record, Sizes, Store};
 use copycat_engine::machine::{Held, SnapshotError, SnapshotReader, SnapshotWriter, TimerId};
 use copycat_engine::{Payload, SessionId};
 use serde_bytes::Bytes;
@@ -70,10 +70,16 @@ impl<'a> Stored<'a> {
         Ok((Self { key, content_type, meta, author }, value))
     }
 
-    /// Creates the record, which takes the author with it.
-    fn restore(&mut self, value: Cow<'_, [u8]>, tally: &mut Tally) -> Record {
+    /// Creates the record, which takes the author with it. It shares a large value with the `live`
+    /// record of its key, as it did before the snapshot if its change was undone.
+    fn restore(&mut self, value: Cow<'_, [u8]>, live: &Keys, tally: &mut Tally) -> Record {
         let Self { key, content_type, meta, ref mut author } = *self;
-        let value = Contents::new(value, Payload::copied);
+        let mut value = Contents::new(value, Payload::copied);
+        if let Contents::Large(large) = &value
+            && let Some(same) = live.get(key).filter(|record| *record.value() == **large)
+        {
+            value = same.contents();
+        }
         let record = Record::new(key, value, content_type, meta, author.take());
         if meta.session != 0 {
             tally.bound.push(record.clone());
@@ -118,22 +124,22 @@ pub(crate) fn read(
     reader: &mut SnapshotReader<'_>,
     count: u64,
     format: u8,
-    authors: &mut Authors,
+    Store { keys: live, authors, .. }: &mut Store,
 ) -> Result<(Vec<Record>, Vec<Tally>), SnapshotError> {
     let (mut records, mut last) = (Vec::new(), None);
     let (mut pieces, mut tally) = (BTreeMap::<u64, Placed<Stored<'_>>>::new(), Tally::default());
     for _ in 0..count {
-        let (mut stored, value) = Stored::read(reader, format, authors)?;
+        let (mut stored, value) = Stored::read(reader, format, &mut authors.0)?;
         tally.is_unsorted |= last.replace(stored.key).is_some_and(|last| last >= stored.key);
         if let Some(held) = stored.meta.held() {
             pieces.entry(held.index() / PIECE).or_default().push((records.len(), stored));
             records.push(None);
         } else {
-            records.push(Some(stored.restore(value.into(), &mut tally)));
+            records.push(Some(stored.restore(value.into(), live, &mut tally)));
         }
     }
     let mut tallies = vec![tally];
-    for fetched in reader.in_parallel(pieces.into_values(), |piece| fetch(reader, piece)) {
+    for fetched in reader.in_parallel(pieces.into_values(), |piece| fetch(reader, live, piece)) {
         let (placed, tally) = fetched?;
         placed.into_iter().for_each(|(at, record)| records[at] = Some(record));
         tallies.push(tally);
@@ -145,6 +151,7 @@ pub(crate) fn read(
 /// Creates the records of a piece, with the values from the log.
 fn fetch(
     reader: &SnapshotReader<'_>,
+    live: &Keys,
     mut piece: Placed<Stored<'_>>,
 ) -> Result<(Placed<Record>, Tally), SnapshotError> {
     let (mut records, mut tally) = (Vec::with_capacity(piece.len()), Tally::default());
@@ -167,7 +174,7 @@ fn fetch(
                 (_, Some((key, value))) if key == stored.key => take(value).into(),
                 _ => return Err(malformed()),
             };
-            records.push((*at, stored.restore(value, &mut tally)));
+            records.push((*at, stored.restore(value, live, &mut tally)));
         }
         tally.batches.end(index);
     }
