@@ -1,15 +1,16 @@
 //! Compacted values leave the files of all members.
 
 use crate::full::SMALL;
-use crate::harness::{Cluster, Server, get, turn, wait_for};
+use crate::harness::{Cluster, Server, copycat, get, turn, wait_for};
 use crate::insistent::Insistent;
 use serde_json::json;
+use std::fs;
 use std::process::Command;
 
-const SECRET: &str = "correct-horse-battery-staple";
+pub const SECRET: &str = "correct-horse-battery-staple";
 
 /// Returns `None` if a file went away during the search.
-fn has_secret(server: &Server) -> Option<bool> {
+pub fn has_secret(server: &Server) -> Option<bool> {
     let status = Command::new("grep").args(["-rqsaF", SECRET]).arg(&server.data).status().unwrap();
     status.code().filter(|&code| code < 2).map(|code| code == 0)
 }
@@ -28,6 +29,15 @@ fn compacted_secret_leaves_the_disks_of_an_idle_cluster() {
     let both = json!({"if": {"all": []}, "then": [put("s/both", SECRET), put("b", &live)]});
     c.ok("POST /v1/transactions", &both.to_string());
     c.ok("PUT /v1/kv/s/long", "replaced");
+    let endpoint = cluster.servers[0].http.to_string();
+    let run = |line: &[&str]| {
+        let said = copycat(&[line, &["--endpoint", &endpoint]].concat());
+        assert!(said.status.success(), "{}", said.err);
+    };
+    run(&["put", "s/large", &SECRET.repeat(1000)]);
+    run(&["undo", &c.index("DELETE /v1/kv?prefix=s/", "").to_string()]);
+    run(&["put", "s/large", "replaced"]);
+    run(&["delete", "s/short"]);
     let index = c.index("DELETE /v1/kv?prefix=s/", "");
     c.ok("POST /v1/snapshots", "");
     cluster.wait_until_caught_up();
@@ -36,11 +46,20 @@ fn compacted_secret_leaves_the_disks_of_an_idle_cluster() {
     };
     cluster.servers.iter().for_each(|server| wait(server, true));
     cluster.servers[2].kill();
+    // These files are left by an earlier repair, and by a crash.
+    fs::write(cluster.servers[1].data.join("0000000001-0001.log.damaged"), SECRET).unwrap();
+    for name in ["damaged", "kept", "tmp", "part"] {
+        fs::write(cluster.servers[2].data.join(format!("snapshot.{name}")), SECRET).unwrap();
+    }
+    fs::write(cluster.servers[2].data.join("0000000001-0002.tmp"), SECRET).unwrap();
     c.ok("POST /v1/compact", &json!({"index": index}).to_string());
     cluster.servers[..2].iter().for_each(|server| wait(server, false));
     cluster.servers[2].start();
     wait(&cluster.servers[2], false);
-    cluster.servers.iter_mut().for_each(Server::kill);
+    // A server that stops saves the dashboard's recording.
+    cluster.servers[0].stop();
+    cluster.servers[1..].iter_mut().for_each(Server::kill);
+    wait(&cluster.servers[0], false);
     cluster.servers.iter_mut().for_each(Server::start);
     cluster.wait_until_ready();
     for at in cluster.addresses() {

@@ -105,6 +105,7 @@ pub(crate) struct Scanned<F> {
     segment: Segment<F>,
     keep: Vec<u64>,
     contents: Contents,
+    /// The number of entries that go. The remains of truncated ones count as one.
     dropped: usize,
     looked: Looked,
     trail: Trail,
@@ -325,6 +326,9 @@ impl<D: Disk> CompactionJob<D> {
         if to < segment.entries() {
             self.scanning = Some(scanned);
             return Ok(None);
+        }
+        if self.kind == Kind::Major && *dropped == 0 && segment.has_remains()? {
+            *dropped = 1;
         }
         for file in self.keep.iter().map(|snapshot| &snapshot.file).chain([&segment.file]) {
             file.release(0..file.len());

@@ -344,12 +344,31 @@ impl<F: DiskFile> Segment<F> {
     /// Returns the memory of the entries to the system. The header and the table stay: sealing and
     /// each [`release`](Self::release) need them, and would fault them in again and again.
     pub(crate) fn release_memory(&self) {
-        let table = match &self.places {
+        self.file.release(header::HEADER as u64..u64::from(self.table_start()));
+    }
+
+    fn table_start(&self) -> u32 {
+        match &self.places {
             Places::Offsets(_) => self.header.size,
             Places::Table(table) => table.start,
             Places::Sparse(table) => table.start,
+        }
+    }
+
+    /// Returns whether the bytes of truncated or torn entries follow the last entry of a sealed
+    /// segment.
+    pub(crate) fn has_remains(&self) -> Result<bool, Corrupt> {
+        static ZEROS: [u8; 4096] = [0; _];
+        let Some((offset, last)) = self.offset(self.last).zip(self.peek(self.last)?) else {
+            return Ok(false);
         };
-        self.file.release(header::HEADER as u64..u64::from(table));
+        let end = at(offset) + last.length;
+        let unused = self.file.bytes().get(end..at(self.table_start())).unwrap_or_default();
+        let mut trail = Trail::at(end);
+        Ok(unused.chunks(ZEROS.len()).enumerate().any(|(i, page)| {
+            trail.follow(&self.file, end + i * ZEROS.len());
+            !ZEROS.starts_with(page)
+        }))
     }
 
     /// Moves the trail of a reader to the entry at `index`.

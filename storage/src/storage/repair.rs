@@ -13,7 +13,7 @@ impl<D: Disk> Storage<D> {
     /// keeps the identity, the term, the vote and the configuration, and gives up log and snapshot.
     /// The server is then one that lost its log, and `meta().lost` is durable *before* anything is
     /// taken away. Nothing is deleted: the damaged file becomes `NAME.damaged` (a newer one
-    /// replaces it, nothing else ever deletes it), and the others become `NAME.kept`. The latter
+    /// replaces it, and only an erasure deletes it), and the others become `NAME.kept`. The latter
     /// are deleted when `meta().lost` is cleared, that is, when their replacement is durable.
     ///
     /// `known` is damage that a read found while the server ran, and that an open does not look
@@ -43,6 +43,22 @@ impl<D: Disk> Storage<D> {
         };
         set_aside(&disk, seed, &damage)?;
         Ok((Storage::open_with(disk, options, seed, Missing::Begin)?, Some(damage)))
+    }
+
+    /// Lets a flush delete the damaged files that were kept for inspection, as soon as no repair is
+    /// in progress.
+    ///
+    /// # Errors
+    /// Any I/O error.
+    #[doc(hidden)]
+    pub fn erase_damaged(&mut self) -> std::io::Result<()> {
+        for name in self.disk.list()? {
+            if names::is_set_aside(&name) && !self.kept.contains(&name) {
+                self.kept.push(name);
+                self.sequence += 1;
+            }
+        }
+        Ok(())
     }
 }
 

@@ -12,6 +12,7 @@
 mod common;
 
 mod compaction;
+mod erasure;
 mod helpers;
 mod installs;
 mod memory;

@@ -3,6 +3,7 @@
 mod chaos;
 mod client;
 mod differential;
+mod erasure;
 mod etcdctl;
 mod monitoring;
 mod protection;

@@ -2,7 +2,8 @@
 //!
 //! A server ends the segment with that index, takes a snapshot that covers it, and runs a major
 //! compaction. The next step follows from the storage, so a crash loses nothing. Only the end is
-//! not stored: each start repeats the compaction.
+//! not stored: each start repeats the compaction. Damaged files go too, since nobody can tell what
+//! they contain.
 
 use crate::consensus::{Engine, Work};
 use copycat_protocol::Index;
@@ -68,6 +69,11 @@ impl<D: Disk> Engine<D> {
         }
         let is_sealed = segments[..=at].iter().all(|segment| segment.sealed);
         if !is_sealed || self.compaction_bound() < last || self.storage.is_pinned() {
+            return None;
+        }
+        if let Err(error) = self.storage.erase_damaged() {
+            self.background.erasure.stepped_at += RETRY;
+            self.complain("damaged files were not deleted", error);
             return None;
         }
         // Tombstones go too. A member that lacks one gets a snapshot, as for any other hole.
