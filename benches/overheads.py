@@ -74,14 +74,16 @@ class Leader:
 
 
 @contextmanager
-def cluster(program: str, is_secured: bool = False, more: Sequence[str] = ()) -> Iterator[Leader]:
-    """Runs three servers, with TLS and tokens if they are secured."""
+def cluster(
+    program: str, is_secured: bool = False, more: Sequence[str] = (), count: int = 3
+) -> Iterator[Leader]:
+    """Runs up to three servers, with TLS and tokens if they are secured."""
     with ExitStack() as stack:
         ports = [
             stack.enter_context(socket.create_server((HOST, 0))).getsockname()[1] for _ in range(6)
         ]
     with tempfile.TemporaryDirectory() as data, ExitStack() as stack:
-        members = ",".join(f"{n + 1}={HOST}:{ports[3 + n]}" for n in range(3))
+        members = ",".join(f"{n + 1}={HOST}:{ports[3 + n]}" for n in range(count))
         shared = ["--bootstrap", members, "--connections-per-address", "16000", *more]
         tls, flags, servers = None, [], []
         if is_secured:
@@ -90,7 +92,7 @@ def cluster(program: str, is_secured: bool = False, more: Sequence[str] = ()) ->
             flags = ["--ca", f"{data}/tls/ca.crt"]
             tls = ssl.create_default_context(cafile=flags[1])
         log = stack.enter_context(open(f"{data}/log", "w"))
-        for n in range(3):
+        for n in range(count):
             own = f"server --id {n + 1} --http {HOST}:{ports[n]} --peer {HOST}:{ports[3 + n]}"
             line = [program, *own.split(), "--data", f"{data}/{n}", *shared]
             process = stack.enter_context(subprocess.Popen(line, stdout=log, stderr=log))

@@ -40,6 +40,8 @@ mod full_rounds;
 mod fuzz;
 mod handmade;
 mod harness;
+#[cfg(target_os = "linux")]
+mod headroom;
 mod history;
 mod hostile;
 mod hosts;
@@ -88,5 +90,5 @@ mod waits;
 #[test]
 #[cfg(not(target_os = "linux"))]
 fn tests_for_linux_are_reported_as_skipped() {
-    copycat_testkit::skip("three tests in `outputs` and `service` need Linux");
+    copycat_testkit::skip("four tests in `headroom`, `outputs` and `service` need Linux");
 }
