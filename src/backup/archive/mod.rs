@@ -29,6 +29,18 @@ pub struct Archive {
     location: Location,
     medium: Box<dyn Medium>,
     verdicts: Verdicts,
+    pause: fn(u64),
+}
+
+/// A reader that calls a function with the number of bytes of each read.
+struct Paced(Box<dyn Read>, fn(u64));
+
+impl Read for Paced {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.0.read(buffer)?;
+        (self.1)(length as u64);
+        Ok(length)
+    }
 }
 
 fn at(place: impl std::fmt::Display, error: &io::Error) -> io::Error {
@@ -58,7 +70,8 @@ impl Location {
             #[cfg(not(feature = "cli"))]
             Self::S3 { .. } => return Err(at(self, &io::Error::other("this build lacks S3"))),
         };
-        Ok(Archive { location: self.clone(), medium, verdicts: Verdicts::default() })
+        let verdicts = Verdicts::default();
+        Ok(Archive { location: self.clone(), medium, verdicts, pause: |_| () })
     }
 }
 
@@ -83,6 +96,12 @@ impl Archive {
     #[must_use]
     pub fn remembering(self, verdicts: Verdicts) -> Self {
         Self { verdicts, ..self }
+    }
+
+    /// Calls `pause` with the number of bytes after each read that verifies an earlier backup.
+    #[must_use]
+    pub fn paced(self, pause: fn(u64)) -> Self {
+        Self { pause, ..self }
     }
 
     /// Stores a backup, reads it back and verifies it. Returns its size in bytes. After a failure,
@@ -112,6 +131,7 @@ impl Archive {
         }
         progress(stamp.bytes);
         let (place, stored) = (self.location.of(name), self.medium.read(&name.to_string()));
+        let stored = stored.map(|bytes| Paced(bytes, self.pause));
         let error = stored.map_err(BackupError::Io).and_then(read_through).err();
         match &error {
             Some(BackupError::Io(e)) if is_outage(e) => return Err(at(place, e)),
@@ -162,6 +182,28 @@ impl Archive {
         }
         self.medium.sweep(made).map_err(|e| at(&self.location, &e))?;
         result
+    }
+
+    /// Prunes a full target. If that deletes nothing and daily backups are kept, this deletes the
+    /// oldest other one, and returns it. Half of the newest ones always stay, because something
+    /// else may be filling the disk.
+    pub fn free_space(
+        &self,
+        cluster: u128,
+        keep: Retention,
+        progress: Progress<'_>,
+    ) -> io::Result<Option<Name>> {
+        let Some((last, _)) = self.last_good(cluster, progress)? else { return Ok(None) };
+        if self.retain(last, keep, progress)? > 0 || keep.days == 0 {
+            return Ok(None);
+        }
+        let all = self.listing()?;
+        let is_good = |name| self.is_good(name, &all[&name], progress);
+        let floor = Retention { newest: keep.newest / 2, ..keep };
+        let spare = floor.obsolete(all.keys().copied().collect(), last, is_good)?;
+        let Some(&oldest) = spare.first() else { return Ok(None) };
+        self.medium.delete(oldest).map_err(|e| at(self.location.of(oldest), &e))?;
+        Ok(Some(oldest))
     }
 
     /// Returns the complete backups by cluster, and within each from the oldest to the newest.

@@ -54,6 +54,16 @@ pub(super) fn now() -> Millis {
     clock::monotonic().as_millis().try_into().unwrap_or(Millis::MAX)
 }
 
+/// Returns the time that this many bytes take at the maximum speed.
+fn least_time(bytes: u64) -> Duration {
+    Duration::from_micros(bytes * 1_000_000 / BYTES_PER_SECOND)
+}
+
+/// Keeps a thread that has read this many bytes below the maximum speed.
+fn pause(bytes: u64) {
+    std::thread::sleep(least_time(bytes));
+}
+
 /// The thread's end of a backup. `None` follows the last piece.
 struct Pieces {
     coming: Receiver<Option<Vec<u8>>>,
@@ -165,7 +175,7 @@ impl Target {
         let name = Name { cluster, index: backup.index, time_ms };
         let (sender, coming) = async_channel::bounded(1);
         let mut pieces = Pieces { coming, current: Some(Cursor::default()) };
-        let (keep, progress) = (self.plan.keep, self.progress(attempt));
+        let (id, keep, progress) = (self.port.id(), self.plan.keep, self.progress(attempt));
         let save = self.call(move |archive| {
             let saved = archive.save(name, &mut pieces);
             drop(pieces);
@@ -173,8 +183,12 @@ impl Target {
                 Ok(&bytes) => archive.vouch(name, bytes),
                 // Otherwise a full target would never be pruned, even with a lower --backup-keep.
                 Err(ErrorKind::StorageFull | ErrorKind::QuotaExceeded) => {
-                    if let Ok(Some((last, _))) = archive.last_good(cluster, &progress) {
-                        let _ = archive.retain(last, keep, &progress);
+                    let freed = archive.paced(pause).free_space(cluster, keep, &progress);
+                    if let Ok(Some(deleted)) = freed {
+                        tracing::warn!(
+                            "server {id}: the backup target is full, so {deleted} was deleted \
+                             early; add space, or set --backup-keep"
+                        );
                     }
                 }
                 Err(_) => {}
@@ -184,11 +198,11 @@ impl Target {
         let (bytes, fed) =
             futures_lite::future::zip(save, self.feed(attempt, backup, sender)).await;
         let bytes = fed.and(bytes)?;
-        let (id, saved, progress) =
-            (self.port.id(), self.saved(name, bytes), self.progress(attempt));
+        let (saved, progress) = (self.saved(name, bytes), self.progress(attempt));
         tracing::info!("server {id}: saved and verified {} ({bytes} bytes)", saved.location);
         self.schedule.lock().verified(now(), attempt, saved);
-        let pruned = self.call(move |archive| archive.retain(name, keep, &progress)).await;
+        let prune = move |archive: Archive| archive.paced(pause).retain(name, keep, &progress);
+        let pruned = self.call(prune).await;
         pruned.map(drop).map_err(|e| format!("it is saved, but old ones cannot be deleted: {e}"))
     }
 
@@ -223,8 +237,7 @@ impl Target {
                 self.release_pages().await;
             }
             bytes += length;
-            let least = Duration::from_micros(length * 1_000_000 / BYTES_PER_SECOND);
-            runtime::sleep(least.saturating_sub(began.elapsed())).await;
+            runtime::sleep(least_time(length).saturating_sub(began.elapsed())).await;
             began = Instant::now();
         }
         // The target reads the whole backup back.

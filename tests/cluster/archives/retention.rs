@@ -1,10 +1,22 @@
 //! The backups that real servers keep, and those that they call good.
 
-use super::kit::backup;
+use super::kit::{backup, name};
 use crate::harness::{Cluster, Directory, Server, beside, peek, turn, wait_for};
-use copycat::backup::archive::Name;
+use copycat::backup::archive::{Archive, Location, Name, Retention};
 use std::collections::BTreeSet;
 use std::fs;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+const WEEK: Retention = Retention { newest: 24, days: 7 };
+
+/// Returns a target with a backup for each of these hours, which is also its index.
+fn hourly(files: &Directory, hours: impl Iterator<Item = u64>) -> Archive {
+    for hour in hours {
+        let file = name(1, hour, hour * 3_600_000).to_string();
+        fs::write(files.join(&file), backup(hour, 10)).unwrap();
+    }
+    Location::Directory(files.join("")).open().unwrap()
+}
 
 /// Waits until a server reports a last good backup other than this one, and returns its path.
 fn other_than(server: &Server, old: &str) -> String {
@@ -72,4 +84,29 @@ fn good_daily_backups_stay_unless_a_number_is_given() {
         wait_for("pruning", || (!recent[0].exists()).then_some(()));
         assert_eq!([too_old, earlier, daily].map(|it| it.exists()), [false, false, keep.is_none()]);
     }
+}
+
+#[test]
+fn full_target_loses_its_oldest_hourly_backups_down_to_a_floor() {
+    let files = Directory::new();
+    let archive = hourly(&files, 46..70);
+    let free = |keep| archive.free_space(1, keep, &|_| ()).unwrap().map(|it| it.index);
+    assert_eq!(free(Retention { days: 0, ..WEEK }), None);
+    // Hour 47 is the last of its day.
+    for hour in (46..58).filter(|&hour| hour != 47) {
+        assert_eq!(free(WEEK), Some(hour));
+    }
+    assert_eq!(free(WEEK), None);
+    assert_eq!(archive.list().unwrap().len(), 13);
+}
+
+#[test]
+fn pruning_pauses_for_every_byte_that_it_verifies() {
+    static PAUSED: AtomicU64 = AtomicU64::new(0);
+    let files = Directory::new();
+    let archive = hourly(&files, 0..5).paced(|bytes| {
+        PAUSED.fetch_add(bytes, Ordering::Relaxed);
+    });
+    assert_eq!(archive.prune(name(1, 4, 4 * 3_600_000), 3).unwrap(), 2);
+    assert_eq!(PAUSED.load(Ordering::Relaxed), 2 * backup(0, 10).len() as u64);
 }
