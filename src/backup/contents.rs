@@ -40,6 +40,14 @@ pub(super) fn configuration_in(file: &[u8]) -> Option<Configuration> {
     decode::<(Index, _)>(parts(payload(file)?)?.0).ok().map(|(_, configuration)| configuration)
 }
 
+/// Returns the cluster's id, if the beginning of a snapshot file of `size` bytes covers it.
+pub(super) fn cluster_in(beginning: &[u8], size: u64) -> Option<u128> {
+    let length = u64::from_le_bytes(beginning.get(PAYLOAD)?.try_into().ok()?);
+    let start = usize::try_from(size.checked_sub(length)?).ok()?;
+    let (encoded, _) = parts(beginning.get(start..)?)?;
+    decode::<(Index, Configuration)>(encoded).ok().map(|(_, found)| found.cluster)
+}
+
 /// Returns a snapshot file with the same state at a higher index and marked as restored, if this
 /// version reads it.
 pub(super) fn renumbered(file: Vec<u8>, index: u64) -> Option<Vec<u8>> {

@@ -1,6 +1,6 @@
 //! Reading and verifying backups.
 
-use super::Contents;
+use super::contents::{Contents, cluster_in};
 use super::{BackupError, END, ENTRY, FORMAT, HEADER, MAGIC, MOST, PART, SNAPSHOT};
 use copycat_storage::Entry;
 use std::io::{ErrorKind, Read};
@@ -156,6 +156,19 @@ impl<R: Read> Reader<R> {
             }
         }
         Ok((self.header, Contents::of(&file)))
+    }
+
+    /// Reads from the first part up to the cluster's id, and returns it if this version can.
+    #[doc(hidden)]
+    pub fn cluster(mut self) -> Result<Option<u128>, BackupError> {
+        let mut file = Vec::new();
+        while let Some(Part::Snapshot(bytes)) = self.next_part()? {
+            file.extend(bytes);
+            if let Some(cluster) = cluster_in(&file, self.header.snapshot) {
+                return Ok(Some(cluster));
+            }
+        }
+        Ok(None)
     }
 
     fn more(&mut self, at: u64, body: Vec<u8>) -> Result<Part, BackupError> {

@@ -1,8 +1,12 @@
 //! The syntax of a backup target.
 
+use super::name::Name;
 use std::fmt;
 use std::path::PathBuf;
 use std::str::FromStr;
+
+/// The maximum number of backups that a message names.
+const NAMED: usize = 10;
 
 /// A place for backups.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,6 +68,14 @@ impl fmt::Display for Location {
 }
 
 impl Location {
+    /// Lists backups at this location with their sizes, for a message.
+    #[must_use]
+    pub fn describe(&self, backups: &[(Name, u64)]) -> String {
+        let one = |(name, bytes): &(Name, u64)| format!("{} ({bytes} bytes)", self.of(name));
+        let named: Vec<_> = backups.iter().take(NAMED).map(one).collect();
+        if named.is_empty() { "none".into() } else { named.join(", ") }
+    }
+
     /// Returns the path or the URL of a file at this location.
     pub fn of(&self, file: impl fmt::Display) -> String {
         format!("{}/{file}", self.to_string().trim_end_matches('/'))

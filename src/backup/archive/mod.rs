@@ -160,6 +160,20 @@ impl Archive {
         Ok(None)
     }
 
+    /// Returns each cluster's newest good backup among the wanted ones, and its size in bytes. The
+    /// latest comes first.
+    pub fn newest_of_each(&self, is_wanted: impl Fn(Name) -> bool) -> io::Result<Vec<(Name, u64)>> {
+        let mut found: Vec<(Name, u64)> = Vec::new();
+        for (name, stamp) in self.listing()?.into_iter().rev() {
+            let has_newer = found.last().is_some_and(|it| it.0.cluster == name.cluster);
+            if !has_newer && is_wanted(name) && self.is_good(name, &stamp, &|_| ())? {
+                found.push((name, stamp.bytes));
+            }
+        }
+        found.sort_by_key(|it| std::cmp::Reverse(it.0.time_ms));
+        Ok(found)
+    }
+
     /// Works like [`retain`](Self::retain), for the newest `keep` backups.
     pub fn prune(&self, made: Name, keep: usize) -> io::Result<usize> {
         self.retain(made, Retention { newest: keep, days: 0 }, &|_| ())

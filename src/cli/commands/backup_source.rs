@@ -5,12 +5,9 @@
 //! by mistake.
 
 use crate::cli::{Failure, input};
-use copycat::backup::archive::{Location, Name};
+use copycat::backup::archive::{Archive, Location, Name};
 use std::io::{ErrorKind, Read};
 use std::path::Path;
-
-/// The maximum number of clusters that an error names.
-const NAMED: usize = 10;
 
 pub(super) struct Source {
     /// The path or the URL.
@@ -55,7 +52,7 @@ impl Source {
     fn newest(location: &Location) -> Result<Self, Failure> {
         let archive = location.open().map_err(Failure::new)?;
         let mut names = archive.list().map_err(Failure::new)?;
-        require_one_cluster(location, &names)?;
+        require_one_cluster(location, &archive, &names)?;
         let newest = names.pop().ok_or_else(|| {
             Failure::new(format!("{location} is no .backup file, and has no automatic backup"))
         })?;
@@ -78,18 +75,15 @@ impl Source {
     }
 }
 
-fn require_one_cluster(location: &Location, sorted: &[Name]) -> Result<(), Failure> {
-    let clusters = sorted.chunk_by(|a, b| a.cluster == b.cluster);
-    let mut newest: Vec<&Name> = clusters.filter_map(<[Name]>::last).collect();
-    if newest.len() < 2 {
+fn require_one_cluster(at: &Location, archive: &Archive, sorted: &[Name]) -> Result<(), Failure> {
+    let clusters = sorted.chunk_by(|a, b| a.cluster == b.cluster).count();
+    if clusters < 2 {
         return Ok(());
     }
-    newest.sort_by_key(|name| name.time_ms);
-    let named: Vec<_> = newest.iter().rev().take(NAMED).map(|name| location.of(name)).collect();
+    let good = archive.newest_of_each(|_| true).map_err(Failure::new)?;
     Err(Failure::new(format!(
-        "{location} has backups of {} clusters: name one file, the same for all servers; the \
-         newest of each, latest first: {}",
-        newest.len(),
-        named.join(" ")
+        "{at} has backups of {clusters} clusters: name one file, the same for all servers; the \
+         newest good one of each, latest first: {}",
+        at.describe(&good)
     )))
 }

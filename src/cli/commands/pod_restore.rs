@@ -4,57 +4,75 @@
 use super::backup_source::Source;
 use crate::cli::Failure;
 use copycat::backup::archive::{Location, Name};
-use copycat::backup::{Reader, Restore};
-use std::io::{Cursor, Read};
+use copycat::backup::{BackupError, Reader, Restore};
+use std::io::{self, Cursor, Read};
 use std::path::Path;
 
-/// A number of bytes that covers a backup's header.
-const HEAD: u64 = 4096;
+/// A reader that keeps a copy of what it has read, since a pipe cannot be read twice.
+struct Recorded<'a>(&'a mut dyn Read, &'a mut Vec<u8>);
 
-/// The newest of the backups that a restore would pass over.
-#[derive(Debug, PartialEq, Eq)]
-enum Newer {
-    /// The user may be going back to before a mistake.
-    OfSameCluster(Name),
-    /// Another cluster has run since, most likely restored by the same flag.
-    OfLaterCluster(Name),
+impl Read for Recorded<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let length = self.0.read(buffer)?;
+        self.1.extend_from_slice(&buffer[..length]);
+        Ok(length)
+    }
 }
 
-/// Compares a backup with the sorted ones at the target. One that was saved by hand has no name, so
-/// it is taken to belong to a cluster that has backups from before and after its index.
-fn newer(all: &[Name], name: Option<Name>, index: u64) -> Option<Newer> {
-    let clusters = all.chunk_by(|a, b| a.cluster == b.cluster).filter_map(|of_one| {
-        let (first, &last) = of_one.first().zip(of_one.last())?;
-        let is_other = name.map_or(first.index > index, |name| name.cluster != last.cluster);
-        let is_newer = match name {
-            Some(name) if is_other => last.time_ms > name.time_ms,
-            _ => last.index > index,
-        };
-        is_newer.then_some((is_other, last.time_ms, last))
-    });
-    let (is_other, _, last) = clusters.max()?;
-    Some(if is_other { Newer::OfLaterCluster(last) } else { Newer::OfSameCluster(last) })
+/// The backup to restore.
+struct Given {
+    cluster: Option<u128>,
+    index: u64,
+    /// The time in its name, unless it was saved by hand or renamed.
+    time_ms: Option<u64>,
 }
 
-fn check(source: &str, is_chosen: bool, index: u64, target: &Location) -> Result<(), Failure> {
-    let all = target.open().and_then(|archive| archive.list());
-    let all = all.map_err(|e| Failure::new(format!("there may be newer backups: {e}")))?;
-    match newer(&all, source.rsplit('/').next().and_then(Name::parse), index) {
-        None => {}
-        Some(Newer::OfSameCluster(last)) if is_chosen => tracing::warn!(
-            "--restore-from names {source}, although the backup {} is newer; restore that one if \
-             you did not mean to go back",
-            target.of(last)
-        ),
-        Some(Newer::OfSameCluster(last) | Newer::OfLaterCluster(last)) => {
-            return Err(Failure::new(format!(
-                "there are newer backups than {source}: restore the newest with --restore-from \
-                 {}, or give --backup-to an empty place to go back",
-                target.of(last)
-            )));
+impl Given {
+    fn read(source: &str, bytes: impl Read) -> Result<Self, BackupError> {
+        let reader = Reader::new(bytes)?;
+        let index = reader.header().index;
+        let time_ms = source.rsplit('/').next().and_then(Name::parse).map(|name| name.time_ms);
+        Ok(Self { cluster: reader.cluster()?, index, time_ms })
+    }
+
+    fn is_older_than(&self, other: Name) -> bool {
+        match self.time_ms {
+            Some(time_ms) if self.cluster != Some(other.cluster) => other.time_ms > time_ms,
+            _ => other.index > self.index,
         }
     }
-    Ok(())
+
+    /// Returns whether the same flag may have founded the cluster of another backup. A restore
+    /// skips far ahead, whereas a cluster that was founded empty counts from 1.
+    fn may_have_founded(&self, other: Name) -> bool {
+        self.cluster != Some(other.cluster) && other.index > self.index.max(Restore::SKIP)
+    }
+}
+
+fn check(source: &str, is_chosen: bool, given: &Given, target: &Location) -> Result<(), Failure> {
+    let newer = target.open().and_then(|it| it.newest_of_each(|name| given.is_older_than(name)));
+    let newer = newer.map_err(|e| Failure::new(format!("there may be newer backups: {e}")))?;
+    let Some(&(latest, _)) = newer.first() else { return Ok(()) };
+    if is_chosen && !newer.iter().any(|it| given.may_have_founded(it.0)) {
+        for (name, bytes) in newer {
+            tracing::warn!(
+                "--restore-from names {source}, although the backup {} ({bytes} bytes) is newer; \
+                 restore that one if you did not mean to go back",
+                target.of(name)
+            );
+        }
+        return Ok(());
+    }
+    let advice = if newer.len() == 1 {
+        format!("restore the newest with --restore-from {}", target.of(latest))
+    } else {
+        let all = target.describe(&newer);
+        format!("the newest of each cluster, latest first, are {all}; name one with --restore-from")
+    };
+    Err(Failure::new(format!(
+        "there are newer backups than {source}: {advice}, or give --backup-to an empty place to \
+         restore this one anyway"
+    )))
 }
 
 /// Restores a backup as a cluster of one member, which the other pods then join.
@@ -71,12 +89,11 @@ pub(super) fn restore(
         Restore { backup: (&name).into(), data: data.into(), id, bootstrap, skip: Restore::SKIP };
     source.read(|mut bytes| {
         let mut head = Vec::new();
-        let read = bytes.by_ref().take(HEAD).read_to_end(&mut head);
-        read.map_err(|e| Failure::new(format!("{name}: {e}")))?;
-        // The restore reports a damaged header.
-        if let Some((target, reader)) = target.zip(Reader::new(&*head).ok()) {
+        if let Some(target) = target {
+            let given = Given::read(&name, Recorded(&mut bytes, &mut head));
+            let given = given.map_err(|e| Failure::new(format!("{name}: {e}")))?;
             let is_chosen = from.file_name() == job.backup.file_name();
-            check(&name, is_chosen, reader.header().index, target)?;
+            check(&name, is_chosen, &given, target)?;
         }
         tracing::info!("server {id}: restoring {name}");
         Ok(job.stream(Box::new(Cursor::new(head).chain(bytes))).map(drop)?)
@@ -85,20 +102,18 @@ pub(super) fn restore(
 
 #[cfg(test)]
 mod tests {
-    use super::Newer::{OfLaterCluster, OfSameCluster};
     use super::*;
 
     #[test]
     fn going_back_differs_from_a_flag_that_is_left_over() {
-        let all @ [later, first, second] = [(1, 900, 3), (2, 10, 1), (2, 20, 2)]
-            .map(|(cluster, index, time_ms)| Name { cluster, index, time_ms });
-        for is_automatic in [true, false] {
-            let newer = |all, it: Name| newer(all, is_automatic.then_some(it), it.index);
-            assert_eq!(newer(&all[1..], second), None);
-            assert_eq!(newer(&all[1..], first), Some(OfSameCluster(second)));
-            assert_eq!(newer(&all, first), Some(OfLaterCluster(later)));
-            assert_eq!(newer(&all, second), Some(OfLaterCluster(later)));
-            assert_eq!(newer(&all, later), None);
+        for (index, time_ms) in [(10, Some(1)), (10, None), (1 << 40, Some(1)), (1 << 40, None)] {
+            let given = Given { cluster: Some(1), index, time_ms };
+            let same = Name { cluster: 1, index: index + 1, time_ms: 2 };
+            assert!(given.is_older_than(same) && !given.may_have_founded(same));
+            assert!(!given.is_older_than(Name { index, ..same }));
+            let restored = Name { cluster: 2, index: 1 << 41, ..same };
+            assert!(given.is_older_than(restored) && given.may_have_founded(restored));
+            assert!(!given.may_have_founded(Name { index: 20, ..restored }));
         }
     }
 }

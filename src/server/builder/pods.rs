@@ -26,14 +26,25 @@ pub(super) fn clear_unfinished_restore(settings: &Settings) -> Result<(), Server
 #[cfg(feature = "http")]
 fn require_no_backups(settings: &Settings) -> Result<(), ServerError> {
     let Some(plan) = &settings.backups else { return Ok(()) };
-    let names = plan.to.open().and_then(|archive| archive.list()).map_err(|e| {
+    let unknown = |e: std::io::Error| {
         ServerError::new(format!("all pods are empty, and there may be backups to restore: {e}"))
-    })?;
-    let Some(newest) = names.into_iter().max_by_key(|name| name.time_ms) else { return Ok(()) };
+    };
+    let archive = plan.to.open().map_err(unknown)?;
+    if archive.list().map_err(unknown)?.is_empty() {
+        return Ok(());
+    }
+    let good = archive.newest_of_each(|_| true).map_err(unknown)?;
+    let advice = match good.as_slice() {
+        [] => format!("none passes verification, so check {}", plan.to),
+        [(name, _)] => format!("restore the newest with --restore-from {}", plan.to.of(name)),
+        several => format!(
+            "the newest of each cluster, latest first, are {}; name one with --restore-from",
+            plan.to.describe(several)
+        ),
+    };
     Err(ServerError::new(format!(
-        "all pods are empty, but there are backups: restore the newest with --restore-from {}, or \
-         give --backup-to an empty place to begin without data",
-        plan.to.of(newest)
+        "all pods are empty, but there are backups: {advice}, or give --backup-to an empty place \
+         to begin without data"
     )))
 }
 

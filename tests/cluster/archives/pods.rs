@@ -1,8 +1,10 @@
 //! A pod that has lost its volume, beside the backups of its cluster.
 
+use super::kit::{backup, name};
 use crate::harness::{
     Directory, Process, ask, beside, free_ports, get, is_ready, json, local, peek, wait_for,
 };
+use copycat::backup::archive::Name;
 use std::fs;
 
 #[test]
@@ -50,12 +52,39 @@ fn empty_pod_never_ignores_backups() {
     pod.kill();
     assert!(refusal(None).contains("but there are backups"));
 
+    // Neither an empty file nor a cluster that was founded by mistake hides the real backups.
+    let path = |name: Name| files.join("backup-to").join(name.to_string());
+    let parse = |path: &str| Name::parse(path.rsplit('/').next().unwrap()).unwrap();
+    let later = parse(&old).time_ms + 3_600_000;
+    let (damaged, empty) = (path(name(1, 1 << 50, later)), path(name(2, 3, later)));
+    fs::write(damaged, "").unwrap();
+    let real = format!("copycat-{:032x}", parse(&old).cluster);
+    assert!(refusal(None).split_once("newest with --restore-from").unwrap().1.contains(&real));
+    fs::write(&empty, backup(3, 10)).unwrap();
+    let said = refusal(None);
+    let listed = format!("{} ({} bytes)", empty.display(), backup(3, 10).len());
+    assert!(said.contains(&listed) && said.contains(&real), "{said}");
+
     let pod = start(Some(&old));
     wait_for("a warning", || pod.output().find("is newer"));
     has("old");
     back_up("new");
     pod.kill();
+    fs::remove_file(empty).unwrap();
     let said = refusal(Some(&old));
-    let _pod = start(said.rsplit("--restore-from ").next().unwrap().split(", or").next());
+    let latest = said.split_once("latest first, are ").unwrap().1.split(" (").next();
+    let pod = start(latest);
     has("new");
+
+    // A renamed backup belongs to its cluster, even if it is older than all that are retained.
+    let [saved, retained] = ["saved", "retained"].map(back_up);
+    pod.kill();
+    fs::rename(saved, files.join("saved")).unwrap();
+    let bytes = fs::read(&retained).unwrap();
+    fs::remove_dir_all(files.join("backup-to")).unwrap();
+    fs::create_dir(files.join("backup-to")).unwrap();
+    fs::write(retained, bytes).unwrap();
+    let pod = start(files.join("saved").to_str());
+    wait_for("a warning", || pod.output().find("is newer"));
+    has("saved");
 }
