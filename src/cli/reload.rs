@@ -67,7 +67,7 @@ impl Reload {
             _ => {}
         }
         let waiting = waiting(&self.settings, &settings).join(", ");
-        let next_start = paths.require_writable().and_then(|()| match &cli.command {
+        let next_start = paths.require_writable(true).and_then(|()| match &cli.command {
             // Only after a change, since a token may have come from a pipe.
             Command::Server(server) if !waiting.is_empty() => server.check_next_start(),
             _ => Ok(()),

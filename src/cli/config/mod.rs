@@ -190,7 +190,7 @@ impl Config {
         let paths = Paths::new(values, Some(&file.path));
         let is_dev = file.has("servers") && !file.has("peer");
         paths.require_apart(&paths.data(is_dev)).map_err(named)?;
-        paths.require_writable().map_err(named)?;
+        paths.require_writable(false).map_err(named)?;
         if let Some(server) = described(&command, &file).map_err(named)? {
             check(&server).map_err(named)?;
         }

@@ -49,6 +49,13 @@ fn can_append(path: &Path) -> io::Result<()> {
     }
 }
 
+/// Returns whether an error only says that a user has no access to another user's path.
+fn is_of_other_user(error: &io::Error, path: &Path, user: u32) -> bool {
+    let Ok(path) = std::path::absolute(path) else { return false };
+    let nearest = path.ancestors().find_map(|it| it.metadata().ok());
+    error.kind() == ErrorKind::PermissionDenied && nearest.is_some_and(|it| it.uid() != user)
+}
+
 fn can_hold_data(path: &Path) -> io::Result<()> {
     let path = std::path::absolute(path)?;
     let nearest = path.ancestors().find(|it| it.symlink_metadata().is_ok()).unwrap_or(&path);
@@ -110,12 +117,32 @@ impl<'a> Paths<'a> {
         Ok(())
     }
 
-    /// Fails if a start could not write to its logs or its data directory.
-    pub(in crate::cli) fn require_writable(&self) -> Result<(), Failure> {
+    /// Fails if a start could not write to its logs or its data directory. Unless this process
+    /// is the server, it may run as another user, so it need not have access to others' paths.
+    pub(in crate::cli) fn require_writable(&self, is_server: bool) -> Result<(), Failure> {
+        let user = rustix::process::getuid().as_raw();
         for (key, path) in self.named(&LOGS).chain(self.named(&["data"])) {
             let result = if *key == "data" { can_hold_data(path) } else { can_append(path) };
-            result.map_err(|e| wrong(key, path, e))?;
+            match result {
+                Err(e) if !is_server && is_of_other_user(&e, path, user) => {}
+                result => result.map_err(|e| wrong(key, path, e))?,
+            }
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_denied_access_to_another_users_path_is_excused() {
+        let directory = tempfile::tempdir().unwrap();
+        let owner = directory.path().metadata().unwrap().uid();
+        let log = directory.path().join("hidden/audit");
+        assert!(is_of_other_user(&Errno::ACCESS.into(), &log, owner + 1));
+        assert!(!is_of_other_user(&Errno::ACCESS.into(), &log, owner));
+        assert!(!is_of_other_user(&Errno::ROFS.into(), &log, owner + 1));
     }
 }
