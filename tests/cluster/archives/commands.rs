@@ -65,7 +65,8 @@ fn backup_is_read_without_a_cluster_and_never_guessed() {
         assert_refused(line, 1, &format!("the backup before it is {good}"));
     }
     fs::copy(&good, &foreign).unwrap();
-    assert_refused(&restore, 1, &format!("latest first: {foreign} {newer}"));
+    let size = fs::metadata(&good).unwrap().len();
+    assert_refused(&restore, 1, &format!("latest first: {foreign} ({size} bytes), {good} ("));
     assert!(!files.join("data").exists());
 
     let named = [&restore[..], &[&good]].concat();
