@@ -20,6 +20,7 @@ SEEDS_OF_TWO ?= 10000
 STEPS ?= 4200
 # The length of a run of `workloads`, which outlasts the idempotency window.
 WORKLOAD_SECONDS ?= 720
+WORKLOADS ?= apps kubernetes discovery
 # Tests run the code that ships. Only the simulator and one storage test get `planted-bugs`, which
 # also shrinks tree nodes and snapshot pieces. Both select the whole workspace: another choice of
 # packages chooses other features, and builds nearly everything anew.
@@ -54,13 +55,13 @@ check: ## for the inner loop: format, lints, and the tests without processes or 
 	@.ci/stages check
 
 prepare: ## installs the tools that the tests use, where it can
-	@.ci/install curl jq openssl strace ip nft mkfs.ext4 etcd etcdctl rclone chromium terraform cargo-deny shellcheck ruff mypy biome tsc
+	@.ci/install curl jq openssl strace ip nft mkfs.ext4 etcd etcdctl rclone chromium terraform cargo-deny shellcheck ruff mypy biome tsc go
 
 style: ## rustfmt and Clippy
 	@$(CARGO) fmt --all -- --check
 	$(CARGO) clippy --workspace --all-targets --features planted-bugs -- -D warnings
 
-lint: ## ShellCheck, Ruff, Biome, mypy and tsc, on the files that .ci/lint-exempt does not list
+lint: ## ShellCheck, Ruff, Biome, mypy, tsc and go vet, on the files that .ci/lint-exempt does not list
 	@.ci/lint
 
 verify: style ## style, and docs, dependencies, imports in circles, the patch of planted bugs; writes nothing
@@ -148,8 +149,12 @@ fuzz: build ## all endpoints as /openapi.json has them, and as it has not, on a 
 clients: build ## the Python and TypeScript packages under faults, their recipes, generated clients, Terraform
 	@.ci/clients $(PROGRAM)
 
-workloads: build ## real applications at default settings, through faults, a wrong delete and a restore; 12 minutes
-	@tests/workloads/run $(PROGRAM) apps $(WORKLOAD_SECONDS)
+workloads: build ## applications, Kubernetes and service discovery through faults, the last two also on etcd; five runs of 12 minutes
+	@status=0
+	for workload in $(WORKLOADS); do
+		tests/workloads/run $(PROGRAM) $$workload $(WORKLOAD_SECONDS) || status=1
+	done
+	exit $$status
 
 short-workloads: build ## one minute of the `apps` workload
 	@tests/workloads/run $(PROGRAM) apps 60
@@ -163,7 +168,7 @@ upgrade: build ## rolling upgrades from the commits in tests/upgrade, and back, 
 	export COPYCAT_PREVIOUS COPYCAT_LATEST
 	$(TEST) --test cluster -- --nocapture --ignored upgrade::
 
-campaign: ## the long versions, some five hours: workloads, upgrade and the twelve below
+campaign: ## the long versions, some six hours: workloads, upgrade and the twelve below
 	@.ci/stages campaign
 
 SIMULATE = $(CARGO) test --profile dist -p copycat-sim --features planted-bugs -- --nocapture

@@ -3,11 +3,12 @@
 `records` are those of the journal, and `state` has the keys and values after the run.
 """
 
+import re
 from collections import Counter, defaultdict
 from itertools import pairwise
 from typing import NamedTuple
 
-from journal import Alarm, Call, Event, Hold, Mark, Watch
+from journal import Alarm, Call, Departure, Event, Hold, Mark, Watch
 
 APPLIED = ("ok", "applied")
 
@@ -60,7 +61,7 @@ def counters(records, state):
 
 
 def reads(records):
-    for call in calls(records, "get"):
+    for call in calls(records, "get") + calls(records, "list"):
         if call.outcome == "ok" and call.result != call.value:
             yield "wrong read", f"{call.who} read {call.key} as {call.result!r}"
 
@@ -103,9 +104,13 @@ def freshness(records, cut):
         yield "stale backup", f"it ends at {cut.index}, but {newest} was acknowledged before"
 
 
+def folder(record):
+    return record.key[: record.key.rfind("/") + 1]
+
+
 def events(records):
-    """Each watcher sees each put once and in order. A put without a known version is counted."""
-    written = grouped(calls(records, "put"), lambda it: it.key[: it.key.rfind("/") + 1])
+    """Each watcher sees each change once and in order. One without a known version is counted."""
+    written, departed = grouped(calls(records, "put"), folder), grouped(records[Departure], folder)
     received = grouped(records[Event], lambda it: it.who)
     for who, prefix in records[Watch]:
         for before, after in pairwise(received[who]):
@@ -115,7 +120,7 @@ def events(records):
         for (key, version), times in seen.items():
             if times > 1:
                 yield "repeated event", f"{who} saw {key} at {version} {times} times"
-        due, doubtful = Counter(), Counter()
+        due, doubtful = Counter(it.key for it in departed[prefix]), Counter()
         for put in written[prefix]:
             if put.outcome == "ok" and put.result:
                 if not seen.pop((put.key, int(put.result)), 0):
@@ -124,9 +129,28 @@ def events(records):
                 (due if put.outcome in APPLIED else doubtful)[put.key] += 1
         others = Counter(key for key, _ in seen)
         for key, times in (due - others).items():
-            yield "lost event", f"{who} missed {times} puts of {key}"
+            yield "lost event", f"{who} missed {times} changes of {key}"
         for key, times in (others - due - doubtful).items():
-            yield "repeated write", f"{who} saw {times} more puts of {key} than were applied"
+            yield "repeated write", f"{who} saw {times} more changes of {key} than were applied"
+
+
+def leases(stored, renewed, ended):
+    """A key is stored as long as its lease is renewed, and no longer."""
+    for key in sorted(renewed - stored):
+        yield "lease expired", f"{key} is gone"
+    for key in sorted(ended & stored):
+        yield "key outlived its lease", f"{key} is still there"
+
+
+def watch_caches(metrics):
+    """kube-apiserver fills a kind's cache again only if its watch of the store has ended."""
+    fills = re.findall(r"^apiserver_watch_cache_initializations_total(\S+) (\d+)", metrics, re.M)
+    if not fills:
+        yield "idle client", "it reports no watch cache"
+    for kind, times in fills:
+        # Service accounts have a second cache, for checking tokens.
+        if int(times) > (2 if '"serviceaccounts"' in kind else 1):
+            yield "watch ended", f"it listed {kind} {times} times"
 
 
 def jobs(records, state, queued=()):

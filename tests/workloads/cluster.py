@@ -10,19 +10,23 @@ from collections import Counter
 from contextlib import closing
 
 import servers
+from etcdctl import CLIENT, Etcdctl
 from servers import ENVIRONMENT, HOST, PATIENCE, eventually
 
 MEMORY = 1 << 30
 # The seconds that a command may take to move all of the data, on a busy machine.
 BULK_PATIENCE = 600
+# The seconds that a gRPC client may take to notice a closed connection, on a busy machine.
+NOTICE = 0.1
 
 
 class Cluster(servers.Cluster):
     """Servers are numbered from 0, so server n has the id n + 1."""
 
-    def __init__(self, binary):
+    def __init__(self, binary, has_etcd_api):
         super().__init__(binary, size=3, secure=True)
         self.ca = str(self.path / "cluster/ca.crt")
+        self.etcdctl = Etcdctl(self.path / "cluster") if has_etcd_api else None
         self.blows = []  # The times just before and after each kill or pause.
         self.killed = set()
         self.before_kill = lambda n: None
@@ -31,14 +35,25 @@ class Cluster(servers.Cluster):
         try:
             ports = ",".join(map(str, self.ports))
             peers = ",".join(peer.split(":")[1] for peer in self.peers)
-            self.command(f"init cluster --http-port {ports} --peer-port {peers} --backup-to saved")
+            line = f"init cluster --http-port {ports} --peer-port {peers} --backup-to saved"
+            if self.etcdctl:
+                self.command(f"{line} --etcd-port {','.join(map(str, self.etcdctl.ports))}")
+                self.command(f"cert client cluster {CLIENT}")
+            else:
+                self.command(line)
             self.token = (self.path / "cluster/admin.token").read_text().strip()
             self.start_all()
+            if self.etcdctl:
+                self.admit_etcd_clients()
         except BaseException:
             print(self.log())
             self.__exit__()
             raise
         return self
+
+    def admit_etcd_clients(self):
+        self.command(f"auth role put {CLIENT} --keys =write --sessions")
+        self.command(f"auth token create cert@{CLIENT} --role {CLIENT}")
 
     def start_all(self):
         self.processes.extend(map(self.spawn, range(3)))
@@ -92,11 +107,17 @@ class Cluster(servers.Cluster):
         self.processes[n].send_signal(which)
         self.blows.append((before, time.time()))
 
+    def prolong_blow(self):
+        """etcd's client sends writes to each server whose connection is open, and retries none."""
+        if self.etcdctl:
+            self.blows[-1] = (self.blows[-1][0], time.time() + NOTICE)
+
     def kill(self, n):
         self.before_kill(n)
         self.strike(n, signal.SIGKILL)
         self.killed.add(self.processes[n])
         self.processes[n].wait()
+        self.prolong_blow()
 
     def restart(self, n):
         self.processes[n] = self.spawn(n)
@@ -107,6 +128,7 @@ class Cluster(servers.Cluster):
 
     def resume(self, n):
         self.processes[n].send_signal(signal.SIGCONT)
+        self.prolong_blow()
 
     def exit_codes(self):
         return {n + 1: it.poll() for n, it in enumerate(self.processes) if it not in self.killed}

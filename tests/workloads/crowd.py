@@ -6,7 +6,8 @@ import subprocess
 import time
 from contextlib import suppress
 
-from journal import Journal, Mark
+import checks
+from journal import Alarm, Journal, Mark
 from servers import ENVIRONMENT
 
 # The time without progress after which a wait ends. It is long, for machines that are busy.
@@ -45,14 +46,22 @@ class Crowd:
                 start_new_session=True,
             )
 
+    def kill(self, name):
+        assert self.processes[name].poll() is None, f"{name} has exited"
+        (process := self.processes.pop(name)).kill()
+        process.wait()
+
     def announce(self, phase):
         """Tells the clients to `go` or to `stop`."""
         (self.directory / phase).touch()
 
+    def retract(self, phase):
+        (self.directory / phase).unlink()
+
     def exit_codes(self):
         return {name: process.poll() for name, process in self.processes.items()}
 
-    def settle(self, left):
+    def settle(self, left, pause=0.5):
         """Waits until a count is 0, has stopped falling, or a client has exited."""
         least, since = float("inf"), time.monotonic()
         while count := left():
@@ -60,7 +69,17 @@ class Crowd:
                 least, since = count, time.monotonic()
             if time.monotonic() > since + PATIENCE or set(self.exit_codes().values()) != {None}:
                 return
-            time.sleep(0.5)
+            time.sleep(pause)
+
+    def await_events(self):
+        """Waits for the events that are under way, unless a watch has ended and failed the run."""
+        def missing():
+            records = self.journal.read()
+            if any(it.check == "watch ended" for it in records[Alarm]):
+                return 0
+            return sum(kind == "lost event" for kind, _ in checks.events(records))
+
+        self.settle(missing)
 
     def await_mark(self, what, names):
         def missing():

@@ -14,24 +14,26 @@ def kill_leader(cluster, seconds):
     say(f"server {leader + 1} is back")
 
 
-def pause_follower(cluster):
+def pause_follower(cluster, seconds):
     follower = (cluster.leader() + 1) % 3
     cluster.pause(follower)
     say(f"paused server {follower + 1}, a follower")
-    time.sleep(20)
+    time.sleep(min(20, seconds / 3))
     cluster.resume(follower)
     cluster.await_ready(follower)
     say(f"server {follower + 1} is back")
 
 
-def inflict(cluster, seconds, mistake, backup):
+def inflict(cluster, seconds, workload, mistake, backup):
     """Returns when the run's time is over. Slow steps make it longer, and never overlap."""
     # Each step begins after its share of the run, and leaves the cluster healthy. The first and
     # last minute of a long run have none, because their write rates are compared.
     steps = [
         (0.2, lambda: kill_leader(cluster, seconds)),
-        (0.5, lambda: pause_follower(cluster)),
+        (0.5, lambda: pause_follower(cluster, seconds)),
         (0.7, mistake.delete_and_undo),
+        # This follows kube-apiserver's first compaction, which its restart would put off.
+        (0.84, workload.disturb),
         (0.85, backup.save),
     ]
     begin = time.monotonic()

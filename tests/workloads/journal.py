@@ -19,7 +19,7 @@ class Call(NamedTuple):
     who: str
     verb: str  # The checks follow `put`, `add`, `push` and `get`. One caller puts each key.
     key: str
-    value: str  # What was put or added, the digest of a job, or what a `get` must return.
+    value: str  # What was put or added, the digest of a job, or what a `get` or `list` must return.
     begin: float
     end: float
     outcome: str  # `ok`, or the error's: `applied`, `not_applied` or `unknown`.
@@ -37,6 +37,12 @@ class Event(NamedTuple):
     who: str
     key: str
     version: int
+
+
+class Departure(NamedTuple):
+    """A client no longer renews this key's lease. The key must go, and its watchers see that."""
+
+    key: str
 
 
 class Hold(NamedTuple):
@@ -57,13 +63,13 @@ class Alarm(NamedTuple):
 
 
 class Mark(NamedTuple):
-    """A client is `ready`, `done` or `killed`."""
+    """A client is `ready`, `done`, `killed` or `reconnected`."""
 
     who: str
     what: str
 
 
-KINDS = {kind.__name__: kind for kind in (Call, Watch, Event, Hold, Alarm, Mark)}
+KINDS = {kind.__name__: kind for kind in (Call, Watch, Event, Departure, Hold, Alarm, Mark)}
 
 
 @functools.cache
@@ -71,15 +77,23 @@ def descriptor():
     return os.open(FILE, os.O_WRONLY | os.O_APPEND)
 
 
-def note(record):
+def encode(record):
     fields = (" ".join(str(field).split()) for field in record)
-    os.write(descriptor(), ("\t".join([type(record).__name__, *fields]) + "\n").encode())
+    return ("\t".join([type(record).__name__, *fields]) + "\n").encode()
+
+
+def note(record):
+    os.write(descriptor(), encode(record))
 
 
 class Journal:
     def __init__(self, directory):
         self.path, self.offset, self.records = directory / FILE, 0, defaultdict(list)
         self.path.touch()
+
+    def add(self, record):
+        with open(self.path, "ab", buffering=0) as file:
+            file.write(encode(record))
 
     def read(self):
         """Returns all records so far, as a list for each kind."""

@@ -40,7 +40,7 @@ class Meter:
     def count(self, n, sign=1):
         metrics, stat = self.cluster.metrics(n), self.proc(n, "stat").rsplit(")", 1)[1].split()
         self.cpu += sign * (int(stat[11]) + int(stat[12])) / os.sysconf("SC_CLK_TCK")
-        self.requests += sign * metrics["copycat_requests_total"]
+        self.requests += sign * metrics["copycat_client_requests_total"]
         if budget := metrics["copycat_history_budget_bytes"]:
             self.history = metrics["copycat_history_bytes"] / budget
 

@@ -3,6 +3,7 @@
 import re
 import shlex
 from hashlib import shake_128
+from math import ceil
 
 import checks
 from report import say
@@ -15,8 +16,8 @@ KEYS, VALUE_BYTES = 12_500, 4000
 class Mistake:
     """It has its own keys, which no workload may write."""
 
-    def __init__(self, cluster):
-        self.cluster, keys = cluster, (f"{PREFIX}{n:05}" for n in range(KEYS))
+    def __init__(self, cluster, size):
+        self.cluster, keys = cluster, (f"{PREFIX}{n:05}" for n in range(ceil(KEYS * size)))
         self.values = {key: shake_128(key.encode()).hexdigest(VALUE_BYTES // 2) for key in keys}
 
     def prepare(self):
@@ -30,11 +31,11 @@ class Mistake:
         said = self.cluster.operate("delete", "--prefix", PREFIX).stderr
         hint = re.search(r"to undo: copycat (undo .*)", said)
         assert hint and "warning" not in said, f"the delete offers no whole undo: {said}"
-        say(f"deleted {KEYS} keys by mistake")
+        say(f"deleted {len(self.values)} keys by mistake")
         self.expect(0, "after the delete")
         self.cluster.operate(*shlex.split(hint[1]))
         say(f"ran `copycat {hint[1]}`")
-        self.expect(KEYS, "after the undo")
+        self.expect(len(self.values), "after the undo")
 
     def verify(self):
         for n in range(3):

@@ -29,7 +29,8 @@ def minutes(writes, meter, target):
         return "".join(f"{f'{sizes[n] >> 10} MiB' if sizes[n] else '-':>11}" for n in meter.servers)
 
     counts = Counter((it.end - meter.begin) // 60 for it in writes if it.outcome == "ok")
-    rates = [counts[minute] / 60 for minute in range(max(1, int(meter.end - meter.begin) // 60))]
+    length = min(60, seconds := meter.end - meter.begin)
+    rates = [counts[minute] / length for minute in range(int(seconds // length))]
     print("\nminute  writes/s" + "".join(f"   server {n + 1}" for n in meter.servers))
     for minute, rate in enumerate(rates):
         print(f"{minute + 1:6}{rate:10.0f}{memory(meter.memory[minute])}")
@@ -47,13 +48,27 @@ def figures(records, meter, target):
         row(name, group, meter)
     row("all writes", writes, meter)
     minutes(writes, meter, target)
-    each = meter.cpu / max(meter.requests, 1) * 1e6
-    print(f"CPU of all servers: {each:.0f} µs for each of {meter.requests:.0f} requests")
-    print(f"history: {meter.history:.0%} full")
+    print(f"CPU of all servers: {meter.cpu:.1f} s in {meter.end - meter.begin:.0f} s")
+    if meter.requests:
+        each = meter.cpu / meter.requests * 1e6
+        print(f"that is {each:.0f} µs for each of {meter.requests:.0f} requests")
+        print(f"history: {meter.history:.0%} full")
     grants = sum(it.step == "enter" and it.token > 0 for it in records[Hold])
     kills = sum(it.what == "killed" for it in records[Mark])
     print(f"{len(records[Event])} events at {len(records[Watch])} watchers", end=", ")
     print(f"{grants} locks granted, {kills} workers killed\n")
+
+
+def comparison(copycat, etcd):
+    """Compares two meters. Slow steps make a run longer, so CPU time is also given per second."""
+    print(f"\n{'':36}   Copycat      etcd     ratio")
+    for name, figure in {
+        "CPU of all servers, s": lambda it: it.cpu,
+        "CPU of all servers, % of a core": lambda it: 100 * it.cpu / (it.end - it.begin),
+        "peak memory of a server, MiB": lambda it: max(it.peak.values()) / 1024,
+    }.items():
+        ours, theirs = figure(copycat), figure(etcd)
+        print(f"{name:36}{ours:10.1f}{theirs:10.1f}{ours / theirs:10.2f}")
 
 
 def failures(found):

@@ -5,7 +5,8 @@ import unittest
 from pathlib import Path
 
 import checks
-from journal import Alarm, Call, Event, Hold, Journal, Mark, Watch
+from journal import Alarm, Call, Departure, Event, Hold, Journal, Mark, Watch
+from kubernetes.objects import FIRST_STAMP, SECRETS
 
 
 def call(verb, value, result="", outcome="ok"):
@@ -42,6 +43,7 @@ class Checks(unittest.TestCase):
     def test_reads(self):
         self.finds(checks.reads(history(call("get", "x", "x"))))
         self.finds(checks.reads(history(call("get", "x", "y"))), "wrong read")
+        self.finds(checks.reads(history(call("list", "200", "199"))), "wrong read")
 
     def test_replicas(self):
         self.finds(checks.replicas([{"k": "x"}, {"k": "x"}]))
@@ -93,6 +95,25 @@ class Checks(unittest.TestCase):
         self.finds(seeing([1, 2], call("put", "z", outcome="unknown")))
         self.finds(seeing([1, 2, 3], call("put", "z", outcome="unknown")))
         self.finds(seeing([1, 2, 3], call("put", "z", outcome="not_applied")), "repeated write")
+        self.finds(seeing([1, 2, 3], Departure("p/k")))
+        self.finds(seeing([1, 2], Departure("p/k")), "lost event")
+        self.finds(seeing([1, 2, 3, 4], Departure("p/k")), "repeated write")
+
+    def test_leases(self):
+        for stored, *kinds in [["a"], ["", "lease expired"], ["ab", "key outlived its lease"]]:
+            self.finds(checks.leases(set(stored), renewed={"a"}, ended={"b"}), *kinds)
+
+    def test_watch_caches(self):
+        metric = 'apiserver_watch_cache_initializations_total{group="",resource="pods"}'
+        self.finds(checks.watch_caches(f"{metric} 1"))
+        self.finds(checks.watch_caches(f"{metric} 2"), "watch ended")
+        self.finds(checks.watch_caches(""), "idle client")
+
+    def test_a_damaged_object_is_a_lost_write(self):
+        whole = (FIRST_STAMP + SECRETS.payload("k")).encode()
+        for stored, *kinds in [[whole], [whole[:-1], "lost write"], [whole[1:], "lost write"]]:
+            state = {"k": SECRETS.stamp("k", stored)}
+            self.finds(checks.puts(history(), state, {"k": FIRST_STAMP}), *kinds)
 
     def test_jobs(self):
         once = {"done/1": "digest", "runs/1": "1"}

@@ -30,10 +30,11 @@ RESPAWN = ["sh", "-c", 'while "$@"; code=$?; [ $code = 137 ]; do :; done; exit $
 
 
 class Apps:
-    RATE = 600
+    USES_ETCD_API = False
 
-    def __init__(self, cluster, crowd, installed):
-        self.cluster, self.crowd, self.installed = cluster, crowd, installed
+    def __init__(self, cluster, crowd, options):
+        self.cluster, self.crowd, self.installed = cluster, crowd, options.installed
+        self.rate = 600
         keys = [f"app/data/{group}/{n}" for group in range(1000) for n in range(100)]
         self.initial = {key: key.ljust(100, ".") for key in keys}
         self.initial |= {f"app/pages/{n}": f"page-{n}" for n in range(100)}
@@ -88,6 +89,9 @@ class Apps:
     def start(self):
         self.crowd.announce("go")
 
+    def disturb(self):
+        """The workers kill themselves throughout the run, so this workload has no such step."""
+
     def finish(self):
         crowd, read = self.crowd, self.crowd.journal.read
         # On a slow machine, the load goes on until every client has had its turn.
@@ -95,7 +99,7 @@ class Apps:
         crowd.announce("stop")
         crowd.await_mark("done", self.services)
         crowd.settle(lambda: self.cluster.page("prefix=jobs/&count")["count"])
-        crowd.settle(lambda: sum(kind == "lost event" for kind, _ in checks.events(read())))
+        crowd.await_events()
 
     def verify_keys(self, records, queued=()):
         read = self.cluster.contents

@@ -1,0 +1,91 @@
+"""Three etcd servers in the place of Copycat's, and their versions of the operator's steps.
+
+They have default settings and mutual TLS, as under kubeadm. They check no rights, and have no
+limit on memory, so that a run can show how much they take.
+"""
+
+import json
+import subprocess
+from collections import Counter
+
+from backup import FILE, Backup
+from cluster import Cluster
+from etcdctl import NEUTRAL
+from mistake import PREFIX, Mistake
+from report import say
+from servers import eventually
+
+TRANSACTION_OPERATIONS = 128
+
+
+class EtcdCluster(Cluster):
+    """It uses the certificates of `copycat init`."""
+
+    def spawn(self, n, *more):
+        home, url = f"cluster/servers/{n + 1}", self.etcdctl.urls[n]
+        peers = [f"https://{peer}" for peer in self.peers]
+        tls = {
+            "cert-file": f"{home}/server.crt", "key-file": f"{home}/server.key",
+            "trusted-ca-file": self.ca, "client-cert-auth": "true",
+        }
+        flags = tls | {f"peer-{name}": value for name, value in tls.items()} | {
+            "name": n + 1, "data-dir": f"{home}/data",
+            "listen-client-urls": url, "advertise-client-urls": url,
+            "listen-peer-urls": peers[n], "initial-advertise-peer-urls": peers[n],
+            "initial-cluster": ",".join(f"{name}={peer}" for name, peer in enumerate(peers, 1)),
+        }
+        with open(self.path / f"server-{n + 1}.log", "a") as log:
+            return subprocess.Popen(
+                ["etcd-3.5", *(f"--{name}={value}" for name, value in flags.items()), *more],
+                cwd=self.path, env=NEUTRAL, stdout=log, stderr=log, start_new_session=True,
+            )
+
+    def admit_etcd_clients(self):
+        """Any certificate of the CA has all rights."""
+
+    def await_ready(self, n):
+        eventually(lambda: self.etcdctl.run(n, "get", "ready", seconds=2), f"server {n + 1}")
+
+    def status(self, n):
+        return json.loads(self.etcdctl.run(n, "endpoint", "status"))[0]["Status"]
+
+    def leader(self):
+        def leaders():
+            statuses = enumerate(map(self.status, range(3)))
+            return [n for n, it in statuses if it.get("leader") == it["header"]["member_id"]]
+
+        return eventually(leaders, "a leader")[0]
+
+    def load(self, values):
+        puts = [f"put {key} {value}\n" for key, value in values.items()]
+        for at in range(0, len(puts), TRANSACTION_OPERATIONS):
+            batch = "".join(puts[at : at + TRANSACTION_OPERATIONS])
+            self.etcdctl.run(0, "txn", input=f"\n{batch}\n\n")
+
+    def metrics(self, n):
+        """etcd has none of Copycat's metrics, and the report leaves their figures out."""
+        return Counter()
+
+
+class EtcdMistake(Mistake):
+    """etcd stores and deletes the same keys, but has no undo."""
+
+    def delete_and_undo(self):
+        deleted = json.loads(self.cluster.etcdctl.run(0, "del", "--prefix", PREFIX))["deleted"]
+        assert deleted == len(self.values), f"{PREFIX} had {deleted} keys"
+        say(f"deleted {deleted} keys by mistake")
+
+    def verify(self):
+        return ()
+
+
+class EtcdBackup(Backup):
+    """Saving is part of the measured work. Restoring is not, so it is left out."""
+
+    def save(self):
+        follower = (self.cluster.leader() + 1) % 3
+        self.cluster.etcdctl.run(follower, "snapshot", "save", str(self.cluster.path / FILE))
+        say("saved a backup")
+
+    def verify(self, records, workload, mistake):
+        return ()
