@@ -39,7 +39,7 @@ PROGRAM = "$${CARGO_TARGET_DIR:-target}/quick/copycat"
 
 .PHONY: help run test verify build unit simulate seeds cluster browser screenshots cost fuzz clients upgrade campaign long-seeds long-explorer long-cluster long-fuzz long-browser stranger proxies idle site compare curve restart coordinate strain bench tuned dist fix tools
 .PHONY: check prepare style lint audit compat long-soak dist-cluster overheads history backup mutants etcd-programs client-rates macos chart packaged
-.PHONY: workloads short-workloads planted
+.PHONY: workloads short-workloads planted scale
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 15
@@ -257,6 +257,9 @@ history: packaged ## memory and disk over ten million overwrites, past reads and
 
 backup: packaged ## puts and memory during automatic backups (BACKUP="--keys 20000 --every 4s" for a look)
 	@PYTHONDONTWRITEBYTECODE=1 benches/backup.py $(DIST) $(BACKUP)
+
+scale: packaged ## server CPU and memory of many watches, leases and keys, against etcd (SCALE="--only resume" for a look)
+	@benches/scale/run $(DIST) $(SCALE)
 
 client-rates: packaged ## the packages against their bare HTTP libraries, and with a frozen endpoint, as ratios
 	@work=$$(mktemp -d)
