@@ -2,6 +2,7 @@
 //! taken as bytes arrive, not by the announced length.
 
 use crate::meter::{Meter, Source};
+use async_std::channel::{self, Receiver, Sender};
 use copycat_protocol::limits::Limit;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,6 +15,11 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const CLOSING: Duration = Duration::from_millis(250);
 /// The interval at which a waiting connection tries again.
 pub const LOOK: Duration = Duration::from_millis(20);
+
+/// The time for which a client may accept nothing while others wait for room.
+pub const STALL: Duration = Duration::from_secs(3);
+/// The time for which a budget counts as contended after somebody has found no room.
+const CONTENDED: Duration = Duration::from_secs(1);
 
 /// The number of bytes that a connection may hold even if its budget is used up. Short requests are
 /// thus always served, and the number of connections bounds their memory.
@@ -35,14 +41,27 @@ struct State {
     full: u64,
     closed_at: Option<Instant>,
     meter: Option<(Meter, Limit)>,
+    /// The last time that somebody found no room, and a channel that closes at the next.
+    wanted_at: Option<Instant>,
+    wanted: (Sender<()>, Receiver<()>),
 }
 
 impl State {
+    fn contend(&mut self) {
+        self.wanted_at = Some(Instant::now());
+        if self.wanted.0.receiver_count() > 1 {
+            self.wanted = channel::bounded(1);
+        }
+    }
+
     /// Counts a frame unless it fits. Returns whether it does.
     fn count(&mut self, fits: bool) -> bool {
-        self.full += u64::from(!fits);
-        if !fits && let Some((meter, limit)) = &self.meter {
-            meter.hit(*limit);
+        if !fits {
+            self.full += 1;
+            self.contend();
+            if let Some((meter, limit)) = &self.meter {
+                meter.hit(*limit);
+            }
         }
         fits
     }
@@ -58,7 +77,15 @@ impl Source for Mutex<State> {
 impl Budget {
     /// Creates a budget of this size.
     pub fn new(bytes: usize) -> Self {
-        let state = State { limit: bytes, held: 0, full: 0, closed_at: None, meter: None };
+        let state = State {
+            limit: bytes,
+            held: 0,
+            full: 0,
+            closed_at: None,
+            meter: None,
+            wanted_at: None,
+            wanted: channel::bounded(1),
+        };
         Self { state: Arc::new(Mutex::new(state)), trusted: 0 }
     }
 
@@ -110,6 +137,34 @@ impl Budget {
         self.lock().count(has_room)
     }
 
+    /// Records that somebody lacks room, so that stalled clients are shed.
+    pub fn contend(&self) {
+        self.lock().contend();
+    }
+
+    /// Returns whether somebody has just lacked room.
+    pub fn is_contended(&self) -> bool {
+        self.lock().wanted_at.is_some_and(|at| at.elapsed() < CONTENDED)
+    }
+
+    /// Waits until somebody lacks room.
+    pub async fn contention(&self) {
+        let wanted = self.lock().wanted.1.clone();
+        if !self.is_contended() {
+            let _ = wanted.recv().await;
+        }
+    }
+
+    /// Waits until the budget is not full.
+    pub async fn relief(&self) {
+        if !self.admits(1) {
+            while self.is_full() {
+                self.contend();
+                crate::sleep(LOOK).await;
+            }
+        }
+    }
+
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -158,6 +213,32 @@ impl Share {
         state.held += bytes;
         let fits = self.bytes <= FREE || others + self.bytes.min(most(state.limit)) <= state.limit;
         state.count(fits)
+    }
+
+    /// Makes this the share of a reply, if that fits. Long replies leave a quarter of the budget to
+    /// the others, and so do those that are `in_bulk`, such as the pages of a watch that is behind.
+    pub fn fit(&mut self, bytes: usize, in_bulk: bool) -> bool {
+        let mut state = self.budget.lock();
+        let (others, limit) = (state.held - self.bytes, state.limit);
+        let most = if in_bulk || bytes > limit / 16 { limit - limit / 4 } else { limit };
+        let fits = bytes <= FREE.max(self.bytes) || others + bytes.min(limit / 2) <= most;
+        if fits {
+            (state.held, self.bytes) = (others + bytes, bytes);
+        }
+        if !fits || state.held > limit && others > 0 {
+            state.contend();
+        }
+        fits
+    }
+
+    /// Waits until a reply [fits](Self::fit). The caller drops the reply first, and makes it again
+    /// afterwards, so that waiting takes no memory.
+    pub async fn wait_to_fit(&mut self, bytes: usize, in_bulk: bool) {
+        self.give_back(usize::MAX);
+        self.budget.lock().count(false);
+        while !self.fit(bytes, in_bulk) {
+            crate::sleep(LOOK).await;
+        }
     }
 
     /// Gives back this many bytes, or all if there are fewer.
@@ -234,6 +315,22 @@ mod tests {
         assert!(!second.add_request(1));
         second.give_back(usize::MAX);
         assert_eq!(budget.figures(), (0, 10 * FREE, 2));
+    }
+
+    #[test]
+    fn bulk_leaves_room_and_waiting_shows_contention() {
+        crate::tests::run(async {
+            let budget = Budget::new(64 * FREE);
+            let [mut long, mut page, mut short] = [0; 3].map(|_| budget.share());
+            assert!(long.fit(47 * FREE, false) && !budget.is_contended());
+            assert!(!page.fit(2 * FREE, true) && short.fit(2 * FREE, false));
+            let shed = async {
+                budget.contention().await;
+                drop(long);
+            };
+            futures_lite::future::zip(page.wait_to_fit(100 * FREE, true), shed).await;
+            assert_eq!(budget.figures(), (102 * FREE, 64 * FREE, 1));
+        });
     }
 
     #[test]

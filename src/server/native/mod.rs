@@ -433,7 +433,10 @@ impl Client<'_> {
             let finished =
                 ended.into_iter().map(|(it, end)| Finished::new(it.kind, end, now - it.at));
             self.port.monitor().meter.requests.record(Protocol::Native, finished);
-            runtime::io_timeout(WRITE_TIMEOUT, writer.write_all(&buffer)).await?;
+            for piece in buffer.chunks(WRITE_BYTES) {
+                let written = or(writer.write_all(piece), self.unsent.stalled());
+                runtime::io_timeout(WRITE_TIMEOUT, written).await?;
+            }
             self.unsent.sent(counted);
             buffer.clear();
             // Otherwise, a connection would keep the memory of its largest reply.

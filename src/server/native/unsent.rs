@@ -9,7 +9,7 @@ use crate::server::requests::{Refusal, Reply};
 use crate::wire::ToClient;
 use async_channel::{Receiver, Sender};
 use copycat_runtime as runtime;
-use copycat_runtime::budget::{FREE, LOOK, Share};
+use copycat_runtime::budget::{FREE, LOOK, STALL, Share};
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -113,6 +113,7 @@ impl<'a> Unsent<'a> {
         if !is_short() && !budget.admits(bytes) {
             drop(events);
             while !is_short() && !budget.has_room(bytes) {
+                budget.contend();
                 runtime::sleep(LOOK).await;
             }
             return Ok(false);
@@ -124,6 +125,13 @@ impl<'a> Unsent<'a> {
         // The writer belongs to the same task, so it has not seen the frame yet.
         self.lock().held.add(bytes);
         Ok(true)
+    }
+
+    /// Fails once a write has stalled while others wait for room.
+    pub(super) async fn stalled(&self) -> std::io::Result<()> {
+        runtime::sleep(STALL).await;
+        self.budgets.replies.contention().await;
+        Err(std::io::Error::other("the client accepts its replies too slowly"))
     }
 
     /// Records that the client has accepted frames of this weight.
