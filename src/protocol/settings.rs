@@ -22,6 +22,18 @@ const GIB: u64 = 1024 * MIB;
 /// its envelope.
 pub const LARGEST_ENTRY: u64 = 28 * MIB;
 
+/// The number of sessions for each so many bytes of memory. The number is a prime, so that an
+/// operator does not choose a multiple of it by chance.
+const SESSION_STEP: (u64, u64) = (8191, 64 * MIB);
+
+/// Returns the default of [`Settings::sessions`] for voters with this much memory.
+#[doc(hidden)]
+#[must_use]
+pub fn sessions_for(memory: u64) -> u64 {
+    let (sessions, bytes) = SESSION_STEP;
+    (memory / bytes).clamp(1, Setting::Sessions.range().end() / sessions) * sessions
+}
+
 /// The name of a setting. The order of the variants is in the log and on the wire: new ones come
 /// last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
@@ -202,7 +214,8 @@ pub struct Settings {
     /// Maximum size of the data in an entry, in bytes, for requests of clients. The log segments of
     /// each member are large enough for it.
     pub largest_entry: u64,
-    /// Maximum number of open sessions. At the limit, no new session is registered.
+    /// Maximum number of open sessions. At the limit, no new session is registered. A multiple of
+    /// 8,191, which servers choose by default, follows the memory of the smallest voter.
     pub sessions: u64,
     /// Maximum number of unacknowledged replies of a session, including those in flight. At the
     /// limit, the session gets no new command.
@@ -293,6 +306,13 @@ impl Settings {
     #[must_use]
     pub fn named(&self) -> NamedSettings {
         Setting::ALL.into_iter().map(|setting| (setting, self.get(setting))).collect()
+    }
+
+    /// Returns whether leaders adjust the limit on sessions to the memory.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn sessions_follow_memory(&self) -> bool {
+        self.sessions.is_multiple_of(SESSION_STEP.0)
     }
 
     /// Returns the duration of a lease, which starts when its round of heartbeats is sent.

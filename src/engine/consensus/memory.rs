@@ -1,13 +1,16 @@
 //! The memory limits of the members, and the commands that a leader declines because of them.
 
-use super::{Engine, Refusal};
-use copycat_protocol::{Outcome, RequestId, ServerId, Submit};
+use super::{Configuration, Engine, Refusal};
+use copycat_protocol::settings::sessions_for;
+use copycat_protocol::{Outcome, RequestId, ServerId, Settings, Submit};
 use copycat_storage::Disk;
 
 /// Queued events may take this fraction of the least memory, and so may idempotency keys.
 const SHARE: u64 = 8;
 /// The feature level from which servers can read why a command was declined.
 const REASONS_LEVEL: u32 = 5;
+/// The feature level of the first release whose limit on sessions follows the memory.
+const SESSIONS_LEVEL: u32 = 6;
 
 impl<D: Disk> Engine<D> {
     /// Records the memory limit of this server or of another member, in bytes.
@@ -34,6 +37,29 @@ impl<D: Disk> Engine<D> {
     /// Returns the limit of each voter, if it is known. Other members never limit the voters.
     pub(super) fn memory_limits(&self) -> impl Iterator<Item = Option<u64>> {
         self.configuration().voters().map(|id| self.room.memory.get(&id).copied())
+    }
+
+    /// Returns the limit on sessions that fits the memory, if the one in force follows it and
+    /// differs. It rises only if all voters have reported: the smallest one may be down.
+    pub(super) fn wanted_sessions(&self) -> Option<u64> {
+        let now = Some(self.settings()).filter(|it| it.sessions_follow_memory())?.sessions;
+        let fitting = sessions_for(self.least_memory()?);
+        (fitting < now || fitting > now && self.memory_limits().all(|it| it.is_some()))
+            .then_some(fitting)
+    }
+
+    /// Replaces the fixed default limit on sessions, in the configuration that ends an upgrade.
+    pub(super) fn upgrade_sessions(&self, next: &mut Configuration) {
+        let (before, own) = (self.configuration(), self.options.settings);
+        let passed = before.feature_level.allowed + 1..=next.feature_level.allowed;
+        if before.cluster != 0
+            && passed.contains(&SESSIONS_LEVEL)
+            && own.sessions_follow_memory()
+            && let Some(settings) = &mut next.settings
+            && settings.sessions == Settings::default().sessions
+        {
+            settings.sessions = self.least_memory().map_or(own.sessions, sessions_for);
+        }
     }
 
     /// Declines a new command if the applied state leaves no memory for it, and returns whether it

@@ -234,6 +234,7 @@ impl<D: Disk> Engine<D> {
         if decided {
             next.index = self.storage.last_index() + 1;
         }
+        self.upgrade_sessions(&mut next);
         let voters: Vec<ServerId> = self.configuration().voters().collect();
         let index =
             self.append_own(now, Kind::Configuration, CompactionMode::Full, encode(&next)).ok()?;
@@ -294,7 +295,8 @@ impl<D: Disk> Engine<D> {
             status(id, member) != member.status || met(id, member).is_some_and(other)
         };
         let unsettled = current.settings.is_none();
-        let settled = !fresh && !unsettled && level == current.feature_level;
+        let sessions = self.wanted_sessions();
+        let settled = !fresh && !unsettled && sessions.is_none() && level == current.feature_level;
         if settled && !current.members.iter().any(|(&id, member)| news(id, member)) {
             return None;
         }
@@ -305,6 +307,12 @@ impl<D: Disk> Engine<D> {
         }
         if unsettled {
             next.settings = Some(own);
+        }
+        if let Some((settings, sessions)) = next.settings.as_mut().zip(sessions) {
+            settings.sessions = sessions;
+            if !unsettled {
+                next.reason = format!("the voters' memory allows {sessions} sessions");
+            }
         }
         for (&id, member) in &mut next.members {
             if let Some(met) = met(id, member) {

@@ -364,7 +364,10 @@ impl<D: Disk> Engine<D> {
     pub(super) fn bounds_of(&self, pool: Pool) -> (u64, u64) {
         let Settings { keys, key_bytes, sessions, .. } = *self.settings();
         if pool == Pool::Registrations {
-            // The share of one caller is enough for all sessions.
+            // The share of one caller is enough for all sessions. A limit that follows the memory
+            // does not count: the pool would grow into the fixed bytes for commands.
+            let is_set = !self.settings().sessions_follow_memory();
+            let sessions = if is_set { sessions } else { 0 };
             let bytes = sessions.saturating_mul(REGISTRATION).max(key_bytes / 2);
             return (sessions.saturating_mul(2).max(keys), bytes);
         }
