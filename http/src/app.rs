@@ -17,6 +17,7 @@ use std::convert::Infallible;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 /// The state that handlers share. A connection with a token or an audit log has its own copy.
 #[derive(Clone)]
@@ -92,13 +93,10 @@ impl App {
         self.backend.keys().ok_or_else(|| Problem::new(Code::NoSuchEndpoint, none))
     }
 
-    /// Refuses a request whose response may be long and cannot be refused later, if there is no
-    /// memory for it.
-    pub(crate) fn check_room(&self) -> Result<(), Problem> {
-        if !self.budget.answers.admits(1) {
-            return Err(Problem::of_limit(Limit::HttpBytesOut));
-        }
-        Ok(())
+    /// Holds a request whose response may be long and cannot be made again, until there is memory.
+    pub(crate) async fn await_room(&self, timeout: Duration) -> Result<(), Problem> {
+        let relief = copycat_runtime::timeout(timeout, self.budget.answers.relief());
+        relief.await.map_err(|_| Problem::of_limit(Limit::HttpBytesOut))
     }
 }
 

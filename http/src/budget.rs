@@ -1,6 +1,7 @@
 //! The memory budgets for long requests and for long answers, shared by all connections.
 
 use crate::config::HttpConfig;
+use bytes::Bytes;
 use copycat_protocol::limits::Limit;
 use copycat_runtime::budget::{Budget, Share};
 use copycat_runtime::meter::Meter;
@@ -27,6 +28,25 @@ impl Budgets {
     }
 }
 
+/// A piece of a stream. It stays in memory, and in the budget, until its last byte is accepted.
+struct Piece {
+    data: Vec<u8>,
+    _share: Share,
+}
+
+impl AsRef<[u8]> for Piece {
+    fn as_ref(&self) -> &[u8] {
+        &self.data
+    }
+}
+
+/// Returns a piece of a stream, which takes over a share.
+pub(crate) fn piece(data: Vec<u8>, mut share: Share) -> Bytes {
+    share.add(data.len().saturating_sub(share.bytes()));
+    share.give_back(share.bytes() - data.len());
+    Bytes::from_owner(Piece { data, _share: share })
+}
+
 /// The parts of the budgets that one connection holds.
 #[derive(Debug)]
 pub(crate) struct Shares {
@@ -38,5 +58,19 @@ impl Shares {
     pub(crate) fn clear(&mut self) {
         self.body.give_back(usize::MAX);
         self.answer.give_back(usize::MAX);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn piece_of_a_stream_counts_until_all_of_it_is_sent() {
+        let budget = Budget::new(1000);
+        let rest = piece(vec![7; 100], budget.share()).slice(99..);
+        assert_eq!(budget.figures().0, 100);
+        drop(rest);
+        assert_eq!(budget.figures().0, 0);
     }
 }

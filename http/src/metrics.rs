@@ -319,6 +319,7 @@ impl Scrape {
                 "fullest_prefix_percent" => "The highest usage of a prefix's quota.",
                 "history_bytes" => "Size of the history of keys.",
                 "history_budget_bytes" => "The budget of the history.",
+                "history_full" => "1 if the history ends where it does for lack of space.",
                 "history_oldest_index" => "The oldest readable index.",
                 "history_oldest_timestamp_seconds" => {
                     let age = since_epoch(SystemTime::now()).as_secs().saturating_sub(value);

@@ -1,15 +1,38 @@
 //! The interface to the server.
 
 use async_trait::async_trait;
+use copycat_extension::etcd::{Found, Keys, Notice};
 use copycat_extension::{Failure, etcd};
 use copycat_protocol::ranges::KeyRange;
 use copycat_protocol::{Index, Read, Refusal, Reply, ServerId, Term};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
-/// The progress of a wait, once it has begun. The function returns an index up to which the range
-/// has not changed, or `None` if the wait is ending.
-pub type Cursor = Arc<OnceLock<Box<dyn Fn() -> Option<Index> + Send + Sync>>>;
+/// A client of the server's change feed.
+#[async_trait]
+pub trait Subscriber: Send + Sync {
+    /// Adds a subscription with a new id. The notices after the next one cover it.
+    fn follow(&self, id: u64, keys: &Keys);
+
+    /// Ends a subscription.
+    fn unfollow(&self, id: u64);
+
+    /// Waits until there may be news.
+    async fn woken(&self);
+
+    /// Takes the news, and tells whether the caller's rights may have changed.
+    fn notice(&self) -> (Notice, bool);
+
+    /// Reads about `bytes` of the events after one index, up to another that a notice has reached.
+    /// Returns `None` if they have left the feed, or the caller may lack the right.
+    async fn events(
+        &self,
+        keys: &Keys,
+        prev_kv: bool,
+        indexes: (Index, Index),
+        bytes: u64,
+    ) -> Option<Found>;
+}
 
 /// A server, as one caller may use it. Each future may be dropped before it ends.
 #[async_trait]
@@ -21,7 +44,22 @@ pub trait Backend: Send + Sync + 'static {
         timeout: Duration,
     ) -> Result<Reply<etcd::Reply>, Failure>;
 
-    /// Answers a read, also one that is too large for a message between servers.
+    /// Renews a lease. If it `is_patient`, it may wait a little for others to share its entry.
+    async fn renew(
+        &self,
+        id: i64,
+        is_patient: bool,
+        timeout: Duration,
+    ) -> Result<Reply<etcd::Reply>, Failure>;
+
+    /// Reads any amount of keys, or of the events of a running watch, without copying them.
+    async fn read(
+        &self,
+        query: etcd::Query,
+        read: Read,
+    ) -> Result<Reply<etcd::Reply<Found>>, Refusal>;
+
+    /// Answers a read with a short response.
     async fn query(&self, query: etcd::Query, read: Read) -> Result<Reply<etcd::Reply>, Refusal>;
 
     /// Waits until a key in a range may have changed after an index, but at most for `wait`.
@@ -34,9 +72,8 @@ pub trait Backend: Send + Sync + 'static {
         wait: Duration,
     ) -> Result<Index, Refusal>;
 
-    /// Works like [`changed`](Self::changed) without a time limit, and fills in `cursor`.
-    async fn follow(&self, range: KeyRange, after: Index, cursor: Cursor)
-    -> Result<Index, Refusal>;
+    /// Subscribes to the change feed.
+    fn subscribe(&self) -> Arc<dyn Subscriber>;
 
     /// Checks the secret of a token. Returns false if the cluster has no tokens.
     async fn authenticate(&self, secret: &str) -> Result<bool, Refusal>;

@@ -8,4 +8,4 @@ pub mod listener;
 pub mod messages;
 pub mod services;
 
-pub use backend::{Backend, Cursor, Member, Standing};
+pub use backend::{Backend, Member, Standing, Subscriber};

@@ -85,6 +85,7 @@ fn etcd_commands_keep_their_bytes() {
         (Etcd::Grant { id: -1, ttl: 3 }, &[2, 1, 6]),
         (Etcd::Revoke(3), &[3, 6]),
         (Etcd::KeepAlive(3), &[4, 6]),
+        (Etcd::KeepAlives(vec![3, 4]), &[6, 2, 6, 8]),
     ] {
         assert_eq!(encode(&crate::Command::Etcd(command)), [&[0xf0, 6], bytes].concat());
     }
@@ -107,6 +108,7 @@ fn etcd_replies_keep_their_bytes() {
         (Ok(Response::Kv(range)), &[0, 1, 0, 4, 1, 1, 7, 2, 4, 6, 1, 8, 8, 1, 6]),
         (Ok(Response::Kv(txn)), &[0, 1, 3, 1, 2, 1, 4, 0, 2, 4, 6, 0]),
         (Ok(Response::Lease { id: 3, ttl: 4 }), &[0, 2, 6, 8]),
+        (Ok(Response::Renewed(vec![Some(3), None])), &[0, 8, 2, 1, 6, 0]),
         (Err(Error::Compacted { oldest: 3 }), &[1, 0, 6]),
         (Err(Error::TooManyKeys), &[1, 15]),
     ] {

@@ -79,6 +79,7 @@ impl Command {
         use history::{Command::Undo, Scope};
         match self {
             Self::History(Undo(undo)) if matches!(undo.scope, Scope::Indexes(_)) => LEVEL_6,
+            Self::Etcd(etcd::Command::KeepAlives(_)) => LEVEL_6,
             Self::SetQuota(_)
             | Self::SetMemory { .. }
             | Self::Wait { .. }

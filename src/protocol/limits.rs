@@ -78,11 +78,14 @@ limits! {
             "copycat quota set --prefix P --bytes", "delete keys there", "none";
         PrefixKeys "prefix_keys" "keys under one prefix", 0,
             "copycat quota set --prefix P --keys", "delete keys there", "none";
-        History "history_bytes" "the history of keys", 64 * MI,
+        History "history_bytes" "the history of keys", 0,
             "copycat cluster settings --history-bytes", "write less",
-            "a full history drops its oldest changes, so it causes no warning";
-        Sessions "sessions" "sessions and etcd leases", 64 * KI,
-            "copycat cluster settings --sessions", "end unused ones", "";
+            "an eighth of the smallest voter's memory, from 64 MiB to 1 GiB; a full history drops \
+             its oldest changes, and causes a warning only if it then spans under five minutes";
+        Sessions "sessions" "sessions and etcd leases", 0,
+            "copycat cluster settings --sessions", "end unused ones",
+            "8,191 for each 64 MiB of the smallest voter's memory, up to a million; a setting \
+             stays, unless it is a multiple of 8,191";
         TokenSessions "token_sessions" "sessions and etcd leases of one token", 0,
             "copycat quota set --sessions", "end unused ones", "none";
         Keys "idempotency_keys" "idempotency keys", 256 * KI,
@@ -95,10 +98,10 @@ limits! {
             "7/8 of the setting, for commands that return over 4 KiB and batches that may read";
         Registrations "registration_keys" "idempotency keys of new sessions", 256 * KI,
             "copycat cluster settings --idempotency-keys", "reuse sessions",
-            "at least twice the limit on sessions";
+            "at least twice a limit on sessions that you have set";
         RegistrationBytes "registration_bytes" "responses saved for new sessions", 32 * MI,
             "copycat cluster settings --idempotency-key-bytes", "reuse sessions",
-            "half of the setting, but at least 512 bytes for each allowed session";
+            "half of the setting, but at least 512 bytes for each session of such a limit";
         Writers "writers" "writers of numbered keys", MI, "", "reuse clients",
             "the keys of further writers count as plain keys";
         EventBytes "event_bytes" "queued events of all sessions", 256 * MI, "", ACKNOWLEDGE, EIGHTH;

@@ -12,6 +12,8 @@ mod audit;
 mod backups;
 mod budgets;
 mod builder;
+#[cfg_attr(not(feature = "etcd"), allow(dead_code))]
+mod changes;
 mod cluster;
 mod descriptors;
 mod disk;

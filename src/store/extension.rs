@@ -4,7 +4,7 @@ use crate::command::entry::Entry;
 use crate::{Context, Event, Store, queries};
 use copycat_engine::machine::{Decoded, Extension, Notice, QueryContext, Upkeep};
 use copycat_extension::quotas::Exceeded;
-use copycat_extension::{Command, Query, decode, encode};
+use copycat_extension::{Command, LEVEL_6, Query, decode, encode};
 use copycat_protocol::access::AccessError;
 use copycat_protocol::audit::Subjects;
 
@@ -59,6 +59,9 @@ impl Extension<Store> for Extended {
             }
             (Notice::Access(tables), true) => store.resync_widened(tables, context),
             _ => {}
+        }
+        if context.level() >= LEVEL_6 {
+            store.history.upgrade();
         }
     }
 

@@ -40,6 +40,8 @@ pub use etcd::EtcdView;
 pub use history::changes::{ANY_KEY, CHANGES_BYTES};
 #[doc(hidden)]
 pub use history::past::RangeView;
+#[doc(hidden)]
+pub use history::window::{Journal, Window};
 pub use locks::wait_topic;
 pub use snapshot::keys as keys_in_snapshot;
 
@@ -147,6 +149,7 @@ pub struct Store {
     batches: Batches,
     removed: Removed,
     history: history::History,
+    journal: Local<Option<Journal>>,
     defrag: Local<keys::defrag::Defrag>,
     locks: OrdMap<Vec<u8>, Lock>,
     /// The locks that nobody has any more.

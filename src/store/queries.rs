@@ -38,7 +38,7 @@ impl Store {
                 Answer::Meta { item: record.map(|record| record.item(true)), changed_by }
             }
             Query::List(listing) => self.scan(keys::list::scan_of(listing), visible),
-            Query::Changes(follow) => Answer::Changes(self.history.page(&follow, visible)),
+            Query::Changes(follow) => Answer::Changes(self.changes(&follow, visible)),
             Query::Scan(scan) => self.scan(scan, visible),
             Query::Count { range, from } => self.count(&range, from, visible),
             Query::Lock { lock } => {

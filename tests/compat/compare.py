@@ -17,12 +17,15 @@ import server
 HERE = Path(__file__).resolve().parent
 RELEASES = HERE / "releases"
 
+# Released defaults that are now the lower bound of one that follows the memory.
+RAISED = {(f"copycat {name} --changes", "default 67108864") for name in ("dev", "server")}
+
 
 def report(baseline: Path, new: set[facts.Fact]) -> bool:
     """Prints how an interface differs from a released one. Returns whether it is compatible."""
     old, known = facts.read(baseline), baseline.with_suffix(".broken")
     excused = facts.read(known) if known.exists() else set()
-    broken = set(facts.breaks(old, new)) - excused
+    broken = set(facts.breaks(old, new)) - excused - RAISED
     title = f"{baseline.stem} of {baseline.parent.name}"
     if not broken:
         print(f"compat: {title}: {len(old)} facts, {len(excused)} known differences, no break")

@@ -121,6 +121,16 @@ pub trait Keys: Send + Sync {
         wait: Duration,
         read: Read,
     ) -> Result<Reply<Changes>, Refusal>;
+    /// Works like [`changes`](Self::changes) for a stream that has got all up to `follow.after`.
+    /// While that keeps up, it needs no history.
+    async fn further_changes(
+        &self,
+        follow: Follow,
+        wait: Duration,
+        read: Read,
+    ) -> Result<Reply<Changes>, Refusal> {
+        self.changes(follow, wait, read).await
+    }
     /// Waits until a lock gets or loses a holder, or a holder changes its value, at an index above
     /// `after`. Without `after`, waits until a session holds the lock. `wait` and `read` are those
     /// of [`watch`](Self::watch).

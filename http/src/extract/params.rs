@@ -27,6 +27,12 @@ pub(crate) fn waits(uri: &Uri) -> bool {
     pairs(uri.query()).any(|(name, _)| percent_decode_str(name).eq(*b"wait"))
 }
 
+/// Returns the timeout of a request whose parameters are valid.
+pub(crate) fn timeout_of(uri: &Uri) -> Duration {
+    let given = pairs(uri.query()).find(|(name, _)| *name == "timeout");
+    given.and_then(|(_, text)| parse_duration(text)).unwrap_or(DEFAULT_TIMEOUT)
+}
+
 /// The query parameters of a request.
 #[derive(Debug)]
 pub(crate) struct Params(Vec<(&'static str, Vec<u8>)>);

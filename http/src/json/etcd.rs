@@ -82,6 +82,10 @@ pub(super) fn command(command: &Command) -> Value {
         Command::Grant { id, ttl } => ("etcd_lease_grant", json!({"lease": lease(id), "ttl": ttl})),
         Command::Revoke(id) => ("etcd_lease_revoke", json!({ "lease": lease(id) })),
         Command::KeepAlive(id) => ("etcd_lease_keep_alive", json!({ "lease": lease(id) })),
+        Command::KeepAlives(ref ids) => {
+            let leases: Vec<_> = ids.iter().copied().map(lease).collect();
+            ("etcd_lease_keep_alives", json!({ "leases": leases }))
+        }
         Command::Alarm { alarm, is_raised } => {
             let name = if is_raised { "etcd_alarm_raise" } else { "etcd_alarm_disarm" };
             (name, json!({"alarm": alarm.kind.name(), "member": format!("{:x}", alarm.member)}))

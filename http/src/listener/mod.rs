@@ -15,6 +15,7 @@ pub use guard::Guard;
 use crate::config::HttpConfig;
 use async_channel::Receiver;
 use copycat_protocol::limits::Limit;
+use copycat_runtime::budget::Budget;
 use copycat_runtime::meter::Meter;
 use copycat_runtime::{self as runtime, Socket};
 use futures_lite::FutureExt;
@@ -40,11 +41,12 @@ const LOOK: Duration = Duration::from_millis(5);
 const LAST_LOOK: Duration = Duration::from_millis(100);
 
 /// Passes each new connection to `serve` until `stop` is closed, and then drains them. They count
-/// against `limit`.
+/// against `limit`. While the budget of `replies` is contended, stalled ones are closed.
 pub async fn accept(
     listener: runtime::Listener,
     config: &HttpConfig,
     (meter, limit): (&Meter, Limit),
+    replies: Budget,
     stop: &Receiver<()>,
     serve: impl Fn(Socket, Accepted),
 ) {
@@ -59,6 +61,9 @@ pub async fn accept(
                 connections.any().await;
                 runtime::sleep(connections.tick()).await;
                 connections.look();
+                if replies.is_contended() {
+                    connections.shed();
+                }
             }
         })
     };

@@ -5,6 +5,7 @@
 use super::owed::Owed;
 use crate::config::HttpConfig;
 use atomic_waker::AtomicWaker;
+use copycat_runtime::budget::STALL;
 use copycat_runtime::meter::Source;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -160,6 +161,14 @@ impl Connections {
             {
                 watched.waker.wake();
             }
+        }
+    }
+
+    /// Closes the connections that are [`STALL`] behind the slowest rate of accepting a response.
+    pub(crate) fn shed(&self) {
+        let due = (self.clock.now() + self.limits.write).saturating_sub(STALL.as_secs() * 1000);
+        for watched in self.lock().open.values().filter(|watched| watched.write.passed(due)) {
+            watched.order(Order::Cut);
         }
     }
 

@@ -46,8 +46,17 @@ struct Page {
 
 impl Page {
     async fn read(app: &App, follow: Follow, wait: Duration, read: Read) -> Result<Self, Problem> {
-        let after = follow.after.unwrap_or(0);
-        match app.keys()?.changes(follow, wait, read).await.map_err(Problem::of_query)?.split() {
+        Self::of(follow.after, app.keys()?.changes(follow, wait, read).await)
+    }
+
+    /// Waits for the next page of a stream.
+    async fn further(app: &App, follow: Follow, read: Read) -> Result<Self, Problem> {
+        Self::of(follow.after, app.keys()?.further_changes(follow, app.config.comment, read).await)
+    }
+
+    fn of(after: Option<u64>, reply: Result<Reply<Changes>, Refusal>) -> Result<Self, Problem> {
+        let after = after.unwrap_or(0);
+        match reply.map_err(Problem::of_query)?.split() {
             (Changes::Page { changes, through }, from) => {
                 // A server that lags behind must not send its client back.
                 let index = through.unwrap_or(from.index).max(after);
@@ -87,14 +96,14 @@ pub(super) async fn changes(Acting(app): Acting, request: Request) -> Result<Res
     app.note_range(&follow.range);
     let asked = params.wait()?.unwrap_or_default();
     let mut response = if accept::names(headers, sse::KIND) {
-        app.check_room()?;
         follow.after = sse::begins(follow.after, headers)?;
         let first = Page::read(&app, follow.clone(), Duration::ZERO, read).await?;
         let place = request.extensions().get().cloned();
-        let stream = sse::response(first.said(read), place, move |(after, step)| {
+        let begun = (follow.after.map(|after| (after, read)), first.said(read));
+        let stream = sse::response(&app.clone(), begun, place, move |(after, step)| {
             let (app, follow) = (app.clone(), Follow { after: Some(after), ..follow.clone() });
             async move {
-                let page = Page::read(&app, follow, app.config.comment, step);
+                let page = Page::further(&app, follow, step);
                 // The backend takes a sequential step for a caller that accepts stale answers.
                 let outage = async {
                     match step.consistency == read.consistency {

@@ -25,6 +25,7 @@ const LOOK: Duration = Duration::from_millis(500);
 const POINTS: usize = 60;
 
 /// The state, event and point that the client has received.
+#[derive(Clone)]
 struct Told {
     state: Value,
     event: u64,
@@ -41,7 +42,9 @@ pub(super) async fn dashboard(Acting(app): Acting, request: Request) -> Result<R
         let told = Told { state, event: last_event, point: snapshot.last_point };
         let first = sse::message(last_event, "snapshot", &snapshot);
         let place = request.extensions().get().cloned();
-        sse::response((first, Some(told)), place, move |told| next(app.clone(), told))
+        sse::response(&app.clone(), (None, (first, Some(told))), place, move |told| {
+            next(app.clone(), told)
+        })
     } else {
         json::response(StatusCode::OK, &snapshot)
     };

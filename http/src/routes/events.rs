@@ -87,7 +87,7 @@ async fn stream(
     let answer = app.backend.events(step(after, after, Duration::ZERO), timeout).await;
     let answer = answer.map_err(|it| refused(it, after))?;
     let first = said(&answer.output, after);
-    let response = sse::response(first, place, move |after| {
+    let response = sse::response(&app.clone(), (Some(after), first), place, move |after| {
         let app = app.clone();
         async move {
             match app.backend.events(step(None, after, app.config.comment), timeout).await {

@@ -82,9 +82,6 @@ async fn at_once(
     let listing = Listing(Wanted::parse(params)?, at);
     app.note_range(&listing.0.range);
     let streamed = accept::names(request.headers, stream::KIND);
-    if streamed {
-        app.check_room()?;
-    }
     let found = listing.read(app, read).await?;
     let mut response = if streamed {
         Box::pin(stream::lines(app.clone(), listing, read, found, request.place.clone())).await?

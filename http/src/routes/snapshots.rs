@@ -2,6 +2,7 @@
 
 use super::{Acting, INDEX, InFlight, TERM, cluster, locate, of_server};
 use crate::backend::Refusal;
+use crate::budget;
 use crate::extract::params::Params;
 use crate::json;
 use crate::problem::Problem;
@@ -9,9 +10,8 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
-use bytes::Bytes;
 use copycat_protocol::Code;
-use futures_lite::StreamExt;
+use futures_lite::{StreamExt, stream};
 use std::io;
 
 pub(crate) const PARAMS: &[&str] = &["timeout"];
@@ -39,11 +39,14 @@ pub(super) async fn take(Acting(app): Acting, request: Request) -> Result<Respon
     Ok(response)
 }
 
+/// The usual size of a piece of a backup, in bytes.
+const PIECE: usize = 256 * 1024;
+
 /// Streams the backup as fast as the client reads it. The request's slot is released with the body.
 /// If the backup fails midway, the connection is closed, and the backup lacks its end.
 pub(super) async fn latest(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let timeout = Params::parse(request.uri().query(), PARAMS)?.timeout()?;
-    app.check_room()?;
+    app.await_room(timeout).await?;
     let place = request.extensions().get::<InFlight>().cloned();
     let missing = || {
         Problem::new(
@@ -53,11 +56,15 @@ pub(super) async fn latest(Acting(app): Acting, request: Request) -> Result<Resp
     };
     let backup =
         app.backend.backup(timeout).await.map_err(Problem::of_query)?.ok_or_else(missing)?;
-    let pieces = backup.pieces.map(move |piece| {
-        let _held = &place;
-        piece
-            .map(Bytes::from)
-            .map_err(|failure| io::Error::other(format!("the backup was interrupted: {failure}")))
+    let state = (backup.pieces, app.budget.answers.clone(), place);
+    let pieces = stream::unfold(state, |(mut pieces, budget, place)| async move {
+        let mut share = budget.share();
+        if !share.fit(PIECE, true) {
+            share.wait_to_fit(PIECE, true).await;
+        }
+        let broken = |failure| io::Error::other(format!("the backup was interrupted: {failure}"));
+        let piece = pieces.next().await?.map(|data| budget::piece(data, share)).map_err(broken);
+        Some((piece, (pieces, budget, place)))
     });
     let mut response = Response::new(Body::from_stream(pieces));
     let headers = response.headers_mut();

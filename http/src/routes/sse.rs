@@ -1,13 +1,13 @@
 //! Server-Sent Events (HTML Standard, section 9.2): a response that continues message by message.
 
 use super::{App, InFlight, accept, of_server};
+use crate::budget;
 use crate::extract::params;
 use crate::problem::Problem;
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::response::Response;
-use bytes::Bytes;
 use copycat_protocol::Code;
 use futures_lite::{future, stream};
 use serde::Serialize;
@@ -19,6 +19,9 @@ pub(crate) const KIND: &str = "text/event-stream";
 /// The header that stops nginx from buffering. A proxy that collects a response before it passes it
 /// on would hold back a stream forever.
 const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
+
+/// The size in bytes above which a message is taken for that of a stream that is behind.
+const BULK: usize = 256 * 1024;
 
 /// A comment that shows that an idle connection is alive.
 pub(super) const COMMENT: &[u8] = b":\n\n";
@@ -95,38 +98,42 @@ pub(super) fn begins(after: Option<u64>, headers: &HeaderMap) -> Result<Option<u
 /// The output of one step of a stream, and the state for the next step. `None` after the last step.
 pub(super) type Said<S> = (Vec<u8>, Option<S>);
 
-/// Streams the output of the first step and of those that follow. A step runs when the connection
-/// asks for more of the body, which it does once the client has accepted what was there. The
-/// request's slot is released with the body.
+/// Streams the output of the first step, which began with the state `start`, and of those that
+/// follow. A step runs when the connection asks for more of the body, which it does once the client
+/// has accepted what was there. One whose output has to wait for memory runs again, unless it is a
+/// first one without a `start`. The request's slot is released with the body.
 pub(super) fn response<S, F>(
-    first: Said<S>,
+    app: &App,
+    (start, first): (Option<S>, Said<S>),
     place: Option<InFlight>,
     next: impl Fn(S) -> F + Send + 'static,
 ) -> Response
 where
-    S: Send + 'static,
+    S: Clone + Send + 'static,
     F: Future<Output = Said<S>> + Send + 'static,
 {
-    enum Step<S> {
-        First(Said<S>),
-        Next(S),
-        Over,
-    }
-    let steps =
-        stream::unfold((Step::First(first), next, place), |(step, next, place)| async move {
-            let (text, then) = match step {
-                Step::First(said) => said,
-                Step::Next(state) => {
-                    // This sends the last message, and lets the other streams that the same change
-                    // has woken send theirs, before any of them begins to wait again.
-                    future::yield_now().await;
-                    next(state).await
-                }
-                Step::Over => return None,
+    let all = (start, Some(first), next, app.budget.answers.clone(), place);
+    let steps = stream::unfold(all, |(state, mut said, next, budget, place)| async move {
+        let mut share = budget.share();
+        loop {
+            let (text, then) = if let Some(said) = said.take() {
+                said
+            } else {
+                let state = state.clone()?;
+                // This sends the last message, and lets the other streams that the same change has
+                // woken send theirs, before any of them begins to wait again.
+                future::yield_now().await;
+                next(state).await
             };
-            let then = then.map_or(Step::Over, Step::Next);
-            Some((Ok::<_, Infallible>(Bytes::from(text)), (then, next, place)))
-        });
+            let bytes = text.len();
+            if share.fit(bytes, bytes > BULK) || state.is_none() {
+                let piece = Ok::<_, Infallible>(budget::piece(text, share));
+                return Some((piece, (then, None, next, budget, place)));
+            }
+            drop(text);
+            share.wait_to_fit(bytes, bytes > BULK).await;
+        }
+    });
     let mut response = Response::new(Body::from_stream(steps));
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(KIND));

@@ -3,6 +3,7 @@
 use super::listing::{Found, Listing};
 use super::{InFlight, Shared, stamped};
 use crate::backend::{Consistency, KeyView, Read, Reply};
+use crate::budget;
 use crate::extract::at::At;
 use crate::json;
 use crate::problem::Problem;
@@ -55,6 +56,21 @@ impl Pages {
         }
     }
 
+    /// Works like [`step`](Self::step) within the budget. A page that has to wait is read again.
+    async fn piece(&mut self, mut step: Step) -> Option<(Bytes, Step)> {
+        let (mut share, from) = (self.app.budget.answers.share(), self.listing.0.from.clone());
+        loop {
+            let (text, next) = self.step(step).await?;
+            let bytes = text.len();
+            if share.fit(bytes, true) {
+                return Some((budget::piece(text, share), next));
+            }
+            drop(text);
+            share.wait_to_fit(bytes, true).await;
+            (self.listing.0.from, step) = (from.clone(), Step::Read);
+        }
+    }
+
     /// Returns the text of a step, and the step after it.
     async fn step(&mut self, step: Step) -> Option<(Vec<u8>, Step)> {
         let found = match step {
@@ -101,8 +117,8 @@ pub(super) async fn lines(
     listing.1 = At::Index(from.index);
     let pages = Pages { app, listing, view, read, from: from.clone(), _place: place };
     let pages = stream::unfold((pages, step), |(mut pages, step)| async move {
-        let (text, next) = pages.step(step).await?;
-        Some((Ok::<_, Infallible>(Bytes::from(text)), (pages, next)))
+        let (text, next) = pages.piece(step).await?;
+        Some((Ok::<_, Infallible>(text), (pages, next)))
     });
     let mut response = Response::new(Body::from_stream(pages));
     response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(KIND));

@@ -22,7 +22,7 @@ pub(super) async fn submit(
 ) -> Result<Reply<Output>, Problem> {
     app.note_command(&command);
     if reads(&command) {
-        app.check_room()?;
+        app.await_room(timeout).await?;
     }
     let (known, harmless) = (is_known(&caller), does_nothing_twice(&command));
     let lock = lock_of(&command).filter(|_| !known).map(<[u8]>::to_vec);

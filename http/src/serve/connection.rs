@@ -97,7 +97,7 @@ fn answer(
         if version == Version::HTTP_10 && response.headers().contains_key(header::CONNECTION) {
             *response.version_mut() = version;
         }
-        Ok(unread::tracked(response, watched, visitor))
+        Ok(unread::tracked(response, watched))
     }
 }
 

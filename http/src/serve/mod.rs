@@ -46,8 +46,8 @@ pub async fn serve(
             runtime::spawn(runtime::in_line(served));
         }
     };
-    listener::accept(listener, &app.config, (&app.meter, Limit::HttpConnections), &stop, serve)
-        .await;
+    let (limit, replies) = ((&app.meter, Limit::HttpConnections), app.budget.answers.clone());
+    listener::accept(listener, &app.config, limit, replies, &stop, serve).await;
     recording.cancel().await;
     Ok(())
 }

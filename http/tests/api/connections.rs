@@ -394,38 +394,33 @@ fn responses_count_until_clients_accept_them() {
     // Longer than the buffers of both ends, which Linux lets grow to 4 and 32 MiB.
     assert_eq!(server.put("/v1/kv/a", &vec![b'x'; 48 * MIB]).status, 201);
     let mut slow = Client::connect(&server);
+    assert_eq!(server.put("/v1/kv/c", &vec![b'x'; MIB]).status, 201);
     for _ in 0..3 {
         slow.send(&request("GET", "/v1/kv/a", &[], b""));
         assert_eq!(slow.answer("GET").status, 200, "what was accepted does not count");
     }
     slow.send(&request("GET", "/v1/kv/a", &[], b""));
     assert_eq!(slow.head().status, 200);
-    server.get("/v1/kv/a").problem(503, "overloaded");
-    let transact = |operation: serde_json::Value| {
-        server.post("/v1/transactions", &json!({ "then": [operation] })).status
+    server.get("/v1/kv/c?timeout=100ms").problem(503, "overloaded");
+    let transact = |path: &str, operation: serde_json::Value| {
+        server.post(path, &json!({ "then": [operation] })).status
     };
-    assert_eq!(transact(json!({"get": {"key": "b"}})), 503, "its answer may be long");
-    assert_eq!(transact(json!({"put": {"key": "b", "value": "y"}})), 200);
-    assert_eq!(server.get("/v1/kv/b").body, b"y");
-    let ndjson = [("Accept", "application/x-ndjson")];
-    server.call("GET", "/v1/kv", &ndjson, b"").problem(503, "overloaded");
-    drop(slow);
-    // A little room is left from here on.
-    assert_eq!(server.put("/v1/kv/a", &vec![b'x'; 48 * MIB - 1000]).status, 200);
-    assert_eq!(server.put("/v1/kv/b", &vec![b'x'; MIB / 2]).status, 200);
-    until("there is room", || server.get("/v1/kv/b").status == 200);
-    let mut slow = Client::connect(&server);
-    slow.send(&request("GET", "/v1/kv/a", &[], b""));
-    assert_eq!(slow.head().status, 200);
-    assert_eq!(transact(json!({"get": {"key": "b"}})), 200, "it was carried out");
-    // The answer above may still count for a moment, and a list is then refused outright.
-    until("a stream breaks off", || {
-        let mut lines = Client::connect(&server);
-        lines.send(&request("GET", "/v1/kv", &ndjson, b""));
-        lines.closed()
+    let (hasty, get) = ("/v1/transactions?timeout=100ms", json!({"get": {"key": "b"}}));
+    assert_eq!(transact(hasty, get.clone()), 503, "its answer may be long");
+    assert_eq!(transact(hasty, json!({"put": {"key": "b", "value": "y".repeat(MIB)}})), 200);
+    // These wait until the slow client is shed.
+    std::thread::scope(|scope| {
+        scope.spawn(|| assert_eq!(transact("/v1/transactions", get), 200));
+        scope.spawn(|| assert_eq!(server.get("/v1/kv/b").body.len(), MIB));
+        scope.spawn(|| {
+            let found = server.post("/v1/queries", &json!({"query": {"get": {"key": "b"}}}));
+            assert!(found.body.len() > MIB, "{}", found.status);
+        });
+        let lines =
+            server.call("GET", "/v1/kv?prefix=b", &[("Accept", "application/x-ndjson")], b"");
+        assert!(lines.body.len() > MIB && lines.body.ends_with(b"}\n"));
     });
     drop(slow);
-    until("there is room again", || server.get("/v1/kv/a").status == 200);
 }
 
 #[test]

@@ -411,6 +411,7 @@ impl Backend for Fake {
                 ("fullest_prefix_percent", 50),
                 ("history_bytes", 300),
                 ("history_budget_bytes", 1000),
+                ("history_full", 1),
                 ("history_oldest_index", 2),
                 ("history_oldest_timestamp_seconds", 1_700_000_000),
             ]

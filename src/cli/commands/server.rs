@@ -12,7 +12,7 @@ use crate::cli::reload::Reload;
 use crate::cli::{Failure, allocator, duration, service, signals, size_in};
 use clap::{Args, ValueEnum};
 use copycat::Tls;
-use copycat::engine::{MEMBERS, MemberType, NamedSettings, Setting};
+use copycat::engine::{MEMBERS, MemberType, NamedSettings, Setting, Settings};
 use copycat::server::{Builder, Durability, Storage};
 use copycat::store::Store;
 use copycat_http::{HttpConfig, PublicUrl};
@@ -111,11 +111,11 @@ pub(in crate::cli) struct Tuning {
           value_parser = size_in::<u32>(2 * 1024 * 1024..=1024 * 1024 * 1024))]
     segment_size: u32,
     /// Size of the history in bytes, which serves past reads, undo and watches. The leader's value
-    /// applies to all servers, unless `cluster settings --history-bytes` sets one
+    /// applies to all servers, unless `cluster settings --history-bytes` sets one [default: an
+    /// eighth of the smallest voter's memory, from 64 MiB to 1 GiB]
     #[arg(long, env = "COPYCAT_CHANGES", value_name = "BYTES",
-        default_value_t = copycat::store::CHANGES_BYTES,
         value_parser = size_in::<u64>(64 * 1024..))]
-    changes: u64,
+    changes: Option<u64>,
     /// Memory that this process may use, such as 2GiB; the data may take a quarter of the smallest
     /// member's [default: the lowest of the cgroup's limit, the resource limits and the RAM]
     #[arg(long, value_name = "SIZE", value_parser = limits::memory)]
@@ -263,6 +263,9 @@ impl Tuning {
         if let Some(bytes) = self.available_memory {
             server = server.available_memory(bytes / count);
         }
+        if let Some(bytes) = self.changes {
+            server = server.changes(bytes);
+        }
         let memory = self.available_memory.or_else(copycat::server::process_memory);
         let buffer = limits::buffer(memory.map(|bytes| bytes / count));
         let allow_hosts = self.allow_host.clone();
@@ -273,11 +276,10 @@ impl Tuning {
         limits.allow_origins.clone_from(&self.allow_origin);
         let server = self
             .requests
-            .apply_native(self.tokens.apply(server), buffer)
+            .apply_others(self.tokens.apply(server), buffer)
             .cluster_settings(self.cluster.given())
             .durability(self.durability)
             .segment_size(self.segment_size.next_multiple_of(4096))
-            .changes(self.changes)
             .auto_replace(self.auto_replace)
             .trust_copy(self.trust_copy)
             .http_limits(limits);
@@ -307,7 +309,17 @@ impl Server {
     /// Makes the checks of a start without one, also while the server runs.
     pub(in crate::cli) fn check_next_start(&self) -> Result<(), Failure> {
         self.check()?;
-        stored::check(&self.data, self.id()?, &self.tuning.cluster.given())
+        let given = self.tuning.cluster.given();
+        let in_force = stored::check(&self.data, self.id()?, &given)?;
+        let is_founder = self.bootstrap.is_some() && !self.data.exists();
+        let settings = in_force.or(is_founder.then(|| Settings::default().with(&given)));
+        match self.tuning.requests.etcd_request_bytes.zip(settings) {
+            Some((bytes, Settings { largest_entry, .. })) if u64::from(bytes) > largest_entry => {
+                let why = format!("--etcd-request-bytes is above --largest-entry {largest_entry}");
+                Err(Failure::with_code(why, 2))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Checks the addresses and the certificates. Returns the peer address that other servers are

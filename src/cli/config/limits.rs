@@ -3,6 +3,7 @@
 
 use crate::cli::size_in;
 use clap::Args;
+use copycat::engine::LARGEST_ENTRY;
 use copycat::server::Builder;
 use copycat::store::Store;
 use copycat_http::HttpConfig;
@@ -63,6 +64,13 @@ pub(in crate::cli) struct Requests {
     /// for HTTP, 64 MiB for native clients, or a 32nd of the available memory if less]
     #[arg(long, value_name = "BYTES", value_parser = size_in::<u32>(1 << 20..))]
     bytes_out: Option<u32>,
+    /// Maximum size of an etcd request, after unpacking; at most the cluster's largest entry
+    /// [default: 1.5 MiB]
+    #[arg(long, value_name = "BYTES", value_parser = size_in::<u32>(1024..=LARGEST_ENTRY))]
+    pub(in crate::cli) etcd_request_bytes: Option<u32>,
+    /// Interval at which idle etcd watches get progress notifications, if they ask for them
+    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = interval)]
+    etcd_progress_interval: Duration,
 }
 
 /// Parses a time limit for clients.
@@ -70,6 +78,14 @@ fn patience(text: &str) -> Result<Duration, String> {
     let sane = Duration::from_millis(100)..=Duration::from_secs(600);
     crate::cli::duration(text)
         .and_then(|t| if sane.contains(&t) { Ok(t) } else { Err("give 100ms to 10m".into()) })
+}
+
+/// Parses the interval of progress notifications.
+fn interval(text: &str) -> Result<Duration, String> {
+    let sane = Duration::from_millis(100)..=Duration::from_secs(24 * 3600);
+    Some(crate::cli::duration(text)?)
+        .filter(|it| sane.contains(it))
+        .ok_or("give 100ms to 24h".into())
 }
 
 impl Requests {
@@ -90,12 +106,16 @@ impl Requests {
         config.bytes_out = self.bytes_out.map_or(config.bytes_out.min(buffer), size);
     }
 
-    /// Applies the limits that also hold for native clients.
-    pub(in crate::cli) fn apply_native(
+    /// Applies the limits of native and etcd clients.
+    pub(in crate::cli) fn apply_others(
         &self,
         server: Builder<Store>,
         buffer: usize,
     ) -> Builder<Store> {
+        let mut server = server.etcd_progress_interval(self.etcd_progress_interval);
+        if let Some(bytes) = self.etcd_request_bytes {
+            server = server.etcd_request_bytes(bytes as usize);
+        }
         let size = |given: Option<u32>| given.map_or(NATIVE_BYTES.min(buffer), |it| it as usize);
         server.client_bytes_in(size(self.bytes_in)).client_bytes_out(size(self.bytes_out))
     }

@@ -1,7 +1,7 @@
 //! The comparison of options with an existing data directory, whose server may be running.
 
 use crate::cli::Failure;
-use copycat::engine::{Configuration, Index, NamedSettings, decode};
+use copycat::engine::{Configuration, Index, NamedSettings, Settings, decode};
 use copycat_storage::{FileDisk, OpenError, Report};
 use std::fs;
 use std::path::Path;
@@ -23,9 +23,13 @@ fn outline(data: &Path) -> Option<(Report, Vec<String>)> {
 }
 
 /// Fails if the directory would refuse a server with this id and these cluster settings. One that
-/// this user cannot read passes.
-pub(in crate::cli) fn check(data: &Path, id: u64, given: &NamedSettings) -> Result<(), Failure> {
-    let Some((report, names)) = outline(data) else { return Ok(()) };
+/// this user cannot read passes. Returns the settings in force, if they are known.
+pub(in crate::cli) fn check(
+    data: &Path,
+    id: u64,
+    given: &NamedSettings,
+) -> Result<Option<Settings>, Failure> {
+    let Some((report, names)) = outline(data) else { return Ok(None) };
     let wrong = |why| Err(Failure::with_code(format!("--data {}: {why}", data.display()), 2));
     let mut strays = names.into_iter().map(|name| OpenError::Foreign { name }.to_string());
     if let Some(why) = strays.find(|why| report.problems.contains(why)) {
@@ -38,7 +42,7 @@ pub(in crate::cli) fn check(data: &Path, id: u64, given: &NamedSettings) -> Resu
     // Flags replace the settings of a restored cluster that has not begun.
     let in_force = known.and_then(|(_, known)| known.settings.filter(|_| known.cluster != 0));
     let Some((setting, given, in_force)) = in_force.and_then(|it| given.differs_from(&it)) else {
-        return Ok(());
+        return Ok(in_force);
     };
     let (flag, given, in_force) = (setting.flag(), setting.text(given), setting.text(in_force));
     wrong(format!(

@@ -170,6 +170,11 @@ impl dyn Replica {
     pub(crate) fn of<M: StateMachine>(&self) -> Option<&Executor<M>> {
         (self as &dyn Any).downcast_ref()
     }
+
+    /// Returns the state machine, if it is of this type.
+    pub(crate) fn machine_mut<M: StateMachine>(&mut self) -> Option<&mut M> {
+        Some(&mut (self as &mut dyn Any).downcast_mut::<Executor<M>>()?.machine)
+    }
 }
 
 /// A type of state machine: it creates machines, and checks their operations.

@@ -6,6 +6,7 @@ use crate::services::{stream_error, trailers};
 use axum::body::Body;
 use bytes::Bytes;
 use copycat_runtime as runtime;
+use copycat_runtime::budget::STALL;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http_body::{Frame, SizeHint};
@@ -30,7 +31,7 @@ struct Unsent {
 impl Unsent {
     fn track(data: Bytes, visit: &Arc<Visit>) -> Bytes {
         let extension = Duration::from_secs((data.len() / SLOWEST) as u64);
-        let deadline = Instant::now() + visit.visitor.port.config.write_timeout + extension;
+        let deadline = Instant::now() + extension;
         let mut unsent = lock(&visit.visitor.unsent);
         let id = unsent.last_key_value().map_or(0, |(last, _)| last + 1);
         unsent.insert(id, (deadline, visit.is_long()));
@@ -51,15 +52,19 @@ impl Drop for Unsent {
 }
 
 /// Waits until a client has held a message back for too long by HTTP/2's flow control, which the
-/// socket's deadline does not see. It may pause a stream while half of the budget is free.
+/// socket's deadline does not see. It may pause a stream for as long as nobody waits for room.
 pub(super) async fn stalled(visitor: &Visitor) {
+    let (replies, timeout) = (&visitor.port.replies, visitor.port.config.write_timeout);
     loop {
-        runtime::sleep(visitor.port.config.write_timeout / 2).await;
-        let (now, has_room) = (Instant::now(), visitor.port.replies.has_room(usize::MAX));
-        let is_late =
-            |&(deadline, is_long): &(Instant, bool)| deadline < now && !(is_long && has_room);
+        let is_contended = runtime::timeout(timeout / 2, replies.contention()).await.is_ok();
+        let is_late = |&(due, is_long): &(Instant, bool)| {
+            is_contended && due.elapsed() > STALL || !is_long && due.elapsed() > timeout
+        };
         if lock(&visitor.unsent).values().any(is_late) {
             return tracing::debug!("an etcd client accepts its responses too slowly");
+        }
+        if is_contended {
+            runtime::sleep(STALL / 4).await;
         }
     }
 }

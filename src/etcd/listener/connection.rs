@@ -1,7 +1,7 @@
 //! One connection, of either version of HTTP.
 
 use super::authority::Mask;
-use super::visit::{Visit, Visitor};
+use super::visit::Visitor;
 use super::{Port, http2, layers};
 use axum::body::Body;
 use copycat_http::listener::{Accepted, Opened};
@@ -42,18 +42,15 @@ pub(super) async fn run(port: Arc<Port>, socket: Socket, accepted: Accepted) {
     let (address, (acting, unsent)) = (accepted.address, Default::default());
     let visitor = Visitor { port, address, common_name, refusal, streams, acting, unsent };
     let visitor = Arc::new(visitor);
-    let client = visitor.clone();
-    let service = service_fn(move |request: Request<Incoming>| {
-        let mut request = request.map(Body::new);
-        Visit::begin(client.clone(), &mut request);
-        layers::respond(request)
-    });
     let dismissed = async {
         if visitor.refusal.is_some() { runtime::sleep(PATIENCE).await } else { pending().await }
     };
     if is_http2 {
-        or(dismissed, http2::serve(&accepted, &visitor, stream, service)).await;
+        or(dismissed, http2::serve(&accepted, &visitor, stream)).await;
     } else {
+        let service = service_fn(|request: Request<Incoming>| {
+            layers::respond(visitor.clone(), request.map(Body::new))
+        });
         let is_served = visitor.refusal.is_none();
         let connection = accepted.http1().keep_alive(is_served).serve_connection(stream, service);
         let served = accepted.drive(connection, http1::Connection::graceful_shutdown);

@@ -3,11 +3,8 @@
 //! The streams of a connection run in its task. They thus end with it, and responses that are ready
 //! together share a write.
 
-use super::body;
-use super::layers::Responding;
-use super::lock;
 use super::visit::Visitor;
-use axum::response::Response;
+use super::{backlog, body, layers, lock};
 use copycat_http::listener::Accepted;
 use copycat_protocol::limits::Limit;
 use copycat_runtime as runtime;
@@ -18,8 +15,7 @@ use hyper::Request;
 use hyper::body::Incoming;
 use hyper::rt::{self, Read, Write};
 use hyper::server::conn::http2::{Builder, Connection};
-use hyper::service::Service;
-use std::convert::Infallible;
+use hyper::service::service_fn;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
@@ -29,10 +25,10 @@ use std::time::{Duration, Instant};
 /// The limit of streams that clients are told. They queue further calls silently, so it lies above
 /// the one at which long calls are refused.
 const ANNOUNCED: usize = 2 * Limit::ConnectionStreams.row().default;
-/// The unread bytes of requests that a connection may have, and one of its streams. h2 counts each
-/// small unread frame as 256 bytes, and ends the connection at half of its window. The ratio lets a
-/// stream fill its window with the smallest messages, such as keep-alives of many leases.
-const WINDOWS: [u32; 2] = [8 * 1024 * 1024, 64 * 1024];
+/// The bytes of requests that may be on their way to a connection, and to one of its streams. They
+/// never pile up in h2: see [`backlog`]. h2 counts each small frame as 256 bytes, and ends the
+/// connection at half of its window, which must thus cover all that one turn can read.
+const WINDOWS: [u32; 2] = [32 * 1024 * 1024, 2 * 1024 * 1024];
 /// The unsent bytes from which a stream is not asked for further messages.
 const SEND_BUFFER: usize = 64 * 1024;
 /// The number of streams that may finish before other tasks run.
@@ -81,17 +77,22 @@ impl Future for Sleep {
 impl rt::Sleep for Sleep {}
 
 /// Serves a connection. It may be idle for ever, as long as its client answers pings.
-pub(super) fn serve<'a, S>(
+pub(super) fn serve<'a>(
     accepted: &'a Accepted,
-    visitor: &'a Visitor,
+    visitor: &'a Arc<Visitor>,
     stream: impl Read + Write + Send + Unpin + 'static,
-    service: S,
-) -> impl Future<Output = ()> + Send
-where
-    S: Service<Request<Incoming>, Response = Response, Error = Infallible, Future = Responding>,
-    S: Send + Unpin + 'static,
-{
+) -> impl Future<Output = ()> + Send {
     let (config, executor) = (&visitor.port.config, Executor::default());
+    let (client, drainers) = (visitor.clone(), executor.clone());
+    let service = service_fn(move |request: Request<Incoming>| {
+        let request = request.map(|body| {
+            let (body, drainer) = backlog::drain(body, client.port.clone());
+            let ended = |fits| if fits { Ended::Stream } else { Ended::Connection };
+            lock(&drainers.0).push(drainer.map(ended).boxed());
+            body
+        });
+        layers::respond(client.clone(), request)
+    });
     let connection = Builder::new(executor.clone())
         .timer(Timer)
         .keep_alive_interval(config.idle_timeout / 2)

@@ -1,7 +1,7 @@
 //! The tower layers that every call passes on its way to the services.
 
 use super::body::{Interruptible, Tracked};
-use super::visit::Visit;
+use super::visit::{Visit, Visitor};
 use crate::services::{self, Call, refuse, status_of};
 use axum::body::Body;
 use axum::extract::Request;
@@ -21,8 +21,9 @@ use tower::{ServiceBuilder, ServiceExt};
 /// The future of a response.
 pub(super) type Responding = Boxed<Result<Response, Infallible>>;
 
-/// Passes a request with a [`Visit`] through the layers, from the top.
-pub(super) fn respond(request: Request) -> Responding {
+/// Passes a request through the layers, from the top.
+pub(super) fn respond(visitor: Arc<Visitor>, mut request: Request) -> Responding {
+    Visit::begin(visitor, &mut request);
     let stack = ServiceBuilder::new()
         .layer(from_fn(observe))
         .layer(from_fn(guard))

@@ -1,6 +1,7 @@
 //! The etcd port: HTTP/1 and HTTP/2 on one socket, with the protection of the HTTP port.
 
 mod authority;
+mod backlog;
 mod body;
 mod connection;
 mod http2;
@@ -8,7 +9,7 @@ mod layers;
 mod visit;
 
 use crate::Backend;
-use crate::services::Shared;
+use crate::services::{Options, Shared};
 use async_channel::Receiver;
 use async_std::net::TcpListener;
 use async_trait::async_trait;
@@ -84,14 +85,16 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 pub async fn serve(
     listener: TcpListener,
     server: Box<dyn Server>,
-    config: HttpConfig,
+    (config, options): (HttpConfig, Options),
     meter: Meter,
     stop: Receiver<()>,
 ) -> io::Result<()> {
     let guard = Guard::new(listener.local_addr()?, &config);
+    // The largest request must fit, also as JSON or beside its packed form.
+    let bytes_in = config.bytes_in.max(options.request_bytes.saturating_mul(3));
     let port = Arc::new(Port {
-        services: Shared::new(&meter).into(),
-        requests: Budget::new(config.bytes_in).metered(&meter, Limit::EtcdBytesIn),
+        services: Shared::new(&meter, options).into(),
+        requests: Budget::new(bytes_in).metered(&meter, Limit::EtcdBytesIn),
         replies: Budget::new(config.bytes_out).metered(&meter, Limit::EtcdBytesOut),
         calls: meter.slots(Limit::EtcdRequests, config.requests),
         streams: meter.slots(Limit::EtcdStreams, config.requests),
@@ -105,6 +108,14 @@ pub async fn serve(
         runtime::spawn(connection::run(port.clone(), socket, accepted));
     };
     let (listener, limit) = (runtime::Listener::new(listener)?, Limit::EtcdConnections);
-    listener::accept(listener, &port.config, (&meter, limit), &port.stop, serve).await;
+    listener::accept(
+        listener,
+        &port.config,
+        (&meter, limit),
+        port.replies.clone(),
+        &port.stop,
+        serve,
+    )
+    .await;
     Ok(())
 }

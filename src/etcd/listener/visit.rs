@@ -36,8 +36,8 @@ pub(super) struct Visitor {
     pub(super) streams: Slots,
     /// The backend of the last call.
     pub(super) acting: Mutex<Option<Acting>>,
-    /// The messages that the client has not accepted: the deadline of each, and whether it is part
-    /// of a stream.
+    /// The messages that the client has not accepted: the time at which each was due, and whether
+    /// it is part of a stream.
     pub(super) unsent: Mutex<BTreeMap<u64, (Instant, bool)>>,
 }
 

@@ -5,7 +5,7 @@ use super::{Method, Protocol, Result};
 use crate::messages::ResponseHeader;
 use crate::{Backend, Standing};
 use axum::http::HeaderMap;
-use copycat_extension::etcd::{self, Command, Query, Response};
+use copycat_extension::etcd::{self, Command, Found, Query, Response};
 use copycat_protocol::limits::Limit;
 use copycat_protocol::{Consistency, Index, Read, Refusal, Reply};
 use copycat_runtime::budget::{Budget, Share};
@@ -43,10 +43,26 @@ pub struct Call {
     pub body_timeout: Duration,
 }
 
+/// The settings of the etcd port beside those of HTTP.
+#[derive(Clone, Copy, Debug)]
+pub struct Options {
+    /// The maximum size of a request as protobuf, and of a fragment of a watch response.
+    pub request_bytes: usize,
+    /// The interval at which idle watches get progress notifications, if they ask for them.
+    pub progress_interval: Duration,
+}
+
+impl Default for Options {
+    fn default() -> Self {
+        Self { request_bytes: 1536 * 1024, progress_interval: Duration::from_secs(5) }
+    }
+}
+
 /// The state that all calls of a listener share.
 #[derive(Debug)]
 pub struct Shared {
     pub(crate) meter: Meter,
+    pub(super) options: Options,
     watches: Slots,
     memory: Budget,
     /// The highest index of a reply. A follower may pass one on before it has applied that index.
@@ -54,15 +70,15 @@ pub struct Shared {
 }
 
 impl Shared {
-    pub(crate) fn new(meter: &Meter) -> Self {
+    pub(crate) fn new(meter: &Meter, options: Options) -> Self {
         let (bytes, watches) = (Limit::EtcdWatchBytes, meter.fixed_slots(Limit::EtcdWatches));
         let memory = Budget::new(bytes.row().default).metered(meter, bytes);
-        Self { meter: meter.clone(), watches, memory, replied: 0.into() }
+        Self { meter: meter.clone(), options, watches, memory, replied: 0.into() }
     }
 
     /// Admits a watch, an observer or a waiter for a lock, whose keys have this size.
     pub(super) fn admit(&self, key_bytes: usize) -> Result<Slot> {
-        // The stream, its wait and the server each have a copy of the keys.
+        // The stream has a copy of the keys, and the change feed has two.
         let bytes = WATCH_BYTES + 3 * key_bytes;
         if !self.memory.admits(bytes) {
             return Err(errors::overloaded());
@@ -77,11 +93,11 @@ impl Shared {
 pub(super) type Slot = (meter::Slot, Share);
 
 /// A reply of the store.
-pub(super) struct Answer {
+pub(super) struct Answer<R = Response> {
     /// The index of the command, or of the state that answered the query.
     pub(super) index: Index,
     pub(super) revision: i64,
-    pub(super) result: Result<Response, etcd::Error>,
+    pub(super) result: Result<R, etcd::Error>,
 }
 
 /// One call.
@@ -131,7 +147,7 @@ impl Context {
         Some(ResponseHeader { cluster_id: cluster, member_id: id, revision, raft_term: term })
     }
 
-    fn time_left(&self) -> Option<Duration> {
+    pub(super) fn time_left(&self) -> Option<Duration> {
         self.deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()))
     }
 
@@ -174,8 +190,27 @@ impl Context {
     /// Reads this server's state. While it has a leader, that includes all writes that it has
     /// acknowledged, as in etcd.
     pub(super) async fn serializable(&self, query: Query) -> Result<Answer, Refusal> {
-        let index = self.standing().leader.map_or(0, |_| self.call.shared.replied.load(Relaxed));
-        self.local(query, index).await
+        self.local(query, self.acknowledged()).await
+    }
+
+    /// Returns the index that a serializable read must see.
+    pub(super) fn acknowledged(&self) -> Index {
+        self.standing().leader.map_or(0, |_| self.call.shared.replied.load(Relaxed))
+    }
+
+    /// Reads keys or events without a copy: locally from an index on, or else linearizably.
+    pub(super) async fn read(
+        &self,
+        query: Query,
+        index: Option<Index>,
+    ) -> Result<Answer<Found>, Refusal> {
+        let consistency = index.map_or(Consistency::Linearizable, |_| Consistency::Sequential);
+        let read = Read { consistency, index: index.unwrap_or(0), timeout: self.timeout() };
+        Ok(self.note(self.call.backend.read(query, read).await?))
+    }
+
+    pub(super) async fn renew(&self, id: i64, is_patient: bool) -> Result<Answer, Refusal> {
+        Ok(self.note(self.call.backend.renew(id, is_patient, self.timeout()).await?))
     }
 
     async fn query(
@@ -188,7 +223,7 @@ impl Context {
         Ok(self.note(self.call.backend.query(query, read).await?))
     }
 
-    fn note(&self, reply: Reply<etcd::Reply>) -> Answer {
+    fn note<R>(&self, reply: Reply<etcd::Reply<R>>) -> Answer<R> {
         self.call.shared.replied.fetch_max(reply.index, Relaxed);
         if matches!(reply.output.result, Err(etcd::Error::TooManyLeases)) {
             self.call.shared.meter.hit(Limit::Sessions);
@@ -197,10 +232,10 @@ impl Context {
     }
 
     /// Splits an answer into its header and its response, or returns its error.
-    pub(super) fn open(
+    pub(super) fn open<R>(
         &self,
-        answer: Result<Answer, Refusal>,
-    ) -> Result<(Option<ResponseHeader>, Response)> {
+        answer: Result<Answer<R>, Refusal>,
+    ) -> Result<(Option<ResponseHeader>, R)> {
         let answer = answer.map_err(of_refusal)?;
         Ok((self.header(answer.revision), answer.result.map_err(of_error)?))
     }

@@ -1,22 +1,25 @@
 //! Splits the body of a request into messages, and bounds them before they are decoded.
 
 use super::errors::{self, of_error};
-use super::{MESSAGE_BYTES, Message, Method, Protocol, Result};
+use super::{Call, Message, Method, Protocol, Result};
 use axum::body::Body;
+use axum::http::HeaderMap;
 use bytes::{Buf, BytesMut};
 use copycat_extension::etcd::Error;
 use copycat_runtime::budget::{FREE, Share};
 use copycat_runtime::{timeout, yield_now};
+use flate2::read::MultiGzDecoder;
 use futures_lite::stream::{self, Boxed, StreamExt};
 use http_body_util::BodyExt;
 use prost::encoding::{DecodeContext, WireType, decode_key, skip_field};
+use std::io::Read;
 use std::time::Duration;
 use tonic::Status;
 
-/// The size above which etcd refuses a gRPC message without reading it.
-const GRPC_BYTES: usize = 2 << 20;
-/// The maximum size of a JSON message, whose base64 is a third longer than its bytes.
-const JSON_BYTES: usize = 3 << 20;
+/// The excess over the limit above which etcd refuses a gRPC message without reading it.
+const GRPC_MARGIN: usize = 512 * 1024;
+/// The bytes of a stream's messages after which other tasks run. A message counts as at least 64.
+const TURN: usize = 4096;
 /// The maximum number of compares and operations in a request. A decoded one takes far more memory
 /// than an encoded one.
 const PARTS: usize = 8192;
@@ -32,21 +35,31 @@ pub(super) struct Incoming {
     has_ended: bool,
     protocol: Protocol,
     method: Method,
+    is_gzip: bool,
+    /// The maximum size of a message as protobuf.
+    most: usize,
+    /// The bytes that were decoded in this turn.
+    decoded: usize,
     buffer: BytesMut,
     scanner: Scanner,
     share: Share,
 }
 
 impl Incoming {
-    pub(super) fn new(
-        body: Body,
-        protocol: Protocol,
-        method: Method,
-        share: Share,
-        arrival: Duration,
-    ) -> Self {
-        let (buffer, scanner) = Default::default();
-        Self { body, arrival, has_ended: false, protocol, method, buffer, scanner, share }
+    pub(super) fn new(body: Body, headers: &HeaderMap, method: Method, call: &Call) -> Self {
+        Self {
+            body,
+            arrival: call.body_timeout,
+            has_ended: false,
+            protocol: Protocol::of(headers),
+            method,
+            is_gzip: headers.get("grpc-encoding").is_some_and(|name| name == "gzip"),
+            most: call.shared.options.request_bytes,
+            decoded: 0,
+            buffer: BytesMut::new(),
+            scanner: Scanner::default(),
+            share: call.requests.share(),
+        }
     }
 
     /// Reads the only request. The gateway takes an empty body for an empty message.
@@ -70,7 +83,8 @@ impl Incoming {
     pub(super) fn all<M: Message>(self) -> Boxed<Result<M>> {
         let next = |mut this: Self| async move {
             this.share.give_back(this.share.bytes() - this.buffer.len());
-            if !this.buffer.is_empty() {
+            if this.decoded >= TURN {
+                this.decoded = 0;
                 yield_now().await;
             }
             if !this.begins().await? {
@@ -103,8 +117,9 @@ impl Incoming {
     async fn rest(&mut self) -> Result<BytesMut> {
         loop {
             let length = match self.protocol {
-                Protocol::Grpc => frame_length(&self.buffer)?,
-                Protocol::Json => self.scanner.object_length(&self.buffer)?,
+                Protocol::Grpc => frame_length(&self.buffer, self.most + GRPC_MARGIN)?,
+                // Base64 is a third longer than its bytes.
+                Protocol::Json => self.scanner.object_length(&self.buffer, 2 * self.most)?,
             };
             if let Some(length) = length {
                 let message = self.buffer.split_to(length);
@@ -133,10 +148,31 @@ impl Incoming {
         Ok(())
     }
 
-    fn decode<M: Message>(&self, bytes: &[u8]) -> Result<M> {
+    /// Unpacks a message, but no more of it than is allowed.
+    fn unpack(&mut self, packed: &[u8]) -> Result<Vec<u8>> {
+        if !self.is_gzip {
+            return Err(Status::unimplemented("grpc: the only supported grpc-encoding is gzip"));
+        }
+        let mut bytes = Vec::new();
+        MultiGzDecoder::new(packed).take(self.most as u64 + 1).read_to_end(&mut bytes).map_err(
+            |why| {
+                Status::internal(format!("grpc: failed to decompress the received message: {why}"))
+            },
+        )?;
+        self.decoded += bytes.len();
+        if bytes.len() > self.most {
+            return Err(errors::too_large());
+        }
+        if self.share.add_request(bytes.len()) { Ok(bytes) } else { Err(errors::overloaded()) }
+    }
+
+    fn decode<M: Message>(&mut self, bytes: &[u8]) -> Result<M> {
+        self.decoded += bytes.len().max(64);
         let message = match self.protocol {
             Protocol::Grpc => {
-                let bytes = &bytes[PREFIX..];
+                let unpacked =
+                    (bytes[0] != 0).then(|| self.unpack(&bytes[PREFIX..])).transpose()?;
+                let bytes = unpacked.as_deref().unwrap_or(&bytes[PREFIX..]);
                 if self.method == Method::Txn {
                     count_parts(bytes, 0, &mut 0)?;
                 }
@@ -147,7 +183,7 @@ impl Incoming {
                 .and_then(|value| M::read(value, &[]))
                 .map_err(Status::invalid_argument)?,
         };
-        if message.encoded_len() > MESSAGE_BYTES { Err(errors::too_large()) } else { Ok(message) }
+        if message.encoded_len() > self.most { Err(errors::too_large()) } else { Ok(message) }
     }
 }
 
@@ -160,15 +196,12 @@ fn undecodable(why: impl std::fmt::Display) -> Status {
 }
 
 /// Returns the length of the first gRPC frame, if it is complete.
-fn frame_length(bytes: &[u8]) -> Result<Option<usize>> {
-    let Some(&[flag, ref length @ ..]) = bytes.first_chunk::<PREFIX>() else { return Ok(None) };
+fn frame_length(bytes: &[u8], most: usize) -> Result<Option<usize>> {
+    let Some(&[_, ref length @ ..]) = bytes.first_chunk::<PREFIX>() else { return Ok(None) };
     let length = u32::from_be_bytes(*length) as usize;
-    if flag != 0 {
-        return Err(Status::unimplemented("grpc: compressed messages are not supported"));
-    }
-    if length > GRPC_BYTES {
+    if length > most {
         return Err(Status::resource_exhausted(format!(
-            "grpc: received message larger than max ({length} vs. {GRPC_BYTES})"
+            "grpc: received message larger than max ({length} vs. {most})"
         )));
     }
     Ok((bytes.len() >= PREFIX + length).then_some(PREFIX + length))
@@ -205,7 +238,7 @@ struct Scanner {
 }
 
 impl Scanner {
-    fn object_length(&mut self, bytes: &[u8]) -> Result<Option<usize>> {
+    fn object_length(&mut self, bytes: &[u8], most: usize) -> Result<Option<usize>> {
         if bytes.first() != Some(&b'{') {
             return Err(Status::invalid_argument("expected a JSON object"));
         }
@@ -226,6 +259,6 @@ impl Scanner {
                 return Ok(Some(std::mem::take(self).position));
             }
         }
-        if self.position > JSON_BYTES { Err(errors::too_large()) } else { Ok(None) }
+        if self.position > most { Err(errors::too_large()) } else { Ok(None) }
     }
 }

@@ -1,8 +1,10 @@
 //! The KV service.
 
 use super::errors::{self, of_error, unexpected};
-use super::{Context, Result};
+use super::{Context, Result, outgoing, reads};
 use crate::messages::*;
+use axum::body::Body;
+use axum::http;
 use copycat_extension::etcd::{
     self, Command, Error, Keys, Operation, Outcome, Query, Relation, Response, SortOrder,
     SortTarget, Target,
@@ -11,30 +13,33 @@ use copycat_protocol::Consistency;
 use copycat_runtime::requests::Kind;
 use tonic::{Code, Status};
 
-pub(super) async fn range(cx: &Context, request: RangeRequest) -> Result<RangeResponse> {
+pub(super) async fn range(cx: &Context, request: RangeRequest) -> Result<http::Response<Body>> {
     let is_serializable = request.serializable;
     if is_serializable {
         cx.kind.get_or_init(|| Kind::Read(Consistency::Sequential));
     }
-    run(cx, of_range(request)?, is_serializable).await?.response_range.ok_or_else(unexpected)
+    reads::respond(cx, of_range(request)?, is_serializable).await
 }
 
 pub(super) async fn put(cx: &Context, request: PutRequest) -> Result<PutResponse> {
-    run(cx, of_put(request), false).await?.response_put.ok_or_else(unexpected)
+    run(cx, of_put(request)).await?.response_put.ok_or_else(unexpected)
 }
 
 pub(super) async fn delete(
     cx: &Context,
     request: DeleteRangeRequest,
 ) -> Result<DeleteRangeResponse> {
-    run(cx, of_delete(request), false).await?.response_delete_range.ok_or_else(unexpected)
+    run(cx, of_delete(request)).await?.response_delete_range.ok_or_else(unexpected)
 }
 
-pub(super) async fn txn(cx: &Context, request: TxnRequest) -> Result<TxnResponse> {
+pub(super) async fn txn(cx: &Context, request: TxnRequest) -> Result<http::Response<Body>> {
     let operations = || request.success.iter().chain(&request.failure);
     let is_serializable = operations().next().is_some()
         && operations().all(|one| one.request_range.as_ref().is_some_and(|one| one.serializable));
-    run(cx, of_txn(request)?, is_serializable).await?.response_txn.ok_or_else(unexpected)
+    match of_txn(request)? {
+        txn if txn.is_read_only() => reads::respond(cx, txn, is_serializable).await,
+        txn => outgoing::single(cx, &run(cx, txn).await?.response_txn.ok_or_else(unexpected)?),
+    }
 }
 
 pub(super) async fn compact(cx: &Context, request: CompactionRequest) -> Result<HeaderResponse> {
@@ -43,16 +48,25 @@ pub(super) async fn compact(cx: &Context, request: CompactionRequest) -> Result<
 }
 
 /// Carries out an operation as one command or query.
-pub(super) async fn run(
-    cx: &Context,
-    operation: Operation,
-    is_serializable: bool,
-) -> Result<ResponseOp> {
+pub(super) async fn run(cx: &Context, operation: Operation) -> Result<ResponseOp> {
     operation.validate().map_err(of_error)?;
-    let answer = match (operation.is_read_only(), is_serializable) {
-        (true, true) => cx.serializable(Query::Kv(operation)).await,
-        (true, false) => cx.linearizable(Query::Kv(operation)).await,
-        (false, _) => cx.execute(Command::Kv(operation)).await,
+    let mut returns_keys = false;
+    operation.visit(&mut |part| {
+        returns_keys |= matches!(
+            part,
+            Operation::Range(_)
+                | Operation::Put(etcd::Put { prev_kv: true, .. })
+                | Operation::Delete { prev_kv: true, .. }
+        );
+    });
+    if returns_keys {
+        // The response to a write cannot be made again.
+        let relief = copycat_runtime::timeout(cx.timeout(), cx.call.replies.relief());
+        relief.await.map_err(|_| errors::overloaded())?;
+    }
+    let answer = match operation.is_read_only() {
+        true => cx.linearizable(Query::Kv(operation)).await,
+        false => cx.execute(Command::Kv(operation)).await,
     };
     let (header, Response::Kv(outcome)) = cx.open(answer)? else { return Err(unexpected()) };
     Ok(of_outcome(outcome, header))
@@ -137,9 +151,13 @@ fn of_compare(compare: Compare) -> Result<etcd::Compare> {
     })
 }
 
-/// Converts an outcome. Only the outermost response has a whole header.
-fn of_outcome(outcome: Outcome, outermost: Option<ResponseHeader>) -> ResponseOp {
-    let header = |revision| outermost.or(Some(ResponseHeader { revision, ..Default::default() }));
+/// Returns the header of a response. Only the outermost has a whole one.
+pub(super) fn header(outermost: Option<ResponseHeader>, revision: i64) -> Option<ResponseHeader> {
+    outermost.or(Some(ResponseHeader { revision, ..Default::default() }))
+}
+
+pub(super) fn of_outcome(outcome: Outcome, outermost: Option<ResponseHeader>) -> ResponseOp {
+    let header = |revision| header(outermost, revision);
     let convert = |kvs: Vec<etcd::KeyValue>| kvs.into_iter().map(Into::into).collect();
     let mut response = ResponseOp::default();
     match outcome {
@@ -168,12 +186,5 @@ impl From<etcd::KeyValue> for KeyValue {
     fn from(kv: etcd::KeyValue) -> Self {
         let etcd::KeyValue { key, create_revision, mod_revision, version, value, lease } = kv;
         Self { key, create_revision, mod_revision, version, value, lease }
-    }
-}
-
-impl From<etcd::Event> for Event {
-    fn from(event: etcd::Event) -> Self {
-        let etcd::Event { is_delete, kv, prev_kv } = event;
-        Self { r#type: is_delete.into(), kv: Some(kv.into()), prev_kv: prev_kv.map(Into::into) }
     }
 }

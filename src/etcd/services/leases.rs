@@ -7,10 +7,38 @@ use crate::messages::*;
 use copycat_extension::etcd::{Command, Error, Query, Response};
 use copycat_runtime::requests::{Ending, Finished, Kind, Protocol};
 use futures_util::StreamExt;
-use std::time::Instant;
+use futures_util::stream::FuturesOrdered;
+use std::future::poll_fn;
+use std::task::Poll;
+use std::time::{Duration, Instant};
 
-/// The number of keep-alives of one stream that wait for their commit together.
-const PIPELINE: usize = 64;
+/// The number of keep-alives of one stream that may always wait for their commit together, and the
+/// number while there is memory for them.
+const PIPELINE: [usize; 2] = [16, 8192];
+/// The memory of such a keep-alive in bytes.
+const RENEWAL_BYTES: usize = 1024;
+/// A client that sends this soon after an answer may have waited for it.
+const SOON: Duration = Duration::from_millis(250);
+/// The interval in keep-alives at which such a client is delayed, to see whether it does wait.
+const PROBE: u64 = 64;
+
+/// The habits of a client. One that renews its leases one after the other would be slowed down by
+/// each delay, so only the keep-alives of other clients wait for company.
+#[derive(Default)]
+struct Habits {
+    count: u64,
+    pipelines: bool,
+    answered: Option<Instant>,
+}
+
+impl Habits {
+    fn is_patient(&mut self, unanswered: usize) -> bool {
+        (self.count, self.pipelines) = (self.count + 1, self.pipelines || unanswered > 0);
+        self.pipelines
+            || self.count.is_multiple_of(PROBE)
+            || self.answered.is_some_and(|at| at.elapsed() > SOON)
+    }
+}
 
 pub(super) async fn grant(cx: &Context, request: LeaseGrantRequest) -> Result<LeaseGrantResponse> {
     match cx.open(cx.execute(Command::Grant { id: request.id, ttl: request.ttl }).await)? {
@@ -25,19 +53,48 @@ pub(super) async fn revoke(cx: &Context, request: LeaseRevokeRequest) -> Result<
 }
 
 pub(super) async fn keep_alive(cx: Context, input: Incoming, mut output: Outgoing) -> Result<()> {
-    let mut responses = input.all().map(|request| renew(&cx, request)).buffered(PIPELINE).boxed();
-    while let Some(response) = responses.next().await {
-        output.send(&response?).await;
+    let (mut requests, mut pending) = (input.all().fuse(), FuturesOrdered::new());
+    let (mut habits, mut share) = (Habits::default(), cx.call.requests.share());
+    loop {
+        let has_output = !output.buffer.is_empty();
+        let next = poll_fn(|task| {
+            // They leave half of the budget to other requests.
+            let has_room = || cx.call.requests.has_room(usize::MAX);
+            while (pending.len() < PIPELINE[0] || pending.len() < PIPELINE[1] && has_room())
+                && let Poll::Ready(Some(request)) = requests.poll_next_unpin(task)
+            {
+                share.add(RENEWAL_BYTES);
+                pending.push_back(renew(&cx, request, habits.is_patient(pending.len())));
+            }
+            match pending.poll_next_unpin(task) {
+                Poll::Ready(Some(response)) => Poll::Ready(Some(response)),
+                _ if has_output || pending.is_empty() && requests.is_done() => Poll::Ready(None),
+                _ => Poll::Pending,
+            }
+        });
+        match next.await {
+            Some(Ok(response)) => {
+                share.give_back(RENEWAL_BYTES);
+                habits.answered = Some(Instant::now());
+                output.push(&response).await;
+            }
+            Some(Err(status)) => {
+                output.flush().await;
+                return Err(status);
+            }
+            None if has_output => output.flush().await,
+            None => return Ok(()),
+        }
     }
-    Ok(())
 }
 
 async fn renew(
     cx: &Context,
     request: Result<LeaseKeepAliveRequest>,
+    is_patient: bool,
 ) -> Result<LeaseKeepAliveResponse> {
     let (id, begun) = (request?.id, Instant::now());
-    let answer = retry(TIMEOUT, || cx.execute(Command::KeepAlive(id))).await;
+    let answer = retry(TIMEOUT, || cx.renew(id, is_patient)).await;
     let ending = match &answer {
         Ok(answer) => answer.result.as_ref().map_or(Ending::Refused, |_| Ending::Ok),
         Err(refusal) => Ending::of(*refusal),

@@ -60,7 +60,7 @@ pub(super) async fn resign(cx: &Context, request: ResignRequest) -> Result<Heade
 }
 
 pub(super) async fn leader(cx: &Context, request: LeaderRequest) -> Result<LeaderResponse> {
-    let response = kv::run(cx, Operation::Range(oldest(&request.name)), false).await?;
+    let response = kv::run(cx, Operation::Range(oldest(&request.name))).await?;
     let RangeResponse { header, mut kvs, .. } = response.response_range.ok_or_else(unexpected)?;
     let kv = kvs.pop().ok_or_else(|| Status::unknown("election: no leader"))?;
     Ok(LeaderResponse { header, kv: Some(kv) })
@@ -243,7 +243,7 @@ async fn as_leader(
 ) -> Result<TxnResponse> {
     let leader = leader.ok_or_else(|| Status::unknown("\"leader\" field must be provided"))?;
     let txn = guarded(&leader.key, Target::Create(leader.rev), operation(leader.clone()));
-    kv::run(cx, txn, false).await.map_err(without_code)?.response_txn.ok_or_else(unexpected)
+    kv::run(cx, txn).await.map_err(without_code)?.response_txn.ok_or_else(unexpected)
 }
 
 /// Removes the code of a store's error, as these two services do in etcd.

@@ -9,9 +9,11 @@ mod leases;
 mod locks;
 mod methods;
 mod outgoing;
+mod reads;
+mod rows;
 mod watch;
 
-pub use context::{Call, Shared};
+pub use context::{Call, Options, Shared};
 pub(crate) use errors::ending;
 pub use errors::status_of;
 pub use methods::{Method, method};
@@ -27,9 +29,6 @@ use outgoing::Outgoing;
 use tonic::Status;
 
 type Result<T, E = Status> = std::result::Result<T, E>;
-
-/// The maximum size of a request as protobuf, and of a fragment of a watch response.
-const MESSAGE_BYTES: usize = 1536 * 1024;
 
 /// A message with both encodings.
 trait Message: prost::Message + Json + 'static {}
@@ -75,13 +74,13 @@ async fn route(request: Request<Body>, protocol: Protocol, call: Call) -> Result
     if !is_allowed {
         return Err(Status::unimplemented("Method Not Allowed"));
     }
-    let input = Incoming::new(body, protocol, method, call.requests.share(), call.body_timeout);
+    let input = Incoming::new(body, &head.headers, method, &call);
     let cx = Context::new(call, protocol, method, &head.headers)?;
     let response = match method {
-        M::Range => unary(&cx, input, kv::range).boxed(),
+        M::Range => answer(&cx, input, kv::range).boxed(),
         M::Put => unary(&cx, input, kv::put).boxed(),
         M::DeleteRange => unary(&cx, input, kv::delete).boxed(),
-        M::Txn => unary(&cx, input, kv::txn).boxed(),
+        M::Txn => answer(&cx, input, kv::txn).boxed(),
         M::Compact => unary(&cx, input, kv::compact).boxed(),
         M::Watch => stream(cx, input, watch::serve).boxed(),
         M::LeaseGrant => unary(&cx, input, leases::grant).boxed(),
@@ -115,11 +114,25 @@ async fn route(request: Request<Body>, protocol: Protocol, call: Call) -> Result
 
 async fn unary<'a, Q: Message, A: Message, F: Future<Output = Result<A>>>(
     cx: &'a Context,
+    input: Incoming,
+    handle: impl FnOnce(&'a Context, Q) -> F,
+) -> Result<Response<Body>> {
+    answer(
+        cx,
+        input,
+        |cx, request| async move { outgoing::single(cx, &handle(cx, request).await?) },
+    )
+    .await
+}
+
+/// Runs a unary call that encodes its own response.
+async fn answer<'a, Q: Message, F: Future<Output = Result<Response<Body>>>>(
+    cx: &'a Context,
     mut input: Incoming,
     handle: impl FnOnce(&'a Context, Q) -> F,
 ) -> Result<Response<Body>> {
     let request = input.only().await?;
-    let result = handle(cx, request).await.and_then(|message| outgoing::single(cx, &message));
+    let result = handle(cx, request).await;
     let mut response = result.unwrap_or_else(|status| outgoing::error(cx.protocol, status));
     if let Some(&kind) = cx.kind.get() {
         response.extensions_mut().insert(kind);
@@ -132,7 +145,7 @@ async fn stream<F: Future<Output = Result<()>> + Send + 'static>(
     input: Incoming,
     serve: impl FnOnce(Context, Incoming, Outgoing) -> F,
 ) -> Result<Response<Body>> {
-    let (output, chunks) = Outgoing::new(&cx);
+    let (output, chunks) = Outgoing::new(cx.protocol, &cx.call.replies);
     let (protocol, service) = (cx.protocol, serve(cx.clone(), input, output).boxed());
     outgoing::stream(protocol, chunks, async move { cx.supervise(service).await }.boxed()).await
 }

@@ -2,7 +2,6 @@
 
 use super::{Context, Message, Method, Protocol, Result, errors};
 use crate::messages::json::Json;
-use crate::messages::{Event, WatchResponse};
 use async_channel::{Receiver, Sender};
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, Response, StatusCode, header};
@@ -19,8 +18,8 @@ use tonic::{Code, Status};
 
 pub(super) const JSON: &str = "application/json";
 const GRPC: &str = "application/grpc";
-/// The number of the field `WatchResponse::events`.
-const EVENTS: u32 = 11;
+/// The size in bytes of the chunks in which a long message is encoded.
+pub(super) const CHUNK: usize = 2 * FREE;
 
 /// Bytes that count towards a budget until the connection has sent them.
 struct Charged {
@@ -50,16 +49,16 @@ fn body(frames: impl Stream<Item = Frame<Bytes>> + Send + 'static) -> Body {
     Body::new(StreamBody::new(frames.map(Ok::<_, Infallible>)))
 }
 
-fn to_json(message: &impl Json) -> String {
+pub(super) fn to_json(message: &impl Json) -> String {
     let mut text = String::new();
     message.write(&mut text, &[]);
     text
 }
 
 /// Appends a gRPC frame, to which the caller adds `more` bytes of fields.
-fn frame(bytes: &mut Vec<u8>, message: &impl Message, more: usize) {
+pub(super) fn frame(bytes: &mut Vec<u8>, message: &impl Message, more: usize) {
     let length = message.encoded_len() + more;
-    bytes.reserve(5 + length);
+    bytes.reserve(5 + length - more);
     bytes.push(0);
     bytes.extend(u32::try_from(length).unwrap_or(u32::MAX).to_be_bytes());
     message.encode(bytes).expect("a vector grows");
@@ -158,57 +157,44 @@ pub(super) async fn stream(
     Ok(response(code, JSON, body(lines.map(Frame::data))))
 }
 
-/// The responses of a stream. gRPC messages share chunks. Each JSON message is exactly one chunk,
-/// because some clients parse chunks.
+/// The responses of a stream, or one long response. gRPC messages share chunks. Each JSON message
+/// of a stream is exactly one chunk, because some clients parse chunks.
 pub(super) struct Outgoing {
-    protocol: Protocol,
+    pub(super) protocol: Protocol,
+    pub(super) buffer: Vec<u8>,
+    /// The size from which the buffer is sent in the middle of a message.
+    pub(super) chunk: usize,
+    /// The room that is reserved for the next chunks.
+    pub(super) reserved: Share,
     budget: Budget,
-    buffer: Vec<u8>,
     chunks: Sender<Bytes>,
 }
 
 impl Outgoing {
-    pub(super) fn new(cx: &Context) -> (Self, Receiver<Bytes>) {
-        let (chunks, receiver) = async_channel::bounded(1);
-        let budget = cx.call.replies.clone();
-        (Self { protocol: cx.protocol, budget, buffer: Vec::new(), chunks }, receiver)
+    pub(super) fn new(protocol: Protocol, budget: &Budget) -> (Self, Receiver<Bytes>) {
+        let ((chunks, receiver), reserved) = (async_channel::bounded(1), budget.share());
+        let (buffer, budget) = (Vec::new(), budget.clone());
+        (Self { protocol, buffer, chunk: CHUNK, reserved, budget, chunks }, receiver)
     }
 
-    pub(super) async fn send(&mut self, message: &impl Message) {
+    /// Adds a message. The caller flushes after the last.
+    pub(super) async fn push(&mut self, message: &impl Message) {
         match self.protocol {
             Protocol::Grpc => frame(&mut self.buffer, message, 0),
             Protocol::Json => self.buffer = format!("{{\"result\":{}}}\n", to_json(message)).into(),
         }
-        self.flush().await;
+        self.end_message().await;
     }
 
-    /// Encodes an event once for all watches that get it.
-    pub(super) fn encode_event(&self, event: &Event) -> Vec<u8> {
-        use prost::encoding::message::{encode, encoded_len};
-        if self.protocol == Protocol::Json {
-            return to_json(event).into_bytes();
-        }
-        let mut bytes = Vec::with_capacity(encoded_len(EVENTS, event));
-        encode(EVENTS, event, &mut bytes);
-        bytes
-    }
-
-    /// Adds a response that has a header, with encoded events. The caller flushes after the last.
-    pub(super) async fn push_events(&mut self, head: &WatchResponse, events: &[&[u8]]) {
-        if self.protocol == Protocol::Json {
-            let (mut head, events) = (to_json(head), events.join(&b','));
-            head.pop();
-            let parts = [b"{\"result\":", head.as_bytes(), b",\"events\":[", &events, b"]}}\n"];
-            self.buffer = parts.concat();
-        } else {
-            frame(&mut self.buffer, head, events.iter().map(|event| event.len()).sum());
-            for event in events {
-                self.buffer.extend_from_slice(event);
-            }
-        }
-        if self.protocol == Protocol::Json || self.buffer.len() >= 2 * FREE {
+    pub(super) async fn end_message(&mut self) {
+        if self.protocol == Protocol::Json || self.buffer.len() >= FREE {
             self.flush().await;
         }
+    }
+
+    pub(super) async fn send(&mut self, message: &impl Message) {
+        self.push(message).await;
+        self.flush().await;
     }
 
     pub(super) async fn flush(&mut self) {
@@ -218,6 +204,7 @@ impl Outgoing {
         let (bytes, mut share) = (std::mem::take(&mut self.buffer), self.budget.share());
         let is_long = bytes.len() > FREE;
         share.add(bytes.len());
+        self.reserved.give_back(bytes.len());
         // The receiver outlives the service.
         let _ = self.chunks.send(Bytes::from_owner(Charged { bytes, _share: share })).await;
         if is_long {

@@ -4,9 +4,15 @@
 
 mod checks;
 mod needs;
+mod rows;
+
+pub use rows::{Found, List, Row, Rows};
 
 use copycat_protocol::ranges::KeyRange;
 use serde::{Deserialize, Serialize};
+
+/// The maximum number of leases in one [`Command::KeepAlives`]. They fit into any entry.
+pub const RENEWALS: usize = 1024;
 
 /// A write. Each is one log entry.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,6 +31,8 @@ pub enum Command {
         alarm: Alarm,
         is_raised: bool,
     },
+    /// Renews several leases, from feature level 6 on.
+    KeepAlives(Vec<i64>),
 }
 
 /// An alarm. It affects the whole cluster, whichever member it names.
@@ -59,7 +67,8 @@ pub enum Query {
     /// A range, or a transaction that cannot write.
     Kv(Operation),
     /// Reads whole revisions of events from `start` on, until the page has about `bytes`. A `start`
-    /// of 0 reads none. The caller needs the right to read all of the keys.
+    /// of 0 reads none, and `bytes` of 0 only checks the start. The caller needs the right to read
+    /// all of the keys.
     Events {
         keys: Keys,
         start: i64,
@@ -77,10 +86,10 @@ pub enum Query {
 
 /// The reply to a [`Command`] or a [`Query`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Reply {
+pub struct Reply<R = Response> {
     /// The last index that changed a key, at least 1.
     pub revision: i64,
-    pub result: Result<Response, Error>,
+    pub result: Result<R, Error>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -115,6 +124,8 @@ pub enum Response {
     },
     /// The alarm that a command has raised or disarmed.
     Alarm(Option<Alarm>),
+    /// The response to `KeepAlives`: the TTL of each lease that exists.
+    Renewed(Vec<Option<i64>>),
 }
 
 /// The reason why an operation had no effect.
@@ -247,11 +258,11 @@ pub enum Target {
 
 /// The result of an [`Operation`]. `revision` is that of its own header.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Outcome {
-    Range { revision: i64, kvs: Vec<KeyValue>, more: bool, count: i64 },
+pub enum Outcome<L = Vec<KeyValue>> {
+    Range { revision: i64, kvs: L, more: bool, count: i64 },
     Put { revision: i64, prev_kv: Option<KeyValue> },
     Delete { revision: i64, deleted: i64, prev_kvs: Vec<KeyValue> },
-    Txn { succeeded: bool, responses: Vec<Outcome> },
+    Txn { succeeded: bool, responses: Vec<Outcome<L>> },
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -264,6 +275,25 @@ pub struct KeyValue {
     #[serde(with = "serde_bytes")]
     pub value: Vec<u8>,
     pub lease: i64,
+}
+
+/// The news that a server's change feed has for a subscriber since its last notice.
+#[derive(Clone, Debug)]
+pub struct Notice {
+    /// No key of the subscriptions that are not listed has changed up to this index.
+    pub position: u64,
+    /// A revision that the store had reached there.
+    pub revision: i64,
+    /// The other subscriptions, each with an index up to which none of its keys has changed.
+    pub changed: Vec<(u64, u64)>,
+}
+
+impl Notice {
+    /// Returns the index up to which no key of any subscription has changed.
+    #[must_use]
+    pub fn quiet(&self) -> u64 {
+        self.changed.iter().map(|&(_, quiet)| quiet).fold(self.position, u64::min)
+    }
 }
 
 /// A change of a key. A deletion has only `key` and `mod_revision` in its `kv`.

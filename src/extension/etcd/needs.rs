@@ -45,6 +45,7 @@ impl Command {
             Self::Grant { id, .. } | Self::Revoke(id) | Self::KeepAlive(id) => {
                 add_lease(*id, subjects);
             }
+            Self::KeepAlives(ids) => ids.iter().for_each(|&id| add_lease(id, subjects)),
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use super::Builder;
 use crate::store::Store;
+use std::time::Duration;
 
 impl Builder<Store> {
     /// Serves the etcd v3 API at this address, over gRPC and JSON. The port has the certificates
@@ -16,5 +17,17 @@ impl Builder<Store> {
     /// [address](Self::etcd_address), with the host of the peer address in place of a wildcard.
     pub fn advertise_etcd(self, address: impl Into<String>) -> Self {
         self.with(|s| s.advertise_etcd = Some(address.into()))
+    }
+
+    /// Sets the maximum size of an etcd request in bytes, after unpacking. The default is 1.5 MiB.
+    /// The server refuses to start with more than the cluster's largest entry.
+    pub fn etcd_request_bytes(self, bytes: usize) -> Self {
+        self.with(|s| s.etcd_request_bytes = Some(bytes))
+    }
+
+    /// Sets the interval at which idle etcd watches get progress notifications, if they ask for
+    /// them. The default is 5 seconds, and the shortest 100 ms.
+    pub fn etcd_progress_interval(self, interval: Duration) -> Self {
+        self.with(|s| s.etcd_progress_interval = Some(interval.max(Duration::from_millis(100))))
     }
 }

@@ -86,6 +86,8 @@ impl<M: StateMachine> Builder<M> {
             advertise_http: None,
             etcd: None,
             advertise_etcd: None,
+            etcd_request_bytes: None,
+            etcd_progress_interval: None,
             given: NamedSettings::default(),
             await_tokens: false,
             token_connections: super::gate::CONNECTIONS,
@@ -383,10 +385,8 @@ impl<M: StateMachine> Builder<M> {
 
     fn start(self) -> Result<Server<M>, ServerError> {
         #[cfg(feature = "etcd")]
-        let etcd = Some(crate::server::etcd::prepare(
-            self.web.limits(&self.settings),
-            self.settings.etcd.clone(),
-        ));
+        let etcd =
+            Some(crate::server::etcd::prepare(self.web.limits(&self.settings), &self.settings));
         #[cfg(not(feature = "etcd"))]
         let etcd = None;
         #[cfg(feature = "http")]

@@ -63,6 +63,8 @@ pub(in crate::server) struct Settings {
     pub(in crate::server) advertise_http: Option<String>,
     pub(in crate::server) etcd: Option<String>,
     pub(in crate::server) advertise_etcd: Option<String>,
+    pub(in crate::server) etcd_request_bytes: Option<usize>,
+    pub(in crate::server) etcd_progress_interval: Option<Duration>,
     /// The cluster settings that are named explicitly.
     pub(in crate::server) given: NamedSettings,
     pub(in crate::server) await_tokens: bool,

@@ -11,6 +11,7 @@ use crate::engine::{
 use crate::server::audit::Audit;
 #[cfg(feature = "http")]
 use crate::server::backups;
+use crate::server::changes::{self, ChangeFeed};
 use crate::server::clock;
 use crate::server::descriptors::Descriptors;
 use crate::server::disk::flusher::Flusher;
@@ -290,8 +291,11 @@ fn engine(
     initial: &Configuration,
     kept: Kept,
     machine: &MachineType,
+    memory: Option<u64>,
 ) -> Result<(Engine<AnyDisk>, Gate), ServerError> {
-    let own = crate::engine::Settings::default().with(&settings.given);
+    let mut own = crate::engine::Settings::default();
+    own.sessions = memory.map_or(own.sessions, copycat_protocol::settings::sessions_for);
+    let own = own.with(&settings.given);
     let mut options = crate::engine::Options::with_settings(own);
     (options.append_pace, options.feed_pace) = (APPEND_PACE, FEED_PACE);
     options.auto_replace = settings.auto_replace;
@@ -326,6 +330,14 @@ fn engine(
     let (committed, current) = (engine.committed_configuration(), engine.configuration());
     if let Some(line) = differing(&settings.given, committed, current) {
         let text = format!("server {}: {line}", settings.id);
+        return Err(ServerError::of_kind(ServerErrorKind::Parameters, text));
+    }
+    let largest = engine.settings().largest_entry;
+    if let Some(bytes) = settings.etcd_request_bytes.filter(|&bytes| bytes as u64 > largest) {
+        let text = format!(
+            "--etcd-request-bytes {bytes} is above the cluster's largest entry of {largest} bytes: \
+             lower it, or raise --largest-entry"
+        );
         return Err(ServerError::of_kind(ServerErrorKind::Parameters, text));
     }
     if unflushed {
@@ -404,7 +416,8 @@ pub(in crate::server) fn start(
         })?;
     }
     let (cluster, stamp) = (kept.storage.meta().cluster, kept.stamp.take());
-    let (engine, gate) = engine(&settings, &initial(&settings), kept, &machine)?;
+    let memory = MemoryLimit::new(settings.available_memory);
+    let (engine, gate) = engine(&settings, &initial(&settings), kept, &machine, memory.bytes())?;
     let mut door = Door::new(me, cluster, engine.configuration().clone());
     door.tls.clone_from(&settings.tls);
     door.monitor.budgets.limit_clients(settings.client_bytes_in, settings.client_bytes_out);
@@ -420,7 +433,7 @@ pub(in crate::server) fn start(
     let views = Views::new(View::of(&engine), door.unreached.clone());
     let name = format!("copycat-{id}");
     let waiters = Waiters::default();
-    let feeds = Feeds::new();
+    let (feeds, changes) = (Feeds::new(), ChangeFeed::new(memory.bytes()));
     let watchdog = Watchdog::start(&name, id).map_err(|e| no_thread(&e))?;
     let wiring = Wiring {
         flusher: Flusher::start(&name, inbox.clone(), door.monitor.clone())
@@ -432,14 +445,15 @@ pub(in crate::server) fn start(
         views: views.clone(),
         waiters: waiters.clone(),
         feeds: feeds.clone(),
+        changes: changes.clone(),
         flags,
         stamp,
-        memory: MemoryLimit::new(settings.available_memory),
+        memory,
         gate: gate.clone(),
     };
     let driver =
         Arc::new(Mutex::new(Some(Driver::new(engine, wiring, settings.durability, random()?))));
-    let woken = (waiters, feeds.clone());
+    let woken = (waiters, feeds.clone(), changes);
     let monitor = door.monitor.clone();
     let port = Arc::new(Port::new(
         (id, machine),
@@ -462,6 +476,7 @@ pub(in crate::server) fn start(
     let at_peers =
         doors.client.as_ref().map_or_else(|| clients.clone(), |own| clients.send_to(own.address()));
     let mut tasks = vec![
+        runtime::spawn(changes::relay(port.clone())),
         runtime::spawn(port.clone().ask_for_tokens(ended.clone())),
         runtime::spawn(listen(doors.peer, hall(at_peers, true), ended.clone())),
     ];

@@ -43,6 +43,7 @@ impl Driver {
         self.carry_out(clock::now());
         self.waiters.wake_all();
         self.feeds.end();
+        self.changes.end();
         self.flusher.stop();
         if let Some(stamp) = self.stamp.filter(|_| self.engine.storage().has_failed()) {
             stamp.fail();

@@ -30,6 +30,12 @@ impl Driver {
         self.engine.machine_now()
     }
 
+    /// Returns the state, unless it is lent out.
+    #[cfg(feature = "http")]
+    pub(crate) fn executor<M: StateMachine>(&self) -> Option<&crate::engine::machine::Executor<M>> {
+        self.engine.executor()
+    }
+
     /// Logs that the disk of a member is full, or that it has room again.
     pub(super) fn note_room(&self, member: ServerId, is_full: bool) {
         let (id, storage) = (self.id, self.engine.storage());

@@ -6,6 +6,7 @@
 //! callers. It never waits for a flush, a peer or a client.
 
 mod advice;
+mod changes;
 mod ending;
 mod flushing;
 mod inspect;
@@ -17,6 +18,7 @@ mod pauses;
 mod requests;
 pub(super) mod settings;
 
+use super::changes::ChangeFeed;
 use super::clock;
 use super::disk::flusher::Flusher;
 use super::disk::maintenance::Maintenance;
@@ -94,6 +96,7 @@ pub(crate) struct Wiring {
     pub(crate) views: Views,
     pub(crate) waiters: Waiters,
     pub(crate) feeds: Feeds,
+    pub(crate) changes: ChangeFeed,
     pub(crate) flags: Flags,
     pub(crate) gate: Gate,
     pub(crate) stamp: Option<Stamp>,
@@ -192,6 +195,7 @@ pub(crate) struct Driver {
     views: Views,
     waiters: Waiters,
     feeds: Feeds,
+    changes: ChangeFeed,
     desk: Desk<ReplyTo>,
     maintenance: Maintenance,
     flags: Flags,
@@ -229,6 +233,7 @@ struct Progress {
     /// The time at which the other members are next told this server's memory limit.
     memory_at: Duration,
     due: Due,
+    feeding: changes::Pace,
     rest: Rest,
     commit_record: CommitRecord,
 }
@@ -249,6 +254,7 @@ impl Driver {
             views,
             waiters,
             feeds,
+            changes,
             flags,
             gate,
             stamp,
@@ -270,6 +276,7 @@ impl Driver {
             views,
             waiters,
             feeds,
+            changes,
             desk,
             maintenance,
             flags,
@@ -303,7 +310,7 @@ impl Driver {
         }
         let (began, now) = (now.monotonic, clock::now());
         self.serve(now)?;
-        self.engine.listen(self.waiters.any());
+        self.engine.listen(self.waiters.any() || self.changes.has_subscribers());
         // Twice, so that the next round of heartbeats leaves in one write with the last replies.
         let mut more = self.engine.poll(now)? && self.engine.poll(now)?;
         self.record_progress(began, now.monotonic);
@@ -311,6 +318,8 @@ impl Driver {
             self.state.due.wake(&self.waiters, &self.engine.take_touched(), self.engine.applied());
         more |= self.flush(now)?;
         self.publish_access();
+        // Readers of the feed are judged by the gate, which must know the same entries.
+        more |= self.feed_changes(now.monotonic);
         self.report_memory(now.monotonic);
         if let Some(work) = self.engine.work() {
             self.record_work(now.monotonic, &work);

@@ -1,7 +1,8 @@
 //! The backend of one caller of the etcd API.
 
-use super::EtcdServer;
 use super::describe::{describe_command, describe_query};
+use super::reads::Shared;
+use super::{EtcdServer, watches};
 use crate::engine::MemberType;
 use crate::server::clock;
 use crate::server::monitor::view::Views;
@@ -9,8 +10,8 @@ use crate::server::port::Typed;
 use crate::server::requests::Request;
 use crate::store::Store;
 use async_trait::async_trait;
-use copycat_etcd::{Backend, Cursor, Member, Standing, listener};
-use copycat_extension::{Command, Failure, LEVEL, Output, Query, etcd};
+use copycat_etcd::{Backend, Member, Standing, Subscriber, listener};
+use copycat_extension::{Command, Failure, LEVEL, LEVEL_6, Output, Query, etcd};
 use copycat_protocol::access::{ClusterRight, Token};
 use copycat_protocol::ranges::KeyRange;
 use copycat_protocol::{Caller, Consistency, Index, Read, Refusal, Reply, ServerId};
@@ -21,6 +22,8 @@ use std::time::Duration;
 
 /// The interval at which a keep-alive above its token's rate tries again.
 const THROTTLE: Duration = Duration::from_millis(50);
+/// The maximum size of a response that is copied, in bytes. Any one value fits.
+const COPIED: u64 = 32 << 20;
 
 pub(super) struct EtcdBackend {
     pub(super) server: EtcdServer,
@@ -45,6 +48,15 @@ impl EtcdBackend {
         }
     }
 
+    /// Audits a read that was denied.
+    fn audit_read(&self, query: &Query, refusal: Refusal) {
+        if let Query::Etcd(query) = query
+            && let Some(record) = self.audit(false, |subjects| describe_query(query, subjects))
+        {
+            record.end(Err(refusal));
+        }
+    }
+
     async fn submit(
         &self,
         command: etcd::Command,
@@ -59,9 +71,6 @@ impl EtcdBackend {
             if probe.output.result.is_err() {
                 return Ok(probe);
             }
-        }
-        if let etcd::Command::KeepAlive(_) = command {
-            self.throttle(timeout).await?;
         }
         let reply = self.port.execute_extended(Command::Etcd(command), Caller::default(), timeout);
         match reply.await?.split() {
@@ -87,27 +96,38 @@ impl Backend for EtcdBackend {
         result
     }
 
+    async fn renew(
+        &self,
+        id: i64,
+        is_patient: bool,
+        timeout: Duration,
+    ) -> Result<Reply<etcd::Reply>, Failure> {
+        self.throttle(timeout).await?;
+        if self.views.read(|view, _| view.configuration.feature_level.used >= LEVEL_6) {
+            match self.renew_together(id, is_patient).await {
+                Err(Refusal::Access(_)) => {}
+                result => return Ok(result?),
+            }
+        }
+        self.execute(etcd::Command::KeepAlive(id), timeout).await
+    }
+
     async fn query(&self, query: etcd::Query, read: Read) -> Result<Reply<etcd::Reply>, Refusal> {
-        if let Some(reply) = self.shared_page(&query, read) {
+        let query = Query::Etcd(query);
+        let reply = self.ask(&query, read).await.inspect_err(|&it| self.audit_read(&query, it))?;
+        let (Query::Etcd(query), Err(etcd::Error::ResponseTooLarge)) =
+            (&query, &reply.output.result)
+        else {
             return Ok(reply);
-        }
-        let extended = Query::Etcd(query);
-        let mut result = self.ask(&extended, read).await;
-        let Query::Etcd(query) = &extended else { return result };
-        if let Ok(reply) = &result
-            && reply.output.result == Err(etcd::Error::ResponseTooLarge)
-        {
-            result = Box::pin(self.read_copy(query, reply.clone(), read.timeout)).await;
-        }
-        if let Ok(reply) = &result {
-            self.share_page(query, reply);
-        }
-        if let Err(refusal) = result
-            && let Some(record) = self.audit(false, |subjects| describe_query(query, subjects))
-        {
-            record.end(Err(refusal));
-        }
-        result
+        };
+        let large = Box::pin(self.read_large(query, reply.with(()), read.timeout, COPIED));
+        let (etcd::Reply { revision, result }, reply) = large.await?.split();
+        Ok(reply.with(etcd::Reply { revision, result: result.map(etcd::Found::copied) }))
+    }
+
+    async fn read(&self, query: etcd::Query, read: Read) -> Result<Shared, Refusal> {
+        let query = Query::Etcd(query);
+        self.read_shared(&query, read).await.inspect_err(|&it| self.audit_read(&query, it))
     }
 
     async fn changed(
@@ -116,20 +136,11 @@ impl Backend for EtcdBackend {
         after: Index,
         wait: Duration,
     ) -> Result<Index, Refusal> {
-        self.wait_for_change(range, after, |follower| follower.wait(wait)).await
+        self.wait_for_change(range, after, wait).await
     }
 
-    async fn follow(
-        &self,
-        range: KeyRange,
-        after: Index,
-        cursor: Cursor,
-    ) -> Result<Index, Refusal> {
-        let wait = self.wait_for_change(range, after, |follower| {
-            cursor.get_or_init(|| Box::new(follower.cursor()));
-            follower.woken()
-        });
-        wait.await
+    fn subscribe(&self) -> Arc<dyn Subscriber> {
+        Arc::new(watches::Subscriber::new(self.port.clone()))
     }
 
     async fn authenticate(&self, secret: &str) -> Result<bool, Refusal> {

@@ -20,7 +20,7 @@ pub(super) fn describe_command(command: &Command, subjects: &mut Subjects) -> &'
         Command::Compact(_) => "Compact",
         Command::Grant { .. } => "LeaseGrant",
         Command::Revoke(_) => "LeaseRevoke",
-        Command::KeepAlive(_) => "LeaseKeepAlive",
+        Command::KeepAlive(_) | Command::KeepAlives(_) => "LeaseKeepAlive",
         Command::Alarm { .. } => "Alarm",
     }
 }

@@ -3,17 +3,18 @@
 mod audit;
 mod backend;
 mod describe;
-mod pages;
 mod reads;
+mod renewals;
+mod watches;
 
-use super::builder::plan::ServeEtcd;
+use super::builder::plan::{ServeEtcd, Settings};
 use super::clock;
-use super::http::followers::Followers;
 use super::port::{Port, Typed};
 use async_lock::Semaphore;
 use async_trait::async_trait;
 use backend::EtcdBackend;
 use copycat_etcd::listener::{self, Caller};
+use copycat_etcd::services::Options;
 use copycat_http::HttpConfig;
 use copycat_protocol::Refusal;
 use copycat_protocol::access::{Access, AccessError, ClusterRight, Token};
@@ -33,8 +34,13 @@ const CERTIFICATE: &str = "cert@";
 const KEEP_ALIVE: TcpKeepalive =
     TcpKeepalive::new().with_time(Duration::from_secs(60)).with_interval(Duration::from_secs(5));
 
-/// Returns the function that starts the port. `address` is the one to listen on, as it was given.
-pub(super) fn prepare(mut config: HttpConfig, address: Option<String>) -> ServeEtcd {
+/// Returns the function that starts the port.
+pub(super) fn prepare(mut config: HttpConfig, settings: &Settings) -> ServeEtcd {
+    let (address, usual) = (settings.etcd.clone(), Options::default());
+    let options = Options {
+        request_bytes: settings.etcd_request_bytes.unwrap_or(usual.request_bytes),
+        progress_interval: settings.etcd_progress_interval.unwrap_or(usual.progress_interval),
+    };
     Box::new(move |socket, advertised, port, ended| {
         let (id, scheme) = (port.id(), if config.tls.is_some() { "https" } else { "http" });
         tracing::info!("server {id}: etcd API at {scheme}://{advertised}");
@@ -47,15 +53,13 @@ pub(super) fn prepare(mut config: HttpConfig, address: Option<String>) -> ServeE
             tracing::debug!("server {id}: the etcd port has no TCP keep-alive: {e}");
         }
         let server = Box::new(EtcdServer {
-            followers: Followers::new(Typed::new(port.clone())),
-            pages: Arc::default(),
+            renewals: Arc::default(),
             copies: Semaphore::new(reads::COPIES).into(),
-            response_bytes: config.bytes_out as u64,
             records: AtomicU64::new(clock::wall_ms() << 16).into(),
             port,
         });
         runtime::spawn(async move {
-            if let Err(e) = listener::serve(socket, server, config, meter, ended).await {
+            if let Err(e) = listener::serve(socket, server, (config, options), meter, ended).await {
                 tracing::error!("the etcd listener ended: {e}");
             }
         })
@@ -66,12 +70,9 @@ pub(super) fn prepare(mut config: HttpConfig, address: Option<String>) -> ServeE
 #[derive(Clone)]
 struct EtcdServer {
     port: Arc<Port>,
-    followers: Followers,
-    pages: Arc<pages::Pages>,
+    renewals: Arc<renewals::Renewals>,
     /// The permits for frozen copies of the keys.
     copies: Arc<Semaphore>,
-    /// The maximum size of a response from such a copy.
-    response_bytes: u64,
     /// The next request id of the audit log. It starts from the time, so runs do not share any.
     records: Arc<AtomicU64>,
 }

@@ -1,28 +1,22 @@
-//! Reads of the etcd API, and waits for changes.
+//! Reads of the etcd API.
 
 use super::backend::EtcdBackend;
 use crate::engine::MemberType;
 use crate::engine::machine::Executor;
-use crate::server::http::followers::Follower;
 use crate::server::port::Typed;
-use crate::store::{self, Changes, Follow, Store};
+use crate::store::Store;
+use copycat_extension::etcd::{Error, Found, Operation};
 use copycat_extension::{Answer, Query, etcd};
-use copycat_protocol::access::{Right, Rights};
-use copycat_protocol::ranges::KeyRange;
-use copycat_protocol::{Consistency, Index, Read, Refusal, Reply};
+use copycat_protocol::{Consistency, Read, Refusal, Reply};
 use copycat_runtime as runtime;
 use std::time::Duration;
 
-/// The maximum number of frozen copies at a time. Further reads wait until their timeout.
+/// The maximum number of frozen views at a time. Further reads wait for one.
 pub(super) const COPIES: usize = 2;
-/// The timeout of the queries that prepare a wait.
-const PATIENCE: Duration = Duration::from_secs(5);
-/// The pause before the next attempt to copy the keys of a server that lags.
+/// The pause before the next attempt to read the keys of a server that lags.
 const RETRY: Duration = Duration::from_millis(20);
 
-fn at_least(index: Index) -> Read {
-    Read { consistency: Consistency::Sequential, index, timeout: PATIENCE }
-}
+pub(super) type Shared = Reply<etcd::Reply<Found>>;
 
 impl EtcdBackend {
     pub(super) async fn ask(
@@ -41,73 +35,99 @@ impl EtcdBackend {
         }
     }
 
-    /// Repeats a read whose reply was `too_large` for a message, on a frozen copy of this server's
-    /// keys. The copy is at least as new as that reply, so the read keeps its consistency.
-    pub(super) async fn read_copy(
+    /// Returns whether a query is of one small value, which costs the leader no more than an index.
+    fn is_short(&self, query: &etcd::Query) -> bool {
+        let etcd::Query::Kv(Operation::Range(etcd::Range { keys, .. })) = query else {
+            return false;
+        };
+        keys.range_end.is_empty()
+            && self.port.peek(|it| it.has_large_value(&keys.key)) != Some(true)
+    }
+
+    /// Reads keys or events from this server's state, at an index that the leader has confirmed if
+    /// the read is linearizable. Only a server that lags or has no state leaves it to the leader.
+    pub(super) async fn read_shared(&self, query: &Query, read: Read) -> Result<Shared, Refusal> {
+        let Query::Etcd(inner) = query else { return Err(Refusal::Internal) };
+        if !self.is_short(inner) {
+            let seen = self.ask(&Query::Etcd(etcd::Query::Status), read).await?.with(());
+            match Box::pin(self.read_here(inner, seen, read.timeout, u64::MAX)).await? {
+                // The leader may know of a finalization.
+                Some(reply) if !matches!(reply.output.result, Err(Error::NotFinalized)) => {
+                    return Ok(reply);
+                }
+                _ => {}
+            }
+        }
+        let (etcd::Reply { revision, result }, seen) = self.ask(query, read).await?.split();
+        let result = match result {
+            Ok(response) => Ok(Found::of(response).ok_or(Refusal::Internal)?),
+            Err(Error::ResponseTooLarge) => {
+                return Box::pin(self.read_large(inner, seen, read.timeout, u64::MAX)).await;
+            }
+            Err(error) => Err(error),
+        };
+        Ok(seen.with(etcd::Reply { revision, result }))
+    }
+
+    /// Repeats a read whose reply was too large for a message, once this server has caught up.
+    pub(super) async fn read_large(
         &self,
         query: &etcd::Query,
-        too_large: Reply<etcd::Reply>,
+        seen: Reply<()>,
         timeout: Duration,
-    ) -> Result<Reply<etcd::Reply>, Refusal> {
+        room: u64,
+    ) -> Result<Shared, Refusal> {
         if self.views.read(|view, _| view.status.member_type) == Some(MemberType::Reserve) {
             return Err(Refusal::Stateless);
         }
-        let freeze = |store: &Executor<Store>| {
-            (store.machine().etcd_view(), store.applied(), store.access().clone())
-        };
-        let take = async {
-            let permit = self.server.copies.acquire_arc().await;
+        let attempts = async {
             loop {
-                match self.port.inspect(at_least(too_large.index), freeze).await {
-                    Some(frozen) => return (permit, frozen),
+                match self.read_here(query, seen.clone(), timeout, room).await? {
+                    Some(reply) => return Ok(reply),
                     None => runtime::sleep(RETRY).await,
                 }
             }
         };
-        let (permit, (view, index, access)) = runtime::timeout(timeout, take)
+        runtime::timeout(timeout, attempts)
             .await
-            .map_err(|_| Refusal::Timeout { maybe_applied: false })?;
-        let (port, query, most) = (self.port.clone(), query.clone(), self.server.response_bytes);
-        let answer = runtime::compute(move || {
-            let _permit = permit;
-            port.with_rights(&access, |rights| view.query(&query, rights, most))
-        });
-        Ok(Reply { output: answer.await?, index, ..too_large })
+            .map_err(|_| Refusal::Timeout { maybe_applied: false })?
     }
 
-    /// Returns a recent index that the cluster has reached, which a client's own may not be.
-    async fn reached(&self, wanted: Index) -> Result<Index, Refusal> {
-        match self.views.read(|view, _| view.status.applied) {
-            applied if applied >= wanted => Ok(applied),
-            // A member without a state forwards this.
-            _ => {
-                Ok(Box::pin(self.ask(&Query::Etcd(etcd::Query::Status), at_least(0))).await?.index)
-            }
+    /// Reads at most `room` bytes from a state of this server that is as new as one that was `seen`.
+    /// Returns `None` if it has no such state at the moment.
+    async fn read_here(
+        &self,
+        query: &etcd::Query,
+        seen: Reply<()>,
+        timeout: Duration,
+        room: u64,
+    ) -> Result<Option<Shared>, Refusal> {
+        let read = Read { consistency: Consistency::Sequential, index: seen.index, timeout };
+        let mut permit = None;
+        loop {
+            let (port, own) = (self.port.clone(), query.clone());
+            let take = move |it: &Executor<Store>| {
+                let found =
+                    port.with_rights(it.access(), |rights| it.machine().read_etcd(&own, rights));
+                (found, it.applied(), own)
+            };
+            let Some((found, index, query)) = self.port.inspect(read, take).await else {
+                return Ok(None);
+            };
+            let output = match found? {
+                Ok(output) => output,
+                Err(view) => {
+                    let Some(permit) = permit.or_else(|| self.server.copies.try_acquire_arc())
+                    else {
+                        // A view that waits would keep replaced records in memory.
+                        drop(view);
+                        permit = Some(self.server.copies.acquire_arc().await);
+                        continue;
+                    };
+                    runtime::compute(move || (view.read(&query, room), permit).0).await
+                }
+            };
+            return Ok(Some(Reply { index, ..seen.with(output) }));
         }
-    }
-
-    /// See [`copycat_etcd::Backend::changed`].
-    pub(super) async fn wait_for_change<'a, F: Future<Output = Index>>(
-        &'a self,
-        range: KeyRange,
-        after: Index,
-        wait: impl FnOnce(Follower<'a>) -> F,
-    ) -> Result<Index, Refusal> {
-        let seen = self.reached(after).await?;
-        let follower = self.server.followers.register(range.clone(), seen)?;
-        if follower.since > after {
-            // Nothing would wake this wait for the changes in between.
-            let follow =
-                Follow { range: range.clone(), after: Some(after), limit: 1, values: false };
-            let query = store::Query::Changes(follow);
-            match Box::pin(self.port.look(&query, at_least(follower.since))).await?.1 {
-                store::Answer::Changes(Changes::Page { changes, through: None })
-                    if changes.is_empty() => {}
-                _ => return Ok(after),
-            }
-        }
-        let needs = |rights: Rights<'_>| rights.check_range(&range, Right::Read);
-        let at = (Consistency::Sequential, seen.min(after));
-        Ok(self.port.pause(at, needs, wait(follower)).await?.max(after))
     }
 }

@@ -40,11 +40,10 @@ impl Auth for ServerBackend {
 
     fn acting(&self, token: TokenId) -> Result<Arc<dyn Backend>, Refusal> {
         let port = self.port.acting(token)?;
-        let keys = self.keys.as_ref().map(|keys| StoreKeys {
-            port: Typed::new(port.clone()),
-            followers: keys.followers.clone(),
-            views: keys.views.clone(),
-        });
+        let keys = self
+            .keys
+            .as_ref()
+            .map(|keys| StoreKeys { port: Typed::new(port.clone()), views: keys.views.clone() });
         Ok(Arc::new(Self {
             operations: self.operations.on(port.clone()),
             port,

@@ -37,18 +37,46 @@ impl StoreKeys {
         })
     }
 
-    /// Returns changes as soon as there are any, or an empty page after `wait`.
+    /// Answers a sequential read from the change feed, if that has the page and the caller may see
+    /// it by this server's table.
+    fn recent_page(&self, follow: &Follow, read: Read) -> Option<Reply<Changes>> {
+        let after = follow.after?;
+        let (index, output) = self.port.changes.read(after, |window, last| {
+            let index = Some(last.max(after)).filter(|&index| index >= read.index)?;
+            let page = self.port.with_own_rights(|rights| {
+                Ok(window.changes(follow, last, &rights.visible(Space::Keys, &follow.range)?))
+            });
+            Some((index, page.ok()?))
+        })??;
+        let (term, served_by) =
+            (self.port.views().read(|view, _| view.status.term), self.port.id());
+        let consistency = Some(Consistency::Sequential);
+        Some(Reply { index, term, event_index: None, output, consistency, served_by })
+    }
+
+    /// Returns changes as soon as there are any, or an empty page after `wait`. Only a caller that
+    /// `is_connected` reads from the feed: a new one must not get what a compaction has removed.
     pub(super) async fn follow(
         &self,
         mut follow: Follow,
         wait: Duration,
         mut read: Read,
+        mut is_connected: bool,
     ) -> Result<Reply<Changes>, Refusal> {
         let end = clock::monotonic() + wait;
-        let (asked, mut unchecked, mut registered) = (read.consistency, follow.after, None);
+        let (asked, mut unchecked) = (read.consistency, follow.after);
+        let subscriber = self.port.changes.subscribe();
+        let mut since = subscriber.follow(0, follow.range.span());
+        if is_connected && asked != Consistency::Sequential {
+            // This only shows that the leader answers.
+            Box::pin(self.page(&Follow { after: None, ..follow.clone() }, read)).await?;
+        }
         loop {
-            // Boxed, so that a waiting request does not keep the memory of a query.
-            let reply = Box::pin(self.page_of_either(&follow, read)).await?;
+            let reply = match is_connected.then(|| self.recent_page(&follow, read)).flatten() {
+                Some(reply) => reply,
+                // Boxed, so that a waiting request does not keep the memory of a query.
+                None => Box::pin(self.page_of_either(&follow, read)).await?,
+            };
             let through = match &reply.output {
                 Changes::Page { changes, through } if changes.is_empty() => *through,
                 _ => return Ok(reply),
@@ -58,28 +86,24 @@ impl StoreKeys {
                 return Ok(reply.with(Changes::Trimmed { oldest: at.1 }));
             }
             follow.after = follow.after.max(Some(through.unwrap_or(reply.index)));
-            read = Read { consistency: Consistency::Sequential, index: reply.index, ..read };
-            if through.is_some() {
+            let index = reply.index.max(since);
+            (read, is_connected) =
+                (Read { consistency: Consistency::Sequential, index, ..read }, true);
+            let left = end.saturating_sub(clock::monotonic());
+            if through.is_none() && left.is_zero() {
+                return Ok(reply);
+            }
+            // Nothing would wake this request for the changes before `since`.
+            if through.is_some() || since > reply.index {
                 runtime::yield_now().await;
                 continue;
             }
-            let left = end.saturating_sub(clock::monotonic());
-            if left.is_zero() {
-                return Ok(reply);
-            }
-            let follower = match registered.take() {
-                Some(follower) => follower,
-                None => self.followers.register(follow.range.clone(), reply.index)?,
-            };
-            if follower.since > reply.index {
-                // Nothing would wake this request for the changes in between.
-                read.index = follower.since;
-                registered = Some(follower);
-                continue;
-            }
             let needs = |rights: Rights<'_>| rights.visible(Space::Keys, &follow.range).map(drop);
-            let quiet = self.port.pause(at, needs, follower.wait(left)).await?;
-            (follow.after, read.index) = (follow.after.max(Some(quiet)), read.index.max(quiet));
+            let _ = self.port.pause(at, needs, runtime::timeout(left, subscriber.woken())).await?;
+            let notice = subscriber.notice();
+            since = notice.position;
+            (follow.after, read.index) =
+                (follow.after.max(Some(notice.quiet())), read.index.max(since));
         }
     }
 }

@@ -1,6 +1,5 @@
 //! Keys and locks over HTTP. Requests are converted into commands and queries of the store.
 
-use super::followers::Followers;
 use crate::engine::machine::{Topic, decode_operation};
 use crate::engine::{Configuration, ConfigurationError};
 use crate::server::clock;
@@ -30,14 +29,13 @@ const LONG_VALUE: usize = 4096;
 /// The backend for keys and locks.
 pub(super) struct StoreKeys {
     pub(super) port: Typed<Store>,
-    pub(super) followers: Followers,
     /// The permits for views of keys.
     pub(super) views: Arc<Semaphore>,
 }
 
 impl StoreKeys {
     pub(super) fn new(port: Typed<Store>) -> Self {
-        Self { followers: Followers::new(port.clone()), port, views: Semaphore::new(VIEWS).into() }
+        Self { port, views: Semaphore::new(VIEWS).into() }
     }
 
     /// Returns a session's locks and ephemeral keys.
@@ -230,7 +228,16 @@ impl Keys for StoreKeys {
         wait: Duration,
         read: Read,
     ) -> Result<Reply<Changes>, Refusal> {
-        self.follow(follow, wait, read).await
+        self.follow(follow, wait, read, false).await
+    }
+
+    async fn further_changes(
+        &self,
+        follow: Follow,
+        wait: Duration,
+        read: Read,
+    ) -> Result<Reply<Changes>, Refusal> {
+        self.follow(follow, wait, read, true).await
     }
 
     async fn watch_lock(

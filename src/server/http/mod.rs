@@ -4,7 +4,6 @@
 mod auth;
 mod changes;
 mod feed;
-pub(super) mod followers;
 mod frozen;
 mod inspect;
 mod keys;

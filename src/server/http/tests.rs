@@ -73,7 +73,7 @@ impl Stage {
             inbox,
             driver.clone(),
             views,
-            (waiters.clone(), Feeds::new()),
+            (waiters.clone(), Feeds::new(), crate::server::changes::ChangeFeed::new(None)),
             Arc::default(),
             (crate::server::gate::Gate::new(Default::default(), false, 1), None),
         );

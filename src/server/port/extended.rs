@@ -74,6 +74,15 @@ impl Typed<Store> {
         Ok(decoded(Self::within_quota(self.submit(submit, timeout).await?)?)?)
     }
 
+    /// Reads with this port's rights by the gate's table.
+    pub(crate) fn with_own_rights<T>(
+        &self,
+        read: impl FnOnce(Rights<'_>) -> Result<T, AccessError>,
+    ) -> Result<T, AccessError> {
+        let (table, time) = self.gate.table();
+        table.rights(self.token, time).and_then(read)
+    }
+
     /// Reads with this port's current rights. The gate may not have the table `known` yet.
     pub(crate) fn with_rights<T>(
         &self,
@@ -85,7 +94,7 @@ impl Typed<Store> {
         newer.rights(self.token, time).and_then(read).map_err(Refusal::Access)
     }
 
-    /// Reads this server's state in the driver, without a check of rights. Returns `None` if this
+    /// Reads this server's state, without a check of rights. Returns `None` if this
     /// server cannot answer the sequential `read` itself at the moment.
     pub(crate) async fn inspect<T: Send + 'static>(
         &self,
@@ -95,6 +104,11 @@ impl Typed<Store> {
         // This query needs no rights. A server that lags or distrusts its state forwards it.
         let (seen, _) = self.look(&store::Query::LockDelay { session: 0 }, read).await.ok()?;
         let least = (seen.served_by == self.id()).then_some(seen.index)?;
+        if let Ok(driver) = self.driver.try_lock()
+            && let Some(store) = driver.as_ref()?.executor().filter(|it| it.applied() >= least)
+        {
+            return Some(take(store));
+        }
         let event = |reply: async_channel::Sender<_>| {
             Event::InspectState(Inspector(Box::new(move |engine| {
                 let store = engine.executor::<Store>().filter(|store| store.applied() >= least);

@@ -21,6 +21,7 @@ pub(crate) use poll::Polled;
 pub(crate) use typed::Typed;
 
 use super::audit::Audit;
+use super::changes::ChangeFeed;
 use super::clock;
 use super::driver::Shared;
 use super::gate::{Connected, Gate};
@@ -62,6 +63,7 @@ pub(crate) struct Port {
     waiters: Waiters,
     polls: Polls,
     feeds: Feeds,
+    pub(crate) changes: ChangeFeed,
     monitor: Arc<Monitor>,
     pub(crate) gate: Gate,
     askers: (Sender<Asker>, Receiver<Asker>),
@@ -76,7 +78,7 @@ impl Port {
         inbox: Inbox,
         driver: Arc<Shared>,
         views: Views,
-        (waiters, feeds): (Waiters, Feeds),
+        (waiters, feeds, changes): (Waiters, Feeds, ChangeFeed),
         monitor: Arc<Monitor>,
         (gate, audit): (Gate, Option<Audit>),
     ) -> Self {
@@ -89,6 +91,7 @@ impl Port {
             waiters,
             polls: Polls::default(),
             feeds,
+            changes,
             monitor,
             gate,
             askers: async_channel::unbounded(),

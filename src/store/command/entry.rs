@@ -137,7 +137,8 @@ impl Decoded<Store> for Entry<'_> {
     }
 
     fn keeps_alive(&self) -> bool {
-        matches!(self, Self::Extended(Extended::Etcd(etcd::Command::KeepAlive(_))))
+        use etcd::Command::{KeepAlive, KeepAlives};
+        matches!(self, Self::Extended(Extended::Etcd(KeepAlive(_) | KeepAlives(_))))
     }
 
     fn audit(&self, subjects: &mut Subjects) {

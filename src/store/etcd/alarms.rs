@@ -30,7 +30,7 @@ impl Alarms {
     pub(super) fn check(&self, command: &Command) -> Result<(), Error> {
         let Some(&Alarm { kind, .. }) = self.0.last() else { return Ok(()) };
         let is_forbidden = match command {
-            Command::KeepAlive(_) | Command::Alarm { .. } => false,
+            Command::KeepAlive(_) | Command::KeepAlives(_) | Command::Alarm { .. } => false,
             Command::Grant { .. } => true,
             Command::Kv(operation) if load(operation).0 > 0 => true,
             Command::Kv(_) | Command::Compact(_) | Command::Revoke(_) => kind == AlarmKind::Corrupt,

@@ -8,7 +8,7 @@ use crate::subject::{Reply, Subject, Turn};
 use crate::{Context, Event, Store};
 use copycat_engine::machine::{CompactionMode, GREAT_EFFORT, Principal};
 use copycat_extension::Output;
-use copycat_extension::etcd::Command::{Alarm, Compact, Grant, KeepAlive, Kv, Revoke};
+use copycat_extension::etcd::Command::{Alarm, Compact, Grant, KeepAlive, KeepAlives, Kv, Revoke};
 use copycat_extension::etcd::{self, Error, Operation, Response};
 use copycat_protocol::access::{AccessError, Right, Space};
 use copycat_protocol::audit::Subjects;
@@ -28,6 +28,7 @@ impl<'a> Subject<'a> for Command<'a> {
     fn validate(&self, _: &mut Sums) -> bool {
         match self {
             Self::Other(Kv(operation)) => operation.validate().is_ok(),
+            Self::Other(KeepAlives(ids)) => (1..=etcd::RENEWALS).contains(&ids.len()),
             Self::Other(Compact(_) | Alarm { .. } | Grant { .. } | Revoke(_) | KeepAlive(_))
             | Self::Put(_) => true,
         }
@@ -38,16 +39,18 @@ impl<'a> Subject<'a> for Command<'a> {
             Self::Other(Kv(operation)) if deletes(operation) => CompactionMode::Tombstone,
             Self::Other(Revoke(_)) => CompactionMode::Tombstone,
             Self::Other(Kv(_)) | Self::Put(_) => CompactionMode::Release,
-            Self::Other(Compact(_) | Alarm { .. } | Grant { .. } | KeepAlive(_)) => {
-                CompactionMode::Snapshot
-            }
+            Self::Other(
+                Compact(_) | Alarm { .. } | Grant { .. } | KeepAlive(_) | KeepAlives(_),
+            ) => CompactionMode::Snapshot,
         }
     }
 
     fn frees(&self) -> bool {
         match self {
             Self::Other(Kv(operation)) => deletes(operation) && load(operation).0 == 0,
-            Self::Other(Compact(_) | Alarm { .. } | Revoke(_) | KeepAlive(_)) => true,
+            Self::Other(Compact(_) | Alarm { .. } | Revoke(_) | KeepAlive(_) | KeepAlives(_)) => {
+                true
+            }
             Self::Other(Grant { .. }) | Self::Put(_) => false,
         }
     }
@@ -79,6 +82,8 @@ impl<'a> Subject<'a> for Command<'a> {
                 1 + store.leases.session_of(*id).map_or(0, |it| store.of_close(it))
             }
             Self::Other(Grant { .. } | KeepAlive(_) | Alarm { .. }) => 1,
+            // A costly command waits behind others, which a renewal must not.
+            Self::Other(KeepAlives(ids)) => 1 + ids.len() as u64 / 64,
         }
     }
 
@@ -116,7 +121,13 @@ impl<'a> Subject<'a> for Command<'a> {
                 }
                 Grant { id, ttl } => store.grant_lease(id, ttl, context),
                 Revoke(id) => store.revoke_lease(id, context),
-                KeepAlive(id) => store.leases.renew(id, context),
+                KeepAlive(id) => {
+                    store.leases.renew(id, context).map(|ttl| Response::Lease { id, ttl })
+                }
+                KeepAlives(ref ids) => {
+                    let ttls = ids.iter().map(|&id| store.leases.renew(id, context).ok());
+                    Ok(Response::Renewed(ttls.collect()))
+                }
                 Alarm { alarm, is_raised } => store.alarms.set(alarm, is_raised),
             }),
         };

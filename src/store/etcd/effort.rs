@@ -6,7 +6,7 @@ use crate::effort::of_read;
 use copycat_engine::machine::{GREAT_EFFORT, total_effort};
 use copycat_extension::etcd::{Keys, Operation, Query, Range};
 
-/// The number of keys that are counted, or changes that are searched, in a step.
+/// The number of changes that are searched in a step.
 const SEARCHED: u64 = 32;
 
 impl Store {
@@ -14,6 +14,7 @@ impl Store {
         match query {
             Query::Kv(operation) => self.of_etcd_operation(operation),
             Query::Events { start: 0, .. }
+            | Query::Events { bytes: 0, .. }
             | Query::TimeToLive { keys: false, .. }
             | Query::Status => 1,
             Query::Events { keys, start, .. } => match (*start).max(1).cast_unsigned() {
@@ -25,12 +26,9 @@ impl Store {
         }
     }
 
-    /// Returns the cost of counting some keys, and of reading up to `limit` of them.
+    /// Returns the cost of reading up to `limit` of some keys.
     fn of_keys(&self, keys: &Keys, limit: u64) -> u64 {
-        let mut records = select(&self.keys, keys);
-        let read = total_effort((0..limit).zip(&mut records).map(|(_, it)| of_read(it)));
-        let rest = (0..GREAT_EFFORT).zip(records).count() as u64;
-        read.max(1) + if rest < GREAT_EFFORT { rest } else { self.len() as u64 } / SEARCHED
+        total_effort((0..limit).zip(select(&self.keys, keys)).map(|(_, it)| of_read(it))).max(1)
     }
 
     fn of_etcd_range(&self, range: &Range) -> u64 {

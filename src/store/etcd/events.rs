@@ -1,11 +1,10 @@
 //! Pages of events for watches.
 
-use super::{FRAMING, key_value};
-use crate::history::Kept;
-use crate::keys::list;
+use super::{FRAMING, row};
+use crate::history::log::Log;
 use crate::{Record, Store};
 use copycat_engine::Index;
-use copycat_extension::etcd::{Error, Event, KeyValue, Response};
+use copycat_extension::etcd::{Error, Found, Row, Rows};
 use copycat_protocol::ranges::Span;
 use std::collections::BTreeMap;
 
@@ -13,107 +12,183 @@ use std::collections::BTreeMap;
 const EXAMINED: usize = 32 * 1024;
 
 /// The net change of a key in one revision.
-struct Net<'a> {
-    key: &'a [u8],
-    before: Option<&'a Record>,
-    after: Option<&'a Record>,
+struct Net {
+    revision: Index,
+    /// The new record, or any with the deleted key.
+    record: Record,
+    is_delete: bool,
+    previous: Option<Record>,
 }
 
-impl Net<'_> {
-    fn bytes(&self) -> u64 {
-        let own = self.after.map_or(self.key.len() as u64, Record::bytes);
-        2 * FRAMING + own + self.before.map_or(0, Record::bytes)
+#[derive(Default)]
+struct Events {
+    all: Vec<Net>,
+    bytes: u64,
+}
+
+impl Events {
+    fn push(&mut self, net: Net) {
+        let own = if net.is_delete { net.record.key().len() as u64 } else { net.record.bytes() };
+        self.bytes += 2 * FRAMING + own + net.previous.as_ref().map_or(0, Record::bytes);
+        self.all.push(net);
     }
 
-    fn event(&self, revision: Index) -> Event {
-        let mod_revision = revision.cast_signed();
-        let deletion = || KeyValue { key: self.key.to_vec(), mod_revision, ..KeyValue::default() };
-        let [prev_kv, kv] = [self.before, self.after].map(|it| Some(key_value(it?, true)));
-        Event { is_delete: kv.is_none(), kv: kv.unwrap_or_else(deletion), prev_kv }
+    fn through(self, revision: Index) -> Found {
+        Found::Events { events: Box::new(self), through: revision.cast_signed() }
     }
 }
 
-/// Joins the changes of one revision, in the order of each key's first change.
-fn net<'a>(changes: impl Iterator<Item = &'a Kept>, prev_kv: bool) -> Vec<Net<'a>> {
-    let (mut all, mut places) = (Vec::new(), BTreeMap::new());
-    for change in changes {
-        let at = *places.entry(change.key()).or_insert(all.len());
-        if at == all.len() {
-            all.push(Net { key: change.key(), before: change.before.as_ref(), after: None });
+impl Rows for Events {
+    fn count(&self) -> usize {
+        self.all.len()
+    }
+
+    fn row(&self, at: usize) -> Row<'_> {
+        let Net { revision, record, is_delete, .. } = &self.all[at];
+        match is_delete {
+            true => {
+                Row { key: record.key(), mod_revision: revision.cast_signed(), ..Row::default() }
+            }
+            false => row(record, true),
         }
-        all[at].after = change.after.as_ref();
     }
-    all.retain(|net| net.before.or(net.after).is_some());
-    for net in &mut all {
-        // A key that was deleted and created again has no previous value.
-        let is_new = |record: &Record| record.meta().created_index == record.version();
-        net.before = net.before.filter(|_| prev_kv && !net.after.is_some_and(is_new));
+
+    fn previous(&self, at: usize) -> Option<Row<'_>> {
+        Some(row(self.all[at].previous.as_ref()?, true))
     }
-    all
+
+    fn bytes(&self) -> usize {
+        usize::try_from(self.bytes).unwrap_or(usize::MAX)
+    }
+
+    fn is_shared(&self) -> bool {
+        true
+    }
+}
+
+/// The parameters of a page.
+pub(crate) struct Wanted<'a> {
+    pub(crate) span: &'a Span,
+    pub(crate) after: Index,
+    pub(crate) last: Index,
+    /// Only later revisions come with previous values.
+    pub(crate) prev_kv_after: Index,
+    /// The size after which the page ends, and the one that it never exceeds.
+    pub(crate) bytes: u64,
+    pub(crate) room: u64,
+}
+
+/// Returns the positions of each key's first and last change among those of one revision, in the
+/// order of the first. Returns `None` if there are more keys than `most`.
+fn join(log: &Log, changes: impl Iterator<Item = usize>, most: u64) -> Option<Vec<[usize; 2]>> {
+    let mut all = Vec::<[usize; 2]>::new();
+    for at in changes {
+        let first = log.rewind(at, all.first().map_or(at, |ends| ends[0]));
+        if first < at {
+            let place = all.partition_point(|ends| ends[0] < first);
+            all[place][1] = at;
+        } else if all.len() as u64 >= most {
+            return None;
+        } else {
+            all.push([at, at]);
+        }
+    }
+    Some(all)
+}
+
+/// Reads whole revisions.
+pub(crate) fn page(log: &Log, wanted: &Wanted<'_>) -> Result<Found, Error> {
+    let &Wanted { span, after, last, prev_kv_after, bytes, room } = wanted;
+    let among = log.position_after(after)..log.position_after(last);
+    let mut rest = log.candidates(span, among, false).peekable();
+    let (mut events, mut through, mut examined) = (Events::default(), after, 0);
+    while let Some(revision) = rest.peek().map(|&at| log[at].index) {
+        if events.bytes > bytes || examined >= EXAMINED {
+            return Ok(events.through(through));
+        }
+        let own = std::iter::from_fn(|| rest.next_if(|&at| log[at].index == revision));
+        let own = own.inspect(|_| examined += 1).filter(|&at| span.contains(log[at].key()));
+        let (joined, before) = (join(log, own, room / FRAMING), (events.all.len(), events.bytes));
+        for [first, last] in joined.iter().flatten().map(|ends| ends.map(|at| &log[at])) {
+            let Some(record) = last.after.as_ref().or(first.before.as_ref()) else { continue };
+            let is_delete = last.after.is_none();
+            // A key that was deleted and created again has no previous value.
+            let has_previous =
+                revision > prev_kv_after && (is_delete || record.meta().created_index != revision);
+            let previous = first.before.as_ref().filter(|_| has_previous).cloned();
+            events.push(Net { revision, record: record.clone(), is_delete, previous });
+        }
+        if joined.is_none() || events.bytes > room {
+            events.all.truncate(before.0);
+            events.bytes = before.1;
+            return if before.0 == 0 {
+                Err(Error::ResponseTooLarge)
+            } else {
+                Ok(events.through(through))
+            };
+        }
+        through = revision;
+    }
+    Ok(events.through(last))
 }
 
 impl Store {
-    /// Returns the first revision at which a watch can start.
-    fn oldest_start(&self) -> i64 {
+    /// Returns the first revision whose events are known.
+    fn oldest_events(&self) -> Index {
         let revisions = self.history.revisions();
         let lost = revisions.lost;
         let is_derivable = lost == revisions.latest && self.removed.since(lost).is_some();
-        self.compacted().max(lost.cast_signed() + i64::from(!is_derivable))
+        lost + u64::from(!is_derivable)
     }
 
     pub(super) fn compacted_error(&self) -> Error {
-        Error::Compacted { oldest: self.oldest_start() }
+        Error::Compacted { oldest: self.compacted().max(self.oldest_events().cast_signed()) }
     }
 
     /// Derives the changes of the latest revision from the keys, since clients watch from a
     /// header's revision whatever the history keeps.
-    fn latest_changes(&self, span: &Span, latest: Index) -> Vec<Net<'_>> {
-        let gone = self.removed.since(latest).into_iter().flatten().filter(|it| span.contains(it));
+    fn latest_changes(&self, span: &Span, revision: Index) -> Events {
+        let gone =
+            self.removed.since(revision).into_iter().flatten().filter(|it| span.contains(it));
         let mut all: BTreeMap<_, _> = gone.map(|key| (key, None)).collect();
-        let put = list::between(&self.keys, span).filter(|record| record.version() == latest);
-        all.extend(put.map(|record| (record.key(), Some(record))));
-        all.into_iter().map(|(key, after)| Net { key, before: None, after }).collect()
+        all.extend(self.keys.stamped(span, 0, revision).map(|it| (it.key(), Some(it))));
+        let mut events = Events::default();
+        for (key, put) in all {
+            let record = put.cloned().unwrap_or_else(|| Record::bare(key, &[]));
+            events.push(Net { revision, record, is_delete: put.is_none(), previous: None });
+        }
+        events
     }
 
-    /// Reads whole revisions until the page has `wanted` bytes. It never has more than `room`.
+    /// Reads whole revisions until the page has `bytes`. It never has more than `room`.
     pub(super) fn events(
         &self,
         span: &Span,
         start: i64,
         prev_kv: bool,
-        (wanted, room): (u64, u64),
-    ) -> Result<Response, Error> {
-        let start = if start == 0 { i64::MAX } else { start.max(1) };
-        if start < self.oldest_start() {
-            return Err(self.compacted_error());
+        (bytes, room): (u64, u64),
+    ) -> Result<Found, Error> {
+        let (revisions, last) = (self.history.revisions(), self.revision().cast_unsigned());
+        let mut after = if start == 0 { last } else { start.max(1).cast_unsigned() - 1 };
+        if after + 1 < self.oldest_events() {
+            after = self.quiet_until(span, after).ok_or_else(|| self.compacted_error())?;
         }
-        let (start, revisions) = (start.cast_unsigned(), self.history.revisions());
-        let derived =
-            (start == revisions.lost).then(|| (start, self.latest_changes(span, start), 0));
-        let mut rest = self.history.after(start - 1).peekable();
-        let kept = std::iter::from_fn(|| {
-            let (revision, mut count) = (rest.peek()?.index, 0);
-            let own = std::iter::from_fn(|| rest.next_if(|change| change.index == revision));
-            let own = own.inspect(|_| count += 1).filter(|change| span.contains(change.key()));
-            // The state before a compaction's revision is not readable.
-            let changes = net(own, prev_kv && Some(revision) != revisions.compacted);
-            Some((revision, changes, count))
-        });
-        let (mut events, mut through) = (Vec::new(), start - 1);
-        let (mut bytes, mut examined) = (0, 0);
-        for (revision, changes, count) in derived.into_iter().chain(kept) {
-            bytes += changes.iter().map(Net::bytes).sum::<u64>();
-            examined += count;
-            if bytes <= room {
-                events.extend(changes.iter().map(|change| change.event(revision)));
-                through = revision;
-            } else if events.is_empty() {
-                return Err(Error::ResponseTooLarge);
-            }
-            if bytes > wanted.min(room) || examined >= EXAMINED {
-                return Ok(Response::Events { events, through: through.cast_signed() });
-            }
+        if bytes == 0 {
+            return Ok(Events::default().through(after.min(last)));
         }
-        Ok(Response::Events { events, through: self.revision() })
+        if after < revisions.lost {
+            let events = self.latest_changes(span, last);
+            return if events.bytes > room {
+                Err(Error::ResponseTooLarge)
+            } else {
+                Ok(events.through(last))
+            };
+        }
+        // The state before a compaction's revision is not readable.
+        let prev_kv_after = match prev_kv {
+            true => revisions.compacted.filter(|&at| at == after + 1).unwrap_or(0),
+            false => Index::MAX,
+        };
+        page(&self.history.kept, &Wanted { span, after, last, prev_kv_after, bytes, room })
     }
 }

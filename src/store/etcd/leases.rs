@@ -78,10 +78,11 @@ impl Leases {
         self.last_assigned
     }
 
-    pub(super) fn renew(&self, id: i64, context: &mut Context<Event>) -> Result<Response, Error> {
+    /// Renews a lease, and returns its TTL.
+    pub(super) fn renew(&self, id: i64, context: &mut Context<Event>) -> Result<i64, Error> {
         let (session, ttl) = self.get(id)?;
         context.renew_session(session);
-        Ok(Response::Lease { id, ttl })
+        Ok(ttl)
     }
 
     /// Lists the leases in the order of their deadlines.

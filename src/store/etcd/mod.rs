@@ -3,7 +3,7 @@
 mod alarms;
 pub(crate) mod command;
 mod effort;
-mod events;
+pub(crate) mod events;
 mod leases;
 mod plan;
 mod puts;
@@ -17,8 +17,8 @@ pub(crate) use puts::{PUT, each_put, load, operation_in};
 pub(crate) use writes::PlainPut;
 
 use crate::{Context, Event, Record, Store};
-use copycat_engine::machine::QueryContext;
-use copycat_extension::etcd::{Error, KeyValue, Query, Reply, Response};
+use copycat_engine::machine::{GREAT_EFFORT, QueryContext};
+use copycat_extension::etcd::{Error, Found, Operation, Query, Reply, Response, Row};
 use copycat_extension::quotas::Exceeded;
 use copycat_protocol::access::{AccessError, Rights};
 use plan::Plan;
@@ -37,60 +37,64 @@ fn decline(why: &Exceeded, context: &mut Context<Event>) -> Response {
     Response::Done
 }
 
-/// Returns the numbers of a record, without its key and value.
-fn numbers(record: &Record) -> KeyValue {
+fn row(record: &Record, has_value: bool) -> Row<'_> {
     let meta = record.meta();
-    KeyValue {
+    Row {
+        key: record.key(),
         create_revision: meta.created_index.cast_signed(),
         mod_revision: meta.version.cast_signed(),
         version: meta.rewrites.cast_signed() + 1,
+        value: if has_value { record.value() } else { &[] },
         lease: leases::shown(&meta),
-        ..KeyValue::default()
     }
 }
 
-fn key_value(record: &Record, has_value: bool) -> KeyValue {
-    let value = if has_value { record.value().to_vec() } else { Vec::new() };
-    KeyValue { key: record.key().to_vec(), value, ..numbers(record) }
-}
-
-/// The keys and their history at one index, for large reads on another thread.
+/// The part of a store that one query needs, for a large read on another thread.
 #[derive(Debug)]
-pub struct EtcdView(Store);
+pub struct EtcdView(Box<Store>);
 
 impl EtcdView {
-    /// Answers a query of keys or events whose response has at most `max_bytes`. Any other query
-    /// gets [`Error::ResponseTooLarge`].
-    ///
-    /// # Errors
-    /// Returns the right that the caller lacks.
-    pub fn query(
-        &self,
-        query: &Query,
-        rights: Rights<'_>,
-        max_bytes: u64,
-    ) -> Result<Reply, AccessError> {
-        self.0.authorize_etcd_query(query, rights)?;
-        Ok(self.0.reply(self.0.read_keys(query, max_bytes).unwrap_or(Err(Error::ResponseTooLarge))))
+    /// Answers the query with at most `room` bytes.
+    #[must_use]
+    pub fn read(&self, query: &Query, room: u64) -> Reply<Found> {
+        self.0.reply(self.0.read_keys(query, room).unwrap_or(Err(Error::ResponseTooLarge)))
     }
 }
 
 impl Store {
-    /// Returns a view that shares the store's records.
+    /// Answers a query of keys or events without copying them, or returns a view if that would take
+    /// long. Events are for a running watch, which a compaction does not end.
+    ///
+    /// # Errors
+    /// Returns the right that the caller lacks.
     #[doc(hidden)]
-    #[must_use]
-    pub fn etcd_view(&self) -> EtcdView {
-        EtcdView(Self {
+    pub fn read_etcd(
+        &self,
+        query: &Query,
+        rights: Rights<'_>,
+    ) -> Result<Result<Reply<Found>, EtcdView>, AccessError> {
+        self.authorize_etcd_query(query, rights)?;
+        let is_short = |it: &Operation| self.of_etcd_operation(it) < GREAT_EFFORT;
+        let of_events = matches!(query, Query::Events { .. });
+        if (of_events || matches!(query, Query::Kv(operation) if is_short(operation)))
+            && let Some(result) = self.read_keys(query, READ_BYTES)
+            && !matches!(result, Err(Error::ResponseTooLarge))
+        {
+            return Ok(Ok(self.reply(result)));
+        }
+        Ok(Err(EtcdView(Box::new(Self {
             keys: self.keys.clone(),
             history: self.history.clone(),
-            removed: self.removed.clone(),
+            removed: if of_events { self.removed.clone() } else { Default::default() },
             is_extended: self.is_extended,
             ..Self::default()
-        })
+        }))))
     }
 
     /// Returns the revision for a response's header.
-    fn revision(&self) -> i64 {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn revision(&self) -> i64 {
         self.history.revisions().latest.max(1).cast_signed()
     }
 
@@ -99,7 +103,7 @@ impl Store {
         self.history.revisions().compacted.map_or(-1, u64::cast_signed)
     }
 
-    fn reply(&self, result: Result<Response, Error>) -> Reply {
+    fn reply<R>(&self, result: Result<R, Error>) -> Reply<R> {
         Reply { revision: self.revision(), result }
     }
 
@@ -111,7 +115,12 @@ impl Store {
     ) -> Result<Option<Reply>, AccessError> {
         self.authorize_etcd_query(query, context.rights)?;
         let result = match *query {
-            Query::Kv(_) | Query::Events { .. } => self.read_keys(query, READ_BYTES),
+            Query::Events { start, .. } if start != 0 && start.max(1) < self.compacted() => {
+                Some(Err(self.compacted_error()))
+            }
+            Query::Kv(_) | Query::Events { .. } => {
+                self.read_keys(query, READ_BYTES).map(|found| found.map(Found::copied))
+            }
             Query::TimeToLive { id, keys } => Some(self.time_to_live(id, keys, context.sessions)),
             Query::Leases => Some(self.leases.list(context.sessions)),
             Query::Status => {
@@ -125,13 +134,13 @@ impl Store {
     }
 
     /// Answers a query with at most `room` bytes, if it only reads keys or events.
-    fn read_keys(&self, query: &Query, room: u64) -> Option<Result<Response, Error>> {
+    fn read_keys(&self, query: &Query, room: u64) -> Option<Result<Found, Error>> {
         Some(match query {
             _ if !self.is_extended => Err(Error::NotFinalized),
             Query::Kv(operation) if operation.is_read_only() => operation
                 .validate()
                 .and_then(|()| Plan::make(self, operation, 0, room))
-                .map(|(outcome, _)| Response::Kv(outcome)),
+                .map(|(outcome, _)| Found::Kv(outcome)),
             Query::Events { keys, start, prev_kv, bytes } => {
                 self.events(&keys.range().span(), *start, *prev_kv, (*bytes, room))
             }

@@ -6,7 +6,7 @@ use super::ranges::{Reader, select};
 use crate::keys::record::Contents;
 use crate::{Keys as Tree, Meta, Record, SessionId, Store};
 use copycat_engine::{Index, Payload};
-use copycat_extension::etcd::{Error, Keys, Operation, Outcome, Put, Range};
+use copycat_extension::etcd::{Error, Keys, List, Operation, Outcome, Put, Range};
 use std::borrow::Cow;
 
 /// The maximum number of keys that an operation changes, which takes about a second. It decides
@@ -59,7 +59,7 @@ impl<'s, 'a> Plan<'s, 'a> {
         operation: &'a Operation,
         index: Index,
         room: u64,
-    ) -> Result<(Outcome, Vec<Write<'a>>), Error> {
+    ) -> Result<(Outcome<List>, Vec<Write<'a>>), Error> {
         let (reader, draft) = (Reader::new(store, room), Cow::Borrowed(&store.keys));
         let mut plan = Self { store, reader, index, writes: Vec::new(), draft, drafted: 0 };
         let step = plan.decide(operation, &mut 0)?;
@@ -121,7 +121,7 @@ impl<'s, 'a> Plan<'s, 'a> {
         if self.writes.is_empty() { self.store.revision() } else { self.index.cast_signed() }
     }
 
-    fn run(&mut self, step: &Step<'a>) -> Result<Outcome, Error> {
+    fn run(&mut self, step: &Step<'a>) -> Result<Outcome<List>, Error> {
         match *step {
             Step::Range(range) => {
                 let (kvs, more, count) = if range.revision > 0 {
@@ -142,7 +142,7 @@ impl<'s, 'a> Plan<'s, 'a> {
         }
     }
 
-    fn put(&mut self, put: &'a Put, place: u32) -> Result<Outcome, Error> {
+    fn put(&mut self, put: &'a Put, place: u32) -> Result<Outcome<List>, Error> {
         let mut session = self.store.leases.session_of(put.lease)?;
         let (mut prev_kv, mut kept) = (None, None);
         if put.prev_kv || put.ignore_value || put.ignore_lease {
@@ -155,20 +155,20 @@ impl<'s, 'a> Plan<'s, 'a> {
                 session = before.ok_or(Error::KeyNotFound)?.meta().session;
             }
             if put.prev_kv {
-                prev_kv = self.reader.copy(before.as_slice(), true)?.pop();
+                prev_kv = self.reader.share(before.as_slice(), true)?.copied().pop();
             }
         }
         self.writes.push(Write::Put { put, place, session, kept });
         Ok(Outcome::Put { revision: self.revision(), prev_kv })
     }
 
-    fn delete(&mut self, keys: &Keys, prev_kv: bool) -> Result<Outcome, Error> {
+    fn delete(&mut self, keys: &Keys, prev_kv: bool) -> Result<Outcome<List>, Error> {
         self.update_draft();
         let found: Vec<_> = select(&self.draft, keys).take(CHANGED + 1).collect();
         if self.writes.len() + found.len() > CHANGED {
             return Err(Error::TooManyKeys);
         }
-        let prev_kvs = if prev_kv { self.reader.copy(&found, true)? } else { Vec::new() };
+        let prev_kvs = if prev_kv { self.reader.share(&found, true)?.copied() } else { Vec::new() };
         let deleted = (found.len() as u64).cast_signed();
         self.writes.extend(found.into_iter().cloned().map(Write::Delete));
         Ok(Outcome::Delete { revision: self.revision(), deleted, prev_kvs })

@@ -1,11 +1,11 @@
 //! Ranges and comparisons, within the budget of their request.
 
-use super::{FRAMING, key_value, numbers};
+use super::{FRAMING, row};
 use crate::keys::list::directed;
 use crate::{Keys as Tree, Record, Store};
 use copycat_engine::Index;
 use copycat_extension::etcd::{
-    Compare, Error, KeyValue, Keys, Range, Relation, SortOrder, SortTarget, Target,
+    Compare, Error, Keys, List, Range, Relation, Row, Rows, SortOrder, SortTarget, Target,
 };
 use copycat_protocol::access::Visible;
 use std::cmp::Ordering;
@@ -16,7 +16,32 @@ const PASSES: u64 = 4;
 const EXAMINED: u64 = 4_000_000;
 
 /// The keys that a range returns, whether it has more, and its count.
-pub(super) type Page = (Vec<KeyValue>, bool, i64);
+pub(super) type Page = (List, bool, i64);
+
+/// The records of a response.
+struct Selected {
+    records: Vec<Record>,
+    has_values: bool,
+    bytes: usize,
+}
+
+impl Rows for Selected {
+    fn count(&self) -> usize {
+        self.records.len()
+    }
+
+    fn row(&self, at: usize) -> Row<'_> {
+        row(&self.records[at], self.has_values)
+    }
+
+    fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    fn is_shared(&self) -> bool {
+        true
+    }
+}
 
 /// Returns the records of some keys.
 pub(super) fn select<'a>(
@@ -49,7 +74,7 @@ fn is_backwards(range: &Range) -> bool {
 
 fn passes(range: &Range, record: &Record) -> bool {
     let is_within = |it, min, max| it >= min && (max == 0 || it <= max);
-    let KeyValue { mod_revision, create_revision, .. } = numbers(record);
+    let Row { mod_revision, create_revision, .. } = row(record, false);
     is_within(mod_revision, range.min_mod_revision, range.max_mod_revision)
         && is_within(create_revision, range.min_create_revision, range.max_create_revision)
 }
@@ -69,7 +94,7 @@ fn order(range: &Range, a: &Record, b: &Record) -> Ordering {
 
 /// Compares one key. A missing one has zero for all numbers, and fails any comparison of values.
 fn satisfies(compare: &Compare, record: Option<&Record>) -> bool {
-    let found = record.map(numbers).unwrap_or_default();
+    let found = record.map(|it| row(it, false)).unwrap_or_default();
     let ordering = match (&compare.target, record) {
         (Target::Version(version), _) => found.version.cmp(version),
         (Target::Create(revision), _) => found.create_revision.cmp(revision),
@@ -108,13 +133,16 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Copies records for the response, if they all fit.
-    pub(super) fn copy(&mut self, all: &[&Record], values: bool) -> Result<Vec<KeyValue>, Error> {
+    /// Takes records into the response, if they all fit.
+    pub(super) fn share(&mut self, all: &[&Record], values: bool) -> Result<List, Error> {
+        let before = self.room;
         for record in all {
             let bytes = if values { record.bytes() } else { record.key().len() as u64 };
             self.room = self.room.checked_sub(FRAMING + bytes).ok_or(Error::ResponseTooLarge)?;
         }
-        Ok(all.iter().map(|record| key_value(record, values)).collect())
+        let (records, bytes) = (all.iter().copied().cloned().collect(), before - self.room);
+        let bytes = usize::try_from(bytes).unwrap_or(usize::MAX);
+        Ok(Box::new(Selected { records, has_values: values, bytes }))
     }
 
     /// Returns whether all comparisons hold in the state before the request.
@@ -136,7 +164,7 @@ impl<'a> Reader<'a> {
         if range.keys.range_end.is_empty() {
             return self.single(range, tree.get(&range.keys.key));
         }
-        let count = select(tree, &range.keys).count() as u64;
+        let count = tree.count(&range.keys.range().span()) as u64;
         self.examine(count)?;
         let records = directed(select(tree, &range.keys), is_backwards(range));
         self.page(range, records, count.cast_signed())
@@ -146,21 +174,14 @@ impl<'a> Reader<'a> {
     pub(super) fn past(&mut self, range: &Range, at: Index) -> Result<Page, Error> {
         let (store, later) = (self.store, self.store.history.count_after(at));
         if range.keys.range_end.is_empty() {
-            // This search compares only hashes.
             self.examine(later / 64)?;
             return self.single(range, store.record_at(&range.keys.key, at));
         }
         let (span, backwards) = (range.keys.range().span(), is_backwards(range));
-        let present = select(&store.keys, &range.keys).count() as u64;
+        let present = store.keys.count(&span) as u64;
         self.examine(present + later)?;
         let count = present.cast_signed() + store.surplus_at(&span, at, &Visible::ALL);
-        let first = match range.limit {
-            _ if range.count_only => return Ok((Vec::new(), false, count)),
-            1.. if !reads_all(range) => range.limit.cast_unsigned(),
-            _ => u64::MAX,
-        };
-        let view = store.view_of_first(&span, at, (first, backwards));
-        self.page(range, view.records(&span, backwards), count)
+        self.page(range, store.records_at(&span, at, backwards), count)
     }
 
     fn single(&mut self, range: &Range, record: Option<&Record>) -> Result<Page, Error> {
@@ -175,7 +196,7 @@ impl<'a> Reader<'a> {
         count: i64,
     ) -> Result<Page, Error> {
         if range.count_only {
-            return Ok((Vec::new(), false, count));
+            return Ok((self.share(&[], false)?, false, count));
         }
         let limit = if range.limit > 0 { range.limit.cast_unsigned() } else { u64::MAX };
         // One key more than can fit is enough for a refusal.
@@ -192,6 +213,6 @@ impl<'a> Reader<'a> {
         if sorts {
             found.sort_unstable_by(|a, b| order(range, a, b));
         }
-        Ok((self.copy(&found, !range.keys_only)?, more, count))
+        Ok((self.share(&found, !range.keys_only)?, more, count))
     }
 }

@@ -62,6 +62,9 @@ impl Store {
                 }
                 self.check_lease(*id, Right::Write, rights)
             }
+            Command::KeepAlives(ids) => {
+                ids.iter().try_for_each(|&id| self.authorize_etcd(&Command::KeepAlive(id), rights))
+            }
         }
     }
 

@@ -55,6 +55,7 @@ impl Store {
         if let Err(why) = self.check_planned(&writes) {
             return Ok(decline(&why, context));
         }
+        let outcome = outcome.map(&|kvs| kvs.copied());
         self.batches.begin(context.index(), load(operation));
         for write in writes {
             match write {

@@ -1,10 +1,12 @@
 //! Pages of changes, for clients that follow them.
 
+use super::log::Log;
 use super::{History, Kept, OVERHEAD};
 use crate::{Changes, Follow, KeyChange, Store};
+use copycat_engine::Index;
 use copycat_protocol::access::Visible;
 
-/// The default size of the history in bytes.
+/// The least default size of the history in bytes. The default rises with the memory of the voters.
 pub const CHANGES_BYTES: u64 = 64 * 1024 * 1024;
 
 /// The name of the topic that each entry touches which changes a key.
@@ -35,15 +37,20 @@ impl Kept {
     }
 }
 
-impl History {
-    /// Answers a query.
-    pub(crate) fn page(&self, follow: &Follow, visible: &Visible<'_>) -> Changes {
-        let after = follow.after.unwrap_or(u64::MAX);
-        if after < self.extent.floor {
-            return Changes::Trimmed { oldest: self.extent.floor };
-        }
+impl Log {
+    /// Returns a page of the changes after one index, up to another.
+    pub(super) fn page(
+        &self,
+        follow: &Follow,
+        after: Index,
+        end: Index,
+        visible: &Visible<'_>,
+    ) -> Changes {
+        let (span, among) =
+            (follow.range.span(), self.position_after(after)..self.position_after(end));
         let (mut changes, mut bytes, mut last) = (Vec::<KeyChange>::new(), 0, after);
-        for (examined, kept) in self.after(after).enumerate() {
+        for (examined, kept) in self.candidates(&span, among, false).map(|at| &self[at]).enumerate()
+        {
             let is_full = changes.len() as u64 >= follow.limit.max(1)
                 || bytes >= PAGE_BYTES
                 || examined >= EXAMINED;
@@ -69,10 +76,22 @@ impl History {
 }
 
 impl Store {
-    /// Creates an empty store that keeps up to `bytes` of history, instead of [`CHANGES_BYTES`].
+    /// Answers a query of changes.
+    pub(crate) fn changes(&self, follow: &Follow, visible: &Visible<'_>) -> Changes {
+        let (after, oldest) = (follow.after.unwrap_or(Index::MAX), self.history.extent.floor);
+        // With gaps, the answer would tell whether hidden keys have changed.
+        let is_quiet =
+            || visible.gaps() == 0 && self.quiet_until(&follow.range.span(), after).is_some();
+        if after < oldest && !is_quiet() {
+            return Changes::Trimmed { oldest };
+        }
+        self.history.kept.page(follow, after.max(oldest), Index::MAX, visible)
+    }
+
+    /// Creates an empty store that keeps up to `bytes` of history, instead of the default.
     /// The leader's value applies to all servers, unless an operator has set one for the cluster.
     #[must_use]
     pub fn with_changes(bytes: u64) -> Self {
-        Self { history: History::local(bytes, 0), ..Self::default() }
+        Self { history: History::local(Some(bytes), 0), ..Self::default() }
     }
 }

@@ -1,7 +1,7 @@
 //! A queue whose clones share their items, so that freezing the history is cheap.
 
 use std::collections::VecDeque;
-use std::ops::Index;
+use std::ops::{Index, IndexMut};
 use std::sync::Arc;
 
 /// The number of items in a chunk. Tests have few changes.
@@ -66,13 +66,26 @@ impl<T: Clone> Chunks<T> {
     }
 }
 
+impl<T> Chunks<T> {
+    /// Returns the chunk of a position, and the place in it.
+    fn locate(&self, at: usize) -> (usize, usize) {
+        at.checked_sub(self.chunks[0].len())
+            .map_or((0, at), |rest| (1 + rest / CHUNK, rest % CHUNK))
+    }
+}
+
 impl<T> Index<usize> for Chunks<T> {
     type Output = T;
 
     fn index(&self, at: usize) -> &T {
-        match at.checked_sub(self.chunks[0].len()) {
-            None => &self.chunks[0][at],
-            Some(rest) => &self.chunks[1 + rest / CHUNK][rest % CHUNK],
-        }
+        let (chunk, place) = self.locate(at);
+        &self.chunks[chunk][place]
+    }
+}
+
+impl<T: Clone> IndexMut<usize> for Chunks<T> {
+    fn index_mut(&mut self, at: usize) -> &mut T {
+        let (chunk, place) = self.locate(at);
+        &mut Arc::make_mut(&mut self.chunks[chunk])[place]
     }
 }

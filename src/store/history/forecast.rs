@@ -41,8 +41,10 @@ impl Store {
     pub(super) fn outlasts_undo(&self, base: Index, indexes: &[Index], level: u32) -> bool {
         let (mut kept, mut added) = (0, 0);
         for change in self.history.after(base) {
-            kept += change.totals().bytes;
-            added += indexes.binary_search(&change.index).map_or(0, |_| change.totals().bytes);
+            kept += change.totals(self.history.counts_once).bytes;
+            added += indexes
+                .binary_search(&change.index)
+                .map_or(0, |_| change.totals(self.history.counts_once).bytes);
         }
         let Totals { bytes: memory, stored, .. } = self.history_room(Weight::default(), level);
         is_within(kept + added, self.history.budget())

@@ -12,8 +12,10 @@ mod chunks;
 pub(crate) mod command;
 mod erasure;
 mod forecast;
+pub(crate) mod log;
 pub(crate) mod past;
 pub(crate) mod queries;
+mod quiet;
 pub(crate) mod removed;
 mod retention;
 mod revisions;
@@ -21,14 +23,16 @@ pub(crate) mod snapshot;
 mod touches;
 mod undo;
 mod versions;
+pub(crate) mod window;
 
 use crate::keys::record::Author;
 use crate::{ANY_KEY, CHANGES_BYTES, ChangeKind, Context, Event, Meta, Record, Store};
 use chunks::Chunks;
 use copycat_engine::Index;
 use copycat_extension::history::Error;
+use log::Log;
 use serde::{Deserialize, Serialize};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 /// The approximate memory of a change beside its key and values, in bytes.
 const OVERHEAD: u64 = 256;
@@ -51,7 +55,7 @@ pub(crate) struct Kept {
 
 impl Kept {
     /// Returns the record that was put, or else the one that was removed.
-    fn record(&self) -> &Record {
+    pub(crate) fn record(&self) -> &Record {
         self.after.as_ref().or(self.before.as_ref()).expect("a change has a record")
     }
 
@@ -66,8 +70,9 @@ impl Kept {
         }
     }
 
-    fn totals(&self) -> Totals {
-        let records = self.before.iter().chain(&self.after);
+    /// With `counts_once`, the new value counts as data, or else for the change that replaces it.
+    fn totals(&self, counts_once: bool) -> Totals {
+        let records = self.before.iter().chain(self.after.iter().filter(|_| !counts_once));
         let values: usize = records.map(|it| it.value().len() + it.content_type().len()).sum();
         let held = self.before.as_ref().filter(|record| record.is_in_log());
         Totals {
@@ -129,20 +134,25 @@ struct Extent {
 pub(crate) struct History {
     is_replicated: bool,
     extent: Extent,
-    kept: Chunks<Kept>,
+    pub(crate) kept: Log,
     touches: Chunks<touches::Touch>,
-    /// The hash of each change's key. Searching these reads little memory.
-    hashes: VecDeque<u32>,
+    /// True from feature level 6 on: see [`Kept::totals`].
+    counts_once: bool,
+    /// An index since which no restore has taken changes back. Below feature level 6, snapshots
+    /// lack it, so it may differ between servers.
+    began: Index,
+    /// The last index that this server has seen dropped for lack of space.
+    cut: Option<Index>,
     totals: Totals,
     /// The oldest index and the bytes of its changes, if they have been added up.
     oldest: (Index, u64),
-    /// The budget in this server's options, in bytes.
-    own_budget: u64,
+    /// The budget in this server's options, in bytes. Without one, it follows the memory.
+    own_budget: Option<u64>,
 }
 
 impl Default for History {
     fn default() -> Self {
-        Self::local(CHANGES_BYTES, 0)
+        Self::local(None, 0)
     }
 }
 
@@ -159,13 +169,15 @@ impl Eq for History {}
 
 impl History {
     /// Creates an empty history that is not replicated.
-    pub(crate) fn local(own_budget: u64, floor: Index) -> Self {
+    pub(crate) fn local(own_budget: Option<u64>, floor: Index) -> Self {
         Self {
             is_replicated: false,
             extent: Extent { floor, default_budget: CHANGES_BYTES, ..Extent::default() },
-            kept: Chunks::default(),
+            kept: Log::default(),
             touches: Chunks::default(),
-            hashes: VecDeque::new(),
+            counts_once: false,
+            began: floor,
+            cut: None,
             totals: Totals::default(),
             oldest: (0, 0),
             own_budget,
@@ -178,46 +190,27 @@ impl History {
     }
 
     fn push(&mut self, change: Kept) {
-        self.totals.combine(change.totals(), u64::strict_add);
-        self.hashes.push_back(crc32c::crc32c(change.key()));
+        self.totals.combine(change.totals(self.counts_once), u64::strict_add);
         self.kept.push(change);
     }
 
-    /// Returns the position of the first change after an index.
-    fn position_after(&self, index: Index) -> usize {
-        self.kept.partition_point(|change| change.index <= index)
+    /// Puts the rules of feature level 6 in force.
+    pub(crate) fn upgrade(&mut self) {
+        if !std::mem::replace(&mut self.counts_once, true) {
+            let twice = self.kept.from(0).map(|it| it.totals(false).bytes - it.totals(true).bytes);
+            self.totals.bytes -= twice.sum::<u64>();
+            (self.oldest, self.began) = ((0, 0), self.extent.floor);
+        }
     }
 
     /// Returns the changes after an index, in order.
     pub(crate) fn after(&self, index: Index) -> impl Iterator<Item = &Kept> + use<'_> {
-        self.kept.from(self.position_after(index))
+        self.kept.from(self.kept.position_after(index))
     }
 
     /// Returns the number of changes after an index.
     pub(crate) fn count_after(&self, index: Index) -> u64 {
-        (self.kept.len() - self.position_after(index)) as u64
-    }
-
-    /// Returns the first change of a key after an index.
-    fn next_change(&self, key: &[u8], index: Index) -> Option<&Kept> {
-        /// The number of hashes that are compared at once.
-        const BLOCK: usize = 256;
-        let (hash, first) = (crc32c::crc32c(key), self.position_after(index));
-        let (front, back) = self.hashes.as_slices();
-        let back = &back[first.saturating_sub(front.len())..];
-        let mut start = first;
-        for block in front.get(first..).unwrap_or_default().chunks(BLOCK).chain(back.chunks(BLOCK))
-        {
-            if block.contains(&hash) {
-                let same = (start..).zip(block).filter(|&(_, &other)| other == hash);
-                let found = same.map(|(at, _)| &self.kept[at]).find(|it| it.key() == key);
-                if found.is_some() {
-                    return found;
-                }
-            }
-            start += block.len();
-        }
-        None
+        (self.kept.len() - self.kept.position_after(index)) as u64
     }
 
     /// Checks that the state at an index can be read. `latest` is the last applied index.
@@ -292,7 +285,11 @@ impl Store {
         let remover = context.author().filter(|_| kind == ChangeKind::Deleted);
         let remover = remover.map(|name| self.authors.0.named(name));
         history.extent.revisions.latest = index;
-        history.push(Kept { index, time, kind, replaced, before, after, remover });
+        let change = Kept { index, time, kind, replaced, before, after, remover };
+        if let Some(journal) = &mut self.journal.0 {
+            journal.push(change.clone());
+        }
+        history.push(change);
         self.trim_history(context);
     }
 }

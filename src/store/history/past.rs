@@ -1,7 +1,6 @@
 //! Reads of past states.
 //!
-//! The state at an index consists of the current records up to that version, and of the records up
-//! to that version which later changes have replaced. No key is among both.
+//! At an index, a key had the record that its next change has replaced, or else its current one.
 
 use crate::keys::list;
 use crate::{Answer, KeyRange, Keys, Query, Record, Scan, Store};
@@ -13,45 +12,17 @@ use copycat_protocol::ranges::Span;
 /// A range of keys as it was at one index. It stays readable whatever the store does later, and
 /// keeps all replaced records in memory for that long.
 #[derive(Debug)]
-pub struct RangeView {
-    keys: Keys,
-    at: Index,
-    /// Sorted by key.
-    replaced: Vec<Record>,
-}
+pub struct RangeView(Keys);
 
 impl RangeView {
-    /// Returns the records between two bounds in one of the two orders.
-    pub(crate) fn records(
-        &self,
-        span: &Span,
-        descending: bool,
-    ) -> impl Iterator<Item = &Record> + use<'_> {
-        let rest = &self.replaced[self.replaced.partition_point(|it| *it.key() < *span.first)..];
-        let replaced = &rest[..rest.partition_point(|it| span.contains(it.key()))];
-        let mut replaced = list::directed(replaced.iter(), descending).peekable();
-        let current = list::directed(list::between(&self.keys, span), descending);
-        let mut current = current.filter(|it| it.version() <= self.at).peekable();
-        std::iter::from_fn(move || match (replaced.peek(), current.peek()) {
-            (Some(old), Some(kept)) if (old.key() < kept.key()) != descending => replaced.next(),
-            (_, Some(_)) => current.next(),
-            (_, None) => replaced.next(),
-        })
-    }
-
     /// Returns a page, as for [`Query::Scan`]. Its range must lie within that of the view.
     ///
     /// # Errors
     /// Returns the right that the caller lacks.
     pub fn scan(&self, scan: Scan, rights: Rights<'_>) -> Result<Answer, AccessError> {
         let visible = rights.visible(Space::Keys, &scan.range)?;
-        Ok(self.page(&list::bounded(scan), &visible))
-    }
-
-    fn page(&self, scan: &Scan, visible: &Visible<'_>) -> Answer {
-        let (items, next) =
-            list::page_of(|span| self.records(span, scan.descending), scan, visible);
-        Answer::Page { items, next }
+        let (items, next) = list::page(&self.0, &list::bounded(scan), &visible);
+        Ok(Answer::Page { items, next })
     }
 }
 
@@ -67,46 +38,54 @@ impl Store {
             return Err(Error::NotFinalized);
         }
         self.history.check(at, latest)?;
-        Ok(self.view_of_first(&range.span(), at, (u64::MAX, false)))
+        let mut keys = self.keys.clone();
+        for change in self.history.kept.next_changes(&range.span(), at) {
+            match &change.before {
+                Some(record) => keys.insert(record.clone()),
+                None => keys.remove(change.key()),
+            };
+        }
+        Ok(RangeView(keys))
     }
 
-    /// Returns a view that is right for at least the first `limit + 1` keys in one order. That
-    /// spares a page the sorting of all replaced records.
-    pub(crate) fn view_of_first(
+    /// Returns the records that a span had at a readable index, in one of the two orders.
+    pub(crate) fn records_at(
         &self,
         span: &Span,
         at: Index,
-        (limit, descending): (u64, bool),
-    ) -> RangeView {
-        let later = self.history.after(at).filter(|change| change.replaced <= at);
-        let replaced = later.filter_map(|change| change.before.as_ref()).map(|it| (it.key(), it));
-        let mut found: Vec<_> = replaced.filter(|(key, _)| span.contains(key)).collect();
-        if let Some(last) = usize::try_from(limit).ok().filter(|&last| last < found.len()) {
-            found.select_nth_unstable_by(last, |(a, _), (b, _)| match descending {
-                true => b.cmp(a),
-                false => a.cmp(b),
-            });
-            found.truncate(last + 1);
-        }
-        found.sort_unstable_by_key(|&(key, _)| key);
-        let replaced = found.into_iter().map(|(_, record)| record.clone()).collect();
-        RangeView { keys: self.keys.clone(), at, replaced }
+        descending: bool,
+    ) -> impl Iterator<Item = &Record> + use<'_> {
+        let changes = self.history.kept.next_changes(span, at);
+        let mut changes = list::directed(changes, descending).peekable();
+        let mut current = list::directed(list::between(&self.keys, span), descending).peekable();
+        let keys = std::iter::from_fn(move || {
+            let Some(changed) = changes.peek().map(|it| it.key()) else {
+                return current.next().map(Some);
+            };
+            let is_first =
+                |it: &&Record| if descending { it.key() > changed } else { it.key() < changed };
+            current.next_if(is_first).map(Some).or_else(|| {
+                current.next_if(|record| record.key() == changed);
+                Some(changes.next()?.before.as_ref())
+            })
+        });
+        keys.flatten()
     }
 
     /// Returns the record that a key had at a readable index.
     pub(crate) fn record_at(&self, key: &[u8], at: Index) -> Option<&Record> {
         let current = self.keys.get(key).filter(|record| record.version() <= at);
-        current.or_else(|| self.history.next_change(key, at)?.before.as_ref())
+        current.or_else(|| self.history.kept.next_change(key, at)?.before.as_ref())
     }
 
     /// Returns how many more visible keys were between two bounds at an index than at present.
     pub(crate) fn surplus_at(&self, span: &Span, at: Index, visible: &Visible<'_>) -> i64 {
-        let counted = self.history.after(at).filter(|change| {
-            change.before.is_some() != change.after.is_some()
-                && span.contains(change.key())
-                && visible.has(change.key())
-        });
-        counted.map(|change| if change.before.is_some() { 1 } else { -1 }).sum()
+        let counted = self.history.kept.reshaped(span, at).filter(|[it, _]| visible.has(it.key()));
+        counted
+            .map(|[first, last]| {
+                i64::from(first.before.is_some()) - i64::from(last.after.is_some())
+            })
+            .sum()
     }
 
     /// Answers a query at a readable index. Returns `None` unless it is a query of keys.
@@ -124,9 +103,9 @@ impl Store {
             Query::List(listing) => self.past(Query::Scan(list::scan_of(listing)), at, visible)?,
             Query::Scan(scan) => {
                 let scan = list::bounded(scan);
-                let skips_keys = scan.separator.is_some() || visible.gaps() > 0;
-                let first = (if skips_keys { u64::MAX } else { scan.limit }, scan.descending);
-                self.view_of_first(&list::span_of(&scan), at, first).page(&scan, visible)
+                let open = |span: &Span| self.records_at(span, at, scan.descending);
+                let (items, next) = list::page_of(open, &scan, visible);
+                Answer::Page { items, next }
             }
             Query::Count { range, from } => {
                 let Span { first, behind } = range.span();

@@ -5,8 +5,10 @@
 //! Invariants: the latest removals are remembered, at most [`REMEMBERED`] of them. Any other was at
 //! or below `floor`.
 
+use copycat_protocol::ranges::Span;
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::{Bound, RangeInclusive};
 use std::sync::Arc;
 
 /// Maximum number of remembered removals. For an older one, the caller learns that the key may have
@@ -94,6 +96,19 @@ impl Removed {
         let latest = self.order.iter().rev().take_while(move |(index, _)| *index >= first);
         let gone = latest.map(|(_, key)| &**key).filter(|&key| self.index.contains_key(key));
         (self.floor < first).then_some(gone)
+    }
+
+    /// Returns whether certainly no key in a span was removed at these indexes. Unless
+    /// `may_be_back`, this is faster, and overlooks keys that were created again.
+    pub(crate) fn spared(&self, span: &Span, at: RangeInclusive<u64>, may_be_back: bool) -> bool {
+        if self.floor >= *at.start() {
+            return false;
+        }
+        if may_be_back {
+            return !self.order.iter().any(|(index, key)| at.contains(index) && span.contains(key));
+        }
+        let onward = self.index.range::<[u8], _>((Bound::Included(&*span.first), Bound::Unbounded));
+        !onward.take_while(|(key, _)| span.contains(key)).any(|(_, index)| at.contains(index))
     }
 
     /// Forgets the removal of a key that exists again.

@@ -3,7 +3,7 @@
 use super::touches::Touch;
 use super::{History, Totals};
 use crate::quotas::Weight;
-use crate::{Context, Event, Store};
+use crate::{CHANGES_BYTES, Context, Event, Store};
 use copycat_engine::Index;
 use copycat_engine::machine::Upkeep;
 use copycat_extension::LEVEL_6;
@@ -12,6 +12,9 @@ use copycat_extension::quotas::share_of;
 
 /// The history yields to data down to this fraction of a quota, so that watchers can keep up.
 const LEAST_SHARE: u64 = 16;
+/// The default budget is this fraction of the smallest voter's memory, up to so many bytes. Every
+/// snapshot and backup contains the history.
+const DEFAULT: (u64, u64) = (8, 1 << 30);
 /// The stored bytes that are not worth clearing for a full disk.
 const LITTLE: u64 = 64 * 1024;
 /// The error of wall-clock times that is not worth an entry, in milliseconds.
@@ -21,7 +24,7 @@ impl History {
     pub(super) fn budget(&self) -> u64 {
         match self.is_replicated {
             true => self.extent.budget.unwrap_or(self.extent.default_budget),
-            false => self.own_budget,
+            false => self.own_budget.unwrap_or(CHANGES_BYTES),
         }
     }
 
@@ -30,7 +33,9 @@ impl History {
         if self.oldest.0 != index {
             let changes = self.kept.from(0).take_while(|change| change.index == index);
             let touches = self.touches.from(0).take_while(|touch| touch.index == index);
-            let sizes = changes.map(|it| it.totals().bytes).chain(touches.map(Touch::bytes));
+            let sizes = changes
+                .map(|it| it.totals(self.counts_once).bytes)
+                .chain(touches.map(Touch::bytes));
             self.oldest = (index, sizes.sum());
         }
         self.oldest.1
@@ -68,8 +73,7 @@ impl History {
             return self.raise_floor(oldest);
         }
         let Some(change) = self.kept.pop() else { return };
-        self.hashes.pop_front();
-        self.totals.combine(change.totals(), u64::strict_sub);
+        self.totals.combine(change.totals(self.counts_once), u64::strict_sub);
         if let Some(held) = change.before.and_then(|record| record.meta().held()) {
             context.release(held);
         }
@@ -109,6 +113,7 @@ impl History {
         let figures = [
             ("history_bytes", bytes),
             ("history_budget_bytes", budget),
+            ("history_full", (budget > 0 && self.cut == Some(oldest)).into()),
             ("history_oldest_index", oldest),
             ("history_oldest_timestamp_seconds", oldest_time / 1000),
         ];
@@ -122,7 +127,11 @@ impl History {
         let newest = self.newest_index().unwrap_or(self.extent.floor);
         let is_misdated =
             |&ms: &i64| newest >= from && self.lag(newest).abs_diff(ms) > LAG_TOLERANCE;
-        let (own, logged) = (self.own_budget, self.extent.default_budget);
+        let logged = self.extent.default_budget;
+        // The smallest voter may be one that has not reported its memory.
+        let fitting = upkeep.memory.map(|it| (it / DEFAULT.0).clamp(CHANGES_BYTES, DEFAULT.1));
+        let fitting = fitting.map(|it| if upkeep.knows_all_memory { it } else { it.min(logged) });
+        let own = self.own_budget.or(fitting).unwrap_or(CHANGES_BYTES);
         let differs = self.extent.budget.is_none() && own != logged;
         let wanted = [
             differs.then_some(Command::SetDefaultBudget(own)),
@@ -156,6 +165,9 @@ impl Store {
         while let Some(oldest) = history.oldest_index()
             && (oldest <= history.extent.floor || history.is_over(oldest, room))
         {
+            if oldest > history.extent.floor {
+                history.cut = Some(oldest);
+            }
             history.drop_oldest(oldest, context);
         }
     }

@@ -3,8 +3,7 @@
 //! The record that a change has put is left out. It is the next replaced record of its key, or else
 //! the current one.
 
-use super::touches::Touch;
-use super::{Chunks, Extent, History, Kept};
+use super::{Extent, History, Kept};
 use crate::keys::record::Author;
 use crate::snapshot::records;
 use crate::{ChangeKind, Record, Store};
@@ -14,18 +13,17 @@ use std::collections::BTreeMap;
 
 /// The approximate size of a change in a snapshot, beside the replaced key and value.
 const FRAMING: u64 = 32;
-/// The version of the snapshot from which the touches follow the changes.
+/// The version of the snapshot at feature level 6, in which the touches follow the changes.
 const TOUCHES: u8 = 8;
 
 /// The history at the time of a snapshot.
 #[derive(Clone)]
-pub(crate) struct FrozenHistory(Extent, Chunks<Kept>, Chunks<Touch>);
+pub(crate) struct FrozenHistory(History);
 
 impl History {
     /// Returns the history for a snapshot, if it is replicated.
     pub(crate) fn freeze(&self) -> Option<FrozenHistory> {
-        self.is_replicated
-            .then(|| FrozenHistory(self.extent.clone(), self.kept.clone(), self.touches.clone()))
+        self.is_replicated.then(|| FrozenHistory(self.clone()))
     }
 
     /// Estimates its size there in bytes.
@@ -36,12 +34,12 @@ impl History {
 }
 
 impl FrozenHistory {
-    pub(crate) fn has_touches(&self) -> bool {
-        self.2.len() > 0
+    pub(crate) fn is_of_level_6(&self) -> bool {
+        self.0.counts_once
     }
 
     pub(crate) fn write(&self, format: u8, writer: &mut SnapshotWriter) {
-        let Self(extent, kept, touches) = self;
+        let History { extent, kept, touches, began, .. } = &self.0;
         let replaced = kept.from(0).filter_map(|change| change.before.as_ref());
         writer.write(&(extent, replaced.clone().count() as u64, kept.len() as u64));
         replaced.for_each(|record| records::write(record, format, writer));
@@ -61,6 +59,7 @@ impl FrozenHistory {
         if format >= TOUCHES {
             writer.write(&(touches.len() as u64));
             touches.from(0).for_each(|touch| writer.write(touch));
+            writer.write(began);
         }
     }
 }
@@ -98,12 +97,17 @@ impl Store {
                 change.after = Some(after.ok_or_else(missing)?);
             }
         }
+        (self.history.began, self.history.counts_once) = (extent.floor, format >= TOUCHES);
         (self.history.is_replicated, self.history.extent) = (true, extent);
         changes.into_iter().for_each(|(_, change)| self.history.push(change));
-        for _ in 0..if format >= TOUCHES { reader.read::<u64>()? } else { 0 } {
-            self.history.push_touch(reader.read()?);
+        if format >= TOUCHES {
+            for _ in 0..reader.read::<u64>()? {
+                self.history.push_touch(reader.read()?);
+            }
+            self.history.began = reader.read()?;
         }
         if reader.is_restored() {
+            self.history.began = reader.index();
             self.history.raise_floor(reader.index());
             self.history.restart_revisions();
         }

@@ -6,27 +6,12 @@ use crate::{ChangeKind, Item, KeyRange, Record, Store};
 use copycat_engine::Index;
 use copycat_extension::history::{Answer, Diff, Difference, Version, Versions};
 use copycat_protocol::access::Visible;
-use std::collections::BTreeMap;
 
 /// The records of a key before and after several changes.
 pub(crate) type Net<'a> = [Option<&'a Record>; 2];
 
-/// Returns the net effect of changes on each of the first `most` keys that they concern.
-fn net<'a>(changes: impl Iterator<Item = &'a Kept>, most: u64) -> BTreeMap<&'a [u8], Net<'a>> {
-    let mut net = BTreeMap::<&[u8], Net<'_>>::new();
-    for change in changes {
-        let is_full = net.len() as u64 >= most;
-        if is_full && net.last_key_value().is_some_and(|(&last, _)| last < change.key()) {
-            continue;
-        }
-        net.entry(change.key()).or_insert([change.before.as_ref(), None])[1] =
-            change.after.as_ref();
-        if net.len() as u64 > most {
-            net.pop_last();
-        }
-    }
-    net
-}
+/// The number of changed keys, within the compared indexes or after them, that end a page.
+const EXAMINED: usize = 128 * 1024;
 
 /// Returns whether a key has the same value and media type in two states, or is in neither.
 pub(super) fn is_same(net: Net<'_>) -> bool {
@@ -65,9 +50,8 @@ impl Store {
         let end = cursor.and_then(|it| usize::try_from(it.saturating_sub(dropped)).ok());
         let end = end.unwrap_or(usize::MAX).min(history.kept.len());
         let key = Some(&range.prefix).filter(|&key| *range == KeyRange::of_key(key.clone()));
-        let hash = key.map(|key| crc32c::crc32c(key));
-        let positions = (history.position_after(oldest)..end).rev();
-        let positions = positions.filter(|&at| hash.is_none_or(|it| it == history.hashes[at]));
+        let (span, start) = (range.span(), history.kept.position_after(oldest));
+        let positions = history.kept.candidates(&span, start..end, true);
         let changes = positions.filter_map(|at| {
             let change = &history.kept[at];
             let is_gone = || change.after.is_none() && !self.keys.contains_key(change.key());
@@ -95,13 +79,18 @@ impl Store {
     /// Compares the states at two readable indexes.
     pub(super) fn diff(&self, query: &Diff, to: Index, visible: &Visible<'_>) -> Answer {
         let (from, limit) = (query.from, query.limit.clamp(1, ITEMS));
-        let changes = self.history.after(from.min(to)).take_while(|it| it.index <= from.max(to));
-        let changes = changes.filter(|it| query.range.contains(it.key()) && visible.has(it.key()));
-        let (mut differences, mut bytes) = (Vec::new(), 0);
-        for (count, (key, mut records)) in (0..).zip(net(changes, limit + 1)) {
-            if count >= limit || bytes >= PAGE_BYTES {
-                return Answer::Diff { differences, next: Some(key.to_vec()) };
+        let changes = self.history.kept.next_changes(&query.range.span(), from.min(to));
+        let (mut differences, mut bytes, mut count) = (Vec::new(), 0, 0);
+        for (examined, change) in changes.filter(|it| visible.has(it.key())).enumerate() {
+            let is_within = change.index <= from.max(to);
+            if is_within && (count >= limit || bytes >= PAGE_BYTES) || examined >= EXAMINED {
+                return Answer::Diff { differences, next: Some(change.key().to_vec()) };
             }
+            if !is_within {
+                continue;
+            }
+            count += 1;
+            let mut records = [change.before.as_ref(), self.record_at(change.key(), from.max(to))];
             if is_same(records) {
                 continue;
             }

@@ -191,6 +191,11 @@ impl Record {
         self.0.with_arc(triomphe::Arc::is_unique)
     }
 
+    /// Returns whether both are the same allocation.
+    pub(crate) fn is(&self, other: &Self) -> bool {
+        self.0.ptr() == other.0.ptr()
+    }
+
     /// Returns the size of the key and the value in bytes.
     pub(crate) fn bytes(&self) -> u64 {
         (self.key().len() + self.value().len()) as u64

@@ -31,7 +31,8 @@ use std::mem::take;
 /// Those with a 5 end with the bound on the events of an entry. With a 6, which is feature level 5,
 /// that bound is optional, and the quotas, the absences of members and the requests of each waiter
 /// follow, and then the history, the leases and any alarms. With a 7, which needs feature level 6,
-/// the nested sessions precede the leases. With an 8, the history ends with its touches.
+/// the nested sessions precede the leases. With an 8, which that level always has, the history
+/// ends with its touches and the index at which it began.
 const VERSION: u8 = 8;
 
 /// The store at the time of a snapshot.
@@ -108,8 +109,7 @@ impl Frozen for FrozenStore {
 
     fn write_and_drop(mut self: Box<Self>, writer: &mut SnapshotWriter) {
         let version = match self.event_bound {
-            _ if self.history.as_ref().is_some_and(FrozenHistory::has_touches) => VERSION,
-            _ if self.nesting.len() > 0 => 7,
+            _ if self.history.as_ref().is_some_and(FrozenHistory::is_of_level_6) => VERSION,
             _ if self.is_extended => 6,
             Some(_) => 5,
             None if self.has_authors => 4,

@@ -5,6 +5,7 @@ mod client;
 mod differential;
 mod erasure;
 mod etcdctl;
+mod load;
 mod monitoring;
 mod protection;
 mod services;

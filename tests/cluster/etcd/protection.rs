@@ -70,7 +70,12 @@ fn exchange(at: SocketAddr, request: &str) -> String {
     response
 }
 
-fn await_metric(server: &Server, name: &str, labels: &[(&str, &str)], fits: impl Fn(f64) -> bool) {
+pub(super) fn await_metric(
+    server: &Server,
+    name: &str,
+    labels: &[(&str, &str)],
+    fits: impl Fn(f64) -> bool,
+) {
     wait_for(name, || {
         let all = parse(&get(server.http, "/metrics").text(), Format::Prometheus).unwrap();
         value(&all, name, labels).filter(|&found| fits(found))
@@ -355,28 +360,6 @@ fn excess_is_refused_while_an_idle_watch_lasts_until_the_server_stops() {
     assert_eq!(idle.recv::<WatchResponse>().unwrap().events.len(), 1);
     assert!(cluster.servers[0].stop().success());
     assert_eq!(idle.recv::<()>().unwrap_err().code, UNAVAILABLE);
-}
-
-#[test]
-fn large_responses_come_from_any_member_and_count_until_they_are_read() {
-    let _turn = turn();
-    let cluster = start(3, &["--bytes-out", "8000000"]);
-    let follower = &cluster.servers[(cluster.leader() + 1) % 3];
-    let [client, deaf] = [(); 2].map(|()| Grpc::connect(follower.etcd()).unwrap());
-    let largest = vec![7; 1536 * 1024 - 100];
-    for key in ["a", "b", "c", "d"] {
-        put_value(&client, key, largest.clone()).unwrap();
-    }
-    let unread = deaf.stream("KV/Range");
-    unread.send(&everything());
-    unread.close();
-    let labels = [("port", "etcd"), ("direction", "out")];
-    await_metric(follower, "copycat_budget_bytes", &labels, |held| held > 6e6);
-    assert_eq!(client.call::<()>("KV/Range", &everything()).unwrap_err().code, RESOURCE_EXHAUSTED);
-    drop(unread);
-    await_metric(follower, "copycat_budget_bytes", &labels, |held| held == 0.0);
-    let all: RangeResponse = client.call("KV/Range", &everything()).unwrap();
-    assert!(all.kvs.len() == 4 && all.kvs.iter().all(|kv| kv.value == largest));
 }
 
 #[test]

@@ -12,11 +12,11 @@ use std::time::Duration;
 
 const LOCK: &str = "/v3lockpb.Lock/Lock";
 
-fn connect(cluster: &Cluster, at: usize) -> Grpc {
+pub(super) fn connect(cluster: &Cluster, at: usize) -> Grpc {
     Grpc::connect(cluster.servers[at].etcd()).unwrap()
 }
 
-fn alone() -> (Cluster, Grpc) {
+pub(super) fn alone() -> (Cluster, Grpc) {
     let cluster = start(1, &[]);
     let client = connect(&cluster, 0);
     (cluster, client)
@@ -31,7 +31,7 @@ fn try_put(client: &Grpc, key: &str, value: &str) -> Result<i64, Status> {
     Ok(client.call::<PutResponse>("KV/Put", &request)?.header.unwrap().revision)
 }
 
-fn put(client: &Grpc, key: &str, value: &str) -> i64 {
+pub(super) fn put(client: &Grpc, key: &str, value: &str) -> i64 {
     try_put(client, key, value).unwrap()
 }
 
@@ -40,13 +40,13 @@ fn bounds(folder: &str) -> (Vec<u8>, Vec<u8>) {
     (format!("{folder}/").into(), format!("{folder}0").into())
 }
 
-fn clear(client: &Grpc, folder: &str) {
+pub(super) fn clear(client: &Grpc, folder: &str) {
     let (key, range_end) = bounds(folder);
     let request = DeleteRangeRequest { key, range_end, prev_kv: false };
     client.call::<Empty>("KV/DeleteRange", &request).unwrap();
 }
 
-fn list(client: &Grpc, folder: &str) -> Vec<KeyValue> {
+pub(super) fn list(client: &Grpc, folder: &str) -> Vec<KeyValue> {
     let (key, range_end) = bounds(folder);
     let request = RangeRequest { key, range_end, ..Default::default() };
     client.call::<RangeResponse>("KV/Range", &request).unwrap().kvs
@@ -56,36 +56,36 @@ fn wait_for_keys(client: &Grpc, folder: &str, count: usize) {
     wait_for("the keys", || (list(client, folder).len() == count).then_some(()));
 }
 
-fn grant(client: &Grpc, ids: impl IntoIterator<Item = i64>) {
+pub(super) fn grant(client: &Grpc, ids: impl IntoIterator<Item = i64>) {
     for id in ids {
         client.call::<Empty>("Lease/LeaseGrant", &LeaseGrantRequest { id, ttl: 600 }).unwrap();
     }
 }
 
-fn begin(client: &Grpc, method: &str, request: &impl prost::Message) -> Stream {
+pub(super) fn begin(client: &Grpc, method: &str, request: &impl prost::Message) -> Stream {
     let stream = client.stream(method);
     stream.send(request);
     stream.close();
     stream
 }
 
-fn below(folder: &str) -> WatchCreateRequest {
+pub(super) fn below(folder: &str) -> WatchCreateRequest {
     let (key, range_end) = bounds(folder);
     WatchCreateRequest { key, range_end, ..Default::default() }
 }
 
-struct Watches(Stream);
+pub(super) struct Watches(pub(super) Stream);
 
 impl Watches {
-    fn open(client: &Grpc) -> Self {
+    pub(super) fn open(client: &Grpc) -> Self {
         Self(client.stream("Watch/Watch"))
     }
 
-    fn next(&mut self) -> WatchResponse {
+    pub(super) fn next(&mut self) -> WatchResponse {
         self.0.recv().unwrap()
     }
 
-    fn create(&mut self, request: WatchCreateRequest) -> WatchResponse {
+    pub(super) fn create(&mut self, request: WatchCreateRequest) -> WatchResponse {
         self.0.send(&WatchRequest { create_request: Some(request), ..Default::default() });
         let response = self.next();
         assert!(response.created, "{response:?}");
@@ -93,7 +93,7 @@ impl Watches {
     }
 
     /// Requests progress. Returns its revision, and the events before it with their watches' ids.
-    fn progress(&mut self) -> (i64, Vec<(i64, Event)>) {
+    pub(super) fn progress(&mut self) -> (i64, Vec<(i64, Event)>) {
         self.0.send(&WatchRequest { progress_request: Some(Empty {}), ..Default::default() });
         let mut events = Vec::new();
         loop {
@@ -107,7 +107,7 @@ impl Watches {
     }
 
     /// Returns the outstanding events as `ID:PREVIOUS>VALUE`, watch by watch.
-    fn drain(&mut self) -> String {
+    pub(super) fn drain(&mut self) -> String {
         let value = |kv: Option<KeyValue>| String::from_utf8(kv.unwrap_or_default().value).unwrap();
         let mut events = self.progress().1;
         events.sort_by_key(|(id, _)| *id);
@@ -136,9 +136,14 @@ fn watches_have_ids_filters_starts_and_ends() {
         let response = watches.create(request);
         assert_eq!((response.watch_id, response.canceled), (id, id == -1));
     }
+    // Progress would take the watch of the future back, so there is none until that has ended.
+    watches.0.send(&WatchRequest { progress_request: Some(Empty {}), ..Default::default() });
+    let cancel_request = Some(WatchCancelRequest { watch_id: 2 });
+    watches.0.send(&WatchRequest { cancel_request, ..Default::default() });
+    assert_eq!([(); 2].map(|()| watches.next().watch_id), [3, 2]);
     put(&client, "a/k", "2");
     clear(&client, "a");
-    assert_eq!(watches.drain(), "0:>deleted 1:1>2 1:2>deleted 3:>1 3:>2");
+    assert_eq!(watches.drain(), "0:>deleted 1:1>2 1:2>deleted 3:>2");
     for watch_id in [99, 3] {
         let cancel_request = Some(WatchCancelRequest { watch_id });
         watches.0.send(&WatchRequest { cancel_request, ..Default::default() });

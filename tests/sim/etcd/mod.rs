@@ -94,7 +94,8 @@ fn command(rng: &mut Rng, revision: i64) -> Command {
         0 => Command::Compact(1 + rng.below(revision.cast_unsigned() + 1).cast_signed()),
         1 | 2 => Command::Grant { id, ttl: TTL },
         3 => Command::Revoke(id),
-        4 => Command::KeepAlive(id),
+        4 if revision % 2 == 0 => Command::KeepAlive(id),
+        4 => Command::KeepAlives(vec![id, 3, 1]),
         _ => {
             let mut drawn = std::iter::repeat_with(|| operation(rng, 0));
             Command::Kv(drawn.find(|it| it.validate().is_ok()).unwrap())
@@ -183,7 +184,10 @@ fn lease_survives_elections_and_expires_without_keep_alives() {
             pass(&mut lab, 10 * SECOND);
             (1..=3).for_each(|id| lab.start(id));
         }
-        execute(&mut lab, Command::KeepAlive(7)).1.result.unwrap();
+        let renewal =
+            if round < 4 { Command::KeepAlive(7) } else { Command::KeepAlives(vec![8, 7]) };
+        let response = execute(&mut lab, renewal).1.result.unwrap();
+        assert!(round < 4 || response == Response::Renewed(vec![None, Some(4)]));
         pass(&mut lab, 2 * SECOND);
     }
     pass(&mut lab, 3 * SECOND);

@@ -59,6 +59,9 @@ impl Model {
                 Ok(Response::Done)
             }
             Command::KeepAlive(_) | Command::Revoke(_) => Err(Error::LeaseNotFound),
+            Command::KeepAlives(ref ids) => Ok(Response::Renewed(
+                ids.iter().map(|id| self.leases.contains(id).then_some(super::TTL)).collect(),
+            )),
             Command::Alarm { .. } => unreachable!("the workload raises no alarms"),
         };
         if result.is_ok() {

@@ -72,7 +72,7 @@ pub(crate) async fn undo(Acting(app): Acting, request: Request) -> Result<Respon
         if caller.sequence.is_some() {
             return Err(Problem::bad_request("Copycat-Sequence", "a dry run is no command"));
         }
-        app.check_room()?;
+        app.await_room(timeout).await?;
         let reply = ask(&app, Query::Preview(undo, limit), fresh(timeout), field).await?;
         let Answer::Preview(undone, steps) = &reply.output else { return Err(Problem::internal()) };
         let body = shapes::UndoResult::new(*undone, Some(steps), reply.index);

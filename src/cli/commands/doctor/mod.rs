@@ -2,6 +2,7 @@
 
 mod backups;
 mod cluster;
+mod history;
 mod limits;
 mod machine;
 mod notes;
@@ -102,10 +103,9 @@ impl Doctor {
             Err(failure) => (Vec::new(), Some(failure)),
         };
         let client = self.target.client().with_timeout(Duration::from_secs(3));
-        let quotas = nobody.is_none().then(|| quotas::finding(&client));
-        let backups = nobody.is_none().then(|| backups::finding(&client));
-        let all: Vec<Finding> =
-            machine.findings.into_iter().chain(cluster).chain(quotas).chain(backups).collect();
+        let checks = [quotas::finding, history::finding, backups::finding];
+        let more = checks.into_iter().filter(|_| nobody.is_none()).map(|check| check(&client));
+        let all: Vec<Finding> = machine.findings.into_iter().chain(cluster).chain(more).collect();
         match self.target.output {
             Format::Json => {
                 let findings: Vec<Value> = all.iter().map(Finding::json).collect();

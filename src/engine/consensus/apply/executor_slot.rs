@@ -144,6 +144,13 @@ impl<D: Disk> Engine<D> {
         Some(executor.of().expect("the engine's own type of state machine"))
     }
 
+    /// Returns the state machine if it is here and of this type, for a change of what is no part of
+    /// its replicated state.
+    #[doc(hidden)]
+    pub fn machine_mut<M: StateMachine>(&mut self) -> Option<&mut M> {
+        self.executor_slot.resident_mut()?.machine_mut()
+    }
+
     /// Returns the client sessions, or `None` while they are lent out.
     pub fn sessions(&self) -> Option<&Sessions> {
         self.executor_slot.resident().map(Replica::sessions)

@@ -1,30 +1,27 @@
-//! Moves the groups of a stream through the history.
+//! Brings the groups of a stream up to its position, from the change feed or else the history.
 
 use super::page::Page;
 use super::{Stream, Watch, reason};
-use crate::Cursor;
 use crate::messages::WatchResponse;
-use crate::services::Result;
-use crate::services::context::{PAUSE, TIMEOUT};
+use crate::services::context::PAUSE;
 use crate::services::errors::{is_transient, of_error, of_refusal, unexpected};
-use copycat_extension::etcd::{Error, Keys, Query, Response};
+use crate::services::outgoing::CHUNK;
+use crate::services::rows::{self, Cost, Held};
+use crate::services::{Protocol, Result};
+use copycat_extension::etcd::{Error, Found, Keys, Query};
 use copycat_protocol::code::Code;
-use copycat_protocol::{Index, Refusal};
-use copycat_runtime::budget::FREE;
 use copycat_runtime::sleep;
 use futures_lite::FutureExt;
-use futures_util::future::{AbortHandle, abortable};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 /// The size of a page. A larger revision is read whole.
-const PAGE_BYTES: usize = 1 << 20;
+const PAGE_BYTES: u64 = 128 * 1024;
+/// The size up to which a JSON response is one chunk.
+const WHOLE_BYTES: usize = 16 << 20;
 /// The number of responses up to which a page is sent revision by revision, as etcd does for
 /// watches that keep up. Beyond it, revisions share a response.
 const SINGLE_RESPONSES: usize = 128;
-/// The pause of a group whose wait has not yet passed the compacted revisions.
-const LAG: Duration = Duration::from_millis(5);
 
 /// The options that the watches of a group have in common.
 #[derive(PartialEq, Eq, Hash)]
@@ -34,241 +31,182 @@ pub(super) struct Subject {
 }
 
 impl Subject {
-    pub(super) fn events(&self, start: i64, bytes: usize) -> Query {
-        Query::Events { keys: self.keys.clone(), start, prev_kv: self.prev_kv, bytes: bytes as u64 }
+    pub(super) fn events(&self, start: i64, bytes: u64) -> Query {
+        Query::Events { keys: self.keys.clone(), start, prev_kv: self.prev_kv, bytes }
     }
 }
 
-/// The watches of a subject. A group is always due, or has a wait, or both.
-#[derive(Default)]
+/// The watches of a subject. Unless it is due, they have all events up to the stream's position.
 pub(super) struct Group {
-    watches: BTreeMap<i64, Watch>,
+    subject: Arc<Subject>,
+    pub(super) watches: Vec<Watch>,
     is_due: bool,
-    wait: Option<Wait>,
 }
 
 impl Group {
-    /// Returns the position of the watch that is furthest behind.
-    pub(super) fn after(&self) -> i64 {
-        self.watches.values().map(|watch| watch.after).min().unwrap_or(i64::MAX)
-    }
-
-    /// Moves the watches that the wait covers to an index up to which it has seen no change.
-    /// Returns whether any has moved.
-    fn skip_to(&mut self, quiet: i64) -> bool {
-        let Some(wait) = &self.wait else { return false };
-        let mut has_moved = false;
-        for watch in self.watches.values_mut().filter(|it| (wait.after..quiet).contains(&it.after))
-        {
-            (watch.after, has_moved) = (quiet, true);
-        }
-        has_moved
-    }
-
-    /// Skips to the cursor of the wait, which goes on.
-    fn skip_quiet(&mut self) -> bool {
-        let quiet = self.wait.as_ref().and_then(|wait| wait.cursor.get()?());
-        quiet.is_some_and(|quiet| self.skip_to(quiet.cast_signed()))
-    }
-
-    fn schedule(&mut self, subject: &Arc<Subject>, due: &mut VecDeque<Arc<Subject>>) {
+    /// Makes the group due. If it was not, none of its keys has changed up to the index `quiet`.
+    fn schedule(&mut self, number: u64, quiet: i64, due: &mut VecDeque<u64>) {
         if !std::mem::replace(&mut self.is_due, true) {
-            due.push_back(subject.clone());
+            self.watches.iter_mut().for_each(|watch| watch.after = watch.after.max(quiet));
+            due.push_back(number);
         }
     }
 }
-
-/// A wait for a change after an index. Its cursor moves quiet watches past other keys' history,
-/// even if that has been compacted meanwhile.
-struct Wait {
-    after: i64,
-    cursor: Cursor,
-    handle: AbortHandle,
-}
-
-impl Drop for Wait {
-    fn drop(&mut self) {
-        self.handle.abort();
-    }
-}
-
-/// The end of a wait, with an index up to which the subject has not changed.
-pub(super) type Wakeup = (Arc<Subject>, Result<Index, Refusal>);
 
 impl Stream {
-    pub(super) fn join(&mut self, id: i64, subject: Arc<Subject>, watch: Watch) {
-        let group = self.groups.entry(subject.clone()).or_default();
-        if group.wait.as_ref().is_none_or(|wait| watch.after < wait.after) {
-            group.schedule(&subject, &mut self.due);
-        }
-        group.watches.insert(id, watch);
-        self.subjects.insert(id, subject);
+    pub(super) fn join(&mut self, subject: Arc<Subject>, watch: Watch) {
+        let number = *self.numbers.entry(subject.clone()).or_insert_with(|| {
+            self.last_number += 1;
+            self.feed.follow(self.last_number, &subject.keys);
+            self.last_number
+        });
+        let new = || Group { subject, watches: Vec::with_capacity(1), is_due: false };
+        let group = self.groups.entry(number).or_insert_with(new);
+        group.schedule(number, self.position, &mut self.due);
+        self.watches.insert(watch.id, number);
+        group.watches.push(watch);
+        self.hear();
     }
 
     /// Removes a watch. Returns false if there is none with this id.
     pub(super) fn leave(&mut self, id: i64) -> bool {
-        let Some(subject) = self.subjects.remove(&id) else { return false };
-        if let Some(group) = self.groups.get_mut(&subject) {
-            group.watches.remove(&id);
+        let Some(number) = self.watches.remove(&id) else { return false };
+        if let Some(group) = self.groups.get_mut(&number) {
+            group.watches.retain(|watch| watch.id != id);
             if group.watches.is_empty() {
-                self.groups.remove(&subject);
+                self.numbers.remove(&group.subject);
+                self.groups.remove(&number);
+                self.feed.unfollow(number);
             }
         }
         true
     }
 
-    pub(super) fn wake(&mut self, (subject, quiet): Wakeup) -> Result<()> {
-        let quiet = match quiet {
-            // The next read retries, or cancels the watches.
-            Err(refusal) if is_transient(&refusal) || refusal.code() == Code::Forbidden => 0,
-            other => other.map_err(of_refusal)?.cast_signed(),
-        };
-        if let Some(group) = self.groups.get_mut(&subject) {
-            group.skip_to(quiet);
-            group.wait = None;
-            group.schedule(&subject, &mut self.due);
+    /// Moves the stream to the feed's position.
+    pub(super) fn hear(&mut self) {
+        let (notice, has_new_rights) = self.feed.notice();
+        // Each read checks the right, so a watch ends as soon as it has lost it.
+        let all = if has_new_rights { self.groups.keys().copied().collect() } else { Vec::new() };
+        let all = all.into_iter().map(|number| (number, notice.position));
+        for (number, quiet) in notice.changed.into_iter().chain(all) {
+            if let Some(group) = self.groups.get_mut(&number) {
+                group.schedule(number, quiet.cast_signed(), &mut self.due);
+            }
         }
-        Ok(())
+        self.position = notice.position.cast_signed();
+        self.revision = self.revision.max(notice.revision);
+        if self.latest <= self.position {
+            self.revision = self.revision.max(self.latest);
+        }
     }
 
-    /// Schedules the progress notifications of the watches that were idle for an interval.
-    pub(super) fn end_interval(&mut self) {
-        for (subject, group) in &mut self.groups {
-            for watch in group.watches.values_mut().filter(|watch| watch.wants_progress) {
-                watch.is_owed_progress = std::mem::replace(&mut watch.is_idle, true);
-            }
-            if group.watches.values().any(|watch| watch.is_owed_progress) {
-                group.schedule(subject, &mut self.due);
+    /// Sends progress notifications to the watches that were idle for an interval.
+    pub(super) async fn end_interval(&mut self) {
+        self.hear();
+        let mut response =
+            WatchResponse { header: self.cx.header(self.revision), ..Default::default() };
+        for group in self.groups.values_mut() {
+            for watch in group.watches.iter_mut().filter(|watch| watch.wants_progress) {
+                let was_idle = std::mem::replace(&mut watch.is_idle, true);
+                if was_idle && !group.is_due && watch.began <= self.revision {
+                    response.watch_id = watch.id;
+                    self.output.push(&response).await;
+                }
             }
         }
     }
 
     /// Sends a page to the next group that is due.
     pub(super) async fn take_turn(&mut self) -> Result<()> {
-        if let Some(subject) = self.due.pop_front()
-            && let Some(group) = self.groups.get_mut(&subject)
-        {
-            group.is_due = false;
-            self.advance(&subject, i64::MAX).await?;
+        let Some(number) = self.due.pop_front() else { return Ok(()) };
+        let mut share = self.cx.call.replies.share();
+        while let Some(page) = self.read(number).await? {
+            let (events, is_last) = (&*page.events.0, page.through == self.position);
+            let sizes = (rows::memory(events), events.bytes());
+            let whole = self.cx.protocol == Protocol::Json && sizes.1 <= WHOLE_BYTES;
+            let cost = Cost::new(sizes, whole, &self.cx.call.replies);
+            if share.fit(cost.bytes(), !is_last) {
+                cost.divide(&mut share, &mut self.output);
+                self.output.chunk = if whole { usize::MAX } else { CHUNK };
+                self.deliver(number, page).await;
+                self.output.reserved.give_back(usize::MAX);
+                break;
+            }
+            drop(page);
+            self.output.flush().await;
+            share.wait_to_fit(cost.bytes(), !is_last).await;
         }
+        self.due.extend(self.groups.get(&number).filter(|group| group.is_due).map(|_| number));
         Ok(())
     }
 
-    /// Sends a group its next page, without revisions above `limit`. Returns false if the group
-    /// cannot go on before its wait has.
-    pub(super) async fn advance(&mut self, subject: &Arc<Subject>, limit: i64) -> Result<bool> {
-        let Some(group) = self.groups.get(subject) else { return Ok(true) };
-        let bytes =
-            if self.cx.call.replies.has_room(2 * PAGE_BYTES) { PAGE_BYTES } else { FREE / 4 };
-        match self.cx.local(subject.events(group.after() + 1, bytes), self.index).await {
-            Ok(answer) => {
-                self.note(&answer);
-                match answer.result {
-                    Ok(Response::Events { events, through }) => {
-                        let through = through.min(limit).min(answer.revision);
-                        let page = Page::new(events, through, &self.output);
-                        if self.deliver(subject, page).await {
-                            self.park(subject);
-                            return Ok(true);
-                        }
-                    }
-                    Ok(_) => return Err(unexpected()),
-                    Err(Error::Compacted { oldest }) => {
-                        if !self.cancel_behind(subject, oldest).await
-                            && let Some(group) = self.groups.get_mut(subject)
-                            && !group.skip_quiet()
-                        {
-                            group.schedule(subject, &mut self.due);
-                            sleep(LAG).await;
-                            return Ok(false);
-                        }
-                    }
-                    Err(error) => self.cancel_all(subject, reason(&of_error(error))).await,
-                }
+    /// Reads the next page of a group. Returns `None` if there is none at the moment.
+    async fn read(&mut self, number: u64) -> Result<Option<Page>> {
+        let Some(Group { subject, watches, .. }) = self.groups.get(&number) else {
+            return Ok(None);
+        };
+        let behind = watches.iter().map(|watch| (watch.after, watch.is_live)).min();
+        let (after, is_live) = behind.unwrap_or_default();
+        let indexes = (after.cast_unsigned(), self.position.cast_unsigned());
+        if is_live
+            && let Some(Found::Events { events, through }) =
+                self.feed.events(&subject.keys, subject.prev_kv, indexes, PAGE_BYTES).await
+        {
+            return Ok(Some(Page { events: Held(events), through }));
+        }
+        let query = subject.events(after + 1, PAGE_BYTES);
+        self.read_history(number, after, query).boxed().await
+    }
+
+    async fn read_history(
+        &mut self,
+        number: u64,
+        after: i64,
+        query: Query,
+    ) -> Result<Option<Page>> {
+        let index = self.index.max(self.position.cast_unsigned());
+        let answer = self.cx.read(query, Some(index)).await.inspect(|answer| self.note(answer));
+        let denial = |status| WatchResponse { cancel_reason: reason(&status), ..self.response(0) };
+        let (response, last) = match answer.map(|answer| (answer.result, answer.revision)) {
+            Ok((Ok(Found::Events { events, through }), revision)) => {
+                let through =
+                    if through < revision { through.min(self.position) } else { self.position };
+                return Ok(Some(Page { events: Held(events), through }));
             }
-            Err(refusal) if is_transient(&refusal) => sleep(PAUSE).await,
+            Ok((Ok(Found::Kv(_)), _)) => return Err(unexpected()),
+            // The other watches may still find their events.
+            Ok((Err(Error::Compacted { oldest }), _)) => (self.compacted(oldest), after),
+            Ok((Err(error), _)) => (denial(of_error(error)), i64::MAX),
             Err(refusal) if refusal.code() == Code::Forbidden => {
-                self.cancel_all(subject, reason(&of_refusal(refusal))).await;
+                (denial(of_refusal(refusal)), i64::MAX)
+            }
+            Err(refusal) if is_transient(&refusal) => {
+                self.output.flush().await;
+                sleep(PAUSE).await;
+                return Ok(None);
             }
             Err(refusal) => return Err(of_refusal(refusal)),
+        };
+        let watches = self.groups.get(&number).map_or(&[][..], |group| &group.watches);
+        let ended: Vec<_> = watches.iter().filter(|it| it.after <= last).map(|it| it.id).collect();
+        for watch_id in ended {
+            self.cancel(WatchResponse { watch_id, ..response.clone() }).await;
         }
-        if let Some(group) = self.groups.get_mut(subject) {
-            group.schedule(subject, &mut self.due);
-        }
-        Ok(true)
+        Ok(None)
     }
 
-    /// Sends a page of the state that was read last. Returns whether the group has caught up.
-    async fn deliver(&mut self, subject: &Subject, page: Page) -> bool {
-        let (mut share, bytes) = (self.cx.call.replies.share(), page.bytes());
-        if !share.add_reply(bytes) {
-            // The page is read again when there is memory for it.
-            drop((page, share));
-            let begun = Instant::now();
-            while !self.cx.call.replies.has_room(bytes) && begun.elapsed() < TIMEOUT {
-                sleep(PAUSE).await;
-            }
-            return false;
-        }
-        let mut head = self.response(0);
-        let Some(group) = self.groups.get_mut(subject) else { return false };
-        let is_last = page.through == self.revision;
-        let reached = if is_last { self.index.cast_signed() } else { page.through };
-        let is_light = page.len() * group.watches.len() <= SINGLE_RESPONSES;
-        for (&id, watch) in &mut group.watches {
-            head.watch_id = id;
-            if page.send(watch, is_light && watch.is_live, &head, &mut self.output).await {
-                (watch.is_idle, watch.is_owed_progress) = (false, false);
-            }
+    async fn deliver(&mut self, number: u64, mut page: Page) {
+        let (reached, mut head) = (page.through, self.response(0));
+        let Some(group) = self.groups.get_mut(&number) else { return };
+        self.revision = self.revision.max(page.last());
+        (page.through, group.is_due) = (reached.min(self.revision), reached < self.position);
+        let is_light = page.events.0.count() * group.watches.len() <= SINGLE_RESPONSES;
+        for watch in &mut group.watches {
+            head.watch_id = watch.id;
+            watch.is_idle &=
+                !page.send(watch, is_light && watch.is_live, &head, &mut self.output).await;
             watch.after = watch.after.max(reached);
-            watch.is_live |= is_last;
-            // A watch that starts in the future has made no progress.
-            if is_last && std::mem::take(&mut watch.is_owed_progress) && watch.after == reached {
-                self.output.send(&head).await;
-            }
-        }
-        self.output.flush().await;
-        is_last
-    }
-
-    /// Makes a group that has caught up wait for the next change.
-    fn park(&mut self, subject: &Arc<Subject>) {
-        let Some(group) = self.groups.get_mut(subject).filter(|group| group.wait.is_none()) else {
-            return;
-        };
-        let (backend, subject, after) = (self.cx.call.backend.clone(), subject.clone(), self.index);
-        let cursor = Cursor::default();
-        let filled = cursor.clone();
-        let wait = async move {
-            let quiet = backend.follow(subject.keys.range(), after, filled).await;
-            if quiet.is_err() {
-                sleep(PAUSE).await;
-            }
-            (subject, quiet)
-        };
-        let (wait, handle) = abortable(wait.boxed());
-        group.wait = Some(Wait { after: after.cast_signed(), cursor, handle });
-        self.waits.push(wait);
-    }
-
-    /// Cancels the watches that need a revision before `oldest`, except for those that the group's
-    /// wait may yet move on. Returns whether it cancelled any.
-    async fn cancel_behind(&mut self, subject: &Subject, oldest: i64) -> bool {
-        let Some(group) = self.groups.get(subject) else { return false };
-        let safe = group.wait.as_ref().map_or(i64::MAX, |wait| wait.after).min(oldest - 1);
-        let ids: Vec<i64> = (group.watches.iter())
-            .filter_map(|(&id, watch)| (watch.after < safe).then_some(id))
-            .collect();
-        for &id in &ids {
-            self.cancel_compacted(id, oldest).await;
-        }
-        !ids.is_empty()
-    }
-
-    async fn cancel_all(&mut self, subject: &Subject, reason: String) {
-        while let Some(&id) = self.groups.get(subject).and_then(|group| group.watches.keys().next())
-        {
-            self.cancel(WatchResponse { cancel_reason: reason.clone(), ..self.response(id) }).await;
+            watch.is_live |= !group.is_due;
         }
     }
 }

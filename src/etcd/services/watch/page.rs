@@ -1,40 +1,52 @@
-//! A page of encoded events, and its division into responses.
+//! A page of events, and its division into responses.
 
 use super::Watch;
 use crate::messages::WatchResponse;
-use crate::services::{MESSAGE_BYTES, Outgoing};
-use copycat_extension::etcd::Event;
+use crate::services::outgoing::{frame, to_json};
+use crate::services::rows::{self, Held, field_length, open_field};
+use crate::services::{Outgoing, Protocol};
+use copycat_runtime::yield_now;
+use std::ops::Range;
 
-struct Encoded {
-    revision: i64,
-    is_delete: bool,
-    bytes: Vec<u8>,
-}
+/// The number of the field `WatchResponse::events`.
+const EVENTS: u32 = 11;
+/// The field `type` of a deletion.
+const DELETE: &[u8] = &[8, 1];
 
 pub(super) struct Page {
-    events: Vec<Encoded>,
-    /// The last revision that it covers.
+    pub(super) events: Held,
+    /// The last revision that it covers. Later events do not count.
     pub(super) through: i64,
 }
 
 impl Page {
-    /// Encodes the events up to a revision.
-    pub(super) fn new(events: Vec<Event>, through: i64, output: &Outgoing) -> Self {
-        let events = events.into_iter().take_while(|event| event.kv.mod_revision <= through);
-        let events = events.map(|event| Encoded {
-            revision: event.kv.mod_revision,
-            is_delete: event.is_delete,
-            bytes: output.encode_event(&event.into()),
-        });
-        Self { events: events.collect(), through }
+    fn revision(&self, at: usize) -> i64 {
+        self.events.0.row(at).mod_revision
     }
 
-    pub(super) fn len(&self) -> usize {
-        self.events.len()
+    /// Returns the position of the first event after a revision.
+    fn position_after(&self, revision: i64) -> usize {
+        let (mut low, mut high) = (0, self.events.0.count());
+        while low < high {
+            let middle = low.midpoint(high);
+            if self.revision(middle) <= revision { low = middle + 1 } else { high = middle }
+        }
+        low
     }
 
-    pub(super) fn bytes(&self) -> usize {
-        self.events.iter().map(|event| event.bytes.len()).sum()
+    /// Returns the revision of the last event, or 0.
+    pub(super) fn last(&self) -> i64 {
+        self.position_after(self.through).checked_sub(1).map_or(0, |at| self.revision(at))
+    }
+
+    /// Returns the size of an event as protobuf, if a watch wants it.
+    fn length(&self, at: usize, watch: &Watch) -> Option<usize> {
+        let (row, previous) = (self.events.0.row(at), self.events.0.previous(at));
+        let rows = previous.iter().chain([&row]).map(|it| field_length(rows::length(it)));
+        match row.version {
+            0 => watch.wants_deletes.then(|| DELETE.len() + rows.sum::<usize>()),
+            _ => watch.wants_puts.then(|| rows.sum()),
+        }
     }
 
     /// Sends a watch the events that it wants, in one response or in one for each revision. Returns
@@ -46,32 +58,64 @@ impl Page {
         head: &WatchResponse,
         output: &mut Outgoing,
     ) -> bool {
-        let mut rest = &self.events[self.events.partition_point(|e| e.revision <= watch.after)..];
+        let (mut first, end) =
+            (self.position_after(watch.after), self.position_after(self.through));
         let (mut head, mut has_sent) = (head.clone(), false);
-        while let Some(first) = rest.first() {
+        while first < end {
             // Some clients resume after the header's revision, so it never names an unsent one.
-            let revision = if by_revision { first.revision } else { self.through };
+            let revision = if by_revision { self.revision(first) } else { self.through };
             head.header.get_or_insert_default().revision = revision;
-            let events;
-            (events, rest) = rest.split_at(rest.partition_point(|e| e.revision <= revision));
-            let (mut part, mut size) = (Vec::with_capacity(events.len()), 0);
-            for event in events {
-                if !(if event.is_delete { watch.wants_deletes } else { watch.wants_puts }) {
-                    continue;
+            let (behind, mut next, mut size) = (self.position_after(revision), first, 0);
+            while next < behind {
+                let length = self.length(next, watch).map_or(0, field_length);
+                if size > 0 && length > 0 && size + length > watch.fragment_bytes {
+                    break;
                 }
-                if watch.wants_fragments && size > 0 && size + event.bytes.len() > MESSAGE_BYTES {
-                    let fragment = WatchResponse { fragment: true, ..head.clone() };
-                    output.push_events(&fragment, &std::mem::take(&mut part)).await;
-                    size = 0;
+                (next, size) = (next + 1, size + length);
+                if next.is_multiple_of(rows::TURN) {
+                    yield_now().await;
                 }
-                size += event.bytes.len();
-                part.push(&event.bytes[..]);
             }
-            if !part.is_empty() {
-                output.push_events(&head, &part).await;
-                has_sent = true;
+            if size > 0 {
+                (head.fragment, has_sent) = (next < behind, true);
+                self.respond((first..next, size), watch, &head, output).await;
             }
+            first = next;
         }
         has_sent
+    }
+
+    /// Adds one response, whose events have this size as protobuf.
+    async fn respond(
+        &self,
+        (events, size): (Range<usize>, usize),
+        watch: &Watch,
+        head: &WatchResponse,
+        output: &mut Outgoing,
+    ) {
+        let (is_grpc, mut opening) = (output.protocol == Protocol::Grpc, ",\"events\":[{");
+        if is_grpc {
+            frame(&mut output.buffer, head, size);
+        } else {
+            output.text(&format!("{{\"result\":{}", to_json(head)));
+            output.buffer.pop();
+        }
+        for at in events {
+            let Some(length) = self.length(at, watch) else { continue };
+            let row = self.events.0.row(at);
+            if is_grpc {
+                open_field(EVENTS, length, &mut output.buffer);
+                output.buffer.extend_from_slice(if row.version == 0 { DELETE } else { &[] });
+            }
+            output.text(std::mem::replace(&mut opening, "},{"));
+            output.text(if row.version == 0 { "\"type\":\"DELETE\",\"kv\":" } else { "\"kv\":" });
+            output.row(2, row).await;
+            if let Some(previous) = self.events.0.previous(at) {
+                output.text(",\"prev_kv\":");
+                output.row(3, previous).await;
+            }
+        }
+        output.text("}]}}\n");
+        output.end_message().await;
     }
 }

@@ -12,7 +12,7 @@ const PREFIX: usize = 47;
 const STEP: usize = 3;
 
 /// An item with a key.
-pub(super) trait Keyed {
+pub(crate) trait Keyed {
     /// The number of items at the start of a node whose keys are never compared.
     const UNORDERED: usize;
 

@@ -220,6 +220,7 @@ fn rights_cover_all_branches_and_the_keys_of_leases() {
         Command::Compact(1),
         Command::Grant { id: 0, ttl: 9 },
         Command::KeepAlive(other),
+        Command::KeepAlives(vec![own, other]),
         Command::Revoke(other),
         Command::Alarm { alarm: Alarm { kind: AlarmKind::NoSpace, member: 0 }, is_raised: true },
     ] {
@@ -261,10 +262,13 @@ fn large_response_refuses_a_write_and_moves_a_read_to_a_view() {
     let last = m.must(each(["a", "b", "c", "d", "e"].map(|key| put(key, 1 << 20, 0))));
     let greedy = each([put("f", 1, 0), range(0), range(0), range(0), range(0)]);
     assert_eq!((m.etcd(greedy), m.revision()), (Some(Err(Error::ResponseTooLarge)), last));
-    let view = m.executor.machine().etcd_view();
+    let views = [Query::Kv(range(0)), events(last)].map(|query| {
+        let read = m.executor.machine().read_etcd(&query, Rights::ALL).expect("the right");
+        (read.err().expect("a view"), query)
+    });
     m.must(each([put("f", 1, 0)]));
-    for query in [Query::Kv(range(0)), events(last)] {
-        match view.query(&query, Rights::ALL, u64::MAX).expect("the right").result {
+    for (view, query) in views {
+        match view.read(&query, u64::MAX).result.map(Found::copied) {
             Ok(Response::Kv(Outcome::Range { kvs, .. })) => assert_eq!(kvs.len(), 5),
             Ok(Response::Events { events, .. }) => assert_eq!(events.len(), 5),
             other => panic!("{other:?}"),

@@ -3,6 +3,7 @@
 mod cases;
 mod etcd;
 mod forecast;
+mod index;
 mod model;
 
 use crate::{Answer as KeyAnswer, Command as KeyCommand, Query as KeyQuery};

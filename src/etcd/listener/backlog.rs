@@ -1,0 +1,124 @@
+//! The bytes of HTTP/2 requests that their services have not read yet.
+//!
+//! Left to h2, each connection could fill its windows, and no budget would know. So every stream is
+//! drained at once into a buffer that counts towards the budget. A client may thus have wide
+//! windows. It loses its connection if it sends on while there is no room.
+
+use super::{Port, lock};
+use axum::body::Body;
+use bytes::{Bytes, BytesMut};
+use copycat_runtime::budget::{FREE, Share};
+use copycat_runtime::yield_now;
+use http_body::{Body as _, Frame};
+use hyper::body::Incoming;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::{Arc, Mutex};
+use std::task::{Context, Poll, Waker};
+
+/// The unread bytes of a stream that are not worth counting.
+const LITTLE: usize = 1024;
+
+struct Backlog {
+    bytes: BytesMut,
+    share: Share,
+    end: Option<hyper::Result<()>>,
+    is_abandoned: bool,
+    reader: Option<Waker>,
+    drainer: Option<Waker>,
+}
+
+/// The body that a service reads.
+struct Reader(Arc<Mutex<Backlog>>);
+
+impl http_body::Body for Reader {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+        let backlog = &mut *lock(&self.0);
+        let piece = match backlog.bytes.len() {
+            0 if backlog.end.is_some() => {
+                return Poll::Ready(backlog.end.replace(Ok(())).and_then(Result::err).map(Err));
+            }
+            0 => {
+                backlog.reader = Some(cx.waker().clone());
+                return Poll::Pending;
+            }
+            length if length > FREE / 2 => backlog.bytes.split_to(FREE / 2),
+            // Only the last piece frees the memory.
+            _ => {
+                backlog.share.give_back(usize::MAX);
+                std::mem::take(&mut backlog.bytes)
+            }
+        };
+        Poll::Ready(Some(Ok(Frame::data(piece.freeze()))))
+    }
+}
+
+impl Drop for Reader {
+    fn drop(&mut self) {
+        let mut backlog = lock(&self.0);
+        backlog.is_abandoned = true;
+        backlog.drainer.take().into_iter().for_each(Waker::wake);
+    }
+}
+
+impl Backlog {
+    /// Waits for news of the body, and takes all of it. Returns whether more may follow.
+    fn poll_fill(&mut self, body: &mut Incoming, cx: &mut Context<'_>) -> Poll<bool> {
+        let before = self.bytes.len();
+        while self.end.is_none() && !self.is_abandoned {
+            match Pin::new(&mut *body).poll_frame(cx) {
+                Poll::Ready(Some(Ok(frame))) => {
+                    self.bytes.extend_from_slice(frame.data_ref().map_or(&[], |data| data));
+                }
+                Poll::Ready(end) => self.end = Some(end.transpose().map(drop)),
+                Poll::Pending if self.bytes.len() > before => break,
+                Poll::Pending => {
+                    self.drainer = Some(cx.waker().clone());
+                    return Poll::Pending;
+                }
+            }
+        }
+        self.reader.take().into_iter().for_each(Waker::wake);
+        Poll::Ready(self.end.is_none() && !self.is_abandoned)
+    }
+
+    /// Counts the unread bytes, and returns whether they fit. From half of the budget on, stalled
+    /// clients are shed, and the last quarter is left to requests that are being read.
+    fn charge(&mut self, port: &Port) -> bool {
+        let (held, limit, _) = port.requests.figures();
+        self.share.add(self.bytes.len().saturating_sub(self.share.bytes()));
+        if self.bytes.len() <= LITTLE || held <= limit / 2 {
+            return true;
+        }
+        port.replies.contend();
+        port.requests.admits(if self.bytes.len() > FREE { limit / 4 } else { 0 })
+    }
+}
+
+/// Returns the body for a service, and the future that fills it. That returns false if the
+/// connection must end.
+pub(super) fn drain(mut body: Incoming, port: Arc<Port>) -> (Body, impl Future<Output = bool>) {
+    let (share, (bytes, end, reader, drainer)) = (port.requests.share(), Default::default());
+    let backlog = Backlog { bytes, share, end, is_abandoned: false, reader, drainer };
+    let backlog = Arc::new(Mutex::new(backlog));
+    (Body::new(Reader(backlog.clone())), async move {
+        let mut is_open = true;
+        while is_open {
+            is_open = poll_fn(|cx| lock(&backlog).poll_fill(&mut body, cx)).await;
+            if lock(&backlog).bytes.len() > LITTLE {
+                // A service that waits for these bytes takes them meanwhile.
+                yield_now().await;
+                if !lock(&backlog).charge(&port) {
+                    return false;
+                }
+            }
+        }
+        true
+    })
+}

@@ -1,0 +1,109 @@
+//! The change feed, as one caller of the etcd API may use it.
+
+use super::backend::EtcdBackend;
+use crate::server::changes;
+use crate::server::port::Typed;
+use crate::store::{self, Changes, Follow, Store, Window};
+use async_channel::Receiver;
+use async_trait::async_trait;
+use copycat_extension::etcd::{Found, Keys, Notice};
+use copycat_protocol::access::{Right, Rights};
+use copycat_protocol::ranges::KeyRange;
+use copycat_protocol::{Consistency, Index, Read, Refusal};
+use copycat_runtime as runtime;
+use futures_lite::future::or;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+/// The timeout of the query that prepares a wait.
+const PATIENCE: Duration = Duration::from_secs(5);
+/// The size in bytes from which the events of one revision are gathered on another thread.
+const LARGE: u64 = 4 << 20;
+
+pub(super) struct Subscriber {
+    inner: changes::Subscriber,
+    port: Typed<Store>,
+    /// A channel that closes when roles or tokens change.
+    rights: Mutex<Receiver<()>>,
+}
+
+impl Subscriber {
+    pub(super) fn new(port: Typed<Store>) -> Self {
+        Self { inner: port.changes.subscribe(), rights: port.gate.next_change().into(), port }
+    }
+
+    fn rights(&self) -> MutexGuard<'_, Receiver<()>> {
+        self.rights.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[async_trait]
+impl copycat_etcd::Subscriber for Subscriber {
+    fn follow(&self, id: u64, keys: &Keys) {
+        self.inner.follow(id, keys.range().span());
+    }
+
+    fn unfollow(&self, id: u64) {
+        self.inner.unfollow(id);
+    }
+
+    async fn woken(&self) {
+        let rights = self.rights().clone();
+        or(self.inner.woken(), async { _ = rights.recv().await }).await;
+    }
+
+    fn notice(&self) -> (Notice, bool) {
+        let (notice, mut rights) = (self.inner.notice(), self.rights());
+        let has_new_rights = rights.is_closed();
+        if has_new_rights {
+            *rights = self.port.gate.next_change();
+        }
+        (notice, has_new_rights)
+    }
+
+    async fn events(
+        &self,
+        keys: &Keys,
+        prev_kv: bool,
+        indexes: (Index, Index),
+        bytes: u64,
+    ) -> Option<Found> {
+        let range = keys.range();
+        self.port.with_own_rights(|rights| rights.check_range(&range, Right::Read)).ok()?;
+        let span = range.span();
+        let read =
+            move |window: &Window, room| window.events((&span, prev_kv), indexes, (bytes, room));
+        match self.port.changes.read(indexes.0, |it, _| read(it, LARGE).map_err(|_| it.clone()))? {
+            Ok(found) => Some(found),
+            Err(window) => runtime::compute(move || read(&window, u64::MAX)).await.ok(),
+        }
+    }
+}
+
+impl EtcdBackend {
+    /// See [`copycat_etcd::Backend::changed`].
+    pub(super) async fn wait_for_change(
+        &self,
+        range: KeyRange,
+        after: Index,
+        wait: Duration,
+    ) -> Result<Index, Refusal> {
+        let subscriber = self.port.changes.subscribe();
+        let index = subscriber.follow(0, range.span());
+        if index > after {
+            // Nothing would wake this wait for the changes in between.
+            let follow =
+                Follow { range: range.clone(), after: Some(after), limit: 1, values: false };
+            let read = Read { consistency: Consistency::Sequential, index, timeout: PATIENCE };
+            match Box::pin(self.port.look(&store::Query::Changes(follow), read)).await?.1 {
+                store::Answer::Changes(Changes::Page { changes, through: None })
+                    if changes.is_empty() => {}
+                _ => return Ok(after),
+            }
+        }
+        let needs = |rights: Rights<'_>| rights.check_range(&range, Right::Read);
+        let woken = runtime::timeout(wait, subscriber.woken());
+        let _ = self.port.pause((Consistency::Sequential, after), needs, woken).await?;
+        Ok(subscriber.notice().quiet().max(after))
+    }
+}

@@ -1,0 +1,98 @@
+//! The changes that a server's change feed gets from the store, and its own window of them. They
+//! are no part of the state, so a connected watch does not depend on the history.
+
+use super::log::Log;
+use super::{Kept, OVERHEAD};
+use crate::etcd::events::{self, Wanted};
+use crate::{Changes, Follow, KeyChange, Record, Store};
+use copycat_engine::Index;
+use copycat_extension::etcd::{Error, Found};
+use copycat_protocol::access::Visible;
+use copycat_protocol::ranges::Span;
+use std::collections::VecDeque;
+
+/// Consecutive changes.
+#[derive(Clone, Debug, Default)]
+pub struct Journal {
+    changes: VecDeque<Kept>,
+    bytes: u64,
+}
+
+impl Journal {
+    /// Creates a journal that names the changed keys, and has nothing to read.
+    #[must_use]
+    pub fn of_keys(changes: &[KeyChange]) -> Self {
+        let mut journal = Self::default();
+        for &KeyChange { index, kind, ref key, .. } in changes {
+            let before = Some(Record::bare(key, &[]));
+            let (time, replaced, after, remover) = Default::default();
+            journal.push(Kept { index, time, kind, replaced, before, after, remover });
+        }
+        journal
+    }
+
+    pub(super) fn push(&mut self, change: Kept) {
+        let records = change.before.iter().chain(&change.after);
+        self.bytes += OVERHEAD + records.map(Record::bytes).sum::<u64>();
+        self.changes.push_back(change);
+    }
+
+    /// Returns the most memory that all of its changes have kept alive, in bytes.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Returns the key and the index of the first change that is left.
+    #[must_use]
+    pub fn first(&self) -> Option<(&[u8], Index)> {
+        self.changes.front().map(|change| (change.key(), change.index))
+    }
+}
+
+impl Store {
+    /// Returns the changes since the last call, and records further ones if `is_wanted`. Returns
+    /// `None` if they were not recorded, or a snapshot has replaced the state.
+    #[doc(hidden)]
+    pub fn take_journal(&mut self, is_wanted: bool) -> Option<Journal> {
+        std::mem::replace(&mut self.journal.0, is_wanted.then(Journal::default))
+    }
+}
+
+/// Recent changes. Its owner knows of which indexes it has all. Cloning is cheap.
+#[derive(Clone, Debug, Default)]
+pub struct Window(Log);
+
+impl Window {
+    /// Moves the first change of a journal here.
+    pub fn take_from(&mut self, journal: &mut Journal) {
+        if let Some(change) = journal.changes.pop_front() {
+            self.0.push(change);
+        }
+    }
+
+    /// Drops the oldest change, unless it lies after an index. Returns whether it did.
+    pub fn drop_through(&mut self, index: Index) -> bool {
+        self.0.first().is_some_and(|first| first.index <= index) && self.0.pop().is_some()
+    }
+
+    /// Returns a page of changes up to the index `last`.
+    #[must_use]
+    pub fn changes(&self, follow: &Follow, last: Index, visible: &Visible<'_>) -> Changes {
+        self.0.page(follow, follow.after.unwrap_or(last), last, visible)
+    }
+
+    /// Returns a page of about `bytes` with the events after one index, up to another.
+    ///
+    /// # Errors
+    /// If a single revision has more than `room` bytes.
+    pub fn events(
+        &self,
+        (span, prev_kv): (&Span, bool),
+        (after, last): (Index, Index),
+        (bytes, room): (u64, u64),
+    ) -> Result<Found, Error> {
+        let prev_kv_after = if prev_kv { 0 } else { Index::MAX };
+        events::page(&self.0, &Wanted { span, after, last, prev_kv_after, bytes, room })
+    }
+}
