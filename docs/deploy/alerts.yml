@@ -125,6 +125,14 @@ groups:
           summary: "{{ $value | humanizePercentage }} of the limit {{ $labels.limit }} is in use"
           runbook_url: "docs/operations.md#copycatlimitnearlyfull"
 
+      - alert: CopycatHistoryShort
+        expr: min by (job) (copycat_history_age_seconds and copycat_history_full == 1) < 300
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The history is full, and spans only {{ $value | humanizeDuration }}"
+          runbook_url: "docs/operations.md#copycathistoryshort"
+
       - alert: CopycatEventsPile
         expr: max by (job) (copycat_event_queue_depth_max) > 8000
         for: 5m
