@@ -185,7 +185,7 @@ fn five_thousand_keyed_puts_a_second_go_on_beyond_the_window() {
     const CLIENTS: u32 = 100;
     const SECONDS: u32 = 660;
     let _turn = alone();
-    let cluster = Cluster::start();
+    let cluster = Cluster::start_with(&["--changes", "64MiB"], |_, _, _| {});
     let servers = cluster.addresses();
     let mut c = Insistent::new(&servers, 0).levelled();
     let configuration = &c.ok("GET /v1/cluster/settings", "")["configuration"];

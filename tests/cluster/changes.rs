@@ -95,8 +95,15 @@ fn the_window_leaves_a_late_follower_behind_but_not_a_waiting_one() {
     let cluster = Cluster::start_some(1, &["--changes", "65536"], |_, _, _| {});
     let mut c = Insistent::new(&cluster.addresses(), 0);
     let server = cluster.servers[0].http;
+    wait_for("the budget", || {
+        (json(&c.ask("GET /v1/history", ""))["budget"] == 65536).then_some(())
+    });
+    let start = c.index("GET /v1/changes", "").to_string();
+    // A follower is left behind only if it has missed a change.
+    c.ok("PUT /v1/kv/a/1", "");
+    c.ok("PUT /v1/kv/b/1", "");
     let mut waiting = open(server, "/v1/changes?prefix=a/", "Accept: text/event-stream\r\n");
-    let start = next(&mut waiting)["index"].to_string();
+    let quiet = next(&mut waiting)["index"].take();
     for _ in 0..40 {
         c.ok("PUT /v1/kv/elsewhere", &"x".repeat(4000));
     }
@@ -105,8 +112,10 @@ fn the_window_leaves_a_late_follower_behind_but_not_a_waiting_one() {
     assert_eq!(heard, "put a/1;");
     let late = json(&c.ask(&format!("GET /v1/changes?prefix=a/&after={start}"), ""));
     assert_eq!((&late["status"], &late["code"]), (&json!(410), &json!("changes_trimmed")));
-    let rest = c.ok(&format!("GET /v1/changes?prefix=a/&after={}", late["oldest"]), "");
-    assert_eq!(told(&rest), "put a/1;");
+    for after in [&late["oldest"], &quiet] {
+        let rest = c.ok(&format!("GET /v1/changes?prefix=a/&after={after}"), "");
+        assert_eq!(told(&rest), "put a/1;");
+    }
     c.ok(&format!("GET /v1/kv?prefix=b/&after={start}&wait=1m"), "");
     let line = ["watch", "a/1", "--after", &start, "--endpoint", &server.to_string()];
     let watch = Program::start(BINARY, &line, &[]);

@@ -91,7 +91,9 @@ fn put_long_keys(c: &mut Insistent, hundreds: u64) {
 /// Deletes the keys, and pushes them out of the smallest history. Returns the index of that.
 fn delete_and_forget(c: &mut Insistent) -> u64 {
     c.ok("DELETE /v1/kv?prefix=k", "");
-    c.index("PUT /v1/kv/newer", &"x".repeat(40_000))
+    // A value counts for the history once it is replaced.
+    c.ok("PUT /v1/kv/newer", &"x".repeat(40_000));
+    c.index("PUT /v1/kv/newer", "")
 }
 
 #[test]
