@@ -55,7 +55,7 @@ def main() -> None:
     parser.add_argument("program")
     parser.add_argument("--overwrites", type=int, default=10_000_000)
     arguments = parser.parse_args()
-    with cluster(arguments.program) as leader:
+    with cluster(arguments.program, more=["--changes", "64MiB"]) as leader:
         call = Connection(HOST, leader.port).call
         leader.call("PUT /v1/kv/rare", 1)
         body, step = batch("hot/"), arguments.overwrites // 5

@@ -171,7 +171,9 @@ impl Curve {
 
     async fn measure(&self) -> io::Result<Measured> {
         let data = &self.common.data;
-        let cluster = Cluster::start(Kind::Copycat, &self.common.copycat, data, &[]).await?;
+        // A larger history would hold the overwritten values, and leave little to compact.
+        let flags = ["--changes", "64MiB"];
+        let cluster = Cluster::start(Kind::Copycat, &self.common.copycat, data, &flags).await?;
         let mut listener = Listener::new(&cluster).await?;
         let (mut seconds, mut busy, mut calm, mut yardstick) =
             (Vec::new(), Kept::new()?, Kept::new()?, Kept::new()?);
@@ -211,7 +213,7 @@ impl Curve {
     /// Runs one turn on a cluster that never compacts.
     async fn yardstick(&self, kept: &mut Kept) -> io::Result<()> {
         let place = self.common.data.join("yardstick-turn");
-        let never = ["--snapshot-bytes", "18446744073709551615"];
+        let never = ["--changes", "64MiB", "--snapshot-bytes", "18446744073709551615"];
         let cluster = Cluster::start(Kind::Yardstick, &self.common.copycat, &place, &never).await?;
         let mut listener = Listener::new(&cluster).await?;
         let note = |_: Second, took: f64, times: &Times| {

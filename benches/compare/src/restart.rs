@@ -25,10 +25,17 @@ pub struct Restart {
     rounds: usize,
 }
 
-/// The flags of a single server whose election time is negligible.
-const FLAGS: &[&str] = &["--election-timeout", "50ms"];
+/// The flags of a single server whose election time is negligible, with the least default history.
+const FLAGS: &[&str] = &["--election-timeout", "50ms", "--changes", "64MiB"];
 /// The same flags, but without snapshots, so that the log keeps every entry.
-const WHOLE: &[&str] = &["--election-timeout", "50ms", "--snapshot-bytes", "18446744073709551615"];
+const WHOLE: &[&str] = &[
+    "--election-timeout",
+    "50ms",
+    "--changes",
+    "64MiB",
+    "--snapshot-bytes",
+    "18446744073709551615",
+];
 
 /// Maximum duration of a snapshot or a compaction.
 const PATIENCE: Duration = Duration::from_secs(300);
