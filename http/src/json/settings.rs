@@ -55,7 +55,8 @@ pub(crate) struct NewSettings {
     #[schema(nullable = false, example = "10m")]
     idempotency_window: Option<String>,
     /// Size of the history of keys in bytes. 0 turns it off; null returns to the leader's
-    /// `--changes`. It is set by a second entry, after the other settings.
+    /// `--changes`, or else to a default that follows the memory. It is set by a second entry,
+    /// after the other settings.
     #[serde(default, deserialize_with = "given")]
     #[schema(value_type = Option<Size>, inline)]
     pub(crate) history_bytes: Option<Budget>,

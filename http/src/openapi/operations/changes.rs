@@ -12,13 +12,14 @@ pub(super) fn follow() -> Operation {
              order. Go on with the answer's `index` as `after`, at any server. The changes of one \
              index are never split. A `touch` is no change.\n\nThey come from the history. \
              Below feature level 5, each server has its own, which begins at its snapshot when it \
-             is started. If it does not reach back to `after`, the cluster has not \
-             reached `after` or was restored since, or a single index \
-             has more than 16 MiB of changes, the answer is 410: list the keys again, and go on \
-             from the `index` of the list.\n\nWith `Accept: text/event-stream`, Server-Sent \
-             Events: one `event: changes` per page, with its `index` as the `id`; `Last-Event-ID` \
-             resumes. An empty page comes every 15 seconds while nothing changes. An error is the \
-             last message, `event: changes_trimmed` or `error`, with a problem.",
+             is started. If it does not reach back to `after` and a change may have been missed, \
+             the cluster has not reached `after` or was restored since, or a single index has more \
+             than 16 MiB of changes, the answer is 410: list the keys again, and go on from the \
+             `index` of the list. A connected stream that keeps up needs no history.\n\nWith \
+             `Accept: text/event-stream`, Server-Sent Events: one `event: changes` per page, with \
+             its `index` as the `id`; `Last-Event-ID` resumes. An empty page comes every 15 \
+             seconds while nothing changes. An error is the last message, `event: changes_trimmed` \
+             or `error`, with a problem.",
         )
         .takes(PARAMS, &["Copycat-Index", "Last-Event-ID"])
         .answers(
