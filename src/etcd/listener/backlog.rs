@@ -2,9 +2,10 @@
 //!
 //! Left to h2, each connection could fill its windows, and no budget would know. So every stream is
 //! drained at once into a buffer that counts towards the budget. A client may thus have wide
-//! windows. It loses its connection if it sends on while there is no room.
+//! windows. A stream on which it sends while there is no room ends with an error.
 
 use super::{Port, lock};
+use crate::services::{overloaded, truncated};
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
 use copycat_runtime::budget::{FREE, Share};
@@ -15,6 +16,7 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker};
+use tonic::Status;
 
 /// The unread bytes of a stream that are not worth counting.
 const LITTLE: usize = 1024;
@@ -22,8 +24,7 @@ const LITTLE: usize = 1024;
 struct Backlog {
     bytes: BytesMut,
     share: Share,
-    end: Option<hyper::Result<()>>,
-    is_abandoned: bool,
+    end: Option<Result<(), Status>>,
     reader: Option<Waker>,
     drainer: Option<Waker>,
 }
@@ -33,12 +34,12 @@ struct Reader(Arc<Mutex<Backlog>>);
 
 impl http_body::Body for Reader {
     type Data = Bytes;
-    type Error = hyper::Error;
+    type Error = Status;
 
     fn poll_frame(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-    ) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
+    ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
         let backlog = &mut *lock(&self.0);
         let piece = match backlog.bytes.len() {
             0 if backlog.end.is_some() => {
@@ -61,22 +62,27 @@ impl http_body::Body for Reader {
 
 impl Drop for Reader {
     fn drop(&mut self) {
-        let mut backlog = lock(&self.0);
-        backlog.is_abandoned = true;
-        backlog.drainer.take().into_iter().for_each(Waker::wake);
+        lock(&self.0).discard(Ok(()));
     }
 }
 
 impl Backlog {
+    /// Ends the body without its unread bytes.
+    fn discard(&mut self, end: Result<(), Status>) {
+        (self.bytes, self.end) = (BytesMut::new(), Some(end));
+        self.share.give_back(usize::MAX);
+        self.drainer.take().into_iter().chain(self.reader.take()).for_each(Waker::wake);
+    }
+
     /// Waits for news of the body, and takes all of it. Returns whether more may follow.
     fn poll_fill(&mut self, body: &mut Incoming, cx: &mut Context<'_>) -> Poll<bool> {
         let before = self.bytes.len();
-        while self.end.is_none() && !self.is_abandoned {
+        while self.end.is_none() {
             match Pin::new(&mut *body).poll_frame(cx) {
                 Poll::Ready(Some(Ok(frame))) => {
                     self.bytes.extend_from_slice(frame.data_ref().map_or(&[], |data| data));
                 }
-                Poll::Ready(end) => self.end = Some(end.transpose().map(drop)),
+                Poll::Ready(end) => self.end = Some(end.map_or(Ok(()), |_| Err(truncated()))),
                 Poll::Pending if self.bytes.len() > before => break,
                 Poll::Pending => {
                     self.drainer = Some(cx.waker().clone());
@@ -85,7 +91,7 @@ impl Backlog {
             }
         }
         self.reader.take().into_iter().for_each(Waker::wake);
-        Poll::Ready(self.end.is_none() && !self.is_abandoned)
+        Poll::Ready(self.end.is_none())
     }
 
     /// Counts the unread bytes, and returns whether they fit. From half of the budget on, stalled
@@ -101,11 +107,10 @@ impl Backlog {
     }
 }
 
-/// Returns the body for a service, and the future that fills it. That returns false if the
-/// connection must end.
-pub(super) fn drain(mut body: Incoming, port: Arc<Port>) -> (Body, impl Future<Output = bool>) {
+/// Returns the body for a service, and the future that fills it.
+pub(super) fn drain(mut body: Incoming, port: Arc<Port>) -> (Body, impl Future<Output = ()>) {
     let (share, (bytes, end, reader, drainer)) = (port.requests.share(), Default::default());
-    let backlog = Backlog { bytes, share, end, is_abandoned: false, reader, drainer };
+    let backlog = Backlog { bytes, share, end, reader, drainer };
     let backlog = Arc::new(Mutex::new(backlog));
     (Body::new(Reader(backlog.clone())), async move {
         let mut is_open = true;
@@ -114,11 +119,11 @@ pub(super) fn drain(mut body: Incoming, port: Arc<Port>) -> (Body, impl Future<O
             if lock(&backlog).bytes.len() > LITTLE {
                 // A service that waits for these bytes takes them meanwhile.
                 yield_now().await;
-                if !lock(&backlog).charge(&port) {
-                    return false;
+                let mut backlog = lock(&backlog);
+                if !backlog.charge(&port) {
+                    return backlog.discard(Err(overloaded()));
                 }
             }
         }
-        true
     })
 }

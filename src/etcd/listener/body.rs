@@ -10,6 +10,7 @@ use copycat_runtime::budget::STALL;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http_body::{Frame, SizeHint};
+use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -20,6 +21,34 @@ use tonic::{Code, Status};
 const SLOWEST: usize = 64 * 1024;
 
 type Polled = Poll<Option<Result<Frame<Bytes>, axum::Error>>>;
+
+/// The messages of a connection that its client has not accepted.
+#[derive(Default)]
+pub(super) struct Outbox {
+    /// The time at which each was due, and whether it is part of a stream.
+    messages: BTreeMap<u64, (Instant, bool)>,
+    /// The last time that the client completed [`SLOWEST`] bytes, and its bytes since.
+    progress: (Option<Instant>, usize),
+}
+
+impl Outbox {
+    fn accept(&mut self, id: u64, bytes: usize) {
+        self.messages.remove(&id);
+        self.progress.1 += bytes;
+        if self.progress.1 >= SLOWEST {
+            self.progress = (Some(Instant::now()), 0);
+        }
+    }
+
+    /// A message that waits behind others of a client that reads has the whole `timeout`.
+    fn is_late(&self, is_contended: bool, timeout: Duration) -> bool {
+        let is_reading = self.progress.0.is_some_and(|at| at.elapsed() < STALL);
+        let most = if is_contended && !is_reading { STALL.min(timeout) } else { timeout };
+        self.messages
+            .values()
+            .any(|(due, is_long)| (is_contended || !is_long) && due.elapsed() > most)
+    }
+}
 
 /// A message, which keeps the slots of its call until it is sent.
 struct Unsent {
@@ -32,7 +61,7 @@ impl Unsent {
     fn track(data: Bytes, visit: &Arc<Visit>) -> Bytes {
         let extension = Duration::from_secs((data.len() / SLOWEST) as u64);
         let deadline = Instant::now() + extension;
-        let mut unsent = lock(&visit.visitor.unsent);
+        let unsent = &mut lock(&visit.visitor.unsent).messages;
         let id = unsent.last_key_value().map_or(0, |(last, _)| last + 1);
         unsent.insert(id, (deadline, visit.is_long()));
         Bytes::from_owner(Self { data, id, visit: visit.clone() })
@@ -47,7 +76,7 @@ impl AsRef<[u8]> for Unsent {
 
 impl Drop for Unsent {
     fn drop(&mut self) {
-        lock(&self.visit.visitor.unsent).remove(&self.id);
+        lock(&self.visit.visitor.unsent).accept(self.id, self.data.len());
     }
 }
 
@@ -57,10 +86,7 @@ pub(super) async fn stalled(visitor: &Visitor) {
     let (replies, timeout) = (&visitor.port.replies, visitor.port.config.write_timeout);
     loop {
         let is_contended = runtime::timeout(timeout / 2, replies.contention()).await.is_ok();
-        let is_late = |&(due, is_long): &(Instant, bool)| {
-            is_contended && due.elapsed() > STALL || !is_long && due.elapsed() > timeout
-        };
-        if lock(&visitor.unsent).values().any(is_late) {
+        if lock(&visitor.unsent).is_late(is_contended, timeout) {
             return tracing::debug!("an etcd client accepts its responses too slowly");
         }
         if is_contended {
@@ -99,11 +125,22 @@ impl http_body::Body for Tracked {
     }
 }
 
-/// A stream of messages that ends with an error as soon as `end` returns one.
+/// A stream of messages that ends with an error once `end` returns one, between two messages.
 pub(super) struct Interruptible {
     pub(super) inner: Body,
     pub(super) end: Option<BoxFuture<'static, Status>>,
     pub(super) is_grpc: bool,
+    /// The bytes of the current gRPC message that later chunks will have.
+    pub(super) left: usize,
+}
+
+/// Returns [`Interruptible::left`] after a chunk. No chunk ends inside the prefix of a message.
+fn left_after(mut next: usize, chunk: &[u8]) -> usize {
+    while let Some(prefix @ [_, length @ ..]) = chunk.get(next..).and_then(<[u8]>::first_chunk::<5>)
+    {
+        next += prefix.len() + u32::from_be_bytes(*length) as usize;
+    }
+    next.saturating_sub(chunk.len())
 }
 
 impl http_body::Body for Interruptible {
@@ -111,12 +148,41 @@ impl http_body::Body for Interruptible {
     type Error = axum::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Polled {
-        let Some(Poll::Ready(status)) = self.end.as_mut().map(|end| end.poll_unpin(cx)) else {
-            return Pin::new(&mut self.inner).poll_frame(cx);
+        let end = if self.left == 0 { self.end.as_mut() } else { None };
+        let Some(Poll::Ready(status)) = end.map(|end| end.poll_unpin(cx)) else {
+            let frame = ready!(Pin::new(&mut self.inner).poll_frame(cx)?);
+            if self.is_grpc
+                && let Some(chunk) = frame.as_ref().and_then(Frame::data_ref)
+            {
+                self.left = left_after(self.left, chunk);
+            }
+            return Poll::Ready(frame.map(Ok));
         };
         (self.inner, self.end) = (Body::empty(), None);
         let last =
             if self.is_grpc { trailers(&status) } else { Frame::data(stream_error(&status)) };
         Poll::Ready(Some(Ok(last)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_are_followed_across_chunks() {
+        assert_eq!(left_after(0, &[0, 0, 0, 0, 1, 9, 0, 0, 0, 0, 8, 9]), 7);
+        assert_eq!(left_after(7, &[9; 6]), 1);
+        assert_eq!(left_after(1, &[9, 0, 0, 0, 0, 0]), 0);
+    }
+
+    #[test]
+    fn only_a_client_that_does_not_read_is_shed_early() {
+        let due = Instant::now().checked_sub(2 * STALL).unwrap();
+        let mut outbox = Outbox::default();
+        outbox.messages.extend([(0, (due, true)), (1, (due, true))]);
+        assert!(outbox.is_late(true, 100 * STALL) && !outbox.is_late(false, STALL));
+        outbox.accept(0, SLOWEST);
+        assert!(!outbox.is_late(true, 100 * STALL) && outbox.is_late(true, STALL));
     }
 }

@@ -87,8 +87,7 @@ pub(super) fn serve<'a>(
     let service = service_fn(move |request: Request<Incoming>| {
         let request = request.map(|body| {
             let (body, drainer) = backlog::drain(body, client.port.clone());
-            let ended = |fits| if fits { Ended::Stream } else { Ended::Connection };
-            lock(&drainers.0).push(drainer.map(ended).boxed());
+            lock(&drainers.0).push(drainer.map(|()| Ended::Stream).boxed());
             body
         });
         layers::respond(client.clone(), request)

@@ -177,6 +177,8 @@ async fn call(request: Request) -> Result<Response, Infallible> {
     Ok(match response {
         Err(status) => refuse_as(kind, status),
         Ok(whole) if visit.final_code(&whole).is_some() => whole,
-        Ok(open) => open.map(|inner| Body::new(Interruptible { inner, end: Some(end), is_grpc })),
+        Ok(open) => {
+            open.map(|inner| Body::new(Interruptible { inner, end: Some(end), is_grpc, left: 0 }))
+        }
     })
 }

@@ -1,5 +1,6 @@
 //! The state of one connection and of one call, which the layers share.
 
+use super::body::Outbox;
 use super::{Caller, Port, lock};
 use crate::services::{self, Method};
 use axum::extract::Request;
@@ -9,7 +10,6 @@ use copycat_protocol::access::{Token, TokenId};
 use copycat_protocol::audit::Record;
 use copycat_runtime::meter::{Slot, Slots};
 use copycat_runtime::requests::{Ending, Finished, Kind, Protocol};
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
@@ -36,9 +36,7 @@ pub(super) struct Visitor {
     pub(super) streams: Slots,
     /// The backend of the last call.
     pub(super) acting: Mutex<Option<Acting>>,
-    /// The messages that the client has not accepted: the time at which each was due, and whether
-    /// it is part of a stream.
-    pub(super) unsent: Mutex<BTreeMap<u64, (Instant, bool)>>,
+    pub(super) unsent: Mutex<Outbox>,
 }
 
 impl Visitor {

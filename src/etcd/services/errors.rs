@@ -21,8 +21,12 @@ pub(super) fn no_leader() -> Status {
     etcd(Code::Unavailable, "no leader")
 }
 
-pub(super) fn overloaded() -> Status {
+pub(crate) fn overloaded() -> Status {
     etcd(Code::ResourceExhausted, "too many requests")
+}
+
+pub(crate) fn truncated() -> Status {
+    Status::invalid_argument("unexpected EOF")
 }
 
 pub(super) fn too_large() -> Status {

@@ -1,6 +1,6 @@
 //! Splits the body of a request into messages, and bounds them before they are decoded.
 
-use super::errors::{self, of_error};
+use super::errors::{self, of_error, truncated};
 use super::{Call, Message, Method, Protocol, Result};
 use axum::body::Body;
 use axum::http::HeaderMap;
@@ -137,7 +137,9 @@ impl Incoming {
     }
 
     async fn fill(&mut self) -> Result<()> {
-        let frame = self.body.frame().await.transpose().map_err(|_| truncated())?;
+        let frame = self.body.frame().await.transpose().map_err(|error| {
+            error.into_inner().downcast::<Status>().map_or_else(|_| truncated(), |status| *status)
+        })?;
         self.has_ended = frame.is_none();
         if let Some(data) = frame.and_then(|frame| frame.into_data().ok()) {
             if !self.share.add_request(data.len()) {
@@ -185,10 +187,6 @@ impl Incoming {
         };
         if message.encoded_len() > self.most { Err(errors::too_large()) } else { Ok(message) }
     }
-}
-
-fn truncated() -> Status {
-    Status::invalid_argument("unexpected EOF")
 }
 
 fn undecodable(why: impl std::fmt::Display) -> Status {

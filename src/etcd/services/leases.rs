@@ -5,6 +5,7 @@ use super::errors::{of_error, of_refusal, unexpected};
 use super::{Context, Incoming, Outgoing, Result};
 use crate::messages::*;
 use copycat_extension::etcd::{Command, Error, Query, Response};
+use copycat_runtime::budget::Budget;
 use copycat_runtime::requests::{Ending, Finished, Kind, Protocol};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
@@ -12,10 +13,7 @@ use std::future::poll_fn;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-/// The number of keep-alives of one stream that may always wait for their commit together, and the
-/// number while there is memory for them.
-const PIPELINE: [usize; 2] = [16, 8192];
-/// The memory of such a keep-alive in bytes.
+/// The memory of a keep-alive that waits for its commit, in bytes.
 const RENEWAL_BYTES: usize = 1024;
 /// A client that sends this soon after an answer may have waited for it.
 const SOON: Duration = Duration::from_millis(250);
@@ -52,15 +50,24 @@ pub(super) async fn revoke(cx: &Context, request: LeaseRevokeRequest) -> Result<
     Ok(HeaderResponse { header })
 }
 
+/// Returns whether a stream may add to its waiting keep-alives. The more it has, the more of the
+/// budget it leaves to others.
+fn has_room(waiting: usize, budget: &Budget) -> bool {
+    match waiting {
+        ..16 => true,
+        16..512 => budget.has_room(budget.figures().1 / 4),
+        512..8192 => budget.has_room(budget.figures().1 / 2),
+        _ => false,
+    }
+}
+
 pub(super) async fn keep_alive(cx: Context, input: Incoming, mut output: Outgoing) -> Result<()> {
     let (mut requests, mut pending) = (input.all().fuse(), FuturesOrdered::new());
     let (mut habits, mut share) = (Habits::default(), cx.call.requests.share());
     loop {
         let has_output = !output.buffer.is_empty();
         let next = poll_fn(|task| {
-            // They leave half of the budget to other requests.
-            let has_room = || cx.call.requests.has_room(usize::MAX);
-            while (pending.len() < PIPELINE[0] || pending.len() < PIPELINE[1] && has_room())
+            while has_room(pending.len(), &cx.call.requests)
                 && let Poll::Ready(Some(request)) = requests.poll_next_unpin(task)
             {
                 share.add(RENEWAL_BYTES);

@@ -14,8 +14,8 @@ mod rows;
 mod watch;
 
 pub use context::{Call, Options, Shared};
-pub(crate) use errors::ending;
 pub use errors::status_of;
+pub(crate) use errors::{ending, overloaded, truncated};
 pub use methods::{Method, method};
 pub(crate) use outgoing::{stream_error, trailers};
 

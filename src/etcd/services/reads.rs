@@ -52,8 +52,10 @@ pub(super) async fn respond(
                 (_, txn) => outgoing::single(cx, &txn.ok_or_else(unexpected)?),
             };
         }
+        // Lists leave room for the responses to writes, which cannot wait.
+        let in_bulk = outcome.sum(&|it| it.count()) > 1;
         let (cost, outcome) = (Cost::new(sizes, false, &cx.call.replies), outcome.map(&Held));
-        if share.fit(cost.bytes(), false) {
+        if share.fit(cost.bytes(), in_bulk) {
             let (mut output, chunks) = Outgoing::new(cx.protocol, &cx.call.replies);
             cost.divide(&mut share, &mut output);
             let parts = parts(cx.protocol, outcome, header).await?;
@@ -67,7 +69,7 @@ pub(super) async fn respond(
         drop(outcome);
         let end = *end.get_or_insert_with(|| Instant::now() + PATIENCE);
         let left = cx.time_left().unwrap_or(end.saturating_duration_since(Instant::now()));
-        timeout(left, share.wait_to_fit(cost.bytes(), false))
+        timeout(left, share.wait_to_fit(cost.bytes(), in_bulk))
             .await
             .map_err(|_| errors::overloaded())?;
     }

@@ -33,8 +33,8 @@ pub(super) fn memory(list: &dyn Rows) -> usize {
 }
 
 impl Cost {
-    /// Returns the cost of rows with this [`memory`] and size. Unless they are encoded `whole`, they
-    /// take at most half of the budget.
+    /// Returns the cost of rows with this [`memory`] and size. Unless they are encoded `whole`,
+    /// they take at most half of the budget.
     pub(super) fn new((memory, bytes): (usize, usize), whole: bool, budget: &Budget) -> Self {
         match bytes {
             ..=FREE => Self { rows: 0, chunks: bytes },

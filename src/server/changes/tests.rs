@@ -52,8 +52,8 @@ proptest! {
         state.join(1);
         for (index, (step, keys, range)) in (1..).zip(steps) {
             let kind = ChangeKind::Deleted;
-            let changes: Vec<_> =
-                keys.into_iter().map(|key| KeyChange { index, kind, key, version: 0, value: None }).collect();
+            let change = |key| KeyChange { index, kind, key, version: 0, value: None };
+            let changes: Vec<_> = keys.into_iter().map(change).collect();
             let journal = (step > 0).then(|| Journal::of_keys(&changes));
             state.push(Batch { journal, is_readable: true, through: index, revision: 0 });
             log.extend(changes);
@@ -67,12 +67,15 @@ proptest! {
             prop_assert_eq!(was_due, !notice.changed.is_empty());
             for (id, (range, seen)) in (0..).zip(&mut followed) {
                 let news = *seen + 1..=notice.position;
-                let due = log.iter().filter(|it| news.contains(&it.index) && range.contains(&it.key));
+                let due =
+                    log.iter().filter(|it| news.contains(&it.index) && range.contains(&it.key));
                 let changes: Vec<_> = due.cloned().collect();
-                let quiet = notice.changed.iter().find(|it| it.0 == id).map_or(notice.position, |it| it.1);
+                let changed = notice.changed.iter().find(|it| it.0 == id);
+                let quiet = changed.map_or(notice.position, |it| it.1);
                 prop_assert!(changes.iter().all(|it| it.index > quiet));
                 if let Some(window) = state.window(quiet) {
-                    let follow = Follow { range: range.clone(), after: Some(quiet), limit: 999, values: false };
+                    let (range, after) = (range.clone(), Some(quiet));
+                    let follow = Follow { range, after, limit: 999, values: false };
                     let page = window.changes(&follow, notice.position, &Visible::ALL);
                     prop_assert_eq!(page, Changes::Page { changes, through: None });
                 }

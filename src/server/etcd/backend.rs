@@ -32,6 +32,8 @@ pub(super) struct EtcdBackend {
     pub(super) views: Views,
     pub(super) token: Option<Arc<Token>>,
     pub(super) address: IpAddr,
+    /// The queue of keep-alives that wait for the token's rate.
+    pub(super) throttled: async_lock::Mutex<()>,
 }
 
 impl EtcdBackend {
@@ -39,6 +41,7 @@ impl EtcdBackend {
     /// stream for all leases.
     async fn throttle(&self, timeout: Duration) -> Result<(), Refusal> {
         let Some(token) = &self.token else { return Ok(()) };
+        let _turn = self.throttled.lock().await;
         let end = clock::monotonic() + timeout;
         loop {
             match self.port.count(token) {

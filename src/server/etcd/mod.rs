@@ -137,6 +137,7 @@ impl listener::Server for EtcdServer {
             server: self.clone(),
             token,
             address,
+            throttled: async_lock::Mutex::default(),
         }))
     }
 

@@ -93,7 +93,7 @@ impl EtcdBackend {
             .map_err(|_| Refusal::Timeout { maybe_applied: false })?
     }
 
-    /// Reads at most `room` bytes from a state of this server that is as new as one that was `seen`.
+    /// Reads at most `room` bytes from a local state that is as new as one that was `seen`.
     /// Returns `None` if it has no such state at the moment.
     async fn read_here(
         &self,
