@@ -5,6 +5,7 @@ use super::visit::Visit;
 use crate::app::InFlight;
 use crate::extract::params;
 use crate::problem::Problem;
+use crate::routes::changes::Again;
 use crate::routes::is_api;
 use axum::body::Body;
 use axum::extract::Request;
@@ -50,7 +51,7 @@ fn length(response: &Response) -> usize {
 
 /// Answers a read. If its response does not fit, it waits for room and then runs again.
 async fn read(visit: &Visit, request: Request, next: Next) -> Result<Response, Problem> {
-    let ((head, mut body), mut copy) = (request.into_parts(), None);
+    let ((mut head, mut body), mut copy) = (request.into_parts(), None);
     if !body.is_end_stream() {
         let (sender, pieces) = async_channel::unbounded::<Bytes>();
         copy = Some(pieces);
@@ -67,6 +68,9 @@ async fn read(visit: &Visit, request: Request, next: Next) -> Result<Response, P
             memory.clear();
             memory.answer = share;
             return Ok(response);
+        }
+        if let Some(Again(after)) = response.extensions().get() {
+            head.uri = format!("{}&after={after}", head.uri).parse().unwrap_or(head.uri);
         }
         drop(response);
         let end = *end.get_or_insert_with(|| Instant::now() + params::timeout_of(&head.uri));

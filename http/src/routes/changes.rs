@@ -36,6 +36,10 @@ fn parse(params: &Params) -> Result<Follow, Problem> {
     Ok(Follow { range, after: params.number("after")?, limit, values: scan.values })
 }
 
+/// The `after` that finds the changes of a response again, if its request named none.
+#[derive(Clone, Copy)]
+pub(crate) struct Again(pub(crate) u64);
+
 /// All changes up to `index`.
 struct Page {
     changes: Vec<KeyChange>,
@@ -120,9 +124,12 @@ pub(super) async fn changes(Acting(app): Acting, request: Request) -> Result<Res
         });
         stamped(stream, &first.from)
     } else {
-        let used = asked.min(app.config.wait);
+        let (used, after) = (asked.min(app.config.wait), follow.after);
         let page = Page::read(&app, follow, used, read).await?;
         let mut response = json::response(StatusCode::OK, &page.json());
+        if let (None, Some(first)) = (after, page.changes.first()) {
+            response.extensions_mut().insert(Again(first.index.saturating_sub(1)));
+        }
         wait::tell(&mut response, asked, used);
         stamped(response, &page.from)
     };
