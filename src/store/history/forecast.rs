@@ -42,9 +42,7 @@ impl Store {
         let (mut kept, mut added) = (0, 0);
         for change in self.history.after(base) {
             kept += change.totals(self.history.counts_once).bytes;
-            added += indexes
-                .binary_search(&change.index)
-                .map_or(0, |_| change.totals(self.history.counts_once).bytes);
+            added += indexes.binary_search(&change.index).map_or(0, |_| change.totals(false).bytes);
         }
         let Totals { bytes: memory, stored, .. } = self.history_room(Weight::default(), level);
         is_within(kept + added, self.history.budget())

@@ -70,7 +70,9 @@ proptest! {
         for range in [KeyRange::of_key("a".into()), KeyRange::of_prefix("b".into())] {
             for after in 0..=whole.index() {
                 let due = match whole.changes(&range, after) {
-                    Changes::Page { changes, .. } if changes.iter().any(|it| it.index <= oldest) => {
+                    Changes::Page { changes, .. }
+                        if changes.iter().any(|it| it.index <= oldest) =>
+                    {
                         Changes::Trimmed { oldest }
                     }
                     page => page,
