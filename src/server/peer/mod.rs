@@ -257,7 +257,13 @@ impl Door {
     fn judge_settings(&self, known: &Known, hello: &Hello) -> Result<(), Rejection> {
         match (known.cluster, hello.cluster) {
             (0, 0) if matches!(hello.purpose, Purpose::Peer { .. }) => {
-                let own = known.configuration.settings.unwrap_or_else(|| self.me.settings());
+                let mut own = known.configuration.settings.unwrap_or_else(|| self.me.settings());
+                // One of the two may already have the default that the leader chose.
+                let fixed = copycat_protocol::Settings::default().sessions;
+                let both = [own, hello.settings];
+                if both.iter().all(|it| it.sessions == fixed || it.sessions_follow_memory()) {
+                    own.sessions = hello.settings.sessions;
+                }
                 let differing = hello.settings.named().differs_from(&own);
                 differing.map_or(Ok(()), |(setting, given, here)| {
                     Err(Rejection::Setting { setting, given, here })
@@ -324,6 +330,16 @@ mod tests {
             Err(back),
             "a flag left out means the default"
         );
+    }
+
+    #[test]
+    fn founders_agree_while_only_one_has_the_default_that_follows_the_memory() {
+        for (sessions, agrees) in [(2 * 8191, true), (1000, false)] {
+            let (mut ours, theirs) = (door(1, 0), door(2, 0));
+            ours.me.given.set(Setting::Sessions, sessions);
+            assert_eq!(ours.judge(&theirs.hello(to(1))).is_ok(), agrees);
+            assert_eq!(theirs.judge(&ours.hello(to(2))).is_ok(), agrees);
+        }
     }
 
     #[test]
