@@ -121,6 +121,11 @@ pub trait Keys: Send + Sync {
         wait: Duration,
         read: Read,
     ) -> Result<Reply<Changes>, Refusal>;
+    /// Returns the index that the `after` of a request for changes stands for. It may be the id of
+    /// a session, which means its registration.
+    fn position(&self, after: u64) -> u64 {
+        after
+    }
     /// Works like [`changes`](Self::changes) for a stream that has got all up to `follow.after`.
     /// While that keeps up, it needs no history.
     async fn further_changes(

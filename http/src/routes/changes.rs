@@ -98,6 +98,9 @@ pub(super) async fn changes(Acting(app): Acting, request: Request) -> Result<Res
     let params = Params::parse(request.uri().query(), PARAMS)?;
     let (mut follow, read) = (parse(&params)?, params.read(headers)?);
     app.note_range(&follow.range);
+    if let Some(after) = &mut follow.after {
+        *after = app.keys()?.position(*after);
+    }
     let asked = params.wait()?.unwrap_or_default();
     let mut response = if accept::names(headers, sse::KIND) {
         follow.after = sse::begins(follow.after, headers)?;

@@ -23,3 +23,10 @@ pub(crate) fn marked(cluster: u128) -> u128 {
 pub fn offset_of(cluster: u128) -> u64 {
     if marked(cluster) == cluster { LEAST + (cluster >> 64) as u64 % LEAST } else { 0 }
 }
+
+/// Returns the index that a number stands for. Programs pass a session's id for the index of its
+/// registration, which works for as long as the cluster's indexes are far below any id.
+#[must_use]
+pub fn as_index(number: u64, cluster: u128, applied: u64) -> u64 {
+    number.checked_sub(offset_of(cluster)).filter(|_| applied < LEAST / 2).unwrap_or(number)
+}

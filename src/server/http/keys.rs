@@ -231,6 +231,11 @@ impl Keys for StoreKeys {
         self.follow(follow, wait, read, false).await
     }
 
+    fn position(&self, after: u64) -> u64 {
+        let applied = self.port.views().read(|view, _| view.status.applied);
+        crate::engine::sessions::ids::as_index(after, self.port.views().cluster(), applied)
+    }
+
     async fn further_changes(
         &self,
         follow: Follow,
