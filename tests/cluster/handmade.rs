@@ -117,9 +117,11 @@ impl Client {
     pub fn register(&mut self) -> u128 {
         self.send(&register_request());
         let answer = self.answer();
-        let [_, id, result, session] = read_numbers(&answer);
-        assert_eq!((id, result), (1, 0), "{answer:?}");
-        session
+        // The index, the term, an optional index of events and the kind precede the id.
+        match read_numbers(&answer) {
+            [_, 1, 0, _, _, 0, _, session, _] | [_, 1, 0, _, _, 1, _, _, session] => session,
+            _ => panic!("{answer:?}"),
+        }
     }
 }
 

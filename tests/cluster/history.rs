@@ -200,7 +200,8 @@ fn undo_is_previewed_applied_once_and_revives_no_ephemeral_key() {
     let conflict = refused(&mut c, "POST /v1/undo", &naming(deleted), "version_mismatch");
     assert_eq!([&conflict["key"], &conflict["key_encoding"]], ["YS//", "base64"]);
     assert_eq!(conflict["index"], done["index"]);
-    refused(&mut c, "POST /v1/undo", &naming(session), "key_not_found");
+    let keyless = c.index("POST /v1/sessions", "{}");
+    refused(&mut c, "POST /v1/undo", &naming(keyless), "key_not_found");
 
     c.ok("PUT /v1/kv/b", "");
     let mut back = json!({ "prefix": "a/", "to": session, "unchanged_since": deleted });

@@ -402,7 +402,12 @@ fn small_passive_member_stops_no_write_and_is_reported() {
     let succeeds = |method, path: &str, body: &[u8]| {
         wait_for(path, || (ask(http, method, path, &[], body).status < 300).then_some(()));
     };
-    succeeds("POST", "/v1/cluster/members/1", br#"{"type":"passive"}"#);
+    wait_for("a passive member", || {
+        let seen = &json(&ask(http, "GET", "/v1/cluster", &[], b""))["configuration_index"];
+        let body = format!(r#"{{"type":"passive","configuration":{seen}}}"#);
+        (ask(http, "POST", "/v1/cluster/members/1", &[], body.as_bytes()).status < 300)
+            .then_some(())
+    });
     (0..5).for_each(|key| succeeds("PUT", &format!("/v1/kv/{key}"), &vec![0; 1 << 20]));
     wait_for("a finding", || {
         let said = copycat(&["doctor", "--endpoint", &http.to_string()]);

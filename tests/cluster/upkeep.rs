@@ -123,13 +123,14 @@ fn events_of_one_entry_are_bounded() {
     let mut c = Insistent::new(&cluster.addresses(), 0).levelled();
     put_long_keys(&mut c, 10);
     let sessions: Vec<u64> = (0..300).map(|_| c.session()).collect();
+    let begun = c.index("PUT /v1/kv/begun", "");
     for session in &sessions {
         c.ok(&format!("POST /v1/sessions/{session}/watches"), r#"{"prefix":"k"}"#);
     }
     // No client's command looks like this.
     let is_upkeep = |it: &Value| it["kind"] == "command" && it["command"].is_null();
     wait_for("the bound", || {
-        let request = format!("GET /v1/log/entries?from={}&limit=100", sessions[299] + 250);
+        let request = format!("GET /v1/log/entries?from={}&limit=100", begun + 250);
         let entries = c.ok(&request, "")["entries"].take();
         entries.as_array()?.iter().any(is_upkeep).then_some(())
     });

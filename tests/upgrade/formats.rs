@@ -52,6 +52,10 @@ fn assert_same(place: &str, old: &Value, new: &Value) {
         (Value::Number(old), Value::Number(new)) if place.ends_with(".expires_in_ms") => {
             assert!(old.as_u64().unwrap().abs_diff(new.as_u64().unwrap()) < ELAPSED, "{place}");
         }
+        // The default follows the memory once all members have feature level 6.
+        _ if place.ends_with("settings: .sessions") && old == 65_536 && new != old => {
+            assert_eq!(new.as_u64().unwrap() % 8191, 0, "{place}");
+        }
         _ => assert_eq!(new, old, "{place}"),
     }
 }
