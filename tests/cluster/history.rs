@@ -186,6 +186,7 @@ fn undo_is_previewed_applied_once_and_revives_no_ephemeral_key() {
     let cluster = Cluster::start();
     let mut c = client(cluster.servers[(cluster.leader() + 1) % 3].http);
     let session = c.session();
+    let keyless = c.index("POST /v1/sessions", "{}");
     c.ok(&format!("PUT /v1/kv/a/e?ephemeral&session={session}"), "");
     c.ok("PUT /v1/kv/a/%FF", "1");
     let deleted = c.index("DELETE /v1/kv?prefix=a/", "");
@@ -200,11 +201,10 @@ fn undo_is_previewed_applied_once_and_revives_no_ephemeral_key() {
     let conflict = refused(&mut c, "POST /v1/undo", &naming(deleted), "version_mismatch");
     assert_eq!([&conflict["key"], &conflict["key_encoding"]], ["YS//", "base64"]);
     assert_eq!(conflict["index"], done["index"]);
-    let keyless = c.index("POST /v1/sessions", "{}");
     refused(&mut c, "POST /v1/undo", &naming(keyless), "key_not_found");
 
     c.ok("PUT /v1/kv/b", "");
-    let mut back = json!({ "prefix": "a/", "to": session, "unchanged_since": deleted });
+    let mut back = json!({ "prefix": "a/", "to": keyless, "unchanged_since": deleted });
     refused(&mut c, "POST /v1/undo", &back.to_string(), "version_mismatch");
     back["unchanged_since"] = done["index"].clone();
     let index = c.index("POST /v1/undo", &back.to_string());

@@ -40,7 +40,7 @@ fn ranges_above_the_budget_are_served_and_stalled_readers_are_shed() {
 }
 
 #[test]
-fn client_that_sends_without_reading_loses_its_connection() {
+fn client_that_sends_without_reading_loses_its_stream() {
     let (_turn, cluster) = (turn(), start(1, &["--bytes-in", "8MiB"]));
     let [client, deaf] = [(); 2].map(|()| connect(&cluster, 0));
     let mut stalled = Watches::open(&deaf);
@@ -49,11 +49,14 @@ fn client_that_sends_without_reading_loses_its_connection() {
     // An unknown field.
     let padding = RangeRequest { max_create_revision: 1, ..Default::default() }.encode_to_vec();
     let message = [&[0, 0, 0, 0x40, 0][..], &padding.repeat(8192)].concat();
-    wait_for("the end of the connection", || {
+    wait_for("full buffers", || {
         stalled.0.send_raw(message.repeat(64));
-        let open = metric(cluster.servers[0].http, "copycat_connections", &[("port", "etcd")]);
-        (open == 1.0).then_some(())
+        let labels = [("port", "etcd"), ("direction", "in")];
+        (metric(cluster.servers[0].http, "copycat_budget_full_total", &labels) > 0.0).then_some(())
     });
+    let end = std::iter::repeat_with(|| stalled.0.recv::<()>()).find_map(Result::err).unwrap();
+    // On a slow machine, the whole connection is shed first.
+    assert_ne!(end.message, "timed out");
     put(&client, "a/k", &"x".repeat(1 << 20));
 }
 
