@@ -76,7 +76,13 @@ proptest! {
                 if let Some(window) = state.window(quiet) {
                     let (range, after) = (range.clone(), Some(quiet));
                     let follow = Follow { range, after, limit: 999, values: false };
-                    let page = window.changes(&follow, notice.position, &Visible::ALL);
+                    let mut page = window.changes(&follow, notice.position, &Visible::ALL);
+                    // These journals have only keys.
+                    if let Changes::Page { changes, .. } = &mut page {
+                        for change in changes {
+                            change.version = 0;
+                        }
+                    }
                     prop_assert_eq!(page, Changes::Page { changes, through: None });
                 }
                 *seen = notice.position;

@@ -135,13 +135,10 @@ pub(in crate::consensus) fn weight(data: usize) -> u64 {
 }
 
 impl<D: Disk> Engine<D> {
-    /// Returns the state machine and the state kept beside it, or `None` while they are lent out.
-    ///
-    /// # Panics
-    /// Panics if the engine was created for another type of state machine.
+    /// Returns the state machine and the state kept beside it, or `None` while they are lent out
+    /// or if the engine was created for another type of state machine.
     pub fn executor<M: StateMachine>(&self) -> Option<&Executor<M>> {
-        let executor = self.executor_slot.resident()?;
-        Some(executor.of().expect("the engine's own type of state machine"))
+        self.executor_slot.resident()?.of()
     }
 
     /// Returns the state machine if it is here and of this type, for a change of what is no part of
