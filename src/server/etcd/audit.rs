@@ -1,6 +1,6 @@
 //! The audit records of etcd calls. Their operations have the names of the gRPC methods.
 
-use super::backend::EtcdBackend;
+use super::EtcdBackend;
 use copycat_etcd::listener::Server;
 use copycat_extension::Failure;
 use copycat_extension::etcd;

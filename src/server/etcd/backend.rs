@@ -2,21 +2,17 @@
 
 use super::describe::{describe_command, describe_query};
 use super::reads::Shared;
-use super::{EtcdServer, watches};
+use super::{EtcdBackend, watches};
 use crate::engine::MemberType;
 use crate::server::clock;
-use crate::server::monitor::view::Views;
-use crate::server::port::Typed;
 use crate::server::requests::Request;
-use crate::store::Store;
 use async_trait::async_trait;
 use copycat_etcd::{Backend, Member, Standing, Subscriber, listener};
 use copycat_extension::{Command, Failure, LEVEL, LEVEL_6, Output, Query, etcd};
-use copycat_protocol::access::{ClusterRight, Token};
+use copycat_protocol::access::ClusterRight;
 use copycat_protocol::ranges::KeyRange;
 use copycat_protocol::{Caller, Consistency, Index, Read, Refusal, Reply, ServerId};
 use copycat_runtime as runtime;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -24,17 +20,6 @@ use std::time::Duration;
 const THROTTLE: Duration = Duration::from_millis(50);
 /// The maximum size of a response that is copied, in bytes. Any one value fits.
 const COPIED: u64 = 32 << 20;
-
-pub(super) struct EtcdBackend {
-    pub(super) server: EtcdServer,
-    /// The port, which acts with the token.
-    pub(super) port: Typed<Store>,
-    pub(super) views: Views,
-    pub(super) token: Option<Arc<Token>>,
-    pub(super) address: IpAddr,
-    /// The queue of keep-alives that wait for the token's rate.
-    pub(super) throttled: async_lock::Mutex<()>,
-}
 
 impl EtcdBackend {
     /// Delays a message of a stream until the token's rate allows it. A refusal would end the

@@ -9,10 +9,11 @@ mod watches;
 
 use super::builder::plan::{ServeEtcd, Settings};
 use super::clock;
+use super::monitor::view::Views;
 use super::port::{Port, Typed};
+use crate::store::Store;
 use async_lock::Semaphore;
 use async_trait::async_trait;
-use backend::EtcdBackend;
 use copycat_etcd::listener::{self, Caller};
 use copycat_etcd::services::Options;
 use copycat_http::HttpConfig;
@@ -75,6 +76,18 @@ struct EtcdServer {
     copies: Arc<Semaphore>,
     /// The next request id of the audit log. It starts from the time, so runs do not share any.
     records: Arc<AtomicU64>,
+}
+
+/// The server as one caller sees it.
+struct EtcdBackend {
+    server: EtcdServer,
+    /// The port, which acts with the token.
+    port: Typed<Store>,
+    views: Views,
+    token: Option<Arc<Token>>,
+    address: IpAddr,
+    /// The queue of keep-alives that wait for the token's rate.
+    throttled: async_lock::Mutex<()>,
 }
 
 impl EtcdServer {

@@ -1,6 +1,6 @@
 //! Reads of the etcd API.
 
-use super::backend::EtcdBackend;
+use super::EtcdBackend;
 use crate::engine::MemberType;
 use crate::engine::machine::Executor;
 use crate::server::port::Typed;

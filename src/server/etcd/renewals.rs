@@ -1,7 +1,7 @@
 //! Renewals of leases. Those of one token share entries: while one round is on its way, the next
 //! gathers. A renewal is answered only once its entry is applied, so it holds across a failover.
 
-use super::backend::EtcdBackend;
+use super::EtcdBackend;
 use crate::server::port::Typed;
 use crate::store::Store;
 use async_channel::{Receiver, Sender};

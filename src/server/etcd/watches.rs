@@ -1,6 +1,6 @@
 //! The change feed, as one caller of the etcd API may use it.
 
-use super::backend::EtcdBackend;
+use super::EtcdBackend;
 use crate::server::changes;
 use crate::server::port::Typed;
 use crate::store::{self, Changes, Follow, Store, Window};
