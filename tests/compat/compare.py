@@ -18,7 +18,7 @@ HERE = Path(__file__).resolve().parent
 RELEASES = HERE / "releases"
 
 # Released defaults that are now the lower bound of one that follows the memory.
-RAISED = {(f"copycat {name} --changes", "default 67108864") for name in ("dev", "server")}
+RAISED = {(f"copycat {name} --changes", "lost: default 67108864") for name in ("dev", "server")}
 
 
 def report(baseline: Path, new: set[facts.Fact]) -> bool:
