@@ -124,3 +124,17 @@ fn native_client_gets_more_replies_than_the_budget_holds() {
         }
     }
 }
+
+#[test]
+fn long_poll_without_a_position_keeps_its_change_while_it_waits_for_room() {
+    let (_turn, cluster) = (turn(), start(None));
+    let (server, http) = (&cluster.servers[0], cluster.servers[0].http);
+    // A poll that begins only after the put finds nothing.
+    wait_for("the change", || {
+        let poll = thread::spawn(move || get(http, "/v1/changes?key=k&wait=5s&timeout=20s"));
+        let _stalled = [0, 1, 2].map(|n| attack(server, ("http", "out"), n, &Barrier::new(1)));
+        thread::sleep(Duration::from_secs(1));
+        ask(http, "PUT", "/v1/kv/k", &[], &vec![b'x'; MIB]);
+        poll.join().unwrap().text().contains(r#""key":"k""#).then_some(())
+    });
+}
