@@ -15,10 +15,12 @@ use crate::calls::TIMEOUT;
 use crate::durability::Durability;
 use crate::engine::machine::{MachineType, StateMachine};
 use crate::engine::{LEVEL, MemberType, NamedSettings, ServerId, Setting};
+use crate::store::{CHANGES_BYTES, Store};
 use crate::transport::{Tcp, Transport};
 use crate::wire;
 use copycat_tls::Tls;
 use plan::{Pods, Restorer, Settings, Storage};
+use std::any::TypeId;
 use std::collections::BTreeMap;
 use std::marker::PhantomData;
 use std::path::PathBuf;
@@ -38,6 +40,7 @@ const MEMORY: u64 = 1024 * 1024 * 1024;
 pub struct Builder<M: StateMachine> {
     settings: Settings,
     machine: MachineType,
+    is_default_store: bool,
     #[cfg(feature = "http")]
     web: Web,
     of: PhantomData<fn() -> M>,
@@ -47,7 +50,8 @@ impl<M: StateMachine + Default> Server<M> {
     /// Returns a builder for the server with this id in its cluster. Ids start at 1. An id must
     /// never be reused for another server.
     pub fn builder(id: ServerId) -> Builder<M> {
-        Self::builder_with(id, M::default)
+        let is_default_store = TypeId::of::<M>() == TypeId::of::<Store>();
+        Builder { is_default_store, ..Self::builder_with(id, M::default) }
     }
 }
 
@@ -108,6 +112,7 @@ impl<M: StateMachine> Builder<M> {
         Self {
             settings,
             machine,
+            is_default_store: false,
             #[cfg(feature = "http")]
             web: Web::new::<M>(),
             of: PhantomData,
@@ -383,7 +388,11 @@ impl<M: StateMachine> Builder<M> {
         self.with(|s| s.pods = Some(Pods { others, restore })).start()
     }
 
-    fn start(self) -> Result<Server<M>, ServerError> {
+    fn start(mut self) -> Result<Server<M>, ServerError> {
+        // A history that follows the machine's memory could fill such a storage by itself.
+        if self.is_default_store && matches!(self.settings.storage, Some(Storage::Memory)) {
+            self.machine = MachineType::new(|| Store::with_changes(CHANGES_BYTES));
+        }
         #[cfg(feature = "etcd")]
         let etcd =
             Some(crate::server::etcd::prepare(self.web.limits(&self.settings), &self.settings));

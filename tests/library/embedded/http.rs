@@ -191,3 +191,17 @@ fn server_accepts_the_advertised_host_names_of_all_members() {
     }
     servers.into_iter().for_each(|server| server.shutdown().unwrap());
 }
+
+#[test]
+fn default_history_fits_into_a_storage_in_memory() {
+    let _turn = turn();
+    let server = Server::<copycat::store::Store>::builder(1).storage(Storage::Memory);
+    let server = server.transport(LocalNetwork::new().host("a")).http_address("127.0.0.1:0");
+    let server = server.keys_and_locks().bootstrap([(1, "a")]).unwrap();
+    let mut client = Client::new(server.http().unwrap(), PATIENCE);
+    for _ in 0..10 {
+        assert!(client.request("PUT", "/v1/kv/k", &[], b"v").unwrap().status < 300);
+    }
+    assert_eq!(body(&client.request("GET", "/v1/history", &[], b"").unwrap())["budget"], 64 << 20);
+    server.shutdown().unwrap();
+}
