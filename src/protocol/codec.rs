@@ -118,7 +118,7 @@ pub struct Encoder {
 
 type Sink = Box<dyn FnMut(&[u8]) + Send + Sync>;
 
-/// What becomes of an encoder's bytes.
+/// The destination of an encoder's bytes.
 #[derive(Default)]
 enum Output {
     #[default]

@@ -1,4 +1,4 @@
-//! What the store must know of each command. Every subject implements this in its folder, with
+//! The questions that each command must answer. Every subject does so in its folder, with
 //! exhaustive matches, so a new command does not compile until all questions have an answer.
 
 use crate::bounds::Sums;

@@ -13,7 +13,7 @@ pub(crate) struct LimitInfo {
     description: &'static str,
     /// `cluster` if all servers have the same usage, or else `server`.
     scope: &'static str,
-    /// What to do when it is nearly full, with its setting if it has one.
+    /// The steps to take when it is nearly full, with its setting if it has one.
     remedy: String,
     /// The usage in percent from which it needs attention; `null` if it is meant to be full.
     #[schema(required)]

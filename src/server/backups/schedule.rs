@@ -63,7 +63,7 @@ struct Running {
     deadline: Millis,
 }
 
-/// What a member has seen of the cluster's first keys.
+/// A member's knowledge of the cluster's first keys.
 #[derive(Clone, Copy, Default)]
 enum FirstKeys {
     #[default]

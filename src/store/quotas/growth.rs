@@ -80,7 +80,7 @@ fn check(gauge: Gauge, growth: u64, limit: impl FnOnce() -> Limit) -> Result<(),
     }
 }
 
-/// How sure it is that a part of a command is executed.
+/// The certainty that a part of a command is executed.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Odds {
     Possible,

@@ -18,7 +18,7 @@ struct Model {
     world: World,
     /// The keys at each index.
     states: Vec<State>,
-    /// How often each kind of outcome has occurred.
+    /// The number of outcomes of each kind.
     seen: BTreeMap<&'static str, u64>,
 }
 
