@@ -2,6 +2,7 @@
 
 import http.client
 import json
+import shutil
 import signal
 import ssl
 import subprocess
@@ -86,11 +87,11 @@ class Cluster(servers.Cluster):
         for n in range(3):
             self.page("prefix=&count", n)
 
-    def spawn(self, n):
+    def spawn(self, n, *more):
         line = [self.binary, "server", "--config", f"cluster/servers/{n + 1}/copycat.toml"]
         with open(self.path / f"server-{n + 1}.log", "a") as log:
             return subprocess.Popen(
-                ["prlimit", f"--data={MEMORY}", *line],
+                ["prlimit", f"--data={MEMORY}", *line, *more],
                 cwd=self.path, env=ENVIRONMENT, stdout=log, stderr=log, start_new_session=True,
             )
 
@@ -119,9 +120,36 @@ class Cluster(servers.Cluster):
         self.processes[n].wait()
         self.prolong_blow()
 
-    def restart(self, n):
-        self.processes[n] = self.spawn(n)
+    def terminate(self, n):
+        """Stops a server gracefully. This is no blow, so it excuses no error."""
+        assert (process := self.processes[n]).poll() is None, f"server {n + 1} has exited"
+        self.before_kill(n)
+        process.terminate()
+        self.await_exit(n)
+
+    def await_exit(self, n):
+        code = self.processes[n].wait(PATIENCE)
+        assert code == 0, f"server {n + 1} ended with {code} at SIGTERM"
+
+    def restart(self, n, *more):
+        self.processes[n] = self.spawn(n, *more)
         self.await_ready(n)
+
+    def destroy(self, n):
+        self.kill(n)
+        shutil.rmtree(self.path / f"cluster/servers/{n + 1}/data")
+
+    def replace(self, n, other):
+        """Takes the steps for a dead server in docs/operations.md, through another server."""
+        self.destroy(n)
+        self.operate("cluster", "remove", str(n + 1))
+        self.restart(n, "--join", self.peers[other])
+
+        def is_voter():
+            members = self.call("GET cluster", other).get("members", [])
+            return any((it["id"], it["type"]) == (n + 1, "active") for it in members)
+
+        eventually(is_voter, f"server {n + 1} to vote")
 
     def pause(self, n):
         self.strike(n, signal.SIGSTOP)

@@ -16,6 +16,7 @@ from report import say
 from servers import eventually
 
 TRANSACTION_OPERATIONS = 128
+STOP_SECONDS = 15
 
 
 class EtcdCluster(Cluster):
@@ -46,6 +47,15 @@ class EtcdCluster(Cluster):
     def await_ready(self, n):
         eventually(lambda: self.etcdctl.run(n, "get", "ready", seconds=2), f"server {n + 1}")
 
+    def await_exit(self, n):
+        """etcd can hang at SIGTERM while it has stalled clients. A service manager kills it."""
+        try:
+            self.processes[n].wait(STOP_SECONDS)
+        except subprocess.TimeoutExpired:
+            self.processes[n].kill()
+            self.processes[n].wait()
+            say(f"killed server {n + 1}, which did not stop in {STOP_SECONDS} s")
+
     def status(self, n):
         return json.loads(self.etcdctl.run(n, "endpoint", "status"))[0]["Status"]
 
@@ -55,6 +65,17 @@ class EtcdCluster(Cluster):
             return [n for n, it in statuses if it.get("leader") == it["header"]["member_id"]]
 
         return eventually(leaders, "a leader")[0]
+
+    def replace(self, n, other):
+        def change(*line):
+            # etcd refuses a change until its members have been connected for five seconds.
+            eventually(lambda: self.etcdctl.run(other, "member", *line), f"member {line[0]}")
+
+        member = self.status(n)["header"]["member_id"]
+        self.destroy(n)
+        change("remove", f"{member:x}")
+        change("add", str(n + 1), f"--peer-urls=https://{self.peers[n]}")
+        self.restart(n, "--initial-cluster-state=existing")
 
     def load(self, values):
         puts = [f"put {key} {value}\n" for key, value in values.items()]

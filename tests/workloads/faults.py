@@ -5,6 +5,13 @@ import time
 from report import say
 
 
+def rolling_restart(cluster):
+    for n in range(3):
+        cluster.terminate(n)
+        cluster.restart(n)
+        say(f"restarted server {n + 1}")
+
+
 def kill_leader(cluster, seconds):
     leader = cluster.leader()
     cluster.kill(leader)
@@ -24,13 +31,22 @@ def pause_follower(cluster, seconds):
     say(f"server {follower + 1} is back")
 
 
+def replace_follower(cluster):
+    follower = ((leader := cluster.leader()) + 2) % 3
+    say(f"replacing server {follower + 1}, a follower")
+    cluster.replace(follower, leader)
+    say(f"the new server {follower + 1} is a voter")
+
+
 def inflict(cluster, seconds, workload, mistake, backup):
     """Returns when the run's time is over. Slow steps make it longer, and never overlap."""
     # Each step begins after its share of the run, and leaves the cluster healthy. The first and
     # last minute of a long run have none, because their write rates are compared.
     steps = [
+        (0.1, lambda: rolling_restart(cluster)),
         (0.2, lambda: kill_leader(cluster, seconds)),
         (0.5, lambda: pause_follower(cluster, seconds)),
+        (0.6, lambda: replace_follower(cluster)),
         (0.7, mistake.delete_and_undo),
         # This follows kube-apiserver's first compaction, which its restart would put off.
         (0.84, workload.disturb),
