@@ -291,6 +291,8 @@ pub enum Bug {
     MoveIgnored,
     /// A leader does not hand over to a voter with a higher priority.
     PriorityIgnored,
+    /// A follower votes at once when its leader's address refuses a connection.
+    TrustsReset,
 }
 
 impl Bug {
@@ -334,6 +336,7 @@ impl Bug {
         Self::CommitByOldQuorum,
         Self::IdentityIgnored,
         Self::NoCheckQuorum,
+        Self::TrustsReset,
         Self::HungryForEver,
         Self::SnapshotWithoutAnswers,
         Self::SnapshotWithoutKeys,

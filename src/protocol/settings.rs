@@ -315,7 +315,8 @@ impl Settings {
         self.sessions.is_multiple_of(SESSION_STEP.0)
     }
 
-    /// Returns the duration of a lease, which starts when its round of heartbeats is sent.
+    /// Returns the election timeout less the allowance for drift. A lease lasts a quarter of it,
+    /// from the sending of its round of heartbeats.
     #[must_use]
     pub fn lease(&self) -> Duration {
         self.election_timeout - self.election_timeout * self.clock_drift_permille / 1000

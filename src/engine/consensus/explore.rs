@@ -58,6 +58,7 @@ where
             met: self.met.clone(),
             clock: self.clock.clone(),
             heard: self.heard,
+            suspects: self.suspects,
             voters: self.voters.clone(),
             start: self.start,
             configuration_durable: self.configuration_durable,
@@ -110,7 +111,7 @@ impl<D: Disk> Engine<D> {
             "{:?}{} {} {:?}",
             self.voters, self.start, self.configuration_durable, self.configuration_written
         )?;
-        write!(to, "{} {}", seen.applied, seen.digest)
+        write!(to, "{} {} {}", seen.applied, seen.digest, self.suspects)
     }
 
     /// Returns the end of this leader's lease, if it has one.

@@ -132,6 +132,8 @@ pub struct Engine<D: Disk> {
     /// Time at which a leader of any term was last heard. A restarted server acts as if it had just
     /// heard one.
     heard: Option<Duration>,
+    /// True if that leader has refused a connection since; see `election/failover.rs`.
+    suspects: bool,
     /// A random number that identifies this start of the server. A leader's knowledge of a member
     /// is valid for one start only.
     start: u64,
@@ -244,6 +246,7 @@ impl<D: Disk> Engine<D> {
             met: BTreeMap::new(),
             clock,
             heard: (!fresh && !led).then_some(now.monotonic),
+            suspects: false,
             start,
             configuration_durable: 0,
             configuration_written: None,

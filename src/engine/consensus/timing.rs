@@ -1,22 +1,22 @@
 //! The settings in force, and which of several apply while they change.
 //!
 //! A lease is safe because of what the members that grant it refuse: a server that has heard a
-//! leader grants no vote, not even its own, for T after that. Let a leader count a lease of length
-//! L from a round that a majority Q of the members has answered. A later leader needs the votes of
-//! a majority V, and some member x is in both Q and V. It heard the leader's round, so it votes no
-//! sooner than its own T after that. If L is at most that T, the lease has expired by then (the
-//! drift bound is subtracted from L). L must therefore be at most the T of *each* member that is
-//! counted in Q, whatever that member knows of a change of T by then.
+//! leader grants no vote, not even its own, for the *promise* P = T/4 after that, whatever happens
+//! to its connections. (Unless it suspects the leader, it waits for all of T.) Let a leader count a
+//! lease of length L from a round that a majority Q of the members has answered. A later leader
+//! needs the votes of a majority V, and some member x is in both Q and V. It heard the leader's
+//! round, so it votes no sooner than its own P after that. If L is at most that P, the lease has
+//! expired by then (the drift bound is subtracted from L). L must therefore be at most the P of
+//! *each* member that is counted in Q, whatever that member knows of a change of T by then.
 //!
-//! - **The T of x** is the largest T in its stack of configurations: the latest one that it knows
-//!   to be committed, and all above that in its log ([`Engine::vote_timeout`]). After a restart, x
-//!   builds the same stack from snapshot and log, and a server that lost its log does not vote.
-//!   This T applies to the votes that x grants, to its own candidacy, and to the wait after a
-//!   restart.
+//! - **The P of x** follows from the largest T in its stack of configurations: the latest one that
+//!   it knows to be committed, and all above that in its log ([`Engine::vote_timeout`]). After a
+//!   restart, x builds the same stack from snapshot and log, and waits for all of T. A server that
+//!   lost its log does not vote.
 //! - **The L of a leader** is the smallest lease in *its* stack ([`Engine::lease_timeout`]). The
 //!   leader counts only members whose log durably holds the latest configuration that it knows to
 //!   be committed ([`Engine::knows_settings`]).
-//! - **It follows that L <= T of x.** The log of x holds the entry e of the leader's latest
+//! - **It follows that L <= P of x.** The log of x holds the entry e of the leader's latest
 //!   committed configuration. So either e is in the stack of x, or x knows a later configuration to
 //!   be committed. In the first case, the largest T of x is at least that of e, and the leader's
 //!   smallest is at most that. In the second case, a configuration that x knows to be committed in
@@ -43,6 +43,9 @@ use std::time::Duration;
 
 /// Number of heartbeats per election timeout.
 const HEARTBEATS: u32 = 5;
+/// T divided by P. At the default drift, a lease just outlasts the pause between two heartbeats.
+/// Members of all later releases rely on this number.
+const PROMISES: u32 = 4;
 
 impl<D: Disk> Engine<D> {
     /// Returns the settings of the configuration in force. If it has none, these are the settings
@@ -70,10 +73,15 @@ impl<D: Disk> Engine<D> {
         self.stack().map(|s| s.election_timeout).max().unwrap_or_default()
     }
 
+    /// Returns P, the least time between hearing a leader and voting for another.
+    pub(super) fn vote_promise(&self) -> Duration {
+        self.vote_timeout() / PROMISES
+    }
+
     /// Returns the length of a lease, counted from the sending of its round of heartbeats; `None`
     /// if there is no lease.
     pub(super) fn lease_timeout(&self) -> Option<Duration> {
-        self.configurations.all().map(|c| c.settings.as_ref().map(Settings::lease)).min()?
+        self.configurations.all().map(|c| c.settings.map(|s| s.lease() / PROMISES)).min()?
     }
 
     /// Returns whether a member refuses votes for at least as long as leases assume.

@@ -39,6 +39,8 @@ const REQUESTS: usize = Limit::Pending.row().default;
 const RETRY: Duration = Duration::from_millis(50);
 /// Time that a request waits for a leader to appear, in election timeouts.
 const PATIENCE: u32 = 6;
+/// The same at a server that has known no leader yet. The others may still be starting, too.
+const FIRST_PATIENCE: u32 = 30;
 /// Time that a stopping server waits for requests that are still on their way to it.
 const LINGER: Duration = Duration::from_millis(20);
 
@@ -292,7 +294,7 @@ impl<C: Caller> Desk<C> {
     fn retry<D: Disk>(&mut self, engine: &mut Engine<D>, now: Now) -> Result<(), Fatal> {
         self.retry_at = None;
         self.effects.extend(self.unreturned.take().into_iter().map(Effect::Return));
-        let patience = engine.election_timeout() * PATIENCE;
+        let patience = engine.election_timeout() * self.leader.map_or(FIRST_PATIENCE, |_| PATIENCE);
         for id in self.table.take_parked() {
             let Some(pending) = self.table.get(id) else { continue };
             if pending.place != Place::Parked {
@@ -340,7 +342,11 @@ impl<C: Caller> Desk<C> {
             }
         }
         if news {
-            self.leader = leader;
+            if std::mem::replace(&mut self.leader, leader).is_none() {
+                for id in self.table.held(|place| place == Place::Parked) {
+                    self.restart_wait(now, id);
+                }
+            }
             let former = |place| matches!(place, Place::Member(member) if Some(member) != leader);
             for id in self.table.held(former) {
                 self.lose(engine, now, id);
@@ -371,6 +377,18 @@ impl<C: Caller> Desk<C> {
         self.admission.disconnected(server);
         for id in self.table.held(|place| place == Place::Member(server)) {
             self.lose(engine, now, id);
+        }
+    }
+
+    /// Reports that a new connection to a member was refused or reset. Its last replies get only a
+    /// moment to arrive, so that their callers are free again before the next leader is elected.
+    #[doc(hidden)]
+    pub fn connection_refused<D: Disk>(&mut self, engine: &mut Engine<D>, now: Now, to: ServerId) {
+        engine.connection_refused(to);
+        let soon = now.monotonic + engine.heartbeat_interval();
+        for id in self.table.held(|place| place == Place::Member(to)) {
+            let until = self.table.get(id).and_then(|pending| pending.doubted_until);
+            self.table.doubt(id, until.map(|until| until.min(soon)));
         }
     }
 

@@ -310,6 +310,10 @@ impl<D: Disk, C: Caller, X> Cluster<D, C, X> {
     }
 
     fn dial(&mut self, at: ServerId, peer: ServerId) -> Result<(), Fatal> {
+        if !self.node(peer).is_up() {
+            let now = self.now();
+            self.node_mut(at).connection_refused(now, peer);
+        }
         if !self.node(peer).is_up() || self.is_paused(peer) {
             self.after(50_000, at, Step::Dial(peer));
         } else if !self.link(at, peer).seems_open {

@@ -232,6 +232,12 @@ impl<D: Disk, C: Caller> Node<D, C> {
         desk.disconnected(engine, now, server);
     }
 
+    /// Reports that a dial of a server was refused.
+    pub fn connection_refused(&mut self, now: Now, server: ServerId) {
+        let (engine, desk) = self.parts();
+        desk.connection_refused(engine, now, server);
+    }
+
     /// Passes the time and changes of the leader to the desk, and takes its outputs.
     pub fn serve(&mut self, now: Now) -> Result<Vec<Outgoing<C>>, Fatal> {
         let (engine, desk) = self.parts();

@@ -32,6 +32,8 @@ pub(crate) enum Event {
     Transfer(usize, usize),
     /// Requests a snapshot and runs the background work to its end.
     Work(usize),
+    /// Refuses a follower's connection to its leader, which may be alive.
+    Refuse(usize),
 }
 
 impl Event {
@@ -51,12 +53,13 @@ impl Event {
             Self::Order(_) => "orders",
             Self::Transfer(..) => "transfers",
             Self::Work(_) => "works",
+            Self::Refuse(_) => "refusals",
         }
     }
 }
 
 /// The number of kinds that [`Event::kind`] distinguishes.
-pub(crate) const KINDS: usize = 13;
+pub(crate) const KINDS: usize = 14;
 
 impl World {
     /// Returns the events that are possible in this state, always in the same order.
@@ -130,6 +133,9 @@ impl World {
             if budget.crashes > 0 {
                 events.extend(rules.lefts.iter().map(|&left| Event::Crash(at, left)));
             }
+            if budget.refusals > 0 && engine.leader().is_some() && !self.leads(at) {
+                events.push(Event::Refuse(at));
+            }
             if budget.works > 0 {
                 events.push(Event::Work(at));
             }
@@ -201,6 +207,11 @@ impl World {
                 self.budget.transfers -= 1;
                 let target = Some(self.servers[to].id);
                 self.act(at, Some(Input::Transfer { target, reply: None }))?;
+                at
+            }
+            Event::Refuse(at) => {
+                self.budget.refusals -= 1;
+                self.refuse(at)?;
                 at
             }
             Event::Work(at) => {

@@ -174,6 +174,12 @@ impl Oracle {
         }
     }
 
+    /// Records that a server's leader has refused a connection. Only leases then limit how early it
+    /// may stand.
+    pub(crate) fn refused_by_leader(&mut self, server: u64) {
+        self.followed.retain(|&(id, _)| id != server);
+    }
+
     /// Checks the server that has just acted.
     pub(crate) fn check(
         &mut self,

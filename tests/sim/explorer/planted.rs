@@ -37,6 +37,7 @@ const FOUND: &[(Bug, &str, &str)] = &[
     (Bug::LeaderCountsMemory, "two, flushes apart", "COMMITTED BEFORE DURABLE"),
     (Bug::LeaseFromReceipt, "three, just elected, from afar", "LEASE OVERLAP"),
     (Bug::PersistedByIndex, "three, just elected, from afar", "PROMISE NOT DURABLE"),
+    (Bug::TrustsReset, "three, a lease is held, and refusals are forged", "LEASE OVERLAP"),
     (Bug::ReadWithoutRound, "three, all were started again", "STALE READ"),
 ];
 

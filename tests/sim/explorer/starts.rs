@@ -74,6 +74,7 @@ const NOTHING: Start = Start {
         reads: 0,
         transfers: 0,
         works: 0,
+        refusals: 0,
     },
     flushes: false,
     talks: false,
@@ -457,6 +458,17 @@ pub(crate) const STARTS: &[Start] = &[
         talks: true,
         waits: &[4, 20],
         depth: 9,
+        ..NOTHING
+    },
+    Start {
+        name: "three, a lease is held, and refusals are forged",
+        servers: 3,
+        prefix: led,
+        budget: Budget { refusals: 3, waits: 3, puts: 1, reads: 1, ..NONE },
+        talks: true,
+        waits: &[1, 4, 5],
+        depth: 10,
+        continued: 3,
         ..NOTHING
     },
 ];

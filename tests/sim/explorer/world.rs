@@ -40,6 +40,7 @@ pub(crate) struct Budget {
     pub reads: u8,
     pub transfers: u8,
     pub works: u8,
+    pub refusals: u8,
 }
 
 /// Settings of one exploration.
@@ -134,6 +135,17 @@ impl World {
         let now = self.now();
         if let Some(engine) = &mut Rc::make_mut(&mut self.servers[at]).engine {
             engine.time_out(now);
+        }
+        self.act(at, None)
+    }
+
+    /// Refuses a server's connection to its leader.
+    pub(crate) fn refuse(&mut self, at: usize) -> Result<(), String> {
+        if let Some(engine) = &mut Rc::make_mut(&mut self.servers[at]).engine
+            && let Some(leader) = engine.leader()
+        {
+            engine.connection_refused(leader);
+            self.oracle.refused_by_leader(self.servers[at].id);
         }
         self.act(at, None)
     }

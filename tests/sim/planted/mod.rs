@@ -19,6 +19,7 @@ const IN_THE_SOURCE: &[Bug] = &[
     Bug::SnapshotWithoutTimers,
     Bug::StartDiscardsSnapshot,
     Bug::TimeoutsForgotten,
+    Bug::TrustsReset,
     Bug::ValueOfAnyVersion,
 ];
 

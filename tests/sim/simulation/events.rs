@@ -32,6 +32,12 @@ pub(crate) enum Event {
         life: u64,
         id: ServerId,
     },
+    /// A server's dial of another is refused, whether that one lives or not.
+    Refused {
+        at: usize,
+        life: u64,
+        id: ServerId,
+    },
     FlushDone {
         at: usize,
         life: u64,
@@ -144,7 +150,9 @@ impl Event {
     pub(crate) fn kind(&self) -> &'static str {
         match self {
             Self::Deliver { .. } => "event: message arrives",
-            Self::Met { .. } | Self::Disconnected { .. } => "event: connection",
+            Self::Met { .. } | Self::Disconnected { .. } | Self::Refused { .. } => {
+                "event: connection"
+            }
             Self::Traffic { .. } => "event: traffic on a slow link",
             Self::FlushDone { .. } => "event: flush ends",
             Self::WorkDone { .. } | Self::ApplyDone { .. } => "event: work ends",

@@ -17,6 +17,7 @@ pub(crate) const KINDS: &[&str] = &[
     "link cut one way",
     "link heals alone",
     "partition",
+    "resets forged",
     "kill",
     "power cut",
     "power cut behind a promise",
@@ -222,9 +223,7 @@ impl World {
         // never.
         for other in 0..self.servers.len() {
             if self.servers[other].is_up() && !(power && self.rng.chance(1, 2)) {
-                let (life, id, delay) =
-                    (self.servers[other].life, self.servers[at].id, self.rng.below(5_000));
-                self.schedule(delay, Event::Disconnected { at: other, life, id });
+                self.reset(other, self.servers[at].id);
             }
         }
         let longest = if self.rng.chance(1, 2) { 50_000 } else { 2_000_000 };
@@ -240,7 +239,7 @@ impl World {
         let at = self.rng.below(self.servers.len() as u64) as usize;
         let kind = match self.profile.on_directories && self.rng.chance(29, 30) {
             true => [12, 15][self.rng.below(2) as usize],
-            false => self.rng.below(20),
+            false => self.rng.below(23),
         };
         match kind {
             0 | 1 => {
@@ -335,6 +334,7 @@ impl World {
             }
             15 => self.copy_directory(at),
             16 => self.move_server(at),
+            20.. => self.forge_resets(),
             _ => {
                 if self.rng.chance(1, 3) {
                     self.count("disk full");

@@ -33,6 +33,7 @@ mod oracles;
 #[cfg(feature = "planted-bugs")]
 mod planted;
 mod queues;
+mod resets;
 mod server;
 mod tallies;
 mod workload;

@@ -81,6 +81,8 @@ struct Watched {
     role: Option<Role>,
     /// The time at which it last accepted something from a leader, in any life.
     heard: Option<Duration>,
+    /// True if that leader has refused a connection since.
+    was_refused: bool,
     started: Duration,
     /// True if it had promised nothing when it was started.
     fresh: bool,
@@ -150,6 +152,7 @@ impl Oracles {
         let w = &mut self.watched[server.id as usize - 1];
         (w.term, w.vote, w.role) = (status.term, status.vote, Some(status.role));
         (w.started, w.fresh) = (now, status.term == 0 && !status.lost_log);
+        w.was_refused = false;
         // An empty directory knows of no leader, and nobody counts its vote.
         w.heard.take_if(|_| w.fresh);
     }
@@ -161,6 +164,10 @@ impl Oracles {
         if power {
             self.watched[at].answered = 0;
         }
+    }
+
+    pub(crate) fn refused_by_leader(&mut self, at: usize) {
+        self.watched[at].was_refused = true;
     }
 
     /// Handles a disk that was replaced, or a log that is lost.
@@ -313,7 +320,7 @@ impl Oracles {
     }
 
     /// Checks that a server casts no vote, not even for itself, and does not stand within T of a
-    /// leader's last append or of its own start.
+    /// leader's last append or of its own start. After a refused connection, that is T/4.
     fn early(
         &mut self,
         at: usize,
@@ -330,7 +337,7 @@ impl Oracles {
             && status.term == term
             && status.leader == Some(leader)
         {
-            w.heard = Some(now);
+            (w.heard, w.was_refused) = (Some(now), false);
         }
         if status.role == Role::Leader {
             // Earlier leaders have no lease any more.
@@ -341,7 +348,7 @@ impl Oracles {
         // A single voter does not wait after a start, except for a leader that it has heard.
         let waits_from = if w.fresh || alone { None } else { Some(w.started) };
         let after = w.heard.max(waits_from);
-        let early = after.is_some_and(|after| now < after + t);
+        let early = after.is_some_and(|after| now < after + if w.was_refused { t / 4 } else { t });
         // A leader that votes for another server gives up its lease by that.
         let broken = (stood || voted && w.role != Some(Role::Leader)) && early && !transfer;
         let report = broken.then(|| {

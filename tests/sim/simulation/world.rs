@@ -377,6 +377,7 @@ impl World {
                     self.reconnected(at, id, Input::Disconnected(id))?;
                 }
             }
+            Event::Refused { at, life, id } => self.refused(at, life, id)?,
             Event::Traffic { at, life, peer, traffic } => {
                 if self.servers[at].life == life && self.servers[at].is_up() && !self.postponed(at)
                 {

@@ -5,6 +5,7 @@
 //! term. A new term thus begins only when a majority has finished with the last one.
 
 pub(super) mod copies;
+mod failover;
 pub(super) mod preference;
 pub(super) mod terms;
 pub(super) mod transfer;
@@ -35,6 +36,8 @@ pub(super) struct Candidate {
     granted: BTreeSet<ServerId>,
     /// The votes in the current term, if this candidacy has asked for them.
     votes: Option<BTreeSet<ServerId>>,
+    /// True if it has given the current poll up for a better candidate.
+    has_yielded: bool,
     pub(super) deadline: Duration,
 }
 
@@ -94,7 +97,7 @@ impl<D: Disk> Engine<D> {
     pub(super) fn start_poll(&mut self, now: Now, reason: &'static str) {
         // T may have grown since the leader was heard. Until it has passed, this server grants no
         // vote, not even its own.
-        let early = self.role() == Role::Follower && self.hears_leader(now);
+        let early = self.role() == Role::Follower && self.backs_leader(now);
         let is_fit = self.is_fit(now);
         // The only voter has no other election to wait for.
         let waits = self.is_flushing_vote() && !(self.role() == Role::Follower && self.is_alone());
@@ -110,15 +113,19 @@ impl<D: Disk> Engine<D> {
             return;
         }
         let first = self.role() != Role::Candidate;
-        // A poll disturbs nobody, so it is repeated sooner than an election.
-        let deadline = now.monotonic + self.election_delay() / 4;
+        let deadline = now.monotonic + self.poll_delay(now);
         self.leader = None;
         let granted =
             Some(self.id).filter(|&id| self.configuration().is_voter(id)).into_iter().collect();
         let votes =
             if let RoleState::Candidate(c) = &mut self.role { c.votes.take() } else { None };
-        self.role =
-            RoleState::Candidate(Candidate { phase: Phase::Poll, granted, votes, deadline });
+        self.role = RoleState::Candidate(Candidate {
+            phase: Phase::Poll,
+            granted,
+            votes,
+            has_yielded: false,
+            deadline,
+        });
         if first {
             self.tell_role(reason);
         }
@@ -154,6 +161,7 @@ impl<D: Disk> Engine<D> {
             phase: Phase::Vote,
             granted: BTreeSet::new(),
             votes: Some(BTreeSet::new()),
+            has_yielded: false,
             deadline,
         });
         self.leader = None;
@@ -179,9 +187,10 @@ impl<D: Disk> Engine<D> {
         let granted = term > self.term()
             && !self.is_flushing_vote()
             && self.may_vote()
-            && !self.hears_leader(now)
+            && !self.backs_leader(now)
             && self.may_elect(term, last_index, last_term)
-            && self.is_up_to_date(last_index, last_term);
+            && self.is_up_to_date(last_index, last_term)
+            && self.yields_to(now, from, (last_term, last_index));
         // A refusal carries this server's own term, so that a sender with an older term catches up
         // (etcd #8243, #8501).
         let term = if granted { term } else { self.term() };
@@ -196,6 +205,7 @@ impl<D: Disk> Engine<D> {
         }
         if let RoleState::Candidate(c) = &mut self.role
             && c.phase == Phase::Poll
+            && !c.has_yielded
             && term == expected
         {
             c.granted.insert(from);
@@ -214,7 +224,7 @@ impl<D: Disk> Engine<D> {
         last_term: Term,
         transfer: bool,
     ) {
-        let heard = !transfer && self.hears_leader(now);
+        let heard = !transfer && self.backs_leader(now);
         if term < self.term() || heard {
             return self.promise(from, Message::VoteReply { term: self.term(), granted: false });
         }

@@ -103,15 +103,19 @@ impl<D: Disk> Engine<D> {
         }
     }
 
-    /// Returns whether this follower, whose election timeout has expired, waits for another one, so
-    /// that others can be elected before it. This is the case if its priority is 0, or if it is far
+    /// Returns whether others should be elected before this server: its priority is 0, or it is far
     /// behind and could not serve for some time.
+    pub(super) fn is_unwanted(&self) -> bool {
+        self.is_behind() || self.configuration().priority_of(self.id) == 0
+    }
+
+    /// Returns whether this follower, whose election timeout has expired, waits for another one
+    /// because it is unwanted.
     fn gives_way(&mut self, now: Now) -> bool {
         let configuration = self.configuration();
         let has_others = configuration.is_voter(self.id) && configuration.voters().count() > 1;
-        let is_unwanted = self.is_behind() || configuration.priority_of(self.id) == 0;
         let RoleState::Follower(f) = &self.role else { return false };
-        if f.gave_way || !is_unwanted || !has_others {
+        if f.gave_way || !self.is_unwanted() || !has_others {
             return false;
         }
         let deadline = now.monotonic + self.election_delay();

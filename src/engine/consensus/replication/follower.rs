@@ -151,7 +151,7 @@ impl<D: Disk> Engine<D> {
 
     /// Begins the election timeout anew.
     pub(in crate::consensus) fn hear_leader(&mut self, now: Now) {
-        self.heard = Some(now.monotonic);
+        (self.heard, self.suspects) = (Some(now.monotonic), false);
         let deadline = now.monotonic + self.election_delay();
         if let RoleState::Follower(f) = &mut self.role {
             (f.deadline, f.gave_way) = (deadline, false);

@@ -222,14 +222,12 @@ impl<D: Disk> Engine<D> {
             return self.become_follower(now, "no majority was heard for an election timeout");
         }
         // Clients could send no keep-alives during a sleep. Other voters mostly depose a sleeping
-        // leader, but not if they slept, too. A sole voter steps down by itself.
+        // leader, but not if they slept, too. A new term would restart all timeouts, so that short
+        // stalls could keep dead sessions alive for ever.
         let Some(leader) = self.leading() else { return };
         let slept =
             now.monotonic.saturating_sub(std::mem::replace(&mut leader.awake, now.monotonic));
         if slept > self.election_timeout() {
-            if self.is_alone() {
-                return self.become_follower(now, "it was suspended for an election timeout");
-            }
             let since = self
                 .leader_time(now)
                 .saturating_sub(u64::try_from(slept.as_millis()).unwrap_or(u64::MAX));

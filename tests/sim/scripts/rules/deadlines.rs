@@ -32,7 +32,7 @@ fn reported_log_time_runs_with_the_monotonic_clock() {
 fn each_of_two_overlapping_rounds_extends_the_lease() {
     let lab = &mut three();
     lab.run("wait 100ms; deliver 3 1; wait 100ms; deliver");
-    let almost = lab.running(3).settings().lease() - Duration::from_millis(10);
+    let almost = lab.running(3).settings().lease() / 4 - Duration::from_millis(10);
     lab.time += almost;
     assert_has(&lab.run("get 3 a lease"), "nothing (Lease)");
 }

@@ -68,8 +68,20 @@ fn leader_with_a_hung_disk_steps_down() {
 #[test]
 fn sole_voter_that_slept_keeps_its_sessions() {
     let lab = &mut started("cluster 1 leader=1; register 1 1000; settle");
-    assert_has(&lab.run("wait 5000ms; beat; beat"), "it was suspended");
+    lab.run("wait 5000ms; beat; beat");
     assert_has(&lab.run("number 1 3 1 a 1; settle"), "Put { created: true }");
+}
+
+#[test]
+fn short_stalls_of_a_sole_voter_keep_no_dead_session_alive() {
+    let lab = &mut started("cluster 1 leader=1; register 1 8000; settle");
+    for _ in 0..3 {
+        assert_eq!(lab.running(1).status().sessions, 1);
+        lab.run("wait 800ms");
+        (0..20).for_each(|_| drop(lab.run("beat")));
+    }
+    let status = lab.running(1).status();
+    assert_eq!((status.sessions, status.term), (0, 1));
 }
 
 #[test]

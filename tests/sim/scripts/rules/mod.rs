@@ -3,6 +3,7 @@
 
 mod deadlines;
 mod disks;
+mod failover;
 mod leading;
 mod loads;
 mod logs;

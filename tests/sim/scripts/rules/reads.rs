@@ -37,17 +37,17 @@ fn new_leader_answers_no_read_before_its_first_commit() {
 #[test]
 fn lease_counts_from_the_start_of_its_round() {
     let lab = &mut three();
-    lab.run("wait 100ms; deliver 3 1; wait 300ms; deliver 1 3");
+    lab.run("wait 100ms; deliver 3 1; wait 75ms; deliver 1 3");
     assert_has(&lab.run("get 3 a lease"), "(Lease)");
-    // Server 1 heard that round an election timeout ago, and may vote again.
-    assert_lacks(&lab.run("wait 200ms; get 3 a lease"), "answers");
+    // Server 1 heard that round a quarter of an election timeout ago, and may vote again.
+    assert_lacks(&lab.run("wait 50ms; get 3 a lease"), "answers");
 }
 
 #[test]
 fn lease_read_names_the_end_of_its_lease() {
     let lab = &mut with_a_lease_read();
     let now = lab.now();
-    let end = now.monotonic + lab.running(3).settings().lease();
+    let end = now.monotonic + lab.running(3).settings().lease() / 4;
     match lab.node(3).poll(now).expect("it goes on").as_slice() {
         [Output::Reply { valid_until, .. }] => assert_eq!(*valid_until, Some(end)),
         other => panic!("{other:?}"),
@@ -57,7 +57,7 @@ fn lease_read_names_the_end_of_its_lease() {
 #[test]
 fn read_that_outlasts_the_lease_waits_for_a_round() {
     let lab = &mut with_a_lease_read();
-    let lease = lab.running(3).settings().lease();
+    let lease = lab.running(3).settings().lease() / 4;
     lab.time += lease;
     assert_lacks(&lab.run("poll 3"), "answers");
     assert_has(&lab.run("settle"), "nothing (Linearizable)");
