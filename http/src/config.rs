@@ -122,7 +122,7 @@ impl Default for HttpConfig {
             bytes_in: 128 * 1024 * 1024,
             bytes_out: 128 * 1024 * 1024,
             slow: Duration::from_millis(100),
-            drain: Duration::from_millis(1500),
+            drain: Duration::from_secs(5),
             allow_hosts: Vec::new(),
             names: Vec::new(),
             allow_origins: Vec::new(),

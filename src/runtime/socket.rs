@@ -2,6 +2,7 @@
 
 use crate::fairness::transfer;
 use async_std::net::{TcpListener, TcpStream};
+use futures_lite::future::poll_once;
 use futures_lite::{AsyncRead, AsyncWrite};
 use socket2::SockRef;
 use std::io::{self, IoSlice};
@@ -35,6 +36,16 @@ impl Listener {
     pub async fn accept(&self) -> io::Result<(Socket, SocketAddr)> {
         let (stream, address) = self.0.accept().await?;
         Ok((Socket::new(stream), address))
+    }
+
+    /// Stops listening. Returns the connections that the kernel has accepted, and would now reset.
+    pub async fn close(self) -> Vec<(Socket, SocketAddr)> {
+        let mut waiting = Vec::new();
+        for _ in 0..BACKLOG {
+            let Some(accepted) = poll_once(self.accept()).await else { break };
+            waiting.extend(accepted);
+        }
+        waiting
     }
 }
 

@@ -4,7 +4,6 @@
 #![cfg_attr(not(feature = "http"), allow(dead_code))] // only HTTP clients wait like this
 
 use crate::clock;
-use async_channel::{Receiver, Sender};
 use copycat_protocol::limits::Limit;
 use copycat_runtime as runtime;
 use std::hash::{BuildHasher, RandomState};
@@ -27,8 +26,6 @@ pub(crate) struct Attendance {
     pub(crate) run: u64,
     next: AtomicU64,
     open: AtomicUsize,
-    /// Nothing is sent. The channel closes when the server begins to stop.
-    running: (Sender<()>, Receiver<()>),
 }
 
 /// A wait that delays a stop until it is dropped.
@@ -41,8 +38,8 @@ pub(crate) struct Attended {
 impl Attendance {
     pub(crate) fn new() -> Arc<Self> {
         // The log shows it in JSON, which has 53 bits.
-        let (run, running) = (RandomState::new().hash_one(()) >> 11, async_channel::bounded(1));
-        Arc::new(Self { run, next: 0.into(), open: 0.into(), running })
+        let run = RandomState::new().hash_one(()) >> 11;
+        Arc::new(Self { run, next: 0.into(), open: 0.into() })
     }
 
     /// Counts a new wait. Returns `None` if there are too many.
@@ -55,17 +52,8 @@ impl Attendance {
         self.open.load(SeqCst)
     }
 
-    pub(crate) fn is_stopping(&self) -> bool {
-        self.running.0.is_closed()
-    }
-
-    pub(crate) async fn until_stopping(&self) {
-        let _ = self.running.1.recv().await;
-    }
-
-    /// Tells all waits to withdraw, and gives them some time for that.
-    pub(crate) async fn stop(&self) {
-        self.running.0.close();
+    /// Gives the waits of a stopping server some time to withdraw.
+    pub(crate) async fn withdrawn(&self) {
         let end = clock::monotonic() + PATIENCE;
         while self.open.load(SeqCst) > 0 && clock::monotonic() < end {
             runtime::sleep(RECOUNT).await;

@@ -3,6 +3,7 @@
 use super::attendance::Attendance;
 use super::peer::frame::{Question, Refused};
 use super::requests::{Refusal, Reply, ReplyTo, Request};
+use super::stop::Stop;
 use crate::engine::{Engine, Identity, Message, RequestId, ServerId, Traffic, Worked};
 use async_channel::{Receiver, Sender};
 use async_lock::{Semaphore, SemaphoreGuardArc};
@@ -151,6 +152,8 @@ pub(crate) enum Event {
     Disconnected {
         id: ServerId,
     },
+    /// A new connection to a member was refused or reset.
+    ConnectionRefused(ServerId),
     /// Frames of a peer, or for it, are arriving slowly.
     Traffic(ServerId, Traffic),
     /// The preload of a request has ended.
@@ -202,6 +205,9 @@ pub(crate) enum Event {
         peer: ServerId,
         refused: Refused,
     },
+    /// The server begins to stop, and still serves its clients.
+    HandOver,
+    /// The clients of a stopping server have left.
     Shutdown,
 }
 
@@ -224,6 +230,7 @@ pub(crate) struct Inbox {
     slots: Arc<Semaphore>,
     /// The waits that must end before [`Event::Shutdown`] is sent.
     pub(crate) attendance: Arc<Attendance>,
+    pub(crate) stop: Stop,
 }
 
 /// The receiving side of a driver's queue. Dropping it refuses the requests that are queued.
@@ -257,7 +264,7 @@ impl Inbox {
     pub(crate) fn new() -> (Self, Arriving) {
         let (events, receiver) = async_channel::unbounded();
         let (slots, attendance) = (Arc::new(Semaphore::new(INBOX)), Attendance::new());
-        (Self { events, slots, attendance }, Arriving(receiver))
+        (Self { events, slots, attendance, stop: Stop::new() }, Arriving(receiver))
     }
 
     /// Adds an event if there is room. Returns whether there was.

@@ -36,6 +36,7 @@ mod port;
 mod probe;
 mod requests;
 mod running;
+mod stop;
 mod waiters;
 
 use crate::clock;

@@ -49,7 +49,6 @@ pub(super) struct Parts {
     pub(super) inbox: Inbox,
     pub(super) http: Option<SocketAddr>,
     pub(super) etcd: Option<SocketAddr>,
-    pub(super) http_done: Option<Receiver<()>>,
     pub(super) feeds: Feeds,
     /// The timeout of a call by the embedding program.
     pub(super) timeout: Duration,
@@ -66,13 +65,20 @@ pub struct Stopper(Inbox);
 impl Stopper {
     /// Asks the server to stop, and returns at once. A leader hands over leadership first.
     pub fn stop(&self) {
-        // The queue of a busy server may be full.
-        let inbox = self.0.clone();
-        runtime::spawn(async move {
-            inbox.attendance.stop().await;
-            inbox.bring(Event::Shutdown).await;
-        });
+        self.0.stop.begin();
     }
+}
+
+/// Carries out the stop of a server once it has begun. The driver goes on until the `listeners` of
+/// the HTTP and etcd ports have finished their requests, which they do within a bound.
+pub(super) async fn stop_in_order(inbox: Inbox, listeners: Vec<JoinHandle<()>>) {
+    inbox.stop.begun().await;
+    inbox.bring(Event::HandOver).await;
+    for listener in listeners {
+        listener.await;
+    }
+    inbox.attendance.withdrawn().await;
+    inbox.bring(Event::Shutdown).await;
 }
 
 impl<M: StateMachine> std::fmt::Debug for Server<M> {
@@ -337,8 +343,7 @@ impl<M: StateMachine> Server<M> {
     /// # Errors
     /// Returns an error if the server had to stop by itself.
     pub fn shutdown(self) -> Result<(), ServerError> {
-        runtime::wait_for(self.parts.inbox.attendance.stop());
-        self.parts.inbox.deliver(Event::Shutdown);
+        self.stopper().stop();
         self.wait()
     }
 
@@ -349,14 +354,11 @@ impl<M: StateMachine> Server<M> {
     /// # Errors
     /// Returns an error if the server had to stop by itself.
     pub fn wait(self) -> Result<(), ServerError> {
-        let Parts { driving, http_done, tasks, port, .. } = self.parts;
+        let Parts { driving, tasks, port, .. } = self.parts;
         let result = runtime::wait_for(async {
             let result = driving.await;
             // All callers have been answered. The HTTP server sends these replies and ends.
             let closing = async {
-                if let Some(done) = http_done {
-                    let _ = done.recv().await;
-                }
                 for task in tasks {
                     task.await;
                 }
@@ -419,6 +421,7 @@ mod tests {
     fn busy_server_is_stopped() {
         let (inbox, arriving) = Inbox::new();
         while inbox.offer(Event::Applied) {}
+        runtime::spawn(stop_in_order(inbox.clone(), Vec::new()));
         Stopper(inbox).stop();
         let asked = async {
             while let Some(event) = arriving.next().await {

@@ -1,8 +1,12 @@
 //! Servers that are killed and restarted.
 
-use crate::harness::{Cluster, Server, alone, get, long, turn, wait_for};
+use crate::harness::{Cluster, Server, alone, get, json, long, peek, turn, wait_for};
+use crate::insistent::set_election_timeout;
 use crate::load::{Load, assert_kept};
+use crate::shape::put;
 use copycat_testkit::Rng;
+use copycat_testkit::proxy::Link;
+use rustix::process::Signal;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -35,6 +39,38 @@ fn writes_go_on_when_the_leader_is_killed() {
     }
 }
 
+/// A relay resets all connections to a leader that holds a lease. The others elect a successor
+/// early, but not before the lease has ended. The pause only keeps its heartbeats from them.
+#[test]
+fn forged_resets_cause_an_early_election_and_no_stale_read() {
+    let _turn = turn();
+    let cluster = Cluster::start();
+    let timeouts = ["16s", "24s", "12s", "20s"];
+    for timeout in timeouts.into_iter().take(if long() { 4 } else { 1 }) {
+        set_election_timeout(&cluster.addresses(), timeout);
+        let leader = cluster.leader();
+        let (old, other) = (&cluster.servers[leader], cluster.servers[(leader + 1) % 3].http);
+        let read = || get(old.http, "/v1/kv/k?consistency=lease&timeout=300ms");
+        put(old.http, "k", "old");
+        get(old.http, "/v1/kv/k");
+        wait_for("a lease", || (read().header("copycat-consistency")? == "lease").then_some(()));
+
+        old.process().signal(Signal::STOP);
+        old.link(Link::Cut);
+        let successor = || peek(other, "/v1/server")?["leader"].as_u64().filter(|&it| it != old.id);
+        wait_for("a successor", successor);
+        put(other, "k", "new");
+        old.process().signal(Signal::CONT);
+        let answer = read();
+        assert_eq!(answer.status, 504, "{}", answer.text());
+        let role = json(&get(old.http, "/v1/server"))["role"].take();
+        assert_eq!(role, "leader", "the election has waited for the whole timeout");
+
+        old.link(Link::Open);
+        wait_for("the new value", || (read().text() == "new").then_some(()));
+    }
+}
+
 /// Kills all three servers at once under load (`kill -9`) and restarts them. No acknowledged write
 /// is lost.
 #[test]
@@ -50,7 +86,7 @@ fn nothing_is_lost_when_all_are_killed_at_once() {
         thread::sleep(Duration::from_millis(rng.below(300)));
         // Pause all servers first, so that they die at the same moment.
         for server in &cluster.servers {
-            server.process().signal(rustix::process::Signal::STOP);
+            server.process().signal(Signal::STOP);
         }
         cluster.servers.iter_mut().for_each(Server::kill);
         acknowledged.extend(load.finish());

@@ -406,6 +406,11 @@ pub trait Backend: Send + Sync + 'static {
     /// Returns the readiness checks of this server with their results.
     fn checks(&self) -> Checks;
 
+    /// Returns whether the server has begun to stop. Its waits then end early, and so do streams.
+    fn is_stopping(&self) -> bool {
+        false
+    }
+
     /// Reads the state that is recorded once a second. It waits only briefly for a busy server.
     async fn inspect(&self) -> Inspection {
         Inspection::default()

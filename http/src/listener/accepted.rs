@@ -9,6 +9,8 @@ use copycat_runtime::Socket;
 use copycat_runtime::meter::Slot;
 use copycat_tls::Tls;
 use futures_lite::AsyncReadExt;
+use hyper::Response;
+use hyper::header::{CONNECTION, HeaderValue};
 use hyper::rt::{Read, Write};
 use hyper::server::conn::http1;
 use std::future::poll_fn;
@@ -86,9 +88,39 @@ impl Accepted {
         connection: C,
         finish: fn(Pin<&mut C>),
     ) -> impl Future<Output = ()> {
-        self.drive_lingering(connection, move |connection| {
+        self.drive_lingering(connection, Order::Finish, move |connection| {
             self.place.watched.unread.store(false, Ordering::Relaxed);
             finish(connection);
+        })
+    }
+
+    /// Works like [`drive`](Self::drive), but calls `finish` as soon as the stop begins. HTTP/2
+    /// tells its client which requests were accepted.
+    pub fn drive_http2<C: Future<Output = hyper::Result<()>> + Unpin>(
+        &self,
+        connection: C,
+        finish: fn(Pin<&mut C>),
+    ) -> impl Future<Output = ()> {
+        // Closing with unread frames would reset the connection, and discard its last responses.
+        self.drive_lingering(connection, Order::Leave, finish)
+    }
+
+    /// Makes a response of HTTP/1 the last on its connection, if the server is stopping.
+    pub fn announce_stop<B>(&self, mut response: Response<B>) -> Response<B> {
+        if self.place.watched.ordered() >= Order::Leave {
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        response
+    }
+
+    /// Fails once a stopping server no longer waits for a handshake.
+    pub fn dismissed<T>(&self) -> impl Future<Output = io::Result<T>> {
+        poll_fn(|cx| {
+            self.place.watched.waker.register(cx.waker());
+            match self.place.watched.ordered() >= Order::Finish {
+                true => Poll::Ready(Err(io::Error::other("the server stops"))),
+                false => Poll::Pending,
+            }
         })
     }
 
@@ -110,6 +142,7 @@ impl Accepted {
     pub(crate) fn drive_lingering<C: Future<Output = hyper::Result<()>> + Unpin>(
         &self,
         mut connection: C,
+        finish_at: Order,
         finish: impl Fn(Pin<&mut C>),
     ) -> impl Future<Output = ()> {
         let (watched, mut finishing) = (&self.place.watched, false);
@@ -117,11 +150,11 @@ impl Accepted {
             watched.waker.register(cx.waker());
             match watched.ordered() {
                 Order::Cut => return Poll::Ready(()),
-                Order::Finish if !finishing => {
+                order if order >= finish_at && !finishing => {
                     finishing = true;
                     finish(Pin::new(&mut connection));
                 }
-                Order::Finish | Order::Serve => {}
+                _ => {}
             }
             let polled = Pin::new(&mut connection).poll(cx);
             polled.map(|ended| ended.unwrap_or_else(|e| debug!("a connection ended: {e}")))

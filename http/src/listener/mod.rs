@@ -25,7 +25,7 @@ use std::os::fd::{AsFd, AsRawFd};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tracing::{debug, warn};
-use watch::Connections;
+use watch::{Connections, Order};
 
 /// Maximum number of concurrent refusals. Beyond that, connections are closed without a response.
 const REFUSALS: usize = 64;
@@ -37,6 +37,9 @@ const BACK_OFF: [Duration; 2] = [Duration::from_secs(1), Duration::from_millis(1
 const REFUSED_ABOVE: u64 = 8;
 /// Interval at which a stopping server checks whether its connections have ended.
 const LOOK: Duration = Duration::from_millis(5);
+/// Time for which a stopping server keeps idle connections. A request may be on its way, and its
+/// client could not tell whether it was applied.
+const NOTICE: Duration = Duration::from_millis(500);
 /// Time for connections that are cut off to end.
 const LAST_LOOK: Duration = Duration::from_millis(100);
 
@@ -67,12 +70,12 @@ pub async fn accept(
             }
         })
     };
-    while let Some((stream, address)) = next(&listener, stop).await {
+    let admit = move |stream: Socket, address: IpAddr, connections: &Arc<Connections>| {
         let above =
             u64::try_from(stream.as_fd().as_raw_fd()).unwrap_or(u64::MAX).checked_sub(descriptors);
         if above.is_some_and(|above| above >= REFUSED_ABOVE) {
             meter.hit(Limit::Descriptors);
-            continue;
+            return;
         }
         let slot = match slots.take() {
             Ok(_) if above.is_some() => Err(meter.hit(Limit::Descriptors)),
@@ -83,15 +86,23 @@ pub async fn accept(
         };
         let place = match slot {
             Ok(_) => connections.begin(address),
-            Err(_) if refused.len() >= REFUSALS => continue,
+            Err(_) if refused.len() >= REFUSALS => return,
             Err(_) => refused.begin(address),
         };
         serve(stream, Accepted { slot, place, address: address.to_canonical() });
+    };
+    while let Some((stream, address)) = next(&listener, stop).await {
+        admit(stream, address, &connections);
     }
-    drop(listener);
-    connections.finish();
-    all_gone(&connections, drain).await;
-    connections.cut();
+    for (stream, address) in listener.close().await {
+        admit(stream, address.ip(), &connections);
+    }
+    let notice = NOTICE.min(drain / 2);
+    connections.order(Order::Leave);
+    all_gone(&connections, notice).await;
+    connections.order(Order::Finish);
+    all_gone(&connections, drain - notice).await;
+    connections.order(Order::Cut);
     all_gone(&connections, LAST_LOOK).await;
     ticking.cancel().await;
 }

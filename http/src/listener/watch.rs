@@ -62,7 +62,6 @@ struct All {
     open: BTreeMap<u64, Arc<Watched>>,
     /// Number of open connections per address. Has at most as many items as there are connections.
     by_address: BTreeMap<IpAddr, usize>,
-    finishing: bool,
 }
 
 /// Limits in milliseconds. Each is one more than configured, because the clock rounds down.
@@ -135,9 +134,6 @@ impl Connections {
         all.next += 1;
         all.open.insert(id, watched.clone());
         *all.by_address.entry(address).or_default() += 1;
-        if all.finishing {
-            watched.order(Order::Finish);
-        }
         Place { id, address, connections: self.clone(), watched }
     }
 
@@ -172,16 +168,9 @@ impl Connections {
         }
     }
 
-    /// Tells every connection to finish its request and close.
-    pub(crate) fn finish(&self) {
-        let mut all = self.lock();
-        all.finishing = true;
-        all.open.values().for_each(|watched| watched.order(Order::Finish));
-    }
-
-    /// Tells every connection to close now.
-    pub(crate) fn cut(&self) {
-        self.lock().open.values().for_each(|watched| watched.order(Order::Cut));
+    /// Gives every connection an order.
+    pub(crate) fn order(&self, order: Order) {
+        self.lock().open.values().for_each(|watched| watched.order(order));
     }
 }
 
@@ -216,8 +205,11 @@ impl Drop for Place {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Order {
     Serve = 0,
-    Finish = 1,
-    Cut = 2,
+    /// Tell the client to move: in the next response, or with HTTP/2's GOAWAY.
+    Leave = 1,
+    /// Finish the running request, if any, and close.
+    Finish = 2,
+    Cut = 3,
 }
 
 /// The time by which something must have happened, or 0 if nothing is awaited.
@@ -274,14 +266,15 @@ impl Watched {
     }
 
     fn order(&self, order: Order) {
-        self.order.store(order as u8, Ordering::Release);
+        self.order.fetch_max(order as u8, Ordering::Release);
         self.waker.wake();
     }
 
     pub(crate) fn ordered(&self) -> Order {
         match self.order.load(Ordering::Acquire) {
             0 => Order::Serve,
-            1 => Order::Finish,
+            1 => Order::Leave,
+            2 => Order::Finish,
             _ => Order::Cut,
         }
     }

@@ -12,7 +12,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use copycat_protocol::Code;
 use futures_lite::future::or;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 pub(crate) const PATH: &str = "/v1/changes";
 pub(crate) const PARAMS: &[&str] = &[
@@ -127,13 +127,13 @@ pub(super) async fn changes(Acting(app): Acting, request: Request) -> Result<Res
         });
         stamped(stream, &first.from)
     } else {
-        let (used, after) = (asked.min(app.config.wait), follow.after);
+        let (used, after, begun) = (asked.min(app.config.wait), follow.after, Instant::now());
         let page = Page::read(&app, follow, used, read).await?;
         let mut response = json::response(StatusCode::OK, &page.json());
         if let (None, Some(first)) = (after, page.changes.first()) {
             response.extensions_mut().insert(Again(first.index.saturating_sub(1)));
         }
-        wait::tell(&mut response, asked, used);
+        wait::tell(&mut response, asked, wait::held(&app, begun, used));
         stamped(response, &page.from)
     };
     response.headers_mut().insert(header::VARY, HeaderValue::from_static("Accept"));

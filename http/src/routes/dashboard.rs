@@ -78,7 +78,7 @@ async fn events(
 
 /// Waits until there is something to report.
 async fn next(app: Shared, mut told: Told) -> Said<Told> {
-    loop {
+    while !app.backend.is_stopping() {
         let recorded = async {
             app.tape.passed(told.point).await;
             // This also checks the token.
@@ -111,4 +111,5 @@ async fn next(app: Shared, mut told: Told) -> Said<Told> {
             return (sse::message(told.event, "delta", &delta), Some(told));
         }
     }
+    sse::at_stop()
 }

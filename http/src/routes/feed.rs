@@ -10,7 +10,7 @@ use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use copycat_protocol::Code;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 pub(crate) const PARAMS: &[&str] = &["after", "wait", "timeout"];
 
@@ -40,12 +40,12 @@ pub(super) async fn feed(Acting(app): Acting, request: Request) -> Result<Respon
             }
         })
     } else {
-        let used = asked.min(app.config.wait);
+        let (used, begun) = (asked.min(app.config.wait), Instant::now());
         let (events, last) = read(app.backend.feed(after, used).await)?;
         let body =
             json::FeedPage { events: events.iter().map(json::FeedEvent::from).collect(), last };
         let mut response = json::response(StatusCode::OK, &body);
-        wait::tell(&mut response, asked, used);
+        wait::tell(&mut response, asked, wait::held(&app, begun, used));
         response
     };
     response.headers_mut().insert(header::VARY, HeaderValue::from_static("Accept"));

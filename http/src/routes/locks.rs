@@ -257,6 +257,7 @@ async fn watch(
     headers: &HeaderMap,
 ) -> Result<Response, Problem> {
     let (after, used) = (wait::seen(params, headers)?, wait.min(app.config.wait));
+    let begun = std::time::Instant::now();
     let answer =
         app.keys()?.watch_lock(lock, after, used, read).await.map_err(Problem::of_query)?;
     let (WatchedLock { lock, version, changed }, from) = answer.split();
@@ -267,7 +268,7 @@ async fn watch(
         None if is_known => item::not_modified(None, &from),
         None => missing(&from),
     };
-    wait::tell(&mut response, wait, used);
+    wait::tell(&mut response, wait, wait::held(app, begun, used));
     Ok(response)
 }
 

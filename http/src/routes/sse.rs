@@ -8,7 +8,7 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::response::Response;
-use copycat_protocol::Code;
+use copycat_protocol::{Code, Refusal};
 use futures_lite::{future, stream};
 use serde::Serialize;
 use std::convert::Infallible;
@@ -98,6 +98,11 @@ pub(super) fn begins(after: Option<u64>, headers: &HeaderMap) -> Result<Option<u
 /// The output of one step of a stream, and the state for the next step. `None` after the last step.
 pub(super) type Said<S> = (Vec<u8>, Option<S>);
 
+/// Returns the last step of a stream at a stopping server, on which clients reconnect.
+pub(super) fn at_stop<S>() -> Said<S> {
+    (ending(&Problem::of_query(Refusal::ShuttingDown)), None)
+}
+
 /// Streams the output of the first step, which began with the state `start`, and of those that
 /// follow. A step runs when the connection asks for more of the body, which it does once the client
 /// has accepted what was there. One whose output has to wait for memory runs again, unless it is a
@@ -112,6 +117,8 @@ where
     S: Clone + Send + 'static,
     F: Future<Output = Said<S>> + Send + 'static,
 {
+    let backend = app.backend.clone();
+    let next = move |state| (!backend.is_stopping()).then(|| next(state));
     let all = (start, Some(first), next, app.budget.answers.clone(), place);
     let steps = stream::unfold(all, |(state, mut said, next, budget, place)| async move {
         let mut share = budget.share();
@@ -123,7 +130,10 @@ where
                 // This sends the last message, and lets the other streams that the same change has
                 // woken send theirs, before any of them begins to wait again.
                 future::yield_now().await;
-                next(state).await
+                match next(state) {
+                    Some(step) => step.await,
+                    None => at_stop(),
+                }
             };
             let bytes = text.len();
             if share.fit(bytes, bytes > BULK) || state.is_none() {

@@ -8,7 +8,7 @@ use crate::extract::params::Params;
 use crate::problem::Problem;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use axum::response::Response;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// The wait that was actually used, if shorter than requested.
 const WAIT: HeaderName = HeaderName::from_static("copycat-wait");
@@ -23,7 +23,7 @@ pub(super) async fn wait(
 ) -> Result<Response, Problem> {
     let after = seen(params, headers)?;
     let meta = params.flag("meta")?;
-    let used = wait.min(app.config.wait);
+    let (used, begun) = (wait.min(app.config.wait), Instant::now());
     let watch = match conditions::of_wait(headers)? {
         Some(version) => app.keys()?.watch_version(key, version, used, read),
         None => app.keys()?.watch(key, after, used, read),
@@ -37,7 +37,7 @@ pub(super) async fn wait(
         None if after.is_some() && !output.changed => item::not_modified(None, &from),
         None => item::missing(&from),
     };
-    tell(&mut response, wait, used);
+    tell(&mut response, wait, held(app, begun, used));
     Ok(response)
 }
 
@@ -49,6 +49,11 @@ pub(super) fn seen(params: &Params, headers: &HeaderMap) -> Result<Option<u64>, 
         }
         (a, b) => Ok(a.or(b)),
     }
+}
+
+/// Returns the wait that a request has had since `begun`. A stopping server cuts it short.
+pub(super) fn held(app: &App, begun: Instant, used: Duration) -> Duration {
+    if app.backend.is_stopping() { used.min(begun.elapsed()) } else { used }
 }
 
 /// Sets `Copycat-Wait` if the wait was shorter than requested.

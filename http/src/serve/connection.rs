@@ -9,7 +9,7 @@ use crate::extract::params;
 use crate::listener::Accepted;
 use crate::listener::socket::{self, Duplex};
 use crate::listener::stream::{Replies, WatchedStream};
-use crate::listener::watch::{Order, Watched};
+use crate::listener::watch::Order;
 use crate::middleware::visit::{Visit, Visitor};
 use crate::middleware::{Api, Stack};
 use crate::problem::Problem;
@@ -25,11 +25,9 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use std::convert::Infallible;
-use std::future::poll_fn;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::task::Poll;
 use tower::ServiceExt;
 use tracing::debug;
 
@@ -38,7 +36,7 @@ async fn open(
     stream: Socket,
     api: &Api,
     config: &HttpConfig,
-    watched: &Arc<Watched>,
+    accepted: &Accepted,
 ) -> io::Result<Box<dyn Duplex>> {
     let Some(tls) = &config.tls else { return Ok(Box::new(stream)) };
     let opened = async {
@@ -51,22 +49,16 @@ async fn open(
         Box::pin(refusal::say(stream, &answer)).await?;
         Err(io::Error::other("plain HTTP"))
     };
-    let stopped = poll_fn(|cx| {
-        watched.waker.register(cx.waker());
-        match watched.ordered() {
-            Order::Serve => Poll::Pending,
-            Order::Finish | Order::Cut => Poll::Ready(Err(io::Error::other("the server stops"))),
-        }
-    });
-    runtime::io_timeout(config.header_timeout, opened.or(stopped)).await
+    runtime::io_timeout(config.header_timeout, opened.or(accepted.dismissed())).await
 }
 
 /// Passes a request to the stack, and keeps track of its body and of that of its response.
 fn answer(
     request: Request<Incoming>,
     (api, stack): (&Arc<Api>, &Stack),
-    (watched, visitor): (&Arc<Watched>, &Arc<Visitor>),
+    (accepted, visitor): (&Accepted, &Arc<Visitor>),
 ) -> impl Future<Output = Result<Response, Infallible>> {
+    let watched = &accepted.place.watched;
     // Set before hyper reads on, which it does before it first polls the future.
     let waits = request.uri().path().ends_with("/events") || params::waits(request.uri());
     watched.waiting.store(waits, Ordering::Relaxed);
@@ -86,7 +78,7 @@ fn answer(
             }),
         });
         Visit::begin(api.clone(), visitor.clone(), &mut request);
-        let mut response = stack.clone().oneshot(request).await?;
+        let mut response = accepted.announce_stop(stack.clone().oneshot(request).await?);
         watched.reading.store(false, Ordering::Relaxed);
         watched.waiting.store(false, Ordering::Relaxed);
         // The client may still be sending the body, so the next request cannot be found.
@@ -106,13 +98,13 @@ pub(super) async fn run(stream: Socket, api: Arc<Api>, stack: Stack, accepted: A
     let watched = &accepted.place.watched;
     let visitor = Arc::new(Visitor::new(accepted.address, api.app.budget.shares()));
     let replies = Box::new((api.clone(), visitor.clone()));
-    let stream = match open(stream, &api, &api.app.config, watched).await {
+    let stream = match open(stream, &api, &api.app.config, &accepted).await {
         Ok(stream) => WatchedStream::new(stream, watched.clone(), Some(replies)),
         Err(e) => return debug!("a connection ended before it began: {e}"),
     };
-    let service = service_fn(|request| answer(request, (&api, &stack), (watched, &visitor)));
+    let service = service_fn(|request| answer(request, (&api, &stack), (&accepted, &visitor)));
     let connection = accepted.http1().serve_connection(stream, service);
-    accepted.drive_lingering(connection, http1::Connection::graceful_shutdown).await;
+    accepted.drive_lingering(connection, Order::Finish, http1::Connection::graceful_shutdown).await;
 }
 
 impl Replies for (Arc<Api>, Arc<Visitor>) {

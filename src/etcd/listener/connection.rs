@@ -12,7 +12,6 @@ use hyper::Request;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tonic::Status;
@@ -22,13 +21,10 @@ const PATIENCE: Duration = Duration::from_secs(1);
 
 /// Serves a connection until the client or the server ends it.
 pub(super) async fn run(port: Arc<Port>, socket: Socket, accepted: Accepted) {
-    let stopped = async {
-        let _ = port.stop.recv().await;
-        Err(io::Error::other("the server stops"))
-    };
     let mut mask = Mask::new();
     let rewrite = Box::new(move |bytes: &mut [u8]| mask.apply(bytes));
-    let opening = or(accepted.open(socket, port.config.tls.as_ref(), rewrite), stopped);
+    let opening =
+        or(accepted.open(socket, port.config.tls.as_ref(), rewrite), accepted.dismissed());
     let limit = accepted.refusal().map_or(port.config.header_timeout, |_| PATIENCE);
     let Opened { stream, is_http2, lacks_tls, common_name } =
         match runtime::io_timeout(limit, opening).await {
@@ -46,10 +42,15 @@ pub(super) async fn run(port: Arc<Port>, socket: Socket, accepted: Accepted) {
         if visitor.refusal.is_some() { runtime::sleep(PATIENCE).await } else { pending().await }
     };
     if is_http2 {
+        // Until a gRPC client has this server's settings, it uses its other endpoints.
+        if visitor.refusal.is_none() {
+            visitor.port.hold().await;
+        }
         or(dismissed, http2::serve(&accepted, &visitor, stream)).await;
     } else {
         let service = service_fn(|request: Request<Incoming>| {
-            layers::respond(visitor.clone(), request.map(Body::new))
+            let responding = layers::respond(visitor.clone(), request.map(Body::new));
+            async { responding.await.map(|response| accepted.announce_stop(response)) }
         });
         let is_served = visitor.refusal.is_none();
         let connection = accepted.http1().keep_alive(is_served).serve_connection(stream, service);

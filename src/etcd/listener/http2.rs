@@ -105,7 +105,7 @@ pub(super) fn serve<'a>(
         .max_send_buf_size(SEND_BUFFER)
         .auto_date_header(false)
         .serve_connection(stream, service);
-    let served = runtime::in_line(accepted.drive(connection, Connection::graceful_shutdown));
+    let served = runtime::in_line(accepted.drive_http2(connection, Connection::graceful_shutdown));
     let mut parts = FuturesUnordered::<BoxFuture<'a, Ended>>::new();
     parts.push(served.map(|()| Ended::Connection).boxed());
     parts.push(body::stalled(visitor).map(|()| Ended::Connection).boxed());

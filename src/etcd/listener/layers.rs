@@ -28,6 +28,7 @@ pub(super) fn respond(visitor: Arc<Visitor>, mut request: Request) -> Responding
         .layer(from_fn(observe))
         .layer(from_fn(guard))
         .layer(from_fn(limit))
+        .layer(from_fn(hold))
         .layer(from_fn(authorize))
         .service_fn(call);
     stack.oneshot(request).boxed()
@@ -108,6 +109,23 @@ fn take_slots(visit: &Visit, method: &Method) -> Result<(), Status> {
     };
     visit.slots.get_or_init(|| slots);
     Ok(())
+}
+
+/// Holds the calls of a server that has not been ready yet, except for probes.
+async fn hold(request: Request, next: Next) -> Response {
+    let visit = Visit::of(&request);
+    if !visit.is_public() {
+        let port = &visit.visitor.port;
+        port.hold().await;
+        // etcd's Go client would end a watch for good on "no leader". It retries on other texts.
+        if visit.is_long() && !port.started.is_closed() {
+            return refuse(
+                request.headers(),
+                Status::unavailable("copycat: the server is starting"),
+            );
+        }
+    }
+    next.run(request).await
 }
 
 /// Returns the secret of a request. Other schemes than `Bearer` are meant for a proxy.

@@ -22,9 +22,15 @@ use copycat_protocol::limits::Limit;
 use copycat_runtime as runtime;
 use copycat_runtime::budget::Budget;
 use copycat_runtime::meter::{Meter, Slots};
+use futures_lite::future::or;
 use std::io;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+/// The time after its start for which a server that is not ready holds calls. gRPC's clients wait
+/// 20 s for a connection.
+const STARTING: Duration = Duration::from_secs(15);
 
 /// A server, before the caller is known.
 #[async_trait]
@@ -46,6 +52,9 @@ pub trait Server: Send + Sync + 'static {
 
     /// Adds a record to the audit log, if there is one, and gives it a request id.
     fn audit(&self, record: Record);
+
+    /// Returns a channel that closes when the server is first ready.
+    fn started(&self) -> Receiver<()>;
 
     /// Returns the etcd addresses that the members advertise, each as `HOST:PORT`.
     fn addresses(&self) -> Vec<String>;
@@ -71,7 +80,20 @@ struct Port {
     streams: Slots,
     /// So have the calls that need no token.
     public: Slots,
+    started: Receiver<()>,
+    opened: Instant,
     stop: Receiver<()>,
+}
+
+impl Port {
+    /// Waits until the server is first ready, within [`STARTING`].
+    async fn hold(&self) {
+        if !self.started.is_closed() {
+            let left = STARTING.saturating_sub(self.opened.elapsed());
+            let _ =
+                Box::pin(runtime::timeout(left, or(self.started.recv(), self.stop.recv()))).await;
+        }
+    }
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -99,6 +121,8 @@ pub async fn serve(
         calls: meter.slots(Limit::EtcdRequests, config.requests),
         streams: meter.slots(Limit::EtcdStreams, config.requests),
         public: meter.slots(Limit::EtcdRequests, config.requests),
+        started: server.started(),
+        opened: Instant::now(),
         server,
         config,
         guard,

@@ -121,7 +121,9 @@ impl Context {
     ) -> Result<Self> {
         let name = if protocol == Protocol::Grpc { "hasleader" } else { "grpc-metadata-hasleader" };
         let needs_leader = headers.get(name).is_some_and(|value| value == "true");
-        if needs_leader && call.backend.standing().leader.is_none() {
+        // Clients reopen their watches just when the next leader is being elected.
+        let is_leaderless = |it: Standing| it.leader.is_none() && it.is_cut_off;
+        if needs_leader && is_leaderless(call.backend.standing()) {
             return Err(errors::no_leader());
         }
         let time = headers.get("grpc-timeout").map(|value| parse_timeout(value.to_str().ok()?));

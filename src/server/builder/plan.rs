@@ -84,10 +84,9 @@ pub(in crate::server) struct Settings {
     pub(in crate::server) pods: Option<Pods>,
 }
 
-/// A function that serves HTTP requests for a state machine until the given channel is closed. The
-/// returned channel is closed when it has finished.
+/// A function that serves HTTP requests for a state machine until the given channel is closed.
 pub(in crate::server) type Serve =
-    Box<dyn FnOnce(TcpListener, Arc<Port>, Receiver<()>) -> Receiver<()>>;
+    Box<dyn FnOnce(TcpListener, Arc<Port>, Receiver<()>) -> copycat_runtime::JoinHandle<()>>;
 
 /// A function that advertises an address, and serves the etcd API until the channel is closed.
 pub(in crate::server) type ServeEtcd = Box<

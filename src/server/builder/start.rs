@@ -30,7 +30,7 @@ use crate::server::native::Clients;
 use crate::server::peer::frame::Me;
 use crate::server::peer::{Door, Hall, Links, check_unclaimed, join, listen};
 use crate::server::port::Port;
-use crate::server::running::Parts;
+use crate::server::running::{Parts, stop_in_order};
 use crate::server::waiters::Waiters;
 use crate::server::{ServerError, ServerErrorKind};
 use crate::transport::{Listener, secured};
@@ -490,20 +490,26 @@ pub(in crate::server) fn start(
         settings.backups.take(),
         ended.clone(),
     )));
-    let http_done = doors
-        .http
-        .zip(serve)
-        .map(|((listener, _), serve)| serve(listener, port.clone(), ended.clone()));
+    let stop = inbox.stop.clone();
+    let mut listeners = Vec::from_iter(
+        doors
+            .http
+            .zip(serve)
+            .map(|((listener, _), serve)| serve(listener, port.clone(), stop.signal())),
+    );
     let etcd = doors.etcd.zip(serve_etcd).map(|((listener, at), serve)| {
         let told = settings.advertise_etcd.clone().unwrap_or_else(|| told_http(at, &door.me.peer));
-        tasks.push(serve(listener, told, port.clone(), ended.clone()));
+        listeners.push(serve(listener, told, port.clone(), stop.signal()));
         at
     });
+    tasks.push(runtime::spawn(stop_in_order(inbox.clone(), listeners)));
     let drive = async move {
         let _running = running;
-        driver::run(driver, events, watchdog).await
+        let result = driver::run(driver, events, watchdog).await;
+        stop.begin();
+        result
     };
     let driving = runtime::spawn(drive);
     let timeout = settings.timeout;
-    Ok(Parts { port, inbox, http, etcd, http_done, feeds, timeout, driving, tasks })
+    Ok(Parts { port, inbox, http, etcd, feeds, timeout, driving, tasks })
 }

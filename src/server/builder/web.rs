@@ -43,26 +43,22 @@ impl Web {
         if let Some(Storage::Mapped(directory)) = &settings.storage {
             limits.history.get_or_insert(copycat_storage::HISTORY.map(|name| directory.join(name)));
         }
-        Box::new(move |listener, port, ended| run(listener, backend(port), limits, ended))
+        Box::new(move |listener, port, stop| run(listener, backend(port), limits, stop))
     }
 }
 
-/// Serves HTTP until `ended` is closed. The returned channel is closed when the HTTP server has
-/// finished.
+/// Serves HTTP until `stop` is closed, and the running requests have finished.
 fn run(
     listener: TcpListener,
     backend: Arc<dyn Backend>,
     limits: HttpConfig,
-    ended: Receiver<()>,
-) -> Receiver<()> {
-    let (end, done) = async_channel::bounded(1);
+    stop: Receiver<()>,
+) -> runtime::JoinHandle<()> {
     runtime::spawn(async move {
-        if let Err(e) = copycat_http::serve(listener, backend, limits, ended).await {
+        if let Err(e) = copycat_http::serve(listener, backend, limits, stop).await {
             tracing::error!("the HTTP server ended: {e}");
         }
-        end.close();
-    });
-    done
+    })
 }
 
 /// Settings of the HTTP API, which requires the feature `http`.

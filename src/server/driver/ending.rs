@@ -9,7 +9,11 @@ use crate::server::peer::frame::{Refused, Rejection};
 use copycat_runtime as runtime;
 use copycat_storage::{Corrupt, Disk};
 use std::collections::BTreeSet;
+use std::time::Duration;
 use tracing::warn;
+
+/// The time by which requests that a leader still works on may delay a stop.
+const OVERTIME: Duration = Duration::from_secs(2);
 
 /// Returns whether a majority of the voters does not refuse this server. Refusals by other members
 /// do not matter.
@@ -113,7 +117,14 @@ impl Driver {
         let alone = self.links.is_empty();
         let left = self.engine.role() != Role::Leader || alone;
         left && self.desk.is_finished(now.monotonic, alone) && self.links.are_drained()
-            || now.monotonic >= deadline
+            || now.monotonic >= deadline && self.desk.is_finished(now.monotonic, true)
+            || now.monotonic >= deadline + OVERTIME
+    }
+
+    /// Returns the next time at which [`has_left_office`](Self::has_left_office) may turn true.
+    pub(super) fn stop_deadline(&self) -> Option<Duration> {
+        let deadline = self.state.shutting_down?;
+        Some(if clock::monotonic() < deadline { deadline } else { deadline + OVERTIME })
     }
 
     /// Flushes everything and records on disk that the whole log is durable, so that a bad tail

@@ -344,7 +344,7 @@ impl Driver {
         let mut until = self.engine.deadline();
         let others = [
             self.desk.deadline(),
-            self.state.shutting_down,
+            self.stop_deadline(),
             self.links.next_parting(),
             self.state.save_at,
         ];
@@ -453,6 +453,10 @@ impl Driver {
                 self.desk.disconnected(&self.engine, now, id);
                 Input::Disconnected(id)
             }
+            Event::ConnectionRefused(id) => {
+                self.desk.connection_refused(&mut self.engine, now, id);
+                return Ok(());
+            }
             Event::Traffic(peer, traffic) => Input::Traffic(peer, traffic),
             Event::Preloaded { to, id, is_ready } => {
                 self.desk.preloaded(now, to, id, is_ready);
@@ -498,12 +502,15 @@ impl Driver {
                 return Ok(());
             }
             Event::Refused { peer, refused } => return self.refused(now, peer, refused),
+            Event::HandOver => {
+                info!("server {}: shutting down", self.id);
+                Input::Transfer { target: None, reply: None }
+            }
             Event::Shutdown => {
                 self.desk.close();
-                if self.state.shutting_down.is_none() {
-                    info!("server {}: shutting down", self.id);
-                    self.state.shutting_down = Some(now.monotonic + self.engine.election_timeout());
-                }
+                let deadline = now.monotonic + self.engine.election_timeout();
+                self.state.shutting_down.get_or_insert(deadline);
+                // It may have been elected again.
                 Input::Transfer { target: None, reply: None }
             }
         };

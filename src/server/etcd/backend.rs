@@ -183,7 +183,10 @@ impl Backend for EtcdBackend {
             commit: s.commit,
             applied: s.applied,
             time: self.port.log_time(),
-            is_ready: s.leader.is_some() && s.ready && !(s.lost_log || s.is_disputed || s.is_hung),
+            is_ready: s.leader.is_some()
+                && s.ready
+                && !(s.lost_log || s.is_disputed || s.is_hung)
+                && !self.port.stop().has_begun(),
             is_cut_off,
             is_full: s.is_full,
         }

@@ -42,7 +42,7 @@ pub(super) fn prepare(mut config: HttpConfig, settings: &Settings) -> ServeEtcd 
         request_bytes: settings.etcd_request_bytes.unwrap_or(usual.request_bytes),
         progress_interval: settings.etcd_progress_interval.unwrap_or(usual.progress_interval),
     };
-    Box::new(move |socket, advertised, port, ended| {
+    Box::new(move |socket, advertised, port, stop| {
         let (id, scheme) = (port.id(), if config.tls.is_some() { "https" } else { "http" });
         tracing::info!("server {id}: etcd API at {scheme}://{advertised}");
         let etcd = &port.monitor().etcd;
@@ -60,7 +60,7 @@ pub(super) fn prepare(mut config: HttpConfig, settings: &Settings) -> ServeEtcd 
             port,
         });
         runtime::spawn(async move {
-            if let Err(e) = listener::serve(socket, server, (config, options), meter, ended).await {
+            if let Err(e) = listener::serve(socket, server, (config, options), meter, stop).await {
                 tracing::error!("the etcd listener ended: {e}");
             }
         })
@@ -159,6 +159,10 @@ impl listener::Server for EtcdServer {
             let request_id = format!("etcd-{:x}", self.records.fetch_add(1, Ordering::Relaxed));
             audit.write(&Record { request_id, ..record });
         }
+    }
+
+    fn started(&self) -> async_channel::Receiver<()> {
+        self.port.views().started()
     }
 
     fn addresses(&self) -> Vec<String> {

@@ -90,7 +90,7 @@ impl StoreKeys {
             (read, is_connected) =
                 (Read { consistency: Consistency::Sequential, index, ..read }, true);
             let left = end.saturating_sub(clock::monotonic());
-            if through.is_none() && left.is_zero() {
+            if through.is_none() && (left.is_zero() || self.port.stop().has_begun()) {
                 return Ok(reply);
             }
             // Nothing would wake this request for the changes before `since`.
@@ -99,7 +99,7 @@ impl StoreKeys {
                 continue;
             }
             let needs = |rights: Rights<'_>| rights.visible(Space::Keys, &follow.range).map(drop);
-            let _ = self.port.pause(at, needs, runtime::timeout(left, subscriber.woken())).await?;
+            self.port.pause(at, needs, self.port.stop().wait(left, subscriber.woken())).await?;
             let notice = subscriber.notice();
             since = notice.position;
             (follow.after, read.index) =

@@ -14,7 +14,6 @@ use copycat_http::{
     Query, Read, Refusal, Reply, Told, Watched, WatchedLock,
 };
 use copycat_protocol::access::{Right, Rights, Space};
-use copycat_runtime as runtime;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use std::time::Duration;
@@ -87,8 +86,9 @@ impl StoreKeys {
             let bytes = item.as_mut().map_or(0, |item| std::mem::take(&mut item.value).len());
             loop {
                 let left = end.saturating_sub(clock::monotonic());
-                let woken = runtime::timeout(left, waiter.woken());
-                let Ok(woken) = self.port.pause(at, needs, woken).await? else {
+                let woken = self.port.stop().wait(left, waiter.woken());
+                let Some(woken) = self.port.pause(at, needs, woken).await? else {
+                    self.port.may_end_wait(after, end)?;
                     return Ok(seen.with(Watched { item, changed: false }));
                 };
                 // An entry that this server applies late may be older than the state that was seen.

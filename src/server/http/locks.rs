@@ -196,7 +196,7 @@ impl StoreKeys {
                         return Err(ended);
                     }
                     // The wait was cut short for this server's sake, so another may serve it.
-                    if is_bound && now < end && self.port.attendance().is_stopping() {
+                    if is_bound && now < end && self.port.stop().has_begun() {
                         return Err(Refusal::ShuttingDown);
                     }
                     if is_bound && now < end && was_absent {

@@ -369,6 +369,14 @@ impl Backend for ServerBackend {
     }
 
     fn checks(&self) -> Checks {
-        views::checks(&self.port.view(), self.port.monitor())
+        let mut checks = views::checks(&self.port.view(), self.port.monitor());
+        if self.is_stopping() {
+            checks.0.insert(0, ("running", Err("this server is stopping: use another".into())));
+        }
+        checks
+    }
+
+    fn is_stopping(&self) -> bool {
+        self.port.stop().has_begun()
     }
 }

@@ -7,7 +7,6 @@ use crate::server::requests::Reply as Seen;
 use crate::store::{Answer, Query};
 use copycat_http::{Consistency, Read, Refusal, Reply, WatchedLock};
 use copycat_protocol::access::{Right, Rights, Space};
-use copycat_runtime as runtime;
 use std::time::Duration;
 
 impl StoreKeys {
@@ -62,12 +61,15 @@ impl StoreKeys {
             let changed = after.map_or(is_held, |after| version > after)
                 || self.port.is_beyond(unchecked.take().unwrap_or(0), at).await;
             let left = end.saturating_sub(clock::monotonic());
-            let woken = runtime::timeout(left, waiter.woken());
-            if !changed && let Ok(index) = self.port.pause(at, needs, woken).await? {
+            let woken = self.port.stop().wait(left, waiter.woken());
+            if !changed && let Some(index) = self.port.pause(at, needs, woken).await? {
                 // An entry that this server applies late may be older than the state that was seen.
                 let index = index.max(seen.index);
                 read = Read { consistency: Consistency::Sequential, index, ..read };
                 continue;
+            }
+            if !changed {
+                self.port.may_end_wait(after, end)?;
             }
             if lock.is_none() || after.is_some() && !changed {
                 return Ok(seen.with(WatchedLock { lock, version, changed }));

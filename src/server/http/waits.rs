@@ -80,7 +80,7 @@ impl Wait {
         let attendance = self.place.port.attendance();
         let full = || self.place.port.overloaded(Limit::LockWaits);
         self.bound = Some(attendance.attend().ok_or_else(full)?);
-        if attendance.is_stopping() { Err(Refusal::ShuttingDown) } else { Ok(()) }
+        if self.place.port.stop().has_begun() { Err(Refusal::ShuttingDown) } else { Ok(()) }
     }
 
     /// Submits the command that requests the lock. From feature level 5 on, a bound wait gets a
@@ -111,12 +111,14 @@ impl Wait {
         self.asked.answer().await
     }
 
-    /// Withdraws a bound wait once the server begins to stop. Never returns.
-    pub(super) async fn withdraw_at_stop<T>(&self) -> T {
-        if self.bound.is_some() {
-            self.place.port.attendance().until_stopping().await;
-            Box::pin(self.place.withdraw(self.asked.clone())).await;
+    /// Withdraws a bound wait once the server begins to stop, and then never returns. Any other
+    /// keeps its place in the queue, and its client is told to repeat the request.
+    pub(super) async fn withdraw_at_stop<T>(&self) -> Result<T, Refusal> {
+        self.place.port.stop().begun().await;
+        if self.bound.is_none() {
+            return Err(Refusal::Timeout { maybe_applied: true });
         }
+        Box::pin(self.place.withdraw(self.asked.clone())).await;
         std::future::pending().await
     }
 

@@ -122,17 +122,19 @@ const GRACE: u32 = 4;
 struct Outage {
     since: Option<Duration>,
     signal: (Sender<()>, Receiver<()>),
+    /// A channel that closes when the server is first ready.
+    start: (Sender<()>, Receiver<()>),
 }
 
 impl Outage {
     fn new() -> Self {
-        Self { since: None, signal: async_channel::bounded(1) }
+        Self { since: None, signal: async_channel::bounded(1), start: async_channel::bounded(1) }
     }
 
     fn note(&mut self, now: Duration, is_ready: bool, grace: Duration) {
         if is_ready {
             if self.since.take().is_some() && self.signal.0.is_closed() {
-                *self = Self::new();
+                self.signal = async_channel::bounded(1);
             }
         } else if now >= *self.since.get_or_insert(now) + grace {
             self.signal.0.close();
@@ -177,6 +179,9 @@ impl Views {
         // A server that has just found a leader gets some time to catch up.
         let is_well = status.ready || has_found_leader && slot.3.signal.0.is_closed();
         slot.3.note(now, is_well, grace);
+        if status.ready && !slot.3.start.0.is_closed() {
+            slot.3.start.0.close();
+        }
         let turned = slot.1.status.role != status.role || slot.1.status.leader != status.leader;
         if turned || news || now >= slot.0 + INTERVAL {
             let before = slot.1.figures.take();
@@ -228,6 +233,11 @@ impl Views {
     pub(crate) async fn outage(&self) {
         let signal = self.lock().3.signal.1.clone();
         let _ = signal.recv().await;
+    }
+
+    /// Returns a channel that closes when this server is first ready.
+    pub(crate) fn started(&self) -> Receiver<()> {
+        self.lock().3.start.1.clone()
     }
 
     /// Returns the index after which the cluster began if it was restored, or else 0.

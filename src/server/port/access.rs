@@ -213,6 +213,10 @@ impl Port {
         if let Some(Err(error)) = token.as_ref().map(|it| self.count(it)) {
             return (token, Err(Refusal::Access(error)));
         }
+        // The token may have been created while this server was down.
+        if is_ours && token.is_none() && !self.views.has_leader() {
+            Box::pin(self.stop().wait(PATIENCE, self.views.started().recv())).await;
+        }
         let doubted = token.is_none() || verdict.is_err() || need == ClusterRight::Admin;
         // Tokens may have been turned on while this server was away, and its log has values.
         let insists = need == ClusterRight::Admin

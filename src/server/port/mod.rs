@@ -31,6 +31,7 @@ use super::monitor::feed::{Feeds, Page};
 use super::monitor::view::{View, Views};
 use super::peer::frame::Question;
 use super::requests::{Refusal, Reply, ReplyTo, Request};
+use super::stop::Stop;
 use super::waiters::{Waiter, Waiters};
 use crate::engine::machine::{Ask, MachineType, Outcome, Topic};
 use crate::engine::sessions::{EventPage, KeepAlive, SessionError, Submit};
@@ -361,7 +362,7 @@ impl Port {
         if !wait.is_zero()
             && !found.is_trimmed
             && found.events.is_empty()
-            && runtime::timeout(wait, waiter.woken()).await.is_ok()
+            && self.stop().wait(wait, waiter.woken()).await.is_some()
         {
             if self.has_ended() {
                 return Err(Refusal::ShuttingDown);
@@ -378,6 +379,10 @@ impl Port {
     /// Returns an error if there are too many waiters.
     pub(crate) fn wait_for_news(&self) -> Result<Waiter, Refusal> {
         self.feeds.wait().ok_or_else(|| self.overloaded(Limit::Waiters))
+    }
+
+    pub(crate) fn stop(&self) -> &Stop {
+        &self.inbox.stop
     }
 
     /// Returns whether the server has ended or is about to.

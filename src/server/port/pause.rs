@@ -37,6 +37,15 @@ impl Port {
         or(async { Ok(woken.await) }, or(denied, outage)).await
     }
 
+    /// Checks that a wait until `end` may now report that nothing has happened. A stopping server
+    /// says so early to a caller with a position, who then asks again. One without it waits for
+    /// something to appear, and would conclude that it has not come in time.
+    #[cfg(feature = "http")]
+    pub(crate) fn may_end_wait(&self, after: Option<Index>, end: Duration) -> Result<(), Refusal> {
+        let is_early = self.stop().has_begun() && crate::clock::monotonic() < end;
+        if is_early && after.is_none() { Err(Refusal::ShuttingDown) } else { Ok(()) }
+    }
+
     /// Waits until the caller lacks a right that it had at the index `seen`.
     pub(crate) async fn loss_of_right(
         &self,

@@ -10,7 +10,6 @@ use crate::server::requests::{Refusal, Reply, Request};
 use crate::server::waiters::Waiter;
 use async_channel::Receiver;
 use copycat_protocol::access::{ANONYMOUS, AccessError, Rights};
-use copycat_runtime as runtime;
 use futures_lite::future::or;
 use std::sync::Mutex;
 use std::time::Duration;
@@ -203,6 +202,9 @@ impl Port {
             if poll.stream.is_none() {
                 wait = poll.wait.min(Duration::from_millis(page.timeout_ms / 2));
             }
+            if self.stop().has_begun() {
+                wait = wait.min(clock::monotonic().saturating_sub(begun));
+            }
             let left = |wait: Duration| (begun + wait).saturating_sub(clock::monotonic());
             if reply.index < seen && !left(wait.max(LAG)).is_zero() {
                 (floor, patience) = (seen, timeout.min(left(wait.max(LAG))));
@@ -215,7 +217,7 @@ impl Port {
             }
             let changed = async { Woken::Changed(waiter.woken().await) };
             let told = async { Woken::Announced(heard(announced.as_ref()).await) };
-            let woken = runtime::timeout(left, or(changed, told));
+            let woken = self.stop().wait(left, or(changed, told));
             // An announcement finds out by itself whether there is a leader.
             let asked = match announced.is_some() {
                 true => Consistency::Sequential,

@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 
 /// Starts etcdctl with arguments and redirections in the shell's syntax.
-fn spawn(servers: &[Server], line: &str) -> Program {
+pub(super) fn spawn(servers: &[Server], line: &str) -> Program {
     let endpoints: Vec<_> = servers.iter().map(|server| server.etcd().to_string()).collect();
     let environment = [
         ("ETCDCTL_ENDPOINTS", &*endpoints.join(",")),
@@ -22,14 +22,14 @@ fn one_line(text: &str) -> String {
 }
 
 #[track_caller]
-fn run(servers: &[Server], line: &str) -> String {
+pub(super) fn run(servers: &[Server], line: &str) -> String {
     let said = spawn(servers, line).said();
     assert!(said.status.success(), "{line}: {}{}", said.out, said.err);
     one_line(&said.out)
 }
 
 #[track_caller]
-fn refused(servers: &[Server], line: &str, reason: &str) {
+pub(super) fn refused(servers: &[Server], line: &str, reason: &str) {
     let said = spawn(servers, line).said();
     assert!(!said.status.success() && said.err.contains(reason), "{line}: {}", said.err);
 }
@@ -39,7 +39,7 @@ fn revision(servers: &[Server], line: &str) -> u64 {
     answer["header"]["revision"].as_u64().unwrap()
 }
 
-fn await_output(program: &Program, text: &str) {
+pub(super) fn await_output(program: &Program, text: &str) {
     wait_for(text, || program.out().contains(text).then_some(()));
 }
 

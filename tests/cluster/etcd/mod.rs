@@ -8,6 +8,7 @@ mod etcdctl;
 mod load;
 mod monitoring;
 mod protection;
+mod restarts;
 mod services;
 
 use crate::harness::{Cluster, Server};

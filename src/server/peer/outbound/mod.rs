@@ -147,6 +147,13 @@ fn cause(e: &io::Error) -> String {
     }
 }
 
+/// Returns whether a dial has failed as it does if no process listens. A proxy in between accepts
+/// the connection first, and then ends it.
+fn is_of_closed_port(e: &io::Error) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionRefused, ConnectionReset, UnexpectedEof};
+    matches!(e.kind(), ConnectionRefused | ConnectionReset | BrokenPipe | UnexpectedEof)
+}
+
 /// A lasting failure to dial a peer for the same reason. Each reason is logged once.
 #[derive(Debug, Default)]
 struct Trouble {
@@ -236,6 +243,7 @@ impl Link {
     /// Tries each address once. Returns true after a connection has ended, and false if there was
     /// none. `flaps` counts the brief connections in a row.
     async fn connect(&self, ways: &mut [Way], flaps: &mut u32) -> bool {
+        let mut is_closed = false;
         for way in &mut *ways {
             match runtime::io_timeout(
                 DIAL_TIMEOUT,
@@ -262,8 +270,14 @@ impl Link {
                     return true;
                 }
                 Ok(Err(refused)) => self.refused(way, refused),
-                Err(e) => self.failed(way, &cause(&e)),
+                Err(e) => {
+                    is_closed |= is_of_closed_port(&e);
+                    self.failed(way, &cause(&e));
+                }
             }
+        }
+        if is_closed {
+            self.inbox.offer(Event::ConnectionRefused(self.id));
         }
         if let Some(refused) = verdict(ways) {
             self.inbox.offer(Event::Refused { peer: self.id, refused });

@@ -1,0 +1,43 @@
+//! The signal that a server has begun to stop.
+
+use async_channel::{Receiver, Sender};
+use copycat_runtime as runtime;
+use futures_lite::future::or;
+use std::time::Duration;
+
+/// A channel on which nothing is sent. It closes when the stop begins.
+#[derive(Clone, Debug)]
+pub(crate) struct Stop(Sender<()>, Receiver<()>);
+
+impl Stop {
+    pub(crate) fn new() -> Self {
+        let (sender, receiver) = async_channel::bounded(1);
+        Self(sender, receiver)
+    }
+
+    pub(crate) fn begin(&self) {
+        self.0.close();
+    }
+
+    pub(crate) fn has_begun(&self) -> bool {
+        self.0.is_closed()
+    }
+
+    pub(crate) async fn begun(&self) {
+        let _ = self.1.recv().await;
+    }
+
+    /// Returns the channel, for a listener.
+    pub(crate) fn signal(&self) -> Receiver<()> {
+        self.1.clone()
+    }
+
+    /// Waits for a future, but at most for this time and until the stop begins.
+    pub(crate) async fn wait<T>(&self, time: Duration, it: impl Future<Output = T>) -> Option<T> {
+        let stopped = async {
+            self.begun().await;
+            None
+        };
+        or(async { runtime::timeout(time, it).await.ok() }, stopped).await
+    }
+}
