@@ -5,6 +5,8 @@ imagePullSecrets: []
 
 # An odd number. Before lowering it, remove the highest members with `copycat cluster remove`.
 replicas: 3
+# While another voter is down, a deleted pod keeps running for up to this long.
+maxStopDelaySeconds: 3600
 
 tls:
   # A Secret with ca.crt, tls.crt and tls.key. The certificate must allow server and client

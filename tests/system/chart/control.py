@@ -64,18 +64,18 @@ class ControlPlane:
             self.process = start("kube", self.line)
         return self.send("/readyz")[0] == 200
 
-    def send(self, path: str, body: object = None) -> tuple[int, str]:
-        """Sends a GET, or posts an object or a YAML document."""
+    def send(self, path: str, body: object = None, method: str = "") -> tuple[int, str]:
+        """Sends an object or a YAML document. The default method is POST, or GET without one."""
         context = ssl.create_default_context(cafile="kube/ca.crt")
         connection = HTTPSConnection("127.0.0.1", 6443, context=context, timeout=PATIENCE)
         headers = {"Authorization": f"Bearer {self.token}", "Content-Type": "application/yaml"}
         text = body if body is None or isinstance(body, str) else json.dumps(body)
-        connection.request("POST" if text else "GET", path, text, headers)
+        connection.request(method or ("POST" if text else "GET"), path, text, headers)
         response = connection.getresponse()
         return response.status, response.read().decode()
 
-    def call(self, path: str, body: object = None) -> Any:
-        status, text = self.send(path, body)
+    def call(self, path: str, body: object = None, method: str = "") -> Any:
+        status, text = self.send(path, body, method)
         assert status < 300, text
         return json.loads(text)
 

@@ -39,6 +39,11 @@ def publish(name: str, address: str) -> None:
     os.rename("etc/next", "etc/hosts")
 
 
+def unpublish_all() -> None:
+    RECORDS.clear()
+    Path("etc/hosts").write_text("")
+
+
 def provision(volume: Any, group: int) -> Path:
     """Returns the directory of a volume, with the layout and modes that `fsGroup` gives it."""
     secret = volume.get("secret")
@@ -68,6 +73,7 @@ class Pod:
             ip link set {root} master pods up
             ip -n {root} address add {self.address}/24 dev eth0
             ip -n {root} link set eth0 up
+            ip -n {root} link set lo up
         """)
         volumes = {it["name"]: provision(it, user["fsGroup"]) for it in spec["volumes"]}
         shared = ["/usr", "/bin", "/lib", "/lib64", "etc", "image"]
@@ -77,18 +83,22 @@ class Pod:
             mounts.append((str(volumes[it["name"]]), it["mountPath"], mode))
         env = self.environment()
         args = [re.sub(r"\$\((\w+)\)", lambda it: env[it[1]], a) for a in self.container["args"]]
+        self.enter = (
+            f"chroot {Path(root).absolute()} setpriv --reuid {user['runAsUser']} "
+            f"--regid {user['runAsGroup']} --groups {user['fsGroup']} "
+            "--no-new-privs --bounding-set -all"
+        )
         script = [
             f"mkdir -p {root}/proc " + " ".join(f"{root}/{to}" for _, to, _ in mounts),
             f"mount -o bind,ro {root} {root}",
             f"mount -t proc none {root}/proc",
             *(f"mount -o bind,{mode} {source} {root}/{to}" for source, to, mode in mounts),
-            f"exec chroot {root} setpriv --reuid {user['runAsUser']} --regid {user['runAsGroup']} "
-            f"--groups {user['fsGroup']} --no-new-privs --bounding-set -all "
-            + shlex.join(["/image/copycat", *args]),
+            f"exec {self.enter} /image/copycat {shlex.join(args)}",
         ]
         self.log = Path(f"{self.name}.log")
         with self.log.open("a") as log:
             self.offset = log.tell()
+            os.fchown(log.fileno(), user["runAsUser"], -1)
             line = f"nsenter --net=/run/netns/{root} unshare --mount --pid --fork sh -ec".split()
             self.process = subprocess.Popen(
                 [*line, "\n".join(script)], env=env, stdout=log, stderr=log, start_new_session=True
@@ -97,7 +107,7 @@ class Pod:
             publish(self.host, self.address)
 
     def environment(self) -> dict[str, str]:
-        env = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/", "COPYCAT_DATA": "/data"}
+        env = {"PATH": "/image:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/", "COPYCAT_DATA": "/data"}
         for source in self.container.get("envFrom", []):
             env |= SECRETS[source["secretRef"]["name"]]
         for it in self.container["env"]:
@@ -116,6 +126,19 @@ class Pod:
         connection = HTTPSConnection(self.address, port, context=context, timeout=10)
         connection.request("GET", get["path"], headers={"User-Agent": "kube-probe/1.34"})
         return connection.getresponse().status == 200
+
+    def execute(self, command: list[str]) -> subprocess.Popen[bytes]:
+        """Starts a command in the container."""
+        pid = self.process.pid
+        line = f"nsenter -t {pid} --net --mount --pid=/proc/{pid}/ns/pid_for_children {self.enter}"
+        with open(f"{self.name}-exec.log", "a") as log:
+            words = line.split() + command
+            return subprocess.Popen(words, env=self.environment(), stdout=log, stderr=log)
+
+    def pre_stop(self) -> subprocess.Popen[bytes]:
+        """Starts the hook after which the kubelet sends SIGTERM."""
+        hook = self.container.get("lifecycle", {}).get("preStop")
+        return self.execute(hook["exec"]["command"] if hook else ["true"])
 
     def said(self, text: str) -> bool:
         return text.encode() in self.log.read_bytes()[self.offset :]

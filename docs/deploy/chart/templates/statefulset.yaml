@@ -1,5 +1,7 @@
 {{- include "copycat.validate" . }}
 {{- $host := printf "$(POD_NAME).%s" (include "copycat.domain" .) }}
+{{- /* With --reuse-values, a release of an older chart lacks this value. */}}
+{{- $delay := .Values.maxStopDelaySeconds | default 3600 | int }}
 {{- $scheme := empty .Values.tls.secretName | ternary "HTTP" "HTTPS" -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -9,7 +11,8 @@ metadata:
 spec:
   serviceName: {{ .Release.Name }}-peers
   replicas: {{ .Values.replicas }}
-  # No pod becomes ready alone. Updates still restart one pod at a time.
+  # No pod becomes ready alone. With this policy, an update deletes a pod even if a lower one is
+  # unready, so the preStop hook has to protect the quorum.
   podManagementPolicy: Parallel
   minReadySeconds: 5
   selector:
@@ -27,7 +30,8 @@ spec:
       {{- with .Values.serviceAccountName }}
       serviceAccountName: {{ quote . }}
       {{- end }}
-      terminationGracePeriodSeconds: 60
+      # The hook's last check may take 30 s, which leaves the server a minute.
+      terminationGracePeriodSeconds: {{ add $delay 90 }}
       securityContext:
         {{- toYaml .Values.podSecurityContext | nindent 8 }}
       {{- range list "imagePullSecrets" "priorityClassName" "nodeSelector" "tolerations" }}
@@ -125,6 +129,23 @@ spec:
             periodSeconds: 3
             timeoutSeconds: 3
             failureThreshold: 3
+          lifecycle:
+            preStop:
+              exec:
+                command:
+                  - bash
+                  - -c
+                  - {{ .Files.Get "pre-stop.sh" | quote }}
+                  - pre-stop.sh
+                  - {{ quote $delay }}
+                  - {{ quote .Values.replicas }}
+                  - {{ include "copycat.domain" . }}
+                  {{- if .Values.tls.secretName }}
+                  - --ca=/secrets/tls/ca.crt
+                  {{- end }}
+                  {{- if .Values.auth.secretName }}
+                  - --token-file=/secrets/auth/token
+                  {{- end }}
           terminationMessagePolicy: FallbackToLogsOnError
           resources:
             {{- toYaml .Values.resources | nindent 12 }}
