@@ -4,6 +4,7 @@ use super::socket::{Duplex, speaks_tls};
 use super::stream::{READ_BUFFER, Rewrite, WatchedStream};
 use super::timer::HeadTimer;
 use super::watch::{Order, Place};
+use async_channel::Receiver;
 use copycat_protocol::limits::Limit;
 use copycat_runtime::Socket;
 use copycat_runtime::meter::Slot;
@@ -29,6 +30,7 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 pub struct Accepted {
     pub(super) slot: Result<Slot, Limit>,
     pub(crate) place: Place,
+    pub(super) stop: Receiver<()>,
     /// The client's address.
     pub address: IpAddr,
 }
@@ -107,7 +109,8 @@ impl Accepted {
 
     /// Makes a response of HTTP/1 the last on its connection, if the server is stopping.
     pub fn announce_stop<B>(&self, mut response: Response<B>) -> Response<B> {
-        if self.place.watched.ordered() >= Order::Leave {
+        // Long polls end on the same signal, and may be ahead of the order.
+        if self.stop.is_closed() || self.place.watched.ordered() >= Order::Leave {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
         response

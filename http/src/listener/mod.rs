@@ -89,7 +89,10 @@ pub async fn accept(
             Err(_) if refused.len() >= REFUSALS => return,
             Err(_) => refused.begin(address),
         };
-        serve(stream, Accepted { slot, place, address: address.to_canonical() });
+        serve(
+            stream,
+            Accepted { slot, place, stop: stop.clone(), address: address.to_canonical() },
+        );
     };
     while let Some((stream, address)) = next(&listener, stop).await {
         admit(stream, address, &connections);
