@@ -80,6 +80,11 @@ impl Command {
         match self {
             Self::History(Undo(undo)) if matches!(undo.scope, Scope::Indexes(_)) => LEVEL_6,
             Self::Etcd(etcd::Command::KeepAlives(_)) => LEVEL_6,
+            Self::SetQuota(quotas::Quota::Sessions { token: Some(name), .. })
+                if !copycat_protocol::access::is_name(name) =>
+            {
+                LEVEL_6
+            }
             Self::SetQuota(_)
             | Self::SetMemory { .. }
             | Self::Wait { .. }

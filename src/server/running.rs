@@ -166,6 +166,13 @@ impl<M: StateMachine> Server<M> {
         async move { Ok(port.enable_tokens(hash).await?) }
     }
 
+    /// Returns whether the cluster needs tokens and has none, as after a move from etcd.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn lacks_first_token(&self) -> bool {
+        self.parts.port.gate.table().0.is_unclaimed()
+    }
+
     /// Runs a query with the given consistency. Even a sequential query sees everything that this
     /// server's `submit` and `query` have returned before.
     ///

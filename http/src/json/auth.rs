@@ -7,7 +7,8 @@ use crate::extract::duration::parse_duration;
 use crate::extract::params::bad_duration;
 use crate::problem::Problem;
 use copycat_protocol::access::{
-    self, ANONYMOUS, Access, AccessError, Hash, NAME_BYTES, PREFIX_BYTES, ROLES_OF_TOKEN, RULES,
+    self, ANONYMOUS, Access, AccessError, CERTIFICATE, COMMON_NAME_BYTES, Hash, NAME_BYTES,
+    PREFIX_BYTES, ROLES_OF_TOKEN, RULES,
 };
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -15,7 +16,17 @@ use utoipa::ToSchema;
 /// Maximum lifetime of a token that has one, in milliseconds.
 const LONGEST_TTL: u64 = 3650 * 24 * 3600 * 1000;
 
-/// Checks the name of a role or a token.
+/// Checks the name of a token.
+pub(crate) fn token_name(field: &str, given: String) -> Result<String, Problem> {
+    if !given.starts_with(CERTIFICATE) {
+        return name(field, given);
+    }
+    let hint =
+        format!("a common name has at most {COMMON_NAME_BYTES} bytes, and no control characters");
+    if access::is_token_name(&given) { Ok(given) } else { Err(Problem::bad_request(field, hint)) }
+}
+
+/// Checks the name of a role, or of a token that stands for no certificate.
 pub(crate) fn name(field: &str, name: String) -> Result<String, Problem> {
     let hint = || format!("give 1 to {NAME_BYTES} letters, digits and, except first, - _ . @");
     if access::is_name(&name) { Ok(name) } else { Err(Problem::bad_request(field, hint())) }
@@ -206,7 +217,7 @@ impl NewToken {
         });
         let roles = self.roles.into_iter().map(|role| name("roles", role));
         Ok(access::NewToken {
-            name: name("name", self.name)?,
+            name: token_name("name", self.name)?,
             hash,
             roles: roles.collect::<Result<_, _>>()?,
             ttl_ms: ttl_ms.ok_or_else(|| bad_duration("ttl", "give 1ms to 3650d"))?,

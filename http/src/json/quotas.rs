@@ -1,6 +1,6 @@
 //! Shapes of `/v1/quotas`.
 
-use super::auth::name;
+use super::auth::token_name;
 use super::text::{self, Encoding};
 use crate::extract::key::KEY_BYTES;
 use crate::extract::size::{self, Size};
@@ -116,9 +116,10 @@ impl NewQuota {
         match (prefix, bytes.or(keys), sessions) {
             (None, ..) if prefix_encoding.is_some() => bad("prefix_encoding", "needs a prefix"),
             (_, None, None) => bad("body", "give bytes, keys or sessions; DELETE removes a quota"),
-            (None, None, most) => {
-                Ok(Quota::Sessions { token: token.map(|it| name("token", it)).transpose()?, most })
-            }
+            (None, None, most) => Ok(Quota::Sessions {
+                token: token.map(|it| token_name("token", it)).transpose()?,
+                most,
+            }),
             (.., Some(_)) => bad("sessions", "cannot be combined with prefix, bytes or keys"),
             _ if token.is_some() => bad("token", "only sessions are limited by token"),
             (None, ..) if keys.is_some() => bad("keys", "needs a prefix; an empty one means all"),

@@ -37,7 +37,8 @@ pub(super) async fn set(Acting(app): Acting, request: Request) -> Result<Respons
 
 pub(super) async fn remove(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     let params = Params::parse(uri.query(), REMOVE)?;
-    let token = params.text("token")?.map(|it| json::auth::name("token", it.into())).transpose()?;
+    let token =
+        params.text("token")?.map(|it| json::auth::token_name("token", it.into())).transpose()?;
     let sessions = params.flag("sessions")? || token.is_some();
     let quota = match (params.flag("bytes")?, params.bytes("prefix"), sessions) {
         (true, None, false) => Quota::Bytes(None),

@@ -63,7 +63,7 @@ impl Tokens {
     /// With `--auth`, turns tokens on as soon as there is a leader, and prints the first one unless
     /// it was supplied. It goes to standard output, which is not the log.
     pub(in crate::cli) fn enable(&self, server: &Server<Store>) {
-        if !self.are_required() {
+        if !self.are_required() && !server.lacks_first_token() {
             return;
         }
         let enabling = server.enable_tokens_with(self.supplied.get().map(String::as_str));

@@ -18,6 +18,8 @@ pub use needs::Need;
 pub use rights::{Rights, Role, Rule, Space, Visible};
 pub use secrets::{SECRET_DIGITS, SECRET_PREFIX, without_secrets};
 pub use table::{ADMIN, Access, AccessChange, NewToken, Token, is_name};
+#[doc(hidden)]
+pub use table::{CERTIFICATE, COMMON_NAME_BYTES, UNCLAIMED, is_token_name};
 
 /// The id of a token: the index of the entry that created it.
 pub type TokenId = u64;
@@ -33,6 +35,8 @@ pub const MEMBER: TokenId = TokenId::MAX;
 pub const LEVEL: u32 = 3;
 /// The feature level that the right to take backups needs.
 const BACKUP_LEVEL: u32 = 5;
+/// The feature level that the name of a token needs, unless a role could have it too.
+const COMMON_NAME_LEVEL: u32 = 6;
 /// Maximum number of tokens.
 pub const TOKENS: usize = 4096;
 /// Maximum number of roles.

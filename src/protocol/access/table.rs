@@ -3,8 +3,8 @@
 use super::error::{AccessError, ClusterRight};
 use super::rights::{IndexedRole, Rights, Role, RoleSet};
 use super::{
-    ANONYMOUS, BACKUP_LEVEL, Hash, LEVEL, MEMBER, NAME_BYTES, PREFIX_BYTES, ROLES, ROLES_OF_TOKEN,
-    RULES, TOKENS, TokenId,
+    ANONYMOUS, BACKUP_LEVEL, COMMON_NAME_LEVEL, Hash, LEVEL, MEMBER, NAME_BYTES, PREFIX_BYTES,
+    ROLES, ROLES_OF_TOKEN, RULES, TOKENS, TokenId,
 };
 use crate::codec::{DecodeError, Decoder, Encoder};
 use crate::ids::Index;
@@ -15,12 +15,33 @@ use std::sync::Arc;
 /// The name of the role that has all rights, and of the first token.
 pub const ADMIN: &str = "admin";
 
+/// A certificate acts as the token that is named this and its common name. The prefix keeps it
+/// from the rights of a token that has its name by chance, such as `admin`.
+pub const CERTIFICATE: &str = "cert@";
+/// Maximum length of such a common name in bytes. Those of Kubernetes exceed X.509's 64 characters.
+pub const COMMON_NAME_BYTES: usize = 512;
+/// The hash of no secret. With it as the only token, a cluster is closed to all clients until a
+/// member [enables](AccessChange::Enable) tokens again.
+pub const UNCLAIMED: Hash = [0; 32];
+
 /// Returns whether a role or a token may have this name.
 #[must_use]
-pub fn is_name(name: &str) -> bool {
-    name.len() <= NAME_BYTES
-        && name.starts_with(|first: char| first.is_ascii_alphanumeric())
-        && name.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_.@".contains(&b))
+pub const fn is_name(name: &str) -> bool {
+    let [first, rest @ ..] = name.as_bytes() else { return false };
+    let mut rest = rest;
+    while let [next, others @ ..] = rest
+        && (next.is_ascii_alphanumeric() || matches!(next, b'-' | b'_' | b'.' | b'@'))
+    {
+        rest = others;
+    }
+    name.len() <= NAME_BYTES && first.is_ascii_alphanumeric() && rest.is_empty()
+}
+
+/// Returns whether a token may have this name. That of a certificate may be any line of text.
+#[must_use]
+pub fn is_token_name(name: &str) -> bool {
+    let is_line = |it: &str| it.len() <= COMMON_NAME_BYTES && !it.contains(char::is_control);
+    is_name(name) || name.strip_prefix(CERTIFICATE).is_some_and(is_line)
 }
 
 /// The properties of a token that is to be created.
@@ -99,6 +120,7 @@ impl AccessChange {
     pub const fn level(&self) -> u32 {
         match self {
             Self::PutRole(_, role) if role.has_backup() => BACKUP_LEVEL,
+            Self::CreateToken(new) if !is_name(new.name.as_str()) => COMMON_NAME_LEVEL,
             _ => LEVEL,
         }
     }
@@ -113,7 +135,7 @@ impl AccessChange {
                 is_name(name) && rules.len() <= RULES && are_short
             }
             Self::DeleteRole(name) => is_name(name),
-            Self::CreateToken(new) => is_name(&new.name) && new.roles.len() <= ROLES_OF_TOKEN,
+            Self::CreateToken(new) => is_token_name(&new.name) && new.roles.len() <= ROLES_OF_TOKEN,
             Self::Enable(_) | Self::Disable | Self::Revoke(_) => true,
         }
     }
@@ -147,6 +169,13 @@ impl Access {
     #[must_use]
     pub fn is_enabled(&self) -> bool {
         !self.tokens.is_empty()
+    }
+
+    /// Returns whether the only token is one without a secret.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_unclaimed(&self) -> bool {
+        self.by_hash.keys().eq([&UNCLAIMED])
     }
 
     /// Returns the roles in the order of their names.
@@ -213,8 +242,11 @@ impl Access {
         let mut next = Self { index, ..self.clone() };
         self.tokens().filter(|token| !token.is_live(time)).for_each(|token| next.remove(token));
         match change {
-            AccessChange::Enable(_) if self.is_enabled() => return Err(AccessError::Enabled),
+            AccessChange::Enable(_) if self.is_enabled() && !self.is_unclaimed() => {
+                return Err(AccessError::Enabled);
+            }
             AccessChange::Enable(hash) => {
+                self.tokens().for_each(|unclaimed| next.remove(unclaimed));
                 next.roles.insert(ADMIN.into(), IndexedRole::new(Role::admin()));
                 next.create(NewToken::admin(hash), time)?;
             }

@@ -239,7 +239,8 @@ impl Port {
             }
         }
         // Tokens are about to be turned on, and this may be the first one. The caller should retry.
-        if is_ours && verdict == Err(AccessError::NoToken) {
+        let is_unclaimed = || verdict.is_err() && self.gate.table().0.is_unclaimed();
+        if is_ours && (verdict == Err(AccessError::NoToken) || is_unclaimed()) {
             return (None, Err(Refusal::NoLeader));
         }
         (token, verdict.map_err(Refusal::Access))
@@ -276,15 +277,15 @@ impl Port {
     ///
     /// The supplied hash counts only if tokens were never on: its token may have been revoked.
     pub(crate) async fn enable_tokens(
-        &self,
+        self: &Arc<Self>,
         supplied: Option<Hash>,
     ) -> Result<Option<String>, Refusal> {
         let (secret, hash) = secret::generate().map_err(|_| Refusal::Internal)?;
         loop {
             let mut step = self.refresh(PATIENCE).await;
             let (access, _) = self.gate.table();
-            let first = supplied.filter(|_| access.index() == 0);
-            if step.is_ok() && access.is_enabled() {
+            let first = supplied.filter(|_| access.index() == 0 || access.is_unclaimed());
+            if step.is_ok() && access.is_enabled() && !access.is_unclaimed() {
                 if supplied.is_some_and(|hash| access.find(&hash).is_none()) {
                     tracing::info!(
                         "server {}: the supplied admin token is ignored: it was revoked, or the \
@@ -296,7 +297,7 @@ impl Port {
             }
             if step.is_ok() {
                 let change = AccessChange::Enable(first.unwrap_or(hash));
-                step = self.change_access(change, PATIENCE).await.map(drop);
+                step = self.own().await.change_access(change, PATIENCE).await.map(drop);
             }
             match step {
                 Ok(()) => return Ok(first.is_none().then_some(secret)),

@@ -6,7 +6,7 @@ use crate::subject::{Reply, Subject, Turn};
 use crate::{Context, Event, Store};
 use copycat_engine::machine::{CompactionMode, GREAT_EFFORT, Principal};
 use copycat_extension::{ACKNOWLEDGED_KEYS, quotas::Quota};
-use copycat_protocol::access::{AccessError, ClusterRight, is_name};
+use copycat_protocol::access::{AccessError, ClusterRight, is_token_name};
 use copycat_protocol::audit::Subjects;
 
 /// The length of the longest idempotency key in bytes.
@@ -24,7 +24,7 @@ impl<'a> Subject<'a> for Command<'a> {
         match self {
             Self::Set(Quota::Bytes(_)) => true,
             Self::Set(Quota::Prefix { prefix, .. }) => is_put_small(prefix, ""),
-            Self::Set(Quota::Sessions { token, .. }) => token.as_deref().is_none_or(is_name),
+            Self::Set(Quota::Sessions { token, .. }) => token.as_deref().is_none_or(is_token_name),
             Self::SetMemory(_) => false,
             Self::Acknowledge(keys) => {
                 keys.len() <= ACKNOWLEDGED_KEYS && keys.iter().all(|it| it.len() <= IDEMPOTENCY_KEY)
