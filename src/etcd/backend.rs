@@ -78,6 +78,10 @@ pub trait Backend: Send + Sync + 'static {
     /// Checks the secret of a token. Returns false if the cluster has no tokens.
     async fn authenticate(&self, secret: &str) -> Result<bool, Refusal>;
 
+    /// Freezes all keys and leases for a caller with the right to take backups, and audits that.
+    /// Other callers may have to wait until the second value is dropped.
+    async fn export(&self, timeout: Duration) -> Result<(etcd::Export, Box<dyn Send>), Refusal>;
+
     /// Returns the members.
     async fn members(&self) -> Result<Vec<Member>, Refusal>;
 

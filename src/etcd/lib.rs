@@ -7,5 +7,6 @@ mod backend;
 pub mod listener;
 pub mod messages;
 pub mod services;
+pub mod snapshot;
 
 pub use backend::{Backend, Member, Standing, Subscriber};

@@ -56,6 +56,7 @@ impl Extension<Store> for Extended {
                 store.end_waits_of_absent(members, context);
                 // A restored cluster begins with a configuration, and without its history.
                 store.trim_history(context);
+                store.history.date_import(context.time());
             }
             (Notice::Access(tables), true) => store.resync_widened(tables, context),
             _ => {}

@@ -149,6 +149,13 @@ impl Sessions {
         self.depths.longest()
     }
 
+    /// Returns a function that finds the timeout of a session in milliseconds, in a frozen copy.
+    #[doc(hidden)]
+    pub fn timeouts(&self) -> impl Fn(SessionId) -> u64 + Send + use<> {
+        let open = self.open.clone();
+        move |id| open.get(&id).map_or(0, |session| session.timeout_ms)
+    }
+
     /// Returns a function that finds the fullest session for each limit, in a frozen copy.
     pub(crate) fn limits(&self, settings: Settings) -> impl FnOnce() -> Vec<Usage> + use<> {
         let usage = move |(answers, bytes): (usize, u64), depth: Depth, most: Limits| {

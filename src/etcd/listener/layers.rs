@@ -141,9 +141,10 @@ fn secret(headers: &HeaderMap) -> Option<&str> {
 async fn authorize(request: Request, next: Next) -> Response {
     let (visit, secret) = (Visit::of(&request), secret(request.headers()));
     let visitor = &visit.visitor;
+    let is_backup = visit.method == Some(services::Method::Snapshot);
     let (token, mut verdict) = match visit.is_public() {
         true => (None, Ok(())),
-        false => visitor.port.server.admit(secret, visitor.common_name.as_deref()).await,
+        false => visitor.port.server.admit(secret, visitor.common_name.as_deref(), is_backup).await,
     };
     if verdict == Err(Refusal::Access(AccessError::NoToken)) && visit.admits_strangers() {
         verdict = Ok(());

@@ -36,11 +36,13 @@ const STARTING: Duration = Duration::from_secs(15);
 #[async_trait]
 pub trait Server: Send + Sync + 'static {
     /// Recognises a caller by its secret, or else by the common name of its certificate, and checks
-    /// its rate. Returns its token, if that is known, and the verdict.
+    /// its rate. Returns its token, if that is known, and the verdict. Only a call that
+    /// `is_backup` is open to a token that has no other right than to take backups.
     async fn admit(
         &self,
         secret: Option<&str>,
         common_name: Option<&str>,
+        is_backup: bool,
     ) -> (Option<Arc<Token>>, Result<(), Refusal>);
 
     /// Returns the backend of a caller. It counts as a connection of the token until it is dropped.

@@ -91,6 +91,11 @@ messages! {
     HeaderResponse {
         1 header: Option<ResponseHeader> [message, optional],
     }
+    SnapshotResponse {
+        1 header: Option<ResponseHeader> [message, optional],
+        2 remaining_bytes: u64 [uint64],
+        3 blob: Vec<u8> [bytes],
+    }
     KeyValue {
         1 key: Vec<u8> [bytes],
         2 create_revision: i64 [int64],

@@ -60,6 +60,7 @@ methods! {
     Alarm "/etcdserverpb.Maintenance/Alarm" "maintenance/alarm",
     MoveLeader "/etcdserverpb.Maintenance/MoveLeader" "maintenance/transfer-leadership",
     Defragment "/etcdserverpb.Maintenance/Defragment" "maintenance/defragment",
+    Snapshot "/etcdserverpb.Maintenance/Snapshot" "maintenance/snapshot",
     Authenticate "/etcdserverpb.Auth/Authenticate" "auth/authenticate",
     AuthStatus "/etcdserverpb.Auth/AuthStatus" "auth/status",
     HealthCheck "/grpc.health.v1.Health/Check",
@@ -81,8 +82,10 @@ impl Method {
             LeaseGrant | LeaseRevoke | LeaseKeepAlive => Kind::Session,
             Unlock | Proclaim | Resign => Kind::Lock,
             Watch | Lock | Campaign | Observe => Kind::Wait,
-            MemberList | Status | Alarm | MoveLeader | Defragment | Authenticate | AuthStatus
-            | HealthCheck | HealthWatch | Version | Health | Ready | Live => return None,
+            MemberList | Status | Alarm | MoveLeader | Defragment | Snapshot | Authenticate
+            | AuthStatus | HealthCheck | HealthWatch | Version | Health | Ready | Live => {
+                return None;
+            }
         })
     }
 
@@ -109,12 +112,11 @@ fn below_gateway(path: &str) -> Option<&str> {
 }
 
 /// The beginnings of the paths of etcd's other methods, and the commands that replace them.
-const REPLACED: [(&str, &str, &str); 11] = [
+const REPLACED: [(&str, &str, &str); 10] = [
     ("Cluster/MemberAdd", "cluster/member/add", "server --join"),
     ("Cluster/MemberRemove", "cluster/member/remove", "cluster remove"),
     ("Cluster/MemberUpdate", "cluster/member/update", "server --advertise-peer"),
     ("Cluster/MemberPromote", "cluster/member/promote", "cluster promote"),
-    ("Maintenance/Snapshot", "maintenance/snapshot", "snapshot save"),
     ("Maintenance/Hash", "maintenance/hash", "doctor"),
     ("Maintenance/Downgrade", "maintenance/downgrade", "cluster level"),
     ("Auth/AuthEnable", "auth/enable", "auth enable"),

@@ -11,6 +11,7 @@ mod methods;
 mod outgoing;
 mod reads;
 mod rows;
+mod snapshot;
 mod watch;
 
 pub use context::{Call, Options, Shared};
@@ -100,6 +101,7 @@ async fn route(request: Request<Body>, protocol: Protocol, call: Call) -> Result
         M::Alarm => unary(&cx, input, cluster::alarm).boxed(),
         M::MoveLeader => unary(&cx, input, cluster::move_leader).boxed(),
         M::Defragment => unary(&cx, input, cluster::defragment).boxed(),
+        M::Snapshot => stream(cx, input, snapshot::serve).boxed(),
         M::Authenticate => unary(&cx, input, cluster::authenticate).boxed(),
         M::AuthStatus => unary(&cx, input, cluster::auth_status).boxed(),
         M::HealthCheck => unary(&cx, input, cluster::check_health).boxed(),

@@ -6,7 +6,7 @@ mod checks;
 mod needs;
 mod rows;
 
-pub use rows::{Found, List, Row, Rows};
+pub use rows::{Export, Found, List, Row, Rows};
 
 use copycat_protocol::ranges::KeyRange;
 use serde::{Deserialize, Serialize};

@@ -34,6 +34,15 @@ impl KeyValue {
     }
 }
 
+/// The part of a store that etcd can hold.
+pub struct Export {
+    pub revision: i64,
+    /// All keys, in the order of their last changes.
+    pub keys: List,
+    /// The id of each lease, and its TTL in seconds.
+    pub leases: Vec<(i64, i64)>,
+}
+
 /// The keys of a range, or the events of a watch.
 pub trait Rows: Send + Sync {
     fn count(&self) -> usize;

@@ -143,6 +143,15 @@ impl Backend for EtcdBackend {
         verdict.map(|()| token.is_some())
     }
 
+    async fn export(&self, timeout: Duration) -> Result<(etcd::Export, Box<dyn Send>), Refusal> {
+        let record = self.audit(true, |_| "Snapshot");
+        let result = self.freeze(timeout).await;
+        if let Some(record) = record {
+            record.end(result.as_ref().map(|it| it.0.revision.cast_unsigned()).map_err(|&it| it));
+        }
+        result
+    }
+
     async fn members(&self) -> Result<Vec<Member>, Refusal> {
         let (etcd, own) = (&self.port.monitor().etcd, self.port.id());
         let knows_all = self.port.may_know_members() && !self.port.gate.awaits_tokens();

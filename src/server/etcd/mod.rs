@@ -3,6 +3,7 @@
 mod audit;
 mod backend;
 mod describe;
+mod export;
 mod reads;
 mod renewals;
 mod watches;
@@ -18,7 +19,7 @@ use copycat_etcd::listener::{self, Caller};
 use copycat_etcd::services::Options;
 use copycat_http::HttpConfig;
 use copycat_protocol::Refusal;
-use copycat_protocol::access::{Access, AccessError, ClusterRight, Token};
+use copycat_protocol::access::{Access, AccessError, CERTIFICATE, ClusterRight, Token};
 use copycat_protocol::audit::Record;
 use copycat_runtime as runtime;
 use socket2::{SockRef, TcpKeepalive};
@@ -26,10 +27,6 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-
-/// A certificate acts as the token that is named this and its common name. The prefix keeps it
-/// from the rights of a token that has its name by chance, such as `admin`.
-const CERTIFICATE: &str = "cert@";
 
 /// The probes that find the dead client of an idle watch over HTTP/1, which has no pings.
 const KEEP_ALIVE: TcpKeepalive =
@@ -56,6 +53,7 @@ pub(super) fn prepare(mut config: HttpConfig, settings: &Settings) -> ServeEtcd 
         let server = Box::new(EtcdServer {
             renewals: Arc::default(),
             copies: Semaphore::new(reads::COPIES).into(),
+            exports: Semaphore::new(export::AT_ONCE).into(),
             records: AtomicU64::new(clock::wall_ms() << 16).into(),
             port,
         });
@@ -74,6 +72,8 @@ struct EtcdServer {
     renewals: Arc<renewals::Renewals>,
     /// The permits for frozen copies of the keys.
     copies: Arc<Semaphore>,
+    /// The permits for downloads of snapshots.
+    exports: Arc<Semaphore>,
     /// The next request id of the audit log. It starts from the time, so runs do not share any.
     records: Arc<AtomicU64>,
 }
@@ -121,10 +121,11 @@ impl listener::Server for EtcdServer {
         &self,
         secret: Option<&str>,
         common_name: Option<&str>,
+        is_backup: bool,
     ) -> (Option<Arc<Token>>, Result<(), Refusal>) {
         let (token, verdict) = self.recognise(secret, common_name).await;
-        // This port serves no backups, and methods such as Status ask for no right.
-        let is_barred = |token: &Token| self.port.may_only_back_up(token);
+        // Methods such as Status ask for no right.
+        let is_barred = |token: &Token| !is_backup && self.port.may_only_back_up(token);
         if verdict.is_ok() && token.as_deref().is_some_and(is_barred) {
             // Its role may have gained rights that this server has not applied yet.
             let _ = self.port.refresh_if_led().await;

@@ -52,6 +52,11 @@ impl Leases {
         self.ids.len() as u64
     }
 
+    /// Returns the id of each lease, and its TTL in seconds.
+    pub(super) fn ttls(&self) -> impl Iterator<Item = (i64, i64)> {
+        self.by_id.iter().map(|(&id, &(_, ttl))| (id, ttl))
+    }
+
     fn get(&self, id: i64) -> Result<(SessionId, i64), Error> {
         self.by_id.get(&id).copied().ok_or(Error::LeaseNotFound)
     }

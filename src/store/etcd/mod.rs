@@ -5,6 +5,7 @@ pub(crate) mod command;
 mod effort;
 pub(crate) mod events;
 mod leases;
+mod moving;
 mod plan;
 mod puts;
 mod ranges;

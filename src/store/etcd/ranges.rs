@@ -19,10 +19,10 @@ const EXAMINED: u64 = 4_000_000;
 pub(super) type Page = (List, bool, i64);
 
 /// The records of a response.
-struct Selected {
-    records: Vec<Record>,
-    has_values: bool,
-    bytes: usize,
+pub(super) struct Selected {
+    pub(super) records: Vec<Record>,
+    pub(super) has_values: bool,
+    pub(super) bytes: usize,
 }
 
 impl Rows for Selected {

@@ -203,6 +203,13 @@ impl History {
         }
     }
 
+    /// Gives the state that came from etcd, which has no log time, that of its cluster's founding.
+    pub(crate) fn date_import(&mut self, time: u64) {
+        if self.counts_once && self.began > 0 && self.extent.floor_time == 0 {
+            self.extent.floor_time = time;
+        }
+    }
+
     /// Returns the changes after an index, in order.
     pub(crate) fn after(&self, index: Index) -> impl Iterator<Item = &Kept> + use<'_> {
         self.kept.from(self.kept.position_after(index))

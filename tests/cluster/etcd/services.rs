@@ -327,8 +327,8 @@ fn gateway_takes_all_forms_and_answers_in_etcds() {
     let text = "etcdserver: key is not provided";
     check("/v3/kv/put", "", 400, "", json!({"error": text, "code": 3, "message": text}));
     check("/v3/kv/put", r#"{"key":"!"}"#, 400, "/error", json!("key: illegal base64 data"));
-    let text = "Copycat does not serve this etcd call: use `copycat snapshot save`";
-    check("/v3/maintenance/snapshot", "{}", 501, "/error", json!(text));
+    let text = "Copycat does not serve this etcd call: use `copycat doctor`";
+    check("/v3/maintenance/hash", "{}", 501, "/error", json!(text));
 }
 
 #[test]

@@ -1,0 +1,80 @@
+//! Writes a snapshot that `etcdutl snapshot restore` accepts.
+
+use super::bolt::write::{Items, Pairs, Writer};
+use super::records::{COMPACTIONS, HASH, Lease, encode_revision};
+use crate::messages::KeyValue;
+use copycat_extension::etcd::{self, Export, List, Row};
+use prost::Message;
+use sha2::{Digest, Sha256};
+
+fn message(row: Row<'_>) -> KeyValue {
+    etcd::KeyValue::from(row).into()
+}
+
+impl Items for List {
+    fn count(&self) -> usize {
+        (**self).count()
+    }
+
+    /// The numbers of a revision's changes need only rise.
+    fn key(&self, at: usize) -> Vec<u8> {
+        encode_revision(self.row(at).mod_revision, at as u64)
+    }
+
+    fn value_length(&self, at: usize) -> usize {
+        let row = self.row(at);
+        let value = row.value.len();
+        let field = if value == 0 { 0 } else { 1 + prost::length_delimiter_len(value) + value };
+        message(Row { value: &[], ..row }).encoded_len() + field
+    }
+
+    fn write_value(&self, at: usize, to: &mut Vec<u8>) {
+        message(self.row(at)).encode(to).expect("a vector grows");
+    }
+}
+
+/// The bytes of a snapshot, in pieces of a few pages or of one large value.
+pub struct Encoder {
+    database: Writer,
+    hash: Option<Sha256>,
+}
+
+impl Encoder {
+    /// Lays out the file, which takes time for each key. It has no history, and says so by a
+    /// compaction at its revision. From that, etcd also learns where to go on.
+    #[must_use]
+    pub fn new(Export { revision, keys, leases }: Export) -> Self {
+        let lease =
+            |(id, ttl): (i64, i64)| (id.to_be_bytes().into(), Lease { id, ttl }.encode_to_vec());
+        let mut leases: Pairs = leases.into_iter().map(lease).collect();
+        leases.sort_unstable();
+        let meta: Pairs = COMPACTIONS.map(|key| (key.into(), encode_revision(revision, 0))).into();
+        let mut buckets: Vec<(&str, Box<dyn Items>)> =
+            vec![("key", Box::new(keys)), ("lease", Box::new(leases)), ("meta", Box::new(meta))];
+        for name in
+            ["alarm", "auth", "authRoles", "authUsers", "cluster", "members", "members_removed"]
+        {
+            buckets.push((name, Box::new(Pairs::new())));
+        }
+        buckets.sort_unstable_by_key(|&(name, _)| name);
+        Self { database: Writer::new(buckets), hash: Some(Sha256::new()) }
+    }
+
+    /// Returns the size of the whole file in bytes.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.database.bytes() + HASH
+    }
+}
+
+impl Iterator for Encoder {
+    type Item = Vec<u8>;
+
+    fn next(&mut self) -> Option<Vec<u8>> {
+        let Some(piece) = self.database.next() else {
+            return Some(self.hash.take()?.finalize().to_vec());
+        };
+        self.hash.as_mut()?.update(&piece);
+        Some(piece)
+    }
+}

@@ -1,0 +1,64 @@
+//! The state for `etcdctl snapshot save`.
+
+use super::EtcdBackend;
+use crate::engine::MemberType;
+use crate::engine::machine::Executor;
+use crate::server::port::Typed;
+use crate::store::Store;
+use copycat_extension::LEVEL;
+use copycat_extension::etcd::Export;
+use copycat_protocol::access::{AccessError, ClusterRight};
+use copycat_protocol::{ConfigurationError, Consistency, Read, Refusal};
+use copycat_runtime as runtime;
+use std::time::Duration;
+
+/// The number of downloads at a time. Each keeps the records in memory that are replaced meanwhile.
+pub(super) const AT_ONCE: usize = 2;
+/// The pause before the next attempt at a server that lags.
+const RETRY: Duration = Duration::from_millis(20);
+
+impl EtcdBackend {
+    /// Checks the caller's right by the leader's table, since a backup has all data.
+    async fn may_export(&self, timeout: Duration) -> Result<(), Refusal> {
+        self.port.refresh(timeout).await?;
+        let lacks = AccessError::Cluster(ClusterRight::Admin);
+        self.port
+            .with_own_rights(|it| it.backup().then_some(()).ok_or(lacks))
+            .map_err(Refusal::Access)
+    }
+
+    /// Returns a state with all acknowledged writes, and the permit to hold it.
+    pub(super) async fn freeze(
+        &self,
+        timeout: Duration,
+    ) -> Result<(Export, Box<dyn Send>), Refusal> {
+        self.may_export(timeout).await?;
+        let view = self.port.view();
+        if view.status.member_type == Some(MemberType::Reserve) {
+            return Err(Refusal::Stateless);
+        }
+        if view.configuration.feature_level.used < LEVEL {
+            return Err(Refusal::Configuration(ConfigurationError::LevelTooLow(LEVEL)));
+        }
+        let permit = self.server.exports.acquire_arc().await;
+        // The wait may have been long.
+        self.may_export(timeout).await?;
+        let own = Typed::<Store>::new(self.port.own().await);
+        let status = copycat_extension::Query::Etcd(copycat_extension::etcd::Query::Status);
+        let read = Read { consistency: Consistency::Linearizable, index: 0, timeout };
+        let index = own.query_extended(&status, read).await?.index;
+        let attempts = async {
+            loop {
+                let read = Read { consistency: Consistency::Sequential, index, timeout };
+                let take = |it: &Executor<Store>| it.machine().export_etcd(it.sessions());
+                match own.inspect(read, take).await {
+                    Some(list) => return list,
+                    None => runtime::sleep(RETRY).await,
+                }
+            }
+        };
+        let late = |_| Refusal::Timeout { maybe_applied: false };
+        let list = runtime::timeout(timeout, attempts).await.map_err(late)?;
+        Ok((runtime::compute(list).await, Box::new(permit)))
+    }
+}

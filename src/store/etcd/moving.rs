@@ -1,0 +1,59 @@
+//! The keys of a whole store, on their way from etcd or to it.
+
+use super::leases::shown;
+use super::ranges::Selected;
+use crate::keys::record::Contents;
+use crate::quotas::Weight;
+use crate::{Meta, Record, Store};
+use copycat_engine::Payload;
+use copycat_engine::machine::Sessions;
+use copycat_extension::etcd::{Export, Row};
+use std::collections::BTreeMap;
+
+impl Store {
+    /// Returns the bytes of the memory quota that a key of etcd takes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn memory_of(row: Row<'_>) -> u64 {
+        Weight::new(row.key, row.value.len(), "").memory
+    }
+
+    /// Adds a new key with etcd's revisions to the state of a cluster that has not begun. If its
+    /// lease was not granted, it never expires, as in etcd.
+    #[doc(hidden)]
+    pub fn import_etcd(&mut self, row: Row<'_>) {
+        let session = self.leases.session_of(row.lease).unwrap_or(0);
+        let meta = Meta {
+            version: row.mod_revision.cast_unsigned(),
+            created_index: row.create_revision.cast_unsigned(),
+            rewrites: row.version.cast_unsigned() - 1,
+            session,
+            lease: self.leases.id_of(session),
+            ..Meta::default()
+        };
+        let record =
+            Record::new(row.key, Contents::new(row.value.into(), Payload::copied), "", meta, None);
+        self.sizes.add(&record);
+        self.insert(record, session);
+    }
+
+    /// Returns a function that lists all keys and leases of a frozen copy. The native session of an
+    /// ephemeral key counts as a lease, or the key would stay in etcd for ever.
+    #[doc(hidden)]
+    pub fn export_etcd(&self, sessions: &Sessions) -> impl FnOnce() -> Export + Send + use<> {
+        let (keys, leases, revision) = (self.keys.clone(), self.leases.clone(), self.revision());
+        let timeout_ms = sessions.timeouts();
+        let bytes = usize::try_from(self.sizes.weight.bytes).unwrap_or(usize::MAX);
+        move || {
+            let mut records: Vec<Record> = keys.iter().cloned().collect();
+            records.sort_by_cached_key(Record::version);
+            let mut leases: BTreeMap<i64, i64> = leases.ttls().collect();
+            for meta in records.iter().map(Record::meta).filter(|meta| meta.session != 0) {
+                let ttl = || timeout_ms(meta.session).div_ceil(1000).cast_signed();
+                leases.entry(shown(&meta)).or_insert_with(ttl);
+            }
+            let keys = Box::new(Selected { records, has_values: true, bytes });
+            Export { revision, keys, leases: leases.into_iter().collect() }
+        }
+    }
+}
