@@ -22,6 +22,9 @@
 #[doc(hidden)]
 pub mod archive;
 mod contents;
+#[cfg(feature = "cli")]
+#[doc(hidden)]
+pub mod etcd;
 mod keys;
 mod reader;
 mod recover;

@@ -1,7 +1,7 @@
 //! Restoring a backup as the beginning of a new cluster.
 
 use super::contents::{configuration_in, renumbered};
-use super::{BackupError, Contents, Part, Reader};
+use super::{BackupError, Contents, Header, Part, Reader};
 use crate::clock::wall_ms;
 use crate::engine::{Configuration, FeatureLevel, ServerId, Settings, encode};
 use crate::error::ServerError;
@@ -11,9 +11,12 @@ use std::io::{BufReader, Read};
 use std::path::PathBuf;
 
 /// The highest index at which a new cluster begins. JSON numbers are exact up to twice as much.
-const HIGHEST: u64 = 1 << 52;
+pub(super) const HIGHEST: u64 = 1 << 52;
 /// The beginning of 2025 in milliseconds since the Unix epoch.
 const EPOCH_MS: u64 = 1_735_689_600_000;
+
+/// A function that returns the next part of a backup.
+type Parts<'a> = &'a mut dyn FnMut() -> Result<Option<Part>, BackupError>;
 
 /// Returns the index after which a new cluster begins, for a backup at `index`.
 ///
@@ -107,6 +110,19 @@ impl Restore {
     }
 
     fn read_at(&self, backup: Box<dyn Read>, now_ms: u64) -> Result<Restored, ServerError> {
+        self.configuration()?;
+        let mut reader = Reader::new(BufReader::with_capacity(1 << 20, backup))
+            .map_err(|e| self.unreadable(&e))?;
+        self.install(reader.header(), &mut || reader.next_part(), now_ms)
+    }
+
+    /// Checks the members and the directory, ahead of long work on the backup.
+    #[doc(hidden)]
+    pub fn check(&self) -> Result<(), ServerError> {
+        self.configuration().and(self.is_empty())
+    }
+
+    fn configuration(&self) -> Result<Configuration, ServerError> {
         let configuration = Configuration::bootstrap(self.bootstrap.iter().cloned());
         if !configuration.members.contains_key(&self.id) {
             return Err(ServerError::new(format!(
@@ -114,13 +130,22 @@ impl Restore {
                 self.id
             )));
         }
-        let reader = Reader::new(BufReader::with_capacity(1 << 20, backup))
-            .map_err(|e| self.unreadable(&e))?;
-        let index = new_index(reader.header().index, self.skip, now_ms)?;
+        Ok(configuration)
+    }
+
+    /// Restores the backup with this header and these parts.
+    pub(super) fn install(
+        &self,
+        header: Header,
+        parts: Parts<'_>,
+        now_ms: u64,
+    ) -> Result<Restored, ServerError> {
+        let configuration = self.configuration()?;
+        let index = new_index(header.index, self.skip, now_ms)?;
         let is_new = !self.data.exists();
         self.is_empty()?;
         let disk = FileDisk::restore(&self.data).map_err(ServerError::new)?;
-        let made = self.make(&disk, reader, configuration, index);
+        let made = self.make(&disk, (header, parts), configuration, index);
         // This also releases the lock on the directory.
         drop(disk);
         if made.is_err() {
@@ -135,7 +160,7 @@ impl Restore {
     fn make(
         &self,
         disk: &FileDisk,
-        mut reader: Reader<BufReader<Box<dyn Read>>>,
+        (header, parts): (Header, Parts<'_>),
         mut configuration: Configuration,
         index: u64,
     ) -> Result<Restored, ServerError> {
@@ -146,8 +171,7 @@ impl Restore {
         let seed = Seed { identity, salt: getrandom::u32().map_err(random)?, now_ms: wall_ms() };
         let options = copycat_storage::Options::default();
         let mut storage = Storage::open(disk.clone(), options, seed).map_err(|e| failed(&e))?;
-        let header = reader.header();
-        let (file, checksum) = self.fill(&mut reader, &mut storage, index)?;
+        let (file, checksum) = self.fill(parts, &mut storage, index)?;
         let old = configuration_in(&file).ok_or_else(|| {
             failed(&"this version cannot read the backup: use the version that wrote it")
         })?;
@@ -215,7 +239,7 @@ impl Restore {
     /// depend on that index.
     fn fill<D: Disk>(
         &self,
-        reader: &mut Reader<BufReader<Box<dyn Read>>>,
+        parts: Parts<'_>,
         storage: &mut Storage<D>,
         index: u64,
     ) -> Result<(Vec<u8>, u32), ServerError> {
@@ -224,10 +248,14 @@ impl Restore {
             ServerError::new(format!("{backup} cannot be restored into {place}: {e}"))
         };
         let mut file = Vec::new();
-        let mut next = || reader.next_part().map_err(|e| self.unreadable(&e));
+        let mut next = || parts().map_err(|e| self.unreadable(&e));
         let mut part = next()?;
         while let Some(Part::Snapshot(bytes)) = part {
-            file.extend(bytes);
+            if file.is_empty() {
+                file = bytes;
+            } else {
+                file.extend(bytes);
+            }
             part = next()?;
         }
         let unusable = || wrong(InstallError::Unusable("this version cannot read it".into()));

@@ -46,6 +46,7 @@ pub use meta::Meta;
 pub use snapshot::{
     Incoming, InstallError, Reference, Refused, Rest, Sink, Snapshot, SnapshotInfo, SnapshotJob,
     SnapshotSource, SnapshotState, SnapshotStream, StageJob, Staged, Written, renumber_snapshot,
+    snapshot_without_log,
 };
 pub use storage::{
     DEFAULT_SEGMENT, Keep, MAX_SEGMENT, MIN_SEGMENT, Opened, Options, Seed, Storage,

@@ -6,13 +6,17 @@
 
 use crate::cli::{Failure, input};
 use copycat::backup::archive::{Archive, Location, Name};
-use std::io::{ErrorKind, Read};
+use copycat_etcd::snapshot::{RECOGNISED, is_snapshot};
+use std::fs::File;
+use std::io::{self, Cursor, ErrorKind, Read, Seek};
 use std::path::Path;
 
 pub(super) struct Source {
     /// The path or the URL.
     pub(super) name: String,
     bytes: Box<dyn Read>,
+    /// The same bytes, if they are all of a regular file.
+    file: Option<File>,
     /// The backup before this one, if this one was chosen as the newest.
     previous: Option<String>,
 }
@@ -32,18 +36,24 @@ impl Source {
             }
         }
         let name = if is_standard { "standard input".into() } else { text.into() };
-        Ok(Self { name, bytes: Box::new(input::open(given, "the backup")?), previous: None })
+        let mut bytes = input::open(given, "the backup")?;
+        let is_whole = bytes.metadata().is_ok_and(|it| it.is_file())
+            && bytes.stream_position().is_ok_and(|at| at == 0);
+        let file = bytes.try_clone().ok().filter(|_| is_whole);
+        Ok(Self { name, bytes: Box::new(bytes), file, previous: None })
     }
 
-    /// Opens an object whose name ends in `.backup`, if it exists. Other names are folders.
+    /// Opens an object whose name ends in `.backup` or `.db`, if it exists. Other names are folders.
     fn object(bucket: &str, key: &str) -> Result<Option<Self>, Failure> {
-        if !key.ends_with(".backup") {
+        if !key.ends_with(".backup") && !key.ends_with(".db") {
             return Ok(None);
         }
         let (prefix, file) = key.rsplit_once('/').unwrap_or(("", key));
         let folder = Location::S3 { bucket: bucket.into(), prefix: prefix.into() };
         match folder.open().map_err(Failure::new)?.read(file) {
-            Ok(bytes) => Ok(Some(Self { name: folder.of(file), bytes, previous: None })),
+            Ok(bytes) => {
+                Ok(Some(Self { name: folder.of(file), bytes, file: None, previous: None }))
+            }
             Err(e) if e.kind() == ErrorKind::NotFound => Ok(None),
             Err(e) => Err(Failure::new(e)),
         }
@@ -58,7 +68,25 @@ impl Source {
         })?;
         let bytes = archive.read(&newest.to_string()).map_err(Failure::new)?;
         let previous = names.pop().map(|name| location.of(name));
-        Ok(Self { name: location.of(newest), bytes, previous })
+        Ok(Self { name: location.of(newest), bytes, file: None, previous })
+    }
+
+    /// Returns the file if it is a snapshot of etcd. That cannot be read from front to back, so a
+    /// stream is copied into a temporary file.
+    pub(super) fn of_etcd(&mut self) -> Result<Option<File>, Failure> {
+        let (mut rest, mut first) =
+            (std::mem::replace(&mut self.bytes, Box::new(io::empty())), Vec::new());
+        let read = rest.by_ref().take(RECOGNISED).read_to_end(&mut first);
+        read.map_err(|e| Failure::new(format!("{}: the backup cannot be read: {e}", self.name)))?;
+        let is_of_etcd = is_snapshot(&first);
+        self.bytes = Box::new(Cursor::new(first).chain(rest));
+        if !is_of_etcd || self.file.is_some() {
+            return Ok(self.file.take().filter(|_| is_of_etcd));
+        }
+        let copy =
+            tempfile::tempfile().and_then(|mut to| io::copy(&mut self.bytes, &mut to).map(|_| to));
+        let failed = |e| Failure::new(format!("{}: cannot copy it into TMPDIR: {e}", self.name));
+        copy.map(Some).map_err(failed)
     }
 
     /// Passes the bytes to `read`. If it reports damage, the error also names the previous backup.

@@ -11,6 +11,7 @@ pub(super) mod dev;
 pub(super) mod doctor;
 pub(super) mod elect;
 pub(super) mod export;
+mod from_etcd;
 pub(super) mod guarded;
 pub(super) mod history;
 pub(super) mod import;

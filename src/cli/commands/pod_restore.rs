@@ -2,6 +2,7 @@
 //! backup is compared with those at `--backup-to`.
 
 use super::backup_source::Source;
+use super::from_etcd::{self, Room};
 use crate::cli::Failure;
 use copycat::backup::archive::{Location, Name};
 use copycat::backup::{BackupError, Reader, Restore};
@@ -82,11 +83,20 @@ pub(super) fn restore(
     data: &Path,
     id: u64,
     peer: &str,
+    room: Room,
 ) -> Result<(), Failure> {
-    let source = Source::open(from)?;
+    let mut source = Source::open(from)?;
     let (name, bootstrap) = (source.name.clone(), vec![(id, peer.into())]);
     let job =
         Restore { backup: (&name).into(), data: data.into(), id, bootstrap, skip: Restore::SKIP };
+    if let Some(file) = source.of_etcd()? {
+        let (converted, report) = from_etcd::convert(&name, file, room)?;
+        let given =
+            Given { cluster: None, index: report.summary.revision.cast_unsigned(), time_ms: None };
+        target.map_or(Ok(()), |target| check(&name, true, &given, target))?;
+        tracing::info!("server {id}: restoring {name}");
+        return Ok(converted.restore(&job).map(|_| from_etcd::note_losses(&report))?);
+    }
     source.read(|mut bytes| {
         let mut head = Vec::new();
         if let Some(target) = target {

@@ -390,8 +390,13 @@ impl Server {
                 let (others, data) = (Pod::at(&advertised)?.others(replicas), self.data);
                 let restorer = self.restore_from.map(|from| {
                     let to = self.tuning.backups.backup_to.clone();
+                    let room = super::from_etcd::Room {
+                        available_memory: self.tuning.available_memory,
+                        largest_entry: self.tuning.cluster.largest_entry,
+                    };
                     move || {
-                        restore(&from, to.as_ref(), &data, id, &advertised).map_err(|it| it.text)
+                        restore(&from, to.as_ref(), &data, id, &advertised, room)
+                            .map_err(|it| it.text)
                     }
                 });
                 server.among_pods(others, restorer)?

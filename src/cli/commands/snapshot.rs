@@ -1,6 +1,7 @@
 //! `copycat snapshot`
 
 use super::backup_source::Source;
+use super::from_etcd::{self, Room};
 use crate::cli::config::{self, Setting, addresses, values};
 use crate::cli::http::answer::Answer;
 use crate::cli::http::client::{Call, Client};
@@ -26,9 +27,9 @@ enum Command {
     Take(Take),
     /// Takes a snapshot at the endpoint and saves it to a file, complete and verified
     Save(Save),
-    /// Checks that a backup is complete and undamaged, without a cluster
+    /// Checks that a backup or a snapshot of etcd is complete and undamaged, without a cluster
     Verify(Verify),
-    /// Makes the data directory for one server of a new cluster from a saved snapshot
+    /// Makes the data directory for one server of a new cluster from a backup or a snapshot of etcd
     Restore(Restore),
 }
 
@@ -249,6 +250,8 @@ impl Save {
 struct Verify {
     /// Backup file, or a directory or s3://BUCKET/PREFIX for its newest; `-` is standard input
     file: PathBuf,
+    #[command(flatten)]
+    room: Room,
     /// Output format
     #[arg(long, value_enum, default_value = "text")]
     output: Format,
@@ -256,8 +259,11 @@ struct Verify {
 
 impl Verify {
     fn run(self) -> Result<(), Failure> {
-        let source = Source::open(&self.file)?;
+        let mut source = Source::open(&self.file)?;
         let name = source.name.clone();
+        if let Some(file) = source.of_etcd()? {
+            return from_etcd::verify(&name, file, self.room, self.output);
+        }
         let (header, contents) = source.read(|bytes| {
             let reader = Reader::new(BufReader::with_capacity(1 << 20, bytes));
             reader.and_then(Reader::count).map_err(|e| Failure::new(format!("{name}: {e}")))
@@ -312,6 +318,8 @@ struct Restore {
     /// for each server. The default stands for a number derived from the time
     #[arg(long, value_name = "N", default_value_t = Job::SKIP)]
     skip: u64,
+    #[command(flatten)]
+    room: Room,
     /// Output format
     #[arg(long, value_enum, default_value = "text")]
     output: Format,
@@ -326,7 +334,7 @@ fn settings_of(file: &Path) -> Result<Vec<Setting>, Failure> {
 
 impl Restore {
     /// Completes the flags from the server's configuration.
-    fn job(&self) -> Result<Job, Failure> {
+    fn job(&self) -> Result<(Job, Room), Failure> {
         let settings = self.config.as_deref().map(settings_of).transpose()?.unwrap_or_default();
         let value = |key: &str| settings.iter().find(|it| it.key == key)?.value.as_deref();
         let path = |key| value(key).map(|path| values::expanded(path.into()));
@@ -337,24 +345,37 @@ impl Restore {
         let members =
             self.bootstrap.clone().or_else(|| addresses::bootstrap(value("bootstrap")?).ok());
         let no_members = "bootstrap: list all new members in each server's file, in place of join";
-        Ok(Job {
+        let size = |key| values::size(value(key)?).ok();
+        let room = Room {
+            available_memory: self.room.available_memory.or_else(|| size("available-memory")),
+            largest_entry: self.room.largest_entry.or_else(|| size("largest-entry")),
+        };
+        let job = Job {
             backup: backup.ok_or_else(|| lacks("backup-to: name a backup"))?,
             data: data.ok_or_else(|| lacks("data: pass --data"))?,
             id: id.ok_or_else(|| lacks("id: pass --id"))?,
             bootstrap: members.ok_or_else(|| lacks(no_members))?.0,
             skip: self.skip,
-        })
+        };
+        Ok((job, room))
     }
 
     fn run(self) -> Result<(), Failure> {
-        let mut job = self.job()?;
-        let source = Source::open(&job.backup)?;
+        let (mut job, room) = self.job()?;
+        let mut source = Source::open(&job.backup)?;
         let is_named = [STANDARD, &source.name].contains(&&*job.backup.to_string_lossy());
         if !is_named && self.output == Format::Text {
             out::note(format_args!("restoring {}; all servers need this backup", source.name));
         }
         job.backup = source.name.clone().into();
-        let restored = source.read(|bytes| Ok(job.stream(bytes)?))?;
+        let restored = match source.of_etcd()? {
+            Some(file) => {
+                job.check()?;
+                let (converted, report) = from_etcd::convert(&source.name, file, room)?;
+                converted.restore(&job).inspect(|_| from_etcd::note_losses(&report))?
+            }
+            None => source.read(|bytes| Ok(job.stream(bytes)?))?,
+        };
         note_clock(&restored);
         let (place, contents) = (job.data.display(), restored.contents);
         out::of_change(match self.output {

@@ -63,6 +63,10 @@ impl<D: Disk> Engine<D> {
     /// leader logs this before it serves anybody, and before the cluster's id.
     pub(super) fn end_restored_sessions(&mut self, now: Now) {
         let Some(index) = self.founding_index() else { return };
+        // Only a state from etcd has no log time. Its leases are meant to outlast the move.
+        if self.storage.snapshot().is_some_and(|it| it.time == 0) {
+            return;
+        }
         if !self.is_resident() {
             return self.become_follower(now, "it cannot end the sessions of the backup yet");
         }

@@ -140,6 +140,12 @@ impl<M: StateMachine> Executor<M> {
         &self.machine
     }
 
+    /// Returns the state machine, to fill it before its cluster begins.
+    #[doc(hidden)]
+    pub fn machine_to_fill(&mut self) -> &mut M {
+        &mut self.machine
+    }
+
     /// Returns the index of the last applied entry.
     pub fn applied(&self) -> Index {
         self.applied

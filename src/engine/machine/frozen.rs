@@ -102,6 +102,16 @@ impl FrozenExecutor {
         self.write_with(Encoder::default())
     }
 
+    /// Appends the snapshot of a state without held entries to some bytes. Their vector grows only
+    /// once, and then has room for the header and the checksums of a file.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn append_to(self, mut bytes: Vec<u8>) -> Vec<u8> {
+        let (all, machine) = self.measure(|| ());
+        bytes.reserve_exact(all + all / 1024 + 1024);
+        self.encode(Encoder::resting(bytes, || ()), Some(machine)).finish()
+    }
+
     /// Returns the number of held entries, and their indexes in order.
     pub(crate) fn held(&self) -> (usize, Box<dyn Iterator<Item = Index> + Send>) {
         (self.live.len(), Box::new(self.live.clone().into_indexes()))

@@ -238,23 +238,37 @@ pub fn renumber_snapshot(
     let old = Head::decode(NAME, &file, file.len() as u64).ok()?;
     let SnapshotInfo { term, time, references, checksum, .. } = old.info;
     let kept = file[HEADER..][..tables_len(old.runs, size(references), 0)].to_vec();
-    let tables = |payload: &[u8]| {
-        let mut tables = kept.clone();
-        tables.extend(payload.chunks(BLOCK).flat_map(|block| crc32c::crc32c(block).to_le_bytes()));
-        tables.resize(align8(tables.len()), 0);
-        (crc32c::crc32c(&tables), tables)
-    };
     file.drain(..old.front());
     // New checksums must not vouch for damaged bytes.
-    if tables(&file).0 != checksum || index < old.info.index {
+    if crc32c::crc32c(&tables(kept.clone(), &file)) != checksum || index < old.info.index {
         return None;
     }
     edit(&mut file)?;
-    let mut head = Head::new(index, term, time, file.len(), size(references), old.runs);
-    let (checksum, tables) = tables(&file);
-    head.info.checksum = checksum;
-    file.splice(..0, head.encode().into_iter().chain(tables));
-    Some(file)
+    let head = Head::new(index, term, time, file.len(), size(references), old.runs);
+    Some(assemble(head, kept, file))
+}
+
+/// Returns the snapshot file of a state that no log has led to. It has no log time.
+#[doc(hidden)]
+#[must_use]
+pub fn snapshot_without_log(index: u64, term: u64, payload: Vec<u8>) -> Vec<u8> {
+    let run = [1, term].map(u64::to_le_bytes).concat();
+    assemble(Head::new(index, term, 0, payload.len(), 0, 1), run, payload)
+}
+
+/// Adds the checksums of a payload to the runs and references.
+fn tables(mut front: Vec<u8>, payload: &[u8]) -> Vec<u8> {
+    front.extend(payload.chunks(BLOCK).flat_map(|block| crc32c::crc32c(block).to_le_bytes()));
+    front.resize(align8(front.len()), 0);
+    front
+}
+
+/// Turns a payload into a file with these runs and references.
+fn assemble(mut head: Head, front: Vec<u8>, mut payload: Vec<u8>) -> Vec<u8> {
+    let tables = tables(front, &payload);
+    head.info.checksum = crc32c::crc32c(&tables);
+    payload.splice(..0, head.encode().into_iter().chain(tables));
+    payload
 }
 
 /// A snapshot whose header and tables were checked.

@@ -256,6 +256,12 @@ impl Import {
                 format!("{why}; {least}{done} {unit}s are done: continue with --skip {done}");
             Failure { text, ..failure }
         })?;
+        if self.from_etcd {
+            crate::cli::output::out::note(
+                "warning: revisions start over, so clients that remember one miss changes; to keep \
+                 revisions and leases, use `etcdctl snapshot save` and `copycat snapshot restore`",
+            );
+        }
         let told = json!({ "lines": lines, "imported": keys, "existing": existing,
             "of_sessions": of_sessions });
         self.target.print_done(&told, |_| {

@@ -1,0 +1,97 @@
+//! `snapshot verify` and `snapshot restore` with a file of `etcdctl snapshot save`.
+
+mod users;
+
+use crate::cli::config::values::{size, size_in};
+use crate::cli::output::out;
+use crate::cli::{Failure, Format};
+use clap::Args;
+use copycat::backup::etcd::{self, Converted, Limits, Report};
+use copycat_etcd::snapshot::Summary;
+use copycat_protocol::{Setting, Settings};
+use serde_json::json;
+use std::fs::File;
+
+/// The size in bytes from which the progress through a file is shown.
+const LARGE: u64 = 64 << 20;
+
+/// The server's flags that decide whether etcd's data fits.
+#[derive(Args, Clone, Copy)]
+pub(super) struct Room {
+    /// For a snapshot of etcd: the memory of a new server [default: that of this process]
+    #[arg(long, value_name = "BYTES", value_parser = size)]
+    pub(super) available_memory: Option<u64>,
+    /// For a snapshot of etcd: the largest entry of the new cluster [default: 8 MiB]
+    #[arg(long, value_name = "BYTES", value_parser = size_in::<u64>(Setting::LargestEntry.range()))]
+    pub(super) largest_entry: Option<u64>,
+}
+
+impl Room {
+    fn limits(self) -> Limits {
+        Limits {
+            memory: self.available_memory.or_else(copycat::server::process_memory),
+            largest_entry: self.largest_entry.unwrap_or(Settings::default().largest_entry),
+        }
+    }
+}
+
+/// Returns a function that prints a line for each tenth of a large file.
+fn progress<'a>(name: &'a str, file: &File) -> impl FnMut(u64) + use<'a> {
+    let (is_large, mut shown) = (file.metadata().is_ok_and(|it| it.len() >= LARGE), 0);
+    move |percent| {
+        if is_large && percent / 10 > shown {
+            shown = percent / 10;
+            out::note(format_args!("reading {name}: {shown}0%"));
+        }
+    }
+}
+
+/// Prints what does not move.
+pub(super) fn note_losses(Report { summary, orphans, .. }: &Report) {
+    if *orphans > 0 {
+        out::note(format_args!(
+            "warning: the snapshot lacks the leases of {orphans} keys, which thus never expire"
+        ));
+    }
+    if summary.has_auth {
+        out::note(
+            "etcd had authentication on, so the new cluster needs tokens. One server prints the \
+             admin token at the first start, unless they have --admin-token-file.",
+        );
+    }
+    if !(summary.users.is_empty() && summary.roles.is_empty()) {
+        out::note("These users and roles are left behind. The commands replace them:");
+        users::commands(summary).iter().for_each(|line| out::note(format_args!("  {line}")));
+    }
+}
+
+pub(super) fn verify(name: &str, file: File, room: Room, output: Format) -> Result<(), Failure> {
+    let progress = &mut progress(name, &file);
+    let report = etcd::verify(file, room.limits(), progress);
+    let report = report.map_err(|e| Failure::new(format!("{name}: {e}")))?;
+    note_losses(&report);
+    let Report { summary: Summary { revision, keys, leases, has_auth, .. }, memory, .. } = report;
+    match output {
+        Format::Json => out::line(json!({
+            "file": name,
+            "format": "etcd",
+            "index": revision,
+            "keys": keys,
+            "sessions": leases.len(),
+            "auth": has_auth,
+            "memory_bytes": memory,
+        })),
+        Format::Text => out::line(format_args!(
+            "{name}: verified, a snapshot of etcd at revision {revision}, {keys} keys, {} leases, {} \
+             of the memory quota",
+            leases.len(),
+            bytesize::ByteSize(memory)
+        )),
+    }
+}
+
+pub(super) fn convert(name: &str, file: File, room: Room) -> Result<(Converted, Report), Failure> {
+    let progress = &mut progress(name, &file);
+    let converted = etcd::convert(file, room.limits(), progress);
+    converted.map_err(|e| Failure::new(format!("{name}: {e}; nothing was written")))
+}
