@@ -39,7 +39,7 @@ impl Format {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Number {
+pub enum Number {
     Whole(u64),
     Real(f64),
 }
@@ -131,7 +131,7 @@ fn buckets(times: &Distribution) -> (u64, Vec<(f64, u64)>) {
 
 /// All metrics of one scrape.
 #[derive(Debug, Default)]
-struct Scrape(Vec<Family>);
+pub struct Scrape(Vec<Family>);
 
 impl Collector for Scrape {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
@@ -139,17 +139,46 @@ impl Collector for Scrape {
     }
 }
 
+impl Process {
+    /// Begins a scrape with the `process_*` metrics. The etcd port adds its own to them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn scrape(&self) -> Scrape {
+        let mut scrape = Scrape::default();
+        scrape.process(self);
+        scrape
+    }
+}
+
 impl Scrape {
+    /// Returns the media type and the text of Prometheus's format.
+    pub fn for_prometheus(self) -> (&'static str, String) {
+        (Format::Prometheus.kind(), self.text(Format::Prometheus))
+    }
+
+    fn text(self, format: Format) -> String {
+        let mut registry = Registry::default();
+        registry.register_collector(Box::new(self));
+        let mut text = String::new();
+        // Writing to a string cannot fail.
+        let _ = match format {
+            Format::Prometheus => prometheus_text::encode(&mut text, &registry),
+            Format::OpenMetrics => open::encode(&mut text, &registry),
+        };
+        text
+    }
+
     fn add(&mut self, name: impl Into<String>, help: &'static str, values: Values) {
         self.0.push(Family { name: name.into(), help, values });
     }
 
-    fn gauge(&mut self, name: impl Into<String>, help: &'static str, value: impl Into<Number>) {
+    /// Adds a gauge without labels.
+    pub fn gauge(&mut self, name: impl Into<String>, help: &'static str, value: impl Into<Number>) {
         self.add(name, help, Values::Gauge(vec![(Vec::new(), value.into())]));
     }
 
     /// Adds a gauge with one label.
-    fn gauges<N: Into<Number>>(
+    pub fn gauges<N: Into<Number>>(
         &mut self,
         name: &str,
         help: &'static str,
@@ -159,7 +188,8 @@ impl Scrape {
         self.add(name, help, Values::Gauge(labelled(label, values)));
     }
 
-    fn counter(&mut self, name: &str, help: &'static str, value: impl Into<Number>) {
+    /// Adds a counter without labels. Its name gets the suffix `_total`.
+    pub fn counter(&mut self, name: &str, help: &'static str, value: impl Into<Number>) {
         self.add(name, help, Values::Counter(vec![(Vec::new(), value.into())]));
     }
 
@@ -172,6 +202,17 @@ impl Scrape {
         values: impl IntoIterator<Item = (String, u64)>,
     ) {
         self.add(name, help, Values::Counter(labelled(label, values)));
+    }
+
+    /// Adds a counter with any labels.
+    pub fn counts(&mut self, name: &str, help: &'static str, values: Vec<(Labels, u64)>) {
+        let values = values.into_iter().map(|(labels, count)| (labels, count.into()));
+        self.add(name, help, Values::Counter(values.collect()));
+    }
+
+    /// Adds a histogram with any labels.
+    pub fn times(&mut self, name: &str, help: &'static str, values: Vec<(Labels, Distribution)>) {
+        self.add(name, help, Values::Histogram(values));
     }
 
     /// Adds the counts and latencies of one protocol, or of all with the protocol as a label.
@@ -406,9 +447,6 @@ impl Scrape {
     }
 
     fn process(&mut self, process: &Process) {
-        let dropped = copycat_runtime::DROPPED_LINES.load(std::sync::atomic::Ordering::Relaxed);
-        let help = "Lines of the log and the audit log that could not be written.";
-        self.counter("copycat_log_lines_dropped", help, dropped);
         if let Some(cpu) = process.cpu {
             self.counter("process_cpu_seconds", "User and system CPU time.", cpu);
         }
@@ -482,16 +520,11 @@ pub(crate) fn text(
     let build = vec![("version", server.version.to_string()), ("commit", commit)];
     let help = "The program's version, and the commit that it was built from.";
     scrape.add("copycat_build_info", help, Values::Gauge(vec![(build, Number::Whole(1))]));
+    let dropped = copycat_runtime::DROPPED_LINES.load(std::sync::atomic::Ordering::Relaxed);
+    let help = "Lines of the log and the audit log that could not be written.";
+    scrape.counter("copycat_log_lines_dropped", help, dropped);
     scrape.process(&figures.process);
-    let mut registry = Registry::default();
-    registry.register_collector(Box::new(scrape));
-    let mut text = String::new();
-    // Writing to a string cannot fail.
-    let _ = match format {
-        Format::Prometheus => prometheus_text::encode(&mut text, &registry),
-        Format::OpenMetrics => open::encode(&mut text, &registry),
-    };
-    text
+    scrape.text(format)
 }
 
 #[cfg(test)]

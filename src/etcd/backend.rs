@@ -3,8 +3,11 @@
 use async_trait::async_trait;
 use copycat_extension::etcd::{Found, Keys, Notice};
 use copycat_extension::{Failure, etcd};
+use copycat_http::Figures;
 use copycat_protocol::ranges::KeyRange;
 use copycat_protocol::{Index, Read, Refusal, Reply, ServerId, Term};
+use copycat_runtime::requests::{Times, Totals};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -90,6 +93,20 @@ pub trait Backend: Send + Sync + 'static {
 
     /// Returns the state of this server. It is cheap enough for each response.
     fn standing(&self) -> Standing;
+
+    /// Returns the measurements of this server, without waiting for its driver or a leader.
+    fn measurements(&self) -> Measurements;
+}
+
+/// The measurements behind `/metrics`.
+#[derive(Clone, Debug)]
+pub struct Measurements {
+    /// Those that the HTTP port reports too.
+    pub figures: Figures,
+    /// The requests of all protocols.
+    pub requests: Totals,
+    /// The round-trip times to each peer.
+    pub round_trips: BTreeMap<ServerId, Times>,
 }
 
 /// A member of the cluster.

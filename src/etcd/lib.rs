@@ -9,4 +9,4 @@ pub mod messages;
 pub mod services;
 pub mod snapshot;
 
-pub use backend::{Backend, Member, Standing, Subscriber};
+pub use backend::{Backend, Measurements, Member, Standing, Subscriber};

@@ -47,6 +47,9 @@ pub(in crate::cli) struct Server {
     /// Address to listen on for etcd v3 clients, over gRPC and JSON [default: none]
     #[arg(long, value_name = "ADDR", value_parser = addresses::etcd)]
     etcd: Option<String>,
+    /// Address to listen on for etcd's probes and metrics, without TLS or tokens [default: none]
+    #[arg(long, value_name = "ADDR", requires = "etcd")]
+    etcd_metrics: Option<String>,
     /// All initial members and their peer addresses; the same list on each server
     #[arg(long, env = "COPYCAT_BOOTSTRAP", value_name = "1=ADDR,2=ADDR,…", value_parser = bootstrap,
           required_unless_present_any = ["join", "replicas"], conflicts_with = "join")]
@@ -90,7 +93,7 @@ pub(in crate::cli) struct Server {
     #[command(flatten)]
     tuning: Tuning,
     #[command(flatten)]
-    ports: Ports,
+    ports: Box<Ports>,
     #[command(flatten)]
     logs: Logs,
 }
@@ -338,6 +341,7 @@ impl Server {
             peer: &self.peer,
             client: self.client.as_deref(),
             etcd: self.etcd.as_deref(),
+            etcd_metrics: self.etcd_metrics.as_deref(),
             advertise_etcd: self.advertise_etcd.as_deref(),
             advertise_http: self.advertise_http.as_deref(),
             advertise_peer: self.advertise_peer.as_deref(),
@@ -380,6 +384,9 @@ impl Server {
         }
         if let Some(etcd) = &self.etcd {
             server = server.etcd_address(etcd);
+        }
+        if let Some(metrics) = self.etcd_metrics {
+            server = server.etcd_metrics_address(metrics);
         }
         if let Some(advertised) = self.advertise_etcd {
             server = server.advertise_etcd(advertised);

@@ -114,6 +114,7 @@ pub(in crate::cli) struct Addresses<'a> {
     pub(in crate::cli) peer: &'a str,
     pub(in crate::cli) client: Option<&'a str>,
     pub(in crate::cli) etcd: Option<&'a str>,
+    pub(in crate::cli) etcd_metrics: Option<&'a str>,
     pub(in crate::cli) advertise_etcd: Option<&'a str>,
     pub(in crate::cli) advertise_http: Option<&'a str>,
     pub(in crate::cli) advertise_peer: Option<&'a str>,
@@ -154,9 +155,12 @@ impl Addresses<'_> {
             ));
         }
         for (id, listed) in members.iter().filter(|(id, _)| *id != self.id) {
-            for (flag, own) in
-                [("--http", Some(self.http)), ("--client", self.client), ("--etcd", self.etcd)]
-            {
+            for (flag, own) in [
+                ("--http", Some(self.http)),
+                ("--client", self.client),
+                ("--etcd", self.etcd),
+                ("--etcd-metrics", self.etcd_metrics),
+            ] {
                 if let Some(own) = own.filter(|own| are_same(own, listed)) {
                     return wrong(format!(
                         "{flag} {own} is where --bootstrap lists server {id}: give each its own"
@@ -174,6 +178,7 @@ impl Addresses<'_> {
             ("--peer", Some(self.peer), 9700),
             ("--client", self.client, 9800),
             ("--etcd", self.etcd, 2379),
+            ("--etcd-metrics", self.etcd_metrics, 2381),
         ];
         let mut taken: Vec<(&str, SocketAddr)> = Vec::new();
         for (flag, address, usual) in all {
@@ -221,7 +226,9 @@ impl Addresses<'_> {
             [Some(("--peer", self.peer)), self.advertise_peer.map(|at| ("--advertise-peer", at))];
         let etcd = [("--etcd", self.etcd), ("--advertise-etcd", self.advertise_etcd)]
             .map(|(flag, address)| Some((flag, address?)));
-        let own = [&http[..], &peer, &etcd, &[self.client.map(|client| ("--client", client))]];
+        let client = [self.client.map(|at| ("--client", at))];
+        let metrics = [self.etcd_metrics.map(|at| ("--etcd-metrics", at))];
+        let own = [&http[..], &peer, &etcd, &client, &metrics];
         for (at, port_of_one) in own.iter().enumerate() {
             let others = || own[..at].iter().flat_map(|port| port.iter().flatten());
             for (flag, address) in port_of_one.iter().flatten() {
@@ -265,6 +272,7 @@ mod tests {
             peer: "127.0.0.1:9700",
             client: None,
             etcd: None,
+            etcd_metrics: None,
             advertise_etcd: None,
             advertise_http: None,
             advertise_peer: None,

@@ -2,7 +2,7 @@
 
 use super::authority::Mask;
 use super::visit::Visitor;
-use super::{Port, http2, layers};
+use super::{Port, Scope, http2, layers};
 use axum::body::Body;
 use copycat_http::listener::{Accepted, Opened};
 use copycat_protocol::limits::Limit;
@@ -31,6 +31,10 @@ pub(super) async fn run(port: Arc<Port>, socket: Socket, accepted: Accepted) {
             Ok(opened) => opened,
             Err(e) => return tracing::debug!("an etcd connection ended before it began: {e}"),
         };
+    // With HTTP/1, the limit on connections also bounds the requests.
+    if is_http2 && port.scope == Scope::Monitoring {
+        return;
+    }
     let plain = "this port speaks TLS: use https:// and the certificate of the CA (--cacert)";
     let refusal = accepted.refusal().map(|limit| Status::unavailable(limit.to_string()));
     let refusal = refusal.or_else(|| lacks_tls.then(|| Status::failed_precondition(plain)));

@@ -1,5 +1,6 @@
 //! The tower layers that every call passes on its way to the services.
 
+use super::Scope;
 use super::body::{Interruptible, Tracked};
 use super::visit::{Visit, Visitor};
 use crate::services::{self, Call, refuse, status_of};
@@ -58,10 +59,15 @@ async fn observe(request: Request, next: Next) -> Response {
     response.map(|inner| Body::new(Tracked { inner, visit }))
 }
 
-/// Refuses requests that a page of another site may have sent.
+/// Refuses requests outside the listener's scope, or that a page of another site may have sent.
 async fn guard(request: Request, next: Next) -> Response {
     let (visit, headers) = (Visit::of(&request), request.headers());
     let port = &visit.visitor.port;
+    if port.scope == Scope::Monitoring && !visit.method.is_some_and(services::Method::is_monitoring)
+    {
+        let why = "this port serves only /health, /livez, /readyz and /metrics";
+        return refuse_as(None, Status::not_found(why));
+    }
     // gRPC clients name any of their endpoints as the authority, or something else. A browser
     // cannot pass for one, because it adds `Origin` to each POST.
     let is_program = request.version() == Version::HTTP_2
@@ -93,12 +99,15 @@ fn take_slots(visit: &Visit, method: &Method) -> Result<(), Status> {
     if let Some(refusal) = &visitor.refusal {
         return Err(refusal.clone());
     }
+    let is_scrape = visit.method == Some(services::Method::Metrics);
     // The sender of a probe would take a busy server for a dead one.
-    if visit.is_public() && method.is_safe() {
+    if visit.is_public() && method.is_safe() && !is_scrape {
         return Ok(());
     }
     let full = |_| status_of(&Refusal::Overloaded);
-    let slots = if visit.admits_strangers() {
+    let slots = if is_scrape {
+        (port.scrapes.take().map_err(full)?, None)
+    } else if visit.admits_strangers() {
         (port.public.take().map_err(full)?, None)
     } else if visit.is_long() {
         let own =

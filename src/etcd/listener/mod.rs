@@ -32,6 +32,20 @@ use std::time::{Duration, Instant};
 /// 20 s for a connection.
 const STARTING: Duration = Duration::from_secs(15);
 
+/// The number of responses of `/metrics` that may be under way. No budget counts their bytes.
+const SCRAPES: usize = 64;
+/// The maximum number of connections for [`Scope::Monitoring`]. One address gets a quarter.
+const MONITORS: usize = 128;
+
+/// What a listener serves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// The whole API.
+    Api,
+    /// Only probes and metrics, to anybody, over HTTP/1 without TLS.
+    Monitoring,
+}
+
 /// A server, before the caller is known.
 #[async_trait]
 pub trait Server: Send + Sync + 'static {
@@ -71,6 +85,7 @@ pub trait Caller: Backend {
 
 /// The state that all connections share.
 struct Port {
+    scope: Scope,
     server: Box<dyn Server>,
     config: HttpConfig,
     guard: Guard,
@@ -82,6 +97,7 @@ struct Port {
     streams: Slots,
     /// So have the calls that need no token.
     public: Slots,
+    scrapes: Slots,
     started: Receiver<()>,
     opened: Instant,
     stop: Receiver<()>,
@@ -108,11 +124,21 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 /// Returns an error if the listener cannot be used.
 pub async fn serve(
     listener: TcpListener,
+    scope: Scope,
     server: Box<dyn Server>,
-    (config, options): (HttpConfig, Options),
-    meter: Meter,
+    (mut config, options): (HttpConfig, Options),
+    mut meter: Meter,
     stop: Receiver<()>,
 ) -> io::Result<()> {
+    if scope == Scope::Monitoring {
+        // All ports share the process's descriptors, so strangers get few of them.
+        let share = usize::try_from(config.descriptors.div_ceil(8)).unwrap_or(usize::MAX);
+        config.connections = share.min(MONITORS);
+        config.connections_per_address = config.connections.div_ceil(4);
+        config.tls = None;
+        // Nor do they count as clients in the server's metrics and alerts.
+        meter = Meter::default();
+    }
     let guard = Guard::new(listener.local_addr()?, &config);
     // The largest request must fit, also as JSON or beside its packed form.
     let bytes_in = config.bytes_in.max(options.request_bytes.saturating_mul(3));
@@ -123,7 +149,9 @@ pub async fn serve(
         calls: meter.slots(Limit::EtcdRequests, config.requests),
         streams: meter.slots(Limit::EtcdStreams, config.requests),
         public: meter.slots(Limit::EtcdRequests, config.requests),
+        scrapes: meter.slots(Limit::EtcdRequests, SCRAPES),
         started: server.started(),
+        scope,
         opened: Instant::now(),
         server,
         config,

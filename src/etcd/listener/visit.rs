@@ -1,7 +1,7 @@
 //! The state of one connection and of one call, which the layers share.
 
 use super::body::Outbox;
-use super::{Caller, Port, lock};
+use super::{Caller, Port, Scope, lock};
 use crate::services::{self, Method};
 use axum::extract::Request;
 use axum::response::Response;
@@ -114,6 +114,10 @@ impl Visit {
 
     /// Audits that the call was refused before it reached a service.
     pub(super) fn audit(&self, token: Option<Arc<Token>>, code: copycat_protocol::Code) {
+        // Callers without a certificate must not be able to fill the audit log.
+        if self.visitor.port.scope == Scope::Monitoring {
+            return;
+        }
         self.visitor.port.server.audit(Record {
             token,
             address: self.visitor.address.to_string(),

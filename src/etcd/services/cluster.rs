@@ -13,7 +13,7 @@ use serde_json::json;
 use tonic::{Code, Status};
 
 /// The version of etcd whose API this is. Clients choose their features and URLs by it.
-const VERSION: &str = "3.5.30";
+pub(super) const VERSION: &str = "3.5.30";
 const CLUSTER_VERSION: &str = "3.5.0";
 
 const GET: i32 = 0;

@@ -16,6 +16,9 @@ macro_rules! methods {
         }
 
         impl Method {
+            /// All methods, each with its own path.
+            pub(super) const ALL: &[(Self, &str)] = &[$((Self::$name, $path),)*];
+
             /// Returns the name for metrics.
             #[must_use]
             pub fn name(self) -> &'static str {
@@ -69,6 +72,7 @@ methods! {
     Health "/health",
     Ready "/readyz",
     Live "/livez",
+    Metrics "/metrics",
 }
 
 impl Method {
@@ -83,7 +87,8 @@ impl Method {
             Unlock | Proclaim | Resign => Kind::Lock,
             Watch | Lock | Campaign | Observe => Kind::Wait,
             MemberList | Status | Alarm | MoveLeader | Defragment | Snapshot | Authenticate
-            | AuthStatus | HealthCheck | HealthWatch | Version | Health | Ready | Live => {
+            | AuthStatus | HealthCheck | HealthWatch | Version | Health | Ready | Live
+            | Metrics => {
                 return None;
             }
         })
@@ -93,10 +98,13 @@ impl Method {
     #[must_use]
     pub fn is_public(self) -> bool {
         use Method::*;
-        matches!(
-            self,
-            Authenticate | AuthStatus | HealthCheck | HealthWatch | Version | Health | Ready | Live
-        )
+        self.is_monitoring()
+            || matches!(self, Authenticate | AuthStatus | HealthCheck | HealthWatch | Version)
+    }
+
+    /// Returns whether the listener for probes and metrics serves it.
+    pub(crate) fn is_monitoring(self) -> bool {
+        matches!(self, Self::Health | Self::Ready | Self::Live | Self::Metrics)
     }
 
     /// Returns whether a call may last as long as its client likes.

@@ -8,6 +8,7 @@ mod kv;
 mod leases;
 mod locks;
 mod methods;
+mod metrics;
 mod outgoing;
 mod reads;
 mod rows;
@@ -69,7 +70,7 @@ async fn route(request: Request<Body>, protocol: Protocol, call: Call) -> Result
     let path = head.uri.path();
     let method = method(path).ok_or_else(|| methods::unknown(path, protocol))?;
     let is_allowed = match method {
-        M::Version | M::Health | M::Ready | M::Live => head.method.is_safe(),
+        M::Version | M::Health | M::Ready | M::Live | M::Metrics => head.method.is_safe(),
         _ => head.method == http::Method::POST,
     };
     if !is_allowed {
@@ -110,6 +111,7 @@ async fn route(request: Request<Body>, protocol: Protocol, call: Call) -> Result
         M::Health => return Ok(cluster::health(&cx, head.uri.query().unwrap_or_default()).await),
         M::Ready => return Ok(cluster::probe(cx.standing().is_ready)),
         M::Live => return Ok(cluster::probe(true)),
+        M::Metrics => return Ok(metrics::respond(&cx)),
     };
     response.await
 }

@@ -19,6 +19,13 @@ impl Builder<Store> {
         self.with(|s| s.advertise_etcd = Some(address.into()))
     }
 
+    /// Also serves `/health`, `/livez`, `/readyz` and `/metrics` of the etcd port at this address,
+    /// and nothing else. It speaks plain HTTP to anybody, even with TLS and tokens on, and need not
+    /// be loopback. The server refuses to start without an [etcd address](Self::etcd_address).
+    pub fn etcd_metrics_address(self, address: impl Into<String>) -> Self {
+        self.with(|s| s.etcd_metrics = Some(address.into()))
+    }
+
     /// Sets the maximum size of an etcd request in bytes, after unpacking. The default is 1.5 MiB.
     /// The server refuses to start with more than the cluster's largest entry.
     pub fn etcd_request_bytes(self, bytes: usize) -> Self {

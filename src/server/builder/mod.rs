@@ -90,6 +90,7 @@ impl<M: StateMachine> Builder<M> {
             advertise_http: None,
             etcd: None,
             advertise_etcd: None,
+            etcd_metrics: None,
             etcd_request_bytes: None,
             etcd_progress_interval: None,
             given: NamedSettings::default(),

@@ -63,6 +63,7 @@ pub(in crate::server) struct Settings {
     pub(in crate::server) advertise_http: Option<String>,
     pub(in crate::server) etcd: Option<String>,
     pub(in crate::server) advertise_etcd: Option<String>,
+    pub(in crate::server) etcd_metrics: Option<String>,
     pub(in crate::server) etcd_request_bytes: Option<usize>,
     pub(in crate::server) etcd_progress_interval: Option<Duration>,
     /// The cluster settings that are named explicitly.
@@ -89,6 +90,13 @@ pub(in crate::server) type Serve =
     Box<dyn FnOnce(TcpListener, Arc<Port>, Receiver<()>) -> copycat_runtime::JoinHandle<()>>;
 
 /// A function that advertises an address, and serves the etcd API until the channel is closed.
+/// The second listener is for probes and metrics.
 pub(in crate::server) type ServeEtcd = Box<
-    dyn FnOnce(TcpListener, String, Arc<Port>, Receiver<()>) -> copycat_runtime::JoinHandle<()>,
+    dyn FnOnce(
+        TcpListener,
+        Option<TcpListener>,
+        String,
+        Arc<Port>,
+        Receiver<()>,
+    ) -> Vec<copycat_runtime::JoinHandle<()>>,
 >;

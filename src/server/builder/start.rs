@@ -55,6 +55,7 @@ const OWN_ENTRY: u64 = 48 * 1024;
 struct Doors {
     http: Option<(TcpListener, SocketAddr)>,
     etcd: Option<(TcpListener, SocketAddr)>,
+    etcd_metrics: Option<TcpListener>,
     peer: Box<dyn Listener>,
     client: Option<Box<dyn Listener>>,
 }
@@ -67,12 +68,20 @@ impl Doors {
         };
         let http = settings.http.as_ref().map(|at| tcp("the HTTP address", at)).transpose()?;
         let etcd = settings.etcd.as_ref().map(|at| tcp("the etcd address", at)).transpose()?;
+        let metrics = settings.etcd_metrics.as_ref().map(|at| tcp("the etcd metrics address", at));
+        let etcd_metrics = metrics.transpose()?.map(|(listener, _)| listener);
         let bind = |what, at| listening(what, at, runtime::block_on(settings.transport.listen(at)));
         let client = settings.client.as_ref().map(|at| bind("the client address", at)).transpose();
-        Ok(Self { http, etcd, peer: bind("the peer address", peer)?, client: client? })
+        Ok(Self {
+            http,
+            etcd,
+            etcd_metrics,
+            peer: bind("the peer address", peer)?,
+            client: client?,
+        })
     }
 
-    /// Fails if other machines can reach one of the addresses.
+    /// Fails if other machines can reach one of the addresses that give access to data.
     fn require_loopback(&self) -> Result<(), ServerError> {
         let native = self.client.iter().chain([&self.peer]).flat_map(|it| it.address().parse());
         let mut all = native.chain(self.http.iter().chain(&self.etcd).map(|&(_, at)| at));
@@ -373,6 +382,10 @@ pub(in crate::server) fn start(
         let text = "this build has no etcd API: enable the Cargo feature `etcd`";
         return Err(ServerError::of_kind(ServerErrorKind::Parameters, text));
     }
+    if settings.etcd_metrics.is_some() && settings.etcd.is_none() {
+        let text = "`etcd_metrics_address` needs an etcd port: also call `etcd_address`";
+        return Err(ServerError::of_kind(ServerErrorKind::Parameters, text));
+    }
     if let Some(setting) = settings.given.out_of_range() {
         return Err(ServerError::new(ConfigurationError::OutOfRange(setting)));
     }
@@ -499,7 +512,7 @@ pub(in crate::server) fn start(
     );
     let etcd = doors.etcd.zip(serve_etcd).map(|((listener, at), serve)| {
         let told = settings.advertise_etcd.clone().unwrap_or_else(|| told_http(at, &door.me.peer));
-        listeners.push(serve(listener, told, port.clone(), stop.signal()));
+        listeners.extend(serve(listener, doors.etcd_metrics, told, port.clone(), stop.signal()));
         at
     });
     tasks.push(runtime::spawn(stop_in_order(inbox.clone(), listeners)));

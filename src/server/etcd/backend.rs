@@ -5,9 +5,10 @@ use super::reads::Shared;
 use super::{EtcdBackend, watches};
 use crate::engine::MemberType;
 use crate::server::clock;
+use crate::server::http::ServerBackend;
 use crate::server::requests::Request;
 use async_trait::async_trait;
-use copycat_etcd::{Backend, Member, Standing, Subscriber, listener};
+use copycat_etcd::{Backend, Measurements, Member, Standing, Subscriber, listener};
 use copycat_extension::{Command, Failure, LEVEL, LEVEL_6, Output, Query, etcd};
 use copycat_protocol::access::ClusterRight;
 use copycat_protocol::ranges::KeyRange;
@@ -178,6 +179,15 @@ impl Backend for EtcdBackend {
             record.end(result);
         }
         result.map(drop)
+    }
+
+    fn measurements(&self) -> Measurements {
+        let monitor = self.port.monitor();
+        Measurements {
+            figures: ServerBackend::figures_at(&self.port, true),
+            requests: monitor.meter.requests.totals(),
+            round_trips: monitor.etcd.round_trips().clone(),
+        }
     }
 
     fn standing(&self) -> Standing {

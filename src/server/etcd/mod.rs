@@ -15,7 +15,7 @@ use super::port::{Port, Typed};
 use crate::store::Store;
 use async_lock::Semaphore;
 use async_trait::async_trait;
-use copycat_etcd::listener::{self, Caller};
+use copycat_etcd::listener::{self, Caller, Scope};
 use copycat_etcd::services::Options;
 use copycat_http::HttpConfig;
 use copycat_protocol::Refusal;
@@ -32,20 +32,24 @@ use std::time::Duration;
 const KEEP_ALIVE: TcpKeepalive =
     TcpKeepalive::new().with_time(Duration::from_secs(60)).with_interval(Duration::from_secs(5));
 
-/// Returns the function that starts the port.
+/// Returns the function that starts the port, and the listener for probes and metrics.
 pub(super) fn prepare(mut config: HttpConfig, settings: &Settings) -> ServeEtcd {
-    let (address, usual) = (settings.etcd.clone(), Options::default());
+    let (addresses, usual) =
+        ([settings.etcd.clone(), settings.etcd_metrics.clone()], Options::default());
     let options = Options {
         request_bytes: settings.etcd_request_bytes.unwrap_or(usual.request_bytes),
         progress_interval: settings.etcd_progress_interval.unwrap_or(usual.progress_interval),
     };
-    Box::new(move |socket, advertised, port, stop| {
+    Box::new(move |socket, monitoring, advertised, port, stop| {
         let (id, scheme) = (port.id(), if config.tls.is_some() { "https" } else { "http" });
         tracing::info!("server {id}: etcd API at {scheme}://{advertised}");
+        if let Some(at) = monitoring.as_ref().and_then(|it| it.local_addr().ok()) {
+            tracing::info!("server {id}: etcd probes and metrics at http://{at}");
+        }
         let etcd = &port.monitor().etcd;
         etcd.set_url(id, Some(format!("{scheme}://{advertised}")));
         let meter = port.monitor().meter.clone();
-        config.names.extend(address.into_iter().chain([advertised]));
+        config.names.extend(addresses.into_iter().flatten().chain([advertised]));
         // Accepted connections inherit this.
         if let Err(e) = SockRef::from(&socket).set_tcp_keepalive(&KEEP_ALIVE) {
             tracing::debug!("server {id}: the etcd port has no TCP keep-alive: {e}");
@@ -57,11 +61,17 @@ pub(super) fn prepare(mut config: HttpConfig, settings: &Settings) -> ServeEtcd 
             records: AtomicU64::new(clock::wall_ms() << 16).into(),
             port,
         });
-        runtime::spawn(async move {
-            if let Err(e) = listener::serve(socket, server, (config, options), meter, stop).await {
-                tracing::error!("the etcd listener ended: {e}");
-            }
-        })
+        let serve = |(socket, scope)| {
+            let (server, settings) = (server.clone(), (config.clone(), options));
+            let run = listener::serve(socket, scope, server, settings, meter.clone(), stop.clone());
+            runtime::spawn(async move {
+                if let Err(e) = run.await {
+                    tracing::error!("the etcd listener ended: {e}");
+                }
+            })
+        };
+        let monitoring = monitoring.map(|socket| (socket, Scope::Monitoring));
+        [(socket, Scope::Api)].into_iter().chain(monitoring).map(serve).collect()
     })
 }
 

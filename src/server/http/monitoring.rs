@@ -9,6 +9,7 @@ use crate::server::monitor::END_REASONS;
 use crate::server::monitor::timeline::FollowerStages as Followed;
 use crate::server::monitor::view::View;
 use crate::server::peer::frame::Question;
+use crate::server::port::Port;
 use copycat_http::{
     BackupStatus, BudgetUse, Distribution, Figures, FollowerStages, Report, ServerView, Stages,
 };
@@ -158,7 +159,12 @@ impl ServerBackend {
     }
 
     pub(super) fn measured(&self) -> Figures {
-        let (view, monitor) = (self.port.view(), self.port.monitor());
+        Self::figures_at(&self.port, self.keys.is_some())
+    }
+
+    /// Returns the figures of a server, which need not serve HTTP.
+    pub(in crate::server) fn figures_at(port: &Port, has_keys: bool) -> Figures {
+        let (view, monitor) = (port.view(), port.monitor());
         let get = |count: &AtomicU64| count.load(Ordering::Relaxed);
         let flushes = Distribution::from(*monitor.flushes());
         let ended = END_REASONS.into_iter().zip(monitor.sessions_ended.iter().map(get));
@@ -169,7 +175,7 @@ impl ServerBackend {
             .unwrap_or_default();
         let held =
             machine.extract_if(.., |(name, _)| *name == HELD_BYTES).map(|(_, bytes)| bytes).sum();
-        if self.keys.is_some() && !machine.is_empty() {
+        if has_keys && !machine.is_empty() {
             const QUOTA: &str = "memory_quota_bytes";
             let logged = machine.extract_if(.., |(name, _)| *name == QUOTA).last().map(|it| it.1);
             machine.extend(memory::quota(logged, view.least_memory).map(|most| (QUOTA, most)));

@@ -86,6 +86,7 @@ impl Monitor {
     /// Records the time from the latest ping of a peer to its answer.
     pub(crate) fn answered(&self, peer: ServerId, after: Duration) {
         self.trips().insert(peer, after);
+        self.etcd.round_trips().entry(peer).or_default().add(after);
     }
 
     /// Forgets a peer whose connection has ended.
