@@ -2,7 +2,7 @@
 
 use crate::explorer::disk::Left;
 use crate::explorer::world::{Budget, Order, Rules, T, World};
-use copycat_engine::{Bug, Configuration, MemberType, Options};
+use copycat_engine::{Bug, Configuration, Input, LEVEL, MemberType, Options};
 
 /// One exploration.
 #[derive(Clone, Copy)]
@@ -151,6 +151,18 @@ fn turn(world: &mut World, at: usize, id: u64, member_type: MemberType) -> Resul
 fn led(world: &mut World) -> Result<(), String> {
     elect(world, 0)?;
     put(world, 0)
+}
+
+/// The same, and all servers know each other's release.
+fn greeted(world: &mut World) -> Result<(), String> {
+    let all: Vec<_> = world.servers.iter().map(|it| (it.id, it.identity())).collect();
+    for at in 0..all.len() {
+        for &(id, identity) in &all {
+            let met = Input::Peer { id, identity, cluster: 0, http: String::new(), level: LEVEL };
+            world.act(at, Some(met))?;
+        }
+    }
+    led(world)
 }
 
 /// The leader demotes itself. The entry is in its log, and on its way.
@@ -463,7 +475,7 @@ pub(crate) const STARTS: &[Start] = &[
     Start {
         name: "three, a lease is held, and refusals are forged",
         servers: 3,
-        prefix: led,
+        prefix: greeted,
         budget: Budget { refusals: 3, waits: 3, puts: 1, reads: 1, ..NONE },
         talks: true,
         waits: &[1, 4, 5],

@@ -53,6 +53,8 @@ struct World {
     clients: Clients,
     /// The leader that each server knows and can reach, and the time since when this holds.
     led: BTreeMap<ServerId, (Option<ServerId>, u64)>,
+    /// The last life of each server in which it has known a leader.
+    started: BTreeMap<ServerId, u64>,
     troubled: bool,
     /// In some runs, servers are only asked to stop. This must not cost any client its reply.
     gentle: bool,
@@ -100,6 +102,7 @@ impl World {
             cluster,
             clients,
             led: BTreeMap::new(),
+            started: BTreeMap::new(),
             troubled: false,
             disturbed: Vec::new(),
             counts: BTreeMap::new(),
@@ -216,8 +219,12 @@ impl World {
             let awake = cluster.stays(leader) && !cluster.is_paused(leader);
             awake && (leader == at || cluster.are_connected(at, leader))
         });
+        // A starting server may hold a request for all of its timeout.
+        let life = cluster.node(at).life;
+        let is_starting = self.started.get(&at) != Some(&life);
+        self.started.extend(cluster.engine(at).leader().map(|_| (at, life)));
         let led = self.led.entry(at).or_default();
-        if led.0 != leader {
+        if led.0 != leader || is_starting {
             *led = (leader, time);
         }
         // A paused server may hold the requests without the others knowing it.

@@ -1,12 +1,21 @@
 //! Elections after refused connections.
 
 use super::{Lab, assert_has, assert_lacks, started, three};
-use copycat_engine::Input;
+use copycat_engine::{Input, LEVEL};
 
-/// Refuses the connections of these servers to server 3, just after one of its heartbeats.
+/// Refuses the connections of these servers to server 3, which has greeted them with this level.
+fn refuse_at(level: u32, lab: &mut Lab, servers: &[u64]) {
+    for &id in servers {
+        let (cluster, http) = (lab.cluster(id), String::new());
+        lab.input(id, Input::Peer { id: 3, identity: 33, cluster, http, level });
+        lab.running(id).connection_refused(3);
+    }
+}
+
+/// Does that for this release, just after a heartbeat.
 fn refuse(lab: &mut Lab, servers: &[u64]) {
     lab.run("beat; beat");
-    servers.iter().for_each(|&id| lab.running(id).connection_refused(3));
+    refuse_at(LEVEL, lab, servers);
 }
 
 #[test]
@@ -25,7 +34,7 @@ fn one_successor_is_elected_as_soon_as_the_promise_ends() {
 fn longer_log_wins_an_early_election() {
     let lab = &mut three();
     lab.run("beat; put 3 a new; deliver 3 2; flush 2; drop 3 1; crash 3");
-    [1, 2].into_iter().for_each(|id| lab.running(id).connection_refused(3));
+    refuse_at(LEVEL, lab, &[1, 2]);
     lab.run("wait 125ms; settle");
     assert!(lab.leads(2), "{}", lab.trace);
 }
@@ -49,10 +58,7 @@ fn heartbeat_ends_a_suspicion() {
 #[test]
 fn leader_of_an_earlier_release_is_not_suspected() {
     let lab = &mut three();
-    for id in [1, 2] {
-        let (cluster, http) = (lab.cluster(id), String::new());
-        lab.input(id, Input::Peer { id: 3, identity: 33, cluster, http, level: 5 });
-    }
-    refuse(lab, &[1, 2]);
+    lab.run("beat");
+    refuse_at(5, lab, &[1, 2]);
     assert_lacks(&lab.run("crash 3; beat; beat; beat; beat"), "Poll");
 }
