@@ -143,6 +143,8 @@ pub struct Standing {
     pub is_ready: bool,
     /// True if it has been unready for longer than an ordinary election takes.
     pub is_cut_off: bool,
+    /// True if it has begun to stop.
+    pub is_stopping: bool,
     /// True if its disk is full.
     pub is_full: bool,
 }

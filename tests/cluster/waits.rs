@@ -197,7 +197,7 @@ fn lock_wait_of_unknown_outcome_is_not_reported_as_refused() {
     let server = cluster.servers[here].http;
     let [holder, waiter] = [server, server].map(register);
     assert_eq!(put(server, &format!("/v1/locks/l?session={holder}")).status, 200);
-    let path = format!("/v1/locks/l?session={waiter}&wait=2s&timeout=25s");
+    let path = format!("/v1/locks/l?session={waiter}&wait=1500ms&timeout=25s");
     let waits = thread::spawn(move || put(server, &path));
     until_queued(server, "l", &[waiter]);
     others.into_iter().for_each(|at| cluster.servers[at].kill());

@@ -22,6 +22,8 @@ pub(crate) const VIEW: &[&str] = &["all", "timeout"];
 const PATIENCE: Duration = Duration::from_secs(2);
 /// Pause between two attempts to ask the leader.
 const PAUSE: Duration = Duration::from_millis(50);
+/// The time for which a missing leader is awaited. After a longer one, the caller wants to know.
+const HANDOVER: Duration = Duration::from_millis(250);
 /// Maximum time that a member has to report about itself.
 const SILENCE: Duration = Duration::from_secs(1);
 
@@ -83,9 +85,13 @@ pub(super) async fn view(Acting(app): Acting, uri: Uri) -> Result<Response, Prob
 
 /// Returns the report of the leader. A server that has just been deposed is not believed.
 async fn leader_report(app: &App, until: Instant) -> Result<Report, Problem> {
-    let until = until.min(Instant::now() + PATIENCE);
+    let [until, elected] = [PATIENCE, HANDOVER].map(|time| until.min(Instant::now() + time));
     loop {
         let Some(leader) = app.backend.cluster().leader else {
+            if Instant::now() + PAUSE < elected {
+                runtime::sleep(PAUSE).await;
+                continue;
+            }
             return Err(Problem::of_query(Refusal::NoLeader));
         };
         let left = until.saturating_duration_since(Instant::now()).min(SILENCE);

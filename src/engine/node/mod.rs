@@ -41,6 +41,8 @@ const RETRY: Duration = Duration::from_millis(50);
 const PATIENCE: u32 = 6;
 /// The same at a server that has known no leader yet. The others may still be starting, too.
 const FIRST_PATIENCE: u32 = 30;
+/// The limit of both at a stopping server, whose clients must get an answer before it ends.
+const LAST_PATIENCE: Duration = Duration::from_secs(3);
 /// Time that a stopping server waits for requests that are still on their way to it.
 const LINGER: Duration = Duration::from_millis(20);
 
@@ -88,6 +90,7 @@ pub struct Desk<C> {
     /// The latest known leader, and whether this server was the leader at the last check.
     leader: Option<ServerId>,
     leads: bool,
+    longest_wait: Duration,
     closing: bool,
     /// The time since which a stopping server has had no request.
     idle_since: Option<Duration>,
@@ -113,6 +116,7 @@ impl<C: Caller> Desk<C> {
             unreturned: Returns::default(),
             leader: None,
             leads: false,
+            longest_wait: Duration::MAX,
             closing: false,
             idle_since: None,
             addressed_until: Duration::ZERO,
@@ -295,6 +299,7 @@ impl<C: Caller> Desk<C> {
         self.retry_at = None;
         self.effects.extend(self.unreturned.take().into_iter().map(Effect::Return));
         let patience = engine.election_timeout() * self.leader.map_or(FIRST_PATIENCE, |_| PATIENCE);
+        let patience = patience.min(self.longest_wait);
         for id in self.table.take_parked() {
             let Some(pending) = self.table.get(id) else { continue };
             if pending.place != Place::Parked {
@@ -533,6 +538,12 @@ impl<C: Caller> Desk<C> {
     #[cfg(feature = "planted-bugs")]
     fn planted(&self, bug: super::Bug) -> bool {
         self.bug == Some(bug)
+    }
+
+    /// Shortens the wait for a leader, because the server has begun to stop.
+    #[doc(hidden)]
+    pub fn hurry(&mut self) {
+        self.longest_wait = LAST_PATIENCE;
     }
 
     /// Prepares the server for stopping. Existing requests are finished; new ones are refused once

@@ -137,7 +137,8 @@ struct Ticket {
 
 impl Drop for Ticket {
     fn drop(&mut self) {
-        if self.is_kept {
+        // The client of a stopping server repeats its call at another, as after a crash.
+        if self.is_kept || self.cx.standing().is_stopping {
             return;
         }
         let (cx, slot) = (self.cx.clone(), self.slot.take());

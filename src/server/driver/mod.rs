@@ -37,7 +37,7 @@ use super::waiters::{Due, Waiters};
 use crate::durability::stamp::Stamp;
 use crate::durability::{CommitRecord, Durability, Rest};
 use crate::engine::node::{Desk, Origin};
-use crate::engine::{Engine, Fatal, Input, MemberType, Now, RequestId, ServerId};
+use crate::engine::{Engine, Fatal, Input, MemberType, Now, RequestId, Role, ServerId};
 use crate::error::ServerErrorKind;
 use copycat_runtime as runtime;
 use copycat_storage::AnyDisk;
@@ -226,6 +226,8 @@ struct Progress {
     heard_leader: bool,
     is_removed: bool,
     shutting_down: Option<Duration>,
+    /// True if a stopping server hands over once more when it leads. It may be elected again.
+    owes_handover: bool,
     /// The time at which the waiters here were last woken to ask another server.
     sent_away_at: Duration,
     /// The time at which writing the configuration file is retried, if it failed.
@@ -309,6 +311,9 @@ impl Driver {
             self.engine.step(now, Input::Drained)?;
         }
         let (began, now) = (now.monotonic, clock::now());
+        if self.engine.role() == Role::Leader && std::mem::take(&mut self.state.owes_handover) {
+            self.engine.step(now, Input::Transfer { target: None, reply: None })?;
+        }
         self.serve(now)?;
         self.engine.listen(self.waiters.any() || self.changes.has_subscribers());
         // Twice, so that the next round of heartbeats leaves in one write with the last replies.
@@ -504,14 +509,15 @@ impl Driver {
             Event::Refused { peer, refused } => return self.refused(now, peer, refused),
             Event::HandOver => {
                 info!("server {}: shutting down", self.id);
+                self.desk.hurry();
                 Input::Transfer { target: None, reply: None }
             }
             Event::Shutdown => {
                 self.desk.close();
                 let deadline = now.monotonic + self.engine.election_timeout();
                 self.state.shutting_down.get_or_insert(deadline);
-                // It may have been elected again.
-                Input::Transfer { target: None, reply: None }
+                self.state.owes_handover = true;
+                return Ok(());
             }
         };
         Ok(self.engine.step(now, input)?)

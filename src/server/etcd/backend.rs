@@ -207,6 +207,7 @@ impl Backend for EtcdBackend {
                 && !(s.lost_log || s.is_disputed || s.is_hung)
                 && !self.port.stop().has_begun(),
             is_cut_off,
+            is_stopping: self.port.stop().has_begun(),
             is_full: s.is_full,
         }
     }

@@ -24,6 +24,8 @@ use std::time::Duration;
 const PATIENCE: Duration = Duration::from_secs(2);
 /// The same for a message of a stream. The dashboard is promised one each second.
 const STREAM_PATIENCE: Duration = Duration::from_millis(400);
+/// The interval at which a caller with an unknown token looks for a new leader.
+const ELECTION_LOOK: Duration = Duration::from_millis(50);
 
 /// The token of a caller, if it is known, and whether the caller is let in.
 type Verdict = (Option<Arc<Token>>, Result<(), Refusal>);
@@ -191,6 +193,20 @@ impl Port {
         self.admit_by(find, is_ours, need).await
     }
 
+    /// Waits for the end of an election or of this server's start, but not for that of an outage.
+    async fn await_leader(&self) {
+        let elected = async {
+            while !self.views.has_leader() {
+                runtime::sleep(ELECTION_LOOK).await;
+            }
+        };
+        let outage = async {
+            let _ = self.views.started().recv().await;
+            self.views.outage().await;
+        };
+        let _ = runtime::timeout(PATIENCE, or(elected, outage)).await;
+    }
+
     /// Works like [`admit`](Self::admit) for any credential. `find` looks up its token at a log
     /// time, and `is_ours` is true if a newer table could have one.
     pub(crate) async fn admit_by(
@@ -213,9 +229,9 @@ impl Port {
         if let Some(Err(error)) = token.as_ref().map(|it| self.count(it)) {
             return (token, Err(Refusal::Access(error)));
         }
-        // The token may have been created while this server was down.
+        // The token may have been created just now, or while this server was down.
         if is_ours && token.is_none() && !self.views.has_leader() {
-            Box::pin(self.stop().wait(PATIENCE, self.views.started().recv())).await;
+            Box::pin(self.await_leader()).await;
         }
         let doubted = token.is_none() || verdict.is_err() || need == ClusterRight::Admin;
         // Tokens may have been turned on while this server was away, and its log has values.

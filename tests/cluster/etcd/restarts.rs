@@ -120,3 +120,36 @@ fn starting_server_holds_writes_and_watches_until_the_others_are_back() {
     });
     await_output(&watch, "seen");
 }
+
+#[test]
+fn server_that_stops_before_it_is_ready_refuses_what_it_holds() {
+    let (_turn, mut cluster) = (turn(), Cluster::start());
+    cluster.servers.iter_mut().for_each(Server::kill);
+    let server = &mut cluster.servers[0];
+    server.start();
+    let mut client = Client::new(server.http, PATIENCE);
+    wait_for("the server", || client.request("GET", "/livez", &[], b"").ok());
+    let held = thread::spawn(move || client.request("PUT", "/v1/kv/k?timeout=20s", &[], b""));
+    thread::sleep(Duration::from_secs(1));
+    assert!(server.stop().success());
+    assert_eq!(json(&held.join().unwrap().unwrap())["outcome"], "not_applied");
+}
+
+#[test]
+fn waiter_for_an_etcd_lock_keeps_its_place_through_a_stop() {
+    let (_turn, mut cluster) = (turn(), start(3, &[]));
+    let [first, second] = [0, 1].map(|at| cluster.servers[at].etcd());
+    let post =
+        |at, path: &str, body: &str| ask(at, "POST", &format!("/v3/{path}"), &[], body.as_bytes());
+    let lock = move |lease: u32| {
+        post(first, "lease/grant", &format!(r#"{{"ID":{lease},"TTL":600}}"#));
+        post(first, "lock/lock", &format!(r#"{{"name":"bA==","lease":{lease}}}"#)).status
+    };
+    let contenders =
+        || json(&post(second, "kv/range", r#"{"key":"bA==","range_end":"bQ=="}"#))["count"].take();
+    assert_eq!(lock(1), 200);
+    let waiter = thread::spawn(move || lock(2));
+    wait_for("the waiter", || (contenders() == "2").then_some(()));
+    assert!(cluster.servers[0].stop().success());
+    assert_eq!((waiter.join().unwrap(), contenders()), (503, "2".into()));
+}
