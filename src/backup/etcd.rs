@@ -44,6 +44,28 @@ pub struct Report {
     pub orphans: u64,
 }
 
+fn lacks_memory(what: &str, memory: u64) -> Error {
+    Error::TooLarge(format!(
+        "{what} with {memory} bytes of memory (--available-memory): use larger servers"
+    ))
+}
+
+fn check_leases(summary: &Summary, memory: u64) -> Result<(), Error> {
+    let (leases, most) = (summary.leases.len() as u64, sessions_for(memory));
+    let what = format!("it has {leases} leases, and the limit on sessions is {most}");
+    if leases <= most { Ok(()) } else { Err(lacks_memory(&what, memory)) }
+}
+
+impl Report {
+    /// Checks that a server with this many bytes of memory can hold the data.
+    pub fn check(&self, memory: u64) -> Result<(), Error> {
+        check_leases(&self.summary, memory)?;
+        let quota = share_of(memory);
+        let what = format!("its keys take {} bytes, and the memory quota is {quota}", self.memory);
+        if self.memory <= quota { Ok(()) } else { Err(lacks_memory(&what, memory)) }
+    }
+}
+
 /// A function that is told the percentage of the work that is done.
 pub type Progress<'a> = &'a mut dyn FnMut(u64);
 
@@ -146,31 +168,17 @@ pub fn convert(
     progress: Progress<'_>,
 ) -> Result<(Converted, Report), Error> {
     let (snapshot, memory) = (open(file, limits, progress)?, limits.memory.unwrap_or(u64::MAX));
-    let lacks = |what: String| {
-        Error::TooLarge(format!(
-            "{what} with {memory} bytes of memory (--available-memory): use larger servers"
-        ))
-    };
-    let (leases, most, quota) =
-        (snapshot.summary.leases.len(), sessions_for(memory), share_of(memory));
-    if leases as u64 > most {
-        return Err(lacks(format!("it has {leases} leases, and the limit on sessions is {most}")));
-    }
+    check_leases(&snapshot.summary, memory)?;
     let feature_level = FeatureLevel { allowed: LEVEL_6, used: LEVEL_6, held: false };
     let configuration = Configuration { feature_level, ..Configuration::default() };
     let mut state = found(&configuration, &snapshot.summary)?;
     let report = read_keys(snapshot, limits, progress, |row, used| {
         // The rest is only counted, so that the error can name the need.
-        if used <= quota {
+        if used <= share_of(memory) {
             state.machine_to_fill().import_etcd(row);
         }
     })?;
-    if report.memory > quota {
-        return Err(lacks(format!(
-            "its keys take {} bytes, and the memory quota is {quota}",
-            report.memory
-        )));
-    }
+    report.check(memory)?;
     let (index, frozen) =
         (state.applied().max(report.summary.revision.cast_unsigned()), state.freeze());
     drop(state);

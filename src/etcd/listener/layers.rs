@@ -174,6 +174,10 @@ async fn authorize(request: Request, next: Next) -> Response {
 async fn interruption(visit: Arc<Visit>) -> Status {
     let stopped = async {
         let _ = visit.visitor.port.stop.recv().await;
+        // A download cannot be resumed, so it gets as much time as a short call.
+        if visit.method == Some(services::Method::Snapshot) {
+            std::future::pending::<()>().await;
+        }
         Refusal::ShuttingDown
     };
     let status = status_of(&match visit.caller.get().filter(|_| !visit.is_public()) {

@@ -111,7 +111,7 @@ impl Method {
     #[must_use]
     pub fn is_long(self) -> bool {
         use Method::*;
-        matches!(self, Watch | LeaseKeepAlive | Lock | Campaign | Observe | HealthWatch)
+        matches!(self, Watch | LeaseKeepAlive | Lock | Campaign | Observe | HealthWatch | Snapshot)
     }
 }
 

@@ -7,22 +7,30 @@ use crate::messages::{Empty, SnapshotResponse};
 use crate::snapshot::Encoder;
 use copycat_runtime as runtime;
 
+/// An encoder that is dropped on another thread. Millions of records would hold up heartbeats.
+struct File(Option<Encoder>);
+
+impl Drop for File {
+    fn drop(&mut self) {
+        let encoder = self.0.take();
+        runtime::spawn_blocking(|| drop(encoder));
+    }
+}
+
 /// Encodes the file while the client reads it.
 pub(super) async fn serve(cx: Context, mut input: Incoming, mut output: Outgoing) -> Result<()> {
     let Empty {} = input.only().await?;
     let (export, _turn) = cx.call.backend.export(cx.timeout()).await.map_err(of_refusal)?;
     let header = cx.header(export.revision);
-    let mut file = runtime::compute(|| Encoder::new(export)).await;
-    let mut remaining_bytes = file.bytes();
-    for piece in file.by_ref() {
+    let encoder = runtime::compute(|| Encoder::new(export)).await;
+    let (mut remaining_bytes, mut file) = (encoder.bytes(), File(Some(encoder)));
+    while let Some(piece) = file.0.as_mut().and_then(Encoder::next) {
         for blob in piece.chunks(CHUNK) {
             remaining_bytes -= blob.len() as u64;
             let header = header.clone();
             output.push(&SnapshotResponse { header, remaining_bytes, blob: blob.into() }).await;
         }
     }
-    // Releasing millions of records would hold up heartbeats.
-    runtime::spawn_blocking(|| drop(file));
     output.flush().await;
     Ok(())
 }

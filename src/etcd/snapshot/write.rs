@@ -11,14 +11,29 @@ fn message(row: Row<'_>) -> KeyValue {
     etcd::KeyValue::from(row).into()
 }
 
-impl Items for List {
+/// The bucket of the keys. `etcdutl` takes a file's revision from its last record, so an empty one
+/// follows if no key has that revision. etcd's own `--bump-revision` writes the same.
+struct Records {
+    keys: List,
+    revision: i64,
+}
+
+impl Records {
+    fn row(&self, at: usize) -> Row<'_> {
+        if at < self.keys.count() { self.keys.row(at) } else { Row::default() }
+    }
+}
+
+impl Items for Records {
     fn count(&self) -> usize {
-        (**self).count()
+        let last = self.row(self.keys.count().saturating_sub(1)).mod_revision;
+        self.keys.count() + usize::from(last.max(1) < self.revision)
     }
 
     /// The numbers of a revision's changes need only rise.
     fn key(&self, at: usize) -> Vec<u8> {
-        encode_revision(self.row(at).mod_revision, at as u64)
+        let is_key = at < self.keys.count();
+        encode_revision(if is_key { self.row(at).mod_revision } else { self.revision }, at as u64)
     }
 
     fn value_length(&self, at: usize) -> usize {
@@ -49,8 +64,11 @@ impl Encoder {
         let mut leases: Pairs = leases.into_iter().map(lease).collect();
         leases.sort_unstable();
         let meta: Pairs = COMPACTIONS.map(|key| (key.into(), encode_revision(revision, 0))).into();
-        let mut buckets: Vec<(&str, Box<dyn Items>)> =
-            vec![("key", Box::new(keys)), ("lease", Box::new(leases)), ("meta", Box::new(meta))];
+        let mut buckets: Vec<(&str, Box<dyn Items>)> = vec![
+            ("key", Box::new(Records { keys, revision })),
+            ("lease", Box::new(leases)),
+            ("meta", Box::new(meta)),
+        ];
         for name in
             ["alarm", "auth", "authRoles", "authUsers", "cluster", "members", "members_removed"]
         {

@@ -14,6 +14,8 @@ use std::time::Duration;
 
 /// The number of downloads at a time. Each keeps the records in memory that are replaced meanwhile.
 pub(super) const AT_ONCE: usize = 2;
+/// The time for which a further download waits.
+const TURN: Duration = Duration::from_secs(600);
 /// The pause before the next attempt at a server that lags.
 const RETRY: Duration = Duration::from_millis(20);
 
@@ -40,7 +42,9 @@ impl EtcdBackend {
         if view.configuration.feature_level.used < LEVEL {
             return Err(Refusal::Configuration(ConfigurationError::LevelTooLow(LEVEL)));
         }
-        let permit = self.server.exports.acquire_arc().await;
+        let late = |_| Refusal::Timeout { maybe_applied: false };
+        let permit =
+            runtime::timeout(TURN, self.server.exports.acquire_arc()).await.map_err(late)?;
         // The wait may have been long.
         self.may_export(timeout).await?;
         let own = Typed::<Store>::new(self.port.own().await);
@@ -57,7 +61,6 @@ impl EtcdBackend {
                 }
             }
         };
-        let late = |_| Refusal::Timeout { maybe_applied: false };
         let list = runtime::timeout(timeout, attempts).await.map_err(late)?;
         Ok((runtime::compute(list).await, Box::new(permit)))
     }

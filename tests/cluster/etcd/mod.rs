@@ -7,9 +7,12 @@ mod erasure;
 mod etcdctl;
 mod load;
 mod monitoring;
+mod probes;
 mod protection;
+mod real;
 mod restarts;
 mod services;
+mod switch;
 
 use crate::harness::{Cluster, Server};
 use crate::insistent::{STEADY, set_election_timeout};

@@ -39,7 +39,7 @@ fn put(client: &Grpc, key: &str) -> i32 {
     put_value(client, key, b"private".into()).map_or_else(|status| status.code, |()| 0)
 }
 
-fn everything() -> RangeRequest {
+pub(super) fn everything() -> RangeRequest {
     RangeRequest { key: vec![0], range_end: vec![0], ..Default::default() }
 }
 

@@ -18,7 +18,8 @@ const LARGE: u64 = 64 << 20;
 /// The server's flags that decide whether etcd's data fits.
 #[derive(Args, Clone, Copy)]
 pub(super) struct Room {
-    /// For a snapshot of etcd: the memory of a new server [default: that of this process]
+    /// For a snapshot of etcd: the memory of a new server [default for a restore: that of this
+    /// process]
     #[arg(long, value_name = "BYTES", value_parser = size)]
     pub(super) available_memory: Option<u64>,
     /// For a snapshot of etcd: the largest entry of the new cluster [default: 8 MiB]
@@ -67,7 +68,9 @@ pub(super) fn note_losses(Report { summary, orphans, .. }: &Report) {
 
 pub(super) fn verify(name: &str, file: File, room: Room, output: Format) -> Result<(), Failure> {
     let progress = &mut progress(name, &file);
-    let report = etcd::verify(file, room.limits(), progress);
+    // The machine that verifies a file need not be one that could serve it.
+    let fits = |it: Report| it.check(room.available_memory.unwrap_or(u64::MAX)).map(|()| it);
+    let report = etcd::verify(file, room.limits(), progress).and_then(fits);
     let report = report.map_err(|e| Failure::new(format!("{name}: {e}")))?;
     note_losses(&report);
     let Report { summary: Summary { revision, keys, leases, has_auth, .. }, memory, .. } = report;

@@ -4,47 +4,14 @@
 mod requests;
 
 use super::client::{Grpc, Stream};
-use crate::harness::{Directory, local, long, turn, wait_for};
+use super::real::Etcd;
+use crate::harness::{long, turn, wait_for};
 use copycat_etcd::messages::*;
-use copycat_testkit::ports::free_ports;
 use prost::Message;
 use requests::Requests;
 use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::net::SocketAddr;
-use std::process::{Child, Command, Stdio};
-
-/// An etcd on loopback, which ends when this is dropped.
-struct Etcd {
-    child: Child,
-    address: SocketAddr,
-    _directory: Directory,
-}
-
-impl Etcd {
-    fn start(program: &str) -> Self {
-        let (directory, port) = (Directory::new(), free_ports(2));
-        let [client, peer] = [port, port + 1].map(|port| format!("http://{}", local(port)));
-        let child = Command::new(program)
-            .arg("--data-dir")
-            .arg(directory.join("etcd"))
-            .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
-            .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
-            .args(["--initial-cluster", &format!("default={peer}"), "--unsafe-no-fsync"])
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .spawn()
-            .unwrap();
-        Self { child, address: local(port), _directory: directory }
-    }
-}
-
-impl Drop for Etcd {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
-    }
-}
 
 /// One server's run.
 struct Run {
@@ -212,7 +179,7 @@ fn random_requests_get_the_replies_and_events_of_etcd() {
     let _turn = turn();
     let (seeds, rounds) = if long() { (4, 60) } else { (1, 40) };
     for seed in 0..seeds {
-        let (etcd, cluster) = (Etcd::start(&program), super::start(1, &[]));
+        let (etcd, cluster) = (Etcd::start(&program, |_| {}), super::start(1, &[]));
         let [expected, found] = std::thread::scope(|scope| {
             let start = |address| scope.spawn(move || Run::of(address, seed, rounds));
             [etcd.address, cluster.servers[0].etcd()].map(start).map(|run| run.join().unwrap())
