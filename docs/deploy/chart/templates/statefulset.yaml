@@ -100,6 +100,8 @@ spec:
             - name: POD_NAME
               valueFrom:
                 fieldRef: { fieldPath: metadata.name }
+            # A snapshot of etcd from S3 needs a temporary file, and the root is read-only.
+            - { name: TMPDIR, value: /data }
             {{- range .Values.extraEnv }}
             - {{ toJson . }}
             {{- end }}
