@@ -39,7 +39,7 @@ PROGRAM = "$${CARGO_TARGET_DIR:-target}/quick/copycat"
 
 .PHONY: help run test verify build unit simulate seeds cluster browser screenshots cost fuzz clients upgrade campaign long-seeds long-explorer long-cluster long-fuzz long-browser stranger proxies idle site compare curve restart coordinate strain bench tuned dist fix tools
 .PHONY: check prepare style lint audit compat long-soak dist-cluster overheads history backup mutants etcd-programs client-rates macos chart packaged
-.PHONY: workloads short-workloads planted scale
+.PHONY: workloads short-workloads planted scale etcd-recent switch
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z-]+):.*## /\1\t/' | expand -t 15
@@ -168,7 +168,7 @@ upgrade: build ## rolling upgrades from the commits in tests/upgrade, and back, 
 	export COPYCAT_PREVIOUS COPYCAT_LATEST
 	$(TEST) --test cluster -- --nocapture --ignored upgrade::
 
-campaign: ## the long versions, some six hours: workloads, upgrade and the twelve below
+campaign: ## the long versions, some six hours: workloads, upgrade and the thirteen below
 	@.ci/stages campaign
 
 SIMULATE = $(CARGO) test --profile dist -p copycat-sim --features planted-bugs -- --nocapture
@@ -206,7 +206,16 @@ long-fuzz: build ## an hour of changed frames for each protocol, the codec, and 
 long-browser: build ## the dashboard with axe at all sizes, 200,000 keys, and its memory over 30 minutes
 	@COPYCAT_TEST_LONG=1 .ci/browser $(PROGRAM) test
 
-etcd-programs: build ## kube-apiserver, Patroni, Traefik, CoreDNS and npm's etcd3 on the etcd port; needs root
+# COPYCAT_ETCD is also the variable of a server's --etcd, so no other test may see it.
+etcd-recent: build ## the differential test and the tests of etcd's snapshots, with etcd 3.5.24 or later
+	@.ci/install etcd etcdctl etcd-3.5
+	etcd-3.5 --version | grep -E 'Version: 3\.5\.(2[4-9]|[3-9][0-9])' ||
+		.ci/skip "etcd-recent: etcd 3.5.24 or later cannot be installed here"
+	export COPYCAT_TEST_LONG=1
+	COPYCAT_ETCD=etcd-3.5 $(CLUSTER) etcd::differential::
+	$(CLUSTER) etcd::switch::
+
+etcd-programs: build ## kube-apiserver, its move from etcd and back, Patroni, Traefik, CoreDNS and npm's etcd3; needs root
 	@tests/system/etcd/run $(PROGRAM)
 
 stranger: ## the .deb in a fresh Debian: the tour, systemd, Prometheus, an alert; needs root
@@ -260,6 +269,10 @@ backup: packaged ## puts and memory during automatic backups (BACKUP="--keys 200
 
 scale: packaged ## server CPU and memory of many watches, leases and keys, against etcd (SCALE="--only resume" for a look)
 	@benches/scale/run $(DIST) $(SCALE)
+
+switch: packaged ## time and memory of a move from etcd and back, up to 2 GB; needs 12 GB of memory (SWITCH="--megabytes 100" for a look)
+	@.ci/install curl etcd-3.5
+	benches/switch.py $(DIST) $(SWITCH)
 
 client-rates: packaged ## the packages against their bare HTTP libraries, and with a frozen endpoint, as ratios
 	@work=$$(mktemp -d)
