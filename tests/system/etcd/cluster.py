@@ -10,6 +10,14 @@ from typing import Any
 from servers import IDS, PROGRAM, sh, start, until
 
 ENDPOINTS = [f"127.0.0.1:{2400 + n}" for n in IDS]
+MEMBERS = ",".join(f"{n}=127.0.0.1:{9700 + n}" for n in IDS)
+
+
+def server_command(n: int, flags: str) -> str:
+    return (
+        f"{PROGRAM} server --id {n} --data s{n} --bootstrap {MEMBERS} {flags} "
+        f"--http 127.0.0.1:{8700 + n} --peer 127.0.0.1:{9700 + n} --etcd {ENDPOINTS[n - 1]}"
+    )
 
 
 class Client:
@@ -41,17 +49,10 @@ class Cluster:
             sh(f"{PROGRAM} cert init certs --host 127.0.0.1")
         self.tls = "--tls certs" if secure else ""
         self.client = Client("certs/ca.crt" if secure else None)
-        self.servers = {n: start(f"s{n}", self.command(n)) for n in IDS}
+        self.servers = {n: start(f"s{n}", server_command(n, self.tls)) for n in IDS}
         self.await_ready()
         if secure:
             self.client.token = self.copycat("auth enable")
-
-    def command(self, n: int) -> str:
-        members = ",".join(f"{m}=127.0.0.1:{9700 + m}" for m in IDS)
-        return (
-            f"{PROGRAM} server --id {n} --data s{n} --bootstrap {members} {self.tls} "
-            f"--http 127.0.0.1:{8700 + n} --peer 127.0.0.1:{9700 + n} --etcd {ENDPOINTS[n - 1]}"
-        )
 
     def await_ready(self) -> None:
         until("all servers", lambda: [self.client.open(8700 + n, "/readyz") for n in IDS])
@@ -75,5 +76,5 @@ class Cluster:
             self.servers[n].kill()
             self.servers[n].wait()
             time.sleep(downtime)
-            self.servers[n] = start(f"s{n}", self.command(n))
+            self.servers[n] = start(f"s{n}", server_command(n, self.tls))
             self.await_ready()

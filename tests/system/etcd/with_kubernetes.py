@@ -4,13 +4,11 @@ import json
 import secrets
 import threading
 from contextlib import suppress
-from pathlib import Path
 from typing import Any
 
-from cluster import ENDPOINTS, Client, Cluster
-from servers import PROGRAM, isolate, sh, start, until
-
-PORT = 6443
+from apiserver import PORT, start_apiserver
+from cluster import Client, Cluster
+from servers import PROGRAM, isolate, sh, until
 
 
 def identify(item: Any) -> tuple[int, str]:
@@ -65,27 +63,7 @@ cluster.copycat("auth role put kube --keys =write --sessions")
 cluster.copycat("auth token create cert@kube --role kube")
 
 api = Client("certs/ca.crt", secrets.token_hex())
-Path("users.csv").write_text(f"{api.token},test,1,system:masters\n")
-flags = {
-    "etcd-servers": ",".join(f"https://{endpoint}" for endpoint in ENDPOINTS),
-    "etcd-cafile": "certs/ca.crt",
-    "etcd-certfile": "certs/clients/kube/client.crt",
-    "etcd-keyfile": "certs/clients/kube/client.key",
-    # A watch of secrets reaches the store, and one of config maps reads the API server's cache.
-    "watch-cache-sizes": "secrets#0",
-    "bind-address": "127.0.0.1",
-    "advertise-address": "127.0.0.1",
-    "endpoint-reconciler-type": "none",
-    "tls-cert-file": "certs/server.crt",
-    "tls-private-key-file": "certs/server.key",
-    "token-auth-file": "users.csv",
-    "service-account-issuer": f"https://127.0.0.1:{PORT}",
-    "service-account-key-file": "certs/server.crt",
-    "service-account-signing-key-file": "certs/server.key",
-    "service-cluster-ip-range": "127.2.0.0/24",
-}
-start("kube", "kube-apiserver " + " ".join(f"--{name}={value}" for name, value in flags.items()))
-until("kube-apiserver", lambda: api.open(PORT, "/readyz"))
+start_apiserver(api)
 api.call(PORT, "/api/v1/namespaces", {"metadata": {"name": "test"}})
 record = cluster.client.call(8701, "/v1/kv?key=/registry/namespaces/test&meta")
 assert record["changed_by"] == "cert@kube", record
