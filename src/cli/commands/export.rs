@@ -202,7 +202,10 @@ impl Export {
     }
 
     fn run_offline(&self, backup: &Path) -> Result<(), Failure> {
-        let source = Source::open(backup)?;
+        let mut source = Source::open(backup)?;
+        if source.of_etcd()?.is_some() {
+            return Err(Failure::new(format!("{}: {}", source.name, super::from_etcd::ADVICE)));
+        }
         let (name, place) = (source.name.clone(), self.file.display());
         let part = (self.file != Path::new("-")).then(|| {
             let input = fs::canonicalize(&name).ok();

@@ -112,7 +112,7 @@ fn keys_revisions_and_leases_move_from_etcd_and_back() {
             done(etcdctl(old.address, step));
             save(old.address, &file);
             let verified = done(copycat(&["snapshot", "verify", file.to_str().unwrap()]));
-            let counts = format!("revision {revision}, {} keys, 3 leases", expected.0.len());
+            let counts = format!("revision {revision}; keys: {}, leases: 3", expected.0.len());
             assert!(verified.contains(&counts), "{step}: {verified}");
 
             let cluster = copycat_from(&file, count);
@@ -174,6 +174,11 @@ fn data_that_does_not_fit_is_refused_before_anything_is_written() {
         let verified = copycat(&[&["snapshot", "verify", file.to_str().unwrap()], flags].concat());
         assert!(verified.err.contains(reason), "{}", verified.out);
     };
+    save(old.address, &file);
+    for line in [["import", "--from-etcd"].as_slice(), &["export", "-", "--from-backup"]] {
+        let said = copycat(&[line, &[file.to_str().unwrap()]].concat());
+        assert!(said.err.contains("use `copycat snapshot restore`"), "{}", said.err);
+    }
     let client = Grpc::connect(old.address).unwrap();
     (0..13).for_each(|n| _ = put(&client, &[0x1b, b'a' + n], 1_400_000, 0));
     refused(&["--available-memory", "64MiB"], "the memory quota is 16777216");

@@ -15,6 +15,9 @@ use std::fs::File;
 /// The size in bytes from which the progress through a file is shown.
 const LARGE: u64 = 64 << 20;
 
+/// The answer of the commands that cannot read such a file.
+pub(super) const ADVICE: &str = "this is a snapshot of etcd: use `copycat snapshot restore`";
+
 /// The server's flags that decide whether etcd's data fits.
 #[derive(Args, Clone, Copy)]
 pub(super) struct Room {
@@ -85,8 +88,8 @@ pub(super) fn verify(name: &str, file: File, room: Room, output: Format) -> Resu
             "memory_bytes": memory,
         })),
         Format::Text => out::line(format_args!(
-            "{name}: verified, a snapshot of etcd at revision {revision}, {keys} keys, {} leases, {} \
-             of the memory quota",
+            "{name}: verified, a snapshot of etcd at revision {revision}; keys: {keys}, leases: \
+             {}, memory quota needed: {}",
             leases.len(),
             bytesize::ByteSize(memory)
         )),

@@ -11,6 +11,7 @@ use crate::cli::http::lease::{ATTEMPT, PATIENCE};
 use crate::cli::output::out;
 use crate::cli::{Failure, Target, input};
 use clap::Args;
+use copycat_etcd::snapshot::{RECOGNISED, is_snapshot};
 use copycat_http::{HttpConfig, check_put};
 use indicatif::{ProgressBar, ProgressStyle};
 use record::{Record, Sink, Summary};
@@ -173,8 +174,13 @@ impl Import {
         if self.from_etcd || self.from_consul { "item" } else { "line" }
     }
 
-    fn read(&self, from: impl Read, sink: Sink<'_>) -> Result<Summary, Failure> {
-        let from = copycat_text::reader(from).map_err(Failure::new)?;
+    fn read(&self, mut from: impl Read, sink: Sink<'_>) -> Result<Summary, Failure> {
+        let mut first = Vec::new();
+        from.by_ref().take(RECOGNISED).read_to_end(&mut first).map_err(Failure::new)?;
+        if is_snapshot(&first) {
+            return Err(Failure::new(super::from_etcd::ADVICE));
+        }
+        let from = copycat_text::reader(first.as_slice().chain(from)).map_err(Failure::new)?;
         match (self.from_etcd, self.from_consul) {
             (true, _) => foreign::etcd(from, self.skip, self.allow_empty, sink),
             (_, true) => foreign::consul(from, self.skip, sink),
