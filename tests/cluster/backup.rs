@@ -218,6 +218,11 @@ fn every_restore_is_a_new_history_even_if_its_last_server_comes_late() {
             }
         }
     }
+    let (third, path) = (cluster.servers[2].http, format!("/v1/changes?after={new}&wait=15s"));
+    let watch = std::thread::spawn(move || json(&get(third, &path)));
+    std::thread::sleep(std::time::Duration::from_millis(300));
+    c.ok("PUT /v1/kv/watched", "");
+    assert_eq!(watch.join().unwrap()["changes"][0]["key"], "watched");
     cluster.servers[0].kill();
     c.ok("PUT /v1/kv/third-counts", "");
 }

@@ -19,7 +19,9 @@ impl Driver {
     pub(super) fn feed_changes(&mut self, now: Duration) -> bool {
         let (applied, pace) = (self.engine.applied(), &mut self.state.feeding);
         let is_behind = self.engine.machine_now::<Store>().is_none();
-        let is_trusted = !is_behind || !self.engine.status().is_disputed;
+        // The feed never goes back, and a restored cluster may yet begin at a lower index.
+        let has_begun = self.engine.committed_configuration().cluster != 0;
+        let is_trusted = has_begun && (!is_behind || !self.engine.status().is_disputed);
         let Some(store) = self.engine.machine_mut::<Store>() else { return self.changes.work() };
         if is_trusted {
             self.changes.take_from(store, applied);
