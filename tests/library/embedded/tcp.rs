@@ -60,7 +60,7 @@ fn events_report_elections_and_membership_changes() {
 }
 
 #[test]
-fn event_feed_reports_the_shutdown_of_its_server() {
+fn wait_for_the_event_feed_ends_with_the_shutdown_of_its_server() {
     let _turn = turn();
     let mut reported = 0;
     for round in 0..30 {
@@ -94,8 +94,9 @@ fn event_feed_reports_the_shutdown_of_its_server() {
         if told.status == 200 && told.text().contains(r#""events":[{"#) {
             continue;
         }
-        assert_eq!(told.status, 503, "round {round}: {}", told.text());
-        assert!(told.text().contains("shutting down"), "{}", told.text());
+        assert_eq!(told.status, 200, "round {round}: {}", told.text());
+        assert_eq!(told.header("connection"), Some("close"));
+        assert!(told.header("copycat-wait").is_some(), "the wait was cut short");
         reported += 1;
         if reported == 5 {
             return;

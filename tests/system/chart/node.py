@@ -111,8 +111,8 @@ class Pod:
         for source in self.container.get("envFrom", []):
             env |= SECRETS[source["secretRef"]["name"]]
         for it in self.container["env"]:
-            assert it["valueFrom"]["fieldRef"]["fieldPath"] == "metadata.name"
-            env[it["name"]] = self.name
+            assert "value" in it or it["valueFrom"]["fieldRef"]["fieldPath"] == "metadata.name"
+            env[it["name"]] = it.get("value", self.name)
         return env
 
     def passes(self, probe: str) -> bool:

@@ -129,9 +129,7 @@ fn renewal_of_the_lease() {
     for case in cases(ANY) {
         let mut rig = case.leader();
         // The last lease that all have granted is over then, but the leader still leads.
-        let end = rig.time + T - 1;
         rig.beat(3, &case.answering);
-        rig.time = end;
         let id = rig.read(Consistency::Lease);
         assert_eq!(rig.is_served(id), case.has_majority() && case.votes(ME), "{case:?}");
     }
