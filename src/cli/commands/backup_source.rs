@@ -43,7 +43,7 @@ impl Source {
         Ok(Self { name, bytes: Box::new(bytes), file, previous: None })
     }
 
-    /// Opens an object whose name ends in `.backup` or `.db`, if it exists. Other names are folders.
+    /// Opens an object whose name ends in `.backup` or `.db`, if it exists. Others are folders.
     fn object(bucket: &str, key: &str) -> Result<Option<Self>, Failure> {
         if !key.ends_with(".backup") && !key.ends_with(".db") {
             return Ok(None);

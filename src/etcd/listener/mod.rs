@@ -37,7 +37,7 @@ const SCRAPES: usize = 64;
 /// The maximum number of connections for [`Scope::Monitoring`]. One address gets a quarter.
 const MONITORS: usize = 128;
 
-/// What a listener serves.
+/// The calls that a listener serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
     /// The whole API.

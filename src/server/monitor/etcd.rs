@@ -8,7 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 /// The maximum length of a URL: a scheme, a DNS name and a port. A longer one is ignored.
 const URL_BYTES: usize = 300;
 
-/// What the etcd port reports about each member.
+/// The facts that the etcd port reports about each member.
 #[derive(Default)]
 pub(crate) struct EtcdPorts {
     urls: Mutex<BTreeMap<ServerId, Option<String>>>,
