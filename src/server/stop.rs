@@ -3,16 +3,18 @@
 use async_channel::{Receiver, Sender};
 use copycat_runtime as runtime;
 use futures_lite::future::or;
+use std::sync::Arc;
 use std::time::Duration;
 
-/// A channel on which nothing is sent. It closes when the stop begins.
+/// A channel on which nothing is sent. It closes when the stop begins. The `Arc` keeps the public
+/// handles that contain it `Unpin`.
 #[derive(Clone, Debug)]
-pub(crate) struct Stop(Sender<()>, Receiver<()>);
+pub(crate) struct Stop(Sender<()>, Arc<Receiver<()>>);
 
 impl Stop {
     pub(crate) fn new() -> Self {
         let (sender, receiver) = async_channel::bounded(1);
-        Self(sender, receiver)
+        Self(sender, receiver.into())
     }
 
     pub(crate) fn begin(&self) {
@@ -29,7 +31,7 @@ impl Stop {
 
     /// Returns the channel, for a listener.
     pub(crate) fn signal(&self) -> Receiver<()> {
-        self.1.clone()
+        Receiver::clone(&self.1)
     }
 
     /// Waits for a future, but at most for this time and until the stop begins.
