@@ -99,10 +99,11 @@ fn mix(cluster: &mut Cluster, leader: usize, follower: usize) {
         let status = copycat(&["status", "--endpoint", &format!("http://{}", server.http)]);
         assert!(status.status.success(), "{}{}", status.out, status.err);
     }
-    // A leader keeps its log for a member that is still installing an earlier snapshot.
+    // A leader keeps its log for a member that has just installed an earlier snapshot.
     cluster.wait_until_caught_up();
-    leave_behind(cluster, follower);
     wait_for("a snapshot to be installed", || {
+        leave_behind(cluster, follower);
+        cluster.wait_until_caught_up();
         let feed = peek(cluster.servers[follower].http, "/v1/cluster/events?after=0")?;
         feed["events"].as_array()?.iter().any(|event| event["type"] == "install").then_some(())
     });
