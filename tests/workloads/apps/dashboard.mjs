@@ -17,9 +17,11 @@ await live(page);
 async function stayOpen() {
   await phase("stop");
   await live(page).catch(async () => faults.push(`not live: ${await page.innerText("body")}`));
-  // Chromium itself logs every request to a server that is down.
+  // Chromium itself logs every request to a server that is down, and every one that the others
+  // refuse while the server that the page came from is being replaced, and so is no member.
+  const expected = /Failed to load resource|blocked by CORS policy/;
   for (const fault of faults) {
-    if (!fault.includes("Failed to load resource")) note("Alarm", WHO, "dashboard error", fault);
+    if (!expected.test(fault)) note("Alarm", WHO, "dashboard error", fault);
   }
 }
 
