@@ -1,6 +1,7 @@
 //! Sample frames of peers, for the mutation tests.
 
-use super::peer::frame::{Frame, Hello, Me, Purpose, Rejection, Splice, Welcome};
+use super::peer::frame::{Frame, Splice};
+use super::peer::greeting::{Hello, Me, Purpose, Rejection, Welcome};
 use crate::engine::machine::Ask;
 use crate::engine::sessions::Submit;
 use crate::engine::{

@@ -1,7 +1,8 @@
 //! The event queue of a driver. Everything that happens to a server goes through it.
 
 use super::attendance::Attendance;
-use super::peer::frame::{Question, Refused};
+use super::peer::frame::Question;
+use super::peer::greeting::Refused;
 use super::requests::{Refusal, Reply, ReplyTo, Request};
 use super::stop::Stop;
 use crate::engine::{Engine, Identity, Message, RequestId, ServerId, Traffic, Worked};

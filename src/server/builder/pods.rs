@@ -4,7 +4,7 @@ use super::plan::{Pods, Settings, Storage as Place};
 use crate::engine::{Configuration, Index};
 use crate::server::ServerError;
 use crate::server::disk::open::{self as disks, Kept, Traces, place};
-use crate::server::peer::frame::Me;
+use crate::server::peer::greeting::Me;
 use crate::server::peer::{check_unclaimed, find_cluster};
 use crate::server::pods::FOUNDER;
 use crate::transport::Listener;

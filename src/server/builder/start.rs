@@ -27,7 +27,7 @@ use crate::server::monitor::feed::Feeds;
 use crate::server::monitor::view::{View, Views};
 use crate::server::monitor::watchdog::Watchdog;
 use crate::server::native::Clients;
-use crate::server::peer::frame::Me;
+use crate::server::peer::greeting::Me;
 use crate::server::peer::{Door, Hall, Links, check_unclaimed, join, listen};
 use crate::server::port::Port;
 use crate::server::running::{Parts, stop_in_order};

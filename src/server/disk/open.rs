@@ -5,7 +5,7 @@ use crate::durability::stamp::Stamp;
 use crate::engine::{Configuration, Index, ServerId, decode};
 use crate::server::builder::plan::{Settings, Storage as Place};
 use crate::server::clock;
-use crate::server::peer::frame::Me;
+use crate::server::peer::greeting::Me;
 use crate::server::peer::has_leader;
 use crate::server::{ServerError, ServerErrorKind};
 use copycat_storage::{

@@ -5,7 +5,7 @@ use super::{Driver, Stopped};
 use crate::clock;
 use crate::engine::{Configuration, Now, Role, ServerId};
 use crate::server::inbox::{Arriving, Event};
-use crate::server::peer::frame::{Refused, Rejection};
+use crate::server::peer::greeting::{Refused, Rejection};
 use copycat_runtime as runtime;
 use copycat_storage::{Corrupt, Disk};
 use std::collections::BTreeSet;

@@ -30,7 +30,7 @@ use super::monitor::feed::Feeds;
 use super::monitor::view::{View, Views};
 use super::monitor::votes::Ballot;
 use super::monitor::watchdog::Watchdog;
-use super::peer::frame::{Refused, Rejection};
+use super::peer::greeting::{Refused, Rejection};
 use super::peer::{Door, Links};
 use super::requests::{Reply, ReplyTo};
 use super::waiters::{Due, Waiters};

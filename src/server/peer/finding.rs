@@ -4,7 +4,7 @@
 //! was down, or if this server stays without another leader: those that reply may be outdated, too.
 
 use super::Door;
-use super::frame::{Purpose, Welcome};
+use super::greeting::{Purpose, Welcome};
 use super::join::ask;
 use crate::engine::{Configuration, ServerId};
 use crate::server::inbox::{Event, Inbox};
@@ -68,7 +68,7 @@ fn address_in(configuration: &Configuration, cluster: u128, id: ServerId) -> Opt
 #[cfg(test)]
 mod tests {
     use super::super::Me;
-    use super::super::frame;
+    use super::super::greeting;
     use super::*;
     use crate::engine::NamedSettings;
     use crate::transport::{LocalNetwork, Transport};
@@ -94,11 +94,12 @@ mod tests {
             let listener = network.host("b").listen("b:1").await.expect("it is free");
             let other = runtime::spawn(async move {
                 let mut stream = listener.accept().await.expect("a connection");
-                let greeting = frame::read_greeting(&mut stream.reader).await.expect("a greeting");
-                assert!(matches!(greeting, frame::Greeting::Peer(hello)
+                let greeting =
+                    greeting::read_greeting(&mut stream.reader).await.expect("a greeting");
+                assert!(matches!(greeting, greeting::Greeting::Peer(hello)
                         if hello.purpose == Purpose::Members));
                 if let Some(answer) = answer {
-                    frame::write(&mut stream.writer, &answer).await.expect("it is read");
+                    greeting::write(&mut stream.writer, &answer).await.expect("it is read");
                 }
             });
             let with = (
@@ -132,7 +133,7 @@ mod tests {
         }
         configuration.cluster = 8;
         assert_eq!(found(joined(&configuration)), None, "another cluster");
-        assert_eq!(found(Some(Welcome::Rejected(frame::Rejection::Cluster))), None);
+        assert_eq!(found(Some(Welcome::Rejected(greeting::Rejection::Cluster))), None);
         assert_eq!(found(None).as_deref(), Some("claimed:1"), "nobody can be asked");
     }
 }

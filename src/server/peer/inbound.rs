@@ -2,7 +2,8 @@
 
 use super::Door;
 use super::chunks::Joiner;
-use super::frame::{self, Frame, Greeting, Hello, Purpose, Rejection, WIRE_VERSION, Welcome};
+use super::frame::Frame;
+use super::greeting::{self, Greeting, Hello, Purpose, Rejection, WIRE_VERSION, Welcome};
 use super::join::{JOIN_TIMEOUT, answers};
 use super::places::{Place, Places};
 use super::proving::{ALL_READ, CHUNKS, READING};
@@ -103,7 +104,7 @@ impl Report for Ends<'_> {
 
 /// Sends the reply to a greeting.
 async fn answer(writer: &mut Writer, welcome: Welcome) -> io::Result<()> {
-    runtime::io_timeout(GREETING_TIMEOUT, frame::write(writer, &welcome)).await
+    runtime::io_timeout(GREETING_TIMEOUT, greeting::write(writer, &welcome)).await
 }
 
 /// A peer that was accepted.
@@ -141,7 +142,7 @@ impl Hall {
         let remote = stream.remote.map(|address| address.to_string()).unwrap_or_default();
         let greeted = runtime::io_timeout(GREETING_TIMEOUT, async {
             let (mut stream, proof) = secured::accept(self.door.tls.as_ref(), stream).await?;
-            Ok((frame::read_greeting(&mut stream.reader).await?, stream, proof))
+            Ok((greeting::read_greeting(&mut stream.reader).await?, stream, proof))
         });
         let (greeting, Connection { reader, writer, .. }, proof) = place.keep(greeted).await?;
         let reader = BufReader::with_capacity(READ_BUFFER, reader);

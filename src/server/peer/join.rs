@@ -1,6 +1,6 @@
 //! Joining a cluster. Before its engine starts, a new server asks any member to admit it.
 
-use super::frame::{self, Greeting, Hello, Me, Purpose, Rejection, Welcome, greet};
+use super::greeting::{self, Greeting, Hello, Me, Purpose, Rejection, Welcome, greet};
 use super::outbound::BACKOFF_LAST;
 use crate::engine::{Configuration, ConfigurationError, Index, MemberType};
 use crate::server::pods::Standing;
@@ -50,7 +50,7 @@ async fn answer_one(
     standing: &dyn Fn() -> Standing,
 ) -> io::Result<()> {
     let (mut stream, proof) = secured::accept(tls, stream).await?;
-    if let Greeting::Peer(hello) = frame::read_greeting(&mut stream.reader).await?
+    if let Greeting::Peer(hello) = greeting::read_greeting(&mut stream.reader).await?
         && proof.is_of_member(hello.from, &hello.peer)
     {
         let (identity, http) = (me.identity, me.http.clone());
@@ -59,7 +59,7 @@ async fn answer_one(
             Purpose::Survey => Welcome::Standing { peer: me.peer.clone(), standing: standing() },
             _ => return Ok(()),
         };
-        frame::write(&mut stream.writer, &welcome).await?;
+        greeting::write(&mut stream.writer, &welcome).await?;
     }
     Ok(())
 }
@@ -154,15 +154,15 @@ pub(crate) fn check_unclaimed(
             return None;
         };
         let (mut stream, proof) = secured::accept(tls, stream).await.ok()?;
-        let Greeting::Peer(hello) = frame::read_greeting(&mut stream.reader).await.ok()? else {
+        let Greeting::Peer(hello) = greeting::read_greeting(&mut stream.reader).await.ok()? else {
             return None;
         };
         if matches!(hello.purpose, Purpose::Join { .. }) {
-            frame::write(&mut stream.writer, &Welcome::Later).await.ok()?;
+            greeting::write(&mut stream.writer, &Welcome::Later).await.ok()?;
         }
         if hello.purpose == Purpose::Survey {
             let welcome = Welcome::Standing { peer: me.peer.clone(), standing: Standing::Entering };
-            frame::write(&mut stream.writer, &welcome).await.ok()?;
+            greeting::write(&mut stream.writer, &welcome).await.ok()?;
         }
         let is_claim = hello.cluster != 0 && hello.purpose == Purpose::Peer { to: me.id };
         (is_claim && proof.is_of_member(hello.from, &hello.peer))

@@ -10,6 +10,7 @@ mod addresses;
 mod chunks;
 mod finding;
 pub(crate) mod frame;
+pub(crate) mod greeting;
 mod inbound;
 mod join;
 mod links;
@@ -28,7 +29,7 @@ mod writing;
 use crate::engine::{Configuration, Identity, ServerId};
 use crate::server::monitor::Monitor;
 use addresses::Hints;
-use frame::{Hello, Me, Purpose, Rejection, WIRE_VERSION, Welcome, speaks};
+use greeting::{Hello, Me, Purpose, Rejection, WIRE_VERSION, Welcome, speaks};
 pub(crate) use inbound::{Hall, listen};
 pub(crate) use join::{check_unclaimed, has_leader, join};
 pub(crate) use links::Links;
@@ -295,7 +296,7 @@ impl Known {
 
 #[cfg(test)]
 mod tests {
-    use super::frame::Refused;
+    use super::greeting::Refused;
     use super::*;
     use crate::engine::{NamedSettings, Setting};
 

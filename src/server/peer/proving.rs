@@ -12,7 +12,7 @@
 //! If a step fails, the connection counts as broken.
 
 use super::Door;
-use super::frame::{Hello, Rejection};
+use super::greeting::{Hello, Rejection};
 use crate::transport::secured::Proof;
 use copycat_tls::Tls;
 

@@ -1,7 +1,7 @@
 //! Reports of servers that are refused. They dial again every second, and each refusal is reported
 //! once.
 
-use super::frame::Rejection;
+use super::greeting::Rejection;
 use crate::engine::{Identity, ServerId};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};

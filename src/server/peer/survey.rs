@@ -1,7 +1,7 @@
 //! The messages of a pod without a cluster. [`crate::server::pods`] decides its steps.
 
 use super::Door;
-use super::frame::{Hello, Me, Purpose, Welcome};
+use super::greeting::{Hello, Me, Purpose, Welcome};
 use super::join::{JOIN_TIMEOUT, PAUSE, answer, ask};
 use crate::engine::{Configuration, Index, MemberType, ServerId};
 use crate::server::pods::{Newcomer, Standing, Step, Survey};

@@ -4,7 +4,8 @@
 //! and one full of short replies long ones. Long payloads go in [chunks](super::chunks).
 
 use super::chunks::Splitter;
-use super::frame::{Frame, level_of};
+use super::frame::Frame;
+use super::greeting::level_of;
 use super::outgoing::Outgoing;
 use super::queue::{Item, Leaving};
 use super::speed::Speed;
@@ -146,7 +147,7 @@ impl<'a> Writing<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::server::peer::frame::WIRE_VERSION;
+    use crate::server::peer::greeting::WIRE_VERSION;
     use crate::server::peer::queue::queue;
     use crate::wire;
     use copycat_protocol::{Request, Submit};

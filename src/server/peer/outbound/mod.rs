@@ -1,7 +1,8 @@
 //! The connection to one peer, which is dialed, greeted, written to, watched, and dialed again.
 
 use super::Door;
-use super::frame::{Frame, Purpose, Refused, Rejection, Welcome, greet, level_of};
+use super::frame::Frame;
+use super::greeting::{Purpose, Refused, Rejection, Welcome, greet, level_of};
 use super::proving::{ALL_READ, CHUNKS, OUTDATED, READING};
 use super::queue::{Leaving, Waiting, queue};
 use super::writing::Writing;

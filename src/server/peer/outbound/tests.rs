@@ -1,7 +1,8 @@
 use super::*;
 use crate::engine::{Change, Configuration, ConfigurationError, Message};
 use crate::server::inbox::Arriving;
-use crate::server::peer::frame::{self, Greeting, Me, Question};
+use crate::server::peer::frame::{self, Question};
+use crate::server::peer::greeting::{self, Greeting, Me};
 use crate::server::peer::writing::WRITE_BYTES;
 use crate::transport::LocalNetwork;
 use copycat_protocol::CompactionMode;
@@ -57,7 +58,7 @@ fn link(network: &LocalNetwork, silence: Duration) -> (Waiting, Link, Inbox, Arr
 
 /// Lets a link write to this writer, to a peer that has answered the last ping.
 fn write(link: &Link, writer: &mut (impl io::Write + Unpin)) -> io::Result<()> {
-    let (generation, version) = (link.door.generation(), frame::WIRE_VERSION);
+    let (generation, version) = (link.door.generation(), greeting::WIRE_VERSION);
     let judged = Judged { generation, cluster: 7, identity: 20, version, certificates: 0 };
     runtime::block_on(link.write(writer, &Pings::default(), "b", judged))
 }
@@ -166,11 +167,11 @@ fn full_inbox_delays_a_new_connection_and_does_not_end_it() {
         runtime::spawn(link.run());
         let accept = async {
             let mut stream = listener.accept().await.expect("a connection");
-            let greeting = frame::read_greeting(&mut stream.reader).await.expect("a greeting");
+            let greeting = greeting::read_greeting(&mut stream.reader).await.expect("a greeting");
             assert!(matches!(greeting, Greeting::Peer(_)));
             let http = String::new();
             let welcome = Welcome::Accepted { cluster: 7, identity: 20, http };
-            frame::write(&mut stream.writer, &welcome).await.expect("it is read");
+            greeting::write(&mut stream.writer, &welcome).await.expect("it is read");
             stream
         };
         let _first = accept.await;
@@ -198,9 +199,9 @@ fn request_that_an_older_peer_cannot_read_is_refused_here() {
     assert!(!is_sent(question.clone(), 6));
     let unanswered = Event::Answered { from: 2, id: 9, answer: None };
     assert_eq!(format!("{:?}", arriving.take()), format!("{:?}", Some(unanswered)));
-    assert!(is_sent(question, frame::WIRE_VERSION));
+    assert!(is_sent(question, greeting::WIRE_VERSION));
     let known = Change::Remove { id: 3, configuration: 7, force: false };
-    assert!(is_sent(request(known), frame::WIRE_VERSION - 1) && arriving.take().is_none());
+    assert!(is_sent(request(known), greeting::WIRE_VERSION - 1) && arriving.take().is_none());
 }
 
 #[test]
