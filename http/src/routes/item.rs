@@ -4,6 +4,7 @@ use super::submit::at;
 use super::{App, empty, stamped};
 use crate::backend::{Item, Reply};
 use crate::extract::conditions::etag;
+use crate::extract::value::default_type;
 use crate::json;
 use crate::problem::Problem;
 use axum::http::{HeaderValue, StatusCode, header};
@@ -43,7 +44,12 @@ pub(super) fn found(
 
 /// Returns the bytes of a value, with headers that prevent browsers from running it.
 fn raw(item: Item) -> Response {
-    let kind = HeaderValue::try_from(item.content_type);
+    let kind = if item.content_type.is_empty() {
+        // The etcd API stores no type.
+        Ok(HeaderValue::from_static(default_type(&item.value)))
+    } else {
+        HeaderValue::try_from(item.content_type)
+    };
     let kind = kind.unwrap_or_else(|_| HeaderValue::from_static("application/octet-stream"));
     let mut response = json::typed(StatusCode::OK, kind, item.value);
     response.headers_mut().insert(

@@ -370,7 +370,9 @@ fn both_apis_share_keys_events_and_undo() {
     watches.create(WatchCreateRequest { prev_kv: true, ..below("a") });
     ask(http, "PUT", "/v1/kv/a/k", &[], b"native");
     let index = put(&client, "a/k", "etcd");
-    assert_eq!(get(http, "/v1/kv/a/k").text(), "etcd");
+    let found = get(http, "/v1/kv/a/k");
+    assert_eq!(found.text(), "etcd");
+    assert_eq!(found.header("content-type"), Some("text/plain; charset=utf-8"));
     let (headers, undo) = ([("content-type", "application/json")], json!({"index": index}));
     assert_eq!(ask(http, "POST", "/v1/undo", &headers, undo.to_string().as_bytes()).status, 200);
     assert_eq!(list(&client, "a")[0].value, b"native");
