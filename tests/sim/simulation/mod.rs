@@ -41,10 +41,10 @@ mod world;
 
 use crate::seeds::{run_seeds, setting, totals};
 use std::collections::BTreeMap;
-use world::{Setup, run};
+use world::{FULL_RUN, Setup, run};
 
 fn steps() -> u64 {
-    setting("COPYCAT_SIM_STEPS").unwrap_or(15_000)
+    setting("COPYCAT_SIM_STEPS").unwrap_or(FULL_RUN)
 }
 
 /// Returns the number of all events, and the number of wakes among them.
@@ -73,16 +73,19 @@ fn random_faults_break_no_invariant() {
     let (spent, wakes) = spent(&totals);
     println!("{spent} events, of which wakes {:.1} %", 100.0 * wakes as f64 / spent as f64);
     assert!(wakes * 5 < spent || one.is_some(), "more than a fifth of all events are wakes");
-    for (seed, report) in &reports {
-        let committed = report.counts.get("commands committed").copied().unwrap_or(0);
-        assert!(committed > 0 || steps() < 15_000, "seed {seed} did nothing");
-        let faults: u64 = faults::KINDS.iter().filter_map(|kind| report.counts.get(kind)).sum();
-        assert!(faults > 0 || steps() < 15_000, "seed {seed} injected nothing");
-    }
     if count >= 500 && steps() >= 4000 && std::env::var_os("COPYCAT_SIM_VOTERS").is_none() {
         for kind in faults::KINDS.iter().chain(&model::UPKEEP).chain(&large::ENDS) {
             assert!(totals.get(kind).copied().unwrap_or(0) > 0, "no run had: {kind}");
         }
+    }
+}
+
+#[test]
+fn the_shortest_run_has_a_fault_and_a_commit() {
+    for (seed, report) in run_seeds(0..20, |seed| run(&Setup::new(seed, 0))) {
+        assert_eq!(report.violation, None, "seed {seed}");
+        assert!(report.counts["commands committed"] > 0, "seed {seed}");
+        assert!(faults::KINDS.iter().any(|kind| report.counts.contains_key(kind)), "seed {seed}");
     }
 }
 

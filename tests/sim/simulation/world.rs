@@ -17,6 +17,9 @@ use copycat_testkit::Rng;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+/// The default number of steps. A shorter run goes on up to this, until it has had a fault and
+/// committed a command.
+pub(crate) const FULL_RUN: u64 = 15_000;
 pub(crate) const ELECTION_TIMEOUT: u64 = 500_000;
 pub(crate) const LONGEST_HANG: u64 = 10_000_000;
 /// Simulated time in microseconds within which the cluster must serve and agree after everything
@@ -232,14 +235,14 @@ impl World {
 
     fn run(&mut self, steps: u64) -> Result<(), String> {
         let mut forced = false;
-        while self.work < steps {
+        while self.work < steps || self.work < FULL_RUN && !self.has_fault_and_commit() {
             self.next()?;
             if self.wakes > WAKES_PER_WORK * (self.work + 1000) {
                 return Err(format!("STORM: {} wakes, {} steps of work", self.wakes, self.work));
             }
             // A run in which little time passes must meet a fault, too.
             if self.work >= steps / 2 && !std::mem::replace(&mut forced, true) {
-                while KINDS.iter().all(|kind| !self.counts.contains_key(kind)) {
+                while !self.has_fault() {
                     self.inject()?;
                 }
             }
@@ -258,11 +261,20 @@ impl World {
         self.check_end()
     }
 
+    fn has_fault(&self) -> bool {
+        KINDS.iter().any(|kind| self.counts.contains_key(kind))
+    }
+
+    fn has_fault_and_commit(&self) -> bool {
+        self.invariants.commands > 0 && self.has_fault()
+    }
+
     /// Waits until the cluster has served some more requests, and all servers agree.
     fn recover(&mut self) -> Result<(), String> {
         let (end, goal) = (self.time + RECOVERY, self.workload.acknowledged + 20);
         let most = self.work + RECOVERY_EVENTS;
-        while !(self.workload.acknowledged >= goal && self.agree()) {
+        let has_served = |w: &Self| w.workload.acknowledged >= goal && w.invariants.commands > 0;
+        while !(has_served(self) && self.agree()) {
             if self.time > end || self.work > most {
                 let states: Vec<_> = self
                     .servers
@@ -278,7 +290,7 @@ impl World {
                     self.configuration()
                 ));
             }
-            if self.workload.acknowledged >= goal {
+            if has_served(self) {
                 self.workload.stopped = true;
                 self.actors.stop();
             }
@@ -315,6 +327,9 @@ impl World {
     }
 
     fn check_end(&mut self) -> Result<(), String> {
+        if !self.has_fault_and_commit() {
+            return Err("NOTHING TESTED: the run had no fault, or committed no command".into());
+        }
         self.invariants.check_end(&self.stateful())?;
         let configuration = self.configuration();
         let members = self
