@@ -242,21 +242,17 @@ impl Common {
         done
     }
 
-    /// Returns the current text of the page.
-    fn page(&self) -> String {
-        self.write.as_ref().and_then(|path| std::fs::read_to_string(path).ok()).unwrap_or_default()
-    }
-
-    /// Prints one part of the page. If a page is given, also replaces the older version of this
-    /// part.
+    /// Prints one part of the page, and saves it.
     fn tell(&self, marks: report::Marks, text: &str) -> io::Result<()> {
         println!("{text}");
+        self.save(marks, &machine(&self.copycat), text)
+    }
+
+    /// If a page is given, replaces the older version of this part.
+    fn save(&self, marks: report::Marks, machine: &str, text: &str) -> io::Result<()> {
         let Some(path) = &self.write else { return Ok(()) };
-        let page = report::replaced(
-            &self.page(),
-            marks,
-            &format!("\n{}\n\n{text}", machine(&self.copycat)),
-        );
+        let part = format!("\n{machine}\n\n{text}");
+        let page = report::replaced(&std::fs::read_to_string(path)?, marks, &part);
         std::fs::write(
             path,
             page.ok_or_else(|| io::Error::other(format!("{}: no {}", path.display(), marks[0])))?,
@@ -269,16 +265,13 @@ async fn peers(arguments: Arguments) -> io::Result<()> {
         format!("{} {}.", machine(&arguments.common.copycat), first_line("etcd", &["--version"]));
     let mut report = Report { machine, ..Report::default() };
     arguments.common.run(measure(&arguments, &mut report)).await?;
-    let page = report.markdown(&arguments.common.page());
+    let text = report.markdown();
     if arguments.json {
         println!("{:#}", report.json());
     } else {
-        println!("{page}");
+        println!("{}\n\n{text}", report.machine);
     }
-    match &arguments.common.write {
-        Some(path) => std::fs::write(path, page),
-        None => Ok(()),
-    }
+    arguments.common.save(report::PEERS, &report.machine, &text)
 }
 
 #[tokio::main(flavor = "current_thread")]

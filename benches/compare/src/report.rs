@@ -25,27 +25,20 @@ pub struct Report {
     pub skipped: Vec<String>,
 }
 
-/// The markers around a part of the page that is written by someone else, and kept.
+/// The markers around the part of the page that one measurement writes.
 pub type Marks = [&'static str; 2];
-/// The part written by a person.
-const NOTES: Marks = ["<!-- notes -->", "<!-- end of notes -->"];
-/// The parts written by the other subcommands.
+pub const PEERS: Marks = ["<!-- peers -->", "<!-- end of peers -->"];
 pub const CURVE: Marks = ["<!-- curve -->", "<!-- end of curve -->"];
 pub const COORDINATE: Marks = ["<!-- coordinate -->", "<!-- end of coordinate -->"];
 pub const RESTART: Marks = ["<!-- restart -->", "<!-- end of restart -->"];
-pub const STRAIN: [(&str, Marks); 6] = [
-    ("The tail", ["<!-- tail -->", "<!-- end of tail -->"]),
-    ("Large beside small", ["<!-- large -->", "<!-- end of large -->"]),
-    ("Many keys", ["<!-- growth -->", "<!-- end of growth -->"]),
-    ("Memory", ["<!-- memory -->", "<!-- end of memory -->"]),
-    ("More members", ["<!-- members -->", "<!-- end of members -->"]),
-    ("Bursts", ["<!-- bursts -->", "<!-- end of bursts -->"]),
+pub const STRAIN: [Marks; 6] = [
+    ["<!-- tail -->", "<!-- end of tail -->"],
+    ["<!-- large -->", "<!-- end of large -->"],
+    ["<!-- growth -->", "<!-- end of growth -->"],
+    ["<!-- memory -->", "<!-- end of memory -->"],
+    ["<!-- members -->", "<!-- end of members -->"],
+    ["<!-- bursts -->", "<!-- end of bursts -->"],
 ];
-
-/// Returns the text between two markers, or `None` if the page lacks them.
-fn between(page: &str, marks: Marks) -> Option<&str> {
-    Some(page.split_once(marks[0])?.1.split_once(marks[1])?.0)
-}
 
 /// Returns the page with new text between two markers, or `None` if the page lacks them.
 pub fn replaced(page: &str, marks: Marks, text: &str) -> Option<String> {
@@ -176,39 +169,14 @@ impl Report {
         out
     }
 
-    /// Formats the page. Keeps the parts of `before` that someone else wrote.
-    pub fn markdown(&self, before: &str) -> String {
-        let kept = |marks: Marks| {
-            format!(
-                "{}{}{}",
-                marks[0],
-                between(before, marks).unwrap_or("\nNothing yet.\n"),
-                marks[1]
-            )
-        };
+    pub fn markdown(&self) -> String {
         let skipped: String =
-            self.skipped.iter().map(|s| format!("\n**Skipped:** {s}\n")).collect();
+            self.skipped.iter().map(|s| format!("**Skipped:** {s}\n\n")).collect();
         format!(
-            "# Benchmarks\n\nWritten by `make compare`, which runs the same closed-loop clients \
-             against Copycat, etcd and ZooKeeper: three members each on one machine, every write \
-             durable on a majority, keys of 32 bytes, values of 256, 10,000 keys. Clients are \
-             spread over the members (one client alone is the leader's); the native client is one, \
-             at the leader, with as many operations outstanding. Runs are interleaved; figures are \
-             medians of the rounds. The load comes from the same machine, so only ratios within \
-             one run mean anything.\n\n{}\n{skipped}\n## Notes\n\n{}\n\n## Ratios\n\n{}\n## All \
-             cells\n\n{}\n## Events, fail-over, memory\n\n{}\n## Overwrites and compaction\n\nBy \
-             `make curve`.\n\n{}\n\n## Restart\n\nBy `make restart`.\n\n{}\n\n## \
-             Coordination\n\nBy `make coordinate`.\n\n{}\n\n## Under strain\n\nBy `make \
-             strain`.\n{}",
-            self.machine,
-            kept(NOTES),
+            "{skipped}### Ratios\n\n{}\n### Events, failover and memory\n\n{}\n### All cells\n\n{}",
             self.ratios() + &self.grpc_ratios(),
-            self.table(),
             self.rest(),
-            kept(CURVE),
-            kept(RESTART),
-            kept(COORDINATE),
-            STRAIN.map(|(title, marks)| format!("\n### {title}\n\n{}\n", kept(marks))).concat(),
+            self.table(),
         )
     }
 

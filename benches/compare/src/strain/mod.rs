@@ -53,7 +53,7 @@ pub struct Strain {
     /// Duration of the open loop in seconds
     #[arg(long, default_value_t = 60)]
     open_seconds: u64,
-    /// Number of measurements of each closed loop
+    /// Number of measurements of each loop
     #[arg(long, default_value_t = 3)]
     rounds: usize,
     /// Draw the tail into this SVG file
@@ -115,7 +115,7 @@ impl Strain {
                 }
             };
             let text = self.common.run(LocalSet::new().run_until(measured)).await?;
-            self.common.tell(STRAIN[part as usize].1, &text)?;
+            self.common.tell(STRAIN[part as usize], &text)?;
         }
         Ok(())
     }

@@ -44,33 +44,51 @@ impl Strain {
         Ok(seen)
     }
 
+    /// Returns half of the rate that 64 clients reach.
+    async fn half_rate(&self, target: Target, cluster: &Cluster) -> io::Result<f64> {
+        let mut peaks = Vec::new();
+        for _ in 0..self.rounds {
+            peaks.push([self.puts(target, cluster, 64).await?.rate]);
+        }
+        Ok(medians(&peaks)[0] / 2.0)
+    }
+
     pub(super) async fn tail(&self) -> io::Result<String> {
         let (keys, seconds) = (self.keys[0], self.open_seconds);
         let mut text = format!(
             "{keys} keys. Puts arrive on a schedule for {seconds} s, at half of what 64 clients \
-             reach.\nTimes count from when a put was due, and include the tool's timer (1 to 2 \
-             ms). One run each.\nThen a follower is killed and started again. Stolen is the CPU \
-             time that the host withheld.\n\n| system | puts/s | p50 ms | p99 | p99.9 | longest \
-             | stolen ms | MB of a server | restart s |\n|---|{}\n",
-            "---:|".repeat(8)
+             reach just before.\nTimes count from when a put was due, and include the tool's \
+             timer (1 to 2 ms). The systems take\nturns. Stolen is the CPU time that the host \
+             withheld.\n\n| system | run | puts/s | p50 ms | p99 | p99.9 | longest | stolen ms \
+             |\n|---|{}\n",
+            "---:|".repeat(7)
         );
-        let mut curves = Vec::new();
+        let mut systems = Vec::new();
         for target in self.targets() {
-            let (mut cluster, mut peaks) = (self.filled(target, keys).await?, Vec::new());
-            for _ in 0..self.rounds {
-                peaks.push([self.puts(target, &cluster, 64).await?.rate]);
+            systems.push((target, self.filled(target, keys).await?, times()?, String::new()));
+        }
+        for run in 1..=self.rounds {
+            for (target, cluster, all, rows) in &mut systems {
+                let (name, rate) = (target.name(), self.half_rate(*target, cluster).await?);
+                eprintln!("{name}: open loop {run}");
+                let before = stolen_cpu();
+                let seen = self.open_loop(*target, cluster, rate).await?;
+                let stolen = (stolen_cpu() - before) / 1000;
+                let cells = [0.5, 0.99, 0.999, 1.0].map(|q| format!("{:.1}", ms(&seen, q)));
+                let cells = cells.join(" | ");
+                *rows += &format!("| {name} | {run} | {rate:.0} | {cells} | {stolen} |\n");
+                all.add(seen).map_err(io::Error::other)?;
             }
-            let (name, rate) = (target.name(), medians(&peaks)[0] / 2.0);
-            eprintln!("{name}: open loop");
-            let before = stolen_cpu();
-            let seen = self.open_loop(target, &cluster, rate).await?;
-            let stolen = (stolen_cpu() - before) / 1000;
-            let cells = [0.5, 0.99, 0.999, 1.0].map(|q| format!("{:.1}", ms(&seen, q))).join(" | ");
+        }
+        text.extend(systems.iter().map(|(.., rows)| rows.as_str()));
+        text += "\nAfterwards, a follower is killed and started again.\n\n\
+                 | system | MB of the leader | restart s |\n|---|---:|---:|\n";
+        let mut curves = Vec::new();
+        for (target, mut cluster, all, _) in systems {
             let memory = cluster.memory()[cluster.leader().await?] / 1_000_000;
             let restart = cluster.restart_follower().await?;
-            text +=
-                &format!("| {name} | {rate:.0} | {cells} | {stolen} | {memory} | {restart:.1} |\n");
-            curves.push((format!("{name}, {rate:.0} puts/s"), seen));
+            text += &format!("| {} | {memory} | {restart:.1} |\n", target.name());
+            curves.push((format!("{}, all runs", target.name()), all));
         }
         if let Some(path) = &self.picture {
             picture::tail(path, &curves).map_err(|e| io::Error::other(e.to_string()))?;
