@@ -84,8 +84,8 @@ limits! {
              its oldest changes, and causes a warning only if it then spans under five minutes";
         Sessions "sessions" "sessions and etcd leases", 0,
             "copycat cluster settings --sessions", "end unused ones",
-            "8,191 for each 64 MiB of the smallest voter's memory, up to a million; a setting \
-             stays, unless it is a multiple of 8,191";
+            "8,191 for each 64 MiB of the smallest voter's memory, up to a million; a value that \
+             you set is fixed, except that any multiple of 8,191 selects this default";
         TokenSessions "token_sessions" "sessions and etcd leases of one token", 0,
             "copycat quota set --sessions", "end unused ones", "none";
         Keys "idempotency_keys" "idempotency keys", 256 * KI,
@@ -95,15 +95,15 @@ limits! {
             "copycat cluster settings --idempotency-key-bytes", NUMBER, EIGHTH;
         LargeKeyBytes "idempotency_large_bytes" "saved responses, for commands that return much",
             56 * MI, "copycat cluster settings --idempotency-key-bytes", NUMBER,
-            "7/8 of the setting, for commands that return over 4 KiB and batches that may read";
+            "7/8 of the setting, for responses over 4 KiB and for batches that can return values";
         Registrations "registration_keys" "idempotency keys of new sessions", 256 * KI,
             "copycat cluster settings --idempotency-keys", "reuse sessions",
-            "at least twice a limit on sessions that you have set";
+            "if you set `--sessions`, at least twice that number";
         RegistrationBytes "registration_bytes" "responses saved for new sessions", 32 * MI,
             "copycat cluster settings --idempotency-key-bytes", "reuse sessions",
-            "half of the setting, but at least 512 bytes for each session of such a limit";
+            "half of the setting; if you set `--sessions`, at least 512 bytes for each";
         Writers "writers" "writers of numbered keys", MI, "", "reuse clients",
-            "the keys of further writers count as plain keys";
+            "further writers' idempotency keys are treated as unnumbered";
         EventBytes "event_bytes" "queued events of all sessions", 256 * MI, "", ACKNOWLEDGE, EIGHTH;
         SessionEvents "session_events" "queued events of one session", 16 * KI,
             "copycat cluster settings --session-events", ACKNOWLEDGE, "";
@@ -122,12 +122,12 @@ limits! {
     }
     "server" {
         Disk "disk_bytes" "disk space", 0, "", "delete keys or enlarge the disk",
-            "the server's files and the free space; its reserve counts as used";
+            "the server's files plus the free space; the space that must stay free counts as used";
         PassiveMemory "passive_memory_bytes" "memory for the data on a passive member", 0,
             "--available-memory", "add memory or remove the member",
             "a quarter of its memory; it refuses no write, so the member may run out";
         Descriptors "descriptors" "file descriptors", 0, "ulimit -n", REUSE,
-            "a quarter of the process's limit, at most 4,096, is kept for the log and peers";
+            "the process's limit, less a quarter (at most 4,096) for the log and peers";
         HttpConnections "http_connections" "HTTP connections", 16 * KI, "--connections", REUSE, "";
         EtcdConnections "etcd_connections" "etcd connections", 16 * KI, "--connections", REUSE, "";
         NativeConnections "native_connections" "native connections", 4 * KI, "", REUSE, "";

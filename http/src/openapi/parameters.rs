@@ -58,7 +58,7 @@ pub(super) fn query(name: &str, operation: &str) -> Value {
 pub(super) const AT: &str = "Reads the state as it was at this index. Your current rights apply. \
                              With `now`, all pages of a list show the state of its first page, \
                              because the cursor carries that index. Conditions are checked against \
-                             the past version. An index cannot be combined with `wait`.";
+                             the past version. A read at a past index cannot also `wait`.";
 
 fn of_past(name: &str, operation: &str) -> Option<Meaning> {
     Some(match (name, operation) {
@@ -256,8 +256,8 @@ fn of_waits(name: &str, operation: &str) -> Option<Meaning> {
             number(),
         ),
         ("after", "get_history" | "get_frames") => (
-            "Only points after this time. By default, starts at the oldest point that the server \
-             keeps.",
+            "For the time series of monitoring: only points after this time, in milliseconds since \
+             1970. By default, starts at the oldest point that the server keeps.",
             number(),
         ),
         ("after", "get_lock") => (
@@ -407,20 +407,21 @@ pub(super) fn header(name: &str, operation: &str) -> Value {
         ),
         "Copycat-Sequence" => (
             "Numbers a session's commands (1, 2, 3 and so on), so that each applies once and in \
-             order. Retry with the same number. A command that arrives early waits briefly for its \
-             predecessors. Any response with `Copycat-Index`, even an error, uses up the number. \
-             After an error without that header and with the outcome `not_applied`, give the \
-             number to your next command.",
+             order. If the outcome is unknown, retry with the same number. A command that arrives \
+             early waits briefly for its predecessors. Any response with `Copycat-Index`, even an \
+             error, is final and uses up the number. After an error without that header and with \
+             the outcome `not_applied`, give the number to your next command.",
             from_one(),
         ),
         "Idempotency-Key" => (
             "Makes the write safe to retry: the same request with the same key is applied once, \
              and gets the first response, for 10 minutes (`--idempotency-window`). It cannot be \
-             combined with `Copycat-Sequence`. Start the key with your program's name and a colon, \
-             so that a full table refuses the program that filled it first. A busy writer should \
-             send one write at a time with `NAME:RANDOM;copycat-seq=N`, where N counts up from 1. \
-             From feature level 6, each such write frees the response to the one before, whose \
-             late copies get 409 `sequence_acknowledged`.",
+             combined with `Copycat-Sequence`. The cluster remembers a limited number of keys for \
+             each caller. Without tokens, it tells callers apart by the text before the first \
+             colon, so start the key with your program's name. A busy writer should send one write \
+             at a time with `NAME:RANDOM;copycat-seq=N`, where N counts up from 1. From feature \
+             level 6, each such write frees the response to the one before, whose late copies get \
+             409 `sequence_acknowledged`.",
             json!({ "type": "string", "minLength": 1, "maxLength": 255, "pattern": "^[!-~]*$" }),
         ),
         "Copycat-Client" => (

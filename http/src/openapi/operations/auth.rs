@@ -56,8 +56,8 @@ pub(super) fn all() -> Vec<Operation> {
         read(TOKEN, "get_token", "A token, without its secret", "Token").fails(&[NO_TOKEN]),
         change("delete", TOKEN, "revoke_token", "Revokes a token")
             .about(
-                "No command of the token takes effect behind the index of the answer. Its \
-                 sessions cannot be kept alive, and expire.",
+                "No command of the token takes effect after the response's index. Its sessions \
+                 cannot be kept alive, and expire.",
             )
             .answers(200, "Revoked.", vec![(JSON, shape("AuthChanged"))])
             .fails(&[NO_TOKEN]),

@@ -86,16 +86,16 @@ pub(super) fn keys() -> Vec<Operation> {
     vec![
         Operation::new("get", PATH, "list_keys", "Lists keys in order; with `key`, reads that one")
             .about(
-                "A page, and `next`, the cursor of the one behind it, which `Link` holds as a \
-                 whole. Each page is one consistent read; with `at`, all are of one state. With \
-                 `Accept: application/x-ndjson`, all items of one state, one a line; the last line \
-                 is `{\"end\": true, \"index\": N}`, or `{\"error\": …}` with a problem. A server \
+                "Returns one page. `next` is the cursor of the next page, and `Link` has its URL. \
+                 Each page is one consistent read; with `at`, all are of one state. With `Accept: \
+                 application/x-ndjson`, all items of one state, one a line; the last line is \
+                 `{\"end\": true, \"index\": N}`, or `{\"error\": …}` with a problem. A server \
                  keeps that state for 32 streams, 15 minutes each. Beyond that, and at a reserve \
                  or lagging member, the stream reads the history and fails if that is trimmed; \
                  below feature level 5 it reads current pages, and may end with `\"consistent\": \
                  false`. With `count`, only the number of keys, which above a million is of one \
-                 state only while the history has it. With `key`, the \
-                 parameters and answers are those of `/v1/kv/{key}`.",
+                 state only while the history has it. With `key`, the parameters and answers are \
+                 those of `/v1/kv/{key}`.",
             )
             .takes(kv::READ_NAMED, &["If-Match", "If-None-Match", "Copycat-Index"])
             .answers(
@@ -114,10 +114,10 @@ pub(super) fn keys() -> Vec<Operation> {
             "Deletes keys by prefix or range; with `key`, that one",
         )
         .about(
-            "All at one index. `more` says that there are further ones: repeat it. With `return`, \
-             it deletes no more than it can return: 4 MiB of keys and values, or 64 KiB with an \
-             `Idempotency-Key`, whose answer is kept. Where the first key alone is larger, it is \
-             returned alone; below feature level 5, that is 413, and nothing is deleted.",
+            "All at one index. If `more` is true, keys remain, so send the request again. With \
+             `return`, it deletes no more than it can return: 4 MiB of keys and values, or 64 KiB \
+             with an `Idempotency-Key`, whose answer is kept. Where the first key alone is larger, \
+             it is returned alone; below feature level 5, that is 413, and nothing is deleted.",
         )
         .takes(kv::DELETE_NAMED, WRITE)
         .answers(
@@ -127,7 +127,7 @@ pub(super) fn keys() -> Vec<Operation> {
         )
         .stamped(OF_COMMAND)
         .fails(&[BACKEND, TIMED, NUMBERED, FENCED, CONDITIONAL, RETURNS]),
-        Operation::new("post", PATH, "create_key", "Creates a key of its own below a prefix")
+        Operation::new("post", PATH, "create_key", "Creates a sequential key under a prefix")
             .about(CREATE)
             .takes(post::NAMED, WRITE)
             .maybe(ANY, bytes())

@@ -10,20 +10,20 @@ pub(super) fn all() -> Vec<Operation> {
     const PATH: &str = "/v1/locks/{name}";
     vec![
         Operation::new("get", "/v1/locks", "list_locks", "Lists locks in the order of their names")
-            .about("Those that somebody has or waits for; others do not exist.")
+            .about("A lock exists only while somebody holds it or waits for it.")
             .takes(locks::LIST, &["Copycat-Index"])
             .answers(200, "A page.", vec![(JSON, shape("Locks"))])
             .stamped(&["Copycat-Consistency", "Link"])
             .fails(&[BACKEND, TIMED, READ]),
         Operation::new("get", PATH, "get_lock", "Shows who has a lock, and who waits for it")
             .about(
-                "With `wait`, held until the lock changes hands, or a holder its value: so \
-                 observers of an election learn who leads, without a session. 404 means that \
+                "With `wait`, the request waits until the holders or their values change. That \
+                 tells observers of an election who leads, without a session. 404 means that \
                  nobody has the lock, with `Copycat-Index` to go on from as `after`; 304 is the \
                  end of the wait. After the restart of a server, an answer may come although \
-                 nothing has changed. Changes of the queue alone end no wait, and leave the \
-                 `ETag` as it is, except below feature level 5 for a waiter that brings the lock's \
-                 first value.",
+                 nothing has changed. Changes of the queue alone end no wait, and leave the `ETag` \
+                 as it is, except below feature level 5 for a waiter that brings the lock's first \
+                 value.",
             )
             .takes(locks::READ, &["If-None-Match", "Copycat-Index"])
             .answers(200, "The lock.", vec![(JSON, shape("Lock"))])
@@ -32,23 +32,23 @@ pub(super) fn all() -> Vec<Operation> {
             .fails(&[BACKEND, TIMED, READ, NO_LOCK, BY_PATH]),
         Operation::new("put", PATH, "acquire", "Asks for a lock")
             .about(
-                "First come, first served. Asked again, in the same session, it answers the same \
-                 token, or waits in the same place. When a wait ends without the lock, or its \
-                 connection goes, the place is given up, unless `queue` says that the session \
-                 stays and is told by an event, `lock_acquired`. A repeat with the same number or \
-                 idempotency key says how the wait ended; such a request keeps its place when its \
-                 connection goes, until the wait ends. The only session that shares a lock may \
-                 ask for it alone, and gets it, with a new token, before all who wait. The token \
-                 is higher than any given before, over all locks: writes that name the lock and \
-                 the token are carried out only while it holds. With `limit`, the lock is a \
-                 semaphore.\n\nFrom feature level 5 on, each request of a session has its own \
-                 mode, value and end, and the place lasts as long as any of them. A wait that ends \
-                 with its connection also ends when its server stops, restarts or becomes \
-                 unavailable. Every grant from the queue sends `lock_acquired`. Only a `wait` \
-                 without `queue` sends none if the session has no watches, and 256 unacknowledged \
-                 events or a half full queue.\n\nA body is the value that the session gives the \
-                 lock while it holds it, at most 4 KiB, with its `Content-Type`: who leads, and \
-                 where. Asked again with another one, the lock has that one.",
+                "First come, first served. A session that asks again gets the same fencing token, \
+                 or keeps its place in the queue. It leaves the queue when its wait ends or its \
+                 connection closes. With `queue`, it stays, and gets the event `lock_acquired` at \
+                 its turn. A retry with the same number or idempotency key says how the wait \
+                 ended; such a request keeps its place when its connection closes, until the wait \
+                 ends. The sole holder of a shared lock can upgrade it to an exclusive one, with a \
+                 new token, ahead of all waiters. The token is higher than any given before, over \
+                 all locks: writes that name the lock and the token are carried out only while it \
+                 holds. With `limit`, the lock is a semaphore.\n\nFrom feature level 5 on, each \
+                 request of a session has its own mode, value and end, and the place lasts as long \
+                 as any of them. A wait that ends with its connection also ends when its server \
+                 stops, restarts or becomes unavailable. Every grant from the queue sends \
+                 `lock_acquired`. Only a `wait` without `queue` sends none if the session has no \
+                 watches, and 256 unacknowledged events or a half full queue.\n\nA body is the \
+                 value that the session gives the lock while it holds it, at most 4 KiB, with its \
+                 `Content-Type`: who leads, and where. Asked again with another one, the lock has \
+                 that one.",
             )
             .takes(locks::ACQUIRE, COMMAND)
             .maybe(ANY, bytes())
@@ -107,7 +107,7 @@ pub(super) fn all() -> Vec<Operation> {
             "delete",
             "/v1/locks/{name}/waiters/{session}",
             "dismiss",
-            "Takes a place in a lock's queue away",
+            "Removes a waiter from a lock's queue",
         )
         .about(
             "The session that waited is told by an event, `lock_lost` without a token, and by \

@@ -46,15 +46,16 @@ pub(super) fn all() -> Vec<Operation> {
             "post",
             "/v1/transactions",
             "transact",
-            "Carries out one list of operations or the other",
+            "Runs a transaction",
         )
         .about(
-            "Atomically, at one index. A later operation sees what the earlier ones did. At \
-                 most 128 operations, as many parts of the condition, and 4 MiB of values read, or \
-                 64 KiB with an `Idempotency-Key`, whose answer is kept. Only the last is found \
-                 out when it is carried out: such a 413 has `Copycat-Index`, and uses up the \
-                 number of the command. If an addition is not possible (422) or the session of an \
-                 ephemeral key is not open (410), no operation is carried out.",
+            "It runs `then` if the condition holds and `else` if not, atomically at one index. A \
+             later operation sees what the earlier ones did. At most 128 operations, as many parts \
+             of the condition, and 4 MiB of values read, or 64 KiB with an `Idempotency-Key`, \
+             whose answer is kept. The size of the values is known only when the transaction runs, \
+             so that 413 has `Copycat-Index`, and uses up the number of the command. If an \
+             addition is not possible (422) or the session of an ephemeral key is not open (410), \
+             no operation is carried out.",
         )
         .takes(commands::PARAMS, COMMAND)
         .body(JSON, shape("Transaction"))

@@ -19,10 +19,9 @@ fn lives() -> Vec<Operation> {
     vec![
         Operation::new("post", PATH, "register", "Begins a session")
             .about(
-                "It lives as long as it is kept alive: by its keep-alives and its polls, each time \
-                 for `timeout`. When it ends, its locks are released, and its ephemeral keys \
-                 deleted. With `lock_delay`, the locks of a session that expires are given to \
-                 nobody for that long.",
+                "It expires if it sends neither a keep-alive nor a poll for `timeout`. When it \
+                 ends, its locks are released, and its ephemeral keys deleted. With `lock_delay`, \
+                 an expired session's locks stay unavailable until the delay ends.",
             )
             .takes(sessions::COMMAND, &["Idempotency-Key"])
             .maybe(JSON, shape("NewSession"))
@@ -56,8 +55,8 @@ fn lives() -> Vec<Operation> {
             "Keeps a session alive",
         )
         .about(
-            "And acknowledges, so that the answers and the events that its client has seen \
-                    can be forgotten.",
+            "It also acknowledges the responses and events that the client has seen, so that the \
+             cluster can drop them.",
         )
         .takes(sessions::COMMAND, &["Copycat-Session"])
         .maybe(JSON, shape("Acknowledged"))
@@ -73,15 +72,15 @@ fn told() -> Vec<Operation> {
             "post",
             "/v1/sessions/{session}/watches",
             "watch",
-            "Has a session told of changes",
+            "Adds a watch to a session",
         )
         .about(
-            "Of a key, or of all keys that begin so. It is told of what changes behind the \
-                    answer's index. Events of puts lack the value, even with `values`, once all \
-                    events of one index have more than 64 MiB: read the key then. A session has at \
-                    most 1,000 watches: a further one is a 429 with `Copycat-Index`, which uses up \
-                    the number of the command. When the session's queue is full, one `resync` per \
-                    watch replaces the events of its watches; those of locks stay.",
+            "The watch covers a key or a prefix. The session gets an event for each change after \
+             the response's index. Events of puts lack the value, even with `values`, once all \
+             events of one index have more than 64 MiB: read the key then. A session has at most \
+             1,000 watches: a further one is a 429 with `Copycat-Index`, which uses up the number \
+             of the command. When the session's queue is full, one `resync` per watch replaces the \
+             events of its watches; those of locks stay.",
         )
         .takes(watches::PARAMS, COMMAND)
         .body(JSON, shape("Watch"))
@@ -93,7 +92,7 @@ fn told() -> Vec<Operation> {
             "delete",
             "/v1/sessions/{session}/watches/{watch}",
             "unwatch",
-            "Has it told no more",
+            "Removes a watch",
         )
         .about("It is no error that the watch does not exist.")
         .takes(watches::PARAMS, COMMAND)
@@ -104,24 +103,24 @@ fn told() -> Vec<Operation> {
             "get",
             "/v1/sessions/{session}/events",
             "poll_events",
-            "What a session is told",
+            "Polls a session's events",
         )
         .about(
-            "Held until there is something behind `after`, or the wait is over: a batch an index. \
-             It reads this server's state, which may lag: to get the events of a write, give a \
-             `wait`. A poll keeps the session alive once, when it arrives, and is held for at most \
-             half of the session's timeout; the newest one ends the others. If that keep-alive \
-             fails, so does a poll without events: try another server. With `Accept: \
-             text/event-stream`, Server-Sent Events: a message a batch, `id` its index, `event: \
-             events`; `Last-Event-ID` resumes, and acknowledges, as `after` does; the larger one \
-             counts. What a stream sends is acknowledged by keep-alives, which it needs to live, \
-             too. There is a comment every 15 seconds while nothing happens. The stream ends \
-             instead if no leader answers within `timeout`: connect to another server. An error \
-             is the last message, `event: session_expired`, `superseded`, `events_gap` or \
-             `error`, with a problem. A stream takes no notice of `wait`. A poll by a browser \
-             that does not say for which page it asks, as over plain HTTP, needs one of the \
-             headers `Copycat-Client`, `Copycat-Session` and `Authorization: Bearer …`: 403 \
-             `foreign_origin` without.",
+            "The request waits until there are events after the index `after`, or until `wait` \
+             ends. It returns one batch for each index. It reads this server's state, which may \
+             lag: to get the events of a write, give a `wait`. A poll keeps the session alive \
+             once, when it arrives, and is held for at most half of the session's timeout; the \
+             newest one ends the others. If that keep-alive fails, so does a poll without events: \
+             try another server. With `Accept: text/event-stream`, Server-Sent Events: each batch \
+             is one message with `event: events` and its index as `id`; `Last-Event-ID` resumes, \
+             and acknowledges, as `after` does; the larger one counts. With a stream, send \
+             keep-alives to acknowledge its events and to keep the session alive. There is a \
+             comment every 15 seconds while nothing happens. The stream ends instead if no leader \
+             answers within `timeout`: connect to another server. An error is the last message, \
+             `event: session_expired`, `superseded`, `events_gap` or `error`, with a problem. A \
+             stream takes no notice of `wait`. A poll by a browser that does not say for which \
+             page it asks, as over plain HTTP, needs one of the headers `Copycat-Client`, \
+             `Copycat-Session` and `Authorization: Bearer …`: 403 `foreign_origin` without.",
         )
         .takes(events::PARAMS, &["Copycat-Session", "Copycat-Client", "Last-Event-ID"])
         .answers(200, "The batches, perhaps none.", vec![(JSON, shape("Events")), (STREAM, text())])

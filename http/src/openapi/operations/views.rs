@@ -52,9 +52,9 @@ pub(super) fn all() -> Vec<Operation> {
             "Promotes or demotes a member",
         )
         .about(
-            "Between any two of `active`, `passive` and `reserve`. Who is to vote is caught up \
-                 first: until then it is passive, `becoming` active. What would leave too few \
-                 voters that can be heard is refused, unless forced.",
+            "Between any two of `active`, `passive` and `reserve`. A new voter catches up first. \
+             Until then it is passive, with `becoming` set to `active`. A change that would leave \
+             too few reachable voters is refused, unless forced.",
         )
         .takes(cluster::CHANGE, &[])
         .body(JSON, shape("NewMemberType"))
@@ -87,9 +87,9 @@ pub(super) fn all() -> Vec<Operation> {
             .about(
                 "It is raised without a request when all members support a higher one. A lower \
                  one, with which servers of the release before can be members again, is refused \
-                 once a feature above it was used. It stays as it is set until the highest one \
-                 that the leader supports is set. After an upgrade, `finalize` turns the fixes of \
-                 the new level on, and closes the way back.",
+                 once a feature above it was used. After you lower the level, the cluster does not \
+                 raise it by itself until you set the highest one. After an upgrade, `finalize` \
+                 turns the fixes of the new level on, and closes the way back.",
             )
             .takes(cluster::CHANGE, &[])
             .body(JSON, shape("NewLevel"))
@@ -102,8 +102,8 @@ pub(super) fn all() -> Vec<Operation> {
             "Removes a member",
         )
         .about(
-            "A server that is removed stops; of the server itself: it leaves. Its directory \
-                    is never taken back.",
+            "The removed server stops, and can rejoin only with an empty directory. A server can \
+             also remove itself.",
         )
         .takes(cluster::REMOVE, &[])
         .answers(200, "The cluster after it.", vec![(JSON, shape("ClusterView"))])
@@ -112,7 +112,7 @@ pub(super) fn all() -> Vec<Operation> {
             "get",
             "/v1/cluster/settings",
             "get_settings",
-            "What all members have alike, as this server knows it",
+            "The cluster settings, as this server knows them",
         )
         .takes(cluster::READ, &[])
         .answers(200, "The settings.", vec![(JSON, shape("SettingsView"))])
@@ -121,13 +121,12 @@ pub(super) fn all() -> Vec<Operation> {
             "put",
             "/v1/cluster/settings",
             "change_settings",
-            "Changes what all members have alike",
+            "Changes the cluster settings",
         )
         .about(
-            "What is left out stays as it is. It is one change of the configuration, as those \
-                 of members are, and decided on the `configuration` that it names. Servers that \
-                 run go by it from then on; one that is started with a flag that says something \
-                 else refuses to start.",
+            "Omitted settings keep their values. Like a membership change, it applies only if the \
+             `configuration` that it names is still current. Running servers use the new values at \
+             once. A server refuses to start with a flag that contradicts them.",
         )
         .takes(cluster::CHANGE, &[])
         .body(JSON, shape("NewSettings"))
@@ -137,7 +136,7 @@ pub(super) fn all() -> Vec<Operation> {
             "post",
             "/v1/cluster/leader",
             "transfer_leadership",
-            "Has another member lead",
+            "Transfers the leadership",
         )
         .takes(cluster::CHANGE, &[])
         .body(JSON, shape("NewLeader"))
@@ -150,12 +149,12 @@ pub(super) fn all() -> Vec<Operation> {
             "What this server saw happen, to itself and the cluster",
         )
         .about(
-            "Held until there is something behind `after`, or the wait is over. Numbers are \
-                 this server's own, and hold for it across restarts. With `Accept: \
-                 text/event-stream`, Server-Sent Events: a message an event, `id` its number, \
-                 `event: event`; `Last-Event-ID` resumes; a comment while nothing happens; an \
-                 error is the last message, `event: feed_trimmed` or `event: error`, with a \
-                 problem. An `EventSource` resumes past a gap. A stream ignores `wait`.",
+            "The request waits until there are events after the number `after`, or until `wait` \
+             ends. Each server numbers its own events, and keeps the numbers across restarts. With \
+             `Accept: text/event-stream`, Server-Sent Events: each event is one message with \
+             `event: event` and its number as `id`; `Last-Event-ID` resumes; a comment while \
+             nothing happens; an error is the last message, `event: feed_trimmed` or `event: \
+             error`, with a problem. An `EventSource` resumes past a gap. A stream ignores `wait`.",
         )
         .takes(feed::PARAMS, &["Last-Event-ID"])
         .answers(
@@ -230,7 +229,7 @@ pub(super) fn all() -> Vec<Operation> {
             .about(
                 "Answered when it is done, or there was nothing to do. What is compacted lies at \
                  or below the server's latest snapshot. 503 `overloaded` while a snapshot or \
-                 another compaction is under way. When the time is over it goes on.",
+                 another compaction is under way. The work continues if the request times out.",
             )
             .takes(cluster::CHANGE, &[])
             .body(JSON, shape("NewCompaction"))
@@ -243,8 +242,8 @@ pub(super) fn all() -> Vec<Operation> {
             "Takes a snapshot of this server's state",
         )
         .about(
-            "When the time is over it goes on. 503 `not_ready` on a reserve member, which \
-                    keeps no state.",
+            "The work continues if the request times out. 503 `not_ready` on a reserve member, \
+             which keeps no state.",
         )
         .takes(snapshots::PARAMS, &[])
         .answers(201, "It was taken, and is durable.", vec![(JSON, shape("Snapshot"))])
