@@ -158,3 +158,8 @@ fn data_of_level_4_opens_whole() {
 fn data_of_level_5_opens_whole() {
     directories_and_backup_open("3d017a3");
 }
+
+#[test]
+fn data_of_level_6_opens_whole() {
+    directories_and_backup_open("0.4.0");
+}
