@@ -147,6 +147,26 @@ mod tests {
     }
 
     #[test]
+    fn only_a_later_time_raises_the_clock() {
+        let mut c = LogClock::new(at(0, 1000));
+        c.note(5000, at(10, 1000));
+        for reached in [4999, 5000] {
+            c.raise(reached, at(20, 1000));
+            assert_eq!(c.last(), (5000, Duration::from_millis(10)));
+        }
+        c.raise(5001, at(30, 1000));
+        assert_eq!((c.last(), c.logged()), ((5001, Duration::from_millis(30)), 5000));
+    }
+
+    #[test]
+    fn own_entries_only_advance_the_logged_time() {
+        let mut c = LogClock::new(at(0, 1000));
+        c.note_own(2000);
+        c.note_own(1500);
+        assert_eq!(c.logged(), 2000);
+    }
+
+    #[test]
     fn many_short_steps_lose_nothing() {
         let mut c = LogClock::new(at(0, 1000));
         let start = c.leader_time(at(0, 1000));
