@@ -65,8 +65,9 @@ fn planted_bugs_are_found() {
     let mut missed = Vec::new();
     // Only a leader that is overloaded or has no room refuses a repeat in this way, and there is
     // none here. The table's unit test finds this bug. The second one needs two breaks at once,
-    // and has a test in `returns`.
-    let elsewhere = [Bug::RepeatRefusedAsNotApplied, Bug::LostPreloadAwaited];
+    // and the third a read of a future index. Both have a test in `returns`.
+    let elsewhere =
+        [Bug::RepeatRefusedAsNotApplied, Bug::LostPreloadAwaited, Bug::LeaderlessReadsHeld];
     for &bug in Bug::DESK.iter().filter(|&&bug| is_planted(bug) && !elsewhere.contains(&bug)) {
         let options = Options { bug: Some(bug), ..Options::default() };
         let reports = run_seeds(0..SEEDS, |seed| run(seed, &options));

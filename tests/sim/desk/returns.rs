@@ -214,15 +214,21 @@ fn small_command_overtakes_large_ones_which_keep_their_order() {
     assert_eq!(ends, [(0, None), (1, None), (5, None), (3, unsent), (2, None), (4, None)]);
 }
 
+/// Returns a cluster that has run for three seconds.
+fn three_servers(options: &Options) -> Cluster<MemDisk, Nobody, ()> {
+    let node = |id| Node {
+        segment_size: 2 << 20,
+        ..Node::new(id, MemDisk::new(), options.clone(), MachineType::new(Store::default))
+    };
+    let mut cluster = Cluster::new(1, (1..=3).map(node).collect());
+    while cluster.next(3_000_000).is_some() {}
+    cluster
+}
+
 #[test]
 fn large_command_is_applied_although_all_its_preloads_are_lost() {
     let is_applied = |options: Options| {
-        let node = |id| Node {
-            segment_size: 2 << 20,
-            ..Node::new(id, MemDisk::new(), options.clone(), MachineType::new(Store::default))
-        };
-        let mut cluster = Cluster::<_, _, ()>::new(1, (1..=3).map(node).collect());
-        while cluster.next(3_000_000).is_some() {}
+        let mut cluster = three_servers(&options);
         let leader = cluster.leader().expect("a leader");
         cluster.ask(leader, Nobody, sized_put(None, 100_000), 2_000_000);
         (1..=3).filter(|&id| id != leader).for_each(|id| cluster.cut(leader, id));
@@ -234,5 +240,24 @@ fn large_command_is_applied_although_all_its_preloads_are_lost() {
     if crate::planted::is_planted(copycat_engine::Bug::LostPreloadAwaited) {
         let bug = Some(copycat_engine::Bug::LostPreloadAwaited);
         assert!(!is_applied(Options { bug, ..Options::default() }));
+    }
+}
+
+#[test]
+fn read_of_a_future_index_is_refused_before_its_timeout_if_no_leader_is_left() {
+    let is_refused = |options: Options| {
+        let mut cluster = three_servers(&options);
+        let follower = cluster.leader().expect("a leader") % 3 + 1;
+        let (consistency, ask) = (Consistency::Sequential, Ask::Session(1));
+        cluster.ask(follower, Nobody, Request::Query { consistency, index: 1000, ask }, 60_000_000);
+        (1..=3).filter(|&id| id != follower).for_each(|id| cluster.kill(id));
+        std::iter::from_fn(|| cluster.next(10_000_000))
+            .any(|it| matches!(it, News::Answer(_, Err(Refusal::NoLeader))))
+    };
+    assert!(is_refused(Options::default()));
+    #[cfg(feature = "planted-bugs")]
+    if crate::planted::is_planted(copycat_engine::Bug::LeaderlessReadsHeld) {
+        let bug = Some(copycat_engine::Bug::LeaderlessReadsHeld);
+        assert!(!is_refused(Options { bug, ..Options::default() }));
     }
 }
