@@ -316,7 +316,8 @@ fn snapshot_of_a_follower_has_the_last_acknowledged_write() {
     for _ in 0..5 {
         let version = put(follower.http, "last", b"1");
         let taken = json(&ask(follower.http, "POST", "/v1/snapshots", &[], b""));
-        let has_warned = || follower.process().output().contains("may lack the latest writes");
-        assert!(taken["index"].as_u64() >= Some(version) || has_warned(), "{version}: {taken}");
+        if taken["index"].as_u64() < Some(version) {
+            follower.process().wait_for_output("may lack the latest writes");
+        }
     }
 }

@@ -53,7 +53,7 @@ fn older_copy_elects_no_leader_with_a_member_that_lags() {
     shape.run(2, &how);
     assert!(!is_led(&shape, 2), "the mark outlives a restart");
     assert!(get(shape.http(2), "/readyz?verbose").text().contains("--trust-copy"));
-    assert!(shape.running[&2].output().contains("--trust-copy"));
+    shape.running[&2].wait_for_output("--trust-copy");
     shape.run(1, &how);
     shape.wait_until_ready(3);
     assert_many(shape.http(3), 0..20);
@@ -75,5 +75,5 @@ fn trusted_copy_votes_without_the_third_voter() {
     shape.run(3, &["--bootstrap", &list]);
     shape.wait_until_ready(2);
     assert_many(shape.http(2), 0..5);
-    assert!(shape.running[&2].output().contains("because of --trust-copy"));
+    shape.running[&2].wait_for_output("because of --trust-copy");
 }

@@ -175,8 +175,8 @@ fn member_recovers_a_missing_log_from_its_peers() {
     cluster.servers[at].start();
     cluster.wait_until_ready();
     cluster.wait_until_caught_up();
-    let said = cluster.servers[at].process().output();
-    assert!(said.contains("the log is missing") && said.contains("set aside"), "{said}");
+    cluster.servers[at].process().wait_for_output("the log is missing");
+    cluster.servers[at].process().wait_for_output("set aside");
     wait_for("the repair to be complete", || {
         let server = peek(cluster.servers[at].http, "/v1/server")?;
         (server["log_lost"] == false).then_some(())
@@ -345,7 +345,7 @@ fn damaged_configuration_file_is_recreated() {
             check.out
         );
         let process = one.start();
-        assert!(process.output().contains("is rebuilt from"), "{}", process.output());
+        process.wait_for_output("is rebuilt from");
         assert_many(one.http, 0..10);
         assert!(process.stop(Signal::TERM).success());
         let check = copycat(&["check", &one.data().display().to_string()]);
@@ -389,7 +389,7 @@ fn damaged_configuration_file_is_recreated() {
     );
     let mut reserve = Process::start(one.directory.join("reserve.log"), &joining);
     ready(&mut reserve);
-    assert!(reserve.output().contains("are asked for it"), "{}", reserve.output());
+    reserve.wait_for_output("are asked for it");
     assert_many(http, 0..10);
     assert!(reserve.stop(Signal::TERM).success());
     assert!(process.stop(Signal::TERM).success());
@@ -459,12 +459,12 @@ fn lone_server_with_weak_durability_restarts_after_power_failure() {
         let process = one.start();
         assert_many(one.http, 0..20);
         assert_eq!(get(one.http, "/v1/kv/late").status, 404, "the power took it");
-        let said = process.output();
+        let said = process.wait_for_output("goes on with what it has");
         let warnings = said
             .lines()
             .filter(|line| line.contains("WARN") && line.contains("may be gone"))
             .count();
-        assert!(warnings == 1 && said.contains("goes on with what it has"), "{said}");
+        assert_eq!(warnings, 1, "{said}");
         put(one.http, "late", b"again");
         assert!(version() > lost, "no index is used twice");
         assert!(process.stop(Signal::TERM).success());
@@ -491,8 +491,8 @@ fn member_reports_a_log_lost_by_power_failure() {
         "{}",
         verbose.text()
     );
-    let said = cluster.servers[1].process().output();
-    assert!(said.contains("WARN") && said.contains("counts as one that lost its log"), "{said}");
+    let said = cluster.servers[1].process().wait_for_output("counts as one that lost its log");
+    assert!(said.contains("WARN"), "{said}");
     for at in [0, 2] {
         cluster.servers[at].start();
     }

@@ -329,8 +329,8 @@ fn a_flipped_byte_is_found() {
     // aside and gets the entries back from them.
     cluster.servers[1].start();
     cluster.wait_until_ready();
-    let said = cluster.servers[1].process().output();
-    assert!(said.contains(name) && said.contains("set aside"), "{said}");
+    let said = cluster.servers[1].process().wait_for_output("set aside");
+    assert!(said.contains(name), "{said}");
     assert!(data.join(format!("{name}.damaged")).exists(), "kept for a look");
     cluster.wait_until_caught_up();
     let found =

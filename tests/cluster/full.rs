@@ -231,7 +231,7 @@ fn deletes_free_space_in_a_full_cluster() {
     assert!(status.out.contains("the disks of servers"), "{}", status.out);
     assert!(status.out.contains("writes are refused"), "{}", status.out);
     for server in cluster.servers.iter().filter(|server| majority.contains(&server.id)) {
-        let said = server.process().output();
+        let said = server.process().wait_for_output("its disk is full");
         let times = |text| said.matches(text).count();
         let occasions = times("its disk has free space again") + 1;
         assert!((1..=occasions).contains(&times("its disk is full")), "{said}");

@@ -137,16 +137,25 @@ impl Process {
         let threads = fs::read_dir(format!("/proc/{}/task", self.child.id()));
         threads.into_iter().flatten().flatten().any(|thread| {
             let stat = fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
-            stat.contains("(copycat-output) R") || stat.contains("(copycat-output) D")
+            // A thread has the program's name until it first runs.
+            let is_main = thread.file_name() == *self.child.id().to_string();
+            let busy = ["(copycat-output) R", "(copycat-output) D", "(copycat) R"];
+            !is_main && busy.iter().any(|state| stat.contains(state))
         })
     }
 
-    /// Returns the output, after a short wait for the lines that a server has queued.
+    /// Returns the output, after a short wait for the lines that a server has queued. The latest
+    /// may still be missing, so a test that expects a line uses [`Self::wait_for_output`].
     pub fn output(&self) -> String {
         for _ in (0..1000).take_while(|_| self.is_writing()) {
             thread::sleep(Duration::from_millis(1));
         }
         String::from_utf8_lossy(&fs::read(&self.log).unwrap_or_default()).into_owned()
+    }
+
+    /// Returns the output as soon as it contains `text`.
+    pub fn wait_for_output(&self, text: &str) -> String {
+        wait_for(text, || Some(self.output()).filter(|output| output.contains(text)))
     }
 
     /// Returns the CPU time used in seconds, and the memory in bytes.

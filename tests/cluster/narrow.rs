@@ -92,7 +92,7 @@ fn member_catches_up_while_its_snapshot_grows_old() {
         let applied = |at| peek(at, "/v1/server")?["applied_index"].as_u64();
         (applied(member.http)? >= applied(others[0])?).then_some(())
     });
-    let output = member.process().output();
+    let output = member.process().wait_for_output("a peer's snapshot");
     let installs = output.matches("a peer's snapshot").count();
     assert!(was_kept && (1..=output.matches("leads term").count()).contains(&installs), "{output}");
 }
@@ -121,10 +121,6 @@ fn member_catches_up_by_a_snapshot() {
     cluster.servers[0].start();
     cluster.wait_until_caught_up();
     let member = &cluster.servers[0];
-    assert!(
-        member.process().output().contains("a peer's snapshot"),
-        "{}",
-        member.process().output()
-    );
+    member.process().wait_for_output("a peer's snapshot");
     assert!(get(member.http, "/v1/kv/a?consistency=sequential").text() == "a".repeat(VALUE));
 }

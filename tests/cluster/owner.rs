@@ -82,7 +82,8 @@ fn server_files_are_accessible_to_their_owner_only() {
     assert!(process.stop(Signal::TERM).success());
     fs::set_permissions(alone.data(), fs::Permissions::from_mode(0o755)).unwrap();
     let process = alone.start();
-    assert_eq!(process.output().matches("other than its owner").count(), 1, "{}", process.output());
+    let said = process.wait_for_output("other than its owner");
+    assert_eq!(said.matches("other than its owner").count(), 1, "{said}");
     assert_eq!((mode(&alone.data()), get(alone.http, "/v1/kv/a").status), (0o755, 200));
 }
 
