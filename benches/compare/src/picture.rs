@@ -146,7 +146,7 @@ pub fn tail(path: &Path, curves: &[(String, Times)]) -> Result<(), Box<dyn Error
         .y_label_formatter(&|y| format!("{y:.0}"))
         .label_style(("sans-serif", 14))
         .draw()?;
-    for ((name, times), color) in curves.iter().zip(MEMBERS) {
+    for ((name, times), color) in curves.iter().zip(MEMBERS.into_iter().chain([BLACK])) {
         let point = |nines| (nines, times.value_at_quantile(quantile(nines)) as f64 / 1000.0);
         let points = (1..=80).map(|step| point(f64::from(step) / 20.0));
         let line = chart.draw_series(LineSeries::new(points, color.stroke_width(2)))?;

@@ -1,8 +1,10 @@
 //! An open loop at half of a system's own peak. A put's time counts from when it was due, so a
 //! stall delays all puts that fall into it (Tene, "How NOT to Measure Latency").
 
+use super::growth::rest;
 use super::{Strain, medians, micros, ms};
-use crate::client::{Client, Target, key};
+use crate::client::{Client, Target, expect, key};
+use crate::http1::Http;
 use crate::load::{addresses, draw};
 use crate::overwrite::{Times, times};
 use crate::picture;
@@ -13,6 +15,49 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 
 const CONNECTIONS: usize = 256;
+
+/// Has all servers of a Copycat cluster take a snapshot at once, which is the worst case.
+async fn take_snapshots(cluster: &Cluster) -> io::Result<()> {
+    let mut all = JoinSet::new();
+    for member in 0..cluster.members() {
+        let mut http = Http::new(&cluster.kind.address(member));
+        all.spawn_local(async move {
+            let answer = http.call("POST", "/v1/snapshots?timeout=60s", b"").await?;
+            // Such work was running already, or outlasts the request.
+            if matches!(answer.status, 503 | 504) { Ok(()) } else { expect(&answer) }
+        });
+    }
+    all.join_all().await.into_iter().collect()
+}
+
+/// The runs of one system, with or without snapshots.
+struct Runs {
+    name: String,
+    takes_snapshots: bool,
+    times: Times,
+    rows: String,
+}
+
+impl Runs {
+    fn of(target: Target) -> io::Result<Vec<Self>> {
+        let new = |name, takes_snapshots| {
+            times().map(|times| Self { name, takes_snapshots, times, rows: String::new() })
+        };
+        let mut all = vec![new(target.name().into(), false)?];
+        if target.is_copycat() {
+            all.push(new(format!("{}, with snapshots", target.name()), true)?);
+        }
+        Ok(all)
+    }
+
+    fn add(&mut self, run: usize, rate: f64, seen: &Times, stolen: u64) -> io::Result<()> {
+        let cells = [0.5, 0.99, 0.999, 1.0].map(|q| format!("{:.1}", ms(seen, q))).join(" | ");
+        let row = format!("| {} | {run} | {rate:.0} | {cells} | {stolen} |\n", self.name);
+        eprint!("{row}");
+        self.rows += &row;
+        self.times.add(seen).map_err(io::Error::other)
+    }
+}
 
 impl Strain {
     async fn open_loop(&self, target: Target, cluster: &Cluster, rate: f64) -> io::Result<Times> {
@@ -58,37 +103,41 @@ impl Strain {
         let mut text = format!(
             "{keys} keys. Puts arrive on a schedule for {seconds} s, at half of what 64 clients \
              reach just before.\nTimes count from when a put was due, and include the tool's \
-             timer (1 to 2 ms). The systems take\nturns. Stolen is the CPU time that the host \
-             withheld.\n\n| system | run | puts/s | p50 ms | p99 | p99.9 | longest | stolen ms \
-             |\n|---|{}\n",
+             timer (1 to 2 ms). The systems take\nturns, and each comes to rest first. Stolen is \
+             the CPU time that the host withheld.\n\n| system | run | puts/s | p50 ms | p99 | \
+             p99.9 | longest | stolen ms |\n|---|{}\n",
             "---:|".repeat(7)
         );
         let mut systems = Vec::new();
         for target in self.targets() {
-            systems.push((target, self.filled(target, keys).await?, times()?, String::new()));
+            let cluster = self.filled(target, keys).await?;
+            rest(&cluster).await;
+            systems.push((target, cluster, Runs::of(target)?));
         }
         for run in 1..=self.rounds {
-            for (target, cluster, all, rows) in &mut systems {
-                let (name, rate) = (target.name(), self.half_rate(*target, cluster).await?);
-                eprintln!("{name}: open loop {run}");
-                let before = stolen_cpu();
-                let seen = self.open_loop(*target, cluster, rate).await?;
-                let stolen = (stolen_cpu() - before) / 1000;
-                let cells = [0.5, 0.99, 0.999, 1.0].map(|q| format!("{:.1}", ms(&seen, q)));
-                let cells = cells.join(" | ");
-                *rows += &format!("| {name} | {run} | {rate:.0} | {cells} | {stolen} |\n");
-                all.add(seen).map_err(io::Error::other)?;
+            for (target, cluster, kinds) in &mut systems {
+                let rate = self.half_rate(*target, cluster).await?;
+                for runs in kinds {
+                    let before = stolen_cpu();
+                    let snapshots = async {
+                        if runs.takes_snapshots { take_snapshots(cluster).await } else { Ok(()) }
+                    };
+                    let (seen, ()) =
+                        tokio::try_join!(self.open_loop(*target, cluster, rate), snapshots)?;
+                    runs.add(run, rate, &seen, (stolen_cpu() - before) / 1000)?;
+                }
+                rest(cluster).await;
             }
         }
-        text.extend(systems.iter().map(|(.., rows)| rows.as_str()));
+        text.extend(systems.iter().flat_map(|(.., kinds)| kinds).map(|runs| runs.rows.as_str()));
         text += "\nAfterwards, a follower is killed and started again.\n\n\
                  | system | MB of the leader | restart s |\n|---|---:|---:|\n";
         let mut curves = Vec::new();
-        for (target, mut cluster, all, _) in systems {
+        for (target, mut cluster, kinds) in systems {
             let memory = cluster.memory()[cluster.leader().await?] / 1_000_000;
             let restart = cluster.restart_follower().await?;
             text += &format!("| {} | {memory} | {restart:.1} |\n", target.name());
-            curves.push((format!("{}, all runs", target.name()), all));
+            curves.extend(kinds.into_iter().map(|runs| (runs.name, runs.times)));
         }
         if let Some(path) = &self.picture {
             picture::tail(path, &curves).map_err(|e| io::Error::other(e.to_string()))?;
