@@ -3,4 +3,5 @@
 pub(super) mod flusher;
 pub(super) mod maintenance;
 pub(super) mod open;
+mod pace;
 pub(super) mod worker;

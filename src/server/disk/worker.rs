@@ -1,20 +1,18 @@
 //! The thread that writes snapshots and compacts logs. It works slowly, so that the disk is free
-//! for flushes.
+//! for flushes, and the cores for requests.
 
+use super::pace::{self, Pace, Used};
 use crate::engine::Work;
 use crate::server::inbox::{Event, Inbox};
 use copycat_storage::AnyDisk;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
-use std::time::Duration;
 
-/// The number of bytes that are read or written at once.
+/// The number of bytes that are read or written between two pauses: some 100 MB per second at most.
 const SLICE: usize = 256 * 1024;
-/// The pause after each of these steps. It limits the thread to some 100 MB per second.
-const REST: Duration = Duration::from_millis(2);
 
 /// A handle to the worker thread.
 #[derive(Debug)]
@@ -52,10 +50,14 @@ impl Worker {
 fn run(queue: &Receiver<Work<AnyDisk>>, inbox: &Inbox, stopping: &Arc<AtomicBool>) {
     while let Ok(work) = queue.recv() {
         let stopping = stopping.clone();
+        // A compaction must free the disk as fast as writers fill it.
+        let is_paced = !matches!(work, Work::Compact(_));
+        let pace = Mutex::new(Pace::new(Used::now()));
+        let pause = move || pace.lock().unwrap_or_else(PoisonError::into_inner).pause(Used::now());
         let rest = move || {
             let goes_on = !stopping.load(Ordering::Acquire);
             if goes_on {
-                thread::sleep(REST);
+                thread::sleep(if is_paced { pause() } else { pace::SHORTEST });
             }
             goes_on
         };

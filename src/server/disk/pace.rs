@@ -1,0 +1,101 @@
+//! The pauses of the thread that writes snapshots and compacts logs.
+//!
+//! Encoding a million keys takes seconds of CPU time. Without a spare core, requests would queue
+//! behind that. A lower priority is no remedy, because a saturated server would then never finish
+//! a snapshot, and its log would keep growing.
+
+use rustix::time::{ClockId, clock_gettime};
+use std::time::Duration;
+
+/// The least pause after a slice of work. It leaves the disk to flushes.
+pub(super) const SHORTEST: Duration = Duration::from_millis(2);
+/// The longest pause, so that a snapshot advances under any load.
+const LONGEST: Duration = Duration::from_millis(20);
+/// The most that longer pauses add to a snapshot. A request for one may wait for two, and has 60 s.
+const DELAY: Duration = Duration::from_secs(15);
+/// The CPU time that a snapshot may take at full speed. Small ones are frequent, and must keep up.
+const UNPACED: Duration = Duration::from_millis(100);
+/// The pause as a multiple of a slice's CPU time, which gives the snapshot an eighth of a core.
+const PER_OWN: u32 = 7;
+/// The longest pause as a multiple of the other threads' CPU time since the last slice. Pauses thus
+/// stay short while those use less than a fortieth of a core.
+const PER_OTHERS: u32 = 40;
+
+/// The CPU time that the calling thread and its whole process have used.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Used {
+    thread: Duration,
+    process: Duration,
+}
+
+impl Used {
+    pub(super) fn now() -> Self {
+        let read = |clock| Duration::try_from(clock_gettime(clock)).unwrap_or_default();
+        Self { thread: read(ClockId::ThreadCPUTime), process: read(ClockId::ProcessCPUTime) }
+    }
+}
+
+/// The pace of one snapshot.
+#[derive(Debug)]
+pub(super) struct Pace {
+    first: Used,
+    last: Used,
+    delay: Duration,
+}
+
+impl Pace {
+    pub(super) fn new(now: Used) -> Self {
+        Self { first: now, last: now, delay: Duration::ZERO }
+    }
+
+    /// Returns the pause after a slice that has just ended.
+    pub(super) fn pause(&mut self, now: Used) -> Duration {
+        let last = std::mem::replace(&mut self.last, now);
+        if now.thread < self.first.thread + UNPACED || self.delay >= DELAY {
+            return SHORTEST;
+        }
+        let own = now.thread.saturating_sub(last.thread);
+        let others = now.process.saturating_sub(last.process + own);
+        let pause = (own * PER_OWN).min(others * PER_OTHERS).clamp(SHORTEST, LONGEST);
+        self.delay += pause.saturating_sub(SHORTEST);
+        pause
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MS: Duration = Duration::from_millis(1);
+
+    /// Returns the pause after some slices, beside threads that use a percentage of a core.
+    fn pause_after(slices: u32, each: Duration, percent: u32) -> Duration {
+        let mut used = Used { thread: 5000 * MS, process: 9000 * MS };
+        let mut pace = Pace::new(used);
+        (0..slices).fold(SHORTEST, |pause, _| {
+            used.thread += each;
+            used.process += each + (each + pause) * percent / 100;
+            pace.pause(used)
+        })
+    }
+
+    #[test]
+    fn large_snapshot_of_a_busy_server_gets_an_eighth_of_a_core() {
+        assert_eq!(pause_after(500, MS, 5), 7 * MS);
+        assert_eq!(pause_after(500, 2 * MS, 400), 14 * MS);
+    }
+
+    #[test]
+    fn small_snapshots_and_idle_servers_keep_the_full_speed() {
+        assert_eq!(pause_after(99, MS, 100), SHORTEST);
+        assert_eq!(pause_after(500, MS, 1), SHORTEST);
+    }
+
+    #[test]
+    fn pauses_are_bounded() {
+        assert_eq!(pause_after(5000, MS / 10, 100), SHORTEST);
+        assert_eq!(pause_after(1, 1000 * MS, 100), LONGEST);
+        assert_eq!(pause_after(3099, MS, 100), 7 * MS);
+        assert_eq!(pause_after(3100, MS, 100), SHORTEST);
+    }
+}
