@@ -1,7 +1,7 @@
 // The download of a backup. The page fetches the file itself, because a link can neither send a
 // token nor check which snapshot it gets.
 
-import { Problem, ask } from "./api.js";
+import { Problem, maintain } from "./api.js";
 import { Dialog } from "./dialog.js";
 import { number } from "./format.js";
 import { html, useState } from "./html.js";
@@ -12,8 +12,7 @@ import { bearer, token } from "./token.js";
 
 /** Takes a snapshot that has all acknowledged writes, and returns its index. */
 async function take() {
-  const call = { method: "POST", path: "/v1/snapshots?timeout=60s" };
-  const { json } = await ask(call, { patience: 62000 });
+  const { json } = await maintain({ method: "POST", path: "/v1/snapshots?timeout=15m" });
   if (json.caught_up !== false) return json.index;
   throw new Problem(0, { code: "behind", detail: "the server cannot catch up with a leader" });
 }

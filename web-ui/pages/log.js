@@ -1,6 +1,7 @@
 // The log on this server's disk, segment by segment: which entries are live, and what prevents
 // compaction.
 
+import { maintain } from "../lib/api.js";
 import { Backup } from "../lib/backup.js";
 import { Confirm } from "../lib/dialog.js";
 import { sentence } from "../lib/events.js";
@@ -26,7 +27,7 @@ function compaction(kind) {
   };
   const call = {
     method: "POST",
-    path: "/v1/log/compactions",
+    path: "/v1/log/compactions?timeout=15m",
     headers: { "Content-Type": "application/json" },
     body: JSON.stringify({ kind }),
   };
@@ -44,7 +45,7 @@ const PLANS = {
   snapshot: {
     title: "Take a snapshot",
     verb: "Take snapshot",
-    call: { method: "POST", path: "/v1/snapshots" },
+    call: { method: "POST", path: "/v1/snapshots?timeout=15m" },
     text:
       "The state as it is now is written to this server's disk, in the background; " +
       "compaction may then drop what it covers.",
@@ -119,6 +120,7 @@ export default function Log({ moment, say }) {
     ${plan?.verb && html`
       <${Confirm}
         ...${plan}
+        send=${maintain}
         onClose=${() => change({ do: null })}
         onDone=${(/** @type {any} */ answer) => say(plan.done(answer.json))}
       >

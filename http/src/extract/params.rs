@@ -13,6 +13,8 @@ use std::time::Duration;
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest timeout that a request may ask for.
 const LONGEST_TIMEOUT: Duration = Duration::from_secs(60);
+/// The same for a snapshot or a compaction, whose time grows with the data.
+const LONGEST_MAINTENANCE: Duration = Duration::from_secs(15 * 60);
 /// Longest time that a caller may ask to wait for a change.
 pub(crate) const LONGEST_WAIT: Duration = Duration::from_secs(300);
 
@@ -86,12 +88,19 @@ impl Params {
     }
 
     pub(crate) fn timeout(&self) -> Result<Duration, Problem> {
+        self.timeout_up_to(LONGEST_TIMEOUT)
+    }
+
+    /// Returns the timeout of a snapshot or a compaction.
+    pub(crate) fn maintenance_timeout(&self) -> Result<Duration, Problem> {
+        self.timeout_up_to(LONGEST_MAINTENANCE)
+    }
+
+    fn timeout_up_to(&self, longest: Duration) -> Result<Duration, Problem> {
         let Some(text) = self.text("timeout")? else { return Ok(DEFAULT_TIMEOUT) };
         match parse_duration(text) {
-            Some(timeout) if (Duration::from_millis(1)..=LONGEST_TIMEOUT).contains(&timeout) => {
-                Ok(timeout)
-            }
-            Some(_) => Err(bad_duration("timeout", "give 1ms to 60s")),
+            Some(timeout) if (Duration::from_millis(1)..=longest).contains(&timeout) => Ok(timeout),
+            Some(_) => Err(bad_duration("timeout", &format!("give 1ms to {}s", longest.as_secs()))),
             None => Err(bad_duration(
                 "timeout",
                 &format!("{text:?} is not a duration: write 1500ms, 30s or 1m"),

@@ -334,7 +334,7 @@ fn of_all(name: &str) -> Meaning {
         ),
         "timeout" => (
             "How long the request may take, not counting `wait`. From 1ms to 60s; the default is \
-             10s.",
+             10s. Taking a snapshot and compacting the log allow up to 15m.",
             duration(),
         ),
         "verbose" => ("Every check by name.", flag()),

@@ -1,9 +1,10 @@
 //! `/v1/snapshots` and `/v1/log/compactions`: the snapshots and the log of this server.
 
-use super::{Acting, INDEX, InFlight, TERM, cluster, locate, of_server};
+use super::{Acting, INDEX, InFlight, TERM, locate, of_server};
 use crate::backend::Refusal;
 use crate::budget;
 use crate::extract::params::Params;
+use crate::extract::value::read_json;
 use crate::json;
 use crate::problem::Problem;
 use axum::body::Body;
@@ -19,7 +20,10 @@ pub(crate) const LATEST: &str = "/v1/snapshots/latest";
 pub(crate) const KIND: &str = "application/octet-stream";
 
 pub(super) async fn compact(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
-    let (timeout, json::NewCompaction { kind }) = cluster::read(&app, request).await?;
+    let (parts, body) = request.into_parts();
+    let timeout = Params::parse(parts.uri.query(), PARAMS)?.maintenance_timeout()?;
+    let body = read_json(&app.config, &parts.headers, body).await?;
+    let json::NewCompaction { kind } = json::parse(&body, app.config.json_depth)?;
     let done =
         app.backend.compact(kind == json::CompactionKind::Major, timeout).await.map_err(problem)?;
     let response = json::response(StatusCode::OK, &json::Compaction::new(kind, done));
@@ -27,7 +31,7 @@ pub(super) async fn compact(Acting(app): Acting, request: Request) -> Result<Res
 }
 
 pub(super) async fn take(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
-    let timeout = Params::parse(request.uri().query(), PARAMS)?.timeout()?;
+    let timeout = Params::parse(request.uri().query(), PARAMS)?.maintenance_timeout()?;
     let taken = app.backend.take_snapshot(timeout).await.map_err(problem)?;
     let status = if taken.new { StatusCode::CREATED } else { StatusCode::OK };
     let mut response = json::response(status, &json::Snapshot::from(taken));

@@ -40,6 +40,19 @@ fn a_snapshot_is_taken_once() {
 }
 
 #[test]
+fn snapshots_and_compactions_may_take_longer_than_other_requests() {
+    let server = server();
+    for (path, body) in
+        [("/v1/snapshots", &b""[..]), ("/v1/log/compactions", br#"{"kind":"major"}"#)]
+    {
+        let call = |timeout| server.call("POST", &format!("{path}?timeout={timeout}"), &[], body);
+        assert_eq!(call("15m").status / 100, 2, "{path}");
+        call("901s").problem(400, "bad_duration");
+    }
+    assert_eq!(server.fake.state().timeouts, [Duration::from_secs(900); 2]);
+}
+
+#[test]
 fn snapshot_and_compaction_failures_are_retryable() {
     let server = server();
     for (failure, status, code) in [

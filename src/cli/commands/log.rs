@@ -50,11 +50,10 @@ impl Compact {
             Kind::Major => "major",
         };
         let call = Call {
-            query: vec![("timeout", b"60s".to_vec())],
             body: Some(serde_json::json!({ "kind": kind }).to_string().into_bytes()),
             ..Call::new("POST", "/v1/log/compactions")
         };
-        let done = self.target.client().call(&call)?.expect(&[200])?.json()?;
+        let done = self.target.client().maintain(&call)?.expect(&[200])?.json()?;
         self.target.print_done(&done, |done| {
             let (before, after, files) =
                 (&done["bytes_before"], &done["bytes_after"], &done["segments"]);

@@ -52,8 +52,7 @@ struct Take {
 }
 
 fn take(client: &Client) -> Result<Answer, Failure> {
-    let query = vec![("timeout", b"60s".to_vec())];
-    client.call(&Call { query, ..Call::new("POST", "/v1/snapshots") })
+    client.maintain(&Call::new("POST", "/v1/snapshots"))
 }
 
 impl Take {

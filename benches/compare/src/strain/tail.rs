@@ -22,9 +22,7 @@ async fn take_snapshots(cluster: &Cluster) -> io::Result<()> {
     for member in 0..cluster.members() {
         let mut http = Http::new(&cluster.kind.address(member));
         all.spawn_local(async move {
-            let answer = http.call("POST", "/v1/snapshots?timeout=60s", b"").await?;
-            // Such work was running already, or outlasts the request.
-            if matches!(answer.status, 503 | 504) { Ok(()) } else { expect(&answer) }
+            expect(&http.call("POST", "/v1/snapshots?timeout=15m", b"").await?)
         });
     }
     all.join_all().await.into_iter().collect()

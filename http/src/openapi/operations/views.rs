@@ -231,7 +231,7 @@ pub(super) fn all() -> Vec<Operation> {
                  or below the server's latest snapshot. 503 `overloaded` while a snapshot or \
                  another compaction is under way. The work continues if the request times out.",
             )
-            .takes(cluster::CHANGE, &[])
+            .takes(snapshots::PARAMS, &[])
             .body(JSON, shape("NewCompaction"))
             .answers(200, "What was done.", vec![(JSON, shape("Compaction"))])
             .fails(&[BACKEND, TIMED, JSON_BODY]),

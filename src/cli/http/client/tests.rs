@@ -10,20 +10,45 @@ fn answering(status: &str, body: &str) -> String {
 
 /// Starts a server that gives this answer `times` times and then stops. Returns its address.
 pub(crate) fn serving(times: usize, status: &str, body: &str) -> String {
+    let answer = (status.to_owned(), body.to_owned());
+    replying(times, move |_| answer.clone())
+}
+
+/// Starts a server that derives the status and body of `times` answers from their requests.
+fn replying(times: usize, reply: impl Fn(&str) -> (String, String) + Send + 'static) -> String {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("an address");
     let head = "Copycat-Served-By: 1\r\nConnection: close";
-    let answer =
-        format!("HTTP/1.1 {status}\r\n{head}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
     std::thread::spawn(move || {
         use std::io::{Read, Write};
         for _ in 0..times {
             let (mut stream, _) = listener.accept().expect("a client");
-            let _ = stream.read(&mut [0; 4096]);
+            let mut request = [0; 4096];
+            let _ = stream.read(&mut request);
+            let (status, body) = reply(&String::from_utf8_lossy(&request));
+            let length = body.len();
+            let answer =
+                format!("HTTP/1.1 {status}\r\n{head}\r\nContent-Length: {length}\r\n\r\n{body}");
             stream.write_all(answer.as_bytes()).expect("it reads");
         }
     });
     address.to_string()
+}
+
+#[test]
+fn maintenance_gets_the_longest_timeout_of_new_and_old_servers() {
+    for longest in ["timeout=15m", "timeout=60s"] {
+        let server = replying(4, move |request| {
+            if request.contains("/livez") || request.contains(longest) {
+                ("200 OK".into(), "{}".into())
+            } else {
+                ("400 Bad Request".into(), r#"{"code":"bad_duration"}"#.into())
+            }
+        });
+        let client = Client::new(&Endpoints { endpoints: vec![server], ..Endpoints::default() });
+        let answer = client.maintain(&Call::new("POST", "/v1/snapshots")).expect("an answer");
+        assert_eq!(answer.status, 200, "{longest}");
+    }
 }
 
 #[test]
