@@ -11,8 +11,8 @@ use std::time::Duration;
 pub(super) const SHORTEST: Duration = Duration::from_millis(2);
 /// The longest pause, so that a snapshot advances under any load.
 const LONGEST: Duration = Duration::from_millis(20);
-/// The most that longer pauses add to a snapshot. A request for one may wait for two, and has 60 s.
-const DELAY: Duration = Duration::from_secs(15);
+/// The most that longer pauses add to a snapshot. Meanwhile, the log grows and callers wait.
+const DELAY: Duration = Duration::from_secs(30);
 /// The CPU time that a snapshot may take at full speed. Small ones are frequent, and must keep up.
 const UNPACED: Duration = Duration::from_millis(100);
 /// The pause as a multiple of a slice's CPU time, which gives the snapshot an eighth of a core.
@@ -95,7 +95,7 @@ mod tests {
     fn pauses_are_bounded() {
         assert_eq!(pause_after(5000, MS / 10, 100), SHORTEST);
         assert_eq!(pause_after(1, 1000 * MS, 100), LONGEST);
-        assert_eq!(pause_after(3099, MS, 100), 7 * MS);
-        assert_eq!(pause_after(3100, MS, 100), SHORTEST);
+        assert_eq!(pause_after(6099, MS, 100), 7 * MS);
+        assert_eq!(pause_after(6100, MS, 100), SHORTEST);
     }
 }
