@@ -4,8 +4,9 @@ use std::collections::VecDeque;
 use std::ops::{Index, IndexMut};
 use std::sync::Arc;
 
-/// The number of items in a chunk. Tests have few changes.
-const CHUNK: usize = if cfg!(any(test, feature = "planted-bugs")) { 4 } else { 512 };
+/// The number of items in a chunk. A clone visits each chunk, and while it lives, changing an item
+/// copies that item's chunk. Tests have few changes.
+const CHUNK: usize = if cfg!(any(test, feature = "planted-bugs")) { 4 } else { 128 };
 
 /// Invariant: no chunk is empty, and all but the first and the last are full.
 #[derive(Clone, Debug)]
@@ -57,6 +58,11 @@ impl<T: Clone> Chunks<T> {
         (first..self.len).map(|at| &self[at])
     }
 
+    /// Visits the items in order. Those that no clone has are freed on the way.
+    pub(super) fn consume(self, mut visit: impl FnMut(&T)) {
+        self.chunks.into_iter().for_each(|chunk| chunk.iter().for_each(&mut visit));
+    }
+
     /// Works like [`slice::partition_point`].
     pub(super) fn partition_point(&self, is_before: impl Fn(&T) -> bool) -> usize {
         let begun = self.chunks.partition_point(|chunk| is_before(&chunk[0]));
@@ -87,5 +93,21 @@ impl<T: Clone> IndexMut<usize> for Chunks<T> {
     fn index_mut(&mut self, at: usize) -> &mut T {
         let (chunk, place) = self.locate(at);
         &mut Arc::make_mut(&mut self.chunks[chunk])[place]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn consumed_items_are_freed_on_the_way() {
+        let (shared, mut chunks, mut seen) = (Arc::new(()), Chunks::default(), Vec::new());
+        (0..50).for_each(|number| chunks.push((number, shared.clone())));
+        chunks.consume(|&(number, _)| {
+            assert!(Arc::strong_count(&shared) <= 50 - number + CHUNK, "at {number}");
+            seen.push(number);
+        });
+        assert_eq!(seen, Vec::from_iter(0..50));
     }
 }

@@ -60,7 +60,31 @@ pub(crate) struct Log {
     keys: Tree<Latest>,
 }
 
+/// The changes of a [`Log`] without its index, whose nodes writes would otherwise have to copy.
+#[derive(Clone)]
+pub(super) struct FrozenLog(Chunks<Linked>);
+
+impl FrozenLog {
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Returns the records that the changes have replaced or removed.
+    pub(super) fn replaced(&self) -> impl Iterator<Item = &Record> {
+        self.0.from(0).filter_map(|it| it.change.before.as_ref())
+    }
+
+    /// Visits the changes in order, and frees them on the way.
+    pub(super) fn consume(self, mut visit: impl FnMut(&Kept)) {
+        self.0.consume(|it| visit(&it.change));
+    }
+}
+
 impl Log {
+    pub(super) fn freeze(&self) -> FrozenLog {
+        FrozenLog(self.changes.clone())
+    }
+
     fn number(&self, position: usize) -> u64 {
         self.popped + 1 + position as u64
     }

@@ -3,10 +3,14 @@
 //! The record that a change has put is left out. It is the next replaced record of its key, or else
 //! the current one.
 
+use super::chunks::Chunks;
+use super::log::FrozenLog;
+use super::touches::Touch;
 use super::{Extent, History, Kept};
 use crate::keys::record::Author;
 use crate::snapshot::records;
 use crate::{ChangeKind, Record, Store};
+use copycat_engine::Index;
 use copycat_engine::machine::{SnapshotError, SnapshotReader, SnapshotWriter};
 use serde_bytes::Bytes;
 use std::collections::BTreeMap;
@@ -18,12 +22,24 @@ const TOUCHES: u8 = 8;
 
 /// The history at the time of a snapshot.
 #[derive(Clone)]
-pub(crate) struct FrozenHistory(History);
+pub(crate) struct FrozenHistory {
+    extent: Extent,
+    kept: FrozenLog,
+    touches: Chunks<Touch>,
+    began: Index,
+    counts_once: bool,
+}
 
 impl History {
     /// Returns the history for a snapshot, if it is replicated.
     pub(crate) fn freeze(&self) -> Option<FrozenHistory> {
-        self.is_replicated.then(|| FrozenHistory(self.clone()))
+        self.is_replicated.then(|| FrozenHistory {
+            extent: self.extent.clone(),
+            kept: self.kept.freeze(),
+            touches: self.touches.clone(),
+            began: self.began,
+            counts_once: self.counts_once,
+        })
     }
 
     /// Estimates its size there in bytes.
@@ -35,16 +51,15 @@ impl History {
 
 impl FrozenHistory {
     pub(crate) fn is_of_level_6(&self) -> bool {
-        self.0.counts_once
+        self.counts_once
     }
 
-    pub(crate) fn write(&self, format: u8, writer: &mut SnapshotWriter) {
-        let History { extent, kept, touches, began, .. } = &self.0;
-        let replaced = kept.from(0).filter_map(|change| change.before.as_ref());
-        writer.write(&(extent, replaced.clone().count() as u64, kept.len() as u64));
-        replaced.for_each(|record| records::write(record, format, writer));
+    pub(crate) fn write(self, format: u8, writer: &mut SnapshotWriter) {
+        let Self { extent, kept, touches, began, .. } = self;
+        writer.write(&(extent, kept.replaced().count() as u64, kept.len() as u64));
+        kept.replaced().for_each(|record| records::write(record, format, writer));
         let (mut index, mut time) = (0, 0);
-        for change in kept.from(0) {
+        kept.consume(|change| {
             let new_key = Bytes::new(if change.before.is_none() { change.key() } else { &[] });
             let remover = change.remover.as_ref().and_then(Author::name);
             writer.write(&(
@@ -55,11 +70,11 @@ impl FrozenHistory {
                 remover,
             ));
             (index, time) = (change.index, change.time);
-        }
+        });
         if format >= TOUCHES {
             writer.write(&(touches.len() as u64));
-            touches.from(0).for_each(|touch| writer.write(touch));
-            writer.write(began);
+            touches.consume(|touch| writer.write(touch));
+            writer.write(&began);
         }
     }
 }

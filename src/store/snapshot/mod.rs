@@ -149,7 +149,9 @@ impl Frozen for FrozenStore {
         if version >= 6 {
             writer.write(&(self.event_bound, &self.quotas, &self.absences));
             self.locks.values().for_each(|lock| lock.write_requests(writer));
-            self.history.iter().for_each(|history| history.write(version, writer));
+            if let Some(history) = self.history.take() {
+                history.write(version, writer);
+            }
             if version >= 7 {
                 self.nesting.write(writer);
             }
