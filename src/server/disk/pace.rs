@@ -14,7 +14,8 @@ const LONGEST: Duration = Duration::from_millis(20);
 /// The most that longer pauses add to a snapshot. Meanwhile, the log grows and callers wait.
 const DELAY: Duration = Duration::from_secs(30);
 /// The CPU time that a snapshot may take at full speed. Small ones are frequent, and must keep up.
-const UNPACED: Duration = Duration::from_millis(100);
+/// It is short because writes cost most just after a freeze, when each one copies shared nodes.
+const UNPACED: Duration = Duration::from_millis(10);
 /// The pause as a multiple of a slice's CPU time, which gives the snapshot an eighth of a core.
 const PER_OWN: u32 = 7;
 /// The longest pause as a multiple of the other threads' CPU time since the last slice. Pauses thus
@@ -87,7 +88,7 @@ mod tests {
 
     #[test]
     fn small_snapshots_and_idle_servers_keep_the_full_speed() {
-        assert_eq!(pause_after(99, MS, 100), SHORTEST);
+        assert_eq!(pause_after(9, MS, 100), SHORTEST);
         assert_eq!(pause_after(500, MS, 1), SHORTEST);
     }
 
@@ -95,7 +96,7 @@ mod tests {
     fn pauses_are_bounded() {
         assert_eq!(pause_after(5000, MS / 10, 100), SHORTEST);
         assert_eq!(pause_after(1, 1000 * MS, 100), LONGEST);
-        assert_eq!(pause_after(6099, MS, 100), 7 * MS);
-        assert_eq!(pause_after(6100, MS, 100), SHORTEST);
+        assert_eq!(pause_after(6009, MS, 100), 7 * MS);
+        assert_eq!(pause_after(6010, MS, 100), SHORTEST);
     }
 }
