@@ -288,7 +288,9 @@ impl Oracles {
         if status.lost_log && status.vote != 0 && (status.term, status.vote) != (w.term, w.vote) {
             return Err(format!("VOTED WITHOUT ITS LOG: server {id} in term {}", status.term));
         }
-        if cue.is_recovered && status.lost_log {
+        // A new reserve member gives up its log in any step, whatever the input is.
+        let needs_log = status.member_type != Some(MemberType::Reserve);
+        if cue.is_recovered && status.lost_log && needs_log {
             return Err(format!("LOSS WITHOUT CAUSE: server {id} has {:?}", cue.recover_to));
         }
         let follows = cue.leads == status.leader.map(|leader| (leader, status.term));
