@@ -111,7 +111,8 @@ describe("the dashboard", { timeout: 1_200_000 }, () => {
 
     await go(page, "locks");
     const { holders, queue } = await cluster.get(leader, "/v1/locks/invoices");
-    await row(page, "Locks", number(holders[0].token)).waitFor();
+    const token = { name: number(holders[0].token), exact: true };
+    await row(page, "Locks", "invoices").getByRole("gridcell", token).waitFor();
     const waiting = await page.locator(".detail ol li a").allInnerTexts();
     assert.deepEqual(
       waiting,
