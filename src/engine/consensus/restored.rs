@@ -33,7 +33,7 @@ impl<D: Disk> Engine<D> {
             && is_marked() == Some(true)
     }
 
-    /// Returns an index through which every later leader has this server's log.
+    /// Returns an index through which every leader that is not deposed has this server's log.
     pub(super) fn shared_commit(&self) -> Index {
         if self.is_at_restore() { 0 } else { self.commit }
     }

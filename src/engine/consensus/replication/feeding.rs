@@ -282,17 +282,17 @@ impl<D: Disk> Engine<D> {
                 Some(AppendOutcome::Rejected { previous_index, conflict_term, conflict_index })
             }
         };
+        self.verify_committed(self.commit);
         let (commit, start, wants) = (self.commit, self.start, self.wants());
         let durable = self.storage.durable_index();
         let RoleState::Follower(f) = &mut self.role else { return Ok(()) };
-        f.verified = f.verified.max(commit);
         f.feed.from = Some(from);
         // An empty log has no news by which it would be acknowledged.
         match outcome.or((commit == 0).then_some(AppendOutcome::Matched(0))) {
             Some(outcome) => self.send(from, Message::FeedReply { start, outcome, wants }),
             // A feed that brought nothing new is answered at once. Otherwise, a probe that matched
             // would wait for its reply.
-            None if f.verified <= durable => f.feed.told = 0,
+            None if commit <= durable => f.feed.told = 0,
             None => {}
         }
         self.recover_lost_log();
@@ -303,11 +303,10 @@ impl<D: Disk> Engine<D> {
     pub(in crate::consensus) fn acknowledge_feed(&mut self) {
         // Entries that a leader sent directly may be uncommitted, and then differ from the
         // feeder's.
-        let durable = self.storage.durable_index().min(self.commit);
+        let matched = self.storage.durable_index().min(self.commit);
         let (wants, start) = (self.wants(), self.start);
         let RoleState::Follower(f) = &mut self.role else { return };
         let Some(from) = f.feed.from else { return };
-        let matched = f.verified.min(durable);
         if matched > f.feed.told || wants > f.feed.wants_told {
             (f.feed.told, f.feed.wants_told) = (matched, wants);
             self.send(

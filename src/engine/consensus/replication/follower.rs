@@ -78,7 +78,7 @@ impl<D: Disk> Engine<D> {
         if let RoleState::Follower(f) = &mut self.role {
             f.round = f.round.max(round);
         }
-        self.check_committed(previous_index, previous_term)?;
+        self.check_committed(previous_index, previous_term, commit)?;
         if let Err((term, index)) = self.agree(previous_index, previous_term) {
             self.learn_commit(commit);
             // No append matches while this server fetches a snapshot, and it must not vote
@@ -93,10 +93,9 @@ impl<D: Disk> Engine<D> {
         if commit.min(stored) > self.commit {
             self.set_commit(commit.min(stored));
         }
-        let shared = self.shared_commit();
+        self.verify_committed(self.shared_commit());
         let RoleState::Follower(f) = &mut self.role else { unreachable!("`follow` made it one") };
-        // Entries that are committed here are in every later leader's log.
-        f.verified = f.verified.max(stored.min(arrived)).max(shared);
+        f.verified = f.verified.max(stored.min(arrived));
         if arrived > previous_index {
             f.feed.from = None;
         }
@@ -105,6 +104,19 @@ impl<D: Disk> Engine<D> {
         self.accept_loss(recover_to, has);
         self.recover_lost_log();
         Ok(())
+    }
+
+    /// Counts the committed entries through `index` as matching, as far as the leader is known to
+    /// have them: it wrote the last one, or has committed them too.
+    ///
+    /// The leader may have been deposed before they were committed (Raft paper, figure 8). This
+    /// server cannot tell, because feeds and snapshots do not carry their sender's term.
+    pub(in crate::consensus) fn verify_committed(&mut self, index: Index) {
+        let is_leaders = self.storage.term(index) == Some(self.term());
+        if let RoleState::Follower(f) = &mut self.role {
+            let shared = if is_leaders { index } else { index.min(f.leader_commit) };
+            f.verified = f.verified.max(shared);
+        }
     }
 
     /// Checks that the log may continue after this entry. Otherwise, returns the term of the entry
@@ -194,7 +206,9 @@ impl<D: Disk> Engine<D> {
         let mut through = previous;
         for entry in entries {
             let index = entry.index;
-            self.check_committed(index, entry.term)?;
+            if !self.check_committed(index, entry.term, commit)? {
+                return Ok(through);
+            }
             if index > self.commit && index <= self.known_committed() {
                 self.compare_committed(&entry)?;
             }
@@ -247,25 +261,26 @@ impl<D: Disk> Engine<D> {
         if meta.lost { 0 } else { meta.committed }
     }
 
-    /// Compares the term of a leader's entry with that of one that is recorded as committed
-    /// here. They differ only if the leader was elected by servers on older copies of
-    /// their directories.
+    /// Returns false if a leader's entry has another term than one that is recorded as committed
+    /// here. A deposed leader may have such an entry above its commit index, `commit`.
     ///
     /// # Errors
-    /// Returns an error if they differ, so that this server's log stays as it is.
-    fn check_committed(&self, index: Index, term: Term) -> Result<(), Fatal> {
+    /// Returns an error if the leader has committed that entry, so that this server's log stays as
+    /// it is. Only servers on older copies of their directories elect such a leader.
+    fn check_committed(&self, index: Index, term: Term, commit: Index) -> Result<bool, Fatal> {
         let is_known = (1..=self.known_committed()).contains(&index);
-        if is_known && self.storage.term(index).is_some_and(|own| own != term) {
+        let differs = is_known && self.storage.term(index).is_some_and(|own| own != term);
+        if differs && index <= commit {
             return Err(Fatal::Forgotten(index));
         }
-        Ok(())
+        Ok(!differs)
     }
 
     /// Compares the whole entry. The terms may be equal, because servers on older copies use the
     /// same ones again.
     ///
     /// # Errors
-    /// As [`check_committed`](Self::check_committed).
+    /// Returns an error if the entries differ.
     fn compare_committed(&self, entry: &WireEntry) -> Result<(), Fatal> {
         match self.storage.get(entry.index)? {
             Some(own) if own != entry.borrow() => Err(Fatal::Forgotten(entry.index)),
@@ -284,6 +299,10 @@ impl<D: Disk> Engine<D> {
         }
         self.recent.clear();
         self.configurations.roll_back(last);
+        // A feed may replace entries that a deposed leader sent.
+        if let RoleState::Follower(f) = &mut self.role {
+            f.verified = f.verified.min(last);
+        }
         Ok(true)
     }
 

@@ -36,14 +36,14 @@ fn conflict_on_a_full_disk_is_not_acknowledged() {
 }
 
 /// An orderly stop records the commit index. Only servers on older copies of their directories can
-/// elect a leader that contradicts it.
+/// elect a leader that commits other entries there, or uses their term again.
 #[test]
 fn server_stops_rather_than_replace_an_entry_recorded_as_committed() {
     for (message, stops) in [
         (append(1, (2, 1), &[entry(3, 1, "own")], 2), false),
         (append(1, (2, 1), &[entry(3, 1, "other")], 2), true),
-        (append(2, (2, 1), &[entry(3, 2, "other")], 2), true),
-        (append(2, (3, 2), &[], 2), true),
+        (append(2, (2, 1), &[entry(3, 2, "other")], 3), true),
+        (append(2, (3, 2), &[], 3), true),
     ] {
         let lab = &mut with_an_entry();
         lab.restart_with(1, |meta| meta.committed = 3);

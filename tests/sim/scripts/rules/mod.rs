@@ -4,6 +4,7 @@
 mod deadlines;
 mod disks;
 mod failover;
+mod feeds;
 mod leading;
 mod loads;
 mod logs;

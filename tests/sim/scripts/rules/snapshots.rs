@@ -4,13 +4,13 @@ use super::{Lab, append, assert_has, assert_lacks, entry, three};
 use copycat_engine::{Message, Work};
 
 /// Lets a server take a snapshot, and returns the offer of it.
-fn offer(lab: &mut Lab, id: u64) -> Message {
+pub(super) fn offer(lab: &mut Lab, id: u64) -> Message {
     lab.take_snapshot(id);
     Message::Offer { snapshot: lab.running(id).storage().snapshot().expect("a snapshot").into() }
 }
 
 /// Transfers a new snapshot. The receiver installs it with the order `done`.
-fn fetch(lab: &mut Lab, from: u64, to: u64) {
+pub(super) fn fetch(lab: &mut Lab, from: u64, to: u64) {
     let offer = offer(lab, from);
     lab.wire.clear();
     lab.send(from, to, offer);

@@ -212,8 +212,8 @@ impl<D: Disk> Engine<D> {
             if known > self.commit {
                 self.set_commit(known);
             }
+            self.verify_committed(known);
             if let RoleState::Follower(f) = &mut self.role {
-                f.verified = f.verified.max(known);
                 (f.told, f.feed.told) = (0, 0);
             }
             return;
@@ -487,9 +487,9 @@ impl<D: Disk> Engine<D> {
         self.settle_term(info.term);
         self.set_commit(info.index);
         if let RoleState::Follower(f) = &mut self.role {
-            f.verified = info.index;
-            (f.told, f.feed.told) = (0, 0);
+            (f.verified, f.told, f.feed.told) = (0, 0, 0);
         }
+        self.verify_committed(info.index);
         Ok(())
     }
 }
