@@ -155,8 +155,9 @@ impl World {
         Ok(())
     }
 
-    /// Returns the servers whose state may have changed.
-    fn carry_out(&mut self, event: Event) -> Result<Vec<usize>, String> {
+    /// Applies an event, but leaves the hashes outdated. Returns the servers whose state may have
+    /// changed.
+    pub(crate) fn carry_out(&mut self, event: Event) -> Result<Vec<usize>, String> {
         let at = match event {
             Event::Talk(a, b) => {
                 self.talk(&[a, b])?;

@@ -31,7 +31,7 @@ impl Hasher for Plain {
 #[derive(Debug, Default)]
 pub(crate) struct Report {
     pub name: &'static str,
-    /// Distinct states that were seen.
+    /// Distinct states from which events were tried or progress was checked.
     pub states: usize,
     /// Steps from one state to another.
     pub steps: u64,
@@ -144,8 +144,13 @@ impl Search<'_> {
             *self.report.counts.entry(event.kind()).or_default() += 1;
             self.path.push(event);
             let mut next = world.clone();
-            next.apply(event, &mut self.buffer).map_err(Stop::Found)?;
-            self.visit(&next, left - 1)?;
+            if left == 1 && self.path.len() > usize::from(self.start.continued) {
+                // Nothing follows from this state, and a hash costs as much as a step.
+                next.carry_out(event).map_err(Stop::Found)?;
+            } else {
+                next.apply(event, &mut self.buffer).map_err(Stop::Found)?;
+                self.visit(&next, left - 1)?;
+            }
             self.path.pop();
         }
         Ok(())
