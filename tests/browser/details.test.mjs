@@ -228,6 +228,15 @@ describe("details of the pages", { timeout: 600_000 }, () => {
     }
   });
 
+  test("a backup is saved from a server that allows only a minute for it", async () => {
+    const { index } = await cluster.put("backed/up", "y");
+    const { page } = await look(1, "#/log");
+    const json = { code: "bad_duration" };
+    await page.route(/timeout=15m/, (route) => route.fulfill({ status: 400, json }));
+    const [file] = await Promise.all([page.waitForEvent("download"), press(page, "Backup")]);
+    assert.ok(Number(file.suggestedFilename().match(/\d+/)) >= index);
+  });
+
   test("a deletion spares a version that came while it asked", async () => {
     await cluster.put("spared", "seen");
     const { page } = await look(1, "#/keys?key=spared");

@@ -292,4 +292,13 @@ export async function getAll(kind, signal) {
 }
 
 /** Sends a request with `timeout=15m`, for a snapshot or a compaction. @param {Call} call */
-export const maintain = (call) => ask(call, { patience: 15 * 60000 + PATIENCE });
+export async function maintain(call) {
+  try {
+    return await ask(call, { patience: 15 * 60000 + PATIENCE });
+  } catch (error) {
+    if (!(error instanceof Problem && error.code === "bad_duration")) throw error;
+    // Servers before 0.4.0 allow a minute.
+    const path = call.path.replace("timeout=15m", "timeout=60s");
+    return ask({ ...call, path }, { patience: 60000 + PATIENCE });
+  }
+}
