@@ -184,6 +184,8 @@ fn a_caller_that_fills_the_table_of_keys_is_the_one_refused() {
 fn five_thousand_keyed_puts_a_second_go_on_beyond_the_window() {
     const CLIENTS: u32 = 100;
     const SECONDS: u32 = 660;
+    // Making up for more would put more keys into one window than these settings are for.
+    const MOST_LAG: Duration = Duration::from_secs(2);
     let _turn = alone();
     let cluster = Cluster::start_with(&["--changes", "64MiB"], |_, _, _| {});
     let servers = cluster.addresses();
@@ -195,8 +197,10 @@ fn five_thousand_keyed_puts_a_second_go_on_beyond_the_window() {
     let begin = Instant::now();
     let run = |client: u32| {
         let mut c = http::Client::new(servers[client as usize % 3], PATIENCE);
+        let mut due = Duration::ZERO;
         for n in 0..SECONDS * 5000 / CLIENTS {
-            let due = Duration::from_secs(1) * n * CLIENTS / 5000;
+            due += Duration::from_secs(1) * CLIENTS / 5000;
+            due = due.max(begin.elapsed().saturating_sub(MOST_LAG));
             thread::sleep(due.saturating_sub(begin.elapsed()));
             let key = format!("{client:04}-{n:031}");
             let answer = c.request("PUT", "/v1/kv/k", &[("Idempotency-Key", &key)], b"x").unwrap();
