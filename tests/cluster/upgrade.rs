@@ -25,7 +25,7 @@ const ARCHIVE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/upgrade/0.1.0.
 /// A command that version 0.1.0 does not know.
 const NEW: &str = "/v1/kv/counter?add=1";
 /// The feature level of the commit in `tests/upgrade/latest`.
-const LATEST_LEVEL: u32 = 5;
+const LATEST_LEVEL: u32 = 6;
 
 fn unpack(id: u64, data: &Path, _: &str) {
     let mut tar = Command::new("tar");

@@ -161,5 +161,5 @@ fn data_of_level_5_opens_whole() {
 
 #[test]
 fn data_of_level_6_opens_whole() {
-    directories_and_backup_open("0.4.0");
+    directories_and_backup_open("a062f6e");
 }
