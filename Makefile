@@ -20,7 +20,7 @@ SEEDS_OF_TWO ?= 10000
 STEPS ?= 4200
 # The length of a run of `workloads`, which outlasts the idempotency window.
 WORKLOAD_SECONDS ?= 720
-WORKLOADS ?= apps kubernetes discovery
+WORKLOADS ?= apps kubernetes discovery years
 # Tests run the code that ships. Only the simulator and one storage test get `planted-bugs`, which
 # also shrinks tree nodes and snapshot pieces. Both select the whole workspace: another choice of
 # packages chooses other features, and builds nearly everything anew.
@@ -149,10 +149,11 @@ fuzz: build ## all endpoints as /openapi.json has them, and as it has not, on a 
 clients: build ## the Python and TypeScript packages under faults, their recipes, generated clients, Terraform
 	@.ci/clients $(PROGRAM)
 
-workloads: build ## applications, Kubernetes and service discovery through faults, the last two also on etcd; five runs of 12 minutes
+workloads: build ## applications, Kubernetes and service discovery through faults, the last two also on etcd; five runs of 12 minutes, then years of overwrites
 	@status=0
 	for workload in $(WORKLOADS); do
-		tests/workloads/run $(PROGRAM) $$workload $(WORKLOAD_SECONDS) || status=1
+		[ $$workload = years ] && seconds= || seconds=$(WORKLOAD_SECONDS)
+		tests/workloads/run $(PROGRAM) $$workload $$seconds || status=1
 	done
 	exit $$status
 

@@ -24,10 +24,13 @@ NOTICE = 0.1
 class Cluster(servers.Cluster):
     """Servers are numbered from 0, so server n has the id n + 1."""
 
+    INIT_OPTIONS = "--backup-to saved"
+
     def __init__(self, binary, has_etcd_api):
         super().__init__(binary, size=3, secure=True)
         self.ca = str(self.path / "cluster/ca.crt")
         self.etcdctl = Etcdctl(self.path / "cluster") if has_etcd_api else None
+        self.memory: int | None = MEMORY  # The limit of the servers that start from now on.
         self.blows = []  # The times just before and after each kill or pause.
         self.killed = set()
         self.before_kill = lambda n: None
@@ -36,7 +39,7 @@ class Cluster(servers.Cluster):
         try:
             ports = ",".join(map(str, self.ports))
             peers = ",".join(peer.split(":")[1] for peer in self.peers)
-            line = f"init cluster --http-port {ports} --peer-port {peers} --backup-to saved"
+            line = f"init cluster --http-port {ports} --peer-port {peers} {self.INIT_OPTIONS}"
             if self.etcdctl:
                 self.command(f"{line} --etcd-port {','.join(map(str, self.etcdctl.ports))}")
                 self.command(f"cert client cluster {CLIENT}")
@@ -61,11 +64,15 @@ class Cluster(servers.Cluster):
         for n in range(3):
             self.await_ready(n)
 
-    def operate(self, *line, **options):
+    def limited(self) -> list[str]:
+        """Returns the prefix of a command line that enforces the memory limit."""
+        return ["prlimit", f"--data={self.memory}"] if self.memory else []
+
+    def operate(self, *line, prefix=(), **options):
         """Runs a command as an admin who knows all servers, and returns its finished process."""
         admin = {"COPYCAT_CA": self.ca, "COPYCAT_TOKEN": self.token}
         done = subprocess.run(
-            [self.binary, *line], cwd=self.path, capture_output=True, text=True,
+            [*prefix, self.binary, *line], cwd=self.path, capture_output=True, text=True,
             env=ENVIRONMENT | admin | {"COPYCAT_ENDPOINT": ",".join(self.urls)},
             timeout=BULK_PATIENCE, **options,
         )
@@ -91,12 +98,13 @@ class Cluster(servers.Cluster):
         line = [self.binary, "server", "--config", f"cluster/servers/{n + 1}/copycat.toml"]
         with open(self.path / f"server-{n + 1}.log", "a") as log:
             return subprocess.Popen(
-                ["prlimit", f"--data={MEMORY}", *line, *more],
+                [*self.limited(), *line, *more],
                 cwd=self.path, env=ENVIRONMENT, stdout=log, stderr=log, start_new_session=True,
             )
 
     def await_ready(self, n):
         def is_ready():
+            assert self.processes[n].poll() is None, f"server {n + 1} has exited"
             level = self.call("GET cluster/level", n).get("level", 0)
             return level >= 5 and self.text("/readyz", n).startswith("ok")
 
