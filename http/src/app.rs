@@ -11,6 +11,7 @@ use axum::http::request::Parts;
 use copycat_protocol::Code;
 use copycat_protocol::access::{Need, Token};
 use copycat_protocol::audit::Subjects;
+use copycat_protocol::internal::Feature;
 use copycat_protocol::limits::Limit;
 use copycat_runtime::meter::{Meter, Slot};
 use std::convert::Infallible;
@@ -41,6 +42,11 @@ pub(crate) struct App {
 }
 
 impl App {
+    /// Returns whether the cluster uses the level of a feature.
+    pub(crate) fn uses(&self, feature: Feature) -> bool {
+        self.backend.used_level() >= Some(feature.level().into())
+    }
+
     /// Creates the state for callers without a token.
     pub(crate) fn new(
         backend: Arc<dyn Backend>,

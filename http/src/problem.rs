@@ -15,10 +15,6 @@ use serde_json::{Map, Value, json};
 #[derive(Clone, Debug)]
 pub(crate) struct Problem(Box<Parts>);
 
-/// The error in a response, if it is about a limit that the backend could not name.
-#[derive(Clone)]
-pub(crate) struct Unnamed(pub(crate) Problem);
-
 /// The error in a response, for those that count them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Failure {
@@ -108,7 +104,9 @@ impl Problem {
         use limits::Limit::{AddressConnections, SessionWatches};
         let is_own = matches!(limit, AddressConnections | SessionWatches);
         let code = if is_own { Code::TooManyRequests } else { Code::Overloaded };
-        Self::new(code, limit.to_string()).retry_after_a_second()
+        Self::new(code, limit.to_string())
+            .with("limit_name", limit.row().name)
+            .retry_after_a_second()
     }
 
     pub(crate) fn internal() -> Self {
@@ -189,7 +187,10 @@ impl Problem {
 
     /// Creates the error of a query that failed. Its outcome is never unknown.
     pub(crate) fn of_query(refusal: Refusal) -> Self {
-        let problem = Self::new(refusal.code(), refusal.to_string());
+        let problem = match copycat_runtime::meter::explained(refusal).limit {
+            Some(limit) if refusal == Refusal::Overloaded => return Self::of_limit(limit),
+            _ => Self::new(refusal.code(), refusal.to_string()),
+        };
         match refusal {
             Refusal::NoLeader
             | Refusal::ShuttingDown
@@ -291,9 +292,6 @@ impl IntoResponse for Problem {
         let mut response = Response::new(Body::from(self.body()));
         *response.status_mut() = self.status();
         response.extensions_mut().insert(Failure { code: self.0.code, outcome: self.0.outcome });
-        if self.0.code == Code::Overloaded && self.0.detail == Refusal::Overloaded.to_string() {
-            response.extensions_mut().insert(Unnamed(self.clone()));
-        }
         *response.headers_mut() = self.0.headers;
         let kind = HeaderValue::from_static("application/problem+json");
         response.headers_mut().insert(header::CONTENT_TYPE, kind);

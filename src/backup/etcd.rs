@@ -5,6 +5,7 @@
 use super::restore::{HIGHEST, Restore, Restored};
 use super::{Header, Part};
 use crate::clock::wall_ms;
+use crate::engine::LEVEL;
 use crate::engine::machine::Executor;
 use crate::engine::{Configuration, FeatureLevel, Kind, Settings, encode};
 use crate::error::ServerError;
@@ -13,10 +14,10 @@ use copycat_etcd::messages::KeyValue;
 use copycat_etcd::snapshot::{Error, Snapshot, Summary};
 use copycat_extension::etcd::{Command, Row};
 use copycat_extension::quotas::share_of;
-use copycat_extension::{self as extension, LEVEL_6};
+use copycat_extension::{self as extension};
 use copycat_protocol::access::{AccessChange, UNCLAIMED};
+use copycat_protocol::internal::sessions_for;
 use copycat_protocol::keys::limits::KEY_BYTES;
-use copycat_protocol::settings::sessions_for;
 use copycat_storage::{EntryRef, snapshot_without_log};
 use std::fs::File;
 
@@ -169,7 +170,7 @@ pub fn convert(
 ) -> Result<(Converted, Report), Error> {
     let (snapshot, memory) = (open(file, limits, progress)?, limits.memory.unwrap_or(u64::MAX));
     check_leases(&snapshot.summary, memory)?;
-    let feature_level = FeatureLevel { allowed: LEVEL_6, used: LEVEL_6, held: false };
+    let feature_level = FeatureLevel { allowed: LEVEL, used: LEVEL, held: false };
     let configuration = Configuration { feature_level, ..Configuration::default() };
     let mut state = found(&configuration, &snapshot.summary)?;
     let report = read_keys(snapshot, limits, progress, |row, used| {

@@ -5,6 +5,7 @@ use super::contents::parts;
 use super::target::{Target, at};
 use super::{Encoder, Restore, Restored};
 use crate::durability::is_unflushed;
+use crate::engine::internal::Roster;
 use crate::engine::machine::{CompactionMode, Executor, operation};
 use crate::engine::{Configuration, Index, Kind, ServerId, Term, decode, encode};
 use crate::error::ServerError;
@@ -46,6 +47,7 @@ pub struct Survivor {
     pub lost: bool,
     /// The members as the server knows them.
     pub configuration: Configuration,
+    roster: Roster,
     disk: FileDisk,
 }
 
@@ -71,8 +73,7 @@ impl Survivor {
         let payload = archive.snapshot_payload().map_err(|e| at(path, e))?;
         let covered = parts(payload).and_then(|(configuration, _)| decode(configuration).ok());
         let stored = [covered, decode(archive.configuration()).ok()].into_iter().flatten();
-        let stored: (Index, Configuration) =
-            stored.max_by_key(|&(index, _)| index).unwrap_or_default();
+        let stored: (Index, Roster) = stored.max_by_key(|&(index, _)| index).unwrap_or_default();
         // The latest configuration in the log is in force, even if it is not committed. The stored
         // configuration is the last one known to be committed, so only entries through its index
         // are known to be committed, too.
@@ -101,7 +102,8 @@ impl Survivor {
             lost: meta.lost
                 || meta.older_copy(archive.last_index()).is_some()
                 || is_unflushed(&meta, path),
-            configuration,
+            configuration: configuration.view.clone(),
+            roster: configuration,
             disk,
         })
     }
@@ -194,9 +196,10 @@ impl Survivor {
         }
         let (index, time) = (executor.applied(), executor.time());
         let (state, references) = executor.freeze().write();
-        let Configuration { feature_level, settings, .. } = self.configuration;
-        let configuration =
-            encode(&(index, Configuration { feature_level, settings, ..configuration.clone() }));
+        let feature_level = self.configuration.feature_level;
+        let mut roster = Roster::from(Configuration { feature_level, ..configuration.clone() });
+        roster.inherit_settings(&self.roster);
+        let configuration = encode(&(index, roster));
         let length = u32::try_from(configuration.len()).map_err(|e| failed(&e))?;
         let payload = [&length.to_le_bytes()[..], &configuration, &state].concat();
         Ok(Snapshot { index, time, references, payload })

@@ -46,3 +46,9 @@ pub use copycat_protocol::{
 };
 pub use message::{AppendOutcome, Message, SnapshotId, Want, WireEntry};
 pub use options::Options;
+
+/// The types that the other crates of this project need, and that may change in any release.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::consensus::membership::roster::{ClusterFields, MemberFields, Roster};
+}

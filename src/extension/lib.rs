@@ -10,16 +10,13 @@ pub mod history;
 pub mod quotas;
 pub mod waits;
 
+use copycat_protocol::internal::Feature;
 use copycat_protocol::locks::{LockMode, LockPlace};
 use copycat_protocol::{Refusal, limited};
 use quotas::{Exceeded, Quota, Usage};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use waits::{Host, Ticket};
 
-/// The feature level that all operations of this crate need.
-pub const LEVEL: u32 = 5;
-/// The feature level of the operations and rules that release 0.3.0 lacks.
-pub const LEVEL_6: u32 = 6;
 /// The maximum number of keys in one [`Command::Acknowledge`].
 pub const ACKNOWLEDGED_KEYS: usize = 1000;
 
@@ -78,12 +75,14 @@ impl Command {
     pub fn level(&self) -> u32 {
         use history::{Command::Undo, Scope};
         match self {
-            Self::History(Undo(undo)) if matches!(undo.scope, Scope::Indexes(_)) => LEVEL_6,
-            Self::Etcd(etcd::Command::KeepAlives(_)) => LEVEL_6,
+            Self::History(Undo(undo)) if matches!(undo.scope, Scope::Indexes(_)) => {
+                Feature::AtomicUndo.level()
+            }
+            Self::Etcd(etcd::Command::KeepAlives(_)) => Feature::BatchedRenewals.level(),
             Self::SetQuota(quotas::Quota::Sessions { token: Some(name), .. })
                 if !copycat_protocol::access::is_name(name) =>
             {
-                LEVEL_6
+                Feature::CommonNames.level()
             }
             Self::SetQuota(_)
             | Self::SetMemory { .. }
@@ -91,8 +90,8 @@ impl Command {
             | Self::EndWait { .. }
             | Self::EndOrphans(_)
             | Self::History(_)
-            | Self::Etcd(_) => LEVEL,
-            Self::Acknowledge { .. } => LEVEL_6,
+            | Self::Etcd(_) => Feature::Extension.level(),
+            Self::Acknowledge { .. } => Feature::Writers.level(),
         }
     }
 }

@@ -215,12 +215,7 @@ impl Register {
     /// # Errors
     /// If the bytes are malformed.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let mut from = Decoder::new(bytes);
-        let (timeout_ms, name, key, limits) = from.take()?;
-        let window_ms = if from.is_empty() { DEFAULT_WINDOW_MS } else { from.take()? };
-        let lock_delay_ms = if from.is_empty() { 0 } else { from.take()? };
-        from.end()?;
-        Ok(Self { timeout_ms, name, key, limits, window_ms, lock_delay_ms })
+        crate::internal::Registration::decode(bytes).map(|entry| entry.view)
     }
 }
 

@@ -13,6 +13,8 @@ pub mod entries;
 #[cfg(test)]
 mod golden;
 pub mod ids;
+#[doc(hidden)]
+pub mod internal;
 pub mod keys;
 pub mod limited;
 #[doc(hidden)]

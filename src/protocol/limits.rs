@@ -84,8 +84,8 @@ limits! {
              its oldest changes, and causes a warning only if it then spans under five minutes";
         Sessions "sessions" "sessions and etcd leases", 0,
             "copycat cluster settings --sessions", "end unused ones",
-            "8,191 for each 64 MiB of the smallest voter's memory, up to a million; a value that \
-             you set is fixed, except that any multiple of 8,191 selects this default";
+            "8,191 for each 64 MiB of the smallest voter's memory, up to a million; a number that \
+             you set is fixed, and `auto` selects this default";
         TokenSessions "token_sessions" "sessions and etcd leases of one token", 0,
             "copycat quota set --sessions", "end unused ones", "none";
         Keys "idempotency_keys" "idempotency keys", 256 * KI,

@@ -1,6 +1,7 @@
 //! Cluster members: their types, changes to them, and the reasons to refuse a change.
 
 use crate::ids::{Identity, Index, ServerId};
+use crate::internal::Feature;
 use crate::settings::{NamedSettings, Setting};
 use bincode::{Decode, Encode};
 
@@ -12,28 +13,19 @@ pub const MEMBERS: usize = 64;
 /// A level covers everything that may be in the log, in a snapshot or in a configuration: kinds of
 /// entries, commands, and their parts. Nothing of a level is logged before all members support it.
 /// The first release that adds something raises this number, and the version of the peer protocol
-/// with it:
-///
-/// - 1: everything else.
-/// - 2: priorities of members.
-/// - 3: commands on ranges of keys, numbers, lifetimes and generated keys, and those that return
-///   previous values; permits, values and delays of locks; downgrades; watches with `resync`;
-///   roles and tokens.
-/// - 4: the commands by which a leader frees space.
-/// - 5: quotas, replicated history, and separate waits of one session for a lock.
-/// - 6: numbered idempotency keys, and sessions that wait within others.
+/// with it. `internal/feature.rs` lists what each level adds.
 ///
 /// `tests/upgrade/previous` names a commit of the level before.
-pub const LEVEL: u32 = 6;
+pub const LEVEL: u32 = 7;
 
 /// The feature level that the store's upkeep needs.
-pub const UPKEEP: u32 = 4;
+pub const UPKEEP: u32 = Feature::Upkeep.level();
 
 /// The feature level that priorities need.
-pub const PRIORITIES: u32 = 2;
+pub const PRIORITIES: u32 = Feature::Priorities.level();
 
 /// The feature level that lock delays of sessions need.
-pub const LOCK_DELAYS: u32 = 3;
+pub const LOCK_DELAYS: u32 = Feature::LockDelays.level();
 
 /// The highest priority of a member. 0 is the lowest.
 pub const HIGHEST_PRIORITY: u8 = 9;
@@ -155,19 +147,13 @@ pub enum Change {
 }
 
 impl Change {
-    /// The bit in [`Change::Level`] that also puts the level in use. Earlier releases refuse it as
-    /// a level that they do not support.
-    #[doc(hidden)]
-    pub const FINALIZE: u32 = 1 << 31;
-
     /// Returns the feature level that a server must support to read this request.
     #[must_use]
     pub const fn level(&self) -> u32 {
         match self {
-            Self::Join { .. } | Self::Type { .. } | Self::Remove { .. } | Self::Settings { .. } => {
-                1
-            }
-            Self::Priority { .. } | Self::Level(_) => 2,
+            Self::Join { .. } | Self::Type { .. } | Self::Remove { .. } => 1,
+            Self::Settings { named, .. } => named.added().level(),
+            Self::Priority { .. } | Self::Level(_) => Feature::Priorities.level(),
         }
     }
 }

@@ -6,6 +6,7 @@
 //! `Options`.
 
 use crate::entries::Limits;
+use crate::internal::{AddedSetting, AddedSettings};
 use bincode::de::{BorrowDecoder, Decoder};
 use bincode::enc::Encoder;
 use bincode::error::{DecodeError, EncodeError};
@@ -21,18 +22,6 @@ const GIB: u64 = 1024 * MIB;
 /// Upper bound for [`Settings::largest_entry`]. A message between servers must fit the entry and
 /// its envelope.
 pub const LARGEST_ENTRY: u64 = 28 * MIB;
-
-/// The number of sessions for each so many bytes of memory. The number is a prime, so that an
-/// operator does not choose a multiple of it by chance.
-const SESSION_STEP: (u64, u64) = (8191, 64 * MIB);
-
-/// Returns the default of [`Settings::sessions`] for voters with this much memory.
-#[doc(hidden)]
-#[must_use]
-pub fn sessions_for(memory: u64) -> u64 {
-    let (sessions, bytes) = SESSION_STEP;
-    (memory / bytes).clamp(1, Setting::Sessions.range().end() / sessions) * sessions
-}
 
 /// The name of a setting. The order of the variants is in the log and on the wire: new ones come
 /// last.
@@ -143,10 +132,46 @@ impl std::fmt::Display for Setting {
 
 /// A subset of the settings with their values, times in milliseconds. Settings that are not
 /// included remain unchanged.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
-pub struct NamedSettings(BTreeMap<Setting, u64>);
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct NamedSettings(BTreeMap<Setting, u64>, AddedSettings);
+
+impl Encode for NamedSettings {
+    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
+        let released = self.iter().map(|(setting, value)| (setting as u32, value));
+        Vec::from_iter(released.chain(self.1.numbered())).encode(encoder)
+    }
+}
+
+impl<C> Decode<C> for NamedSettings {
+    fn decode<D: Decoder<Context = C>>(decoder: &mut D) -> Result<Self, DecodeError> {
+        let mut named = Self::default();
+        for (number, value) in Vec::<(u32, u64)>::decode(decoder)? {
+            match (Setting::ALL.get(number as usize), named.1.by_number(number)) {
+                (Some(&setting), _) => named.set(setting, value),
+                (_, Some(added)) => *added = Some(value),
+                _ => return Err(DecodeError::Other("a setting of a later release")),
+            }
+        }
+        Ok(named)
+    }
+}
+
+bincode::impl_borrow_decode!(NamedSettings);
 
 impl NamedSettings {
+    /// Returns the included settings that [`Setting`] lacks.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn added(&self) -> AddedSettings {
+        self.1
+    }
+
+    /// Includes one of those, or leaves it out.
+    #[doc(hidden)]
+    pub fn set_added(&mut self, setting: AddedSetting, value: Option<u64>) {
+        self.1[setting] = value;
+    }
+
     /// Sets a value, replacing an earlier one.
     pub fn set(&mut self, setting: Setting, value: u64) {
         self.0.insert(setting, value);
@@ -171,7 +196,7 @@ impl NamedSettings {
     /// Returns whether no setting is included.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        *self == Self::default()
     }
 
     /// Returns the first setting with a value out of its range.
@@ -194,14 +219,11 @@ impl NamedSettings {
 
 impl FromIterator<(Setting, u64)> for NamedSettings {
     fn from_iter<I: IntoIterator<Item = (Setting, u64)>>(items: I) -> Self {
-        Self(items.into_iter().collect())
+        Self(items.into_iter().collect(), AddedSettings::default())
     }
 }
 
 /// The settings that all members of a cluster share.
-///
-/// Each new field needs a new [`Setting`]. Its default must match the behaviour of servers before
-/// the field existed, since it applies to configurations written without it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// The election timeout T, in whole milliseconds. A follower that hears from no leader for a
@@ -214,8 +236,8 @@ pub struct Settings {
     /// Maximum size of the data in an entry, in bytes, for requests of clients. The log segments of
     /// each member are large enough for it.
     pub largest_entry: u64,
-    /// Maximum number of open sessions. At the limit, no new session is registered. A multiple of
-    /// 8,191, which servers choose by default, follows the memory of the smallest voter.
+    /// Maximum number of open sessions. At the limit, no new session is registered. By default,
+    /// leaders adjust it to the memory of the smallest voter.
     pub sessions: u64,
     /// Maximum number of unacknowledged replies of a session, including those in flight. At the
     /// limit, the session gets no new command.
@@ -306,13 +328,6 @@ impl Settings {
     #[must_use]
     pub fn named(&self) -> NamedSettings {
         Setting::ALL.into_iter().map(|setting| (setting, self.get(setting))).collect()
-    }
-
-    /// Returns whether leaders adjust the limit on sessions to the memory.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn sessions_follow_memory(&self) -> bool {
-        self.sessions.is_multiple_of(SESSION_STEP.0)
     }
 
     /// Returns the election timeout less the allowance for drift. A lease lasts a quarter of it,

@@ -2,7 +2,9 @@
 
 use crate::requests::Requests;
 use copycat_protocol::Refusal;
+use copycat_protocol::internal::Refused;
 use copycat_protocol::limits::{Limit, Usage};
+use std::cell::Cell;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
@@ -21,8 +23,6 @@ struct Gauge {
     sources: Vec<Weak<dyn Source>>,
     hits: u64,
     logged: Option<Instant>,
-    /// The last time that it caused [`Refusal::Overloaded`].
-    overloaded: Option<Instant>,
 }
 
 /// The measurements of a server's clients. Clones share them.
@@ -92,17 +92,28 @@ impl Meter {
         self.gauge(limit).hits
     }
 
-    /// Works like [`hit`](Self::hit), and returns the refusal. That cannot carry the limit, so a
-    /// port finds it with [`overloaded_since`](Self::overloaded_since).
+    /// Works like [`hit`](Self::hit), and returns the [view](view_of) of the refusal.
     pub fn overloaded(&self, limit: Limit) -> Refusal {
-        self.gauge(self.hit(limit)).overloaded = Some(Instant::now());
-        Refusal::Overloaded
+        view_of(self.hit(limit).into())
     }
+}
 
-    /// Returns the limits that have caused [`Refusal::Overloaded`] since a request began.
-    pub fn overloaded_since(&self, begun: Instant) -> impl Iterator<Item = Limit> {
-        Limit::ALL.iter().copied().filter(move |&it| self.gauge(it).overloaded >= Some(begun))
-    }
+async_std::task_local! {
+    /// The last refusal that this task has received.
+    static REFUSED: Cell<Option<Refused>> = Cell::new(None);
+}
+
+/// Returns the released view of a refusal, which the traits of the front ends pass on. The task
+/// of the request keeps the rest for [`explained`].
+pub fn view_of(refused: Refused) -> Refusal {
+    let _ = REFUSED.try_with(|last| last.set(Some(refused)));
+    refused.refusal
+}
+
+/// Reverses this task's last [`view_of`].
+pub fn explained(refusal: Refusal) -> Refused {
+    let last = REFUSED.try_with(Cell::take).ok().flatten();
+    last.filter(|last| last.refusal == refusal).unwrap_or(refusal.into())
 }
 
 #[derive(Debug)]

@@ -102,7 +102,7 @@ pub(crate) enum Event {
     ForwardReply {
         from: ServerId,
         id: RequestId,
-        result: Result<Reply, Refusal>,
+        result: Result<Reply, copycat_protocol::internal::Refused>,
     },
     /// Another server has a question about this one.
     Question {
@@ -216,7 +216,7 @@ impl Event {
     /// Refuses a client's request that the driver will not handle. It certainly had no effect.
     pub(crate) fn refuse(self) {
         if let Self::Request { reply, .. } = self {
-            reply.answer(Err(Refusal::ShuttingDown));
+            reply.answer(Err(Refusal::ShuttingDown.into()));
         }
     }
 }
@@ -301,7 +301,7 @@ impl Inbox {
         self.try_offer(Event::Request { request, timeout, reply: ReplyTo::One(reply) })?;
         // The driver replies in time to every request that it accepts, and refuses the others when
         // it ends.
-        answer.recv().await.unwrap_or(Err(Refusal::LeaderLost))
+        super::requests::Awaited(answer).recv().await.unwrap_or(Err(Refusal::LeaderLost))
     }
 
     /// Adds an event from one of the server's own threads, even if the queue is full. Each has one
@@ -330,7 +330,11 @@ mod tests {
         drop(arriving);
         let heard = future::timeout(Duration::from_secs(20), answer.recv());
         let heard = task::block_on(heard).expect("an end of the waiting");
-        assert_eq!(heard, Ok(Err(Refusal::ShuttingDown)), "it is certain that nothing was done");
+        assert_eq!(
+            heard,
+            Ok(Err(Refusal::ShuttingDown.into())),
+            "it is certain that nothing was done"
+        );
         assert_eq!(task::block_on(inbox.ask(request(), timeout)), Err(Refusal::ShuttingDown));
         assert!(!inbox.offer(Event::Shutdown));
         inbox.deliver(Event::Shutdown);

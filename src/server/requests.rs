@@ -1,8 +1,10 @@
 //! The callers of this server.
 
 use crate::engine::node::Caller;
-use async_channel::Sender;
+use async_channel::{Receiver, RecvError, Sender};
+use copycat_protocol::internal::Refused;
 pub(crate) use copycat_protocol::{Refusal, Reply, Request};
+use copycat_runtime::meter::view_of;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -11,10 +13,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 #[derive(Debug)]
 pub(crate) enum ReplyTo {
     /// A channel for this reply only.
-    One(Sender<Result<Reply, Refusal>>),
+    One(Sender<Result<Reply, Refused>>),
     /// The same for a client that may leave. The flag is set when it does, and the effect of its
     /// request is then undone.
-    Leaving(Sender<Result<Reply, Refusal>>, Arc<AtomicBool>),
+    Leaving(Sender<Result<Reply, Refused>>, Arc<AtomicBool>),
     /// A channel for the replies to many requests, with the number of this one. It has room for all
     /// requests in progress.
     Numbered(u64, Sender<(u64, Result<Reply, Refusal>)>),
@@ -22,11 +24,24 @@ pub(crate) enum ReplyTo {
     Nobody,
 }
 
+/// The caller's end of a request.
+#[derive(Clone, Debug)]
+pub(crate) struct Awaited(pub(crate) Receiver<Result<Reply, Refused>>);
+
+impl Awaited {
+    /// Waits for the reply. Fails if the driver has ended.
+    pub(crate) async fn recv(&self) -> Result<Result<Reply, Refusal>, RecvError> {
+        Ok(self.0.recv().await?.map_err(view_of))
+    }
+}
+
 impl ReplyTo {
-    pub(super) fn answer(self, result: Result<Reply, Refusal>) {
+    pub(super) fn answer(self, result: Result<Reply, Refused>) {
         match self {
             Self::One(reply) | Self::Leaving(reply, _) => drop(reply.try_send(result)),
-            Self::Numbered(id, replies) => drop(replies.try_send((id, result))),
+            Self::Numbered(id, replies) => {
+                drop(replies.try_send((id, result.map_err(|why| why.refusal))));
+            }
             Self::Nobody => {}
         }
     }

@@ -4,9 +4,10 @@ use crate::command::entry::Entry;
 use crate::{Context, Event, Store, queries};
 use copycat_engine::machine::{Decoded, Extension, Notice, QueryContext, Upkeep};
 use copycat_extension::quotas::Exceeded;
-use copycat_extension::{Command, LEVEL_6, Query, decode, encode};
+use copycat_extension::{Command, Query, decode, encode};
 use copycat_protocol::access::AccessError;
 use copycat_protocol::audit::Subjects;
+use copycat_protocol::internal::Feature;
 
 pub(crate) struct Extended;
 
@@ -59,9 +60,13 @@ impl Extension<Store> for Extended {
                 store.history.date_import(context.time());
             }
             (Notice::Access(tables), true) => store.resync_widened(tables, context),
+            (Notice::Registered(session, fields), _) => {
+                store.nesting.register(session, &fields.within, context);
+            }
             _ => {}
         }
-        if context.level() >= LEVEL_6 {
+        store.has_fields = Feature::NumberedFields.is_in(context.level());
+        if Feature::LongHistory.is_in(context.level()) {
             store.history.upgrade();
         }
     }

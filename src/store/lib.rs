@@ -53,6 +53,7 @@ use copycat_engine::machine::{
     encode_operation,
 };
 use copycat_protocol::access::{AccessError, Need, Right, Rights, Visible};
+use copycat_protocol::internal::Feature;
 use history::removed::{Local, Removed};
 use imbl::{OrdMap, OrdSet};
 use keys::batches::Batches;
@@ -166,6 +167,8 @@ pub struct Store {
     claim_bytes: u64,
     /// The index of the last configuration in which each member was unavailable.
     absences: BTreeMap<u64, u64>,
+    /// True once snapshots have numbered fields.
+    has_fields: bool,
     /// True once feature level 5 is in use.
     is_extended: bool,
     quotas: quotas::Quotas,
@@ -277,7 +280,7 @@ impl StateMachine for Store {
     }
 
     fn upkeep(&self, upkeep: &Upkeep<'_>) -> Vec<Command> {
-        if upkeep.level < copycat_protocol::UPKEEP {
+        if !Feature::Upkeep.is_in(upkeep.level) {
             return Vec::new();
         }
         let freeing = [self.wanted_resyncs(upkeep), self.wanted_inlines(upkeep)].concat();
@@ -285,7 +288,6 @@ impl StateMachine for Store {
     }
 
     fn register(&mut self, session: SessionId, context: &mut Context<Event>) {
-        self.nesting.register(session, context);
         if context.lock_delay_ms() > 0 {
             self.part(session).lock_delay_ms = context.lock_delay_ms();
         }

@@ -11,6 +11,7 @@ use copycat_engine::{
     Change, Configuration, ConfigurationError, FeatureLevel, Input, LEVEL, MemberType, Now,
     Options, Output, Refusal, Reply, Unserved,
 };
+use copycat_protocol::internal::legacy::LevelChange;
 use copycat_sim::{Node, bootstrap};
 use copycat_storage::MemDisk;
 use std::time::Duration;
@@ -133,7 +134,9 @@ fn new_cluster_uses_its_level_and_an_upgraded_one_does_not() {
 fn level_is_finalized_only_if_all_members_support_it() {
     let mut server = Server::start(&MemDisk::new());
     server.meet(LEVEL - 1);
-    let finalize = LEVEL | Change::FINALIZE;
+    let Change::Level(finalize) = LevelChange { level: LEVEL, finalize: true }.change() else {
+        unreachable!()
+    };
     assert_eq!(server.set(finalize), refused(ConfigurationError::LevelUnsupported(2)));
     server.meet(LEVEL);
     assert_eq!((server.set(LEVEL), server.level()), (Ok(()), (LEVEL, 1, false)));

@@ -6,7 +6,7 @@ use crate::lab::{Lab, Number, SECOND, call, command, node, pass};
 use copycat_engine::machine::{CompactionMode, StateMachine};
 use copycat_engine::node::Request;
 use copycat_engine::sessions::{SessionError, Submit};
-use copycat_engine::{Change, LEVEL, Refusal};
+use copycat_engine::{LEVEL, Refusal};
 use copycat_store::{Answer, Command, Condition, Query, Store};
 
 /// The size of the idempotency table.
@@ -105,7 +105,15 @@ fn full_table_admits_the_writers_that_it_has() {
 fn numbers_have_no_meaning_until_level_6_is_used() {
     let mut lab = start(1, 5);
     let [second, _] = [2, 1].map(|number| call(&mut lab, add(0, number)).unwrap().index);
-    lab.ask(1, Number(1), Request::Change(Change::Level(LEVEL | Change::FINALIZE)), SECOND);
+    lab.ask(
+        1,
+        Number(1),
+        Request::Change(
+            copycat_protocol::internal::legacy::LevelChange { level: LEVEL, finalize: true }
+                .change(),
+        ),
+        SECOND,
+    );
     pass(&mut lab, SECOND);
     (3..=4).for_each(|number| insist(&mut lab, &add(0, number)));
     assert_eq!(call(&mut lab, add(0, 2)).unwrap().index, second);

@@ -37,6 +37,7 @@ use async_trait::async_trait;
 use copycat_extension::{self as extension, Failure};
 use copycat_protocol::access::{Access, AccessChange, ClusterRight, Hash, Token, TokenId};
 use copycat_protocol::audit::Record;
+use copycat_protocol::internal::Feature;
 use copycat_protocol::limits::Usage;
 use copycat_runtime::meter::Meter;
 use serde_json::Value;
@@ -44,8 +45,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The refusal of a backend that lacks the extended operations.
-const UNSUPPORTED: Refusal =
-    Refusal::Configuration(ConfigurationError::LevelTooLow(extension::LEVEL));
+const UNSUPPORTED: Refusal = Feature::Extension.missing();
 
 /// A command or an event of any state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -10,6 +10,7 @@ use copycat_protocol::access::{
     self, ANONYMOUS, Access, AccessError, CERTIFICATE, COMMON_NAME_BYTES, Hash, NAME_BYTES,
     PREFIX_BYTES, ROLES_OF_TOKEN, RULES,
 };
+use copycat_protocol::internal::{Grant, RoleFields, legacy};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -156,7 +157,10 @@ impl NewRole {
             ClusterRight::None => role(access::ClusterRight::None),
             ClusterRight::Read => role(access::ClusterRight::Read),
             ClusterRight::Admin => role(access::ClusterRight::Admin),
-            ClusterRight::Backup => role(access::ClusterRight::None).with_backup(),
+            ClusterRight::Backup => {
+                let fields = RoleFields { backup: true };
+                legacy::role(Grant { role: role(access::ClusterRight::None), fields })
+            }
         })
     }
 }
@@ -172,12 +176,13 @@ pub(crate) struct Role {
 
 impl From<(&str, &access::Role)> for Role {
     fn from((name, role): (&str, &access::Role)) -> Self {
-        let rules = role.prefix_rules().iter().map(|rule| {
+        let Grant { role, fields } = legacy::grant(role.clone());
+        let rules = role.rules.iter().map(|rule| {
             let (prefix, prefix_encoding) = text::owned(&rule.prefix);
             let (keys, locks) = (rule.keys.map(Into::into), rule.locks.map(Into::into));
             Rule { prefix, prefix_encoding, keys, locks }
         });
-        let cluster = if role.has_backup() { ClusterRight::Backup } else { role.cluster.into() };
+        let cluster = if fields.backup { ClusterRight::Backup } else { role.cluster.into() };
         Self { name: name.into(), rules: rules.collect(), sessions: role.sessions, cluster }
     }
 }

@@ -5,8 +5,11 @@ use crate::extract::duration::parse_duration;
 use crate::extract::size::{self, Size};
 use crate::problem::Problem;
 use crate::status::SettingsView;
+use copycat_protocol::internal::AddedSetting;
 use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::Value;
 use utoipa::ToSchema;
+use utoipa::openapi::schema::{Object, ObjectBuilder, SchemaType, Type};
 
 /// Settings to change. Settings that are left out keep their values.
 #[derive(Debug, Deserialize, ToSchema)]
@@ -26,9 +29,8 @@ pub(crate) struct NewSettings {
     #[serde(default, deserialize_with = "size::optional")]
     #[schema(value_type = Size, inline)]
     largest_entry: Option<u64>,
-    /// Maximum number of open sessions.
-    #[schema(nullable = false)]
-    sessions: Option<u64>,
+    #[schema(schema_with = sessions)]
+    sessions: Option<Value>,
     /// Maximum number of replies that a session may leave unacknowledged.
     #[schema(nullable = false)]
     session_answers: Option<u64>,
@@ -67,6 +69,13 @@ pub(crate) struct NewSettings {
 pub(crate) struct Budget(pub(crate) Option<u64>);
 
 /// Tells null from a field that is left out.
+fn sessions() -> Object {
+    let text = "Maximum number of open sessions, or `auto` for a limit that follows the memory.";
+    let types = SchemaType::from_iter([Type::Integer, Type::String]);
+    let schema = ObjectBuilder::new().schema_type(types).minimum(Some(0));
+    schema.pattern(Some("^auto$")).description(Some(text)).build()
+}
+
 fn given<'de, D: Deserializer<'de>>(json: D) -> Result<Option<Budget>, D::Error> {
     Ok(Some(Budget(size::optional(json)?)))
 }
@@ -99,7 +108,16 @@ impl NewSettings {
                 Setting::ElectionTimeout => time(&self.election_timeout)?,
                 Setting::ClockDrift => self.clock_drift_permille,
                 Setting::LargestEntry => self.largest_entry,
-                Setting::Sessions => self.sessions,
+                Setting::Sessions => match &self.sessions {
+                    Some(value) if value == "auto" => {
+                        named.set_added(AddedSetting::AutoSessions, Some(1));
+                        None
+                    }
+                    Some(value) if !value.is_u64() => {
+                        return Err(Problem::bad_request("sessions", "give a number or \"auto\""));
+                    }
+                    number => number.as_ref().and_then(Value::as_u64),
+                },
                 Setting::SessionAnswers => self.session_answers,
                 Setting::SessionAnswerBytes => self.session_answer_bytes,
                 Setting::SessionEvents => self.session_events,

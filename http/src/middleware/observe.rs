@@ -8,16 +8,15 @@ use crate::backend::Consistency;
 use crate::extract::key::{self, decoded};
 use crate::extract::name;
 use crate::json::{SlowRequest, StageTimes};
-use crate::problem::{Failure, Problem, Unnamed};
+use crate::problem::{Failure, Problem};
 use crate::routes::{CONSISTENCY, INDEX, SERVED_BY, queries};
 use crate::slow::is_refusal;
 use crate::timing::{Timing, micros};
 use axum::extract::Request;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Uri, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
 use axum::middleware::Next;
 use axum::response::Response;
 use copycat_protocol::access::without_secrets;
-use copycat_protocol::limits::Limit;
 use copycat_runtime::requests::{Finished, Kind, Protocol};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
@@ -136,7 +135,6 @@ impl App {
         let failure = response.extensions().get::<Failure>().copied();
         if let Some(failure) = failure {
             self.meter.requests.record_error(failure.code);
-            self.name_limit(&request, response);
         }
         let is_slow = kind.is_some_and(Kind::is_timed) && self.slow.is_slow(took);
         let is_api = request.uri.path().starts_with("/v1");
@@ -164,24 +162,6 @@ impl App {
             stages: StageTimes::from(&timing),
         };
         self.slow.add(listed.about(subject(&request.uri).as_deref()));
-    }
-
-    /// Names the limit in a refusal of the backend. If several that apply to the request were
-    /// reached while it ran, it names them all.
-    fn name_limit(&self, request: &Observed, response: &mut Response) {
-        let Some(Unnamed(problem)) = response.extensions_mut().remove() else { return };
-        let writes = takes_trace(&request.method, &request.uri);
-        let registers = writes && request.uri.path() == "/v1/sessions";
-        let reached = self.meter.overloaded_since(request.start).filter(|limit| match limit {
-            Limit::Sessions | Limit::Registrations | Limit::RegistrationBytes => registers,
-            _ if limit.row().scope == "cluster" => writes && !registers,
-            _ => true,
-        });
-        let texts: Vec<_> = reached.map(|limit| limit.to_string()).collect();
-        if !texts.is_empty() {
-            response.headers_mut().remove(header::CONTENT_LENGTH);
-            *response.body_mut() = problem.about(texts.join("; ")).body().into();
-        }
     }
 
     /// Logs a request with a valid `traceparent`. If its trace is sampled, so does the member that

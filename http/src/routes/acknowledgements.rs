@@ -2,7 +2,7 @@
 
 use super::{cluster, stamped};
 use crate::app::Acting;
-use crate::backend::{Caller, Refusal};
+use crate::backend::Caller;
 use crate::extract::caller::is_key;
 use crate::json::acknowledgements::{Acknowledgement, AcknowledgementResult};
 use crate::json::{self, Object};
@@ -10,8 +10,8 @@ use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
-use copycat_extension::{ACKNOWLEDGED_KEYS, Command, LEVEL_6};
-use copycat_protocol::ConfigurationError;
+use copycat_extension::{ACKNOWLEDGED_KEYS, Command};
+use copycat_protocol::internal::Feature;
 
 pub(crate) const PATH: &str = "/v1/acknowledgements";
 
@@ -25,8 +25,8 @@ pub(super) async fn acknowledge(
     }
     keys.retain(|key| is_key(key));
     // Clients send this unasked, so it must not finalize the level and prevent a downgrade.
-    if app.backend.used_level() < Some(LEVEL_6.into()) {
-        let refusal = Refusal::Configuration(ConfigurationError::LevelTooLow(LEVEL_6));
+    if !app.uses(Feature::Writers) {
+        let refusal = Feature::Writers.missing();
         return Err(Problem::of_query(refusal));
     }
     let reply =

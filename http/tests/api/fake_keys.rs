@@ -10,6 +10,7 @@ use copycat_http::{
     LockRequest, Operation, OperationOutput, Output, Predicate, Query, Read, Refusal, Reply, Scan,
     Watched, WatchedLock,
 };
+use copycat_protocol::internal::Feature;
 use std::time::{Duration, Instant};
 
 #[async_trait]
@@ -48,7 +49,7 @@ impl Keys for Fake {
         _: Duration,
     ) -> Result<Reply<extension::Output>, Failure> {
         let extension::Command::SetQuota(quota) = &command else {
-            let error = copycat_http::ConfigurationError::LevelTooLow(extension::LEVEL);
+            let error = copycat_http::ConfigurationError::LevelTooLow(Feature::Extension.level());
             return Err(Refusal::Configuration(error).into());
         };
         let mut state = self.state();

@@ -8,24 +8,25 @@ use copycat_protocol::limits::{Limit, Usage};
 use copycat_storage::Disk;
 
 impl<D: Disk> Engine<D> {
-    /// Records that a limit is reached, and returns the refusal, which cannot name it.
-    pub(crate) fn overloaded(&mut self, limit: Limit) -> Refusal {
-        if !self.room.reached.contains(&limit) {
-            self.room.reached.push(limit);
+    /// Records the limit that refuses a request, which the released output cannot carry.
+    pub(super) fn overloaded(&mut self, id: RequestId, limit: Limit) -> Refusal {
+        self.room.reached.insert(id, limit);
+        // A driver without a desk never asks for them.
+        if self.room.reached.len() > Limit::Pending.row().default {
+            self.room.reached.pop_first();
         }
         Refusal::Overloaded
     }
 
     /// Declines a request because a limit is reached.
     pub(super) fn decline_at(&mut self, id: RequestId, limit: Limit) {
-        let refusal = self.overloaded(limit);
+        let refusal = self.overloaded(id, limit);
         self.decline(id, refusal);
     }
 
-    /// Returns the limits that have caused [`Refusal::Overloaded`] since the last call.
-    #[doc(hidden)]
-    pub fn take_reached(&mut self) -> Vec<Limit> {
-        std::mem::take(&mut self.room.reached)
+    /// Returns the limit for which a request was refused.
+    pub(crate) fn take_limit(&mut self, id: RequestId) -> Option<Limit> {
+        self.room.reached.remove(&id)
     }
 
     pub(crate) fn queue_limits(&self) -> [Usage; 2] {

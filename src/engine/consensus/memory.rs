@@ -1,16 +1,12 @@
 //! The memory limits of the members, and the commands that a leader declines because of them.
 
-use super::{Configuration, Engine, Refusal};
-use copycat_protocol::settings::sessions_for;
+use super::{Engine, Refusal, Roster};
+use copycat_protocol::internal::{AddedSetting, AddedSettings, Feature, legacy, sessions_for};
 use copycat_protocol::{Outcome, RequestId, ServerId, Settings, Submit};
 use copycat_storage::Disk;
 
 /// Queued events may take this fraction of the least memory, and so may idempotency keys.
 const SHARE: u64 = 8;
-/// The feature level from which servers can read why a command was declined.
-const REASONS_LEVEL: u32 = 5;
-/// The feature level of the first release whose limit on sessions follows the memory.
-const SESSIONS_LEVEL: u32 = 6;
 
 impl<D: Disk> Engine<D> {
     /// Records the memory limit of this server or of another member, in bytes.
@@ -39,26 +35,36 @@ impl<D: Disk> Engine<D> {
         self.configuration().voters().map(|id| self.room.memory.get(&id).copied())
     }
 
+    /// Returns the settings in force that [`Settings`] lacks.
+    pub(super) fn added_settings(&self) -> AddedSettings {
+        let roster = self.configurations.current();
+        match roster.settings {
+            Some(_) => roster.fields.settings,
+            None => legacy::added_settings(&self.options.settings),
+        }
+    }
+
     /// Returns the limit on sessions that fits the memory, if the one in force follows it and
     /// differs. It rises only if all voters have reported: the smallest one may be down.
     pub(super) fn wanted_sessions(&self) -> Option<u64> {
-        let now = Some(self.settings()).filter(|it| it.sessions_follow_memory())?.sessions;
+        let now = self.added_settings().has_auto_sessions().then(|| self.settings().sessions)?;
         let fitting = sessions_for(self.least_memory()?);
         (fitting < now || fitting > now && self.memory_limits().all(|it| it.is_some()))
             .then_some(fitting)
     }
 
     /// Replaces the fixed default limit on sessions, in the configuration that ends an upgrade.
-    pub(super) fn upgrade_sessions(&self, next: &mut Configuration) {
+    pub(super) fn upgrade_sessions(&self, next: &mut Roster) {
         let (before, own) = (self.configuration(), self.options.settings);
         let passed = before.feature_level.allowed + 1..=next.feature_level.allowed;
         if before.cluster != 0
-            && passed.contains(&SESSIONS_LEVEL)
-            && own.sessions_follow_memory()
+            && passed.contains(&Feature::AutoSessions.level())
+            && legacy::added_settings(&own).has_auto_sessions()
             && let Some(settings) = &mut next.settings
             && settings.sessions == Settings::default().sessions
         {
             settings.sessions = self.least_memory().map_or(own.sessions, sessions_for);
+            next.fields.settings[AddedSetting::AutoSessions] = Some(1);
         }
     }
 
@@ -68,7 +74,7 @@ impl<D: Disk> Engine<D> {
         let Submit::Command { operation, .. } = submit else { return false };
         let Some(memory) = self.least_memory() else { return false };
         let Some(reason) = self.state().decline_command(operation, memory) else { return false };
-        if self.configuration().feature_level.allowed < REASONS_LEVEL {
+        if !Feature::DeclineReasons.is_in(self.configuration().feature_level.allowed) {
             // The server that forwarded the command may not be able to read the reason.
             self.decline(id, Refusal::StorageFull);
         } else {

@@ -66,6 +66,7 @@ use dispatch::Met;
 use election::Candidate;
 use judging::Voters;
 use membership::configuration::Configurations;
+use membership::roster::Roster;
 use replication::feeding::Feeding;
 use replication::follower::Follower;
 use replication::leader::Leader;
@@ -186,7 +187,7 @@ impl<D: Disk> Engine<D> {
         initial: Configuration,
     ) -> Result<Self, Fatal> {
         let (known, initial) = match storage.configuration() {
-            [] => (0, initial),
+            [] => (0, Roster::from(initial)),
             bytes => decode(bytes).map_err(|e| Fatal::Malformed(0, e))?,
         };
         let mut configurations = Configurations::new(known, initial);
@@ -202,7 +203,8 @@ impl<D: Disk> Engine<D> {
         for index in settled + 1..=storage.last_index() {
             let entry = storage.get(index)?.ok_or(Fatal::Missing(index))?;
             if entry.kind == Kind::Configuration as u8 {
-                let configuration = decode(entry.data).map_err(|e| Fatal::Malformed(index, e))?;
+                let configuration: Roster =
+                    decode(entry.data).map_err(|e| Fatal::Malformed(index, e))?;
                 configurations.push(index, configuration);
             }
             clock.note(entry.time, now);

@@ -12,7 +12,8 @@
 use super::{CompactionMode, Engine, Fatal, Kind, RoleState, encode};
 use crate::machine::restored;
 use crate::message::SnapshotId;
-use crate::sessions::{EndReason, Unregister, ids};
+use crate::sessions::{EndReason, Unregister};
+use copycat_protocol::internal::{Feature, legacy::Founding};
 use copycat_protocol::{Index, Now};
 use copycat_storage::{Disk, Meta};
 
@@ -53,10 +54,8 @@ impl<D: Disk> Engine<D> {
 
     /// Draws the id of a new cluster that uses this feature level.
     pub(super) fn draw_cluster_id(&mut self, level: u32) -> u128 {
-        let restored_at = self.founding_index();
-        let id = restored::cluster_id([self.draw(), self.draw()], restored_at);
-        let has_offset = self.offsets_sessions && restored_at.is_none() && level >= ids::LEVEL;
-        if has_offset { ids::marked(id) } else { id }
+        let has_offset = self.offsets_sessions && Feature::SessionOffset.is_in(level);
+        Founding::id([self.draw(), self.draw()], self.founding_index(), has_offset)
     }
 
     /// Ends the sessions of the backup, since their clients may rely on grants that it lacks. A new
@@ -94,7 +93,7 @@ impl<D: Disk> Engine<D> {
         cluster: u128,
         contradicts: bool,
     ) -> Result<bool, Fatal> {
-        let is_earlier = restored::index_of(cluster).is_some_and(|index| index < self.commit)
+        let is_earlier = Founding::of(cluster).restored_at.is_some_and(|index| index < self.commit)
             || contradicts && self.storage.meta().cluster == 0;
         if !is_earlier || !self.is_at_restore() {
             return Ok(false);
@@ -121,7 +120,10 @@ impl<D: Disk> Engine<D> {
 
     /// Returns the index after which this leader's cluster begins, or 0 if it was not restored.
     pub(super) fn restored_at(&self) -> Index {
-        restored::index_of(self.configuration().cluster).or(self.founding_index()).unwrap_or(0)
+        Founding::of(self.configuration().cluster)
+            .restored_at
+            .or(self.founding_index())
+            .unwrap_or(0)
     }
 
     /// Returns whether a snapshot may be the restored one of a deposed leader, which must not

@@ -13,7 +13,7 @@ use super::{AppendError, CompactionMode, Engine, Event, Kind, Output, RoleState}
 use crate::message::WireEntry;
 use crate::sessions::Submit;
 use copycat_protocol::limits::Limit;
-use copycat_protocol::{Index, Now, ServerId};
+use copycat_protocol::{Index, Now, RequestId, ServerId};
 use copycat_storage::{Disk, Keep};
 use std::collections::BTreeMap;
 use std::io;
@@ -45,8 +45,8 @@ pub(super) struct Room {
     refused: Option<(Index, Duration)>,
     /// The memory limit that each member has reported, in bytes.
     pub(super) memory: BTreeMap<ServerId, u64>,
-    /// See [`Engine::take_reached`].
-    pub(super) reached: Vec<Limit>,
+    /// See [`Engine::take_limit`].
+    pub(super) reached: BTreeMap<RequestId, Limit>,
 }
 
 impl<D: Disk> Engine<D> {

@@ -17,7 +17,7 @@ const REPEATS: TimerId = 1 << 63;
 
 /// The highest feature level that snapshots do not record. Up to it, the effect of a command never
 /// depends on the level.
-pub(super) const UNRECORDED_LEVEL: u32 = 4;
+pub(super) const UNRECORDED_LEVEL: u32 = copycat_protocol::internal::Feature::Extension.level() - 1;
 
 /// A committed operation.
 #[derive(Debug)]
@@ -383,13 +383,6 @@ impl<E> Context<E> {
     #[must_use]
     pub fn is_open(&self, session: SessionId) -> bool {
         self.sessions.is_open(session)
-    }
-
-    /// Returns the name of an open session.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn session_name(&self, session: SessionId) -> Option<&str> {
-        self.sessions.name(session)
     }
 
     /// In [`StateMachine::register`](super::StateMachine::register), returns for how long the

@@ -17,8 +17,9 @@ use super::{Codec, CompactionMode, StateMachine};
 use super::{Notice, decoded};
 use crate::consensus::membership::configuration::Configuration;
 use crate::planted_here;
-use crate::sessions::{Answer, Keyed, Outcome, Register, Session, Sessions, Tails, ids};
+use crate::sessions::{Answer, Keyed, Outcome, Session, Sessions, Tails};
 use copycat_protocol::access::AccessError;
+use copycat_protocol::internal::{AccessEntry, Feature, Registration, fields, legacy::Founding};
 use copycat_protocol::{DecodeError, Kind, decode, encode};
 use copycat_protocol::{Index, Payload, SessionId, Term};
 use copycat_storage::EntryRef;
@@ -31,7 +32,7 @@ use thiserror::Error;
 /// An error for an entry that this version cannot apply. The server must stop.
 #[derive(Debug, Error)]
 pub enum ApplyError {
-    /// The entry's kind belongs to a newer version.
+    /// The entry's kind, or one of its fields, belongs to a newer version.
     #[error(
         "entry {index} is of kind {kind}, which this version does not know: start a newer version"
     )]
@@ -262,6 +263,7 @@ impl<M: StateMachine> Executor<M> {
     pub fn apply(&mut self, entry: EntryRef<'_>) -> Result<Applied, ApplyError> {
         assert_eq!(entry.index, self.applied + 1, "entries are applied one by one");
         let kind = Kind::from_byte(entry.kind)
+            .filter(|&kind| !self.has_unknown_field(kind, entry.data))
             .ok_or(ApplyError::UnknownKind { index: entry.index, kind: entry.kind })?;
         let time = self.time.max(entry.time);
         self.context.turn_to(entry.index, time);
@@ -275,7 +277,7 @@ impl<M: StateMachine> Executor<M> {
             Kind::Command => smallvec![self.numbered(&entry, time)],
             Kind::KeyedCommand => Keyed::fields(entry.data)
                 .map_or_else(malformed, |keyed| smallvec![self.keyed(&entry, time, keyed)]),
-            Kind::Register => Register::decode(entry.data).map_or_else(malformed, |register| {
+            Kind::Register => Registration::decode(entry.data).map_or_else(malformed, |register| {
                 smallvec![self.register(&entry, time, register)]
             }),
             Kind::KeepAlive => decode::<Vec<_>>(entry.data)
@@ -292,7 +294,8 @@ impl<M: StateMachine> Executor<M> {
             Kind::Configuration => {
                 if let Ok(configuration) = decode::<Configuration>(entry.data) {
                     self.context.settings = configuration.settings;
-                    self.context.sessions.offset = ids::offset_of(configuration.cluster);
+                    self.context.sessions.offset =
+                        Founding::of(configuration.cluster).session_offset;
                     self.raise_level(configuration.feature_level.used);
                     self.tell_members(&configuration);
                 }
@@ -335,6 +338,18 @@ impl<M: StateMachine> Executor<M> {
         applied
     }
 
+    /// Returns whether an entry has a field of a later release, which other members would apply.
+    fn has_unknown_field(&self, kind: Kind, data: &[u8]) -> bool {
+        let error = match kind {
+            _ if !Feature::NumberedFields.is_in(self.context.level) => None,
+            Kind::Register => Registration::decode(data).err(),
+            Kind::Access => AccessEntry::decode(data).err(),
+            Kind::Configuration => decode::<Configuration>(data).err(),
+            _ => None,
+        };
+        error.as_ref().is_some_and(fields::is_unknown)
+    }
+
     pub(super) fn answer(
         entry: &EntryRef<'_>,
         event_index: Option<Index>,
@@ -361,7 +376,7 @@ impl<M: StateMachine> Executor<M> {
         self.notify(Notice::Members(&members));
     }
 
-    fn notify(&mut self, notice: Notice<'_>) {
+    pub(super) fn notify(&mut self, notice: Notice<'_>) {
         let Some(extension) = M::extension() else { return };
         extension.notify(&mut self.machine, notice, &mut self.context);
         self.settle();

@@ -5,6 +5,7 @@ use super::principals::{Principal, Principals};
 use super::{Context, Sessions, StateMachine, Upkeep};
 use copycat_protocol::access::{Access, AccessError, Rights};
 use copycat_protocol::audit::Subjects;
+use copycat_protocol::internal::SessionFields;
 use copycat_protocol::{Index, SessionId};
 
 /// The way of all commands to the machine `M`, and of the queries that its `Query` type lacks.
@@ -91,6 +92,8 @@ pub enum Notice<'a> {
     Members(&'a [(u64, bool)]),
     /// Roles or tokens have changed. These are the tables before and after.
     Access([&'a Access; 2]),
+    /// A session was registered with these properties.
+    Registered(SessionId, &'a SessionFields),
 }
 
 /// The state beside the machine that a query of an [`Extension`] may read.

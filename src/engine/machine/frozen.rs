@@ -17,10 +17,11 @@ use super::snapshot::{Frozen, Resolve, SnapshotError, SnapshotReader, SnapshotWr
 use super::timers::Timers;
 use super::{Codec, Executor, StateMachine};
 use crate::planted_here;
-use crate::sessions::{FrozenSessions, Sessions, WRITERS_LEVEL, Writers};
+use crate::sessions::{FrozenSessions, Sessions, Writers};
 use crate::threads::{ONE_THREAD, Threads};
 use bincode::{Decode, Encode};
 use copycat_protocol::codec::{Decoder, Encoder, encode};
+use copycat_protocol::internal::{Feature, legacy::RESTORED_TERM};
 use copycat_protocol::{Index, Settings, Term};
 use imbl::OrdMap;
 use std::collections::VecDeque;
@@ -29,8 +30,8 @@ use std::collections::VecDeque;
 /// and lack the settings. Those of a cluster that never had tokens have a 2, so that servers of
 /// feature level 2 read them. The others end with roles, tokens and the owners of sessions. At
 /// feature level 5 they have a 4, and the level comes last. From level 6 on, the writers follow.
-/// With a 6, the offset of session ids follows those.
-const VERSION: u8 = 6;
+/// With a 6, the offset of session ids follows those. With a 7, roles have numbered fields.
+const VERSION: u8 = 7;
 
 /// The position of an executor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
@@ -121,8 +122,8 @@ impl FrozenExecutor {
         let had_tokens = self.principals.access.index() > 0;
         match self.level {
             ..=UNRECORDED_LEVEL => 2 + u8::from(had_tokens),
-            WRITERS_LEVEL.. if self.session_offset > 0 => VERSION,
-            WRITERS_LEVEL.. => 5,
+            level if Feature::NumberedFields.is_in(level) => VERSION,
+            level if Feature::Writers.is_in(level) => 5 + u8::from(self.session_offset > 0),
             _ => 4,
         }
     }
@@ -146,7 +147,7 @@ impl FrozenExecutor {
     fn write_back(&self, to: &mut Encoder) {
         let version = self.version();
         if version >= 3 {
-            self.principals.save(to);
+            self.principals.save(to, version >= 7);
         }
         if version >= 4 {
             to.put(&self.level);
@@ -303,7 +304,7 @@ impl<M: StateMachine> Executor<M> {
         if from.take()? {
             let reader = SnapshotReader::new(from.take_bytes()?, resolve);
             let mut reader = reader.at(place.applied).on(threads);
-            reader.is_restored = place.term == super::restored::TERM;
+            reader.is_restored = place.term == RESTORED_TERM;
             self.machine.install(&mut reader)?;
             reader.end()?;
         } else {
@@ -318,7 +319,7 @@ impl<M: StateMachine> Executor<M> {
             self.origins = origins;
         }
         self.context.principals = match bytes.first() {
-            Some(3..) => Principals::load(&mut from)?,
+            Some(&version @ 3..) => Principals::load(&mut from, version >= 7)?,
             _ => Principals::default(),
         };
         self.context.level = match bytes.first() {

@@ -13,7 +13,8 @@ use copycat_protocol::access::{
     ANONYMOUS, Access, AccessError, ClusterRight, Need, Rights, Space, TokenId,
 };
 use copycat_protocol::codec::{DecodeError, Decoder, Encoder};
-use copycat_protocol::{Kind, SessionId, decode};
+use copycat_protocol::internal::AccessEntry;
+use copycat_protocol::{Kind, SessionId};
 use copycat_storage::EntryRef;
 use imbl::OrdMap;
 use std::sync::Arc;
@@ -37,7 +38,7 @@ pub(crate) fn changed_access(
     if entry.kind != Kind::Access as u8 {
         return None;
     }
-    Some(access.changed(decode(entry.data).ok()?, entry.sequence, (entry.index, time)))
+    Some(access.after(AccessEntry::decode(entry.data).ok()?, entry.sequence, (entry.index, time)))
 }
 
 impl Principals {
@@ -86,13 +87,14 @@ impl Principals {
         Ok(Principal { token, rights, all: self, sessions, is_logged: true })
     }
 
-    pub(super) fn save(&self, to: &mut Encoder) {
-        self.access.save(to);
+    pub(super) fn save(&self, to: &mut Encoder, has_fields: bool) {
+        self.access.save_as(to, has_fields);
         to.put_all(self.owners.iter());
     }
 
-    pub(super) fn load(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
-        let mut all = Self { access: Arc::new(Access::load(from)?), ..Self::default() };
+    pub(super) fn load(from: &mut Decoder<'_>, has_fields: bool) -> Result<Self, DecodeError> {
+        let mut all =
+            Self { access: Arc::new(Access::load_as(from, has_fields)?), ..Self::default() };
         let owners: Vec<_> = from.take_all(|owner: (SessionId, TokenId)| owner)?;
         for (session, token) in owners {
             all.add_session(session, token);

@@ -1,12 +1,12 @@
 //! Applies the entries of sessions, and the commands whose repeats must have no effect.
 
-use super::commit::UNRECORDED_LEVEL;
 use super::{Context, Executor, StateMachine};
 use crate::sessions::{
-    Admission, Answer, CommandName, EndReason, KeepAlive, Outcome, Pool, Register, Session,
-    Unregister, WRITERS_LEVEL, hash, hash_of,
+    Admission, Answer, CommandName, EndReason, KeepAlive, Outcome, Pool, Session, Unregister, hash,
+    hash_of,
 };
 use copycat_protocol::access::ANONYMOUS;
+use copycat_protocol::internal::{Feature, Registration};
 use copycat_protocol::{SessionId, Settings};
 use copycat_storage::EntryRef;
 
@@ -85,7 +85,8 @@ impl<M: StateMachine> Executor<M> {
     /// leader can only estimate that. The last eighth of the table is reserved for small answers.
     fn crowds_out(&self, key: &str, operation: &[u8], session: SessionId, time: u64) -> bool {
         let Self { context, machine, .. } = self;
-        let Some(settings) = context.settings.filter(|_| context.level() > UNRECORDED_LEVEL) else {
+        let Some(settings) = context.settings.filter(|_| Feature::Extension.is_in(context.level()))
+        else {
             return false;
         };
         let keys = &context.sessions.keys;
@@ -148,7 +149,7 @@ impl<M: StateMachine> Executor<M> {
     }
 
     fn keep_key(&mut self, key: String, hash: u64, end: u64, answer: &Answer) {
-        if self.context.level() >= WRITERS_LEVEL {
+        if Feature::Writers.is_in(self.context.level()) {
             self.context.sessions.keys.writers.record(&key, end);
         }
         self.context.sessions.keys.keep(key, hash, end, answer.clone());
@@ -158,7 +159,7 @@ impl<M: StateMachine> Executor<M> {
         &mut self,
         entry: &EntryRef<'_>,
         time: u64,
-        register: Register,
+        Registration { view: register, fields }: Registration,
     ) -> Answer {
         let named = register.key.clone().map(|key| (key, hash_of(&register)));
         if let Some((key, hash)) = &named {
@@ -189,6 +190,7 @@ impl<M: StateMachine> Executor<M> {
         self.context.touch_session(session);
         self.machine.register(session, &mut self.context);
         self.settle();
+        self.notify(super::Notice::Registered(session, &fields));
         let answer = Self::answer(entry, Some(0), outcome);
         if let Some((key, hash)) = named {
             self.keep_key(key, hash, end, &answer);

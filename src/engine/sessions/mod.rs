@@ -42,7 +42,7 @@ pub use notes::Lost;
 pub(crate) use published::Published;
 pub(crate) use queued::Tails;
 pub(crate) use session::{Admission, Session};
-pub(crate) use writers::{WRITERS_LEVEL, Writers};
+pub(crate) use writers::Writers;
 
 use copycat_protocol::codec::{DecodeError, Decoder, Encoder};
 use copycat_protocol::limits::{Limit, Usage};

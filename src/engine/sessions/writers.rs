@@ -9,8 +9,6 @@ use copycat_protocol::limits::{Limit, Usage};
 use imbl::{OrdMap, OrdSet};
 use sha2::{Digest, Sha256};
 
-/// The feature level from which keys can be numbered.
-pub(crate) const WRITERS_LEVEL: u32 = 6;
 /// The maximum number of writers, which take about 70 bytes each. The keys of further writers count
 /// as plain keys, because an eviction could let a write apply twice.
 const MOST: usize = 1 << 20;

@@ -32,11 +32,7 @@ pub const ANONYMOUS: TokenId = 0;
 pub const MEMBER: TokenId = TokenId::MAX;
 
 /// The feature level that tokens need.
-pub const LEVEL: u32 = 3;
-/// The feature level that the right to take backups needs.
-const BACKUP_LEVEL: u32 = 5;
-/// The feature level that the name of a token needs, unless a role could have it too.
-const COMMON_NAME_LEVEL: u32 = 6;
+pub const LEVEL: u32 = crate::internal::Feature::Tokens.level();
 /// Maximum number of tokens.
 pub const TOKENS: usize = 4096;
 /// Maximum number of roles.

@@ -5,6 +5,7 @@
 
 use super::error::{AccessError, ClusterRight, Right};
 use super::names::{NameSet, Names};
+use crate::internal::{Grant, legacy};
 use crate::ranges::{KeyRange, behind};
 use bincode::{Decode, Encode};
 use std::sync::{Arc, OnceLock};
@@ -38,11 +39,6 @@ pub struct Rule {
     pub locks: Option<Right>,
 }
 
-/// The prefix of the rule that stands for the right to take backups, since [`Role`] and
-/// [`ClusterRight`] cannot grow. It is a role's last rule, and names no right to keys or locks. The
-/// API of every release refuses such rules, so no other role has it.
-const BACKUP: &[u8] = b"cluster:backup";
-
 /// A set of rights.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
 pub struct Role {
@@ -61,33 +57,6 @@ impl Role {
         let all = Some(Right::Write);
         let rules = vec![Rule { prefix: Vec::new(), keys: all, locks: all }];
         Self { rules, sessions: true, cluster: ClusterRight::Admin }
-    }
-
-    /// Returns this role with the right to take and download backups.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_backup(mut self) -> Self {
-        if !self.has_backup() {
-            self.rules.push(Rule { prefix: BACKUP.into(), keys: None, locks: None });
-        }
-        self
-    }
-
-    /// Returns whether the role was made by [`with_backup`](Self::with_backup).
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn has_backup(&self) -> bool {
-        let [.., Rule { prefix, keys: None, locks: None }] = self.rules.as_slice() else {
-            return false;
-        };
-        matches!(prefix.as_slice(), BACKUP)
-    }
-
-    /// Returns the rules about keys and locks.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn prefix_rules(&self) -> &[Rule] {
-        &self.rules[..self.rules.len() - usize::from(self.has_backup())]
     }
 
     fn right(&self, space: Space, name: &[u8]) -> Right {
@@ -116,13 +85,16 @@ type Granted = [[NameSet; 2]; 2];
 /// A role with the names that it grants.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct IndexedRole {
+    pub(super) grant: Grant,
+    /// The released view of it.
     pub(super) role: Role,
     granted: Granted,
 }
 
 impl IndexedRole {
-    pub(super) fn new(role: Role) -> Arc<Self> {
-        Arc::new(Self { granted: [Space::Keys, Space::Locks].map(|it| role.names(it)), role })
+    pub(super) fn new(grant: Grant) -> Arc<Self> {
+        let granted = [Space::Keys, Space::Locks].map(|it| grant.role.names(it));
+        Arc::new(Self { granted, role: legacy::role(grant.clone()), grant })
     }
 }
 
@@ -202,7 +174,7 @@ impl<'a> Rights<'a> {
     #[must_use]
     pub fn backup(self) -> bool {
         self.cluster() == ClusterRight::Admin
-            || self.0.is_some_and(|set| set.roles.iter().any(|one| one.role.has_backup()))
+            || self.0.is_some_and(|set| set.roles.iter().any(|one| one.grant.fields.backup))
     }
 
     /// Returns whether that is the caller's only right.

@@ -3,11 +3,12 @@
 use super::error::{AccessError, ClusterRight};
 use super::rights::{IndexedRole, Rights, Role, RoleSet};
 use super::{
-    ANONYMOUS, BACKUP_LEVEL, COMMON_NAME_LEVEL, Hash, LEVEL, MEMBER, NAME_BYTES, PREFIX_BYTES,
-    ROLES, ROLES_OF_TOKEN, RULES, TOKENS, TokenId,
+    ANONYMOUS, Hash, MEMBER, NAME_BYTES, PREFIX_BYTES, ROLES, ROLES_OF_TOKEN, RULES, TOKENS,
+    TokenId,
 };
 use crate::codec::{DecodeError, Decoder, Encoder};
 use crate::ids::Index;
+use crate::internal::{AccessEntry, Feature, Grant, legacy};
 use bincode::{Decode, Encode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -119,9 +120,9 @@ impl AccessChange {
     #[must_use]
     pub const fn level(&self) -> u32 {
         match self {
-            Self::PutRole(_, role) if role.has_backup() => BACKUP_LEVEL,
-            Self::CreateToken(new) if !is_name(new.name.as_str()) => COMMON_NAME_LEVEL,
-            _ => LEVEL,
+            Self::PutRole(_, role) if legacy::has_backup(role) => Feature::BackupRight.level(),
+            Self::CreateToken(new) if !is_name(new.name.as_str()) => Feature::CommonNames.level(),
+            _ => Feature::Tokens.level(),
         }
     }
 
@@ -130,7 +131,7 @@ impl AccessChange {
     pub fn is_valid(&self) -> bool {
         match self {
             Self::PutRole(name, role) => {
-                let rules = role.prefix_rules();
+                let rules = legacy::grant(role.clone()).role.rules;
                 let are_short = rules.iter().all(|rule| rule.prefix.len() <= PREFIX_BYTES);
                 is_name(name) && rules.len() <= RULES && are_short
             }
@@ -238,6 +239,17 @@ impl Access {
         by: TokenId,
         (index, time): (Index, u64),
     ) -> Result<Self, AccessError> {
+        self.after(change.into(), by, (index, time))
+    }
+
+    /// Works like [`changed`](Self::changed), for an entry of the log.
+    #[doc(hidden)]
+    pub fn after(
+        &self,
+        AccessEntry { change, fields }: AccessEntry,
+        by: TokenId,
+        (index, time): (Index, u64),
+    ) -> Result<Self, AccessError> {
         self.rights(by, time)?.check_cluster(ClusterRight::Admin)?;
         let mut next = Self { index, ..self.clone() };
         self.tokens().filter(|token| !token.is_live(time)).for_each(|token| next.remove(token));
@@ -247,7 +259,7 @@ impl Access {
             }
             AccessChange::Enable(hash) => {
                 self.tokens().for_each(|unclaimed| next.remove(unclaimed));
-                next.roles.insert(ADMIN.into(), IndexedRole::new(Role::admin()));
+                next.roles.insert(ADMIN.into(), IndexedRole::new(legacy::grant(Role::admin())));
                 next.create(NewToken::admin(hash), time)?;
             }
             _ if !self.is_enabled() => return Err(AccessError::Disabled),
@@ -257,7 +269,7 @@ impl Access {
             }
             AccessChange::PutRole(name, role) => {
                 let users: Vec<_> = next.tokens().filter(|one| one.has(&name)).cloned().collect();
-                next.roles.insert(name, IndexedRole::new(role));
+                next.roles.insert(name, IndexedRole::new(Grant { role, fields }));
                 users.iter().for_each(|token| next.remove(token));
                 next.insert(&users)?;
             }
@@ -313,8 +325,17 @@ impl Access {
 
     /// Encodes the table.
     pub fn save(&self, to: &mut Encoder) {
+        self.save_as(to, false);
+    }
+
+    /// Works like [`save`](Self::save), with or without numbered fields.
+    #[doc(hidden)]
+    pub fn save_as(&self, to: &mut Encoder, has_fields: bool) {
         to.put(&self.index);
-        to.put_all(self.roles());
+        match has_fields {
+            true => to.put_all(self.roles.iter().map(|(name, one)| (name, &one.grant))),
+            false => to.put_all(self.roles()),
+        }
         to.put_all(self.tokens());
     }
 
@@ -323,8 +344,18 @@ impl Access {
     /// # Errors
     /// If the bytes are malformed.
     pub fn load(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        Self::load_as(from, false)
+    }
+
+    /// Reverses [`save_as`](Self::save_as).
+    #[doc(hidden)]
+    pub fn load_as(from: &mut Decoder<'_>, has_fields: bool) -> Result<Self, DecodeError> {
         let index = from.take()?;
-        let roles = from.take_all(|(name, role): (String, Role)| (name, IndexedRole::new(role)))?;
+        let indexed = |(name, grant): (String, Grant)| (name, IndexedRole::new(grant));
+        let roles = match has_fields {
+            true => from.take_all(indexed)?,
+            false => from.take_all(|(name, role)| indexed((name, legacy::grant(role))))?,
+        };
         let mut table = Self { index, roles, ..Self::default() };
         let tokens = from.take_all::<Token, _, Vec<_>>(Arc::new)?;
         table.insert(&tokens).map_err(DecodeError::of)?;

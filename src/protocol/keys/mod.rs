@@ -10,6 +10,7 @@ pub use queries::{Answer, Item, Listed, Listing, Query};
 pub use transactions::{Operation, OperationOutput, Predicate};
 
 use crate::ids::SessionId;
+use crate::internal::Feature;
 use crate::locks::{LockHolder, LockMode, LockValue, LockView, Permits};
 use crate::ranges::KeyRange;
 use serde::{Deserialize, Serialize};
@@ -317,14 +318,18 @@ impl Command {
             | Self::Returning { .. }
             | Self::Add { .. }
             | Self::Create { .. }
-            | Self::Touch { .. } => 3,
+            | Self::Touch { .. } => Feature::KeyUpdates.level(),
             Self::Transaction { condition, then, otherwise, .. } => {
                 let operations = then.iter().chain(otherwise).map(Operation::level);
                 operations.fold(condition.level(), u32::max)
             }
-            Self::Claim { .. } | Self::SetLockValue { .. } => 3,
-            Self::Subscribe { .. } | Self::Downgrade { .. } => 3,
-            Self::Inline { .. } | Self::Resync { .. } | Self::BoundEvents { .. } => crate::UPKEEP,
+            Self::Claim { .. } | Self::SetLockValue { .. } | Self::Downgrade { .. } => {
+                Feature::LockClaims.level()
+            }
+            Self::Subscribe { .. } => Feature::Resync.level(),
+            Self::Inline { .. } | Self::Resync { .. } | Self::BoundEvents { .. } => {
+                Feature::Upkeep.level()
+            }
             Self::Batch(commands) => commands.iter().map(Self::level).max().unwrap_or(1),
             Self::Guarded { command, .. } => command.level(),
         }

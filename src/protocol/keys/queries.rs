@@ -126,7 +126,7 @@ impl Query {
             | Self::Changes(_)
             | Self::LockState { .. }
             | Self::LockStates { .. }
-            | Self::LockDelay { .. } => 3,
+            | Self::LockDelay { .. } => crate::internal::Feature::KeyUpdates.level(),
         }
     }
 }

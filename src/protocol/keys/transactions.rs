@@ -99,7 +99,7 @@ impl Predicate {
             Self::VersionBetween { .. }
             | Self::ValueBetween { .. }
             | Self::NumberBetween { .. }
-            | Self::Empty { .. } => 3,
+            | Self::Empty { .. } => crate::internal::Feature::KeyUpdates.level(),
         }
     }
 }
@@ -175,7 +175,7 @@ impl Operation {
             Self::PutEphemeral { .. }
             | Self::Add { .. }
             | Self::DeleteRange { .. }
-            | Self::List(_) => 3,
+            | Self::List(_) => crate::internal::Feature::KeyUpdates.level(),
         }
     }
 }

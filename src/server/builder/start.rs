@@ -4,6 +4,7 @@ use super::plan::{Serve, ServeEtcd, Settings};
 use super::{places, pods};
 use crate::durability;
 use crate::engine::consensus::record_join;
+use crate::engine::internal::Roster;
 use crate::engine::machine::MachineType;
 use crate::engine::{
     Configuration, ConfigurationError, Engine, Fatal, Index, LARGEST_ENTRY, LEVEL, decode,
@@ -230,11 +231,13 @@ fn enter(
 
 /// Lets flags replace the settings of a backup until the restored cluster has begun.
 fn override_restored_settings(settings: &Settings, storage: &mut Storage<AnyDisk>) {
-    if let Ok((index, mut known)) = decode::<(Index, Configuration)>(storage.configuration())
+    if let Ok((index, mut known)) = decode::<(Index, Roster)>(storage.configuration())
         && known.cluster == 0
         && let Some(old) = known.settings.filter(|old| settings.given.differs_from(old).is_some())
     {
         known.settings = Some(old.with(&settings.given));
+        let given = copycat_protocol::internal::legacy::read_settings(&settings.given);
+        known.fields.settings = known.fields.settings.with(given.added());
         storage.set_configuration(crate::engine::encode(&(index, known)));
     }
 }
@@ -303,7 +306,7 @@ fn engine(
     memory: Option<u64>,
 ) -> Result<(Engine<AnyDisk>, Gate), ServerError> {
     let mut own = crate::engine::Settings::default();
-    own.sessions = memory.map_or(own.sessions, copycat_protocol::settings::sessions_for);
+    own.sessions = memory.map_or(own.sessions, copycat_protocol::internal::sessions_for);
     let own = own.with(&settings.given);
     let mut options = crate::engine::Options::with_settings(own);
     (options.append_pace, options.feed_pace) = (APPEND_PACE, FEED_PACE);

@@ -9,7 +9,6 @@ use crate::server::monitor::END_REASONS;
 use crate::server::monitor::timeline::{Progress, Step};
 use crate::server::peer::frame::{Frame, Question};
 use async_channel::Sender;
-use copycat_protocol::limits::Limit;
 use copycat_storage::{AnyDisk, Disk};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -25,8 +24,6 @@ type Answer = Sender<Option<Vec<u8>>>;
 #[derive(Debug, Default)]
 pub(super) struct Measured {
     progress: Progress,
-    /// The limits behind the latest refusals for overload.
-    pub(super) reached: Vec<Limit>,
     leads: bool,
     durable: Index,
     is_hung: bool,

@@ -4,24 +4,21 @@ use super::{Driver, Stopped};
 use crate::engine::node::{Effect, Return};
 use crate::engine::{Now, Refusal};
 use crate::server::peer::frame::Frame;
+use copycat_protocol::internal::Refused;
 
 impl Driver {
     /// Sends the requests and replies that the desk has decided on.
     pub(super) fn carry_out(&mut self, now: Now) {
-        let reached = self.engine.take_reached();
-        if !reached.is_empty() {
-            reached.iter().for_each(|&limit| _ = self.door.monitor.meter.overloaded(limit));
-            self.measured.reached = reached;
-        }
-        for effect in self.desk.take_effects() {
+        for (effect, limit) in self.desk.take_explained() {
+            let limit = limit.map(|limit| self.door.monitor.meter.hit(limit));
             match effect {
-                Effect::Answer { caller, result } => caller.answer(result),
+                Effect::Answer { caller, result } => {
+                    caller.answer(result.map_err(|refusal| Refused { refusal, limit }));
+                }
                 Effect::Return(answer) if self.links.takes(answer.server, None) => {
                     let Return { server, id, result, .. } = answer;
-                    if matches!(result, Err(Refusal::Overloaded)) {
-                        for limit in &self.measured.reached {
-                            self.links.send(server, Frame::Reached(limit.row().name.into()));
-                        }
+                    if let (Err(Refusal::Overloaded), Some(limit)) = (&result, limit) {
+                        self.links.send(server, Frame::Reached(limit.row().name.into()));
                     }
                     // Only commands have stages.
                     let command = result.as_ref().ok().filter(|reply| reply.consistency.is_none());

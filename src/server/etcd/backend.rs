@@ -9,8 +9,9 @@ use crate::server::http::ServerBackend;
 use crate::server::requests::Request;
 use async_trait::async_trait;
 use copycat_etcd::{Backend, Measurements, Member, Standing, Subscriber, listener};
-use copycat_extension::{Command, Failure, LEVEL, LEVEL_6, Output, Query, etcd};
+use copycat_extension::{Command, Failure, Output, Query, etcd};
 use copycat_protocol::access::ClusterRight;
+use copycat_protocol::internal::Feature;
 use copycat_protocol::ranges::KeyRange;
 use copycat_protocol::{Caller, Consistency, Index, Read, Refusal, Reply, ServerId};
 use copycat_runtime as runtime;
@@ -52,7 +53,7 @@ impl EtcdBackend {
         timeout: Duration,
     ) -> Result<Reply<etcd::Reply>, Failure> {
         // A logged command would finalize the feature level, and so prevent a downgrade.
-        if self.views.read(|view, _| view.configuration.feature_level.used < LEVEL) {
+        if self.views.read(|view, _| !Feature::Etcd.is_in(view.configuration.feature_level.used)) {
             let read = Read { consistency: Consistency::Linearizable, index: 0, timeout };
             let (compare, success, failure) = Default::default();
             let nothing = etcd::Query::Kv(etcd::Operation::Txn { compare, success, failure });
@@ -92,7 +93,10 @@ impl Backend for EtcdBackend {
         timeout: Duration,
     ) -> Result<Reply<etcd::Reply>, Failure> {
         self.throttle(timeout).await?;
-        if self.views.read(|view, _| view.configuration.feature_level.used >= LEVEL_6) {
+        if self
+            .views
+            .read(|view, _| Feature::BatchedRenewals.is_in(view.configuration.feature_level.used))
+        {
             match self.renew_together(id, is_patient).await {
                 Err(Refusal::Access(_)) => {}
                 result => return Ok(result?),

@@ -5,10 +5,10 @@ use crate::engine::MemberType;
 use crate::engine::machine::Executor;
 use crate::server::port::Typed;
 use crate::store::Store;
-use copycat_extension::LEVEL;
 use copycat_extension::etcd::Export;
 use copycat_protocol::access::{AccessError, ClusterRight};
-use copycat_protocol::{ConfigurationError, Consistency, Read, Refusal};
+use copycat_protocol::internal::Feature;
+use copycat_protocol::{Consistency, Read, Refusal};
 use copycat_runtime as runtime;
 use std::time::Duration;
 
@@ -39,8 +39,8 @@ impl EtcdBackend {
         if view.status.member_type == Some(MemberType::Reserve) {
             return Err(Refusal::Stateless);
         }
-        if view.configuration.feature_level.used < LEVEL {
-            return Err(Refusal::Configuration(ConfigurationError::LevelTooLow(LEVEL)));
+        if !Feature::Etcd.is_in(view.configuration.feature_level.used) {
+            return Err(Feature::Etcd.missing());
         }
         let late = |_| Refusal::Timeout { maybe_applied: false };
         let permit =

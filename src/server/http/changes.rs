@@ -5,6 +5,7 @@ use crate::server::clock;
 use crate::store::{Answer, Changes, Follow, Query};
 use copycat_http::{Consistency, Read, Refusal, Reply};
 use copycat_protocol::access::{Rights, Space};
+use copycat_protocol::internal::Feature;
 use copycat_runtime as runtime;
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ impl StoreKeys {
     async fn page_of_either(&self, follow: &Follow, read: Read) -> Result<Reply<Changes>, Refusal> {
         let first = self.page(follow, read).await?;
         let Changes::Trimmed { oldest } = first.output else { return Ok(first) };
-        if self.port.view().configuration.feature_level.used >= copycat_extension::LEVEL {
+        if Feature::History.is_in(self.port.view().configuration.feature_level.used) {
             return Ok(first);
         }
         let consistency = match read.consistency {

@@ -14,6 +14,7 @@ use crate::store::{self, LockMode, LockPlace, Store};
 use copycat_extension::{self as extension, Failure};
 use copycat_http::{Caller, Consistency, LockOutput, LockRequest, Read, Refusal, Reply};
 use copycat_protocol::access::{Right, Rights, Space};
+use copycat_protocol::internal::Feature;
 use copycat_runtime as runtime;
 use futures_lite::future::{or, poll_once, zip};
 use std::time::Duration;
@@ -135,7 +136,7 @@ impl StoreKeys {
             runtime::sleep(AGAIN).await;
         };
         let window = caller.idempotency_key.as_ref().map(|_| view.settings.idempotency_window);
-        let is_extended = view.configuration.feature_level.used >= extension::LEVEL;
+        let is_extended = Feature::Extension.is_in(view.configuration.feature_level.used);
         Ok((window.unwrap_or(Duration::MAX), is_extended))
     }
 

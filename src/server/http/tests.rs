@@ -285,8 +285,9 @@ fn lock_delay_that_cannot_be_read_is_not_taken_for_none() {
     for (refusal, expected) in
         [(Refusal::Malformed, Ok(0)), (Refusal::NoLeader, Err(Refusal::NoLeader))]
     {
-        let refuse =
-            async { stage.query(&Query::LockDelay { session: 2 }).await.2.answer(Err(refusal)) };
+        let refuse = async {
+            stage.query(&Query::LockDelay { session: 2 }).await.2.answer(Err(refusal.into()));
+        };
         assert_eq!(block_on(zip(stage.keys.lock_delay(2, read), refuse)).0, expected);
     }
 }

@@ -3,9 +3,9 @@
 use crate::engine::machine::{StateMachine, encode_operation};
 use crate::server::attendance::Attended;
 use crate::server::port::{Caller, Read, Typed};
+use crate::server::requests::Awaited;
 use crate::server::requests::{Refusal, Reply};
 use crate::store::{Command, Store};
-use async_channel::Receiver;
 use copycat_extension::waits::Ticket;
 use copycat_extension::{self as extension, Answer, Query};
 use copycat_protocol::Consistency;
@@ -41,7 +41,7 @@ struct Place {
 #[derive(Clone)]
 enum Asked {
     /// The command is in progress, and its reply arrives here.
-    For(Receiver<Result<Reply, Refusal>>),
+    For(Awaited),
     /// The command is the log entry with this index.
     By(u64),
     /// The command may be in the log.

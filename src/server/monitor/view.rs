@@ -2,10 +2,10 @@
 
 use super::clock::TimeLag;
 use super::lag::Lags;
-use crate::engine::machine::restored;
 use crate::engine::{Configuration, Engine, Index, Role, ServerId, Settings, Status};
 use crate::server::peer::Unreached;
 use async_channel::{Receiver, Sender};
+use copycat_protocol::internal::legacy::Founding;
 use copycat_protocol::limits::Usage;
 use copycat_storage::{Disk, SnapshotInfo};
 use std::collections::{BTreeMap, BTreeSet};
@@ -245,7 +245,7 @@ impl Views {
         let view = &self.lock().1;
         match view.configuration.cluster {
             0 => view.snapshot.map_or(0, |snapshot| snapshot.index),
-            cluster => restored::index_of(cluster).unwrap_or(0),
+            cluster => Founding::of(cluster).restored_at.unwrap_or(0),
         }
     }
 

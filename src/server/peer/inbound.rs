@@ -21,6 +21,7 @@ use crate::transport::secured::{self, Proof};
 use crate::transport::{Connection, Listener, Transport};
 use async_channel::Receiver;
 use async_std::io::{BufReader, WriteExt};
+use copycat_protocol::internal::Refused;
 use copycat_protocol::limits::Limit;
 use copycat_runtime as runtime;
 use futures_lite::{AsyncWrite, FutureExt};
@@ -293,7 +294,7 @@ impl Hall {
         let budgets = &door.monitor.budgets;
         let budget = if guest.member { &budgets.members } else { &budgets.strangers };
         let mut reading = Reading::new(reader, self.silence);
-        let mut joiner = Joiner::default();
+        let (mut joiner, mut reached) = (Joiner::default(), None);
         loop {
             let mut share = budget.share();
             let frame = reading.next(&mut share, Ends(inbox, from, &mut writer)).await?;
@@ -322,6 +323,10 @@ impl Hall {
                 // A leader that was removed still has to reply to the request for its removal,
                 // which may have come through this server.
                 Frame::Reply { id, result } => {
+                    let result = result.map_err(|refusal| {
+                        let limit = reached.take_if(|_| refusal == Refusal::Overloaded);
+                        Refused { refusal, limit }
+                    });
                     inbox.bring(Event::ForwardReply { from, id, result }).await;
                 }
                 _ if shut => return Ok(End::Shut),
@@ -363,11 +368,7 @@ impl Hall {
                     inbox.offer(Event::Answered { from, id, answer: Some(answer) });
                 }
                 Frame::Memory(_) | Frame::EtcdUrl(_) | Frame::BackupNote(_) if !guest.member => {}
-                Frame::Reached(name) => {
-                    if let Some(limit) = Limit::named(&name).filter(|_| guest.member) {
-                        door.monitor.meter.overloaded(limit);
-                    }
-                }
+                Frame::Reached(name) => reached = Limit::named(&name),
                 Frame::BackupNote(note) => door.monitor.backups.deliver(from, note),
                 Frame::EtcdUrl(url) => door.monitor.etcd.set_url(from, url),
                 Frame::Memory(bytes) => {
@@ -390,7 +391,7 @@ async fn propose(change: Change, inbox: &Inbox) -> Welcome {
     if inbox.try_offer(Event::Request { request, timeout: JOIN_TIMEOUT, reply }).is_err() {
         return Welcome::Later;
     }
-    match answer.recv().await {
+    match crate::server::requests::Awaited(answer).recv().await {
         Ok(Ok(Reply { index, output: Outcome::Output(bytes), .. })) => match decode(&bytes) {
             Ok(configuration) => Welcome::Joined { index, configuration: Box::new(configuration) },
             Err(_) => Welcome::Later,

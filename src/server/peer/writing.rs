@@ -100,7 +100,7 @@ impl<'a> Writing<'a> {
         match &frame {
             Frame::Request { id, request, .. } if request.level() > level_of(self.version) => {
                 let refusal = ConfigurationError::LevelTooLow(request.level());
-                let result = Err(Refusal::Configuration(refusal));
+                let result = Err(Refusal::Configuration(refusal).into());
                 self.inbox.offer(Event::ForwardReply { from, id: *id, result });
             }
             _ if frame.is_known_to(self.version) => return Some(frame),

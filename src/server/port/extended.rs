@@ -1,17 +1,18 @@
 //! The port for the operations of [`copycat_extension`], and for errors that name a quota.
 
 use super::{Caller, Read, Typed};
+use crate::engine::Configuration;
 use crate::engine::machine::{Ask, CompactionMode, Executor, Outcome};
-use crate::engine::{Configuration, ConfigurationError};
 use crate::server::attendance::Attendance;
 use crate::server::inbox::{Event, Inspector};
 use crate::server::memory;
 use crate::store::{self, Store};
 use copycat_extension::quotas::Exceeded;
 use copycat_extension::waits::Host;
-use copycat_extension::{Answer, Command, Failure, LEVEL, Output, Query, decode, encode};
+use copycat_extension::{Answer, Command, Failure, Output, Query, decode, encode};
 use copycat_extension::{etcd, history};
 use copycat_protocol::access::{Access, AccessError, Rights};
+use copycat_protocol::internal::Feature;
 use copycat_protocol::{Consistency, Refusal, Reply};
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
@@ -128,15 +129,15 @@ impl Typed<Store> {
         // A leader of the previous release can only call the query malformed.
         if answer == Err(Refusal::Malformed) {
             let Configuration { feature_level, .. } = self.view().configuration;
-            if feature_level.allowed < LEVEL {
-                return Err(Refusal::Configuration(ConfigurationError::LevelTooLow(LEVEL)));
+            if !Feature::Extension.is_in(feature_level.allowed) {
+                return Err(Feature::Extension.missing());
             }
         }
         let mut reply = decoded(answer?)?;
         // A follower may hear only with the next heartbeat that a finalization is committed.
         if read.consistency == Consistency::Sequential
             && is_not_finalized(&reply.output)
-            && self.view().configuration.feature_level.used >= LEVEL
+            && Feature::Extension.is_in(self.view().configuration.feature_level.used)
         {
             let read = Read { consistency: Consistency::Linearizable, ..read };
             reply = decoded(Box::pin(self.query(Ask::Machine(encode(query)), read)).await?)?;

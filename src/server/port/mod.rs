@@ -30,7 +30,7 @@ use super::monitor::Monitor;
 use super::monitor::feed::{Feeds, Page};
 use super::monitor::view::{View, Views};
 use super::peer::frame::Question;
-use super::requests::{Refusal, Reply, ReplyTo, Request};
+use super::requests::{Awaited, Refusal, Reply, ReplyTo, Request};
 use super::stop::Stop;
 use super::waiters::{Waiter, Waiters};
 use crate::engine::machine::{Ask, MachineType, Outcome, Topic};
@@ -133,14 +133,10 @@ impl Port {
     ///
     /// # Errors
     /// Returns an error if the driver is too busy or has ended. The request then had no effect.
-    pub(crate) fn hand_in(
-        &self,
-        request: Request,
-        timeout: Duration,
-    ) -> Result<async_channel::Receiver<Answered>, Refusal> {
+    pub(crate) fn hand_in(&self, request: Request, timeout: Duration) -> Result<Awaited, Refusal> {
         let (reply, answer) = async_channel::bounded(1);
         self.hand_in_for(request, timeout, ReplyTo::One(reply))?;
-        Ok(answer)
+        Ok(Awaited(answer))
     }
 
     /// Sends a request to the driver, in the order of the calls. The reply goes to `reply`.

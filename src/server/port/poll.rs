@@ -8,8 +8,8 @@ use crate::engine::sessions::{EventPage, KeepAlive, SessionError, Submit};
 use crate::engine::{Consistency, Index};
 use crate::server::requests::{Refusal, Reply, Request};
 use crate::server::waiters::Waiter;
-use async_channel::Receiver;
 use copycat_protocol::access::{ANONYMOUS, AccessError, Rights};
+use copycat_protocol::internal::legacy::Founding;
 use futures_lite::future::or;
 use std::sync::Mutex;
 use std::time::Duration;
@@ -30,7 +30,7 @@ pub(crate) struct Polled {
     pub(crate) wait: Duration,
 }
 
-type Announcement = Receiver<Answered>;
+type Announcement = crate::server::requests::Awaited;
 type Heard = Option<Answered>;
 
 /// The reason why a held poll continues.
@@ -78,7 +78,7 @@ impl Port {
         {
             return reply.index;
         }
-        session.saturating_sub(crate::engine::sessions::ids::offset_of(self.views.cluster()))
+        session.saturating_sub(Founding::of(self.views.cluster()).session_offset)
     }
 
     /// Refuses a poll that must not supersede others: that of a stranger, one that a later poll

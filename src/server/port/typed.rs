@@ -1,13 +1,13 @@
 //! The port for the commands and queries of one type of state machine. Everything else works on
 //! bytes, so that the server is compiled once, and not again for each state machine.
 
-use super::{Answered, Caller, Port, Read};
+use super::{Caller, Port, Read};
 use crate::engine::machine::{
     Ask, Codec, CompactionMode, Outcome, StateMachine, decode_output, decode_query_output,
 };
 use crate::engine::sessions::Submit;
+use crate::server::requests::Awaited;
 use crate::server::requests::{Refusal, Reply, ReplyTo, Request};
-use async_channel::Receiver;
 use copycat_protocol::Consistency;
 use std::marker::PhantomData;
 use std::ops::Deref;
@@ -76,11 +76,11 @@ impl<M: StateMachine> Typed<M> {
         caller: Caller,
         timeout: Duration,
         left: Arc<AtomicBool>,
-    ) -> Result<Receiver<Answered>, Refusal> {
+    ) -> Result<Awaited, Refusal> {
         let (reply, answer) = async_channel::bounded(1);
         let request = Request::Submit(Self::encoded_submission(command, mode, caller));
         self.hand_in_for(request, timeout, ReplyTo::Leaving(reply, left))?;
-        Ok(answer)
+        Ok(Awaited(answer))
     }
 
     /// Logs and applies a command, and decodes its output.

@@ -10,7 +10,8 @@ use crate::subject::{Reply, Turn};
 use crate::{Condition, Context, Event, Output, SessionId, Store};
 use copycat_engine::machine::{Decoded, GREAT_EFFORT, Principal, encode_operation};
 use copycat_extension::quotas::{Exceeded, share_of};
-use copycat_extension::{LEVEL, etcd, is_extended, waits::Ticket};
+use copycat_extension::{etcd, is_extended, waits::Ticket};
+use copycat_protocol::internal::Feature;
 use copycat_protocol::{access::AccessError, audit::Subjects, limited};
 
 /// The size in bytes from which a command with parts is not decoded for an estimate. It counts
@@ -70,7 +71,7 @@ impl<'a> Entry<'a> {
     pub(crate) fn level(&self) -> u32 {
         match self {
             Self::Put(_) => 1,
-            Self::EtcdPut(_) | Self::Wait(..) => LEVEL,
+            Self::EtcdPut(_) | Self::Wait(..) => Feature::Extension.level(),
             Self::Released(command) => command.level(),
             Self::Extended(command) => command.level(),
         }

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 /// The maximum number of raised alarms. Further ones are refused.
 const ALARMS: usize = 256;
 
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Alarms(pub(super) BTreeSet<Alarm>);
 
 impl Alarms {

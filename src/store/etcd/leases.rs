@@ -4,6 +4,7 @@ use super::{Alarms, FRAMING, RESPONSE_BYTES, decline};
 use crate::{Context, Event, Keys, Meta, SessionId, StateMachine, Store};
 use copycat_engine::machine::{Sessions, SnapshotError, SnapshotReader, SnapshotWriter};
 use copycat_extension::etcd::{Error, Response};
+use copycat_protocol::internal::legacy;
 use imbl::OrdMap;
 
 /// The bounds of a TTL in seconds, as in an etcd with its default timeouts.
@@ -13,8 +14,6 @@ const LONGEST: i64 = 9_000_000_000;
 const ASSIGNED: i64 = 1 << 62;
 /// The bit of the ids that are shown for native sessions. No request can use such a lease.
 const NATIVE: i64 = 1 << 61;
-/// The bit in a snapshot's number of leases that says that alarms follow them.
-const HAS_ALARMS: u64 = 1 << 63;
 
 /// Returns the lease id that a key shows.
 pub(super) fn shown(meta: &Meta) -> i64 {
@@ -101,10 +100,10 @@ impl Leases {
     }
 
     pub(crate) fn write(&self, alarms: &Alarms, writer: &mut SnapshotWriter) {
-        let flag = if alarms.0.is_empty() { 0 } else { HAS_ALARMS };
-        writer.write(&(self.last_assigned, self.count() | flag));
+        let has_alarms = !alarms.0.is_empty();
+        writer.write(&(self.last_assigned, legacy::pack_leases(self.count(), has_alarms)));
         self.by_id.iter().for_each(|lease| writer.write(&lease));
-        if flag != 0 {
+        if has_alarms {
             writer.write(&alarms.0);
         }
     }
@@ -112,12 +111,12 @@ impl Leases {
     pub(crate) fn read(reader: &mut SnapshotReader<'_>) -> Result<(Self, Alarms), SnapshotError> {
         let (last_assigned, count): (i64, u64) = reader.read()?;
         let mut leases = Self { last_assigned, ..Self::default() };
-        for _ in 0..count & !HAS_ALARMS {
+        let (count, has_alarms) = legacy::unpack_leases(count);
+        for _ in 0..count {
             let (id, (session, ttl)) = reader.read()?;
             leases.insert(id, session, ttl);
         }
-        let alarms =
-            if count & HAS_ALARMS == 0 { Alarms::default() } else { Alarms(reader.read()?) };
+        let alarms = if has_alarms { Alarms(reader.read()?) } else { Alarms::default() };
         Ok((leases, alarms))
     }
 }

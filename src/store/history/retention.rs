@@ -6,9 +6,9 @@ use crate::quotas::Weight;
 use crate::{CHANGES_BYTES, Context, Event, Store};
 use copycat_engine::Index;
 use copycat_engine::machine::Upkeep;
-use copycat_extension::LEVEL_6;
 use copycat_extension::history::{Command, Summary};
 use copycat_extension::quotas::share_of;
+use copycat_protocol::internal::Feature;
 
 /// The history yields to data down to this fraction of a quota, so that watchers can keep up.
 const LEAST_SHARE: u64 = 16;
@@ -147,7 +147,9 @@ impl Store {
     pub(super) fn history_room(&self, freed: Weight, level: u32) -> Totals {
         let left = |quota: Option<u64>, used| match quota {
             None => u64::MAX,
-            Some(most) if level < LEVEL_6 => most.saturating_sub(used).max(most / LEAST_SHARE),
+            Some(most) if !Feature::LongHistory.is_in(level) => {
+                most.saturating_sub(used).max(most / LEAST_SHARE)
+            }
             // Deleted keys take the space that they leave, and later changes need some beside it.
             Some(most) => most.saturating_sub(used).saturating_add(most / LEAST_SHARE),
         };

@@ -2,6 +2,7 @@
 
 use super::History;
 use copycat_engine::Index;
+use copycat_protocol::internal::Feature;
 use serde::{Deserialize, Serialize};
 
 /// Snapshots contain this type. Invariant: no field is above `latest`.
@@ -32,7 +33,7 @@ impl History {
     /// also drops their changes.
     pub(crate) fn compact_revisions(&mut self, revision: Index, level: u32) {
         self.extent.revisions.compacted = Some(revision);
-        if level < copycat_extension::LEVEL_6 {
+        if !Feature::LongHistory.is_in(level) {
             self.raise_floor(revision.saturating_sub(1));
         }
     }

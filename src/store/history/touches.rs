@@ -4,7 +4,7 @@
 use super::{History, OVERHEAD};
 use crate::{Context, Event, Record, Store};
 use copycat_engine::Index;
-use copycat_extension::LEVEL_6;
+use copycat_protocol::internal::Feature;
 use serde::{Deserialize, Serialize};
 
 /// A touch that gave a key another TTL. Snapshots contain this type.
@@ -48,7 +48,7 @@ impl Store {
         context: &mut Context<Event>,
     ) {
         let ttl_ms = before.meta().expiry.map_or(0, |expiry| expiry.ttl_ms);
-        if ttl_ms != new_ttl_ms && context.level() >= LEVEL_6 {
+        if ttl_ms != new_ttl_ms && Feature::AtomicUndo.is_in(context.level()) {
             let (index, time, key) = (context.index(), context.time(), before.key().to_vec());
             self.history.push_touch(Touch { index, time, key, version: before.version(), ttl_ms });
             self.trim_history(context);

@@ -8,8 +8,9 @@ use crate::quotas::Weight;
 use crate::{ChangeKind, Context, Event, Expiry, Meta, Record, Store};
 use copycat_engine::{Index, machine::total_effort};
 use copycat_extension::history::{Answer, Error, Scope, Step, Undo, Undone};
-use copycat_extension::{LEVEL_6, quotas::Exceeded};
+use copycat_extension::quotas::Exceeded;
 use copycat_protocol::access::{AccessError, Right, Rights, Space};
+use copycat_protocol::internal::Feature;
 use std::collections::BTreeMap;
 
 /// The steps of an undo in key order, each with the record that is restored, deleted or skipped.
@@ -23,7 +24,8 @@ fn count(plan: &Plan) -> Undone {
 /// Returns the step that takes a key from its current record back to an old one, if it needs any.
 fn step(old: Option<&Record>, current: Option<&Record>, level: u32) -> Option<(Step, Record)> {
     // A key that a live session has created may be its lock, or its place in a lock's queue.
-    if let Some(current) = current.filter(|it| level >= LEVEL_6 && it.meta().session != 0)
+    if let Some(current) =
+        current.filter(|it| Feature::AtomicUndo.is_in(level) && it.meta().session != 0)
         && old.is_none_or(|old| old.meta().created_index != current.meta().created_index)
     {
         return Some((Step::Skip, current.clone()));
@@ -187,10 +189,10 @@ impl Store {
         let (plan, mut bytes) = (self.plan_undo(undo, latest, level)?, 0);
         let has_several = matches!(undo.scope, Scope::Indexes(_));
         // Otherwise, the query may come from a server that cannot read this error.
-        if level >= LEVEL_6 || has_several {
+        if Feature::AtomicUndo.is_in(level) || has_several {
             self.check_plan(&plan).map_err(Error::Exceeded)?;
         }
-        if level < LEVEL_6 && has_several {
+        if !Feature::AtomicUndo.is_in(level) && has_several {
             let one_by_one = self.outlasts_undo(base(&undo.scope), undo.scope.indexes(), level);
             return Err(Error::NotAtomic { one_by_one });
         }

@@ -1,12 +1,11 @@
 //! Sessions that were opened within others, for the report of deadlocks.
 //!
-//! A client with one session for each lock ends the name of an inner lock's session with
-//! ` (within 61,64)`. Sessions 61 and 64 then count as waiting whenever that session waits. The
-//! name carries this, so that the same request works at every release. No command depends on it.
+//! A client with one session for each lock names the sessions of its outer locks when it opens
+//! another. They then count as waiting whenever that one waits. No command depends on this.
 
 use crate::{Context, Event, SessionId};
 use copycat_engine::machine::{SnapshotError, SnapshotReader, SnapshotWriter};
-use copycat_extension::LEVEL_6;
+use copycat_protocol::internal::Feature;
 use imbl::{OrdMap, OrdSet};
 use std::collections::BTreeSet;
 
@@ -20,16 +19,17 @@ pub(crate) struct Nesting {
     inner: OrdSet<(SessionId, SessionId)>,
 }
 
-fn named_in(name: &str) -> Option<Vec<SessionId>> {
-    let (_, list) = name.strip_suffix(')')?.rsplit_once(" (within ")?;
-    list.rsplit(',').take(DEPTH).map(|id| id.parse().ok()).collect()
-}
-
 impl Nesting {
     /// Records the outer sessions that a new session names, and theirs.
-    pub(crate) fn register(&mut self, session: SessionId, context: &Context<Event>) {
-        let name = context.session_name(session).filter(|_| context.level() >= LEVEL_6);
-        let Some(named) = name.and_then(named_in) else { return };
+    pub(crate) fn register(
+        &mut self,
+        session: SessionId,
+        named: &[SessionId],
+        context: &Context<Event>,
+    ) {
+        if named.is_empty() || !Feature::Nesting.is_in(context.level()) {
+            return;
+        }
         let further = named.iter().filter_map(|it| self.outer.get(it)).flatten();
         let all: BTreeSet<SessionId> = named.iter().chain(further).copied().collect();
         let open = all.into_iter().rev().filter(|&it| it != session && context.is_open(it));

@@ -32,8 +32,15 @@ use std::mem::take;
 /// that bound is optional, and the quotas, the absences of members and the requests of each waiter
 /// follow, and then the history, the leases and any alarms. With a 7, which needs feature level 6,
 /// the nested sessions precede the leases. With an 8, which that level always has, the history
-/// ends with its touches and the index at which it began.
-const VERSION: u8 = 8;
+/// ends with its touches and the index at which it began. With a 9, which is feature level 7,
+/// [`StoreFields`] come last. Further state goes there, and needs no new version.
+const VERSION: u8 = 9;
+
+copycat_protocol::numbered_fields! {
+    struct StoreFields {
+        1 => alarms: Alarms,
+    }
+}
 
 /// The store at the time of a snapshot.
 #[derive(Clone)]
@@ -47,6 +54,7 @@ pub(super) struct FrozenStore {
     last_token: u64,
     last_watch: u64,
     is_extended: bool,
+    has_fields: bool,
     quotas: Quotas,
     leases: Leases,
     alarms: Alarms,
@@ -67,6 +75,7 @@ impl FrozenStore {
             last_token: store.last_token,
             last_watch: store.last_watch,
             is_extended: store.is_extended,
+            has_fields: store.has_fields,
             history: store.history.freeze(),
             quotas: store.quotas.clone(),
             leases: store.leases.clone(),
@@ -109,7 +118,8 @@ impl Frozen for FrozenStore {
 
     fn write_and_drop(mut self: Box<Self>, writer: &mut SnapshotWriter) {
         let version = match self.event_bound {
-            _ if self.history.as_ref().is_some_and(FrozenHistory::is_of_level_6) => VERSION,
+            _ if self.has_fields => VERSION,
+            _ if self.history.as_ref().is_some_and(FrozenHistory::is_of_level_6) => 8,
             _ if self.is_extended => 6,
             Some(_) => 5,
             None if self.has_authors => 4,
@@ -155,7 +165,9 @@ impl Frozen for FrozenStore {
             if version >= 7 {
                 self.nesting.write(writer);
             }
+            let fields = self.has_fields.then(|| StoreFields { alarms: take(&mut self.alarms) });
             self.leases.write(&self.alarms, writer);
+            fields.inspect(|fields| writer.write(fields));
         } else if let Some(bound) = self.event_bound {
             writer.write(&bound);
         }
@@ -239,6 +251,10 @@ pub(super) fn read(
             store.nesting = Nesting::read(reader)?;
         }
         (store.leases, store.alarms) = Leases::read(reader)?;
+        if version >= 9 {
+            StoreFields { alarms: store.alarms } = reader.read()?;
+            store.has_fields = true;
+        }
     } else if version == 5 {
         store.watches.resyncs.bound = Some(reader.read()?);
     }

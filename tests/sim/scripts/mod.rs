@@ -23,6 +23,7 @@ use copycat_engine::{
     Change, Consistency, Engine, Input, Kind, MemberType, Message, Now, Options, Output, Query,
     Unserved,
 };
+use copycat_protocol::internal::Feature;
 use copycat_sim::{Node, bootstrap};
 use copycat_storage::{Entry, MemDisk};
 use copycat_store::{Command, Condition, Store};
@@ -216,7 +217,7 @@ fn without_history() -> Store {
     let data = copycat_extension::encode(&copycat_extension::Command::History(off));
     let entry = Entry { index: 1, kind: Kind::Command as u8, data, ..Entry::default() };
     let mut executor = Executor::new(Store::default());
-    executor.raise_level(copycat_extension::LEVEL);
+    executor.raise_level(Feature::Extension.level());
     executor.apply((&entry).into()).expect("a command");
     executor.machine().clone()
 }

@@ -8,8 +8,9 @@ use crate::backend::{self, Consistency, Read, Reply};
 use crate::json::past::with_key;
 use crate::problem::Problem;
 use copycat_extension::history::{Answer, Error, Query, Summary};
-use copycat_extension::{self as extension, LEVEL, LEVEL_6};
+use copycat_extension::{self as extension};
 use copycat_protocol::Code;
+use copycat_protocol::internal::Feature;
 use std::time::Duration;
 
 /// The time after which an answer does without its figures of the history.
@@ -17,6 +18,7 @@ const BRIEF: Duration = Duration::from_millis(300);
 
 /// Creates the error of an operation on the history. `field` has the highest index that it names.
 fn problem(error: Error, field: &str) -> Problem {
+    let [history, atomic] = [Feature::History, Feature::AtomicUndo].map(Feature::level);
     match error {
         Error::Trimmed { oldest } => {
             let detail = format!("the history only reaches back to the state at index {oldest}");
@@ -28,7 +30,7 @@ fn problem(error: Error, field: &str) -> Problem {
         }
         Error::NotFinalized => {
             let detail = format!(
-                "the cluster keeps no history until it uses feature level {LEVEL}: upgrade all \
+                "the cluster keeps no history until it uses feature level {history}: upgrade all \
                  servers, then run `copycat cluster level --finalize`"
             );
             Problem::new(Code::LevelTooLow, detail)
@@ -36,7 +38,7 @@ fn problem(error: Error, field: &str) -> Problem {
         Error::NotAtomic { one_by_one } => {
             let detail = format!(
                 "nothing was undone, because undoing these indexes together needs feature level \
-                 {LEVEL_6}: run `copycat cluster level --finalize` after the upgrade, or return \
+                 {atomic}: run `copycat cluster level --finalize` after the upgrade, or return \
                  the prefix to the state before the first index with `copycat undo --to`"
             );
             Problem::new(Code::LevelTooLow, detail).with("one_by_one", one_by_one)

@@ -14,8 +14,9 @@ use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
 use copycat_extension::history::{Answer, Command, Query, Scope};
-use copycat_extension::{self as extension, Failure, LEVEL, LEVEL_6, Output};
+use copycat_extension::{self as extension, Failure, Output};
 use copycat_protocol::access::{Need, Right};
+use copycat_protocol::internal::Feature;
 use std::time::Duration;
 
 fn fresh(timeout: Duration) -> Read {
@@ -25,7 +26,7 @@ fn fresh(timeout: Duration) -> Read {
 /// Checks that the cluster keeps a history, by a query that the caller may make. A command would
 /// finalize the feature level, and so prevent a downgrade, even if it failed.
 pub(crate) async fn check_level(app: &App, probe: Query, timeout: Duration) -> Result<(), Problem> {
-    if app.backend.used_level() < Some(LEVEL.into()) {
+    if !app.uses(Feature::History) {
         ask(app, probe, fresh(timeout), "index").await?;
     }
     Ok(())
@@ -79,7 +80,7 @@ pub(crate) async fn undo(Acting(app): Acting, request: Request) -> Result<Respon
         return Ok(stamped(json::response(StatusCode::OK, &body), &reply));
     }
     check_level(&app, Query::IndexAt(u64::MAX), timeout).await?;
-    if matches!(undo.scope, Scope::Indexes(_)) && app.backend.used_level() < Some(LEVEL_6.into()) {
+    if matches!(undo.scope, Scope::Indexes(_)) && !app.uses(Feature::AtomicUndo) {
         // The leader refuses this preview below that level, which the command would finalize.
         ask(&app, Query::Preview(undo.clone(), 0), fresh(timeout), field).await?;
     }

@@ -32,9 +32,9 @@ struct New {
     /// Maximum size of a log entry in bytes
     #[arg(long, value_parser = size, value_name = "BYTES")]
     largest_entry: Option<u64>,
-    /// Maximum number of open sessions
-    #[arg(long, value_name = "N")]
-    sessions: Option<u64>,
+    /// Maximum number of open sessions; `auto` selects the default, which follows the memory
+    #[arg(long, value_parser = sessions, value_name = "N")]
+    sessions: Option<Value>,
     /// Maximum number of unacknowledged answers of a session
     #[arg(long, value_name = "N")]
     session_answers: Option<u64>,
@@ -65,6 +65,11 @@ struct New {
 /// The name of a setting that the store keeps, and that is therefore no [`Setting`].
 const HISTORY_BYTES: &str = "history_bytes";
 
+fn sessions(text: &str) -> Result<Value, &'static str> {
+    let number = text.parse::<u64>().map(Value::from).map_err(|_| "give a number or auto");
+    if text == "auto" { Ok(text.into()) } else { number }
+}
+
 fn budget(text: &str) -> Result<Value, String> {
     if text == "default" { Ok(Value::Null) } else { size(text).map(Value::from) }
 }
@@ -79,7 +84,7 @@ impl New {
             Setting::ElectionTimeout => time(self.election_timeout),
             Setting::ClockDrift => number(self.clock_drift_permille),
             Setting::LargestEntry => number(self.largest_entry),
-            Setting::Sessions => number(self.sessions),
+            Setting::Sessions => self.sessions.clone(),
             Setting::SessionAnswers => number(self.session_answers),
             Setting::SessionAnswerBytes => number(self.session_answer_bytes),
             Setting::SessionEvents => number(self.session_events),

@@ -6,6 +6,7 @@ use crate::cli::Failure;
 use crate::cli::http::answer::Answer;
 use crate::cli::http::client::{Call, Client, segment};
 use crate::cli::http::lease::{self, Lease, PATIENCE};
+use copycat_protocol::internal::legacy;
 use serde_json::Value;
 use std::env::var;
 use std::sync::mpsc::Sender;
@@ -224,7 +225,7 @@ impl Seeker {
         let (what, process) = (self.terms.what, std::process::id());
         // A job that waits for a lock keeps its own, so the servers can report a deadlock.
         let outer = var("COPYCAT_LOCK_TOKEN").and(var("COPYCAT_SESSION")).ok();
-        let within = outer.and_then(|id| id.parse().ok()).map(|id: u64| format!(" (within {id})"));
+        let within = outer.and_then(|id| id.parse().ok()).map(legacy::within);
         format!("copycat {what}, process {process} on {}{}", host(), within.unwrap_or_default())
     }
 }

@@ -12,13 +12,12 @@
 use super::Phase;
 use crate::consensus::{Engine, RoleState};
 use crate::options::planted;
+use copycat_protocol::internal::Feature;
 use copycat_protocol::{Index, Now, ServerId, Term};
 use copycat_storage::Disk;
 use std::cmp::Reverse;
 use std::time::Duration;
 
-/// The feature level of the first release whose leases rely on P. Earlier ones rely on T.
-const SHORT_LEASES: u32 = 6;
 /// The number of pre-votes per P of an early candidate.
 const POLLS: u32 = 16;
 
@@ -27,8 +26,12 @@ impl<D: Disk> Engine<D> {
     /// gone.
     #[doc(hidden)]
     pub fn connection_refused(&mut self, id: ServerId) {
-        let has_short_leases = self.met.get(&id).is_some_and(|met| met.level >= SHORT_LEASES)
-            && self.configurations.all().all(|it| it.feature_level.allowed >= SHORT_LEASES);
+        let has_short_leases =
+            self.met.get(&id).is_some_and(|met| Feature::ShortLeases.is_in(met.level))
+                && self
+                    .configurations
+                    .all()
+                    .all(|it| Feature::ShortLeases.is_in(it.feature_level.allowed));
         if self.leader != Some(id) || id == self.id || !has_short_leases || self.suspects {
             return;
         }

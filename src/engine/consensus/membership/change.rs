@@ -4,11 +4,13 @@
 //! Invariant: a change adds or removes at most one vote, so that the majorities before and after it
 //! overlap (Raft dissertation, 4.1). No change leaves a configuration without a voter.
 
-use super::configuration::{Configuration, Member};
+use super::configuration::Member;
+use super::roster::Roster;
 use crate::consensus::replication::quorum::majority;
+use copycat_protocol::internal::{Feature, legacy};
 use copycat_protocol::{
     Change, ConfigurationError, HIGHEST_PRIORITY, Identity, Index, MEMBERS, MemberStatus,
-    MemberType, PRIORITIES, ServerId,
+    MemberType, ServerId,
 };
 
 /// The leader's knowledge that is not part of a configuration.
@@ -24,7 +26,7 @@ pub(in crate::consensus) struct Known<'a> {
     pub(in crate::consensus) level: &'a dyn Fn(ServerId) -> Option<u32>,
 }
 
-impl Configuration {
+impl Roster {
     /// Returns the configuration after a change, or `None` if the change has no effect. The caller
     /// sets its index and appends it.
     pub(in crate::consensus) fn after(
@@ -82,8 +84,16 @@ impl Configuration {
                 stale(*configuration)?;
                 // The leader is about to set them.
                 let now = current.settings.ok_or(ConfigurationError::Busy)?;
+                let level = named.added().level();
+                if level > current.feature_level.allowed {
+                    return Err(ConfigurationError::LevelTooLow(level));
+                }
+                next.feature_level.used = current.feature_level.used.max(level);
+                next.fields.settings =
+                    current.fields.settings.with(legacy::read_settings(named).added());
                 let Some((first, value, before)) = named.differs_from(&now) else {
-                    return Ok(None);
+                    next.reason = "the settings were changed by request".into();
+                    return Ok((next.fields != current.fields).then_some(next));
                 };
                 next.settings = Some(now.with(named));
                 let (value, before) = (first.text(value), first.text(before));
@@ -97,18 +107,19 @@ impl Configuration {
                     return Err(ConfigurationError::NotMember(*id));
                 }
                 stale(*configuration)?;
-                if current.feature_level.allowed < PRIORITIES {
+                if !Feature::Priorities.is_in(current.feature_level.allowed) {
                     // The leader of a new cluster is about to set the level.
                     let is_new = current.cluster == 0;
-                    let too_low = ConfigurationError::LevelTooLow(PRIORITIES);
+                    let too_low = ConfigurationError::LevelTooLow(Feature::Priorities.level());
                     return Err(if is_new { ConfigurationError::Busy } else { too_low });
                 }
                 let priority = (*priority).min(HIGHEST_PRIORITY);
                 if current.priority_of(*id) == priority {
                     return Ok(None);
                 }
-                next.priorities.insert(*id, priority);
-                next.feature_level.used = current.feature_level.used.max(PRIORITIES);
+                next.set_priority(*id, priority);
+                next.feature_level.used =
+                    current.feature_level.used.max(Feature::Priorities.level());
                 next.reason = format!("server {id} was given priority {priority} by request");
             }
             Change::Level(level) => return current.with_level(*level, known),
@@ -129,7 +140,7 @@ impl Member {
     }
 }
 
-impl Configuration {
+impl Roster {
     /// Adds a server or updates its address. Returns whether anything changed.
     fn join(
         &mut self,
@@ -304,11 +315,13 @@ impl Configuration {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Configuration;
     use MemberType::{Active, Passive, Reserve};
 
-    fn of(types: &[MemberType]) -> Configuration {
+    fn of(types: &[MemberType]) -> Roster {
         let ids = 1..=types.len() as u64;
-        let mut c = Configuration::bootstrap(ids.clone().map(|id| (id, format!("s{id}"))));
+        let mut c =
+            Roster::from(Configuration::bootstrap(ids.clone().map(|id| (id, format!("s{id}")))));
         for (id, &member_type) in ids.zip(types) {
             let m = c.members.get_mut(&id).expect("a member");
             (m.member_type, m.identity) = (member_type, Some(id * 10));
@@ -322,20 +335,17 @@ mod tests {
         c.members.get_mut(&id).expect("a member").status = MemberStatus::Unavailable;
     }
 
-    fn types(c: &Configuration) -> Vec<MemberType> {
+    fn types(c: &Roster) -> Vec<MemberType> {
         c.members.values().map(|m| m.member_type).collect()
     }
 
     /// Treats every member that is marked available as heard and caught up.
-    fn with_known<T>(c: &Configuration, run: impl FnOnce(&Known<'_>) -> T) -> T {
+    fn with_known<T>(c: &Roster, run: impl FnOnce(&Known<'_>) -> T) -> T {
         let heard = |id| c.is_available(id);
         run(&Known { me: 1, heard: &heard, caught_up: &|_| true, level: &|_| None })
     }
 
-    fn change(
-        c: &Configuration,
-        change: &Change,
-    ) -> Result<Option<Configuration>, ConfigurationError> {
+    fn change(c: &Roster, change: &Change) -> Result<Option<Roster>, ConfigurationError> {
         with_known(c, |known| c.after(change, known))
     }
 
@@ -344,7 +354,7 @@ mod tests {
     }
 
     /// Returns a letter for a change: `-` if it is refused, else the number of voters after it.
-    fn verdict(c: &Configuration, asked: &Change) -> String {
+    fn verdict(c: &Roster, asked: &Change) -> String {
         change(c, asked)
             .map_or("-".into(), |next| next.as_ref().unwrap_or(c).voters().count().to_string())
     }
@@ -409,12 +419,16 @@ mod tests {
         let mut c = of(&[Active, Active, Active]);
         c.cluster = 1;
         let prefer = |id, priority, configuration| Change::Priority { id, priority, configuration };
-        let too_low = ConfigurationError::LevelTooLow(PRIORITIES);
+        let too_low = ConfigurationError::LevelTooLow(Feature::Priorities.level());
         assert_eq!(change(&c, &prefer(2, 9, 7)), Err(too_low));
-        c.feature_level.allowed = PRIORITIES;
+        c.feature_level.allowed = Feature::Priorities.level();
         let next = change(&c, &prefer(2, 9, 7)).expect("fine").expect("new");
         assert_eq!([1, 2, 3].map(|id| next.priority_of(id)), [5, 9, 5]);
-        assert_eq!(next.feature_level.used, PRIORITIES, "older releases cannot read it");
+        assert_eq!(
+            next.feature_level.used,
+            Feature::Priorities.level(),
+            "older releases cannot read it"
+        );
         assert_eq!(change(&next, &prefer(2, 200, 7)), Ok(None), "9 is the highest");
         assert_eq!(change(&c, &prefer(9, 9, 7)), Err(ConfigurationError::NotMember(9)));
         let stale = ConfigurationError::Stale { current: 7 };
@@ -489,7 +503,7 @@ mod tests {
 
     #[test]
     fn dead_member_is_replaced_step_by_step() {
-        let step = |c: &Configuration| with_known(c, |known| c.replace_dead(known));
+        let step = |c: &Roster| with_known(c, |known| c.replace_dead(known));
         let mut c = of(&[Active, Active, Active, Passive, Passive, Reserve]);
         assert_eq!(step(&c), None);
         lose(&mut c, 2);
@@ -520,7 +534,7 @@ mod tests {
         let half = with_known(&c, |known| c.replace_dead(known)).expect("4 is promoted");
         assert_eq!((types(&half), half.wanted), (vec![Active, Active, Active, Active], (3, 1)));
         let wanted =
-            |c: &Configuration, then: &Change| change(c, then).expect("fine").expect("new").wanted;
+            |c: &Roster, then: &Change| change(c, then).expect("fine").expect("new").wanted;
         let remove = |id| Change::Remove { id, configuration: 7, force: false };
         let peer = "s5".to_string();
         let join =

@@ -1,11 +1,10 @@
 //! The members of the cluster, and the stack of configurations in the log.
 
-use bincode::de::read::Reader;
-use bincode::de::{BorrowDecoder, Decoder};
-use bincode::enc::Encoder;
-use bincode::error::{DecodeError, EncodeError};
+use super::roster::Roster;
+use bincode::de::BorrowDecoder;
+use bincode::error::DecodeError;
 use bincode::{BorrowDecode, Decode, Encode};
-use copycat_protocol::{DEFAULT_PRIORITY, LEVEL, Settings};
+use copycat_protocol::{DEFAULT_PRIORITY, Settings};
 use copycat_protocol::{Identity, Index, MemberStatus, MemberType, ServerId};
 use copycat_storage::{Disk, Meta, Storage};
 use std::collections::BTreeMap;
@@ -45,18 +44,6 @@ impl Default for FeatureLevel {
     }
 }
 
-impl FeatureLevel {
-    /// Returns `allowed` and `held` as one number. It stands where configurations of earlier
-    /// releases have a 0, and where these releases accept any number and pass it on.
-    fn packed(self) -> u32 {
-        self.allowed.saturating_sub(1) * 2 + u32::from(self.held)
-    }
-
-    fn unpacked(packed: u32, used: u32) -> Self {
-        Self { allowed: (packed / 2 + 1).max(used), used, held: packed % 2 == 1 }
-    }
-}
-
 /// Number of removed identities that a configuration remembers.
 const REMOVED: usize = 64;
 
@@ -90,45 +77,6 @@ pub struct Configuration {
     pub settings: Option<Settings>,
     /// The priorities that operators have given to members. Written from form 2 on.
     pub priorities: BTreeMap<ServerId, u8>,
-}
-
-/// First byte of a configuration with a form number. No configuration of version 0.1.0 begins with
-/// it, because no encoded number does.
-const MARK: u8 = 0xff;
-
-impl Encode for Configuration {
-    fn encode<E: Encoder>(&self, encoder: &mut E) -> Result<(), EncodeError> {
-        let Self { index, cluster, feature_level, members, wanted, removed, .. } = self;
-        let form = u8::try_from(feature_level.used).unwrap_or(u8::MAX);
-        (MARK, form, index, cluster, feature_level.packed()).encode(encoder)?;
-        (members, wanted, removed, &self.reason, self.settings).encode(encoder)?;
-        if form > 1 { self.priorities.encode(encoder) } else { Ok(()) }
-    }
-}
-
-impl<C> Decode<C> for Configuration {
-    fn decode<D: Decoder<Context = C>>(decoder: &mut D) -> Result<Self, DecodeError> {
-        let form = if decoder.reader().peek_read(1) == Some(&[MARK]) {
-            <(u8, u8)>::decode(decoder)?.1
-        } else {
-            0
-        };
-        let used = u32::from(form).max(1);
-        if used > LEVEL {
-            return Err(DecodeError::Other("a later release has written it: run that release"));
-        }
-        Ok(Self {
-            index: Decode::decode(decoder)?,
-            cluster: Decode::decode(decoder)?,
-            feature_level: FeatureLevel::unpacked(Decode::decode(decoder)?, used),
-            members: Decode::decode(decoder)?,
-            wanted: Decode::decode(decoder)?,
-            removed: Decode::decode(decoder)?,
-            reason: Decode::decode(decoder)?,
-            settings: if form == 0 { None } else { Decode::decode(decoder)? },
-            priorities: if form > 1 { Decode::decode(decoder)? } else { BTreeMap::new() },
-        })
-    }
 }
 
 impl<'de, C> BorrowDecode<'de, C> for Configuration {
@@ -266,22 +214,22 @@ impl Configuration {
 #[derive(Debug)]
 #[cfg_attr(feature = "planted-bugs", derive(Clone))]
 pub(in crate::consensus) struct Configurations {
-    stack: Vec<(Index, Configuration)>,
+    stack: Vec<(Index, Roster)>,
 }
 
 impl Configurations {
     /// Starts the stack with `known`. `index` is the entry that holds it, or 0 if no entry holds it
     /// yet.
-    pub(in crate::consensus) fn new(index: Index, known: Configuration) -> Self {
-        Self { stack: vec![(index, known)] }
+    pub(in crate::consensus) fn new(index: Index, known: impl Into<Roster>) -> Self {
+        Self { stack: vec![(index, known.into())] }
     }
 
     /// Returns the committed configuration and all above it, oldest first.
     pub(in crate::consensus) fn all(&self) -> impl Iterator<Item = &Configuration> {
-        self.stack.iter().map(|(_, configuration)| configuration)
+        self.stack.iter().map(|(_, roster)| &roster.view)
     }
 
-    pub(in crate::consensus) fn current(&self) -> &Configuration {
+    pub(in crate::consensus) fn current(&self) -> &Roster {
         &self.stack[self.stack.len() - 1].1
     }
 
@@ -291,7 +239,7 @@ impl Configurations {
     }
 
     /// Returns the latest configuration known to be committed, with the index of its entry.
-    pub(in crate::consensus) fn committed(&self) -> (Index, &Configuration) {
+    pub(in crate::consensus) fn committed(&self) -> (Index, &Roster) {
         (self.stack[0].0, &self.stack[0].1)
     }
 
@@ -344,9 +292,19 @@ impl Configurations {
     /// Adds a configuration that is now in the log. One at or below the last known entry is old and
     /// ignored: a new member receives the newest configuration first, and finds the earlier ones in
     /// its log later.
-    pub(in crate::consensus) fn push(&mut self, index: Index, configuration: Configuration) {
+    pub(in crate::consensus) fn push(&mut self, index: Index, configuration: impl Into<Roster>) {
         if index > self.entry() {
-            self.stack.push((index, configuration));
+            self.stack.push((index, configuration.into()));
+        } else {
+            self.complete(index, &configuration.into());
+        }
+    }
+
+    /// Adds the numbered fields to the committed configuration. A message carries only the view.
+    pub(in crate::consensus) fn complete(&mut self, index: Index, whole: &Roster) {
+        let (at, committed) = &mut self.stack[0];
+        if (*at, &committed.view) == (index, &whole.view) {
+            committed.fields.clone_from(&whole.fields);
         }
     }
 
@@ -362,7 +320,7 @@ impl Configurations {
 
     /// Marks everything through `commit` as committed. Removes the superseded configurations and
     /// returns them, oldest first.
-    pub(in crate::consensus) fn commit(&mut self, commit: Index) -> Vec<(Index, Configuration)> {
+    pub(in crate::consensus) fn commit(&mut self, commit: Index) -> Vec<(Index, Roster)> {
         let keep = self.stack.iter().rposition(|&(index, _)| index <= commit).unwrap_or(0);
         self.stack.drain(..keep).collect()
     }
@@ -372,21 +330,27 @@ impl Configurations {
     pub(in crate::consensus) fn learn(
         &mut self,
         index: Index,
-        configuration: Configuration,
-    ) -> Option<Configuration> {
+        configuration: impl Into<Roster>,
+    ) -> Option<Roster> {
         if index <= self.stack[0].0 {
             return None;
         }
         let keep = self.stack.iter().position(|&(i, _)| i > index).unwrap_or(self.stack.len());
         let before = self.stack.drain(..keep).next();
-        self.stack.insert(0, (index, configuration));
+        self.stack.insert(0, (index, configuration.into()));
         before.map(|(_, before)| before)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::roster::MARK;
     use super::*;
+    use copycat_protocol::LEVEL;
+
+    fn roster(ids: &[ServerId]) -> Roster {
+        of(ids).into()
+    }
 
     fn of(ids: &[ServerId]) -> Configuration {
         Configuration::bootstrap(ids.iter().map(|&id| (id, format!("host-{id}:1"))))
@@ -394,45 +358,45 @@ mod tests {
 
     #[test]
     fn the_configuration_in_force_is_rolled_back_with_its_entry() {
-        let mut c = Configurations::new(0, of(&[1]));
-        c.push(3, of(&[1, 2]));
-        c.push(7, of(&[1, 2, 3]));
-        assert_eq!(c.current(), &of(&[1, 2, 3]));
+        let mut c = Configurations::new(0, roster(&[1]));
+        c.push(3, roster(&[1, 2]));
+        c.push(7, roster(&[1, 2, 3]));
+        assert_eq!(c.current(), &roster(&[1, 2, 3]));
         assert!(c.roll_back(6));
-        assert_eq!((c.entry(), c.current()), (3, &of(&[1, 2])));
+        assert_eq!((c.entry(), c.current()), (3, &roster(&[1, 2])));
         assert!(!c.roll_back(3));
         assert!(c.roll_back(0));
-        assert_eq!(c.current(), &of(&[1]));
+        assert_eq!(c.current(), &roster(&[1]));
     }
 
     #[test]
     fn committed_configuration_is_not_rolled_back() {
-        let mut c = Configurations::new(0, of(&[1]));
-        c.push(3, of(&[1, 2]));
-        c.push(7, of(&[1, 2, 3]));
-        assert_eq!(c.commit(5), [(0, of(&[1]))]);
+        let mut c = Configurations::new(0, roster(&[1]));
+        c.push(3, roster(&[1, 2]));
+        c.push(7, roster(&[1, 2, 3]));
+        assert_eq!(c.commit(5), [(0, roster(&[1]))]);
         assert!(c.roll_back(5));
         assert!(!c.roll_back(0));
-        assert_eq!((c.entry(), c.committed()), (3, (3, &of(&[1, 2]))));
+        assert_eq!((c.entry(), c.committed()), (3, (3, &roster(&[1, 2]))));
     }
 
     #[test]
     fn older_configuration_is_ignored() {
-        let mut c = Configurations::new(9, of(&[1, 2, 3]));
-        c.push(3, of(&[1]));
-        assert_eq!((c.entry(), c.current()), (9, &of(&[1, 2, 3])));
-        assert_eq!(c.learn(9, of(&[1])), None);
-        assert_eq!(c.learn(12, of(&[2, 3])), Some(of(&[1, 2, 3])));
-        assert_eq!(c.committed(), (12, &of(&[2, 3])));
+        let mut c = Configurations::new(9, roster(&[1, 2, 3]));
+        c.push(3, roster(&[1]));
+        assert_eq!((c.entry(), c.current()), (9, &roster(&[1, 2, 3])));
+        assert_eq!(c.learn(9, roster(&[1])), None);
+        assert_eq!(c.learn(12, roster(&[2, 3])), Some(roster(&[1, 2, 3])));
+        assert_eq!(c.committed(), (12, &roster(&[2, 3])));
     }
 
     #[test]
     fn learned_configuration_replaces_committed_and_earlier_ones() {
-        let mut c = Configurations::new(2, of(&[1]));
-        c.push(3, of(&[1, 2]));
-        c.push(9, of(&[1, 2, 3]));
-        assert_eq!(c.learn(5, of(&[1, 2])), Some(of(&[1])));
-        assert_eq!((c.committed(), c.current()), ((5, &of(&[1, 2])), &of(&[1, 2, 3])));
+        let mut c = Configurations::new(2, roster(&[1]));
+        c.push(3, roster(&[1, 2]));
+        c.push(9, roster(&[1, 2, 3]));
+        assert_eq!(c.learn(5, roster(&[1, 2])), Some(roster(&[1])));
+        assert_eq!((c.committed(), c.current()), ((5, &roster(&[1, 2])), &roster(&[1, 2, 3])));
     }
 
     #[test]

@@ -9,11 +9,13 @@
 //! uses its level from the start.
 
 use super::change::Known;
+use super::roster::Roster;
 use crate::consensus::{Configuration, Engine, FeatureLevel, Member, RoleState, Unserved};
-use copycat_protocol::{Change, ConfigurationError, LEVEL, Refusal, ServerId};
+use copycat_protocol::internal::legacy::LevelChange;
+use copycat_protocol::{ConfigurationError, LEVEL, Refusal, ServerId};
 use copycat_storage::Disk;
 
-impl Configuration {
+impl Roster {
     /// Returns a member that does not support a feature level, or of which the leader does not know
     /// it. A member without a known identity was never there: it is refused if it is too old.
     pub(in crate::consensus) fn lacks(&self, level: u32, known: &Known<'_>) -> Option<ServerId> {
@@ -31,7 +33,7 @@ impl Configuration {
         level: u32,
         known: &Known<'_>,
     ) -> Result<Option<Self>, ConfigurationError> {
-        let (finalizes, level) = (level & Change::FINALIZE != 0, level & !Change::FINALIZE);
+        let LevelChange { level, finalize } = LevelChange::of(level);
         let before = self.feature_level;
         if level < before.used {
             return Err(ConfigurationError::LevelInUse(before.used));
@@ -44,18 +46,24 @@ impl Configuration {
         {
             return Err(ConfigurationError::LevelUnsupported(id));
         }
-        let used = if finalizes { level } else { before.used };
+        let used = if finalize { level } else { before.used };
         let feature_level = FeatureLevel { allowed: level, used, held: level < LEVEL };
         let reason = format!("the feature level was set to {level} by request");
-        Ok((feature_level != before).then(|| Self { feature_level, reason, ..self.clone() }))
+        let view = Configuration { feature_level, reason, ..self.view.clone() };
+        Ok((feature_level != before).then(|| Self { view, fields: self.fields.clone() }))
     }
 }
 
 impl<D: Disk> Engine<D> {
+    /// Returns the feature level at which an entry that is appended now will be applied.
+    pub(in crate::consensus) fn used_level(&self) -> u32 {
+        self.configuration().feature_level.used
+    }
+
     /// Returns the feature level that this leader wants to be in force. It is raised if all members
     /// support more, and marked as used if the cluster is new or a command waits for that.
     pub(in crate::consensus) fn wanted_level(&self, known: &Known<'_>) -> FeatureLevel {
-        let current = self.configuration();
+        let current = self.configurations.current();
         let mut level = current.feature_level;
         let most = if level.held { 0 } else { self.options.hold_level.min(LEVEL) };
         let supported =

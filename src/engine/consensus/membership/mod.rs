@@ -10,6 +10,7 @@ pub(crate) mod configuration;
 mod founding;
 pub(super) mod joining;
 pub(super) mod level;
+pub(crate) mod roster;
 
 use super::apply::executor_slot::ExecutorSlot;
 use super::replication::progress::Progress;
@@ -26,6 +27,7 @@ use crate::options::planted;
 use change::Known;
 use copycat_protocol::{Index, LEVEL, Now, RequestId, ServerId};
 use copycat_storage::Disk;
+use roster::Roster;
 use std::time::Duration;
 
 /// Maximum number of queued changes.
@@ -139,12 +141,12 @@ impl<D: Disk> Engine<D> {
                 Err(error) => self.decline(id, Refusal::Configuration(error)),
             }
         }
-        if let Some(next) = self.with_known(now, Configuration::go_on) {
+        if let Some(next) = self.with_known(now, Roster::go_on) {
             self.propose(now, next, true);
         } else if let Some(next) = self.learned_of_members(now) {
             self.propose(now, next, false);
         } else if self.options.auto_replace
-            && let Some(next) = self.with_known(now, Configuration::replace_dead)
+            && let Some(next) = self.with_known(now, Roster::replace_dead)
         {
             self.propose(now, next, true);
         }
@@ -188,11 +190,7 @@ impl<D: Disk> Engine<D> {
             && self.configuration().voters().any(silent)
     }
 
-    pub(super) fn with_known<T>(
-        &self,
-        now: Now,
-        run: impl FnOnce(&Configuration, &Known<'_>) -> T,
-    ) -> T {
+    pub(super) fn with_known<T>(&self, now: Now, run: impl FnOnce(&Roster, &Known<'_>) -> T) -> T {
         let progress = |id: ServerId| match &self.role {
             RoleState::Leader(leader) => leader.progress.get(&id),
             _ => None,
@@ -223,14 +221,14 @@ impl<D: Disk> Engine<D> {
             true => Some(LEVEL),
             false => self.met.get(&id).map(|met| met.level),
         };
-        let (me, configuration) = (self.id, self.configuration());
+        let (me, configuration) = (self.id, self.configurations.current());
         run(configuration, &Known { me, heard: &heard, caught_up: &caught_up, level: &level })
     }
 
     /// Appends a configuration, which is then in force here. `decided` is true if a change was
     /// decided, such as of a member's type or address. Earlier decisions are then stale. Returns
     /// the index of the entry, or `None` if the disk has no room for it.
-    fn propose(&mut self, now: Now, mut next: Configuration, decided: bool) -> Option<Index> {
+    fn propose(&mut self, now: Now, mut next: Roster, decided: bool) -> Option<Index> {
         if decided {
             next.index = self.storage.last_index() + 1;
         }
@@ -266,7 +264,7 @@ impl<D: Disk> Engine<D> {
     /// Returns a configuration with newly learned facts, if there are any: the cluster's id,
     /// identities, HTTP addresses, the availability of members, and the feature level. This is
     /// called in each poll, so it copies nothing unless there is something new.
-    fn learned_of_members(&mut self, now: Now) -> Option<Configuration> {
+    fn learned_of_members(&mut self, now: Now) -> Option<Roster> {
         let (fresh, own) = (self.configuration().cluster == 0, self.options.settings);
         let level = self.with_known(now, |_, known| self.wanted_level(known));
         let cluster = if fresh { self.draw_cluster_id(level.used) } else { 0 };
@@ -306,7 +304,7 @@ impl<D: Disk> Engine<D> {
             next.cluster = cluster;
         }
         if unsettled {
-            next.settings = Some(own);
+            next.settle(own);
         }
         if let Some((settings, sessions)) = next.settings.as_mut().zip(sessions) {
             settings.sessions = sessions;
@@ -314,7 +312,7 @@ impl<D: Disk> Engine<D> {
                 next.reason = format!("the voters' memory allows {sessions} sessions");
             }
         }
-        for (&id, member) in &mut next.members {
+        for (&id, member) in &mut next.view.members {
             if let Some(met) = met(id, member) {
                 member.identity = Some(met.identity);
                 member.http.clone_from(&met.http);
@@ -326,7 +324,7 @@ impl<D: Disk> Engine<D> {
                 } else {
                     "has missed its heartbeats"
                 };
-                next.reason = format!("server {id} {why}");
+                next.view.reason = format!("server {id} {why}");
             }
             member.status = status;
         }
@@ -351,7 +349,7 @@ impl<D: Disk> Engine<D> {
     /// this server's own status. A `reason` replaces the recorded ones.
     pub(super) fn configurations_committed(
         &mut self,
-        superseded: &[(Index, Configuration)],
+        superseded: &[(Index, Roster)],
         reason: Option<&str>,
     ) {
         let Some((_, first)) = superseded.first() else { return };
@@ -359,7 +357,7 @@ impl<D: Disk> Engine<D> {
         let was = first.type_of(self.id);
         let (now_is, removed) =
             (committed.type_of(self.id), committed.has_removed(self.storage.meta().identity));
-        let mut steps: Vec<Configuration> = superseded.iter().map(|(_, c)| c.clone()).collect();
+        let mut steps: Vec<Roster> = superseded.iter().map(|(_, c)| c.clone()).collect();
         steps.push(committed.clone());
         let mut at: Vec<Index> = superseded.iter().skip(1).map(|&(index, _)| index).collect();
         at.push(index);
@@ -464,7 +462,7 @@ impl<D: Disk> Engine<D> {
         let (index, configuration) = self.configurations.committed();
         let RoleState::Leader(leader) = &self.role else { return };
         if leader.progress.get(&id).is_some_and(|p| p.configuration < index) {
-            let (term, configuration) = (self.term(), Box::new(configuration.clone()));
+            let (term, configuration) = (self.term(), Box::new(configuration.view.clone()));
             self.send(id, Message::Configure { term, index, configuration });
         }
     }

@@ -2,6 +2,7 @@
 
 use super::feeding::FeedState;
 use crate::consensus::{Engine, Event, Fatal, Kind, MemberType, Output, RoleState, decode};
+use crate::internal::Roster;
 use crate::message::{AppendOutcome, Message, WireEntry};
 use copycat_protocol::{Index, Now, ServerId, Term};
 use copycat_storage::{AppendError, Disk, Meta};
@@ -218,7 +219,7 @@ impl<D: Disk> Engine<D> {
                     return Ok(through);
                 }
                 let configuration = if entry.kind == Kind::Configuration as u8 {
-                    Some(decode(&entry.data).map_err(|e| Fatal::Malformed(index, e))?)
+                    Some(decode::<Roster>(&entry.data).map_err(|e| Fatal::Malformed(index, e))?)
                 } else {
                     None
                 };

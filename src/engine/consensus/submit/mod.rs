@@ -23,8 +23,9 @@ use crate::sessions::{
     hash, hash_of,
 };
 use copycat_protocol::access::TokenId;
+use copycat_protocol::internal::{AccessEntry, Feature, legacy};
 use copycat_protocol::limits::Limit;
-use copycat_protocol::{Index, LOCK_DELAYS, Now, Payload, RequestId, SessionId, Setting, Settings};
+use copycat_protocol::{Index, Now, Payload, RequestId, SessionId, Setting, Settings};
 use copycat_storage::Disk;
 
 /// Maximum number of keep-alives in one entry.
@@ -68,7 +69,7 @@ impl<D: Disk> Engine<D> {
     }
 
     /// Returns the reason why this server does not accept a submission now, if there is one.
-    fn refusal(&mut self, now: Now, submit: &Submit, time: u64) -> Option<Unserved> {
+    fn refusal(&mut self, now: Now, id: RequestId, submit: &Submit, time: u64) -> Option<Unserved> {
         let is_repeat = self.is_repeat(submit, time);
         let lacks_room = !is_repeat && self.lacks_room(now, submit);
         let RoleState::Leader(office) = &self.role else {
@@ -91,7 +92,7 @@ impl<D: Disk> Engine<D> {
             Submit::Register { .. } | Submit::RegisterWithLockDelay { .. }
                 if self.state().sessions().len() as u64 >= self.settings().sessions =>
             {
-                return Some(self.overloaded(Limit::Sessions).into());
+                return Some(self.overloaded(id, Limit::Sessions).into());
             }
             _ if uncommitted < self.options.uncommitted_entries => false,
             Submit::Command { operation, .. } if self.machine.keeps_alive(operation) => {
@@ -101,7 +102,7 @@ impl<D: Disk> Engine<D> {
         };
         let is_keep_alive = matches!(submit, Submit::KeepAlive(_));
         let limit = if is_keep_alive { Limit::Deferred } else { Limit::Uncommitted };
-        full.then(|| self.overloaded(limit).into())
+        full.then(|| self.overloaded(id, limit).into())
     }
 
     /// Checks that all members can read a submission. Returns the compaction mode of its entry.
@@ -114,7 +115,7 @@ impl<D: Disk> Engine<D> {
                 Some((mode, level)) => (mode as u8, level),
                 None => return Err(Refusal::Malformed.into()),
             },
-            Submit::RegisterWithLockDelay { .. } => (MODE, LOCK_DELAYS),
+            Submit::RegisterWithLockDelay { .. } => (MODE, Feature::LockDelays.level()),
             Submit::Access(change) if change.is_valid() => (MODE, change.level()),
             Submit::Access(_) | Submit::By(..) => return Err(Refusal::Malformed.into()),
             Submit::Register { .. } | Submit::KeepAlive(_) | Submit::Unregister { .. } => {
@@ -139,7 +140,7 @@ impl<D: Disk> Engine<D> {
         }
         let Some(submit) = self.defer(id, submit) else { return Ok(()) };
         let time = self.key_time(now);
-        if let Some(refusal) = self.refusal(now, submit.inner(), time) {
+        if let Some(refusal) = self.refusal(now, id, submit.inner(), time) {
             self.decline(id, refusal);
             return Ok(());
         }
@@ -212,7 +213,7 @@ impl<D: Disk> Engine<D> {
                     mode,
                     session: 0,
                     sequence: token,
-                    data: encode(&change).into(),
+                    data: AccessEntry::from(*change).encode(self.used_level()).into(),
                 };
                 self.append_for(now, &[id], draft).map(drop)
             }
@@ -258,7 +259,8 @@ impl<D: Disk> Engine<D> {
             window_ms: self.window_ms(),
             lock_delay_ms,
         };
-        let (hash, data) = (hash_of(&register), register.encode().into());
+        let hash = hash_of(&register);
+        let data = legacy::registration(register).encode(self.used_level()).into();
         let draft = Draft { kind: Kind::Register, mode: MODE, session: 0, sequence: token, data };
         match key {
             Some(key) => self.keyed(now, id, (key, hash, 0), draft),
@@ -366,7 +368,7 @@ impl<D: Disk> Engine<D> {
         if pool == Pool::Registrations {
             // The share of one caller is enough for all sessions. A limit that follows the memory
             // does not count: the pool would grow into the fixed bytes for commands.
-            let is_set = !self.settings().sessions_follow_memory();
+            let is_set = !self.added_settings().has_auto_sessions();
             let sessions = if is_set { sessions } else { 0 };
             let bytes = sessions.saturating_mul(REGISTRATION).max(key_bytes / 2);
             return (sessions.saturating_mul(2).max(keys), bytes);
@@ -506,8 +508,8 @@ impl<D: Disk> Engine<D> {
                 return Ok(());
             };
             if let Some(limit) = self.busy_at(session) {
-                self.overloaded(limit);
                 for id in requests {
+                    self.overloaded(id, limit);
                     self.decline(id, Refusal::SessionBusy);
                 }
                 return Ok(());

@@ -173,7 +173,9 @@ fn plan_of_a_change() {
         let heard = &|id| id == ME || case.answering.contains(&id);
         let known = Known { me: ME, heard, caught_up: &|_| true, level: &|_| None };
         let (id, configuration) = (case.demoted.unwrap(), current.index);
-        current.after(&Change::Remove { id, configuration, force: false }, &known).is_ok()
+        crate::internal::Roster::from(current.clone())
+            .after(&Change::Remove { id, configuration, force: false }, &known)
+            .is_ok()
     });
 }
 

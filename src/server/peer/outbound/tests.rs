@@ -194,7 +194,7 @@ fn request_that_an_older_peer_cannot_read_is_refused_here() {
     assert!(!is_sent(request(Change::Level(2)), 5));
     let refused = Refusal::Configuration(ConfigurationError::LevelTooLow(2));
     assert!(matches!(arriving.take(), Some(Event::ForwardReply { from: 2, id: 9, result })
-        if result == Err(refused)));
+        if result == Err(refused.into())));
     let question = Frame::Question { id: 9, question: Question::Report };
     assert!(!is_sent(question.clone(), 6));
     let unanswered = Event::Answered { from: 2, id: 9, answer: None };

@@ -8,6 +8,7 @@ use copycat_engine::sessions::{EndReason, KeepAlive, Keyed, Limits, Register, Un
 use copycat_engine::{Configuration, MemberStatus, Settings};
 use copycat_extension::{self as extension, history};
 use copycat_protocol::access::{NewToken, Right, Role, Rule};
+use copycat_protocol::internal::Feature;
 
 /// Returns the registration of a session whose queue takes so many events.
 pub(super) fn registration(events: u64, lock_delay_ms: u64) -> Register {
@@ -31,8 +32,8 @@ impl Dice {
     pub(super) fn client_command(&mut self, session: SessionId, level: u32) -> Vec<u8> {
         loop {
             let command = match self.below(12) {
-                0 if level >= extension::LEVEL => extension::encode(&self.admin_command()),
-                1..5 if level >= extension::LEVEL => {
+                0 if Feature::Extension.is_in(level) => extension::encode(&self.admin_command()),
+                1..5 if Feature::Extension.is_in(level) => {
                     extension::encode(&self.extended_command(session))
                 }
                 _ => return encode_operation(&self.command(session)),
@@ -46,7 +47,7 @@ impl Dice {
     /// Returns an encoded command that a leader logs by itself.
     fn upkeep(&mut self, level: u32) -> Vec<u8> {
         let history = |command| extension::encode(&extension::Command::History(command));
-        match self.below(if level >= extension::LEVEL { 6 } else { 3 }) {
+        match self.below(if Feature::Extension.is_in(level) { 6 } else { 3 }) {
             0 => encode_operation(&Command::Inline { keys: self.few(|it| it.name().into()) }),
             1 => encode_operation(&Command::Resync { sessions: self.few(Self::session) }),
             2 => encode_operation(&Command::BoundEvents { bytes: self.below(2000) }),

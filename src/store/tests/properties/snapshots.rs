@@ -3,6 +3,7 @@
 use super::*;
 use copycat_engine::machine::StateMachine;
 use copycat_extension as extension;
+use copycat_protocol::internal::Feature;
 use std::fmt::Debug;
 
 /// Returns what a leader or a monitor reads from the state without a query.
@@ -19,7 +20,7 @@ fn gauges(World { executor, .. }: &World) -> impl PartialEq + Debug {
 }
 
 fn question(dice: &mut Dice, level: u32) -> Ask {
-    let is_extended = level >= extension::LEVEL;
+    let is_extended = Feature::Extension.is_in(level);
     match (dice.below(6), dice.query()) {
         (0, _) => Ask::Session(dice.index()),
         (1, _) => Ask::Events { session: dice.session(), after: None, bytes: 9999 },

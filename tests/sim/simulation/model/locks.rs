@@ -5,6 +5,7 @@ use super::{Delay, LOCKS, Model, Wait, lock_name};
 use copycat_engine::machine::{Executor, decode_query_output, encode_operation};
 use copycat_engine::{Configuration, Index, SessionId};
 use copycat_extension::waits::Ticket;
+use copycat_protocol::internal::Feature;
 use copycat_store::{Answer, Command, HolderState, LockMode, LockState, Permits, Query, Store};
 use std::collections::BTreeSet;
 
@@ -33,7 +34,7 @@ impl Model {
     pub(super) fn configure(&mut self, configuration: &Configuration) {
         if let Some(requests) = &mut self.requests {
             requests.end_at(|host| !configuration.is_available(host.server));
-        } else if configuration.feature_level.used >= copycat_extension::LEVEL {
+        } else if Feature::Extension.is_in(configuration.feature_level.used) {
             let convert = |((lock, session), wait): ((&'static str, SessionId), Wait)| {
                 let queue = &self.locks.get(lock)?.0.as_ref()?.queue;
                 let mode = queue.iter().find(|it| it.session == session)?.mode;

@@ -1,0 +1,18 @@
+//! The parts of the vocabulary that may change in any release.
+//!
+//! The released types are exhaustive, so they cannot get a field or a variant. The types here can.
+//! Each contains the released type as its view, beside [numbered fields](fields).
+
+mod feature;
+pub mod fields;
+mod grant;
+pub mod legacy;
+mod refused;
+mod registration;
+mod settings;
+
+pub use feature::Feature;
+pub use grant::{AccessEntry, Grant, RoleFields};
+pub use refused::Refused;
+pub use registration::{Registration, SessionFields};
+pub use settings::{AddedSetting, AddedSettings, sessions_for};
