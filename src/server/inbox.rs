@@ -104,6 +104,11 @@ pub(crate) enum Event {
         id: RequestId,
         result: Result<Reply, copycat_protocol::internal::Refused>,
     },
+    /// Another member has reported the state of its disk.
+    Report {
+        from: ServerId,
+        report: copycat_protocol::internal::Report,
+    },
     /// Another server has a question about this one.
     Question {
         from: ServerId,

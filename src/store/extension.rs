@@ -46,6 +46,10 @@ impl Extension<Store> for Extended {
         store.history.erased()
     }
 
+    fn disk_bytes(&self, store: &Store) -> [u64; 2] {
+        [store.disk_bytes(), store.history.snapshot_size() + store.history.held_bytes()]
+    }
+
     fn notify(&self, store: &mut Store, notice: Notice<'_>, context: &mut Context<Event>) {
         match (notice, store.is_extended) {
             (Notice::Upgraded, false) => {

@@ -195,6 +195,11 @@ impl Store {
         self.len() == 0
     }
 
+    /// Estimates the bytes that the keys take in the snapshot and in the log.
+    fn disk_bytes(&self) -> u64 {
+        self.sizes.in_snapshot() + self.sizes.held
+    }
+
     fn version(&self, key: &[u8]) -> Option<u64> {
         self.keys.get(key).map(Record::version)
     }

@@ -85,7 +85,7 @@ pub(super) async fn latest(Acting(app): Acting, request: Request) -> Result<Resp
 /// Creates the error of a failed operation. The operations are idempotent, so repeats are harmless.
 fn problem(failure: Refusal) -> Problem {
     match failure {
-        Refusal::Overloaded => Problem::overloaded("a snapshot or a compaction is under way"),
+        Refusal::Overloaded => Problem::overloaded("a requested compaction is under way"),
         Refusal::StorageFull => {
             Problem::new(Code::StorageFull, "this server's disk is full: free up space").retryable()
         }

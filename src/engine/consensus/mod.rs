@@ -27,6 +27,7 @@ mod limits;
 pub(crate) mod membership;
 mod memory;
 mod replication;
+mod reports;
 mod restored;
 mod room;
 mod snapshot;
@@ -419,6 +420,11 @@ impl<D: Disk> Engine<D> {
     /// Returns this server's storage, for the driver, which prepares segments ahead of need.
     pub fn storage_mut(&mut self) -> &mut Storage<D> {
         &mut self.storage
+    }
+
+    /// Returns whether a command only frees space or renews sessions.
+    pub(crate) fn frees(&self, command: &[u8]) -> bool {
+        self.machine.frees(command)
     }
 
     /// Returns [`Options::large_command`].

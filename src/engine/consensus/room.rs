@@ -12,6 +12,7 @@ use super::replication::progress::Progress;
 use super::{AppendError, CompactionMode, Engine, Event, Kind, Output, RoleState};
 use crate::message::WireEntry;
 use crate::sessions::Submit;
+use copycat_protocol::internal::Report;
 use copycat_protocol::limits::Limit;
 use copycat_protocol::{Index, Now, RequestId, ServerId};
 use copycat_storage::{Disk, Keep};
@@ -42,7 +43,13 @@ pub(super) struct Room {
     transfer_at: Duration,
     /// The entry that did not fit beside the space that is kept free, and the time since which it
     /// has not.
-    refused: Option<(Index, Duration)>,
+    pub(super) refused: Option<(Index, Duration)>,
+    /// The time before which this server does not ask for a snapshot in place of that entry.
+    pub(super) skip_at: Duration,
+    /// See [`Report::capacity`].
+    pub(super) capacity: Option<u64>,
+    /// The last report of each other member.
+    pub(super) reports: BTreeMap<ServerId, Report>,
     /// The memory limit that each member has reported, in bytes.
     pub(super) memory: BTreeMap<ServerId, u64>,
     /// See [`Engine::take_limit`].
@@ -82,11 +89,13 @@ impl<D: Disk> Engine<D> {
         {
             self.room.frees = false;
             self.room.snapshot_at = now.monotonic + self.election_timeout() * AGAIN;
-            self.background.major = true;
+            self.background.rounds.major = true;
             if !self.request_snapshot() {
                 self.request_compaction(true);
             }
         }
+        self.measure_capacity();
+        self.ask_to_skip(now);
         self.count_room(now);
     }
 

@@ -40,6 +40,9 @@ pub trait Extension<M: StateMachine>: Sync {
     /// disks soon, or 0.
     fn erased(&self, machine: &M) -> Index;
 
+    /// Estimates the bytes that the live data and the history take on the disk.
+    fn disk_bytes(&self, machine: &M) -> [u64; 2];
+
     /// Tells the machine of a change in the engine's replicated state.
     fn notify(&self, machine: &mut M, notice: Notice<'_>, context: &mut Context<M::Event>);
 

@@ -34,6 +34,7 @@ pub(crate) trait Replica: Any + Send {
     fn query_effort(&self, token: TokenId, query: &[u8]) -> u64;
     /// See [`Extension::erased`](super::Extension::erased).
     fn erased(&self) -> Index;
+    fn disk_bytes(&self) -> [u64; 2];
     fn event_index(&self, ask: &Ask) -> Option<Index>;
     /// See [`StateMachine::figures`].
     fn figures(&self) -> Vec<(&'static str, u64)>;
@@ -103,6 +104,15 @@ impl<M: StateMachine> Replica for Executor<M> {
     fn query_effort(&self, token: TokenId, query: &[u8]) -> u64 {
         Self::query_effort(self, token, query)
     }
+    fn disk_bytes(&self) -> [u64; 2] {
+        let held =
+            || self.figures().iter().find(|it| it.0 == super::HELD_BYTES).map_or(0, |it| it.1);
+        match M::extension() {
+            Some(extension) => extension.disk_bytes(self.machine()),
+            None => [self.machine().snapshot_size() + held(), 0],
+        }
+    }
+
     fn erased(&self) -> Index {
         M::extension().map_or(0, |extension| extension.erased(self.machine()))
     }

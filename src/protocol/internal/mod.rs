@@ -9,10 +9,12 @@ mod grant;
 pub mod legacy;
 mod refused;
 mod registration;
+mod report;
 mod settings;
 
 pub use feature::Feature;
 pub use grant::{AccessEntry, Grant, RoleFields};
 pub use refused::Refused;
 pub use registration::{Registration, SessionFields};
+pub use report::Report;
 pub use settings::{AddedSetting, AddedSettings, sessions_for};

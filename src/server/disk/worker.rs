@@ -19,6 +19,7 @@ const SLICE: usize = 256 * 1024;
 pub(in crate::server) struct Worker {
     works: SyncSender<Work<AnyDisk>>,
     stopping: Arc<AtomicBool>,
+    hurries: Arc<AtomicBool>,
     thread: JoinHandle<()>,
 }
 
@@ -27,16 +28,22 @@ impl Worker {
         // The engine hands out one job at a time.
         let (works, queue) = sync_channel(1);
         let stopping = Arc::new(AtomicBool::new(false));
-        let flag = stopping.clone();
+        let hurries = Arc::new(AtomicBool::new(false));
+        let flags = [stopping.clone(), hurries.clone()];
         let thread = thread::Builder::new()
             .name(format!("{name}-work"))
-            .spawn(move || run(&queue, &inbox, &flag))?;
-        Ok(Self { works, stopping, thread })
+            .spawn(move || run(&queue, &inbox, &flags))?;
+        Ok(Self { works, stopping, hurries, thread })
     }
 
     /// Runs a job. Its result arrives in the inbox.
     pub(in crate::server) fn start(&self, work: Work<AnyDisk>) {
         let _ = self.works.send(work);
+    }
+
+    /// Lets the jobs run without pauses while writers wait for them.
+    pub(in crate::server) fn hurry(&self, hurries: bool) {
+        self.hurries.store(hurries, Ordering::Relaxed);
     }
 
     /// Ends the thread. A job in progress is dropped, and the next start deletes its files.
@@ -47,16 +54,16 @@ impl Worker {
     }
 }
 
-fn run(queue: &Receiver<Work<AnyDisk>>, inbox: &Inbox, stopping: &Arc<AtomicBool>) {
+fn run(queue: &Receiver<Work<AnyDisk>>, inbox: &Inbox, flags: &[Arc<AtomicBool>; 2]) {
     while let Ok(work) = queue.recv() {
-        let stopping = stopping.clone();
+        let [stopping, hurries] = flags.clone();
         // A compaction must free the disk as fast as writers fill it.
         let is_paced = !matches!(work, Work::Compact(_));
         let pace = Mutex::new(Pace::new(Used::now()));
         let pause = move || pace.lock().unwrap_or_else(PoisonError::into_inner).pause(Used::now());
         let rest = move || {
             let goes_on = !stopping.load(Ordering::Acquire);
-            if goes_on {
+            if goes_on && !hurries.load(Ordering::Relaxed) {
                 thread::sleep(if is_paced { pause() } else { pace::SHORTEST });
             }
             goes_on

@@ -15,6 +15,7 @@ mod memory;
 mod monitoring;
 mod outputs;
 mod pauses;
+mod reports;
 mod requests;
 pub(super) mod settings;
 
@@ -234,6 +235,7 @@ struct Progress {
     save_at: Option<Duration>,
     /// The time at which the other members are next told this server's memory limit.
     memory_at: Duration,
+    reported: reports::Reported,
     due: Due,
     feeding: changes::Pace,
     rest: Rest,
@@ -330,6 +332,7 @@ impl Driver {
             self.record_work(now.monotonic, &work);
             self.worker.start(work);
         }
+        self.report_disk(now.monotonic);
         self.maintenance.look(&self.engine);
         self.route(now)?;
         more |= self.serve(now)?;
@@ -399,10 +402,16 @@ impl Driver {
                     return Ok(());
                 }
                 self.state.memory_at = Duration::ZERO;
+                self.state.reported = reports::Reported::default();
                 Input::Peer { id, identity, cluster, http, level }
             }
             Event::Memory { from, bytes } => {
                 self.engine.set_memory(from, bytes);
+                return Ok(());
+            }
+            Event::Report { from, report } => {
+                self.door.monitor.reports().insert(from, report.clone());
+                self.engine.set_report(from, report);
                 return Ok(());
             }
             Event::Stranger { id, peer } => {

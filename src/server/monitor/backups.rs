@@ -4,12 +4,17 @@ use crate::engine::ServerId;
 use async_channel::{Receiver, Sender};
 #[cfg(feature = "http")]
 use copycat_http::BackupStatus;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// The maximum number of unread notes, and the maximum size of one in bytes. Others are dropped.
 const NOTES: usize = 256;
 const NOTE_BYTES: usize = 16 * 1024;
 
 pub(crate) struct Backups {
+    /// The bytes of the backups on the file system of the data.
+    pub(crate) shared_bytes: AtomicU64,
+    /// The index of this member's last backup without keys, or 0.
+    pub(crate) empty: AtomicU64,
     sender: Sender<(ServerId, Vec<u8>)>,
     pub(crate) notes: Receiver<(ServerId, Vec<u8>)>,
     #[cfg(feature = "http")]
@@ -20,6 +25,8 @@ impl Default for Backups {
     fn default() -> Self {
         let (sender, notes) = async_channel::bounded(NOTES);
         Self {
+            shared_bytes: 0.into(),
+            empty: 0.into(),
             sender,
             notes,
             #[cfg(feature = "http")]
@@ -29,6 +36,11 @@ impl Default for Backups {
 }
 
 impl Backups {
+    /// Returns `shared_bytes` and `empty`.
+    pub(crate) fn own(&self) -> (u64, Option<u64>) {
+        (self.shared_bytes.load(Relaxed), Some(self.empty.load(Relaxed)).filter(|&it| it > 0))
+    }
+
     /// Queues a member's note, if necessary in place of the oldest one.
     pub(crate) fn deliver(&self, from: ServerId, note: Vec<u8>) {
         if note.len() <= NOTE_BYTES {

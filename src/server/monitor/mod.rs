@@ -17,6 +17,7 @@ pub(super) mod watchdog;
 use super::budgets::Budgets;
 use crate::engine::ServerId;
 use crate::engine::sessions::EndReason;
+use copycat_protocol::internal::Report;
 use copycat_protocol::limits::Usage;
 use copycat_runtime::meter::Meter;
 use copycat_runtime::requests::Times;
@@ -66,6 +67,7 @@ pub(crate) struct Monitor {
     pub(crate) timeline: Timeline,
     round_trips: Mutex<BTreeMap<ServerId, Duration>>,
     reporter: OnceLock<Reporter>,
+    reports: Mutex<BTreeMap<ServerId, Report>>,
 }
 
 impl fmt::Debug for Monitor {
@@ -75,6 +77,11 @@ impl fmt::Debug for Monitor {
 }
 
 impl Monitor {
+    /// Returns the last report of each member's disk, with this server's.
+    pub(crate) fn reports(&self) -> std::sync::MutexGuard<'_, BTreeMap<ServerId, Report>> {
+        self.reports.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     pub(crate) fn flushes(&self) -> MutexGuard<'_, Times> {
         self.flushes.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -49,6 +49,8 @@ pub(crate) enum Frame {
     BackupNote(Vec<u8>),
     /// The name of a limit for which the next reply is a refusal.
     Reached(String),
+    /// The fields of the sender's [`Report`](copycat_protocol::internal::Report).
+    Report(Vec<(u32, Vec<u8>)>),
 }
 
 /// The place in a frame of the chunks with a number.
@@ -87,6 +89,7 @@ impl Frame {
             Self::Last => version >= 7,
             Self::Memory(_) | Self::EtcdUrl(_) | Self::BackupNote(_) => version >= 9,
             Self::Reached(_) => version >= 10,
+            Self::Report(_) => version >= 11,
             Self::Chunk { .. } | Self::Spliced { .. } | Self::Forget { .. } => false,
         }
     }

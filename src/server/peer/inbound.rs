@@ -21,7 +21,7 @@ use crate::transport::secured::{self, Proof};
 use crate::transport::{Connection, Listener, Transport};
 use async_channel::Receiver;
 use async_std::io::{BufReader, WriteExt};
-use copycat_protocol::internal::Refused;
+use copycat_protocol::internal::{self, Refused};
 use copycat_protocol::limits::Limit;
 use copycat_runtime as runtime;
 use futures_lite::{AsyncWrite, FutureExt};
@@ -367,7 +367,12 @@ impl Hall {
                 Frame::Answer { id, answer } => {
                     inbox.offer(Event::Answered { from, id, answer: Some(answer) });
                 }
-                Frame::Memory(_) | Frame::EtcdUrl(_) | Frame::BackupNote(_) if !guest.member => {}
+                Frame::Memory(_) | Frame::EtcdUrl(_) | Frame::BackupNote(_) | Frame::Report(_)
+                    if !guest.member => {}
+                Frame::Report(list) => {
+                    let list = list.into_iter().map(|(number, it)| (number, it.into())).collect();
+                    inbox.offer(Event::Report { from, report: internal::Report::read(&list) });
+                }
                 Frame::Reached(name) => reached = Limit::named(&name),
                 Frame::BackupNote(note) => door.monitor.backups.deliver(from, note),
                 Frame::EtcdUrl(url) => door.monitor.etcd.set_url(from, url),

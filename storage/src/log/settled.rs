@@ -96,6 +96,17 @@ impl<D: Disk> Log<D> {
         segment.position(index).map_or(0, |position| segment.release(position))
     }
 
+    /// Returns the bytes of the released entries that the last compactions had to leave.
+    pub(crate) fn stuck_bytes(&self) -> u64 {
+        self.segments.iter().map(|segment| segment.left.tombstone_bytes as u64).sum()
+    }
+
+    /// Returns the size of all files in bytes, with the one that is prepared.
+    pub(crate) fn file_bytes(&self) -> u64 {
+        let spare = if self.has_spare() { self.make.size.into() } else { 0 };
+        spare + self.segments.iter().map(|it| u64::from(it.header.size)).sum::<u64>()
+    }
+
     /// Marks every entry up to the snapshot as released, except those that the snapshot refers to.
     pub(crate) fn release_unreferred(&mut self, snapshot: &SnapshotFile<D::File>) {
         let through = snapshot.info().index;

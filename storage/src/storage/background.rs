@@ -190,6 +190,11 @@ impl<D: Disk> Storage<D> {
         self.snapshots.has_old_streams()
     }
 
+    /// Returns whether a snapshot below an index is being streamed.
+    pub fn is_pinned_below(&self, index: u64) -> bool {
+        self.snapshots.keep().iter().any(|snapshot| snapshot.info().index < index)
+    }
+
     /// Returns the highest index at which compaction has dropped an entry (or an install brought
     /// none), or 0 if there is none. A server that has everything up to it can be sent plain
     /// entries; others need the snapshot.

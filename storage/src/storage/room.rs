@@ -34,6 +34,16 @@ impl<D: Disk> Storage<D> {
         u64::from(compaction) + if writing { self.snapshot_bytes() } else { 0 }
     }
 
+    /// Returns the size of the log's files and of the snapshot, in bytes.
+    pub fn file_bytes(&self) -> u64 {
+        self.log.file_bytes() + self.snapshot().map_or(0, |snapshot| snapshot.size)
+    }
+
+    /// Returns the bytes of the released entries that minor compactions have found and left.
+    pub fn stuck_bytes(&self) -> u64 {
+        self.log.stuck_bytes()
+    }
+
     /// Returns the expected size of the next snapshot.
     fn snapshot_bytes(&self) -> u64 {
         let segment = u64::from(self.log.segment_size());

@@ -101,12 +101,10 @@ impl<D: Disk> Engine<D> {
     pub(super) fn note_applied(&mut self, bytes: u64, applied: &Applied) {
         self.background.note_applied(bytes);
         self.room.frees |= applied.frees;
-        if !applied.held {
-            self.storage.release(applied.index);
-        }
-        for &index in &applied.released {
-            self.background.released += self.storage.release(index);
-        }
+        let own = if applied.held { 0 } else { self.storage.release(applied.index) };
+        let released: u64 = applied.released.iter().map(|&index| self.storage.release(index)).sum();
+        self.background.released += released;
+        self.background.backlog.add(bytes, own + released);
         // A starting server applies old entries again. Their events are not reported a second time.
         if let [session, others @ ..] = applied.overflowed.as_slice()
             && self.seen().time + TOLD_AGAIN >= self.clock.last().0

@@ -204,6 +204,9 @@ impl<D: Disk> Engine<D> {
         if previous + entries.len() as u64 >= self.commit {
             self.voters.disputed = None;
         }
+        if self.is_skipping() {
+            return Ok(previous);
+        }
         let mut through = previous;
         for entry in entries {
             let index = entry.index;

@@ -1,4 +1,7 @@
-//! Snapshots and compaction: the decisions made here, and the work that runs on another thread.
+//! The order of the jobs that run on another thread, and the times of snapshots.
+//!
+//! No kind of job can starve another: snapshots and rounds of compaction take turns, and the jobs
+//! that go before both cannot repeat without a new snapshot.
 //!
 //! Invariant: holes exist only at or below the durable snapshot, and every entry that it refers to
 //! is in the log. Compaction never looks above the snapshot, and the storage keeps its references.
@@ -6,15 +9,10 @@
 use super::work::Streamed;
 use crate::consensus::{Engine, Fatal, RoleState, Work, Worked, encode};
 use crate::consensus::{MemberStatus, MemberType};
-use crate::options::planted;
 use copycat_protocol::{Index, ServerId};
-use copycat_storage::{AppendError, Bounds, Disk, Snapshot, WorkError};
+use copycat_storage::{AppendError, Disk, Snapshot, WorkError};
 use std::io::ErrorKind::InvalidInput;
 use std::time::Duration;
-
-/// Least number of snapshots from one major compaction to the next. A major compaction searches the
-/// whole log for entries that undo earlier ones.
-const MAJOR_EVERY: u64 = 8;
 
 /// Size in bytes from which a snapshot delays the next one.
 const LARGE: u64 = 16 << 20;
@@ -100,29 +98,14 @@ pub(in crate::consensus) struct Background {
     is_buffered: bool,
     /// Snapshot contents that wait to be written.
     contents: Option<Snapshot>,
-    /// Index of the last durable snapshot that was noticed.
-    seen: Index,
-    /// Number of snapshots since a major compaction was last due, or since this server started.
-    /// It includes those that a late one has taken the place of.
-    snapshots: u64,
-    /// Bytes that must be applied or released before another major compaction is due: as many as
-    /// the earlier ones copied. They rewrite a segment for a single dead entry, so with many live
-    /// values they would otherwise write far more than the clients do.
-    copied: u64,
-    /// True if a compaction is wanted; `major` asks for a major one.
-    compact: bool,
-    pub(in crate::consensus) major: bool,
-    /// True if entries were kept only for another member at the last look.
-    pinned: bool,
+    pub(in crate::consensus) rounds: super::compacting::Rounds,
+    pub(in crate::consensus) backlog: super::backlog::Backlog,
     /// True if a snapshot was requested.
     wanted: bool,
     /// True if the running job belongs to a state that was discarded.
     void: bool,
     /// The failure of the last snapshot or compaction, if it failed.
-    failed: Option<Failed>,
-    /// On a full disk, the next compaction waits until this write is durable, because its flush
-    /// deletes the files that the last compaction replaced.
-    compact_after: u64,
+    pub(super) failed: Option<Failed>,
     pub(super) erasure: super::erasure::Erasure,
 }
 
@@ -142,6 +125,11 @@ impl Background {
         self.load.pass_time(now);
     }
 
+    /// Returns the time since the state was last frozen.
+    pub(super) fn age(&self) -> Duration {
+        self.now.saturating_sub(self.frozen_at)
+    }
+
     /// Resets everything after the state was discarded. A running job ends by itself.
     pub(in crate::consensus) fn forget(&mut self) {
         *self = Self { busy: self.busy, void: self.busy, ..Self::default() };
@@ -155,8 +143,10 @@ impl<D: Disk> Engine<D> {
         if self.background.busy || self.discard {
             return None;
         }
-        let work = self.staging().or_else(|| self.snapshotting());
-        let work = work.or_else(|| self.erasing(self.background.now)).or_else(|| self.compacting());
+        self.open_round();
+        let work = self.staging().or_else(|| self.erasing(self.background.now));
+        let work = work.or_else(|| self.background.rounds.is_owed.then(|| self.compacting())?);
+        let work = work.or_else(|| self.snapshotting()).or_else(|| self.compacting());
         self.background.busy = work.is_some();
         work
     }
@@ -170,22 +160,13 @@ impl<D: Disk> Engine<D> {
         self.background.wanted
     }
 
-    /// Requests a compaction as soon as possible. Returns whether one is possible: not before there
-    /// is a snapshot.
-    pub fn request_compaction(&mut self, major: bool) -> bool {
-        self.background.failed = None;
-        self.background.compact = true;
-        self.background.major |= major;
-        self.storage.snapshot().is_some()
-    }
-
     /// Returns whether a snapshot or a compaction is running or wanted.
     #[must_use]
     pub fn is_working(&self) -> bool {
         let b = &self.background;
         b.busy
             || b.wanted
-            || b.compact
+            || b.rounds.is_open
             || b.contents.is_some()
             || self.storage.is_snapshot_pending()
     }
@@ -201,23 +182,30 @@ impl<D: Disk> Engine<D> {
         state.is_some_and(|state| state.snapshot_size() < self.background.frozen_size)
     }
 
+    /// Returns the bytes by which the log grows from one snapshot to the next.
+    pub(super) fn snapshot_interval(&self, quiet_seconds: u64) -> u64 {
+        let last = self.storage.snapshot().map_or(0, |s| s.size);
+        growth(self.options.snapshot_bytes, last, self.id, quiet_seconds)
+    }
+
     fn snapshotting(&mut self) -> Option<Work<D>> {
-        if !self.storage.can_take_snapshot() {
+        if self.background.rounds.is_owed || !self.storage.can_take_snapshot() {
             return None;
         }
         if let Some(contents) = self.background.contents.take() {
             return self.storage.take_snapshot(contents).map(Work::Snapshot);
         }
         let last = self.storage.snapshot().map_or(0, |s| s.size);
-        let Background { released, wanted, load, now, frozen_at, .. } = self.background;
+        let Background { released, wanted, load, now, .. } = self.background;
         let estimate = self.executor_slot.resident()?.snapshot_size();
         // Twice, because the next snapshot frees these bytes, and need not write them.
         let shrunk = self.background.frozen_size.saturating_sub(estimate).min(last) * 2;
-        let (grown, age) =
-            (self.background.applied.max(released + shrunk), now.saturating_sub(frozen_at));
-        let enough = growth(self.options.snapshot_bytes, last, self.id, load.quiet_seconds);
+        let (grown, age) = (self.background.applied.max(released + shrunk), self.background.age());
+        let enough = self.snapshot_interval(load.quiet_seconds);
         let (segment, free) = (self.storage.options().segment_size, self.free_space().unwrap_or(0));
-        let due = wanted || grown >= enough && !is_put_off(grown, age, segment, free);
+        let due = wanted
+            || self.is_pressed()
+            || grown >= enough && !is_put_off(grown, age, segment, free);
         let (entry, configuration) = self.configurations.committed();
         let applied = self.applied();
         let news = applied > self.storage.snapshot().map_or(0, |s| s.index);
@@ -228,9 +216,10 @@ impl<D: Disk> Engine<D> {
         let configuration = encode(&(entry, configuration.clone()));
         (self.background.applied, self.background.released) = (0, 0);
         self.background.frozen_size = estimate;
-        self.background.copied = self.background.copied.saturating_sub(grown);
+        self.background.backlog.note_frozen();
+        self.background.rounds.copied = self.background.rounds.copied.saturating_sub(grown);
         // Values with a TTL go only with a major compaction, which must not be put off, too.
-        self.background.snapshots += (grown / enough.max(LARGE)).saturating_sub(1);
+        self.background.rounds.snapshots += (grown / enough.max(LARGE)).saturating_sub(1);
         (self.background.wanted, self.background.frozen_at) = (false, now);
         let (frozen, time) = (self.state().freeze(), self.state().time());
         if self.background.is_buffered {
@@ -239,50 +228,6 @@ impl<D: Disk> Engine<D> {
         }
         let (index, state) = (frozen.index(), Box::new(Streamed::new(frozen, &configuration)));
         self.storage.take_snapshot_of(index, time, state).map(Work::Snapshot)
-    }
-
-    fn compacting(&mut self) -> Option<Work<D>> {
-        let durable = self.storage.snapshot().map_or(0, |s| s.index);
-        if durable != self.background.seen {
-            self.background.seen = durable;
-            self.outputs.push(crate::consensus::Output::Event(crate::consensus::Event::Snapshot {
-                index: durable,
-            }));
-            self.background.snapshots += 1;
-            self.background.compact = true;
-            let is_paid = self.background.copied == 0 || self.room.is_full;
-            if self.background.snapshots >= MAJOR_EVERY && is_paid {
-                (self.background.snapshots, self.background.major) = (0, true);
-            }
-        }
-        // When a stream ends or a member has caught up, there is something to drop without a new
-        // snapshot.
-        let pinned = self.storage.is_pinned() || self.laggards().next().is_some();
-        if std::mem::replace(&mut self.background.pinned, pinned) && !pinned {
-            self.background.compact = true;
-            self.background.major |= self.room.is_full;
-        }
-        if !self.background.compact || durable == 0 || self.storage.is_snapshot_pending() {
-            return None;
-        }
-        if self.room.is_full && self.storage.durable_sequence() < self.background.compact_after {
-            return None;
-        }
-        let machine_snapshots = self.seen().freezes;
-        let through = if planted!(self.options, ReleasedDroppedAtOnce) {
-            self.applied()
-        } else {
-            self.compaction_bound()
-        };
-        let bounds = Bounds { through, global: self.global.min(through), machine_snapshots };
-        if std::mem::take(&mut self.background.major)
-            && let Some(job) = self.storage.plan_major(bounds)
-        {
-            return Some(Work::Compact(job));
-        }
-        let job = self.storage.plan_minor(bounds);
-        self.background.compact = job.is_some();
-        job.map(Work::Compact)
     }
 
     /// Handles the result of a finished job.
@@ -312,31 +257,7 @@ impl<D: Disk> Engine<D> {
                 }
                 Err(e) => self.work_has_failed("a snapshot was not written", e)?,
             },
-            Worked::Compacted(compacted) => {
-                let (is_cut, segments) = (compacted.is_cut(), compacted.segments());
-                if compacted.is_major() {
-                    self.background.copied += compacted.bytes();
-                }
-                let laggards = self.laggards().collect();
-                let ended = self.storage.compacted(compacted);
-                self.background.erasure.note_compacted(ended.is_ok() && !is_cut);
-                self.report_left_behind(laggards);
-                self.background.compact_after = self.storage.write_sequence();
-                match ended {
-                    Ok(()) => {
-                        self.background.major |= is_cut;
-                        self.outputs.push(crate::consensus::Output::Event(
-                            crate::consensus::Event::Compacted,
-                        ));
-                    }
-                    // The segments that it has rewritten make room for the rest.
-                    Err(e) if e.is_full() && segments > 0 => self.background.major = true,
-                    Err(e) => {
-                        self.background.compact = false;
-                        self.work_has_failed("a compaction failed", e)?;
-                    }
-                }
-            }
+            Worked::Compacted(compacted) => self.compacted(compacted)?,
             Worked::Staged(result) => self.staged(now, result)?,
         }
         Ok(())
@@ -347,7 +268,11 @@ impl<D: Disk> Engine<D> {
     /// would grow until the disk is full. This server then stops, and its next start gets the log
     /// back from the others. But if they are no majority without it, it goes on: they could not
     /// give the log back, and the only good copy of that entry may be in its memory.
-    fn work_has_failed(&mut self, what: &'static str, error: WorkError) -> Result<(), Fatal> {
+    pub(super) fn work_has_failed(
+        &mut self,
+        what: &'static str,
+        error: WorkError,
+    ) -> Result<(), Fatal> {
         if self.storage.has_failed() {
             return Err(AppendError::Failed.into());
         }

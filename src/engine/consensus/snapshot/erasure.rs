@@ -14,6 +14,8 @@ use std::time::Duration;
 const PAUSE: Duration = Duration::from_millis(500);
 /// The same after a snapshot or a compaction has failed.
 const RETRY: Duration = Duration::from_secs(10);
+/// The time for which an erasure waits for a member that lags. That member then gets a snapshot.
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The progress of a server's erasures.
 #[derive(Clone, Copy, Debug, Default)]
@@ -22,6 +24,7 @@ pub(super) struct Erasure {
     target: Index,
     /// The index of the last complete one.
     done: Index,
+    began_at: Duration,
     stepped_at: Duration,
     is_compacting: bool,
 }
@@ -42,8 +45,9 @@ impl<D: Disk> Engine<D> {
         let erasure = &mut self.background.erasure;
         if erasure.target <= erasure.done {
             erasure.target = self.executor_slot.resident()?.erased();
+            erasure.began_at = now;
         }
-        let Erasure { target, done, stepped_at, .. } = *erasure;
+        let Erasure { target, done, began_at, stepped_at, .. } = *erasure;
         if target <= done || now < stepped_at + pause || self.storage.is_snapshot_pending() {
             return None;
         }
@@ -68,7 +72,8 @@ impl<D: Disk> Engine<D> {
             return None;
         }
         let is_sealed = segments[..=at].iter().all(|segment| segment.sealed);
-        if !is_sealed || self.compaction_bound() < last || self.storage.is_pinned() {
+        let is_awaited = self.compaction_bound() < last && now < began_at + PATIENCE;
+        if !is_sealed || is_awaited || self.storage.is_pinned_below(last) {
             return None;
         }
         if let Err(error) = self.storage.erase_damaged() {

@@ -44,7 +44,7 @@ impl<D: Disk> Engine<D> {
         let snapshot = self.storage.snapshot().filter(|_| keeps).map_or(0, |s| s.index);
         self.configuration().members.keys().filter_map(move |&id| {
             let p = self.supplied(id).filter(|p| p.match_index < snapshot)?;
-            let available = self.configuration().is_available(id).then_some(0);
+            let available = (self.configuration().is_available(id) && !p.is_full).then_some(0);
             let has = self.installing.fetched_by(id).or(available)?.max(p.match_index);
             // During a probe, no match may be known.
             let has = [has, p.next - 1].into_iter().find(|has| self.has_entries_from(has + 1));

@@ -1,6 +1,8 @@
 //! Snapshots and compaction: taking, sending, installing and loading them.
 
 pub(super) mod background;
+mod backlog;
+mod compacting;
 pub(super) mod damage;
 mod erasure;
 pub(super) mod installing;

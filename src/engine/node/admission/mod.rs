@@ -4,8 +4,10 @@
 //! before it. A leader therefore gives each command a [`Cost`], and limits the cost that is in the
 //! log at a time. A command first waits for its [`bytes`] to fit, and then for its [`work`]. Cheap
 //! requests overtake it in both queues. Queries for an index that may never come have a bound of
-//! their own: see [`super::ahead`].
+//! their own: see [`super::ahead`]. While compaction is behind, the [`brake`] keeps
+//! all commands that take space in the second queue.
 
+mod brake;
 mod bytes;
 mod work;
 
@@ -32,11 +34,15 @@ pub(super) struct Cost {
 pub(super) struct Admission {
     large: bytes::Large,
     costly: work::Costly,
+    brake: brake::Brake,
 }
 
 impl Admission {
     /// Charges a request that the engine has just received. `before` was the last index until then.
     pub(super) fn charge<D: Disk>(&mut self, engine: &Engine<D>, before: Index, cost: Cost) {
+        if engine.storage().last_index() > before {
+            self.brake.charge(cost.bytes);
+        }
         if cost.work >= engine.costly_effort().max(1) {
             self.costly.count(before, engine.storage().last_index(), cost.work);
         }
@@ -49,7 +55,7 @@ impl Admission {
 
     /// Returns the time at which a command may be admitted without any other event.
     pub(super) fn deadline(&self) -> Option<Duration> {
-        self.large.deadline()
+        self.large.deadline().into_iter().chain(self.brake.deadline()).min()
     }
 }
 
@@ -67,7 +73,7 @@ impl<C: Caller> Desk<C> {
     ) -> Result<Option<Cost>, Fatal> {
         let Some(pending) = self.table.get(id) else { return Ok(None) };
         let (request, place) = (&pending.request, pending.place);
-        let Admission { large, costly } = &mut self.admission;
+        let Admission { large, costly, brake } = &mut self.admission;
         let is_large = !matches!(place, Place::Unrated | Place::Costly)
             && large.takes(now.monotonic, request, engine.large_command());
         if is_large && place != Place::Queued {
@@ -84,8 +90,9 @@ impl<C: Caller> Desk<C> {
         if is_large {
             large.submitted.push((id, cost.bytes));
         }
+        let is_held = brake.holds() && request.command().is_some_and(|it| !engine.frees(it));
         if place != Place::Costly
-            && let Some(queue) = costly.takes(id, request, effort, engine.costly_effort())
+            && let Some(queue) = costly.takes(id, request, effort, engine.costly_effort(), is_held)
         {
             self.table.hand_to(id, queue);
             return Ok(None);
@@ -156,7 +163,9 @@ impl<C: Caller> Desk<C> {
     fn submit_costly<D: Disk>(&mut self, engine: &mut Engine<D>, now: Now) -> Result<(), Fatal> {
         let leads = engine.role() == Role::Leader;
         self.admission.costly.applied(if leads { engine.applied() } else { Index::MAX });
+        self.admission.brake.pass_time(now.monotonic, engine.write_rate());
         while self.admission.costly.has_room(engine.costly_effort())
+            && !self.admission.brake.holds()
             && let Some(id) = self.admission.costly.pop()
         {
             self.resume(engine, now, id, Place::Costly)?;

@@ -36,13 +36,14 @@ impl Costly {
     }
 
     /// Queues a request if it must wait, and returns its place then. `effort` is `None` while the
-    /// state is lent.
+    /// state is lent. One that `is_held` waits however cheap it is.
     pub(super) fn takes(
         &mut self,
         id: RequestId,
         request: &Request,
         effort: Option<u64>,
         least: u64,
+        is_held: bool,
     ) -> Option<Place> {
         let Request::Submit(submit) = request else { return None };
         let (session, is_ordered) = match *submit.inner() {
@@ -50,14 +51,14 @@ impl Costly {
             Submit::Unregister { session } => (session, true),
             _ => return None,
         };
-        if self.unrated.is_empty() && self.waiting.is_empty() && self.has_room(least) {
+        if !is_held && self.unrated.is_empty() && self.waiting.is_empty() && self.has_room(least) {
             return None;
         }
         let Some(effort) = effort.filter(|_| self.unrated.is_empty()) else {
             self.unrated.push_back(id);
             return Some(Place::Unrated);
         };
-        if effort < least && !(is_ordered && self.last.contains_key(&session)) {
+        if !is_held && effort < least && !(is_ordered && self.last.contains_key(&session)) {
             return None;
         }
         self.waiting.push_back((id, session));

@@ -26,6 +26,8 @@ struct Compaction {
     files: BTreeSet<(u32, u32)>,
     /// The size of these files in bytes.
     bytes: u64,
+    /// The engine's count of rounds at the request. Under steady writes, it is never idle.
+    rounds: u64,
     reply: Answer<Compacted>,
 }
 
@@ -61,21 +63,22 @@ impl Maintenance {
         }
     }
 
-    /// Compacts the log, unless a compaction or a snapshot is in progress.
+    /// Compacts the log, unless another caller waits for that.
     pub(in crate::server) fn compact<D: Disk>(
         &mut self,
         engine: &mut Engine<D>,
         major: bool,
         reply: Answer<Compacted>,
     ) {
-        if self.compaction.is_some() || engine.is_working() {
+        if self.compaction.is_some() {
             let _ = reply.try_send(Err(ChoreRefusal::Busy));
             return;
         }
         let segments = engine.storage().segments();
         if engine.storage().snapshot().is_some() && engine.request_compaction(major) {
             let files = segments.iter().map(|segment| (segment.id, segment.version)).collect();
-            self.compaction = Some(Compaction { files, bytes: bytes(&segments), reply });
+            let rounds = engine.compaction_rounds();
+            self.compaction = Some(Compaction { files, bytes: bytes(&segments), rounds, reply });
         } else {
             let (count, bytes) = (segments.len() as u64, bytes(&segments));
             let nothing = Compacted {
@@ -104,10 +107,9 @@ impl Maintenance {
             let _ = reply.try_send(answer);
             false
         });
-        if working {
-            return;
-        }
-        if let Some(Compaction { files, bytes: bytes_before, reply }) = self.compaction.take() {
+        let ended =
+            self.compaction.take_if(|it| !working || it.rounds != engine.compaction_rounds());
+        if let Some(Compaction { files, bytes: bytes_before, reply, .. }) = ended {
             if engine.work_failed().is_some() {
                 let _ = reply.try_send(Err(failure(engine)));
                 return;

@@ -7,6 +7,7 @@
 //! snapshot. Everything in a snapshot is committed, so these messages carry no term.
 
 mod sending;
+mod skipping;
 mod window;
 
 use crate::consensus::apply::executor_slot::weight;
@@ -138,6 +139,8 @@ pub(in crate::consensus) struct Installing<D: Disk> {
     /// The free bytes that the last snapshot would have needed, and the time at which another one
     /// is tried without them, since the state may have shrunk.
     cramped: Option<(u64, Duration)>,
+    /// The write with which the log was last given up for a snapshot's sake, or 0.
+    cleared: u64,
 }
 
 impl<D: Disk> Default for Installing<D> {
@@ -151,6 +154,7 @@ impl<D: Disk> Default for Installing<D> {
             stalls: 0,
             offered_in: 0,
             cramped: None,
+            cleared: 0,
         }
     }
 }
@@ -258,7 +262,9 @@ impl<D: Disk> Engine<D> {
     /// Requests the next pieces, as far as the window has room.
     fn fetch(&mut self, now: Now) {
         let (piece, too_long) = (self.options.piece_bytes as u64, self.election_timeout());
-        while let Some(r) = &mut self.installing.receiving {
+        while !self.is_clearing()
+            && let Some(r) = &mut self.installing.receiving
+        {
             r.window.arrived(now.monotonic, r.position(), too_long);
             let request = r.window.has_room().then(|| r.request(&self.storage, piece));
             let Some((want, end, bytes)) = request.flatten() else { return };
@@ -348,6 +354,7 @@ impl<D: Disk> Engine<D> {
             // A duplicate: the next piece is on its way, or is requested again if it does not
             // arrive.
             Err(InstallError::Offset { .. } | InstallError::Order { .. }) => {}
+            Err(InstallError::NoRoom(needed)) if self.clear_for_snapshot(now, needed) => {}
             Err(e) => {
                 let until = now.monotonic + self.election_timeout() * CRAMPED;
                 let is_known = match e {
@@ -520,6 +527,7 @@ mod explore {
                 stalls: self.stalls,
                 offered_in: self.offered_in,
                 cramped: self.cramped,
+                cleared: self.cleared,
             }
         }
     }

@@ -1,0 +1,60 @@
+//! The use of the members' disks, as each reports it to the others.
+
+use super::Engine;
+use copycat_protocol::ServerId;
+use copycat_protocol::internal::Report;
+use copycat_storage::Disk;
+
+/// The segments that a log takes however little it holds: the active one and the next.
+const OPEN_SEGMENTS: u64 = 2;
+/// The same with those of the reserve.
+const FIXED_SEGMENTS: u64 = OPEN_SEGMENTS + 2;
+
+impl<D: Disk> Engine<D> {
+    /// Returns this server's report, or `None` while its state is lent.
+    #[doc(hidden)]
+    pub fn report(&self) -> Option<Report> {
+        let files = self.storage.file_bytes();
+        let [keys, history] = self.executor_slot.resident()?.disk_bytes();
+        let keys = keys.min(files);
+        let history = history.min(files - keys);
+        let (log, segment) = (files - keys - history, self.storage.options().segment_size);
+        Some(Report {
+            capacity: self.room.capacity,
+            rate: self.own_write_rate(),
+            is_full: self.room.is_full,
+            free: self.free_space().unwrap_or(0),
+            keys,
+            history,
+            log,
+            dead: log.saturating_sub(OPEN_SEGMENTS * u64::from(segment)),
+            ..Report::default()
+        })
+    }
+
+    /// Records the report of another member.
+    #[doc(hidden)]
+    pub fn set_report(&mut self, member: ServerId, report: Report) {
+        let members = &self.configurations.current().members;
+        self.room.reports.insert(member, report);
+        self.room.reports.retain(|id, _| members.contains_key(id));
+    }
+
+    /// Updates this server's capacity. A snapshot that is being written or received would falsify
+    /// it. A disk that another program has suddenly filled must not cost the cluster its history.
+    pub(super) fn measure_capacity(&mut self) {
+        let fixed = FIXED_SEGMENTS * u64::from(self.storage.options().segment_size);
+        let own = self.storage.file_bytes();
+        let seen = self.free_space().map(|free| free.saturating_add(own).saturating_sub(fixed));
+        let is_exact = !self.room.is_full && !self.is_working() && !self.is_receiving();
+        self.room.capacity = if is_exact { seen } else { seen.max(self.room.capacity) };
+    }
+
+    /// Returns the capacity of each voter, if it is known.
+    pub(super) fn capacities(&self) -> impl Iterator<Item = Option<u64>> {
+        self.configuration().voters().map(|id| match id == self.id {
+            true => self.room.capacity,
+            false => self.room.reports.get(&id)?.capacity,
+        })
+    }
+}

@@ -1,0 +1,106 @@
+//! The reports that members send each other about their own resources. They are not logged.
+
+use super::fields::{Fields, List};
+use crate::{Index, numbered_fields};
+
+numbered_fields! {
+    /// The state of a member's disk. Sizes are in bytes.
+    pub struct Report {
+        /// The space that keys and history could take there.
+        1 => capacity: Option<u64>,
+        /// The bytes per second that it can take until its compaction has caught up.
+        2 => rate: Option<u64>,
+        /// True if the disk counts as full.
+        3 => is_full: bool,
+        /// The free space.
+        4 => free: u64,
+        /// The estimated space of the live data.
+        5 => keys: u64,
+        /// The estimated space of the history.
+        6 => history: u64,
+        /// The rest of the log's files and of the snapshot.
+        7 => log: u64,
+        /// The part of `log` that a compaction could free.
+        8 => dead: u64,
+        /// The automatic backups on the same file system.
+        9 => backups: u64,
+        /// The index of its last backup, if that has no keys.
+        10 => empty_backup: Option<Index>,
+    }
+}
+
+impl Report {
+    /// Decodes the fields that this release knows.
+    #[must_use]
+    pub fn read(list: &List) -> Self {
+        let mut report = Self::default();
+        list.iter().for_each(|(number, bytes)| drop(report.set(*number, bytes)));
+        report
+    }
+
+    /// Says what takes the space.
+    #[must_use]
+    pub fn usage(&self) -> String {
+        let [keys, history, log, backups, free] =
+            [self.keys, self.history, self.log, self.backups, self.free]
+                .map(|bytes| bytes as f64 / f64::from(1 << 20));
+        format!(
+            "keys {keys:.1} MiB, history {history:.1} MiB, uncompacted log {log:.1} MiB, backups \
+             {backups:.1} MiB, free {free:.1} MiB"
+        )
+    }
+
+    /// Says how to free most of it.
+    #[must_use]
+    pub fn remedy(&self) -> &'static str {
+        let remedies = [
+            (
+                self.keys,
+                "enlarge the disk, or delete keys and then run `copycat compact` with the index \
+                 of the delete",
+            ),
+            (
+                self.history,
+                "enlarge the disk, or shorten the history with `copycat cluster settings \
+                 --history-bytes`",
+            ),
+            (
+                self.dead,
+                "enlarge the disk, or run `copycat snapshot take` and `copycat log compact --kind \
+                 major` at that server",
+            ),
+            (self.backups, "move the backups to another disk, and set --backup-to"),
+            // Less than half a log file is not worth freeing.
+            (
+                self.log.saturating_sub(self.dead) / 4,
+                "enlarge the disk, or remove other files from it",
+            ),
+        ];
+        remedies.into_iter().max_by_key(|it| it.0).map_or("", |it| it.1)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn remedy_is_that_of_the_largest_part_that_can_go() {
+        let small = Report { keys: 2, history: 3, log: 64, ..Report::default() };
+        for (report, remedy) in [
+            (Report { keys: 99, ..small }, "delete keys"),
+            (Report { history: 99, ..small }, "--history-bytes"),
+            (Report { log: 163, dead: 99, ..small }, "log compact"),
+            (Report { backups: 99, ..small }, "--backup-to"),
+            (small, "other files"),
+        ] {
+            assert!(report.remedy().contains(remedy), "{report:?}");
+        }
+    }
+
+    #[test]
+    fn fields_of_later_releases_are_skipped() {
+        let report = Report { free: 7, ..Report::default() };
+        assert_eq!(Report::read(&[vec![(99, vec![1].into())], report.list()].concat()), report);
+    }
+}

@@ -1,0 +1,46 @@
+//! The reports of this server's disk.
+
+use super::Driver;
+use crate::server::peer::frame::Frame;
+use copycat_protocol::internal::{Report, fields::Fields};
+use std::time::Duration;
+
+/// The interval at which an unchanged report is repeated, since a frame can be lost.
+const REPEAT: Duration = Duration::from_secs(5);
+/// The shortest interval between two reports, unless they slow writers down.
+const CALM: Duration = Duration::from_secs(1);
+
+/// The last report, and the times at which it was made and sent.
+#[derive(Debug, Default)]
+pub(super) struct Reported {
+    sent: Report,
+    sent_at: Duration,
+    made_at: Duration,
+}
+
+impl Driver {
+    /// Publishes this server's report, and sends it to all members if that is due.
+    pub(super) fn report_disk(&mut self, now: Duration) {
+        let (last, monitor) = (&mut self.state.reported, &self.door.monitor);
+        if now < last.made_at + self.engine.heartbeat_interval() / 2 {
+            return;
+        }
+        let Some(report) = self.engine.report() else { return };
+        let (backups, empty_backup) = monitor.backups.own();
+        let report = Report { backups, empty_backup, ..report };
+        last.made_at = now;
+        self.worker.hurry(report.rate.is_some());
+        monitor.reports().insert(self.id, report.clone());
+        let is_urgent = (report.rate, report.is_full) != (last.sent.rate, last.sent.is_full);
+        let pause = if report == last.sent { REPEAT } else { CALM };
+        if is_urgent || now >= last.sent_at + pause {
+            let members = &self.engine.configuration().members;
+            monitor.reports().retain(|id, _| members.contains_key(id));
+            let list = Vec::from_iter(report.list().into_iter().map(|(n, it)| (n, it.into_vec())));
+            for &member in members.keys() {
+                self.links.send(member, Frame::Report(list.clone()));
+            }
+            (last.sent, last.sent_at) = (report, now);
+        }
+    }
+}
