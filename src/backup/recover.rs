@@ -177,7 +177,8 @@ impl Survivor {
         admin: Option<Hash>,
     ) -> Result<Snapshot, ServerError> {
         let failed = |e: &dyn std::fmt::Display| at(&self.path, e);
-        let mut executor = Executor::new(Store::default());
+        let mut executor =
+            Executor::new(Store::within(crate::server::process_memory().unwrap_or(u64::MAX)));
         if storage.snapshot().is_some() {
             let payload = storage.snapshot_payload().map_err(|e| failed(&e))?;
             let (_, state) =
@@ -189,6 +190,7 @@ impl Survivor {
         for index in executor.applied() + 1..=storage.last_index() {
             let entry = storage.get(index).map_err(|e| failed(&e))?;
             let entry = entry.ok_or_else(|| failed(&format!("entry {index} is not there")))?;
+            executor.shortage(&entry).map_or(Ok(()), |why| Err(failed(&why)))?;
             executor.apply(entry).map_err(|e| failed(&e))?;
         }
         if admin.is_some_and(|hash| executor.access().find(&hash).is_none()) {

@@ -31,6 +31,8 @@ pub enum Command {
     },
     /// Forgets all history, because a disk is full. Only a leader logs this.
     Clear,
+    /// Forgets the changes through an index, because they are old. Only a leader logs this.
+    Forget(Index),
 }
 
 /// A query of the history. Each is answered by the [`Answer`] with its name, or by an [`Error`].

@@ -78,6 +78,7 @@ impl Command {
             Self::History(Undo(undo)) if matches!(undo.scope, Scope::Indexes(_)) => {
                 Feature::AtomicUndo.level()
             }
+            Self::History(history::Command::Forget(_)) => Feature::AgeingHistory.level(),
             Self::Etcd(etcd::Command::KeepAlives(_)) => Feature::BatchedRenewals.level(),
             Self::SetQuota(quotas::Quota::Sessions { token: Some(name), .. })
                 if !copycat_protocol::access::is_name(name) =>

@@ -38,7 +38,8 @@ impl Extension<Store> for Extended {
         if !store.is_extended {
             return Vec::new();
         }
-        let history = store.history.upkeep(upkeep).map(Command::History);
+        let history = store.wanted_history(upkeep).into_iter().chain(store.history.upkeep(upkeep));
+        let history = history.map(Command::History);
         history.chain(store.wanted_memory(upkeep)).map(|command| encode(&command)).collect()
     }
 
@@ -48,6 +49,14 @@ impl Extension<Store> for Extended {
 
     fn disk_bytes(&self, store: &Store) -> [u64; 2] {
         [store.disk_bytes(), store.history.snapshot_size() + store.history.held_bytes()]
+    }
+
+    fn limit_memory(&self, store: &mut Store, bytes: u64) {
+        store.own_memory.0.0 = bytes;
+    }
+
+    fn shortage(&self, store: &Store, command: &dyn Fn() -> Option<Vec<u8>>) -> Option<String> {
+        store.shortage(command)
     }
 
     fn notify(&self, store: &mut Store, notice: Notice<'_>, context: &mut Context<Event>) {

@@ -19,6 +19,7 @@ mod history;
 mod keys;
 pub mod large;
 mod locks;
+mod memory;
 mod queries;
 mod quotas;
 mod snapshot;
@@ -147,6 +148,7 @@ fn expiry(key: &[u8], ttl_ms: u64, context: &mut Context<Event>) -> Option<Expir
 pub struct Store {
     keys: Keys,
     authors: Local<Authors>,
+    own_memory: Local<memory::OwnMemory>,
     batches: Batches,
     removed: Removed,
     history: history::History,
@@ -198,6 +200,13 @@ impl Store {
     /// Estimates the bytes that the keys take in the snapshot and in the log.
     fn disk_bytes(&self) -> u64 {
         self.sizes.in_snapshot() + self.sizes.held
+    }
+
+    /// Creates an empty store for a process with so many bytes of memory.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn within(bytes: u64) -> Self {
+        Self { own_memory: Local(memory::OwnMemory(bytes)), ..Self::default() }
     }
 
     fn version(&self, key: &[u8]) -> Option<u64> {
@@ -360,10 +369,11 @@ impl StateMachine for Store {
     }
 
     fn install(&mut self, reader: &mut SnapshotReader<'_>) -> Result<(), SnapshotError> {
-        let history = self.history.restarted(reader.index());
+        let (history, own_memory) =
+            (self.history.restarted(reader.index()), self.own_memory.clone());
         // The memory need not have room for two states.
         *self = Self::default();
-        *self = snapshot::read(reader, history)?;
+        *self = snapshot::read(reader, Self { history, own_memory, ..Self::default() })?;
         Ok(())
     }
 

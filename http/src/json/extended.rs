@@ -85,6 +85,7 @@ fn of_history(command: &history::Command) -> Value {
         C::SetBudget(bytes) => json!({ "set_history_bytes": { "bytes": bytes } }),
         C::SetDefaultBudget(bytes) => json!({ "set_default_history_bytes": { "bytes": bytes } }),
         C::Clear => json!("clear_history"),
+        C::Forget(index) => json!({ "forget_history": { "index": index } }),
         C::SetLag { .. } => json!(command),
     }
 }

@@ -185,7 +185,7 @@ pub enum Fatal {
         agreed: u32,
     },
     /// The snapshot cannot be read.
-    #[error("the snapshot at index {0} cannot be read: {1}")]
+    #[error("the state at index {0} cannot be loaded: {1}")]
     Snapshot(Index, String),
     /// An entry that the log must contain is missing.
     #[error("entry {0} is not in the log")]

@@ -14,6 +14,14 @@ impl<D: Disk> Engine<D> {
         self.room.memory.insert(member, bytes);
     }
 
+    /// Tells the state machine the memory limit of the process in bytes. Returns false while the
+    /// state is lent.
+    #[doc(hidden)]
+    pub fn limit_memory(&mut self, bytes: u64) -> bool {
+        self.machine.limit_memory(bytes);
+        self.executor_slot.resident_mut().map(|state| state.limit_memory(bytes)).is_some()
+    }
+
     /// Returns the lowest known memory limit of the voters, in bytes.
     pub fn least_memory(&self) -> Option<u64> {
         self.memory_limits().flatten().min()

@@ -322,6 +322,12 @@ impl<M: StateMachine> Executor<M> {
         Ok(Applied { index, term, answers, held, overflowed, released, frees, unheld, work })
     }
 
+    /// Returns the reason why this process has too little memory to apply an entry, if it has.
+    #[doc(hidden)]
+    pub fn shortage(&self, entry: &EntryRef<'_>) -> Option<String> {
+        M::extension()?.shortage(&self.machine, &|| super::operation(entry))
+    }
+
     /// Works like [`apply`](Self::apply) for an entry whose data is in `payload`, which the machine
     /// may [share](Context::share).
     ///

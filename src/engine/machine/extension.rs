@@ -43,6 +43,12 @@ pub trait Extension<M: StateMachine>: Sync {
     /// Estimates the bytes that the live data and the history take on the disk.
     fn disk_bytes(&self, machine: &M) -> [u64; 2];
 
+    /// Tells the machine the memory limit of its process, in bytes.
+    fn limit_memory(&self, machine: &mut M, bytes: u64);
+
+    /// Returns the reason why that memory is too little for the next entry, if it is.
+    fn shortage(&self, machine: &M, command: &dyn Fn() -> Option<Vec<u8>>) -> Option<String>;
+
     /// Tells the machine of a change in the engine's replicated state.
     fn notify(&self, machine: &mut M, notice: Notice<'_>, context: &mut Context<M::Event>);
 

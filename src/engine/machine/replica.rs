@@ -34,6 +34,8 @@ pub(crate) trait Replica: Any + Send {
     fn query_effort(&self, token: TokenId, query: &[u8]) -> u64;
     /// See [`Extension::erased`](super::Extension::erased).
     fn erased(&self) -> Index;
+    fn limit_memory(&mut self, bytes: u64);
+    fn shortage(&self, entry: &EntryRef<'_>) -> Option<String>;
     fn disk_bytes(&self) -> [u64; 2];
     fn event_index(&self, ask: &Ask) -> Option<Index>;
     /// See [`StateMachine::figures`].
@@ -111,6 +113,14 @@ impl<M: StateMachine> Replica for Executor<M> {
             Some(extension) => extension.disk_bytes(self.machine()),
             None => [self.machine().snapshot_size() + held(), 0],
         }
+    }
+
+    fn limit_memory(&mut self, bytes: u64) {
+        M::extension().inspect(|it| it.limit_memory(&mut self.machine, bytes));
+    }
+
+    fn shortage(&self, entry: &EntryRef<'_>) -> Option<String> {
+        Self::shortage(self, entry)
     }
 
     fn erased(&self) -> Index {
@@ -198,6 +208,7 @@ pub struct MachineType {
     query_subjects: fn(&[u8], &mut Subjects),
     is_query: fn(&[u8]) -> bool,
     is_declined: fn(&[u8]) -> bool,
+    memory: u64,
 }
 
 impl std::fmt::Debug for MachineType {
@@ -217,6 +228,7 @@ impl MachineType {
                 executor.make = Some(make.clone());
                 Box::new(executor)
             }),
+            memory: u64::MAX,
             mode: M::accept_encoded,
             keeps_alive: |command| decoded::<M>(command).is_some_and(|it| it.keeps_alive()),
             frees: |operation| match decoded::<M>(operation) {
@@ -247,7 +259,15 @@ impl MachineType {
 
     /// Creates an executor that has applied no entries.
     pub(crate) fn create(&self) -> Box<dyn Replica> {
-        (self.create)()
+        let mut executor = (self.create)();
+        executor.limit_memory(self.memory);
+        executor
+    }
+
+    /// Sets the memory limit of the process, in bytes, for the machines that are created.
+    #[doc(hidden)]
+    pub fn limit_memory(&mut self, bytes: u64) {
+        self.memory = bytes;
     }
 
     /// Returns the compaction mode for a command's entry, and the feature level that the command

@@ -159,6 +159,7 @@ pub fn operation(entry: &EntryRef<'_>) -> Option<Vec<u8>> {
 }
 
 /// A reader for a state machine's state. Values are read in the order in which they were written.
+#[derive(Clone)]
 pub struct SnapshotReader<'a> {
     bytes: &'a [u8],
     resolve: &'a Resolve<'a>,
@@ -271,6 +272,18 @@ impl<'a> SnapshotReader<'a> {
             });
         }
         results.into_iter().map(|result| result.expect("a thread has done all jobs")).collect()
+    }
+
+    /// Returns the bytes that have not been read.
+    #[must_use]
+    pub fn rest(&self) -> &'a [u8] {
+        self.bytes
+    }
+
+    /// Returns a reader that goes on with an earlier [`rest`](Self::rest).
+    #[must_use]
+    pub fn resumed(&self, bytes: &'a [u8]) -> Self {
+        Self { bytes, ..*self }
     }
 
     /// Checks that all bytes were read.

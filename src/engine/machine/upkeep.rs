@@ -19,6 +19,12 @@ pub struct Upkeep<'a> {
     pub memory: Option<u64>,
     /// True if all voters have reported their memory limits.
     pub knows_all_memory: bool,
+    /// The bytes that the state may take on the smallest disk of a voter that has reported one.
+    pub disk: Option<u64>,
+    /// True if all voters have reported their disks.
+    pub knows_all_disks: bool,
+    /// The current log time in milliseconds.
+    pub time: u64,
     /// True if the disk of an available voter is full.
     pub is_full: bool,
     /// True from the time when full disks stop all writes, until no voter's disk is full.

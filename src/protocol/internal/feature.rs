@@ -79,6 +79,8 @@ features! {
     7 {
         /// Numbered fields in configurations, registrations, roles and snapshots.
         NumberedFields,
+        /// A default history that follows the data, the recent traffic and the disks.
+        AgeingHistory,
     }
 }
 

@@ -433,6 +433,8 @@ pub(in crate::server) fn start(
     }
     let (cluster, stamp) = (kept.storage.meta().cluster, kept.stamp.take());
     let memory = MemoryLimit::new(settings.available_memory);
+    let mut machine = machine;
+    machine.limit_memory(memory.hard());
     let (engine, gate) = engine(&settings, &initial(&settings), kept, &machine, memory.bytes())?;
     let mut door = Door::new(me, cluster, engine.configuration().clone());
     door.tls.clone_from(&settings.tls);

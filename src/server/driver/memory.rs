@@ -10,7 +10,8 @@ const INTERVAL: Duration = Duration::from_secs(5);
 impl Driver {
     /// Tells the engine and all members the limit, and the members the URL, if that is due.
     pub(super) fn report_memory(&mut self, now: Duration) {
-        if now < self.state.memory_at {
+        // The machine must know of more memory before the leader raises the quotas for it.
+        if now < self.state.memory_at || !self.engine.limit_memory(self.memory.hard()) {
             return;
         }
         self.state.memory_at = now + INTERVAL;

@@ -19,7 +19,8 @@ fn files(group: &str, mount: &str) -> Option<Vec<PathBuf>> {
         // Above `memory.high`, the kernel throttles a process almost to a halt.
         ["cgroup2", ..] if controllers.is_empty() => &["memory.max", "memory.high"],
         ["cgroup", _, options] if has_memory(options) && has_memory(controllers) => {
-            &["memory.limit_in_bytes"]
+            // The statistics have the limits of the ancestors that a container cannot see.
+            &["memory.limit_in_bytes", "memory.stat"]
         }
         _ => return None,
     };
@@ -43,7 +44,12 @@ impl Cgroups {
     pub(super) fn limit(&self) -> Option<u64> {
         let limits = self.0.iter().map(|(file, last)| {
             if let Ok(text) = std::fs::read_to_string(file) {
-                last.store(text.trim().parse().unwrap_or(u64::MAX), Ordering::Relaxed);
+                let inherited =
+                    text.lines().find_map(|it| it.strip_prefix("hierarchical_memory_limit "));
+                last.store(
+                    inherited.unwrap_or(&text).trim().parse().unwrap_or(u64::MAX),
+                    Ordering::Relaxed,
+                );
             }
             last.load(Ordering::Relaxed)
         });
@@ -54,6 +60,18 @@ impl Cgroups {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn limit_of_a_hidden_ancestor_counts_in_version_1() {
+        let root = std::env::temp_dir().join(format!("copycat-v1-{}", std::process::id()));
+        std::fs::create_dir_all(&root).unwrap();
+        std::fs::write(root.join("memory.limit_in_bytes"), "9223372036854771712\n").unwrap();
+        std::fs::write(root.join("memory.stat"), "rss 5\nhierarchical_memory_limit 4096\n")
+            .unwrap();
+        let mount = format!("1 1 0:1 /pod/app {} rw - cgroup cgroup rw,memory", root.display());
+        assert_eq!(Cgroups::find("4:memory:/pod/app", &mount).limit(), Some(4096));
+        std::fs::remove_dir_all(root).unwrap();
+    }
     use std::fs;
 
     #[test]

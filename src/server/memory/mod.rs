@@ -51,6 +51,11 @@ impl MemoryLimit {
         Self { given }
     }
 
+    /// Returns the bytes at which the process would be ended. A lower option only sets quotas.
+    pub(crate) fn hard(&self) -> u64 {
+        process_memory().unwrap_or(u64::MAX).max(self.given.unwrap_or(0))
+    }
+
     /// Returns the current limit in bytes, if there is one.
     pub(crate) fn bytes(&self) -> Option<u64> {
         self.given.or_else(|| process_memory()?.checked_div(SERVERS.load(Ordering::Relaxed)))

@@ -78,7 +78,7 @@ impl Log {
 impl Store {
     /// Answers a query of changes.
     pub(crate) fn changes(&self, follow: &Follow, visible: &Visible<'_>) -> Changes {
-        let (after, oldest) = (follow.after.unwrap_or(Index::MAX), self.history.extent.floor);
+        let (after, oldest) = (follow.after.unwrap_or(Index::MAX), self.history.floor());
         // With gaps, the answer would tell whether hidden keys have changed.
         let is_quiet =
             || visible.gaps() == 0 && self.quiet_until(&follow.range.span(), after).is_some();

@@ -15,7 +15,9 @@ impl<'a> Subject<'a> for Command {
         match self {
             Self::Undo(undo) => undo.scope.is_valid(),
             Self::Compact(_) | Self::SetBudget(_) => true,
-            Self::SetDefaultBudget(_) | Self::SetLag { .. } | Self::Clear => false,
+            Self::SetDefaultBudget(_) | Self::SetLag { .. } | Self::Clear | Self::Forget(_) => {
+                false
+            }
         }
     }
 
@@ -27,7 +29,7 @@ impl<'a> Subject<'a> for Command {
         match self {
             Self::Undo(_) => false,
             Self::Compact(_) | Self::SetBudget(_) => true,
-            Self::SetDefaultBudget(_) | Self::SetLag { .. } | Self::Clear => true,
+            Self::SetDefaultBudget(_) | Self::SetLag { .. } | Self::Clear | Self::Forget(_) => true,
         }
     }
 
@@ -38,7 +40,8 @@ impl<'a> Subject<'a> for Command {
             | Self::SetBudget(_)
             | Self::SetDefaultBudget(_)
             | Self::SetLag { .. }
-            | Self::Clear => caller.rights.check_cluster(ClusterRight::Admin),
+            | Self::Clear
+            | Self::Forget(_) => caller.rights.check_cluster(ClusterRight::Admin),
         }
     }
 
@@ -46,7 +49,7 @@ impl<'a> Subject<'a> for Command {
         match self {
             Self::Undo(undo) => subjects.add_need(Need::Range(&undo.range, Right::Write)),
             Self::Compact(_) | Self::SetBudget(_) => {}
-            Self::SetDefaultBudget(_) | Self::SetLag { .. } | Self::Clear => {}
+            Self::SetDefaultBudget(_) | Self::SetLag { .. } | Self::Clear | Self::Forget(_) => {}
         }
     }
 
@@ -54,6 +57,9 @@ impl<'a> Subject<'a> for Command {
         1 + match self {
             Self::Undo(undo) => store.effort_of_undo(undo),
             Self::SetLag { .. } => 0,
+            Self::Forget(index) => {
+                (store.history.count_after(0) - store.history.count_after(*index)) / 8
+            }
             Self::Compact(_) | Self::SetBudget(_) | Self::SetDefaultBudget(_) | Self::Clear => {
                 store.history.count_after(0) / 8
             }
@@ -76,6 +82,7 @@ impl<'a> Subject<'a> for Command {
             }
             Self::Compact(index) => store.compact(index, context.index()),
             Self::Clear => history.raise_floor(history.kept.last().map_or(0, |last| last.index)),
+            Self::Forget(index) => history.raise_floor(index.min(latest)),
             Self::SetBudget(bytes) => history.extent.budget = bytes,
             Self::SetDefaultBudget(bytes) => history.extent.default_budget = bytes,
             Self::SetLag { from, ms } => history.set_lag(from, ms),

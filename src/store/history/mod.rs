@@ -4,12 +4,13 @@
 //! [`changes`], without the replaced values, and starts again when it installs a snapshot.
 //!
 //! # Invariants
-//! - `kept` and `touches` have all changes above `floor`, in order. Older ones go at the next trim.
+//! - `shed`, `kept` and `touches` have all changes above the floor. Older ones go at the next trim.
 //! - A replaced record whose value is in the log keeps holding its entry, which has no other put.
 
 pub(crate) mod changes;
 mod chunks;
 pub(crate) mod command;
+mod defaults;
 mod erasure;
 mod forecast;
 pub(crate) mod log;
@@ -19,6 +20,7 @@ mod quiet;
 pub(crate) mod removed;
 mod retention;
 mod revisions;
+pub(crate) mod shed;
 pub(crate) mod snapshot;
 mod touches;
 mod undo;
@@ -68,6 +70,12 @@ impl Kept {
             Some(record) => record.author(),
             None => self.remover.as_ref().and_then(Author::name),
         }
+    }
+
+    /// Returns the bytes by which it made the data grow, counted like those of the history.
+    fn growth(&self) -> i64 {
+        let size = |it: &Option<Record>| it.as_ref().map_or(0, |it| OVERHEAD + it.bytes());
+        size(&self.after).cast_signed() - size(&self.before).cast_signed()
     }
 
     /// With `counts_once`, the new value counts as data, or else for the change that replaces it.
@@ -134,7 +142,10 @@ struct Extent {
 pub(crate) struct History {
     is_replicated: bool,
     extent: Extent,
+    pub(crate) shed: shed::Shed,
     pub(crate) kept: Log,
+    /// The sum of [`Kept::growth`] over `kept`.
+    growth: i64,
     touches: Chunks<touches::Touch>,
     /// True from feature level 6 on: see [`Kept::totals`].
     counts_once: bool,
@@ -159,7 +170,8 @@ impl Default for History {
 impl PartialEq for History {
     fn eq(&self, other: &Self) -> bool {
         !self.is_replicated && !other.is_replicated
-            || (&self.extent, self.totals) == (&other.extent, other.totals)
+            || (&self.extent, self.totals, self.growth)
+                == (&other.extent, other.totals, other.growth)
                 && self.kept.from(0).eq(other.kept.from(0))
                 && self.touches.from(0).eq(other.touches.from(0))
     }
@@ -173,7 +185,9 @@ impl History {
         Self {
             is_replicated: false,
             extent: Extent { floor, default_budget: CHANGES_BYTES, ..Extent::default() },
+            shed: shed::Shed::default(),
             kept: Log::default(),
+            growth: 0,
             touches: Chunks::default(),
             counts_once: false,
             began: floor,
@@ -191,7 +205,15 @@ impl History {
 
     fn push(&mut self, change: Kept) {
         self.totals.combine(change.totals(self.counts_once), u64::strict_add);
+        self.growth += change.growth();
         self.kept.push(change);
+    }
+
+    /// Removes the oldest change from `kept`. It still counts in the totals.
+    fn pop(&mut self) -> Option<shed::Stub> {
+        let change = self.kept.pop()?;
+        self.growth -= change.growth();
+        Some(change.stub(self.counts_once))
     }
 
     /// Puts the rules of feature level 6 in force.
@@ -222,6 +244,14 @@ impl History {
 
     /// Checks that the state at an index can be read. `latest` is the last applied index.
     pub(crate) fn check(&self, index: Index, latest: Index) -> Result<(), Error> {
+        match self.floor() {
+            oldest if index < oldest => Err(Error::Trimmed { oldest }),
+            _ => self.check_replicated(index, latest),
+        }
+    }
+
+    /// Works like [`check`](Self::check), with the same result on all servers.
+    fn check_replicated(&self, index: Index, latest: Index) -> Result<(), Error> {
         if index > latest {
             Err(Error::Future { latest })
         } else if index < self.extent.floor {

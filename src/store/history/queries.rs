@@ -76,7 +76,7 @@ impl Store {
             }
             Query::Summary => Answer::Summary(history.summary()),
             Query::IndexAt(time) => {
-                let oldest = history.extent.floor;
+                let oldest = history.floor();
                 if oldest > 0 && time < history.summary().oldest_time {
                     return Err(Error::Trimmed { oldest });
                 }

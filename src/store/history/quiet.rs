@@ -8,7 +8,7 @@ impl Store {
     /// Returns the history's floor, if it is certain that no key in a span has changed between an
     /// earlier index and there. A put shows in a key's version, and removals are remembered apart.
     pub(crate) fn quiet_until(&self, span: &Span, after: Index) -> Option<Index> {
-        let (history, floor) = (&self.history, self.history.extent.floor);
+        let (history, floor) = (&self.history, self.history.floor());
         if !history.is_replicated || after < history.began {
             return None;
         }

@@ -5,16 +5,13 @@ use super::{History, Totals};
 use crate::quotas::Weight;
 use crate::{CHANGES_BYTES, Context, Event, Store};
 use copycat_engine::Index;
-use copycat_engine::machine::Upkeep;
+use copycat_engine::machine::{Held, Upkeep};
 use copycat_extension::history::{Command, Summary};
 use copycat_extension::quotas::share_of;
 use copycat_protocol::internal::Feature;
 
 /// The history yields to data down to this fraction of a quota, so that watchers can keep up.
 const LEAST_SHARE: u64 = 16;
-/// The default budget is this fraction of the smallest voter's memory, up to so many bytes. Every
-/// snapshot and backup contains the history.
-const DEFAULT: (u64, u64) = (8, 1 << 30);
 /// The stored bytes that are not worth clearing for a full disk.
 const LITTLE: u64 = 64 * 1024;
 /// The error of wall-clock times that is not worth an entry, in milliseconds.
@@ -33,8 +30,10 @@ impl History {
         if self.oldest.0 != index {
             let changes = self.kept.from(0).take_while(|change| change.index == index);
             let touches = self.touches.from(0).take_while(|touch| touch.index == index);
+            let stubs = self.shed.stubs().take_while(|stub| stub.index == index);
             let sizes = changes
                 .map(|it| it.totals(self.counts_once).bytes)
+                .chain(stubs.map(|it| it.totals.bytes))
                 .chain(touches.map(Touch::bytes));
             self.oldest = (index, sizes.sum());
         }
@@ -59,9 +58,9 @@ impl History {
     }
 
     fn oldest_index(&self) -> Option<Index> {
-        let firsts =
-            [self.kept.first().map(|it| it.index), self.touches.first().map(|it| it.index)];
-        firsts.into_iter().flatten().min()
+        let change =
+            self.shed.stubs().next().map(|it| it.index).or(self.kept.first().map(|it| it.index));
+        change.into_iter().chain(self.touches.first().map(|it| it.index)).min()
     }
 
     /// Drops one change or touch of the oldest index.
@@ -72,10 +71,10 @@ impl History {
             self.touches.pop();
             return self.raise_floor(oldest);
         }
-        let Some(change) = self.kept.pop() else { return };
-        self.totals.combine(change.totals(self.counts_once), u64::strict_sub);
-        if let Some(held) = change.before.and_then(|record| record.meta().held()) {
-            context.release(held);
+        let Some(change) = self.shed.pop().or_else(|| self.pop()) else { return };
+        self.totals.combine(change.totals, u64::strict_sub);
+        if let Some(index) = change.held {
+            context.release(Held::at(index));
         }
         self.extent.floor = self.extent.floor.max(change.index);
         self.extent.floor_time = change.time;
@@ -95,10 +94,10 @@ impl History {
     }
 
     pub(crate) fn summary(&self) -> Summary {
-        let oldest = self.extent.floor;
+        let (oldest, since) = (self.floor(), self.extent.floor_time.max(self.shed.last.1));
         Summary {
             oldest,
-            oldest_time: self.extent.floor_time.saturating_add_signed(self.lag(oldest.max(1))),
+            oldest_time: since.saturating_add_signed(self.lag(oldest.max(1))),
             changes: self.count_after(oldest),
             bytes: self.totals.bytes,
             stored_bytes: self.totals.stored,
@@ -127,14 +126,7 @@ impl History {
         let newest = self.newest_index().unwrap_or(self.extent.floor);
         let is_misdated =
             |&ms: &i64| newest >= from && self.lag(newest).abs_diff(ms) > LAG_TOLERANCE;
-        let logged = self.extent.default_budget;
-        // The smallest voter may be one that has not reported its memory.
-        let fitting = upkeep.memory.map(|it| (it / DEFAULT.0).clamp(CHANGES_BYTES, DEFAULT.1));
-        let fitting = fitting.map(|it| if upkeep.knows_all_memory { it } else { it.min(logged) });
-        let own = self.own_budget.or(fitting).unwrap_or(CHANGES_BYTES);
-        let differs = self.extent.budget.is_none() && own != logged;
         let wanted = [
-            differs.then_some(Command::SetDefaultBudget(own)),
             upkeep.lag_ms.filter(is_misdated).map(|ms| Command::SetLag { from, ms }),
             (upkeep.lacks_space && self.totals.stored > LITTLE).then_some(Command::Clear),
         ];
@@ -163,6 +155,7 @@ impl Store {
     /// Drops the oldest indexes until the history is within its bounds.
     pub(crate) fn trim_history(&mut self, context: &mut Context<Event>) {
         let room = self.history_room(Weight::default(), context.level());
+        let own_room = self.own_memory.0.history_room(self.memory());
         let history = &mut self.history;
         while let Some(oldest) = history.oldest_index()
             && (oldest <= history.extent.floor || history.is_over(oldest, room))
@@ -172,5 +165,6 @@ impl Store {
             }
             history.drop_oldest(oldest, context);
         }
+        history.shed_to(own_room);
     }
 }

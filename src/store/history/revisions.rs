@@ -19,7 +19,8 @@ pub(crate) struct Revisions {
 
 impl History {
     pub(crate) fn revisions(&self) -> Revisions {
-        self.extent.revisions
+        let all = self.extent.revisions;
+        Revisions { lost: all.lost.max(self.shed.last.0), ..all }
     }
 
     /// Makes the floor a revision without events, before which no watch can start.

@@ -4,7 +4,8 @@
 //! the current one.
 
 use super::chunks::Chunks;
-use super::log::FrozenLog;
+use super::log::{FrozenLog, bulk::Unlinked};
+use super::shed::Shed;
 use super::touches::Touch;
 use super::{Extent, History, Kept};
 use crate::keys::record::Author;
@@ -13,7 +14,6 @@ use crate::{ChangeKind, Record, Store};
 use copycat_engine::Index;
 use copycat_engine::machine::{SnapshotError, SnapshotReader, SnapshotWriter};
 use serde_bytes::Bytes;
-use std::collections::BTreeMap;
 
 /// The approximate size of a change in a snapshot, beside the replaced key and value.
 const FRAMING: u64 = 32;
@@ -79,42 +79,99 @@ impl FrozenHistory {
     }
 }
 
+/// A change in a snapshot: the steps of its index and its time, its kind, its key if that is new,
+/// and the token that deleted it.
+type Stored<'a> = (u64, u64, ChangeKind, &'a [u8], Option<&'a str>);
+
+fn missing() -> SnapshotError {
+    SnapshotError::Malformed("a change in the history lacks a record".into())
+}
+
 impl Store {
-    /// Reads the history. The keys must have been read before.
+    /// Reads the change after the one at an index and a time. Returns it without its new record,
+    /// and its key if that is new.
+    fn read_change<'a>(
+        &mut self,
+        reader: &mut SnapshotReader<'a>,
+        (index, time): &mut (Index, u64),
+        replaced: impl FnOnce() -> Result<Record, SnapshotError>,
+    ) -> Result<(Kept, &'a [u8]), SnapshotError> {
+        let (step, passed, kind, new_key, remover): Stored<'a> = reader.read()?;
+        (*index, *time) = (index.saturating_add(step), time.saturating_add(passed));
+        let before = (kind != ChangeKind::Created).then(replaced).transpose()?;
+        let remover = remover.map(|name| self.authors.0.named(name));
+        let replaced = before.as_ref().map_or(0, Record::version);
+        Ok((
+            Kept { index: *index, time: *time, kind, replaced, before, after: None, remover },
+            new_key,
+        ))
+    }
+
+    /// Returns the stubs of the oldest changes that do not fit into this server's memory, and the
+    /// number of their replaced records. It reads one record at a time.
+    fn excess(
+        &mut self,
+        mut records: SnapshotReader<'_>,
+        (replaced, count): (u64, u64),
+        format: u8,
+    ) -> Result<(Shed, u64), SnapshotError> {
+        let (mut changes, mut all, mut at) = (records.clone(), Shed::default(), (0, 0));
+        (0..replaced).try_for_each(|_| records::skip(&mut changes, format).map(drop))?;
+        let mut kinds = changes.clone();
+        for _ in 0..count {
+            let record = || records::read_one(&mut records, format);
+            let (mut change, key) = self.read_change(&mut changes, &mut at, record)?;
+            change.after = change.before.is_none().then(|| Record::bare(key, &[]));
+            all.push(change.stub(true));
+        }
+        let (room, mut shed, mut replaced) =
+            (self.own_memory.0.history_room(self.memory()), Shed::default(), 0);
+        for stub in all.stubs() {
+            if stub.index > shed.last.0 && (all.bytes - shed.bytes <= room || stub.index == at.0) {
+                break;
+            }
+            shed.push(stub);
+            replaced += u64::from(kinds.read::<Stored<'_>>()?.2 != ChangeKind::Created);
+        }
+        Ok((shed, replaced))
+    }
+
+    /// Reads the history. The keys and the quotas must have been read before.
     pub(crate) fn read_history(
         &mut self,
         format: u8,
         reader: &mut SnapshotReader<'_>,
     ) -> Result<(), SnapshotError> {
-        let missing = || SnapshotError::Malformed("a change in the history lacks a record".into());
         let (extent, replaced, count): (Extent, u64, u64) = reader.read()?;
-        let (replaced, _) = records::read(reader, replaced, format, self)?;
-        let (mut replaced, mut changes) = (replaced.iter(), Vec::new());
-        let (mut index, mut time) = (0_u64, 0_u64);
-        for _ in 0..count {
-            let (step, passed, kind, new_key, remover): (u64, u64, _, &[u8], Option<&str>) =
-                reader.read()?;
-            (index, time) = (index.saturating_add(step), time.saturating_add(passed));
-            let before = match kind {
-                ChangeKind::Created => None,
-                _ => Some(replaced.next().ok_or_else(missing)?),
-            };
-            let remover = remover.map(|name| self.authors.0.named(name));
-            let (key, replaced) = before.map_or((new_key, 0), |it| (it.key(), it.version()));
-            let before = before.cloned();
-            changes.push((key, Kept { index, time, kind, replaced, before, after: None, remover }));
+        let counts_once = format >= TOUCHES;
+        // The quota of a voter with about as much memory has kept the history small enough.
+        let fits = self.quotas.memory.is_some_and(|all| all - all / 8 <= self.own_memory.0.0);
+        let (shed, skipped) = match counts_once && !fits {
+            true => self.excess(reader.clone(), (replaced, count), format)?,
+            false => Default::default(),
+        };
+        (0..skipped).try_for_each(|_| records::skip(reader, format).map(drop))?;
+        let replaced = replaced.checked_sub(skipped).ok_or_else(missing)?;
+        let (replaced, _) = records::read(reader, replaced, format, self, "keys and history")?;
+        (0..shed.count).try_for_each(|_| reader.read::<Stored<'_>>().map(drop))?;
+        let (mut rest, mut changes, mut at) = (replaced.iter(), Unlinked::default(), shed.last);
+        for _ in shed.count..count {
+            let next = rest.as_slice().first();
+            let record = || rest.next().cloned().ok_or_else(missing);
+            let (change, new_key) = self.read_change(reader, &mut at, record)?;
+            changes.push(
+                next.filter(|_| change.before.is_some()).map_or(new_key, Record::key),
+                change,
+            );
         }
-        let mut next = BTreeMap::<&[u8], Option<Record>>::new();
-        for (key, change) in changes.iter_mut().rev() {
-            let after = next.insert(key, change.before.clone());
-            if matches!(change.kind, ChangeKind::Created | ChangeKind::Replaced) {
-                let after = after.unwrap_or_else(|| self.keys.get(key).cloned());
-                change.after = Some(after.ok_or_else(missing)?);
-            }
+        let history = &mut self.history;
+        (history.kept, history.growth) = changes.link(&self.keys, reader).ok_or_else(missing)?;
+        for change in history.kept.from(0) {
+            history.totals.combine(change.totals(counts_once), u64::strict_add);
         }
-        (self.history.began, self.history.counts_once) = (extent.floor, format >= TOUCHES);
-        (self.history.is_replicated, self.history.extent) = (true, extent);
-        changes.into_iter().for_each(|(_, change)| self.history.push(change));
+        history.prepend(shed);
+        (history.began, history.counts_once) = (extent.floor, counts_once);
+        (history.is_replicated, history.extent) = (true, extent);
         if format >= TOUCHES {
             for _ in 0..reader.read::<u64>()? {
                 self.history.push_touch(reader.read()?);

@@ -147,7 +147,10 @@ impl Store {
 
     fn plan_undo(&self, undo: &Undo, latest: Index, level: u32) -> Result<Plan, Error> {
         let (indexes, base) = (undo.scope.indexes(), base(&undo.scope));
-        indexes.iter().chain([&base]).try_for_each(|&index| self.history.check(index, latest))?;
+        indexes
+            .iter()
+            .chain([&base])
+            .try_for_each(|&index| self.history.check_replicated(index, latest))?;
         let all = self.earlier(undo);
         let conflict = match undo.scope {
             Scope::To { unchanged_since, .. } => {
@@ -186,6 +189,9 @@ impl Store {
         limit: u64,
         (latest, level): (Index, u32),
     ) -> Result<Answer, Error> {
+        if self.history.lacks_for_undo(&undo.scope) {
+            return Err(Error::Trimmed { oldest: self.history.floor() });
+        }
         let (plan, mut bytes) = (self.plan_undo(undo, latest, level)?, 0);
         let has_several = matches!(undo.scope, Scope::Indexes(_));
         // Otherwise, the query may come from a server that cannot read this error.

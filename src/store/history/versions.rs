@@ -46,7 +46,7 @@ impl Store {
     pub(super) fn versions(&self, query: &Versions, visible: &Visible<'_>) -> Answer {
         let &Versions { ref range, cursor, limit, values, only_deleted } = query;
         let history = &self.history;
-        let (oldest, dropped) = (history.extent.floor, history.extent.dropped);
+        let (oldest, dropped) = (history.floor(), history.extent.dropped + history.shed.count);
         let end = cursor.and_then(|it| usize::try_from(it.saturating_sub(dropped)).ok());
         let end = end.unwrap_or(usize::MAX).min(history.kept.len());
         let key = Some(&range.prefix).filter(|&key| *range == KeyRange::of_key(key.clone()));

@@ -17,10 +17,12 @@ use super::locks::{Lock, More, Wait, nesting::Nesting};
 use super::{Keys, Part, Store};
 use crate::etcd::{Alarms, Leases};
 use crate::history::removed::{FrozenRemoved, Local, Removed};
-use crate::history::{History, snapshot::FrozenHistory};
+use crate::history::shed::Shed;
+use crate::history::snapshot::FrozenHistory;
 use crate::quotas::Quotas;
 use copycat_engine::SessionId;
 use copycat_engine::machine::{Frozen, SnapshotError, SnapshotReader, SnapshotWriter};
+use copycat_protocol::internal::fields::Fields;
 use imbl::OrdMap;
 use serde_bytes::{ByteBuf, Bytes};
 use std::collections::{BTreeMap, VecDeque};
@@ -39,6 +41,8 @@ const VERSION: u8 = 9;
 copycat_protocol::numbered_fields! {
     struct StoreFields {
         1 => alarms: Alarms,
+        /// Only a server that lacks memory has these, and then writes this version at level 6, too.
+        2 => shed: Shed,
     }
 }
 
@@ -55,6 +59,7 @@ pub(super) struct FrozenStore {
     last_watch: u64,
     is_extended: bool,
     has_fields: bool,
+    fields: StoreFields,
     quotas: Quotas,
     leases: Leases,
     alarms: Alarms,
@@ -76,6 +81,7 @@ impl FrozenStore {
             last_watch: store.last_watch,
             is_extended: store.is_extended,
             has_fields: store.has_fields,
+            fields: StoreFields { shed: store.history.shed.clone(), ..StoreFields::default() },
             history: store.history.freeze(),
             quotas: store.quotas.clone(),
             leases: store.leases.clone(),
@@ -118,7 +124,7 @@ impl Frozen for FrozenStore {
 
     fn write_and_drop(mut self: Box<Self>, writer: &mut SnapshotWriter) {
         let version = match self.event_bound {
-            _ if self.has_fields => VERSION,
+            _ if self.has_fields || !self.fields.is_empty() => VERSION,
             _ if self.history.as_ref().is_some_and(FrozenHistory::is_of_level_6) => 8,
             _ if self.is_extended => 6,
             Some(_) => 5,
@@ -165,7 +171,8 @@ impl Frozen for FrozenStore {
             if version >= 7 {
                 self.nesting.write(writer);
             }
-            let fields = self.has_fields.then(|| StoreFields { alarms: take(&mut self.alarms) });
+            let fields = (version >= 9)
+                .then(|| StoreFields { alarms: take(&mut self.alarms), ..take(&mut self.fields) });
             self.leases.write(&self.alarms, writer);
             fields.inspect(|fields| writer.write(fields));
         } else if let Some(bound) = self.event_bound {
@@ -182,22 +189,53 @@ pub fn keys(bytes: &[u8]) -> Option<u64> {
     (1..=VERSION).contains(&version).then_some(keys)
 }
 
-/// Decodes a store. `history` is empty, and has this server's options.
-pub(super) fn read(
-    reader: &mut SnapshotReader<'_>,
-    history: History,
-) -> Result<Store, SnapshotError> {
+/// Decodes a store. `empty` has this server's options.
+pub(super) fn read(reader: &mut SnapshotReader<'_>, empty: Store) -> Result<Store, SnapshotError> {
     let (version, last_token, last_watch, count): (u8, u64, u64, u64) = reader.read()?;
     if !(1..=VERSION).contains(&version) {
         return Err(SnapshotError::Version(version));
     }
-    let mut store = Store { last_token, last_watch, history, ..Store::default() };
-    let (records, tallies) = records::read(reader, count, version, &mut store)?;
+    let mut store = Store { last_token, last_watch, ..empty };
+    let (records, tallies) = records::read(reader, count, version, &mut store, "keys")?;
     if tallies.iter().any(|tally| tally.is_unsorted) {
         return Err(SnapshotError::Malformed("keys out of order".into()));
     }
     tallies.into_iter().for_each(|tally| tally.add_to(&mut store));
     store.keys = Keys::of_sorted(records, reader);
+    read_coordination(reader, version, &mut store)?;
+    store.recount_claims();
+    if version >= 6 {
+        store.read_history(version, reader)?;
+        read_leases(reader, version, &mut store)?;
+    }
+    if version >= 9 {
+        let StoreFields { alarms, shed } = reader.read()?;
+        (store.alarms, store.has_fields) = (alarms, shed == Shed::default());
+        store.history.prepend(shed);
+    }
+    store.freed = Local(Removed::after(reader.index()));
+    Ok(store)
+}
+
+/// Reads all between the history and the numbered fields.
+fn read_leases(
+    reader: &mut SnapshotReader<'_>,
+    version: u8,
+    store: &mut Store,
+) -> Result<(), SnapshotError> {
+    if version >= 7 {
+        store.nesting = Nesting::read(reader)?;
+    }
+    (store.leases, store.alarms) = Leases::read(reader)?;
+    Ok(())
+}
+
+/// Reads all between the keys and the history.
+fn read_coordination(
+    reader: &mut SnapshotReader<'_>,
+    version: u8,
+    store: &mut Store,
+) -> Result<(), SnapshotError> {
     for _ in 0..reader.read::<u64>()? {
         let (name, mut lock): (ByteBuf, Lock) = reader.read()?;
         lock.restored_at(reader.index());
@@ -246,19 +284,8 @@ pub(super) fn read(
         store.is_extended = true;
         (store.watches.resyncs.bound, store.quotas, store.absences) = reader.read()?;
         store.read_requests(reader)?;
-        store.read_history(version, reader)?;
-        if version >= 7 {
-            store.nesting = Nesting::read(reader)?;
-        }
-        (store.leases, store.alarms) = Leases::read(reader)?;
-        if version >= 9 {
-            StoreFields { alarms: store.alarms } = reader.read()?;
-            store.has_fields = true;
-        }
     } else if version == 5 {
         store.watches.resyncs.bound = Some(reader.read()?);
     }
-    store.recount_claims();
-    store.freed = Local(Removed::after(reader.index()));
-    Ok(store)
+    Ok(())
 }

@@ -2,13 +2,15 @@
 
 use crate::keys::puts::{self, single};
 use crate::keys::record::{Author, Contents};
-use crate::{Authors, Batches, Expiry, Keys, Meta, Record, Sizes, Store};
+use crate::quotas::Weight;
+use crate::{Batches, Expiry, Keys, Meta, Record, Sizes, Store};
 use copycat_engine::machine::{Held, SnapshotError, SnapshotReader, SnapshotWriter, TimerId};
 use copycat_engine::{Payload, SessionId};
 use serde_bytes::Bytes;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::mem::take;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// The version of the snapshot from which records have authors.
 const AUTHORS: u8 = 4;
@@ -39,26 +41,26 @@ pub(crate) fn write(record: &Record, format: u8, writer: &mut SnapshotWriter) {
 }
 
 /// A record as it stands in a snapshot, without its value.
+#[derive(Clone, Copy)]
 struct Stored<'a> {
     key: &'a [u8],
     content_type: &'a str,
     meta: Meta,
-    author: Option<Author>,
+    author: Option<&'a str>,
 }
+
+/// The live keys, and the authors of the records that are being read.
+type Known<'a> = (&'a Keys, &'a BTreeMap<&'a str, Author>);
 
 impl<'a> Stored<'a> {
     /// Reads a record and its value, which is empty if it is in the log.
     fn read(
         reader: &mut SnapshotReader<'a>,
         format: u8,
-        authors: &mut Authors,
     ) -> Result<(Self, &'a [u8]), SnapshotError> {
         let (key, head): (&[u8], Head<'_>) = reader.read()?;
         let (content_type, version, created_index, session, expiry, in_log) = head;
-        let author = match format {
-            AUTHORS.. => reader.read::<Option<&str>>()?.map(|name| authors.named(name)),
-            _ => None,
-        };
+        let author = if format >= AUTHORS { reader.read()? } else { None };
         if in_log && reader.read_reference()?.index() != version {
             return Err(SnapshotError::Malformed("a value is not of its key's version".into()));
         }
@@ -70,17 +72,23 @@ impl<'a> Stored<'a> {
         Ok((Self { key, content_type, meta, author }, value))
     }
 
-    /// Creates the record, which takes the author with it. It shares a large value with the `live`
-    /// record of its key, as it did before the snapshot if its change was undone.
-    fn restore(&mut self, value: Cow<'_, [u8]>, live: &Keys, tally: &mut Tally) -> Record {
-        let Self { key, content_type, meta, ref mut author } = *self;
+    /// Creates the record. It shares a large value with the `live` record of its key, as it did
+    /// before the snapshot if its change was undone.
+    fn restore(
+        self,
+        value: Cow<'_, [u8]>,
+        (live, authors): Known<'_>,
+        tally: &mut Tally,
+    ) -> Record {
+        let Self { key, content_type, meta, author } = self;
+        let author = author.and_then(|name| authors.get(name)).cloned();
         let mut value = Contents::new(value, Payload::copied);
         if let Contents::Large(large) = &value
             && let Some(same) = live.get(key).filter(|record| *record.value() == **large)
         {
             value = same.contents();
         }
-        let record = Record::new(key, value, content_type, meta, author.take());
+        let record = Record::new(key, value, content_type, meta, author);
         if meta.session != 0 {
             tally.bound.push(record.clone());
         }
@@ -118,48 +126,84 @@ const PIECE: u64 = if cfg!(any(test, feature = "planted-bugs")) { 4 } else { 409
 /// Things with their positions in the order of the keys.
 type Placed<T> = Vec<(usize, T)>;
 
+/// Passes over a record. Returns the entry that it holds.
+pub(crate) fn skip(
+    reader: &mut SnapshotReader<'_>,
+    format: u8,
+) -> Result<Option<Held>, SnapshotError> {
+    Ok(Stored::read(reader, format)?.0.meta.held())
+}
+
+/// Reads a single record, without its author.
+pub(crate) fn read_one(
+    reader: &mut SnapshotReader<'_>,
+    format: u8,
+) -> Result<Record, SnapshotError> {
+    let ((stored, value), mut record) = (Stored::read(reader, format)?, None);
+    let known = (&Keys::default(), &BTreeMap::new());
+    if stored.meta.in_log {
+        fetch(reader, known, vec![(0, stored)], |_, fetched| record = Some(fetched))?;
+    }
+    Ok(record.unwrap_or_else(|| stored.restore(value.into(), known, &mut Tally::default())))
+}
+
 /// Reads the records. Those whose values are in the log are created afterwards, a piece of the log
-/// at a time, so that each entry is read once and each record is allocated once.
+/// at a time, so that each entry is read once and each record is allocated once. Those beyond the
+/// server's memory are only counted, for an error that calls the state `what`.
 pub(crate) fn read(
     reader: &mut SnapshotReader<'_>,
     count: u64,
     format: u8,
-    Store { keys: live, authors, .. }: &mut Store,
+    store: &mut Store,
+    what: &str,
 ) -> Result<(Vec<Record>, Vec<Tally>), SnapshotError> {
-    let (mut records, mut last) = (Vec::new(), None);
-    let (mut pieces, mut tally) = (BTreeMap::<u64, Placed<Stored<'_>>>::new(), Tally::default());
+    let (own, used) = (store.own_memory.0, AtomicU64::new(store.memory()));
+    let fits = |record: &Record| used.fetch_add(Weight::of(record).memory, Relaxed) < own.ceiling();
+    let (mut records, mut last, mut authors) = (Vec::new(), None, BTreeMap::new());
+    let (mut pieces, mut tally) = (BTreeMap::<u64, Placed<&[u8]>>::new(), Tally::default());
     for _ in 0..count {
-        let (mut stored, value) = Stored::read(reader, format, &mut authors.0)?;
+        let (bytes, (stored, value)) = (reader.rest(), Stored::read(reader, format)?);
         tally.is_unsorted |= last.replace(stored.key).is_some_and(|last| last >= stored.key);
+        if let Some(name) = stored.author {
+            authors.entry(name).or_insert_with(|| store.authors.0.named(name));
+        }
         if let Some(held) = stored.meta.held() {
-            pieces.entry(held.index() / PIECE).or_default().push((records.len(), stored));
+            pieces.entry(held.index() / PIECE).or_default().push((records.len(), bytes));
             records.push(None);
         } else {
-            records.push(Some(stored.restore(value.into(), live, &mut tally)));
+            let record = stored.restore(value.into(), (&store.keys, &authors), &mut tally);
+            records.push(Some(record).filter(fits));
         }
     }
-    let mut tallies = vec![tally];
-    for fetched in reader.in_parallel(pieces.into_values(), |piece| fetch(reader, live, piece)) {
+    let (mut tallies, known) = (vec![tally], (&store.keys, &authors));
+    let create = |piece: Placed<&[u8]>| {
+        let mut placed = Vec::with_capacity(piece.len());
+        let again = |(at, bytes)| Ok((at, Stored::read(&mut reader.resumed(bytes), format)?.0));
+        let piece = piece.into_iter().map(again).collect::<Result<_, SnapshotError>>()?;
+        let place = |at, record| placed.push((at, Some(record).filter(fits)));
+        fetch(reader, known, piece, place).map(|tally| (placed, tally))
+    };
+    for fetched in reader.in_parallel(pieces.into_values(), create) {
         let (placed, tally) = fetched?;
-        placed.into_iter().for_each(|(at, record)| records[at] = Some(record));
+        placed.into_iter().for_each(|(at, record)| records[at] = record);
         tallies.push(tally);
     }
-    let records = records.into_iter().map(|record| record.expect("each value was fetched"));
-    Ok((records.collect(), tallies))
+    let too_large = || SnapshotError::Malformed(own.too_little(what, used.load(Relaxed)));
+    Ok((records.into_iter().collect::<Option<_>>().ok_or_else(too_large)?, tallies))
 }
 
 /// Creates the records of a piece, with the values from the log.
 fn fetch(
     reader: &SnapshotReader<'_>,
-    live: &Keys,
+    known: Known<'_>,
     mut piece: Placed<Stored<'_>>,
-) -> Result<(Placed<Record>, Tally), SnapshotError> {
-    let (mut records, mut tally) = (Vec::with_capacity(piece.len()), Tally::default());
-    let mut wanted: Vec<(Held, &mut (usize, Stored<'_>))> =
-        piece.iter_mut().filter_map(|one| Some((one.1.meta.held()?, one))).collect();
-    wanted.sort_unstable_by_key(|(held, _)| held.index());
-    for same in wanted.chunk_by_mut(|a, b| a.0 == b.0) {
-        let (operation, index) = (reader.operation(&same[0].0)?, same[0].0.index());
+    mut created: impl FnMut(usize, Record),
+) -> Result<Tally, SnapshotError> {
+    let mut tally = Tally::default();
+    piece.sort_by_cached_key(|(_, stored)| stored.meta.version);
+    for same in piece.chunk_by(|a, b| a.1.meta.version == b.1.meta.version) {
+        let index = same[0].1.meta.version;
+        let operation = reader.operation(&Held::at(index))?;
         let malformed = || SnapshotError::Malformed(format!("entry {index} holds no such put"));
         let (mut only, mut carried) = (single(&operation), Vec::new());
         if only.is_none() {
@@ -167,16 +211,16 @@ fn fetch(
             tally.batches.begin(index, load);
             carried = pairs;
         }
-        for (_, (at, stored)) in same {
+        for (at, stored) in same {
             let place = stored.meta.place as usize;
             let value = match (only.take(), carried.get_mut(place)) {
                 (Some((key, value)), _) if (key, place) == (stored.key, 0) => value.into(),
                 (_, Some((key, value))) if key == stored.key => take(value).into(),
                 _ => return Err(malformed()),
             };
-            records.push((*at, stored.restore(value, live, &mut tally)));
+            created(*at, stored.restore(value, known, &mut tally));
         }
         tally.batches.end(index);
     }
-    Ok((records, tally))
+    Ok(tally)
 }

@@ -106,6 +106,18 @@ impl std::fmt::Debug for AppliedJob {
     }
 }
 
+/// Applies an entry, unless this server has too little memory for it.
+pub(super) fn apply(
+    executor: &mut dyn Replica,
+    entry: copycat_storage::EntryRef<'_>,
+    shared: Option<&Payload>,
+) -> Result<Applied, Fatal> {
+    match executor.shortage(&entry) {
+        Some(why) => Err(Fatal::Snapshot(entry.index, why)),
+        None => Ok(executor.apply(entry, shared)?),
+    }
+}
+
 impl ApplyJob {
     /// Runs the job. Blocks for as long as the state machine takes.
     ///
@@ -116,10 +128,10 @@ impl ApplyJob {
         let mut error = self.loader.and_then(|load| load(&mut *self.executor).err());
         let mut applied = Vec::with_capacity(self.entries.len());
         for entry in &self.entries {
-            match self.executor.apply(entry.borrow(), shared(entry)) {
+            match apply(&mut *self.executor, entry.borrow(), shared(entry)) {
                 Ok(one) => applied.push((weight(entry.data.len()), one)),
                 Err(e) => {
-                    error = Some(e.into());
+                    error = Some(e);
                     break;
                 }
             }

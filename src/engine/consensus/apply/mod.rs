@@ -41,7 +41,7 @@ impl<D: Disk> Engine<D> {
             if effort >= self.options.lent_effort {
                 return Ok(false);
             }
-            let applied = executor.apply(entry, recent.and_then(shared))?;
+            let applied = executor_slot::apply(executor, entry, recent.and_then(shared))?;
             if let RoleState::Leader(leader) = &mut self.role {
                 leader.expiry.note_applied(&entry, executor.sessions(), self.clock.last().0);
             }

@@ -48,7 +48,8 @@ impl<D: Disk> Engine<D> {
         if let Some(leader) = self.leading() {
             leader.upkeep.lacks_space = lacks_space;
         }
-        let lag_ms = now.wall.checked_signed_diff(self.leader_time(now));
+        let time = self.leader_time(now);
+        let lag_ms = now.wall.checked_signed_diff(time);
         // Damage is left to the snapshots, which read the held entries in turn.
         let resolve = |index| operation(&self.storage.get(index).ok()??);
         let commands = self.state().upkeep(&Upkeep {
@@ -58,6 +59,9 @@ impl<D: Disk> Engine<D> {
             event_bytes: self.within_memory(self.options.event_bytes),
             memory: self.least_memory(),
             knows_all_memory: self.memory_limits().all(|limit| limit.is_some()),
+            disk: self.capacities().flatten().min(),
+            knows_all_disks: self.capacities().all(|bytes| bytes.is_some()),
+            time,
             is_full,
             lacks_space,
             first_new,

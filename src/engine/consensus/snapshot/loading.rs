@@ -6,7 +6,7 @@
 
 use crate::consensus::{Engine, Event, Fatal, Output, decode};
 use crate::internal::Roster;
-use crate::machine::{Replica, operation};
+use crate::machine::{Replica, SnapshotError, operation};
 use crate::threads::Threads;
 use copycat_protocol::Index;
 use copycat_storage::{Corrupt, Disk, EntryRef};
@@ -55,7 +55,10 @@ impl Load {
         if let Some(corrupt) = damage.into_inner() {
             return Err(corrupt.into());
         }
-        installed.map_err(|e| Fatal::Snapshot(self.index, e.to_string()))?;
+        installed.map_err(|e| match e {
+            SnapshotError::Malformed(why) => Fatal::Snapshot(self.index, why),
+            e => Fatal::Snapshot(self.index, e.to_string()),
+        })?;
         assert_eq!(executor.applied(), self.index, "the state is that of the snapshot's index");
         Ok(())
     }

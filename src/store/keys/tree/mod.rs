@@ -283,11 +283,10 @@ impl PartialEq for Keys {
 
 impl Eq for Keys {}
 
-impl Keys {
-    /// Creates a tree of records whose keys rise, on the threads of a reader. Each key costs a
-    /// cache miss.
-    pub(crate) fn of_sorted(records: Vec<Record>, reader: &SnapshotReader<'_>) -> Self {
-        let (len, mut rest) = (records.len(), records.into_iter());
+impl<T: Stamped + Send + Sync> Tree<T> {
+    /// Builds a tree of items whose keys rise, on the threads of a snapshot's reader.
+    pub(crate) fn of_sorted(items: Vec<T>, reader: &SnapshotReader<'_>) -> Self {
+        let (len, mut rest) = (items.len(), items.into_iter());
         let runs = (0..len.div_ceil(RUN)).map(|_| rest.by_ref().take(RUN).collect());
         let leaves = reader.in_parallel(runs, |run: Vec<_>| packed(run, Node::Leaf));
         let mut level: Vec<_> = leaves.into_iter().flatten().collect();
@@ -296,7 +295,9 @@ impl Keys {
         }
         Self { root: level.pop().map(|root| root.node).unwrap_or_default(), len }
     }
+}
 
+impl Keys {
     /// Removes the keys of these records. Neighbours in a leaf take one search together.
     pub(crate) fn remove_all(&mut self, mut records: &[Record]) {
         while let [first, rest @ ..] = records {

@@ -4,6 +4,8 @@
 //! numbers, which count all changes from 1 and so outlast a pop. A position counts from the oldest
 //! change that is kept.
 
+pub(super) mod bulk;
+
 use super::Kept;
 use super::chunks::Chunks;
 use crate::Record;
