@@ -1,6 +1,7 @@
 //! Reading the keys of a backup without a server.
 
 use super::contents::{configuration_in, state};
+use super::lean::Lean;
 use super::reader::{Part, Reader};
 use crate::engine::machine::{Executor, StateMachine, operation};
 use crate::store::{Answer, Item, Listed, Listing, Query, Store};
@@ -15,13 +16,14 @@ impl SavedKeys {
     pub fn load(from: &mut dyn Read) -> io::Result<Self> {
         let from = BufReader::with_capacity(1 << 20, from);
         let mut reader = Reader::new(from).map_err(Error::other)?;
-        let (mut file, mut entries) = (Vec::new(), BTreeMap::new());
+        let mut lean =
+            Lean::read(reader.header(), &mut || reader.next_part()).map_err(Error::other)?;
+        let (file, mut entries) = (lean.load()?, BTreeMap::new());
         while let Some(part) = reader.next_part().map_err(Error::other)? {
-            match part {
-                Part::Snapshot(bytes) => file.extend(bytes),
-                Part::Entry(entry) => {
-                    entries.insert(entry.index, entry);
-                }
+            if let Part::Entry(entry) = part
+                && lean.needs(entry.index)
+            {
+                entries.insert(entry.index, entry);
             }
         }
         let state = configuration_in(&file).and(state(&file)).ok_or_else(|| {

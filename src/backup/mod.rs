@@ -26,6 +26,7 @@ mod contents;
 #[doc(hidden)]
 pub mod etcd;
 mod keys;
+pub(crate) mod lean;
 mod reader;
 mod recover;
 mod restore;

@@ -1,6 +1,7 @@
 //! Restoring a backup as the beginning of a new cluster.
 
 use super::contents::{configuration_in, renumbered};
+use super::lean::{Lean, Parts};
 use super::{BackupError, Contents, Header, Part, Reader};
 use crate::clock::wall_ms;
 use crate::engine::internal::Roster;
@@ -15,9 +16,6 @@ use std::path::PathBuf;
 pub(super) const HIGHEST: u64 = 1 << 52;
 /// The beginning of 2025 in milliseconds since the Unix epoch.
 const EPOCH_MS: u64 = 1_735_689_600_000;
-
-/// A function that returns the next part of a backup.
-type Parts<'a> = &'a mut dyn FnMut() -> Result<Option<Part>, BackupError>;
 
 /// Returns the index after which a new cluster begins, for a backup at `index`.
 ///
@@ -76,7 +74,7 @@ impl Restore {
     /// Restores the backup into the data directory, completely or not at all. If this fails,
     /// everything that it created is deleted. If the process ends early, no server starts on the
     /// directory. The backup is read once, so it may come from a pipe. Its snapshot is held in
-    /// memory.
+    /// memory, without any history that it has.
     ///
     /// Restore every server of the new cluster from the same backup and with the same list, before
     /// any of them is started. The first leader creates a new cluster id, so that no server of the
@@ -114,7 +112,17 @@ impl Restore {
         self.configuration()?;
         let mut reader = Reader::new(BufReader::with_capacity(1 << 20, backup))
             .map_err(|e| self.unreadable(&e))?;
-        self.install(reader.header(), &mut || reader.next_part(), now_ms)
+        self.is_empty()?;
+        let (header, unreadable) = (reader.header(), |e| self.unreadable(&e));
+        let mut lean = Lean::read(header, &mut || reader.next_part()).map_err(unreadable)?;
+        let mut file = Some(Part::Snapshot(lean.load().map_err(|e| unreadable(e.into()))?));
+        let mut parts = || loop {
+            match file.take().map_or_else(|| reader.next_part(), |file| Ok(Some(file)))? {
+                Some(Part::Entry(entry)) if !lean.needs(entry.index) => {}
+                part => return Ok(part),
+            }
+        };
+        self.install(Header { entries: lean.info.references, ..header }, &mut parts, now_ms)
     }
 
     /// Checks the members and the directory, ahead of long work on the backup.
@@ -134,7 +142,7 @@ impl Restore {
         Ok(configuration)
     }
 
-    /// Restores the backup with this header and these parts.
+    /// Restores a backup with this header and these parts. The first is its whole snapshot.
     pub(super) fn install(
         &self,
         header: Header,
@@ -248,25 +256,15 @@ impl Restore {
             let (backup, place) = (self.backup.display(), self.data.display());
             ServerError::new(format!("{backup} cannot be restored into {place}: {e}"))
         };
-        let mut file = Vec::new();
         let mut next = || parts().map_err(|e| self.unreadable(&e));
-        let mut part = next()?;
-        while let Some(Part::Snapshot(bytes)) = part {
-            if file.is_empty() {
-                file = bytes;
-            } else {
-                file.extend(bytes);
-            }
-            part = next()?;
-        }
         let unusable = || wrong(InstallError::Unusable("this version cannot read it".into()));
+        let Some(Part::Snapshot(file)) = next()? else { return Err(unusable()) };
         let checksum = crc32c::crc32c(&file);
         let file = renumbered(file, index).ok_or_else(unusable)?;
         let mut incoming = storage.receive(&file).map_err(wrong)?;
-        while let Some(found) = part {
+        while let Some(found) = next()? {
             let Part::Entry(entry) = found else { return Err(unusable()) };
             storage.stage(&mut incoming, &entry).map_err(wrong)?;
-            part = next()?;
         }
         let staged =
             storage.received(incoming).and_then(copycat_storage::StageJob::run).map_err(wrong)?;

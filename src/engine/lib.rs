@@ -51,4 +51,5 @@ pub use options::Options;
 #[doc(hidden)]
 pub mod internal {
     pub use crate::consensus::membership::roster::{ClusterFields, MemberFields, Roster};
+    pub use crate::machine::skim::{Cutter, Holds, cut_payload};
 }

@@ -44,6 +44,8 @@ pub use history::past::RangeView;
 #[doc(hidden)]
 pub use history::window::{Journal, Window};
 pub use locks::wait_topic;
+#[doc(hidden)]
+pub use snapshot::cut_history;
 pub use snapshot::keys as keys_in_snapshot;
 
 use command::entry::Entry;

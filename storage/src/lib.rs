@@ -43,6 +43,8 @@ pub use error::{AppendError, Corrupt, OpenError, WorkError};
 pub use job::{FlushJob, Persisted};
 pub use log::{Bounds, Compacted, CompactionJob, Lookup, PrepareJob, Prepared, SegmentInfo};
 pub use meta::Meta;
+#[doc(hidden)]
+pub use snapshot::layout::Layout;
 pub use snapshot::{
     Incoming, InstallError, Reference, Refused, Rest, Sink, Snapshot, SnapshotInfo, SnapshotJob,
     SnapshotSource, SnapshotState, SnapshotStream, StageJob, Staged, Written, renumber_snapshot,

@@ -35,7 +35,7 @@ const VERSION: u8 = 7;
 
 /// The position of an executor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Encode, Decode)]
-struct Place {
+pub(super) struct Place {
     applied: Index,
     term: Term,
     time: u64,
@@ -200,7 +200,7 @@ impl FrozenExecutor {
 }
 
 /// Reads the beginning of a snapshot.
-fn begin(from: &mut Decoder<'_>) -> Result<(Place, Option<Settings>), SnapshotError> {
+pub(super) fn begin(from: &mut Decoder<'_>) -> Result<(Place, Option<Settings>), SnapshotError> {
     let version: u8 = from.take()?;
     if !(1..=VERSION).contains(&version) {
         return Err(SnapshotError::Version(version));

@@ -16,6 +16,7 @@ mod replica;
 #[doc(hidden)]
 pub mod restored;
 mod sessions;
+pub(crate) mod skim;
 mod snapshot;
 pub mod testing;
 #[cfg(test)]

@@ -11,6 +11,7 @@ use super::{Outcome, SessionError};
 use bincode::{Decode, Encode};
 use copycat_protocol::Index;
 use copycat_protocol::codec::{DecodeError, Decoder, Encoder};
+use copycat_protocol::internal::skim::Skimmer;
 use copycat_protocol::limits::Limit;
 use copycat_protocol::sessions::Answer;
 use imbl::OrdMap;
@@ -215,6 +216,10 @@ impl Keys {
         let mut shares = <[Shares; 2]>::default();
         kept.iter().for_each(|(key, kept)| shares[kept.pool() as usize].add(key, kept.bytes(key)));
         Ok(Self { by_key: kept.into_iter().collect(), by_end, shares, writers: Writers::default() })
+    }
+
+    pub(super) fn pass(bytes: &mut Skimmer<'_>) -> Result<(), DecodeError> {
+        bytes.pass_all::<(String, Kept)>()
     }
 
     /// Returns the log time by which an entry should drop expired keys. Otherwise the first entry

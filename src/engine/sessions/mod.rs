@@ -45,6 +45,7 @@ pub(crate) use session::{Admission, Session};
 pub(crate) use writers::Writers;
 
 use copycat_protocol::codec::{DecodeError, Decoder, Encoder};
+use copycat_protocol::internal::skim::Skimmer;
 use copycat_protocol::limits::{Limit, Usage};
 use copycat_protocol::{Index, SessionId, Settings};
 use depths::Depths;
@@ -376,6 +377,17 @@ impl Sessions {
             depths.change(Depth::default(), session.events.depth());
         }
         Ok(Self { open, by_deadline, full, ended, keys, depths, ..Self::default() })
+    }
+
+    /// Passes over what [`load`](Self::load) reads.
+    pub(crate) fn pass(bytes: &mut Skimmer<'_>) -> Result<(), DecodeError> {
+        for _ in 0..bytes.take::<u64>()? {
+            bytes.take::<SessionId>()?;
+            bytes.decode(|from| Session::load(from, &mut Tails::default()))?;
+        }
+        bytes.pass_all::<SessionId>()?;
+        bytes.pass_all::<(SessionId, EndReason)>()?;
+        Keys::pass(bytes)
     }
 
     /// Returns a description of an open session.

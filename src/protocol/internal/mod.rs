@@ -11,6 +11,7 @@ mod refused;
 mod registration;
 mod report;
 mod settings;
+pub mod skim;
 
 pub use feature::Feature;
 pub use grant::{AccessEntry, Grant, RoleFields};

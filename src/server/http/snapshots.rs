@@ -1,19 +1,20 @@
 //! Snapshots, compactions and backups of this server.
 
 use super::ServerBackend;
-use crate::backup::Encoder;
+use crate::backup::{Encoder, lean::Lean};
 use crate::engine::Consistency;
 use crate::engine::machine::Ask;
 use crate::server::inbox::{ChoreRefusal, Event};
 use crate::server::port::{Port, Read};
 use copycat_http::{Backup, Compaction, Refusal, SnapshotTaken};
 use copycat_protocol::access::ClusterRight;
+use copycat_runtime as runtime;
 use copycat_storage::{Entry, MappedFile, SnapshotStream};
 use futures_lite::{StreamExt, stream};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The maximum number of snapshot or entry bytes in one piece of a backup. A larger entry gets a
+/// The usual number of snapshot or entry bytes in one piece of a backup. A larger entry gets a
 /// piece of its own.
 const PIECE: usize = 256 * 1024;
 /// The maximum number of entries in one piece of a backup.
@@ -94,10 +95,16 @@ impl ServerBackend {
     pub(super) async fn back_up(&self, timeout: Duration) -> Result<Option<Backup>, Refusal> {
         let stream = self.port.hear(timeout, |reply| Event::Backup { reply }).await?;
         let Some(stream) = stream else { return Ok(None) };
-        let info = stream.info();
+        let (whole, has_keys) = (stream.clone(), self.keys.is_some());
+        // One at a time, because it takes a core.
+        let turn = self.picking.lock().await;
+        let lean = runtime::spawn_blocking(move || Lean::of(whole, has_keys)).await;
+        drop(turn);
+        let lean = lean.map_err(|e| broken(&e))?;
+        let info = lean.info;
         let (encoder, first) = Encoder::begin(&info);
         let (port, picking) = (self.port.clone(), self.picking.clone());
-        let job = Job { port, picking, stream, encoder, at: 0, place: 0 };
+        let job = Job { port, picking, stream, lean, encoder, place: 0 };
         let pieces = stream::unfold(Some(job), |job| async move {
             let job = job?;
             Some(match job.piece().await {
@@ -116,26 +123,28 @@ struct Job {
     picking: Arc<async_lock::Mutex<()>>,
     stream: SnapshotStream<MappedFile>,
     encoder: Encoder,
-    /// The number of bytes of the snapshot file that are done.
-    at: u64,
-    /// The number of entries that are done.
+    lean: Lean,
+    /// The number of the snapshot's references that are done.
     place: usize,
 }
 
 impl Job {
     /// Returns the next piece, and the job if there is more to do.
     async fn piece(mut self) -> Result<(Vec<u8>, Option<Self>), Refusal> {
-        if self.at < self.stream.info().size {
-            let chunk = self.stream.chunk(self.at, PIECE).map_err(|corrupt| broken(&corrupt))?;
-            self.at += chunk.len() as u64;
-            let piece = self.encoder.snapshot(chunk);
-            return Ok((piece, Some(self)));
+        let mut chunk = Vec::new();
+        while chunk.len() < PIECE / 2
+            && let Some(bytes) = self.lean.file.next()
+        {
+            chunk.extend(bytes.map_err(|e| broken(&e))?);
+            runtime::yield_now().await;
+        }
+        if !chunk.is_empty() {
+            return Ok((self.encoder.snapshot(&chunk), Some(self)));
         }
         let _turn = self.picking.lock_arc().await;
-        let indexes: Vec<u64> = (self.place..self.place + ENTRIES)
-            .map_while(|p| self.stream.reference(p))
-            .map(|r| r.index)
-            .collect();
+        let rest = (self.place..).map_while(|p| Some((p, self.stream.reference(p)?.index)));
+        let (places, indexes): (Vec<_>, Vec<_>) =
+            rest.filter(|&(_, index)| self.lean.needs(index)).take(ENTRIES).unzip();
         if indexes.is_empty() {
             return Ok((self.encoder.end(), None));
         }
@@ -143,7 +152,8 @@ impl Job {
             self.port.hear(PATIENCE, |reply| Event::Pick { indexes, bytes: PIECE, reply }).await;
         let entries = entries?.map_err(|why| broken(&why))?;
         let mut piece = Vec::new();
-        for entry in &entries {
+        for (entry, place) in entries.iter().zip(places) {
+            self.place = place;
             piece.extend_from_slice(&self.encoded(entry)?);
         }
         Ok((piece, Some(self)))

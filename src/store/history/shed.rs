@@ -10,6 +10,7 @@
 
 use super::{History, Kept, OVERHEAD, Totals};
 use copycat_engine::Index;
+use copycat_engine::machine::Held;
 use copycat_extension::history::Scope;
 use integer_encoding::VarInt;
 use serde::{Deserialize, Serialize};
@@ -85,6 +86,11 @@ impl Shed {
             *self = Self::default();
         }
         Some(stub)
+    }
+
+    /// Returns the entries that the stubs hold.
+    pub(crate) fn held(&self) -> impl Iterator<Item = Held> {
+        self.stubs().filter_map(|stub| stub.held).map(Held::at)
     }
 
     pub(super) fn stubs(&self) -> impl Iterator<Item = Stub> {

@@ -13,6 +13,7 @@ use crate::snapshot::records;
 use crate::{ChangeKind, Record, Store};
 use copycat_engine::Index;
 use copycat_engine::machine::{SnapshotError, SnapshotReader, SnapshotWriter};
+use copycat_engine::{DecodeError, internal::Cutter};
 use serde_bytes::Bytes;
 
 /// The approximate size of a change in a snapshot, beside the replaced key and value.
@@ -185,4 +186,39 @@ impl Store {
         }
         Ok(())
     }
+}
+
+/// Replaces an encoded history by the one that is left when all its changes are trimmed.
+pub(crate) fn cut(state: &mut Cutter<'_, '_>, format: u8) -> Result<(), DecodeError> {
+    let place = state.bytes.split();
+    let (mut extent, replaced, count): (Extent, u64, u64) = state.take()?;
+    if count == 0 {
+        return Ok(());
+    }
+    state.bytes.cut(true);
+    for _ in 0..replaced {
+        state.read(|it| records::skip(it, format))?.inspect(|held| state.release(held));
+    }
+    let mut last = (0_u64, 0_u64);
+    for _ in 0..count {
+        let (step, passed) = state.read(|it| it.read().map(|it: Stored<'_>| (it.0, it.1)))?;
+        last = (last.0.saturating_add(step), last.1.saturating_add(passed));
+    }
+    (extent.revisions.lost, extent.dropped) = (last.0, extent.dropped + count);
+    let mut began = 0;
+    if format >= TOUCHES {
+        for _ in 0..state.take::<u64>()? {
+            let Touch { index, time, .. } = state.take()?;
+            last = last.max((index, time));
+        }
+        began = state.take()?;
+    }
+    state.bytes.cut(false);
+    (extent.floor, extent.floor_time) = (extent.floor.max(last.0), last.1);
+    let (kept, touches) = (super::Log::default().freeze(), Chunks::default());
+    let mut writer = SnapshotWriter::new();
+    FrozenHistory { extent, kept, touches, began, counts_once: format >= TOUCHES }
+        .write(format, &mut writer);
+    state.bytes.replace(place, writer.finish().0);
+    Ok(())
 }

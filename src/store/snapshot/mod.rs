@@ -22,6 +22,7 @@ use crate::history::snapshot::FrozenHistory;
 use crate::quotas::Quotas;
 use copycat_engine::SessionId;
 use copycat_engine::machine::{Frozen, SnapshotError, SnapshotReader, SnapshotWriter};
+use copycat_engine::{DecodeError, internal::Cutter};
 use copycat_protocol::internal::fields::Fields;
 use imbl::OrdMap;
 use serde_bytes::{ByteBuf, Bytes};
@@ -286,6 +287,26 @@ fn read_coordination(
         store.read_requests(reader)?;
     } else if version == 5 {
         store.watches.resyncs.bound = Some(reader.read()?);
+    }
+    Ok(())
+}
+
+/// Cuts the history out of an encoded store, which is then only fit for a restore.
+pub fn cut_history(state: &mut Cutter<'_, '_>) -> Result<(), DecodeError> {
+    let (version, _, _, keys): (u8, u64, u64, u64) = state.take()?;
+    if !(6..=VERSION).contains(&version) {
+        return Ok(());
+    }
+    (0..keys).try_for_each(|_| state.read(|it| records::skip(it, version)).map(drop))?;
+    state.read(|it| read_coordination(it, version, &mut Store::default()))?;
+    crate::history::snapshot::cut(state, version)?;
+    if version >= 9 && state.bytes.has_cut() {
+        state.read(|it| read_leases(it, version, &mut Store::default()))?;
+        let place = state.bytes.split();
+        let mut fields: StoreFields = state.take()?;
+        take(&mut fields.shed).held().for_each(|held| state.release(&held));
+        state.bytes.split();
+        state.bytes.replace(place, copycat_engine::encode(&fields));
     }
     Ok(())
 }

@@ -49,7 +49,7 @@ const MOST: u64 = 1 << 48;
 
 const MAGIC: &[u8; 8] = b"CCATSNAP";
 const FORMAT: u16 = 1;
-const RUN: usize = 16;
+pub(super) const RUN: usize = 16;
 /// Size of a reference in bytes.
 pub(crate) const REFERENCE: usize = 24;
 

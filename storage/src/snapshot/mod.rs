@@ -7,6 +7,7 @@
 mod file;
 mod incoming;
 mod job;
+pub(crate) mod layout;
 mod resolver;
 mod source;
 mod writer;
