@@ -30,6 +30,9 @@ pub struct GoodBackup {
     #[schema(required)]
     pub bytes: Option<u64>,
     pub location: String,
+    /// True if it has no keys, although the cluster now has some.
+    #[serde(default)]
+    pub lacks_keys: bool,
 }
 
 /// The latest failure since the last verified backup.

@@ -220,6 +220,33 @@ impl Archive {
         Ok(Some(oldest))
     }
 
+    /// Deletes the cluster's least valuable backup before its last good one. Returns it and its
+    /// size in bytes.
+    pub fn give_up_one(&self, cluster: u128) -> io::Result<Option<(Name, u64)>> {
+        let Some((last, _)) = self.last_good(cluster, &|_| ())? else { return Ok(None) };
+        let all = self.listing()?;
+        let Some(name) = retention::least_valuable(all.keys().copied(), last) else {
+            return Ok(None);
+        };
+        match self.medium.delete(name) {
+            // Another member has deleted it.
+            Err(e) if e.kind() != ErrorKind::NotFound => Err(at(self.location.of(name), &e)),
+            _ => Ok(Some((name, all[&name].bytes))),
+        }
+    }
+
+    /// Returns the size of all backups in bytes.
+    pub fn bytes(&self) -> io::Result<u64> {
+        Ok(self.listing()?.values().map(|stamp| stamp.bytes).sum())
+    }
+
+    /// Returns whether a backup can be read, and has no keys.
+    #[must_use]
+    pub fn is_empty(&self, name: Name) -> bool {
+        let count = |file| Reader::new(BufReader::new(file)).and_then(Reader::count).ok()?.1;
+        self.read(&name.to_string()).ok().and_then(count).is_some_and(|it| it.keys == 0)
+    }
+
     /// Returns the complete backups by cluster, and within each from the oldest to the newest.
     pub fn list(&self) -> io::Result<Vec<Name>> {
         Ok(self.listing()?.into_keys().collect())

@@ -46,3 +46,11 @@ impl Retention {
         Ok(obsolete)
     }
 }
+
+/// Returns the oldest backup before `last` that is not the last of its day, or else the oldest.
+/// The names are in order.
+pub(super) fn least_valuable(names: impl Iterator<Item = Name>, last: Name) -> Option<Name> {
+    let all: Vec<_> = names.filter(|&name| last.supersedes(name)).chain([last]).collect();
+    let pair = all.windows(2).min_by_key(|it| it[0].time_ms / DAY_MS != it[1].time_ms / DAY_MS)?;
+    Some(pair[0])
+}

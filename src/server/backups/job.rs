@@ -3,6 +3,7 @@
 
 use super::note::{Attempt, Millis, Saved};
 use super::schedule::Schedule;
+use super::sharing::{Directories, Margin};
 use crate::backup::archive::{Archive, Location, Name, Retention, Verdicts};
 use crate::clock;
 use crate::server::http::ServerBackend;
@@ -14,6 +15,8 @@ use copycat_http::{Backend, Backup};
 use copycat_runtime as runtime;
 use futures_lite::StreamExt;
 use std::io::{self, Cursor, ErrorKind, Read};
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -26,6 +29,11 @@ const RELEASE: u64 = 8 * 1024 * 1024;
 /// The maximum number of threads at a target. A call may hang for good, as on a mount that was
 /// replaced, and must not block the later ones.
 const THREADS: usize = 16;
+/// The size in bytes above which a backup is not searched for keys.
+const MAYBE_EMPTY: u64 = 4 << 20;
+/// The interval at which the log's free space is compared with its margin, and the number of those
+/// after which the backups beside it are measured anyway.
+const GUARD: (Duration, usize) = (Duration::from_millis(500), 20);
 
 /// The options of a member that takes backups.
 #[derive(Clone, Debug)]
@@ -65,18 +73,21 @@ fn pause(bytes: u64) {
 }
 
 /// The thread's end of a backup. `None` follows the last piece.
-struct Pieces {
+struct Pieces<'a> {
+    /// Called before each piece is written.
+    make_way: &'a dyn Fn() -> io::Result<()>,
     coming: Receiver<Option<Vec<u8>>>,
     current: Option<Cursor<Vec<u8>>>,
 }
 
-impl Read for Pieces {
+impl Read for Pieces<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while let Some(piece) = &mut self.current {
             let length = piece.read(buffer)?;
             if length > 0 || buffer.is_empty() {
                 return Ok(length);
             }
+            (self.make_way)()?;
             let next = self.coming.recv_blocking();
             self.current = next.map_err(|_| io::Error::other("it was cancelled"))?.map(Cursor::new);
         }
@@ -90,13 +101,35 @@ pub(super) struct Target {
     port: Arc<Port>,
     schedule: Shared,
     verdicts: Verdicts,
+    directories: Option<Directories>,
+    /// The index of the last backup that was searched for keys.
+    searched: AtomicU64,
     threads: Arc<async_lock::Semaphore>,
 }
 
 impl Target {
-    pub(super) fn new(plan: Plan, port: Arc<Port>, schedule: Shared) -> Self {
+    pub(super) fn new(
+        plan: Plan,
+        port: Arc<Port>,
+        schedule: Shared,
+        data: Option<PathBuf>,
+    ) -> Self {
+        let directories = match (&plan.to, data) {
+            (Location::Directory(to), Some(data)) => {
+                Some(Directories { backups: to.clone(), data })
+            }
+            _ => None,
+        };
         let threads = Arc::new(async_lock::Semaphore::new(THREADS));
-        Self { plan, port, schedule, verdicts: Verdicts::default(), threads }
+        Self {
+            plan,
+            port,
+            schedule,
+            verdicts: Verdicts::default(),
+            threads,
+            directories,
+            searched: 0.into(),
+        }
     }
 
     /// Returns the time between two inspections. The listing of a bucket costs money.
@@ -134,10 +167,42 @@ impl Target {
         Saved { index: name.index, bytes: Some(bytes), location: self.plan.to.of(name) }
     }
 
+    /// Lets the other members know if a backup has no keys.
+    async fn search(&self, name: Name, bytes: u64) {
+        if bytes <= MAYBE_EMPTY
+            && self.searched.swap(name.index, Relaxed) != name.index
+            && self.call(move |archive| Ok(archive.is_empty(name))).await == Ok(true)
+        {
+            self.port.monitor().backups.empty.store(name.index, Relaxed);
+        }
+    }
+
+    /// Deletes old backups whenever the data grows into their space.
+    pub(super) async fn guard_log(self: Arc<Self>) {
+        let Some(directories) = &self.directories else { return };
+        let shared = &self.port.monitor().backups.shared_bytes;
+        for turn in (0..GUARD.1).cycle() {
+            let (margin, cluster) = (Margin::of(&self.port), self.port.views().cluster());
+            let free = self.port.monitor().reports().get(&self.port.id()).map(|it| it.free);
+            if turn == 0 || free.is_some_and(|free| margin.is_short(free)) {
+                let directories = directories.clone();
+                let measure = move |archive| {
+                    let _ = directories.make_way(&archive, cluster, margin);
+                    directories.shared_bytes(&archive)
+                };
+                shared.store(self.call(measure).await.unwrap_or(0), Relaxed);
+            }
+            runtime::sleep(GUARD.0).await;
+        }
+    }
+
     /// Tells the schedule the cluster's newest good backup at the target.
     pub(super) async fn inspect(&self, cluster: u128, in_care: Option<Attempt>) {
         let call = self.call(move |archive| archive.last_good(cluster, &|_| ()));
         let result = runtime::timeout(PATIENCE, call).await.unwrap_or_else(|_| Err(self.hangs()));
+        if let Ok(Some((name, bytes))) = result {
+            self.search(name, bytes).await;
+        }
         let (in_care, found) = match result {
             Ok(found) => (in_care, found.map(|(it, bytes)| (it.time_ms, self.saved(it, bytes)))),
             // An outage is no proof of a loss.
@@ -174,9 +239,13 @@ impl Target {
         let backup = self.snapshot(attempt).await?;
         let name = Name { cluster, index: backup.index, time_ms };
         let (sender, coming) = async_channel::bounded(1);
-        let mut pieces = Pieces { coming, current: Some(Cursor::default()) };
+        let (directories, margin) = (self.directories.clone(), Margin::of(&self.port));
         let (id, keep, progress) = (self.port.id(), self.plan.keep, self.progress(attempt));
         let save = self.call(move |archive| {
+            let make_way =
+                || directories.iter().try_for_each(|it| it.make_way(&archive, cluster, margin));
+            let mut pieces =
+                Pieces { make_way: &make_way, coming, current: Some(Cursor::default()) };
             let saved = archive.save(name, &mut pieces);
             drop(pieces);
             match saved.as_ref().map_err(io::Error::kind) {

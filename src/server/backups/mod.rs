@@ -5,6 +5,7 @@ mod job;
 mod note;
 mod runner;
 mod schedule;
+mod sharing;
 #[cfg(test)]
 mod simulation;
 

@@ -29,6 +29,7 @@ fn status(schedule: &Schedule, now: Millis) -> Option<BackupStatus> {
             index: last.result.index,
             bytes: last.result.bytes,
             location: last.result.location.clone(),
+            lacks_keys: schedule.lacks_keys(),
         }),
         failure: schedule.failure().map(|failure| BackupFailure {
             age_ms: now.abs_diff(failure.at),
@@ -102,6 +103,13 @@ impl Runner {
             // The backup of a cluster that requires tokens must not restore to an open one.
             is_able: status.ready && has_state && cluster != 0 && !self.port.gate.awaits_tokens(),
             has_keys: if cluster == 0 { Some(false) } else { has_keys },
+            empty_backup: self
+                .port
+                .monitor()
+                .reports()
+                .values()
+                .filter_map(|it| it.empty_backup)
+                .max(),
             members: view.configuration.members.into_keys().collect(),
         };
         let actions = self.schedule.lock().step(now(), &raft);
@@ -143,16 +151,18 @@ pub(in crate::server) fn run(
     port: Arc<Port>,
     inbox: Inbox,
     plan: Option<Plan>,
+    data: Option<std::path::PathBuf>,
     ended: Receiver<()>,
 ) -> impl Future<Output = ()> {
     let every = plan.as_ref().map(|it| it.every.as_millis().try_into().unwrap_or(Millis::MAX));
     let schedule = Shared::new(Schedule::new(port.id(), every, now()));
     let shown = schedule.clone();
     port.monitor().backups.show(move || status(&shown.lock(), now()));
-    let target = plan.map(|plan| Arc::new(Target::new(plan, port.clone(), schedule.clone())));
+    let target = plan.map(|plan| Arc::new(Target::new(plan, port.clone(), schedule.clone(), data)));
     let mut runner =
         Runner { port, inbox, schedule, target, task: None, inspection: None, current_since: None };
     async move {
+        let guard = runner.target.clone().map(|target| runtime::spawn(target.guard_log()));
         let steps = async {
             loop {
                 runner.step().await;
@@ -161,8 +171,8 @@ pub(in crate::server) fn run(
         };
         let _ = or(ended.recv(), steps).await;
         runner.cancel().await;
-        if let Some(inspection) = runner.inspection {
-            inspection.task.cancel().await;
+        for task in guard.into_iter().chain(runner.inspection.map(|it| it.task)) {
+            task.cancel().await;
         }
     }
 }

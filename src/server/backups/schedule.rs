@@ -10,7 +10,7 @@
 //! so no member can bring the lost one back.
 
 use super::note::{Attempt, Failed, Millis, Note, Order, Record, Saved, State};
-use crate::engine::{ServerId, Term};
+use crate::engine::{Index, ServerId, Term};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
@@ -44,6 +44,8 @@ pub(super) struct Raft {
     pub(super) is_able: bool,
     /// Whether the cluster has any key, if this member knows.
     pub(super) has_keys: Option<bool>,
+    /// The highest index of a backup in which a member has found no keys.
+    pub(super) empty_backup: Option<Index>,
     pub(super) members: Vec<ServerId>,
 }
 
@@ -93,6 +95,8 @@ pub(super) struct Schedule {
     order: Option<(Millis, Order)>,
     orders: u64,
     first_keys: FirstKeys,
+    /// See [`Raft::empty_backup`]. `None` while the cluster has no keys either.
+    empty_backup: Option<Index>,
     /// The time of each member's latest attempt, or the end of its rest, unless it has succeeded.
     tried: BTreeMap<ServerId, Millis>,
     last: Option<Record<Saved>>,
@@ -153,6 +157,11 @@ impl Schedule {
     /// Returns the last good backup.
     pub(super) fn last(&self) -> Option<&Record<Saved>> {
         self.last.as_ref().filter(|last| last.result != Saved::default())
+    }
+
+    /// Returns whether the cluster has keys, and its last good backup has none.
+    pub(super) fn lacks_keys(&self) -> bool {
+        self.last().is_some_and(|last| Some(last.result.index) == self.empty_backup)
     }
 
     /// Returns the latest failure, unless a good backup has followed it.
@@ -300,10 +309,14 @@ impl Schedule {
             self.order = None;
         }
         self.loss.take_if(|loss| now.saturating_sub(loss.at) / 3 > every);
+        self.empty_backup = raft.empty_backup.filter(|_| raft.has_keys == Some(true));
         self.first_keys = match (self.first_keys, raft.has_keys) {
             (FirstKeys::Unknown, Some(false)) => FirstKeys::Awaited,
             (FirstKeys::Unknown, Some(true)) => FirstKeys::BeforeStart,
             (FirstKeys::Awaited, Some(true)) => FirstKeys::At(now),
+            (FirstKeys::BeforeStart, _) if self.lacks_keys() => {
+                FirstKeys::At(self.last().map_or(now, |it| it.at))
+            }
             (known, _) => known,
         };
         if self.running.as_ref().is_some_and(|running| now >= running.deadline) {

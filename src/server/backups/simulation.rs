@@ -41,6 +41,7 @@ struct Member {
 }
 
 struct World {
+    empty_backup: Option<u64>,
     seed: u64,
     rng: Rng,
     now: Millis,
@@ -68,6 +69,7 @@ impl World {
             overlaps: 0,
             every: EVERY,
             has_keys: true,
+            empty_backup: None,
         };
         world.restart_all();
         world
@@ -133,6 +135,7 @@ impl World {
             leads: self.leaders[usize::try_from(member.term).unwrap()] == at,
             is_able: !member.is_cut_off,
             has_keys: Some(self.has_keys),
+            empty_backup: self.empty_backup,
             members: (0..MEMBERS as u64).collect(),
         };
         let in_care = schedule.in_care(now, &raft).filter(|_| member.target == Target::Good);
@@ -150,6 +153,9 @@ impl World {
                 let saved = Saved { index: self.good.len() as u64 + 1, ..Saved::default() };
                 member.directory.push((wall(began), saved.clone()));
                 self.good.push((began, at));
+                if !self.has_keys {
+                    self.empty_backup = Some(saved.index);
+                }
                 schedule.verified(now, attempt, saved);
             }
             schedule.finished(now, attempt, (member.target != Target::Good).then_some("full"));
@@ -387,6 +393,18 @@ fn only_the_first_keys_get_an_extra_backup() {
     let mut world = World::hourly(0, false);
     for (has_keys, count) in [(false, 1), (true, 2), (false, 2), (true, 2)] {
         world.has_keys = has_keys;
+        world.elect();
+        world.run(60_000 + SLACK);
+        assert_eq!(world.good.len(), count);
+    }
+}
+
+#[test]
+fn restart_does_not_cancel_the_backup_of_the_first_keys() {
+    let mut world = World::hourly(0, false);
+    for (has_keys, count) in [(false, 1), (true, 2), (true, 2)] {
+        world.has_keys = has_keys;
+        (0..MEMBERS).for_each(|at| world.restart(at));
         world.elect();
         world.run(60_000 + SLACK);
         assert_eq!(world.good.len(), count);

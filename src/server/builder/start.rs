@@ -506,6 +506,10 @@ pub(in crate::server) fn start(
         port.clone(),
         inbox.clone(),
         settings.backups.take(),
+        match &settings.storage {
+            Some(crate::server::Storage::Mapped(data)) => Some(data.clone()),
+            _ => None,
+        },
         ended.clone(),
     )));
     let stop = inbox.stop.clone();

@@ -21,7 +21,8 @@ pub(in crate::cli) fn summary(status: &BackupStatus) -> String {
     parts.push(match &status.last {
         Some(last) => {
             let (age, location) = (age(last.age_ms), escape::field(&last.location));
-            format!("the last good one is {age} old (server {}, {location})", last.server)
+            let which = if last.lacks_keys { "one has no keys, and" } else { "good one" };
+            format!("the last {which} is {age} old (server {}, {location})", last.server)
         }
         None => "no good one is known".into(),
     });

@@ -12,6 +12,11 @@ pub(super) fn finding(client: &Client) -> Finding {
         Ok(Some(it)) if it.failure.is_some() || it.last.is_none() => {
             Finding::advice("backups", summary(&it), REMEDY)
         }
+        Ok(Some(it)) if it.last.as_ref().is_some_and(|last| last.lacks_keys) => Finding::advice(
+            "backups",
+            summary(&it),
+            "wait for the next one, or run copycat snapshot save",
+        ),
         Ok(Some(it)) => Finding::ok("backups", summary(&it)),
         Ok(None) => Finding::skipped("backups", "no member has --backup-to"),
         Err(failure) => Finding::skipped("backups", failure.text),
