@@ -27,6 +27,7 @@ mod contents;
 pub mod etcd;
 mod keys;
 pub(crate) mod lean;
+mod packing;
 mod reader;
 mod recover;
 mod restore;

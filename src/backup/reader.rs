@@ -1,6 +1,7 @@
 //! Reading and verifying backups.
 
 use super::contents::{Contents, cluster_in};
+use super::packing;
 use super::{BackupError, END, ENTRY, FORMAT, HEADER, MAGIC, MOST, PART, SNAPSHOT};
 use copycat_storage::Entry;
 use std::io::{ErrorKind, Read};
@@ -78,6 +79,8 @@ impl<R: Read> Reader<R> {
         };
         let mut bytes = reader.take(HEADER)?;
         if bytes[..8] != MAGIC[..] {
+            reader.from.take(packing::BEGINNING as u64).read_to_end(&mut bytes)?;
+            packing::error(&bytes).map_or(Ok(()), Err)?;
             return damaged(0, "this is not a backup file");
         }
         let format = u16::from_le_bytes([bytes[8], bytes[9]]);

@@ -172,6 +172,7 @@ fn web_identity_gets_keys_and_renews_them_with_the_current_token() {
     });
     let steps = [
         ("POST", 400, &*busy),
+        ("POST AssumeRoleWithWebIdentity", 400, "<Error><Code>InvalidIdentityToken</Code></Error>"),
         ("POST AssumeRoleWithWebIdentity RoleArn=backups WebIdentityToken=s3cret1", 200, &old),
         ("GET Credential=id2001 Security-Token=t2001", 200, "x"),
         ("POST WebIdentityToken=s3cret2", 200, &new),

@@ -14,9 +14,11 @@ use ureq::{Agent, Body};
 /// The maximum size of an XML response in bytes.
 const LARGEST: u64 = 4 << 20;
 /// The codes of temporary refusals that may come with a status below 500.
-const TEMPORARY: [&str; 6] = [
+const TEMPORARY: [&str; 7] = [
     "IDPCommunicationError",
     "IncompleteBody",
+    // STS also says this of a good token, when it could not fetch the issuer's keys.
+    "InvalidIdentityToken",
     "OperationAborted",
     "RequestTimeout",
     "SlowDown",

@@ -42,10 +42,11 @@ impl Temporary {
         let (kind, why) = match (Refusal::of(&response), Self::parse(response.body())) {
             (None, Some(issued)) => return Ok(issued),
             (None, None) => (ErrorKind::InvalidInput, "no keys: check AWS_ENDPOINT_URL_STS".into()),
-            (Some(it), _) if it.is_temporary() => (ErrorKind::Other, it.code),
             (Some(it), _) => {
                 let hint = "check AWS_ROLE_ARN, the role's trust policy and the token";
-                (ErrorKind::PermissionDenied, format!("{}: {hint}", it.code))
+                let kind =
+                    if it.is_temporary() { ErrorKind::Other } else { ErrorKind::PermissionDenied };
+                (kind, format!("{}: {hint}", it.code))
             }
         };
         Err(Error::new(kind, format!("{sts} answered the web identity with {why}")))

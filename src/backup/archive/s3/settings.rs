@@ -116,6 +116,21 @@ fn bucket(name: &str, endpoint: Option<String>, region: String) -> io::Result<Bu
         .ok_or_else(|| Error::other("AWS_ENDPOINT_URL is not of the form https://HOST[:PORT]"))
 }
 
+/// Warns that a web identity is not used, as it would be by AWS's libraries.
+fn warn_of_order() {
+    static ONCE: std::sync::Once = std::sync::Once::new();
+    ONCE.call_once(|| {
+        let text = "the keys in the AWS credentials file are used, not the web identity of \
+                    AWS_WEB_IDENTITY_TOKEN_FILE; remove them to use the role";
+        // Only a server has a log.
+        if tracing::dispatcher::has_been_set() {
+            tracing::warn!("{text}");
+        } else {
+            let _ = io::Write::write_fmt(&mut io::stderr(), format_args!("warning: {text}\n"));
+        }
+    });
+}
+
 impl Settings {
     /// Reads the settings for a bucket. Variables take precedence over files.
     pub(super) fn read(name: &str, environment: Lookup<'_>) -> io::Result<Self> {
@@ -126,7 +141,11 @@ impl Settings {
             variables.iter().find_map(|name| variable(name)).or_else(|| stored.get(key).cloned())
         };
         let keys = match keys(&variable)? {
-            None => keys(&|name| stored.get(&name.to_lowercase()).cloned())?,
+            None => keys(&|name| stored.get(&name.to_lowercase()).cloned())?.inspect(|_| {
+                if variable("AWS_WEB_IDENTITY_TOKEN_FILE").is_some() {
+                    warn_of_order();
+                }
+            }),
             given => given,
         };
         let endpoint = setting(&["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"], "endpoint_url");
