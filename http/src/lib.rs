@@ -80,7 +80,7 @@ pub use backend::{
     Unanswered, WaiterState, Watched, WatchedLock,
 };
 #[doc(hidden)]
-pub use backend::{BackupFailure, BackupStatus, GoodBackup, KeyView};
+pub use backend::{BackupFailure, BackupStatus, DiskUsage, GoodBackup, KeyView};
 pub use backend::{BudgetUse, Inspection, SessionNote, Troubles};
 pub use backend::{ChangeKind, Changes, Follow, KeyChange};
 pub use compat::*;

@@ -287,11 +287,18 @@ impl Problem {
     }
 }
 
+/// The problem of a response about a full disk, until it says what takes the space.
+#[derive(Clone)]
+pub(crate) struct FullDisk(pub(crate) Problem);
+
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
         let mut response = Response::new(Body::from(self.body()));
         *response.status_mut() = self.status();
         response.extensions_mut().insert(Failure { code: self.0.code, outcome: self.0.outcome });
+        if self.0.code == Code::StorageFull && !self.0.fields.contains_key("quota") {
+            response.extensions_mut().insert(FullDisk(self.clone()));
+        }
         *response.headers_mut() = self.0.headers;
         let kind = HeaderValue::from_static("application/problem+json");
         response.headers_mut().insert(header::CONTENT_TYPE, kind);

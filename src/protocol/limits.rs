@@ -80,8 +80,8 @@ limits! {
             "copycat quota set --prefix P --keys", "delete keys there", "none";
         History "history_bytes" "the history of keys", 0,
             "copycat cluster settings --history-bytes", "write less",
-            "an eighth of the smallest voter's memory, from 64 MiB to 1 GiB; a full history drops \
-             its oldest changes, and causes a warning only if it then spans under five minutes";
+            "[it follows](history.md#the-budget) the data, the traffic, the memory and the disk; a \
+             full history causes a warning only if it spans under five minutes";
         Sessions "sessions" "sessions and etcd leases", 0,
             "copycat cluster settings --sessions", "end unused ones",
             "8,191 for each 64 MiB of the smallest voter's memory, up to a million; a number that \
@@ -121,7 +121,7 @@ limits! {
         Members "members" "members", MEMBERS, "", "remove unused ones", "";
     }
     "server" {
-        Disk "disk_bytes" "disk space", 0, "", "delete keys or enlarge the disk",
+        Disk "disk_bytes" "disk space", 0, "", "enlarge the disk, or see `copycat doctor`",
             "the server's files plus the free space; the space that must stay free counts as used";
         PassiveMemory "passive_memory_bytes" "memory for the data on a passive member", 0,
             "--available-memory", "add memory or remove the member",

@@ -124,7 +124,7 @@ function* ofMember(m, { cluster, server, time: now }) {
     yield { ...alarm("member", "warn", `${name} does not answer in time.`, next), cause };
   }
   if (m.disk_full) {
-    const next = "Make room there, or delete keys. Writes are refused when no majority has room.";
+    const next = "Run copycat doctor for the remedy. Writes stop when no majority has space.";
     const commands = [`copycat log compact --endpoint ${quoted(String(m.http))}`];
     yield { ...alarm("disk", "bad", `The disk of server ${m.id} is full.`, next), commands };
   }

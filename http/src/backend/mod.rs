@@ -2,6 +2,7 @@
 
 mod backups;
 mod cluster;
+mod disks;
 mod locks;
 mod monitoring;
 mod sessions;
@@ -24,6 +25,7 @@ pub use copycat_protocol::{
     Caller, Change, ConfigurationError, Consistency, MemberType, NamedSettings, Poll, Read,
     Refusal, Reply, Setting,
 };
+pub use disks::DiskUsage;
 pub use locks::{LockOutput, LockRequest, WatchedLock};
 pub use monitoring::{
     BudgetUse, Distribution, Figures, FollowerStages, Inspection, Process, Report, SessionNote,
@@ -447,6 +449,12 @@ pub trait Backend: Send + Sync + 'static {
     #[doc(hidden)]
     fn backups(&self) -> Option<BackupStatus> {
         None
+    }
+
+    /// Returns the use of each member's disk, as far as it is known.
+    #[doc(hidden)]
+    fn disks(&self) -> Vec<DiskUsage> {
+        Vec::new()
     }
 
     /// Returns the URL of this server's etcd port, if it has one.

@@ -62,4 +62,6 @@ pub(crate) struct Server<'a> {
     pub(crate) etcd: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) backup: Option<BackupStatus>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(crate) disks: Vec<crate::backend::DiskUsage>,
 }

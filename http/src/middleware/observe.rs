@@ -5,14 +5,16 @@ use super::classify::{self, is_failure};
 use super::visit::{TRACE_PARENT, Visit, trace_id};
 use crate::app::App;
 use crate::backend::Consistency;
+use crate::backend::DiskUsage;
 use crate::extract::key::{self, decoded};
 use crate::extract::name;
 use crate::json::{SlowRequest, StageTimes};
-use crate::problem::{Failure, Problem};
+use crate::problem::{Failure, FullDisk, Problem};
 use crate::routes::{CONSISTENCY, INDEX, SERVED_BY, queries};
 use crate::slow::is_refusal;
 use crate::timing::{Timing, micros};
 use axum::extract::Request;
+use axum::http::header::CONTENT_LENGTH;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
 use axum::middleware::Next;
 use axum::response::Response;
@@ -134,6 +136,7 @@ impl App {
         }
         let failure = response.extensions().get::<Failure>().copied();
         if let Some(failure) = failure {
+            self.explain_full_disk(response);
             self.meter.requests.record_error(failure.code);
         }
         let is_slow = kind.is_some_and(Kind::is_timed) && self.slow.is_slow(took);
@@ -162,6 +165,19 @@ impl App {
             stages: StageTimes::from(&timing),
         };
         self.slow.add(listed.about(subject(&request.uri).as_deref()));
+    }
+
+    /// Says in a refusal for a full disk what takes the space there.
+    fn explain_full_disk(&self, response: &mut Response) {
+        let Some(FullDisk(problem)) = response.extensions_mut().remove() else { return };
+        // Below this level, a leader gives the same refusal for the memory quota.
+        let is_certain = self.uses(copycat_protocol::internal::Feature::DeclineReasons);
+        if let Some(disk) =
+            DiskUsage::fullest(&self.backend.disks()).filter(|it| it.full || is_certain)
+        {
+            response.headers_mut().remove(CONTENT_LENGTH);
+            *response.body_mut() = problem.about(disk.complaint()).body().into();
+        }
     }
 
     /// Logs a request with a valid `traceparent`. If its trace is sampled, so does the member that

@@ -61,6 +61,7 @@ pub(super) fn all(has_keys: bool) -> Value {
     add::<ClusterView>(&mut schemas);
     add::<ServerView>(&mut schemas);
     add::<crate::backend::BackupStatus>(&mut schemas);
+    add::<crate::backend::DiskUsage>(&mut schemas);
     add::<SettingsView>(&mut schemas);
     add::<json::NewSettings>(&mut schemas);
     add::<json::NewMemberType>(&mut schemas);
@@ -103,6 +104,8 @@ pub(super) fn all(has_keys: bool) -> Value {
     add_history(&mut all);
     let etcd = "The URL of the server's etcd port, if it has one. Only in `GET /v1/server`.";
     all["ServerView"]["properties"]["etcd"] = json!({ "type": "string", "description": etcd });
+    all["ServerView"]["properties"]["disks"] =
+        json!({ "type": "array", "items": { "$ref": "#/components/schemas/DiskUsage" } });
     all["ServerView"]["properties"]["backup"] =
         json!({ "$ref": "#/components/schemas/BackupStatus" });
     if !has_keys {

@@ -102,7 +102,11 @@ pub(super) async fn cluster(Acting(app): Acting, uri: Uri) -> Result<Response, P
 pub(super) async fn server(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     Params::parse(uri.query(), READ)?.timeout()?;
     let view = app.backend.server();
-    let server =
-        json::Server { view: &view, etcd: app.backend.etcd_url(), backup: app.backend.backups() };
+    let server = json::Server {
+        view: &view,
+        etcd: app.backend.etcd_url(),
+        backup: app.backend.backups(),
+        disks: app.backend.disks(),
+    };
     Ok(of_server(json::response(StatusCode::OK, &server), &view))
 }

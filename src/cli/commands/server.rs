@@ -114,8 +114,8 @@ pub(in crate::cli) struct Tuning {
           value_parser = size_in::<u32>(2 * 1024 * 1024..=1024 * 1024 * 1024))]
     segment_size: u32,
     /// Size of the history in bytes, which serves past reads, undo and watches. The leader's value
-    /// applies to all servers, unless `cluster settings --history-bytes` sets one [default: an
-    /// eighth of the smallest voter's memory, from 64 MiB to 1 GiB]
+    /// applies to all servers, unless `cluster settings --history-bytes` sets one [default: it
+    /// follows the data and the traffic, within the voters' memory and disks]
     #[arg(long, env = "COPYCAT_CHANGES", value_name = "BYTES",
         value_parser = size_in::<u64>(64 * 1024..))]
     changes: Option<u64>,

@@ -39,6 +39,7 @@ impl Driver {
     /// Logs that the disk of a member is full, or that it has room again.
     pub(super) fn note_room(&self, member: ServerId, is_full: bool) {
         let (id, storage) = (self.id, self.engine.storage());
+        let advice = self.door.monitor.disk_advice(member);
         let mib = |bytes: u64| bytes.div_ceil(1 << 20);
         if !is_full {
             let whose = if member == id {
@@ -55,16 +56,12 @@ impl Driver {
         } else if member == id {
             tracing::warn!(
                 "server {id}: its disk is full: {} MiB are free, too little for the next log \
-                 file and the {} MiB that are kept for deletes, snapshots and compaction: free \
-                 up space, or delete keys",
+                 file and the {} MiB that are kept for deletes, snapshots and compaction: {advice}",
                 storage.available().unwrap_or(0) >> 20,
                 mib(storage.reserve())
             );
         } else {
-            tracing::warn!(
-                "server {id}: the disk of server {member} is full: free up space there, or \
-                 delete keys"
-            );
+            tracing::warn!("server {id}: the disk of server {member} is full: {advice}");
         }
     }
 

@@ -541,7 +541,7 @@ impl Driver {
     fn publish_access(&self) {
         let status = self.engine.status();
         let is_stateless = matches!(status.member_type, None | Some(MemberType::Reserve));
-        if is_stateless || self.engine.is_loading() {
+        if is_stateless || status.lost_log && status.applied == 0 || self.engine.is_loading() {
             self.gate.lose_state();
         } else if let Some(access) = self.engine.access() {
             self.gate.follow(access, status.ready, status.clock);

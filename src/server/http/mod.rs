@@ -30,6 +30,7 @@ use crate::engine::sessions::{Batch, SessionInfo};
 use crate::store::Store;
 use async_trait::async_trait;
 use copycat_extension::Failure;
+use copycat_http::DiskUsage;
 use copycat_http::{
     Auth, Backend, Backup, Caller, Change, Checks, ClusterView, Command, Compaction, Consistency,
     EntryView, Event as Published, EventPage, Feed, Figures, FollowerStages, Inspection, KeptAlive,
@@ -364,8 +365,13 @@ impl Backend for ServerBackend {
         self.port.limits().await
     }
 
+    fn disks(&self) -> Vec<DiskUsage> {
+        self.port.monitor().reports().iter().map(|(&id, it)| DiskUsage::new(id, it)).collect()
+    }
+
     fn notes(&self) -> Vec<String> {
-        [views::notes(&self.port.view()), self.port.monitor().copies.notes()].concat()
+        [views::notes(&self.port.view(), self.port.monitor()), self.port.monitor().copies.notes()]
+            .concat()
     }
 
     fn checks(&self) -> Checks {

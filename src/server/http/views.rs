@@ -125,10 +125,10 @@ pub(super) fn server(view: &View, started: Duration) -> ServerView {
 }
 
 /// Returns problems that operators should know about but that do not make the server unready.
-pub(super) fn notes(view: &View) -> Vec<String> {
-    let full = view.full.iter().map(|id| match *id == view.status.id {
-        true => "the disk of this server is full: free up space, or delete keys".to_string(),
-        false => format!("the disk of server {id} is full: free up space there, or delete keys"),
+pub(super) fn notes(view: &View, monitor: &crate::server::monitor::Monitor) -> Vec<String> {
+    let full = view.full.iter().map(|&id| match id == view.status.id {
+        true => format!("the disk of this server is full: {}", monitor.disk_advice(id)),
+        false => format!("the disk of server {id} is full: {}", monitor.disk_advice(id)),
     });
     view.unreached.iter().map(|one| format!("cannot reach {one}")).chain(full).collect()
 }

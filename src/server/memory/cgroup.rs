@@ -81,8 +81,9 @@ mod tests {
                       3 0 0:2 /docker/a /cg/m\\040m rw shared:4 - cgroup cgroup rw,memory";
         let Cgroups(found) = Cgroups::find("2:cpu:/docker/a/x\n1:memory:/docker/a/y\n0::/", mounts);
         let found: Vec<_> = found.into_iter().map(|(file, _)| file).collect();
-        let expected = ["/cg/m m/y/memory.limit_in_bytes", "/cg/m m/memory.limit_in_bytes"];
-        assert_eq!(found, expected.map(PathBuf::from));
+        let files =
+            |group| ["memory.limit_in_bytes", "memory.stat"].map(|it| Path::new(group).join(it));
+        assert_eq!(found, ["/cg/m m/y", "/cg/m m"].map(files).concat());
     }
 
     #[test]

@@ -77,6 +77,12 @@ impl fmt::Debug for Monitor {
 }
 
 impl Monitor {
+    /// Says how to free a member's disk, and what takes its space.
+    pub(crate) fn disk_advice(&self, member: ServerId) -> String {
+        let advice = |report: &Report| format!("{} ({})", report.remedy(), report.usage());
+        self.reports().get(&member).map_or_else(|| "free up space there".into(), advice)
+    }
+
     /// Returns the last report of each member's disk, with this server's.
     pub(crate) fn reports(&self) -> std::sync::MutexGuard<'_, BTreeMap<ServerId, Report>> {
         self.reports.lock().unwrap_or_else(PoisonError::into_inner)

@@ -2,6 +2,7 @@
 
 pub(super) mod backups;
 mod change;
+pub(in crate::cli) mod disks;
 mod level;
 mod settings;
 mod status;

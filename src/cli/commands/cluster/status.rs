@@ -1,5 +1,6 @@
 //! `copycat cluster status`
 
+use super::disks;
 use super::view::{self, cell};
 use super::{backups, usage};
 use crate::cli::commands::history;
@@ -74,6 +75,9 @@ impl Seen {
         if let (Some(fields), Ok(Some(it))) = (seen.cluster.as_object_mut(), backups::read(client))
         {
             fields.insert("backup".into(), json!(it));
+        }
+        if let Some(fields) = seen.cluster.as_object_mut() {
+            fields.insert("disks".into(), json!(disks::read(client)));
         }
         Ok(seen)
     }
@@ -217,13 +221,16 @@ impl Seen {
         if let Some(extent) = told.get("history") {
             let _ = writeln!(text, "history: {}", history::summary(extent));
         }
+        if let Some(summary) = disks::summary(&disks::of(&told)) {
+            let _ = writeln!(text, "disk: {summary}");
+        }
         if let Ok(status) = BackupStatus::deserialize(&told["backup"]) {
             let _ = writeln!(text, "backups: {}", backups::summary(&status));
         }
         let tolerance = view::Tolerance::of(&self.cluster);
         match self.whose {
             Whose::Leader => {
-                format!("{text}{tolerance}{}{}", self.doubt(), view::full(&self.cluster))
+                format!("{text}{tolerance}{}{}", self.doubt(), disks::full(&self.cluster))
             }
             Whose::Follower(_) => {
                 format!(

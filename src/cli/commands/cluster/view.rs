@@ -34,21 +34,6 @@ pub(super) fn type_of(member: &Value) -> String {
     }
 }
 
-/// Returns a line about the servers whose disks are full, or an empty text if there are none.
-pub(super) fn full(cluster: &Value) -> String {
-    let members =
-        cluster["members"].as_array().into_iter().flatten().filter(|m| m["disk_full"] == true);
-    let ids: Vec<String> = members.map(|m| cell(&m["id"])).collect();
-    match ids.as_slice() {
-        [] => String::new(),
-        [id] => format!("\nthe disk of server {id} is full: free up space there, or delete keys"),
-        _ => format!(
-            "\nthe disks of servers {} are full: free up space there, or delete keys",
-            ids.join(", ")
-        ),
-    }
-}
-
 /// The number of servers that may fail before writes stop.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Tolerance {
@@ -134,10 +119,11 @@ mod tests {
         let mut stuck = cluster(&[up, up, up]);
         stuck["members"][0]["lag_ms"] = STUCK_MS.into();
         assert_eq!(Tolerance::of(&stuck).spare(), Some(0));
+        let full = super::super::disks::full;
         assert_eq!(full(&cluster(&[up])), "");
         let disks =
             json!({ "members": [{ "id": 1, "disk_full": true }, { "id": 3, "disk_full": true }] });
-        assert!(full(&disks).contains("servers 1, 3 are full"));
+        assert!(full(&disks).contains("there\nthe disk of server 3 is full"));
         assert_eq!(type_of(&cluster(&[])["members"][0]), "passive → active");
     }
 }

@@ -1,6 +1,7 @@
 //! The cluster: its members, as each of them answers itself.
 
 use super::{Finding, limits, notes};
+use crate::cli::commands::cluster::disks;
 use crate::cli::http::answer::Answer;
 use crate::cli::http::client::{Call, Client};
 use crate::cli::{Endpoints, Failure};
@@ -275,7 +276,12 @@ fn state(one: &Seen) -> Option<Finding> {
     }
     if one.member["disk_full"] == true {
         let text = format!("the disk of server {id} is full");
-        return Some(Finding::fault("disk", text, "free up space there, or delete keys"));
+        return Some(
+            match disks::of(&one.server).into_iter().find(|it| one.member["id"] == it.server) {
+                Some(it) => Finding::fault("disk", format!("{text} ({})", it.summary), it.remedy),
+                None => Finding::fault("disk", text, "free up space there"),
+            },
+        );
     }
     let behind = one.member["lag_ms"].as_u64().filter(|&ms| ms > BEHIND);
     behind.filter(|_| !one.server.is_null() && one.member["type"] != "reserve").map(|ms| {

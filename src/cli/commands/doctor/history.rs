@@ -5,8 +5,8 @@ use crate::cli::http::client::{Call, Client};
 
 /// The seconds of history that Kubernetes expects, and that leave time for an undo.
 const ENOUGH: u64 = 300;
-const REMEDY: &str = "lists, resumed watches and undo need it: add memory, since the history \
-                      shares the data's quotas, or raise copycat cluster settings --history-bytes";
+const REMEDY: &str = "lists, resumed watches and undo need it: add memory or disk space, which \
+                      both bound it, or raise copycat cluster settings --history-bytes";
 
 pub(super) fn finding(client: &Client) -> Finding {
     let answer = client.call(&Call::new("GET", "/metrics")).and_then(|it| it.expect(&[200]));

@@ -7,6 +7,7 @@ mod limits;
 mod machine;
 mod notes;
 mod quotas;
+mod space;
 
 use crate::cli::output::out;
 use crate::cli::{Failure, Format, Target, config};
@@ -103,7 +104,7 @@ impl Doctor {
             Err(failure) => (Vec::new(), Some(failure)),
         };
         let client = self.target.client().with_timeout(Duration::from_secs(3));
-        let checks = [quotas::finding, history::finding, backups::finding];
+        let checks = [quotas::finding, history::finding, space::finding, backups::finding];
         let more = checks.into_iter().filter(|_| nobody.is_none()).map(|check| check(&client));
         let all: Vec<Finding> = machine.findings.into_iter().chain(cluster).chain(more).collect();
         match self.target.output {
