@@ -16,11 +16,11 @@ pub(crate) struct Mounts(Vec<PathBuf>);
 
 impl Mounts {
     /// Returns `None` without root privileges.
-    fn new() -> Option<Self> {
+    pub(crate) fn new() -> Option<Self> {
         rustix::process::geteuid().is_root().then(|| Self(Vec::new()))
     }
 
-    fn mount(&mut self, at: &Path, size: &str) {
+    pub(crate) fn mount(&mut self, at: &Path, size: &str) {
         fs::create_dir_all(at).unwrap();
         let mut command = Command::new("mount");
         let size = format!("size={size}");

@@ -75,6 +75,7 @@ mod sessions;
 mod settings;
 mod shape;
 mod sizes;
+mod space;
 mod status;
 mod templates;
 mod tls;

@@ -26,6 +26,7 @@ mod seeds;
 mod sharing;
 mod simulation;
 mod skipped;
+mod space;
 mod streaming;
 mod timeouts;
 mod upgrade;

@@ -82,6 +82,8 @@ pub struct Cluster<D: Disk, C, X> {
     pub rng: Rng,
     /// True if the events of the engines are printed.
     pub talkative: bool,
+    /// The further time that each snapshot or compaction takes, for some servers.
+    pub work_times: BTreeMap<ServerId, u64>,
     initial: Configuration,
     hosts: BTreeMap<ServerId, Host<D, C>>,
     links: BTreeMap<(ServerId, ServerId), Link>,
@@ -97,6 +99,7 @@ impl<D: Disk, C: Caller, X> Cluster<D, C, X> {
             time: 0,
             rng: Rng::new(seed),
             talkative: false,
+            work_times: BTreeMap::new(),
             initial: bootstrap(nodes.iter().map(|node| node.id)),
             hosts: BTreeMap::new(),
             links: BTreeMap::new(),
@@ -453,7 +456,8 @@ impl<D: Disk, C: Caller, X> Cluster<D, C, X> {
             [flush.is_some().then_some(Step::Flushed), work.is_some().then_some(Step::Worked)];
         (node.flush, node.work) = (flush.or(node.flush.take()), work.or(node.work.take()));
         for end in ends.into_iter().flatten() {
-            let delay = 100 + self.rng.below(2000);
+            let slow = self.work_times.get(&at).filter(|_| matches!(end, Step::Worked));
+            let delay = 100 + self.rng.below(2000) + slow.unwrap_or(&0);
             self.after(delay, at, end);
         }
     }

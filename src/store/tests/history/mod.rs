@@ -1,5 +1,6 @@
 //! The replicated history.
 
+mod ageing;
 mod cases;
 mod etcd;
 mod forecast;

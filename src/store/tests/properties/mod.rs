@@ -4,6 +4,7 @@
 mod dice;
 mod entries;
 mod extended;
+mod lean;
 mod permits;
 mod released;
 mod rights;

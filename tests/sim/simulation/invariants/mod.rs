@@ -312,8 +312,12 @@ impl Invariants {
         let id = server.id;
         let seen = &mut self.seen[at];
         let keeps = matches!(status.member_type, Some(MemberType::Active | MemberType::Passive));
-        if !keeps && status.commit == 0 && status.last_index == 0 {
-            // A reserve member has discarded its state, perhaps only after it was removed.
+        if (!keeps || status.lost_log && !status.ready)
+            && status.commit == 0
+            && status.last_index == 0
+        {
+            // A reserve member has discarded its state, perhaps only after it was removed. Or a
+            // member has given its log up for a snapshot, and serves no reads meanwhile.
             (seen.commit, seen.applied, seen.compared) = (0, 0, 0);
         }
         if seen.life != server.life {
