@@ -209,14 +209,6 @@ impl Register {
         to.put(&(self.window_ms, self.lock_delay_ms));
         to.finish()
     }
-
-    /// Decodes an entry, including those of version 0.1.0.
-    ///
-    /// # Errors
-    /// If the bytes are malformed.
-    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        crate::internal::Registration::decode(bytes).map(|entry| entry.view)
-    }
 }
 
 /// One item of a [`Kind::Unregister`] entry.

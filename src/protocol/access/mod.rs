@@ -3,23 +3,27 @@
 //! The [`Access`] table is replicated state. Only applied entries change it, so all servers judge a
 //! logged command alike.
 
+mod change;
 mod error;
 mod names;
 mod needs;
 mod rights;
+mod role;
 mod secrets;
 mod table;
 #[cfg(test)]
 mod tests;
 
+pub use change::{ADMIN, AccessChange, NewToken, is_name};
+#[doc(hidden)]
+pub use change::{CERTIFICATE, COMMON_NAME_BYTES, UNCLAIMED, is_token_name};
 pub use error::{AccessError, ClusterRight, Right};
 pub use names::Names;
 pub use needs::Need;
-pub use rights::{Rights, Role, Rule, Space, Visible};
+pub use rights::{Rights, Space, Visible};
+pub use role::{Role, Rule};
 pub use secrets::{SECRET_DIGITS, SECRET_PREFIX, without_secrets};
-pub use table::{ADMIN, Access, AccessChange, NewToken, Token, is_name};
-#[doc(hidden)]
-pub use table::{CERTIFICATE, COMMON_NAME_BYTES, UNCLAIMED, is_token_name};
+pub use table::{Access, Token};
 
 /// The id of a token: the index of the entry that created it.
 pub type TokenId = u64;

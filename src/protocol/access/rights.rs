@@ -1,13 +1,13 @@
-//! Roles, and the rights that several of them give together.
+//! The rights that several roles give together.
 //!
 //! Within a role, the rule with the longest matching prefix decides. A token has the highest right
 //! that any of its roles gives.
 
 use super::error::{AccessError, ClusterRight, Right};
 use super::names::{NameSet, Names};
+use super::role::{Role, Rule};
 use crate::internal::{Grant, legacy};
 use crate::ranges::{KeyRange, behind};
-use bincode::{Decode, Encode};
 use std::sync::{Arc, OnceLock};
 
 /// The kind of names that a right applies to.
@@ -28,37 +28,7 @@ impl Space {
     }
 }
 
-/// The rights below a prefix.
-#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
-pub struct Rule {
-    /// The prefix; empty for all names.
-    pub prefix: Vec<u8>,
-    /// The right to keys. With `None`, a rule with a shorter prefix decides.
-    pub keys: Option<Right>,
-    /// The right to locks. With `None`, a rule with a shorter prefix decides.
-    pub locks: Option<Right>,
-}
-
-/// A set of rights.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Encode, Decode)]
-pub struct Role {
-    /// The rights to keys and locks.
-    pub rules: Vec<Rule>,
-    /// True if sessions may be registered and used.
-    pub sessions: bool,
-    /// The right to the cluster.
-    pub cluster: ClusterRight,
-}
-
 impl Role {
-    /// Returns the role that has all rights.
-    #[must_use]
-    pub fn admin() -> Self {
-        let all = Some(Right::Write);
-        let rules = vec![Rule { prefix: Vec::new(), keys: all, locks: all }];
-        Self { rules, sessions: true, cluster: ClusterRight::Admin }
-    }
-
     fn right(&self, space: Space, name: &[u8]) -> Right {
         let matching = self.rules.iter().filter(|rule| name.starts_with(&rule.prefix));
         let rights = matching.filter_map(|rule| {

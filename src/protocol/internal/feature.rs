@@ -1,7 +1,5 @@
 //! The table of features, and the level that each needs.
 
-use crate::{ConfigurationError, Refusal};
-
 macro_rules! features {
     ($($level:literal { $($(#[$doc:meta])* $feature:ident,)* })*) => {
         /// Something that older releases cannot read, or that they apply differently.
@@ -89,11 +87,5 @@ impl Feature {
     #[must_use]
     pub const fn is_in(self, level: u32) -> bool {
         level >= self.level()
-    }
-
-    /// Returns the refusal for a request that needs it in a cluster that lacks it.
-    #[must_use]
-    pub const fn missing(self) -> Refusal {
-        Refusal::Configuration(ConfigurationError::LevelTooLow(self.level()))
     }
 }

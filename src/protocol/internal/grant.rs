@@ -1,9 +1,6 @@
-//! Roles, and the entries that change them.
+//! A role with all of its rights.
 
-use super::fields::{Fields, trailing};
-use super::{Feature, legacy};
-use crate::access::{AccessChange, Role};
-use crate::codec::{DecodeError, Decoder, encode};
+use crate::access::Role;
 use crate::numbered_fields;
 use bincode::{Decode, Encode};
 
@@ -22,49 +19,4 @@ pub struct Grant {
     pub role: Role,
     /// The other rights.
     pub fields: RoleFields,
-}
-
-/// A [`Kind::Access`](crate::Kind::Access) entry.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AccessEntry {
-    /// The change.
-    pub change: AccessChange,
-    /// The other rights of the role that it puts.
-    pub fields: RoleFields,
-}
-
-impl From<AccessChange> for AccessEntry {
-    fn from(change: AccessChange) -> Self {
-        let AccessChange::PutRole(name, view) = change else {
-            return Self { change, fields: RoleFields::default() };
-        };
-        let Grant { role, fields } = legacy::grant(view);
-        Self { change: AccessChange::PutRole(name, role), fields }
-    }
-}
-
-impl AccessEntry {
-    /// Encodes the entry for a feature level.
-    #[must_use]
-    pub fn encode(self, level: u32) -> Vec<u8> {
-        match self {
-            Self { change, fields } if fields.is_empty() => encode(&change),
-            Self { change: AccessChange::PutRole(name, role), fields }
-                if !Feature::NumberedFields.is_in(level) =>
-            {
-                encode(&AccessChange::PutRole(name, legacy::role(Grant { role, fields })))
-            }
-            Self { change, fields } => encode(&(change, fields)),
-        }
-    }
-
-    /// Decodes an entry of any level.
-    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        let mut from = Decoder::new(bytes);
-        let change: AccessChange = from.take()?;
-        Ok(match trailing(from)? {
-            Some(fields) => Self { change, fields },
-            None => change.into(),
-        })
-    }
 }

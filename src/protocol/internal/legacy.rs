@@ -10,7 +10,13 @@ use crate::entries::Register;
 use crate::{Change, Index, NamedSettings, Setting, Settings, Term};
 
 /// A limit on sessions that is a multiple of this prime stands for `auto`.
-pub(super) const SESSION_STEP: u64 = 8191;
+const SESSION_STEP: u64 = 8191;
+
+/// Returns the automatic limit on sessions for voters with this much memory.
+#[must_use]
+pub fn sessions_for(memory: u64) -> u64 {
+    (memory / (64 << 20)).clamp(1, Setting::Sessions.range().end() / SESSION_STEP) * SESSION_STEP
+}
 
 /// Returns whether a limit on sessions is the old spelling of `auto`.
 #[must_use]

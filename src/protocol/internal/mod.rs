@@ -3,6 +3,7 @@
 //! The released types are exhaustive, so they cannot get a field or a variant. The types here can.
 //! Each contains the released type as its view, beside [numbered fields](fields).
 
+mod entries;
 mod feature;
 pub mod fields;
 mod grant;
@@ -13,9 +14,11 @@ mod report;
 mod settings;
 pub mod skim;
 
+pub use entries::AccessEntry;
 pub use feature::Feature;
-pub use grant::{AccessEntry, Grant, RoleFields};
+pub use grant::{Grant, RoleFields};
+pub use legacy::sessions_for;
 pub use refused::Refused;
 pub use registration::{Registration, SessionFields};
 pub use report::Report;
-pub use settings::{AddedSetting, AddedSettings, sessions_for};
+pub use settings::{AddedSetting, AddedSettings};

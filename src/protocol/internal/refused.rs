@@ -1,7 +1,8 @@
 //! A refusal with its cause.
 
-use crate::Refusal;
+use super::Feature;
 use crate::limits::Limit;
+use crate::{ConfigurationError, Refusal};
 
 /// A [`Refusal`], and what that type cannot say.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,5 +22,13 @@ impl From<Refusal> for Refused {
 impl From<Limit> for Refused {
     fn from(limit: Limit) -> Self {
         Self { refusal: Refusal::Overloaded, limit: Some(limit) }
+    }
+}
+
+impl Feature {
+    /// Returns the refusal for a request that needs it in a cluster that lacks it.
+    #[must_use]
+    pub const fn missing(self) -> Refusal {
+        Refusal::Configuration(ConfigurationError::LevelTooLow(self.level()))
     }
 }

@@ -1,17 +1,9 @@
-//! The cluster's settings that [`Setting`] lacks.
+//! The cluster's settings that `Setting` lacks.
 
-use super::{Feature, fields, legacy};
-use crate::Setting;
+use super::{Feature, fields};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error};
 
-/// Returns the automatic limit on sessions for voters with this much memory.
-#[must_use]
-pub fn sessions_for(memory: u64) -> u64 {
-    let step = legacy::SESSION_STEP;
-    (memory / (64 << 20)).clamp(1, Setting::Sessions.range().end() / step) * step
-}
-
-/// A setting. Its number continues those of [`Setting`], so new ones come last.
+/// A setting. Its number continues those of `Setting`, so new ones come last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AddedSetting {
     /// 1 if the limit on sessions follows the memory of the smallest voter.
@@ -20,8 +12,8 @@ pub enum AddedSetting {
 
 /// Each setting in order, with the feature that it needs.
 const ALL: [(AddedSetting, Feature); 1] = [(AddedSetting::AutoSessions, Feature::NumberedFields)];
-/// The number of the first one.
-const FIRST: u32 = Setting::IdempotencyWindow as u32 + 1;
+/// The number of the first one. The released type has eleven, and cannot grow.
+const FIRST: u32 = 11;
 
 /// The values of some of these settings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -11,6 +11,7 @@ mod founding;
 pub(super) mod joining;
 pub(super) mod level;
 pub(crate) mod roster;
+pub(super) mod stack;
 
 use super::apply::executor_slot::ExecutorSlot;
 use super::replication::progress::Progress;

@@ -153,7 +153,7 @@ impl<C> Decode<C> for Configuration {
 
 #[cfg(test)]
 mod tests {
-    use super::super::configuration::Configurations;
+    use super::super::stack::Configurations;
     use super::*;
     use crate::{decode, encode};
     use copycat_protocol::internal::{AddedSetting, fields};

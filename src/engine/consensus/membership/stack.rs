@@ -1,0 +1,194 @@
+//! The stack of configurations in the log.
+
+use super::configuration::Configuration;
+use super::roster::Roster;
+use copycat_protocol::{Identity, Index, MemberType, ServerId};
+use copycat_storage::{Disk, Meta, Storage};
+
+/// The latest configuration known to be committed (or that the server was started with), and all
+/// configurations above it in the log, oldest first. The last one is in force from the moment it is
+/// in the log, and is rolled back with its entry (Raft dissertation, 4.1).
+///
+/// Invariant: indexes increase, and all but the first are above the commit index.
+#[derive(Debug)]
+#[cfg_attr(feature = "planted-bugs", derive(Clone))]
+pub(in crate::consensus) struct Configurations {
+    stack: Vec<(Index, Roster)>,
+}
+
+impl Configurations {
+    /// Starts the stack with `known`. `index` is the entry that holds it, or 0 if no entry holds it
+    /// yet.
+    pub(in crate::consensus) fn new(index: Index, known: impl Into<Roster>) -> Self {
+        Self { stack: vec![(index, known.into())] }
+    }
+
+    /// Returns the committed configuration and all above it, oldest first.
+    pub(in crate::consensus) fn all(&self) -> impl Iterator<Item = &Configuration> {
+        self.stack.iter().map(|(_, roster)| &roster.view)
+    }
+
+    pub(in crate::consensus) fn current(&self) -> &Roster {
+        &self.stack[self.stack.len() - 1].1
+    }
+
+    /// Returns the index of the entry that holds the current configuration.
+    pub(in crate::consensus) fn entry(&self) -> Index {
+        self.stack[self.stack.len() - 1].0
+    }
+
+    /// Returns the latest configuration known to be committed, with the index of its entry.
+    pub(in crate::consensus) fn committed(&self) -> (Index, &Roster) {
+        (self.stack[0].0, &self.stack[0].1)
+    }
+
+    /// Returns whether this server has this type in any of the configurations, committed or not.
+    pub(in crate::consensus) fn have_type(
+        &self,
+        id: ServerId,
+        identity: Identity,
+        member_type: MemberType,
+    ) -> bool {
+        self.stack.iter().any(|(_, c)| c.type_of(id) == Some(member_type) && c.admits(id, identity))
+    }
+
+    /// Returns whether this sender votes in any of the configurations, committed or not.
+    pub(in crate::consensus) fn have_voter(&self, id: ServerId, identity: Identity) -> bool {
+        self.have_type(id, identity, MemberType::Active)
+    }
+
+    /// Returns whether this sender is a member in any of the configurations.
+    pub(in crate::consensus) fn have_member(&self, id: ServerId, identity: Identity) -> bool {
+        self.stack.iter().any(|(_, c)| c.admits(id, identity))
+    }
+
+    /// Returns whether any of the configurations has a voter.
+    pub(in crate::consensus) fn have_voters(&self) -> bool {
+        self.stack.iter().any(|(_, c)| c.voters().next().is_some())
+    }
+
+    /// Returns whether this server is the only voter of the committed configuration and of all that
+    /// may follow it.
+    pub(in crate::consensus) fn are_alone(&self, id: ServerId) -> bool {
+        self.stack.iter().all(|(_, c)| c.voters().eq([id]))
+    }
+
+    /// Returns whether this starting server certainly led the last term itself, so that no leader
+    /// it followed can hold a lease. This holds if the last entry is of the term in which it voted
+    /// for itself, and nobody could be elected without its vote when that term began. Its vote for
+    /// itself is not enough, because a candidate may have followed another leader in the same term.
+    pub(in crate::consensus) fn led_alone<D: Disk>(
+        &self,
+        id: ServerId,
+        storage: &Storage<D>,
+        meta: &Meta,
+    ) -> bool {
+        let began = storage.term_start(storage.last_index());
+        let led = meta.vote == id && meta.term == storage.last_term() && !meta.lost;
+        led && self.are_alone(id) && self.committed().0 < began
+    }
+
+    /// Adds a configuration that is now in the log. One at or below the last known entry is old and
+    /// ignored: a new member receives the newest configuration first, and finds the earlier ones in
+    /// its log later.
+    pub(in crate::consensus) fn push(&mut self, index: Index, configuration: impl Into<Roster>) {
+        if index > self.entry() {
+            self.stack.push((index, configuration.into()));
+        } else {
+            self.complete(index, &configuration.into());
+        }
+    }
+
+    /// Adds the numbered fields to the committed configuration. A message carries only the view.
+    pub(in crate::consensus) fn complete(&mut self, index: Index, whole: &Roster) {
+        let (at, committed) = &mut self.stack[0];
+        if (*at, &committed.view) == (index, &whole.view) {
+            committed.fields.clone_from(&whole.fields);
+        }
+    }
+
+    /// Drops the configurations above `last`, whose entries are gone. Returns whether the
+    /// configuration in force has changed.
+    pub(in crate::consensus) fn roll_back(&mut self, last: Index) -> bool {
+        let before = self.stack.len();
+        while self.stack.len() > 1 && self.entry() > last {
+            self.stack.pop();
+        }
+        self.stack.len() != before
+    }
+
+    /// Marks everything through `commit` as committed. Removes the superseded configurations and
+    /// returns them, oldest first.
+    pub(in crate::consensus) fn commit(&mut self, commit: Index) -> Vec<(Index, Roster)> {
+        let keep = self.stack.iter().rposition(|&(index, _)| index <= commit).unwrap_or(0);
+        self.stack.drain(..keep).collect()
+    }
+
+    /// Adopts a committed configuration that did not come through the log, but from the leader or
+    /// in a snapshot. Returns the previously committed one, or `None` if the new one is not newer.
+    pub(in crate::consensus) fn learn(
+        &mut self,
+        index: Index,
+        configuration: impl Into<Roster>,
+    ) -> Option<Roster> {
+        if index <= self.stack[0].0 {
+            return None;
+        }
+        let keep = self.stack.iter().position(|&(i, _)| i > index).unwrap_or(self.stack.len());
+        let before = self.stack.drain(..keep).next();
+        self.stack.insert(0, (index, configuration.into()));
+        before.map(|(_, before)| before)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn roster(ids: &[ServerId]) -> Roster {
+        Configuration::bootstrap(ids.iter().map(|&id| (id, format!("host-{id}:1")))).into()
+    }
+
+    #[test]
+    fn the_configuration_in_force_is_rolled_back_with_its_entry() {
+        let mut c = Configurations::new(0, roster(&[1]));
+        c.push(3, roster(&[1, 2]));
+        c.push(7, roster(&[1, 2, 3]));
+        assert_eq!(c.current(), &roster(&[1, 2, 3]));
+        assert!(c.roll_back(6));
+        assert_eq!((c.entry(), c.current()), (3, &roster(&[1, 2])));
+        assert!(!c.roll_back(3));
+        assert!(c.roll_back(0));
+        assert_eq!(c.current(), &roster(&[1]));
+    }
+
+    #[test]
+    fn committed_configuration_is_not_rolled_back() {
+        let mut c = Configurations::new(0, roster(&[1]));
+        c.push(3, roster(&[1, 2]));
+        c.push(7, roster(&[1, 2, 3]));
+        assert_eq!(c.commit(5), [(0, roster(&[1]))]);
+        assert!(c.roll_back(5));
+        assert!(!c.roll_back(0));
+        assert_eq!((c.entry(), c.committed()), (3, (3, &roster(&[1, 2]))));
+    }
+
+    #[test]
+    fn older_configuration_is_ignored() {
+        let mut c = Configurations::new(9, roster(&[1, 2, 3]));
+        c.push(3, roster(&[1]));
+        assert_eq!((c.entry(), c.current()), (9, &roster(&[1, 2, 3])));
+        assert_eq!(c.learn(9, roster(&[1])), None);
+        assert_eq!(c.learn(12, roster(&[2, 3])), Some(roster(&[1, 2, 3])));
+        assert_eq!(c.committed(), (12, &roster(&[2, 3])));
+    }
+
+    #[test]
+    fn learned_configuration_replaces_committed_and_earlier_ones() {
+        let mut c = Configurations::new(2, roster(&[1]));
+        c.push(3, roster(&[1, 2]));
+        c.push(9, roster(&[1, 2, 3]));
+        assert_eq!(c.learn(5, roster(&[1, 2])), Some(roster(&[1])));
+        assert_eq!((c.committed(), c.current()), ((5, &roster(&[1, 2])), &roster(&[1, 2, 3])));
+    }
+}

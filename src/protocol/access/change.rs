@@ -1,0 +1,107 @@
+//! The changes of roles and tokens, and the names that they may use.
+
+use super::role::Role;
+use super::{Hash, NAME_BYTES, PREFIX_BYTES, ROLES_OF_TOKEN, RULES, TokenId};
+use crate::internal::{Feature, legacy};
+use bincode::{Decode, Encode};
+
+/// The name of the role that has all rights, and of the first token.
+pub const ADMIN: &str = "admin";
+
+/// A certificate acts as the token that is named this and its common name. The prefix keeps it
+/// from the rights of a token that has its name by chance, such as `admin`.
+pub const CERTIFICATE: &str = "cert@";
+/// Maximum length of such a common name in bytes. Those of Kubernetes exceed X.509's 64 characters.
+pub const COMMON_NAME_BYTES: usize = 512;
+/// The hash of no secret. With it as the only token, a cluster is closed to all clients until a
+/// member [enables](AccessChange::Enable) tokens again.
+pub const UNCLAIMED: Hash = [0; 32];
+
+/// Returns whether a role or a token may have this name.
+#[must_use]
+pub const fn is_name(name: &str) -> bool {
+    let [first, rest @ ..] = name.as_bytes() else { return false };
+    let mut rest = rest;
+    while let [next, others @ ..] = rest
+        && (next.is_ascii_alphanumeric() || matches!(next, b'-' | b'_' | b'.' | b'@'))
+    {
+        rest = others;
+    }
+    name.len() <= NAME_BYTES && first.is_ascii_alphanumeric() && rest.is_empty()
+}
+
+/// Returns whether a token may have this name. That of a certificate may be any line of text.
+#[must_use]
+pub fn is_token_name(name: &str) -> bool {
+    let is_line = |it: &str| it.len() <= COMMON_NAME_BYTES && !it.contains(char::is_control);
+    is_name(name) || name.strip_prefix(CERTIFICATE).is_some_and(is_line)
+}
+
+/// The properties of a token that is to be created.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub struct NewToken {
+    /// The name in audit logs. Several tokens may have the same one.
+    pub name: String,
+    /// The hash of the secret.
+    pub hash: Hash,
+    /// The names of its roles.
+    pub roles: Vec<String>,
+    /// Its lifetime in milliseconds of log time; 0 if it does not expire.
+    pub ttl_ms: u64,
+    /// Its maximum rate at each server; 0 if there is none.
+    pub requests_per_second: u32,
+}
+
+impl NewToken {
+    /// Returns a token that has all rights and no end.
+    #[must_use]
+    pub fn admin(hash: Hash) -> Self {
+        let (name, roles) = (ADMIN.into(), vec![ADMIN.into()]);
+        Self { name, hash, roles, ttl_ms: 0, requests_per_second: 0 }
+    }
+}
+
+/// A change of the table. It is in the log: only ever add variants at the end.
+#[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
+pub enum AccessChange {
+    /// Turns tokens on, and creates the first one with this hash.
+    Enable(Hash),
+    /// Turns tokens off, and deletes all of them and all roles.
+    Disable,
+    /// Creates or replaces the role with this name.
+    PutRole(String, Role),
+    /// Deletes the role with this name.
+    DeleteRole(String),
+    /// Creates a token.
+    CreateToken(NewToken),
+    /// Revokes a token.
+    Revoke(TokenId),
+}
+
+impl AccessChange {
+    /// Returns the feature level that the change needs.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn level(&self) -> u32 {
+        match self {
+            Self::PutRole(_, role) if legacy::has_backup(role) => Feature::BackupRight.level(),
+            Self::CreateToken(new) if !is_name(new.name.as_str()) => Feature::CommonNames.level(),
+            _ => Feature::Tokens.level(),
+        }
+    }
+
+    /// Returns whether the change is within the bounds, and may be logged.
+    #[must_use]
+    pub fn is_valid(&self) -> bool {
+        match self {
+            Self::PutRole(name, role) => {
+                let rules = legacy::grant(role.clone()).role.rules;
+                let are_short = rules.iter().all(|rule| rule.prefix.len() <= PREFIX_BYTES);
+                is_name(name) && rules.len() <= RULES && are_short
+            }
+            Self::DeleteRole(name) => is_name(name),
+            Self::CreateToken(new) => is_token_name(&new.name) && new.roles.len() <= ROLES_OF_TOKEN,
+            Self::Enable(_) | Self::Disable | Self::Revoke(_) => true,
+        }
+    }
+}
