@@ -9,11 +9,13 @@ use std::fs::read_to_string;
 use std::path::{Path, PathBuf};
 
 /// The crate roots.
-const ROOTS: [&str; 10] = [
+const ROOTS: [&str; 12] = [
     "src/lib.rs",
     "src/main.rs",
     "src/engine/lib.rs",
     "src/store/lib.rs",
+    "src/etcd/lib.rs",
+    "src/extension/lib.rs",
     "src/runtime/lib.rs",
     "src/text/lib.rs",
     "src/tls/lib.rs",

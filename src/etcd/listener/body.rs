@@ -10,45 +10,12 @@ use copycat_runtime::budget::STALL;
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use http_body::{Frame, SizeHint};
-use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::{Duration, Instant};
 use tonic::{Code, Status};
 
-/// The number of bytes of a message that extend its deadline by a second.
-const SLOWEST: usize = 64 * 1024;
-
 type Polled = Poll<Option<Result<Frame<Bytes>, axum::Error>>>;
-
-/// The messages of a connection that its client has not accepted.
-#[derive(Default)]
-pub(super) struct Outbox {
-    /// The time at which each was due, and whether it is part of a stream.
-    messages: BTreeMap<u64, (Instant, bool)>,
-    /// The last time that the client completed [`SLOWEST`] bytes, and its bytes since.
-    progress: (Option<Instant>, usize),
-}
-
-impl Outbox {
-    fn accept(&mut self, id: u64, bytes: usize) {
-        self.messages.remove(&id);
-        self.progress.1 += bytes;
-        if self.progress.1 >= SLOWEST {
-            self.progress = (Some(Instant::now()), 0);
-        }
-    }
-
-    /// A message that waits behind others of a client that reads has the whole `timeout`.
-    fn is_late(&self, is_contended: bool, timeout: Duration) -> bool {
-        let is_reading = self.progress.0.is_some_and(|at| at.elapsed() < STALL);
-        let most = if is_contended && !is_reading { STALL.min(timeout) } else { timeout };
-        self.messages
-            .values()
-            .any(|(due, is_long)| (is_contended || !is_long) && due.elapsed() > most)
-    }
-}
 
 /// A message, which keeps the slots of its call until it is sent.
 struct Unsent {
@@ -59,11 +26,7 @@ struct Unsent {
 
 impl Unsent {
     fn track(data: Bytes, visit: &Arc<Visit>) -> Bytes {
-        let extension = Duration::from_secs((data.len() / SLOWEST) as u64);
-        let deadline = Instant::now() + extension;
-        let unsent = &mut lock(&visit.visitor.unsent).messages;
-        let id = unsent.last_key_value().map_or(0, |(last, _)| last + 1);
-        unsent.insert(id, (deadline, visit.is_long()));
+        let id = lock(&visit.visitor.unsent).add(data.len(), visit.is_long());
         Bytes::from_owner(Self { data, id, visit: visit.clone() })
     }
 }
@@ -174,15 +137,5 @@ mod tests {
         assert_eq!(left_after(0, &[0, 0, 0, 0, 1, 9, 0, 0, 0, 0, 8, 9]), 7);
         assert_eq!(left_after(7, &[9; 6]), 1);
         assert_eq!(left_after(1, &[9, 0, 0, 0, 0, 0]), 0);
-    }
-
-    #[test]
-    fn only_a_client_that_does_not_read_is_shed_early() {
-        let due = Instant::now().checked_sub(2 * STALL).unwrap();
-        let mut outbox = Outbox::default();
-        outbox.messages.extend([(0, (due, true)), (1, (due, true))]);
-        assert!(outbox.is_late(true, 100 * STALL) && !outbox.is_late(false, STALL));
-        outbox.accept(0, SLOWEST);
-        assert!(!outbox.is_late(true, 100 * STALL) && outbox.is_late(true, STALL));
     }
 }

@@ -6,6 +6,7 @@ mod body;
 mod connection;
 mod http2;
 mod layers;
+mod outbox;
 mod visit;
 
 use crate::Backend;

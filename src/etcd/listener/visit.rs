@@ -1,6 +1,6 @@
 //! The state of one connection and of one call, which the layers share.
 
-use super::body::Outbox;
+use super::outbox::Outbox;
 use super::{Caller, Port, Scope, lock};
 use crate::services::{self, Method};
 use axum::extract::Request;

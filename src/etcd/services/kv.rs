@@ -1,13 +1,13 @@
 //! The KV service.
 
 use super::errors::{self, of_error, unexpected};
+use super::outcomes::of_outcome;
 use super::{Context, Result, outgoing, reads};
 use crate::messages::*;
 use axum::body::Body;
 use axum::http;
 use copycat_extension::etcd::{
-    self, Command, Error, Keys, Operation, Outcome, Query, Relation, Response, SortOrder,
-    SortTarget, Target,
+    self, Command, Error, Keys, Operation, Query, Relation, Response, SortOrder, SortTarget, Target,
 };
 use copycat_protocol::Consistency;
 use copycat_runtime::requests::Kind;
@@ -149,42 +149,4 @@ fn of_compare(compare: Compare) -> Result<etcd::Compare> {
             _ => return Err(Status::invalid_argument("copycat: invalid compare target")),
         },
     })
-}
-
-/// Returns the header of a response. Only the outermost has a whole one.
-pub(super) fn header(outermost: Option<ResponseHeader>, revision: i64) -> Option<ResponseHeader> {
-    outermost.or(Some(ResponseHeader { revision, ..Default::default() }))
-}
-
-pub(super) fn of_outcome(outcome: Outcome, outermost: Option<ResponseHeader>) -> ResponseOp {
-    let header = |revision| header(outermost, revision);
-    let convert = |kvs: Vec<etcd::KeyValue>| kvs.into_iter().map(Into::into).collect();
-    let mut response = ResponseOp::default();
-    match outcome {
-        Outcome::Range { revision, kvs, more, count } => {
-            let (header, kvs) = (header(revision), convert(kvs));
-            response.response_range = Some(RangeResponse { header, kvs, more, count });
-        }
-        Outcome::Put { revision, prev_kv } => {
-            let (header, prev_kv) = (header(revision), prev_kv.map(Into::into));
-            response.response_put = Some(PutResponse { header, prev_kv });
-        }
-        Outcome::Delete { revision, deleted, prev_kvs } => {
-            let (header, prev_kvs) = (header(revision), convert(prev_kvs));
-            response.response_delete_range =
-                Some(DeleteRangeResponse { header, deleted, prev_kvs });
-        }
-        Outcome::Txn { succeeded, responses } => {
-            let responses = responses.into_iter().map(|one| of_outcome(one, None)).collect();
-            response.response_txn = Some(TxnResponse { header: header(0), succeeded, responses });
-        }
-    }
-    response
-}
-
-impl From<etcd::KeyValue> for KeyValue {
-    fn from(kv: etcd::KeyValue) -> Self {
-        let etcd::KeyValue { key, create_revision, mod_revision, version, value, lease } = kv;
-        Self { key, create_revision, mod_revision, version, value, lease }
-    }
 }

@@ -9,6 +9,7 @@ mod leases;
 mod locks;
 mod methods;
 mod metrics;
+mod outcomes;
 mod outgoing;
 mod reads;
 mod rows;

@@ -4,7 +4,7 @@
 use super::errors::{self, of_error, unexpected};
 use super::outgoing::{self, to_json};
 use super::rows::{self, Cost, Held, field_length, open_field};
-use super::{Context, Outgoing, Protocol, Result, kv};
+use super::{Context, Outgoing, Protocol, Result, outcomes};
 use crate::messages::{RangeResponse, ResponseHeader, TxnResponse};
 use axum::body::Body;
 use axum::http::Response;
@@ -46,7 +46,7 @@ pub(super) async fn respond(
         let sizes = (outcome.sum(&|it| rows::memory(&**it)), outcome.sum(&|it| it.bytes()));
         // As JSON, too, such a response always has room.
         if sizes.1 + 256 * outcome.sum(&|it| 1 + it.count()) <= FREE / 2 {
-            let response = kv::of_outcome(outcome.map(&|kvs| kvs.copied()), header);
+            let response = outcomes::of_outcome(outcome.map(&|kvs| kvs.copied()), header);
             return match (response.response_range, response.response_txn) {
                 (Some(range), _) => outgoing::single(cx, &range),
                 (_, txn) => outgoing::single(cx, &txn.ok_or_else(unexpected)?),
@@ -101,7 +101,7 @@ fn add_protobuf(
     Box::pin(async move {
         match outcome {
             Outcome::Range { revision, kvs, more, count } => {
-                let header = kv::header(outermost, revision);
+                let header = outcomes::header(outermost, revision);
                 let head = RangeResponse { header, more, count, kvs: Vec::new() }.encode_to_vec();
                 let mut length = head.len();
                 for at in 0..kvs.0.count() {
@@ -114,7 +114,7 @@ fn add_protobuf(
                 length
             }
             Outcome::Txn { succeeded, responses } => {
-                let header = kv::header(outermost, 0);
+                let header = outcomes::header(outermost, 0);
                 let head = TxnResponse { header, succeeded, responses: Vec::new() }.encode_to_vec();
                 let mut length = head.len();
                 parts.push(Part::Bytes(head));
@@ -149,13 +149,13 @@ fn add_json(outcome: Outcome<Held>, outermost: Option<ResponseHeader>, parts: &m
     };
     match outcome {
         Outcome::Range { revision, kvs, more, count } => {
-            let header = kv::header(outermost, revision);
+            let header = outcomes::header(outermost, revision);
             let head = to_json(&RangeResponse { header, more, count, kvs: Vec::new() });
             let [head, tail] = open(head, "kvs", kvs.0.count());
             parts.extend([head, Part::Kvs(kvs), tail]);
         }
         Outcome::Txn { succeeded, responses } => {
-            let header = kv::header(outermost, 0);
+            let header = outcomes::header(outermost, 0);
             let head = to_json(&TxnResponse { header, succeeded, responses: Vec::new() });
             let [head, tail] = open(head, "responses", responses.len());
             parts.push(head);
@@ -219,7 +219,7 @@ mod tests {
             assert!(all.iter().all(|chunk| chunk.len() < 3 * FREE));
             all.concat()
         });
-        let whole = kv::of_outcome(outcome, None).response_txn.unwrap();
+        let whole = outcomes::of_outcome(outcome, None).response_txn.unwrap();
         assert_eq!(grpc[1..5], u32::try_from(whole.encoded_len()).unwrap().to_be_bytes());
         assert!(TxnResponse::decode(&grpc[5..]).unwrap() == whole);
         let parsed = |text: &[u8]| serde_json::from_slice::<serde_json::Value>(text).unwrap();
