@@ -96,6 +96,7 @@ impl Budget {
     }
 
     /// Reports the budget to a meter from now on, and returns a clone.
+    #[doc(hidden)]
     pub fn metered(&self, meter: &Meter, limit: Limit) -> Self {
         meter.add(limit, &self.state);
         self.lock().meter = Some((meter.clone(), limit));

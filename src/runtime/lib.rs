@@ -5,7 +5,9 @@
 
 pub mod budget;
 mod fairness;
+#[doc(hidden)]
 pub mod meter;
+#[doc(hidden)]
 pub mod requests;
 mod socket;
 mod task;
@@ -20,4 +22,5 @@ pub use socket::{Listener, Socket};
 pub use task::{compute, spawn, start, wait_for};
 
 /// The number of lines of the log and the audit log that this process could not write.
+#[doc(hidden)]
 pub static DROPPED_LINES: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(0);
