@@ -105,11 +105,10 @@ fn restored_cluster_continues_above_the_backup() {
     assert_eq!(compacted["kind"], "major", "{compacted}");
     let before = keys(servers[0]);
     let saved = run(&["snapshot", "save", "--latest", &file, "--endpoint", &server]);
-    assert_eq!(
-        (&saved["index"], &saved["entries"]),
-        (&taken["index"], &taken["references"]),
-        "{saved}"
-    );
+    assert_eq!(saved["index"], taken["index"], "{saved}");
+    // The snapshot also refers to the entries of the history, which a backup leaves out.
+    let (entries, references) = (saved["entries"].as_u64(), taken["references"].as_u64());
+    assert!(Some(100) < entries && entries < references, "{saved}");
     assert_eq!((&saved["keys"], &saved["sessions"]), (&before.len().into(), &1.into()), "{saved}");
     let again = copycat(&["snapshot", "save", &file, "--endpoint", &server]);
     assert!(!again.status.success() && again.err.contains("--force"), "{}", again.err);

@@ -41,7 +41,7 @@ pub(crate) struct Shed {
     /// The index and time before the first stub, and those of the last.
     base: (Index, u64),
     pub(super) last: (Index, u64),
-    pub(super) count: u64,
+    pub(crate) count: u64,
     /// The size of the changes, as the budget counts it.
     pub(super) bytes: u64,
 }

@@ -189,7 +189,12 @@ impl Store {
 }
 
 /// Replaces an encoded history by the one that is left when all its changes are trimmed.
-pub(crate) fn cut(state: &mut Cutter<'_, '_>, format: u8) -> Result<(), DecodeError> {
+/// `cut_shed` removes the stubs that come later in the state, and returns their number.
+pub(crate) fn cut(
+    state: &mut Cutter<'_, '_>,
+    format: u8,
+    cut_shed: impl FnOnce(&mut Cutter<'_, '_>) -> Result<u64, DecodeError>,
+) -> Result<(), DecodeError> {
     let place = state.bytes.split();
     let (mut extent, replaced, count): (Extent, u64, u64) = state.take()?;
     if count == 0 {
@@ -214,6 +219,7 @@ pub(crate) fn cut(state: &mut Cutter<'_, '_>, format: u8) -> Result<(), DecodeEr
         began = state.take()?;
     }
     state.bytes.cut(false);
+    extent.dropped += cut_shed(state)?;
     (extent.floor, extent.floor_time) = (extent.floor.max(last.0), last.1);
     let (kept, touches) = (super::Log::default().freeze(), Chunks::default());
     let mut writer = SnapshotWriter::new();

@@ -299,14 +299,17 @@ pub fn cut_history(state: &mut Cutter<'_, '_>) -> Result<(), DecodeError> {
     }
     (0..keys).try_for_each(|_| state.read(|it| records::skip(it, version)).map(drop))?;
     state.read(|it| read_coordination(it, version, &mut Store::default()))?;
-    crate::history::snapshot::cut(state, version)?;
-    if version >= 9 && state.bytes.has_cut() {
+    crate::history::snapshot::cut(state, version, |state| {
+        if version < 9 {
+            return Ok(0);
+        }
         state.read(|it| read_leases(it, version, &mut Store::default()))?;
         let place = state.bytes.split();
         let mut fields: StoreFields = state.take()?;
-        take(&mut fields.shed).held().for_each(|held| state.release(&held));
+        let shed = take(&mut fields.shed);
+        shed.held().for_each(|held| state.release(&held));
         state.bytes.split();
         state.bytes.replace(place, copycat_engine::encode(&fields));
-    }
-    Ok(())
+        Ok(shed.count)
+    })
 }

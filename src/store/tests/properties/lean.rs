@@ -101,10 +101,8 @@ fn state_without_its_history_restores_to_the_same() {
             });
             let (lean, founding) = (Vec::from_iter(lean.skip(4)), dice.configuration(level));
             cuts += u32::from(lean.len() < whole.len());
-            assert!(
-                restore(world, lean, &founding) == restore(world, whole, &founding),
-                "seed {seed}"
-            );
+            let [lean, whole] = [lean, whole].map(|state| restore(world, state, &founding));
+            assert_eq!(lean, whole, "seed {seed}");
         });
     }
     assert!(cuts > 100, "{cuts}");
