@@ -28,6 +28,8 @@ struct Parts {
     detail: String,
     retryable: bool,
     outcome: Outcome,
+    /// True if the detail is yet to say which disk is full.
+    lacks_disk: bool,
     fields: Map<String, Value>,
     headers: HeaderMap,
 }
@@ -38,6 +40,7 @@ impl Problem {
             code,
             detail: detail.into(),
             retryable: false,
+            lacks_disk: false,
             outcome: Outcome::NotApplied,
             fields: Map::new(),
             headers: HeaderMap::new(),
@@ -187,10 +190,11 @@ impl Problem {
 
     /// Creates the error of a query that failed. Its outcome is never unknown.
     pub(crate) fn of_query(refusal: Refusal) -> Self {
-        let problem = match copycat_runtime::meter::explained(refusal).limit {
+        let mut problem = match copycat_runtime::meter::explained(refusal).limit {
             Some(limit) if refusal == Refusal::Overloaded => return Self::of_limit(limit),
             _ => Self::new(refusal.code(), refusal.to_string()),
         };
+        problem.0.lacks_disk = refusal == Refusal::StorageFull;
         match refusal {
             Refusal::NoLeader
             | Refusal::ShuttingDown
@@ -296,7 +300,7 @@ impl IntoResponse for Problem {
         let mut response = Response::new(Body::from(self.body()));
         *response.status_mut() = self.status();
         response.extensions_mut().insert(Failure { code: self.0.code, outcome: self.0.outcome });
-        if self.0.code == Code::StorageFull && !self.0.fields.contains_key("quota") {
+        if self.0.lacks_disk {
             response.extensions_mut().insert(FullDisk(self.clone()));
         }
         *response.headers_mut() = self.0.headers;

@@ -99,7 +99,7 @@ describe("the incident strip", { timeout: 600_000 }, () => {
       if ((await cluster.get(1, "/v1/cluster")).members[0].disk_full) return true;
       await cluster.call(2, "PUT", `/v1/kv/big/${Math.random()}`, "x".repeat(300000));
     });
-    const over = await raised("The disk of server 1 is full", "Make room");
+    const over = await raised("The disk of server 1 is full", "copycat doctor");
     rmSync(join(disk, "ballast"));
     await over();
   });

@@ -223,12 +223,13 @@ fn deletes_free_space_in_a_full_cluster() {
     });
     let ready = get(http, "/readyz?verbose");
     assert!(
-        ready.status == 200 && ready.text().contains("is full: free up space"),
+        ready.status == 200 && ready.text().contains("is full: enlarge the disk, or delete keys"),
         "{}",
         ready.text()
     );
     let status = copycat(&["cluster", "status", "--endpoint", &format!("http://{http}")]);
     assert!(status.out.contains("the disks of servers"), "{}", status.out);
+    assert!(status.out.contains("): enlarge the disk, or delete keys"), "{}", status.out);
     assert!(status.out.contains("writes are refused"), "{}", status.out);
     for server in cluster.servers.iter().filter(|server| majority.contains(&server.id)) {
         let said = server.process().wait_for_output("its disk is full");

@@ -1,6 +1,7 @@
 //! `/v1/snapshots` and `/v1/log/compactions`: the snapshots and the log of this server.
 
 use super::{Acting, INDEX, InFlight, TERM, locate, of_server};
+use crate::app::App;
 use crate::backend::Refusal;
 use crate::budget;
 use crate::extract::params::Params;
@@ -24,15 +25,18 @@ pub(super) async fn compact(Acting(app): Acting, request: Request) -> Result<Res
     let timeout = Params::parse(parts.uri.query(), PARAMS)?.maintenance_timeout()?;
     let body = read_json(&app.config, &parts.headers, body).await?;
     let json::NewCompaction { kind } = json::parse(&body, app.config.json_depth)?;
-    let done =
-        app.backend.compact(kind == json::CompactionKind::Major, timeout).await.map_err(problem)?;
+    let done = app
+        .backend
+        .compact(kind == json::CompactionKind::Major, timeout)
+        .await
+        .map_err(|it| problem(&app, it))?;
     let response = json::response(StatusCode::OK, &json::Compaction::new(kind, done));
     Ok(of_server(response, &app.backend.server()))
 }
 
 pub(super) async fn take(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let timeout = Params::parse(request.uri().query(), PARAMS)?.maintenance_timeout()?;
-    let taken = app.backend.take_snapshot(timeout).await.map_err(problem)?;
+    let taken = app.backend.take_snapshot(timeout).await.map_err(|it| problem(&app, it))?;
     let status = if taken.new { StatusCode::CREATED } else { StatusCode::OK };
     let mut response = json::response(status, &json::Snapshot::from(taken));
     if taken.new {
@@ -83,11 +87,16 @@ pub(super) async fn latest(Acting(app): Acting, request: Request) -> Result<Resp
 }
 
 /// Creates the error of a failed operation. The operations are idempotent, so repeats are harmless.
-fn problem(failure: Refusal) -> Problem {
+fn problem(app: &App, failure: Refusal) -> Problem {
     match failure {
         Refusal::Overloaded => Problem::overloaded("a requested compaction is under way"),
         Refusal::StorageFull => {
-            Problem::new(Code::StorageFull, "this server's disk is full: free up space").retryable()
+            let id = app.backend.server().id;
+            let detail = match app.backend.disks().iter().find(|it| it.server == id) {
+                Some(it) => format!("this server's disk is full ({}): {}", it.summary, it.remedy),
+                None => "this server's disk is full: free up space".into(),
+            };
+            Problem::new(Code::StorageFull, detail).retryable()
         }
         other => Problem::of_command(other, true),
     }

@@ -6,6 +6,7 @@ use copycat_http::DiskUsage;
 use copycat_text::escape;
 use serde::Deserialize;
 use serde_json::Value;
+use std::fmt::Write;
 
 /// Asks a server for them. One of an earlier release reports none.
 pub(in crate::cli) fn read(client: &Client) -> Vec<DiskUsage> {
@@ -27,14 +28,21 @@ pub(in crate::cli) fn summary(all: &[DiskUsage]) -> Option<String> {
     DiskUsage::fullest(all).map(|it| format!("{} (server {}, the fullest)", it.summary, it.server))
 }
 
-/// Returns a line about each server whose disk is full.
+/// Returns a line that names the servers whose disks are full, and one with the remedy for each.
+/// The chart's `pre-stop.sh` parses the first.
 pub(super) fn full(cluster: &Value) -> String {
-    let (disks, members) = (of(cluster), cluster["members"].as_array().into_iter().flatten());
-    let line = |member: &Value| match disks.iter().find(|it| member["id"] == it.server) {
-        Some(disk) => format!("\n{}", disk.complaint()),
-        None => {
-            format!("\nthe disk of server {} is full: free up space there", cell(&member["id"]))
-        }
+    let members = cluster["members"].as_array().into_iter().flatten();
+    let ids: Vec<String> =
+        members.filter(|it| it["disk_full"] == true).map(|it| cell(&it["id"])).collect();
+    let mut text = match ids.as_slice() {
+        [] => return String::new(),
+        [id] => format!("\nthe disk of server {id} is full: free up space there"),
+        _ => format!("\nthe disks of servers {} are full: free up space there", ids.join(", ")),
     };
-    members.filter(|member| member["disk_full"] == true).map(line).collect()
+    for DiskUsage { server, summary, remedy, .. } in of(cluster) {
+        if ids.contains(&server.to_string()) {
+            let _ = write!(text, "\n  server {server} ({summary}): {remedy}");
+        }
+    }
+    text
 }

@@ -123,7 +123,7 @@ mod tests {
         assert_eq!(full(&cluster(&[up])), "");
         let disks =
             json!({ "members": [{ "id": 1, "disk_full": true }, { "id": 3, "disk_full": true }] });
-        assert!(full(&disks).contains("there\nthe disk of server 3 is full"));
+        assert!(full(&disks).contains("servers 1, 3 are full"));
         assert_eq!(type_of(&cluster(&[])["members"][0]), "passive → active");
     }
 }
