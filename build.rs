@@ -1,5 +1,5 @@
-//! Tells a release build its commit, as `COPYCAT_COMMIT`. Other builds do without, so that a change
-//! of the command line does not rebuild the library.
+//! Tells a build its optimisation level, and a release build its commit, as `COPYCAT_COMMIT`. Other
+//! builds do without that, so that a change of the command line does not rebuild the library.
 
 use std::env::var;
 use std::path::Path;
@@ -7,6 +7,7 @@ use std::process::Command;
 
 fn main() {
     println!("cargo::rerun-if-env-changed=COPYCAT_COMMIT");
+    println!("cargo::rustc-env=COPYCAT_OPT_LEVEL={}", var("OPT_LEVEL").unwrap_or_default());
     // `PROFILE` names the profile at the root of the inheritance. Only the path tells `quick`.
     let is_release = var("PROFILE").is_ok_and(|profile| profile == "release")
         && !var("OUT_DIR").is_ok_and(|path| path.contains("/quick/build/"));

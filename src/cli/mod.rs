@@ -1,6 +1,7 @@
 //! The command line, with one file for each subcommand.
 
 mod allocator;
+mod build;
 mod commands;
 mod config;
 mod http;

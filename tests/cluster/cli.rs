@@ -121,6 +121,12 @@ fn bench_reports_rates_and_deletes_its_keys() {
     let said = copycat(&[arguments.as_slice(), &rest].concat());
     assert!(said.status.success(), "{}{}", said.out, said.err);
     let told: serde_json::Value = serde_json::from_str(&said.out).unwrap();
+    if std::env::var_os("COPYCAT_TEST_PROGRAM").is_none() {
+        let is_slow = matches!(env!("COPYCAT_OPT_LEVEL"), "0" | "1");
+        for output in [said.err.clone(), cluster.servers[0].process().output()] {
+            assert_eq!(output.contains("not fully optimised"), is_slow, "{output}");
+        }
+    }
     let rows = told["rows"].as_array().unwrap();
     assert_eq!(rows.len(), 5, "one for each operation");
     for row in rows {

@@ -39,6 +39,9 @@ fn dev_serves_stops_at_once_and_keeps_its_data() {
     );
     let version = json(&ask(local(port), "PUT", "/v1/kv/hello", &[], b"world"))["version"].clone();
     assert_eq!(get(local(port + 1), "/v1/kv/hello").text(), "world");
+    let output = dev.wait_for_output("leads term");
+    assert!(output.contains(&format!("http://{}\n", local(port + 2))), "{output}");
+    assert!(!output.contains("connected to") && !output.contains("optimised"), "{output}");
     let begin = Instant::now();
     let status = dev.stop(Signal::INT);
     println!("dev stopped after {:?}", begin.elapsed());

@@ -413,6 +413,9 @@ impl Server {
         allocator::purge_now_and_then();
         signals::serve(hangups, vec![server.stopper()], reload.on_hangup())?;
         self.ports.warn(&self.http, &self.peer, self.client.as_deref(), self.etcd.as_deref());
+        if let Some(warning) = crate::cli::build::warning() {
+            tracing::warn!("{warning}");
+        }
         self.tuning.tokens.enable(&server);
         service::attend(&server);
         Ok(server.wait()?)

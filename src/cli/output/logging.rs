@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::field::RecordFields;
-use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::filter::{LevelFilter, filter_fn};
 use tracing_subscriber::fmt::format::{DefaultFields, Writer};
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
@@ -96,6 +96,21 @@ impl From<Verbosity> for Level {
 impl Logs {
     /// Starts the log. To be called once, before anything is logged.
     pub(in crate::cli) fn start(&self) -> Result<(), Failure> {
+        self.start_without(&[])
+    }
+
+    /// Starts the log of `dev`. By default, it leaves out the servers' starts and connections.
+    pub(in crate::cli) fn start_brief(&self) -> Result<(), Failure> {
+        match (self.level, self.log_format, &self.log_file) {
+            (Verbosity::Info, Form::Text, None) => {
+                self.start_without(&["copycat::server::builder", "copycat::server::peer"])
+            }
+            _ => self.start(),
+        }
+    }
+
+    /// Starts a log that has only the warnings and errors of some modules.
+    fn start_without(&self, modules: &'static [&str]) -> Result<(), Failure> {
         out::spool();
         std::panic::set_hook(Box::new(report_panic));
         self.open()?;
@@ -107,7 +122,10 @@ impl Logs {
             .with_target(false)
             .with_ansi(has_colours);
         let (filter, level) = reload::Layer::new(self.filter());
-        let registry = tracing_subscriber::registry().with(filter).with(Repeats);
+        let quiet = filter_fn(move |it| {
+            *it.level() <= Level::WARN || !modules.iter().any(|name| it.target().starts_with(name))
+        });
+        let registry = tracing_subscriber::registry().with(filter).with(quiet).with(Repeats);
         // A second call in the same process has no effect.
         let begun = match self.log_format {
             Form::Text => registry.with(lines).try_init(),

@@ -358,6 +358,9 @@ impl Bench {
             this.clean_up()?;
         }
         this.print(&done)?;
+        if let Some(warning) = crate::cli::build::warning() {
+            out::note(format_args!("warning: {warning}"));
+        }
         match done.iter().find_map(|row| row.error.as_ref()) {
             Some(error) => {
                 Err(Failure::new(format!("some requests failed, the first with: {error}")))

@@ -147,7 +147,7 @@ impl Dev {
             return replay(file, self.http);
         }
         let hangups = signals::Hangups::defer()?;
-        self.logs.start()?;
+        self.logs.start_brief()?;
         limits::raise_open_files();
         let kept = Kept::read(&self.data)?;
         let (kept, old) = if self.reset { (Kept::default(), Some(kept)) } else { (kept, None) };
@@ -199,12 +199,13 @@ impl Dev {
             Some(files) => ("https", format!(" --cacert {}", files.ca.display())),
             None => ("http", String::new()),
         };
-        let first = places.first().map_or(self.http, |place| place.http);
-        let url = format!("{scheme}://{}", self.dialled(first.port()));
+        let url = |place: &Place| format!("{scheme}://{}", self.dialled(place.http.port()));
+        let urls: Vec<String> = places.iter().map(url).collect();
+        let (url, all) = (urls.first().cloned().unwrap_or_default(), urls.join("  "));
         // The servers run whether or not anybody reads this.
         let _ = out::line(format_args!(
-            "{} servers, data in {}. Ctrl-C stops them.\nOpen  {url}/\nTry   curl{ca} -X PUT \
-             {url}/v1/kv/hello -d world\n      curl{ca} {url}/v1/kv/hello",
+            "{} servers, data in {}. Ctrl-C stops them.\nAPI   {all}\nOpen  {url}/\n\
+             Try   curl{ca} -X PUT {url}/v1/kv/hello -d world\n      curl{ca} {url}/v1/kv/hello",
             places.len(),
             self.data.display()
         ));
