@@ -6,11 +6,9 @@ import signal
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
-from . import distant, failover, leases, ranges, table, watches
+from . import distant, failover, footprint, leases, ranges, table, watches
 from .servers import ETCD, cluster
 from .trial import REFUSALS, Result, Trial
-
-PATIENCE = 180
 
 
 class Load(NamedTuple):
@@ -19,6 +17,7 @@ class Load(NamedTuple):
     servers: int = 1
     memory: str = ""  # What Copycat derives its budgets from, instead of the machine's memory.
     is_native: bool = False
+    patience: int = 180
 
 
 LOADS = {
@@ -40,6 +39,8 @@ LOADS = {
     "backup": Load(ranges.backup, [100_000]),
     "history": Load(ranges.history, [10_000]),
     "native": Load(ranges.native, [10_000, 100_000], is_native=True),
+    "restart": Load(footprint.restart, [1_000_000], patience=1800),
+    "small-data": Load(footprint.small_data, [2_000_000], is_native=True, patience=3600),
 }
 
 
@@ -48,11 +49,11 @@ async def measure(program: str, load: Load, size: int) -> dict[str, Result]:
     async with cluster(program, load.servers, flags) as servers:
         trial = Trial(servers)
         try:
-            await asyncio.wait_for(load.drive(trial, size), PATIENCE)
+            await asyncio.wait_for(load.drive(trial, size), load.patience)
         except REFUSALS as error:
             trial.refuse("The unmeasured steps", error)
         except asyncio.TimeoutError:
-            trial.results["The whole load"] = f"over {PATIENCE} s"
+            trial.results["The whole load"] = f"over {load.patience} s"
         return trial.results
 
 

@@ -17,9 +17,27 @@ ENVIRONMENT = {"PATH": os.environ["PATH"]}
 
 
 class Server:
-    def __init__(self, program: str, pid: int, port: int, http: int) -> None:
-        self.program, self.pid, self.port, self.http = program, pid, port, http
+    def __init__(self, words: list[str], home: Path, port: int, http: int) -> None:
+        self.program, self.words, self.home = words[0], words, home
+        self.port, self.http = port, http
         self.client = Client(port)
+        self.start()
+
+    def start(self) -> None:
+        with open(self.home / "log", "a") as log:
+            self.process = subprocess.Popen(
+                self.words, cwd=self.home, env=ENVIRONMENT, stdout=log, stderr=log
+            )
+        self.pid = self.process.pid
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+
+    async def restart(self) -> None:
+        self.kill()
+        self.start()
+        await self.await_ready()
 
     def cpu(self) -> float:
         # This is the clock of clock_getcpuclockid(3), which also counts threads that have ended.
@@ -46,7 +64,7 @@ class Server:
         status = await self.client.maintenance.Status(rpc.StatusRequest())
         return bool(status.leader == status.header.member_id)
 
-    async def await_ready(self, log: Path) -> None:
+    async def await_ready(self) -> None:
         end = time.monotonic() + 60
         while time.monotonic() < end:
             try:
@@ -54,7 +72,7 @@ class Server:
                 return
             except grpc.RpcError:
                 await asyncio.sleep(0.05)
-        raise OSError(f"{self.program} did not start:\n{log.read_text()}")
+        raise OSError(f"{self.program} did not start:\n{(self.home / 'log').read_text()}")
 
 
 def etcd_flags(n: int, port: int, peers: list[int]) -> str:
@@ -80,19 +98,16 @@ async def cluster(program: str, count: int, flags: str) -> AsyncIterator[list[Se
         ports, peers, https = ([it.getsockname()[1] for it in sockets[n::3]] for n in range(3))
     async with AsyncExitStack() as stack:
         home = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        log, servers = stack.enter_context(open(home / "log", "w")), []
+        servers = []
         for n, (port, http) in enumerate(zip(ports, https, strict=True)):
             if program == ETCD:
                 line = etcd_flags(n, port, peers)
             else:
                 line = f"{copycat_flags(n, port, peers, http)} {flags}"
-            process = stack.enter_context(subprocess.Popen(
-                [program, *line.split()], cwd=home, env=ENVIRONMENT, stdout=log, stderr=log
-            ))
-            stack.callback(process.kill)
-            servers.append(server := Server(program, process.pid, port, http))
+            servers.append(server := Server([program, *line.split()], home, port, http))
+            stack.callback(server.kill)
             stack.push_async_callback(server.client.channel.close)
         for server in servers:
-            await server.await_ready(home / "log")
+            await server.await_ready()
         leader = [await server.is_leader() for server in servers].index(True)
         yield servers[leader:] + servers[:leader]
