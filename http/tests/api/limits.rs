@@ -27,13 +27,13 @@ fn manual_has_the_table_of_limits() {
         lines.push(format!("| **{title}** | | | |"));
         lines.extend(Limit::ALL.iter().copied().filter(|it| it.row().scope == scope).map(line));
     }
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guarantees.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/limits.md");
     let page = std::fs::read_to_string(&path).expect("the page");
     let (before, rest) = page.split_at(page.find(HEAD).expect("the table"));
     let (_, after) = rest.split_once("\n\n").expect("its end");
     let wanted = format!("{before}{HEAD}{}\n\n{after}", lines.join("\n"));
     match std::env::var_os("COPYCAT_UPDATE") {
         Some(_) => std::fs::write(path, wanted).expect("it is written"),
-        None => assert!(page == wanted, "docs/guarantees.md is stale: run with COPYCAT_UPDATE=1"),
+        None => assert!(page == wanted, "docs/limits.md is stale: run with COPYCAT_UPDATE=1"),
     }
 }

@@ -105,7 +105,7 @@ fn other_state_machine_has_figures_of_its_own() {
 
 /// Returns the rows of the table of metrics: name, type, labels.
 fn documented() -> BTreeMap<String, (String, BTreeSet<String>)> {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/operations.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/metrics.md");
     let page = std::fs::read_to_string(page).expect("a page");
     let (_, rest) = page.split_once("| metric | type | labels | |\n").expect("the table");
     let rows = rest.lines().skip(1).take_while(|line| line.starts_with('|'));
@@ -127,7 +127,7 @@ fn table_in_the_docs_has_all_metrics() {
         let labels: BTreeSet<String> = labels.filter(|label| label != "le").collect();
         (family.name, (family.kind, labels))
     });
-    assert_eq!(documented(), served.collect(), "docs/operations.md, Monitoring");
+    assert_eq!(documented(), served.collect(), "docs/metrics.md");
 }
 
 /// The board and the alert rules use only metrics that exist, and every alert has a runbook.
