@@ -17,16 +17,29 @@ fn output(at: SocketAddr, command: &str) -> String {
 #[test]
 fn backup_has_no_replaced_values() {
     let _turn = beside();
-    let (cluster, directory) = (Cluster::start_some(1, &[], |_, _, _| {}), Directory::new());
+    let directory = Directory::new();
+    let target = directory.join("automatic").display().to_string();
+    let flags = ["--backup-to", &target, "--backup-every", "1s"];
+    let cluster = Cluster::start_some(1, &flags, |_, _, _| {});
     let (at, file) = (cluster.servers[0].http, directory.join("backup").display().to_string());
     for (key, length) in [("small", 1), ("large", 10_000)] {
         put(at, key, "hunter2".repeat(length).as_bytes());
         put(at, key, &[b'x'; 100]);
     }
     output(at, &format!("snapshot save {file}"));
-    assert!(!fs::read(&file).unwrap().windows(7).any(|it| it == b"hunter2"));
-    let keys = copycat(&["export", "--from-backup", &file]).out;
-    assert_eq!(keys.matches(&"x".repeat(100)).count(), 2, "{keys}");
+    let index = json(&ask(at, "PUT", "/v1/kv/end", &[], b""))["version"].as_u64().unwrap();
+    let automatic = wait_for("an automatic backup", || {
+        let last = peek(at, "/v1/server")?["backup"]["last"].clone();
+        last["location"]
+            .as_str()
+            .filter(|_| last["index"].as_u64() >= Some(index))
+            .map(String::from)
+    });
+    for file in [file, automatic] {
+        assert!(!fs::read(&file).unwrap().windows(7).any(|it| it == b"hunter2"));
+        let keys = copycat(&["export", "--from-backup", &file]).out;
+        assert_eq!(keys.matches(&"x".repeat(100)).count(), 2, "{keys}");
+    }
 }
 
 #[test]

@@ -42,6 +42,7 @@ use copycat_runtime::meter::Meter;
 use keys::StoreKeys;
 use machine::Operations;
 use serde_json::Value;
+use std::any::TypeId;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -54,6 +55,8 @@ pub(super) struct ServerBackend {
     operations: Box<dyn Operations>,
     started: Duration,
     keys: Option<StoreKeys>,
+    /// True if the machine is the store, even if its keys are not served.
+    has_store: bool,
     /// The recorder's latest sample as JSON, which is part of this server's report.
     sample: Arc<Mutex<String>>,
     /// Lets one backup at a time read entries, which no budget counts until they are sent.
@@ -90,6 +93,7 @@ impl ServerBackend {
             port,
             started,
             keys: None,
+            has_store: TypeId::of::<M>() == TypeId::of::<Store>(),
             sample,
             picking: Arc::default(),
             event: machine::told::<M, M::Event, _>,

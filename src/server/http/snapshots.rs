@@ -95,7 +95,7 @@ impl ServerBackend {
     pub(super) async fn back_up(&self, timeout: Duration) -> Result<Option<Backup>, Refusal> {
         let stream = self.port.hear(timeout, |reply| Event::Backup { reply }).await?;
         let Some(stream) = stream else { return Ok(None) };
-        let (whole, has_keys) = (stream.clone(), self.keys.is_some());
+        let (whole, has_keys) = (stream.clone(), self.has_store);
         // One at a time, because it takes a core.
         let turn = self.picking.lock().await;
         let lean = runtime::spawn_blocking(move || Lean::of(whole, has_keys)).await;

@@ -1,4 +1,4 @@
-"""Measures each phase of a run. No figure makes it fail."""
+"""Measures each phase of a run."""
 
 import re
 import shutil

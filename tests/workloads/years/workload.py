@@ -14,6 +14,9 @@ from years.writers import Pattern, Writers, new_value
 
 # With their overhead, this many changes fill a history of 64 MiB more than twice.
 SMALL_PUTS = 500_000
+# The largest backup as a multiple of the data. It holds whole transactions, if some keys of
+# them are still current.
+BACKUP = 5
 Failures = Iterator[tuple[str, str]]
 
 
@@ -30,7 +33,7 @@ class Years:
         return Pattern(keys, size, puts=1)
 
     def run(self) -> Failures:
-        """Yields the wrong values. It ends early if there are `outages`."""
+        """Yields wrong values and oversized backups. It ends early if there are `outages`."""
         large = self.add_keys("large", 0.8, self.shape.large_value)
         small = self.add_keys("small", 0.15, SMALL_VALUE)
         # These keys are never overwritten, so they have to survive every compaction.
@@ -51,6 +54,8 @@ class Years:
             if any(self.outages()):
                 return
             yield from self.compare(name)
+            if (size := self.figures.rows[name]["backup MiB"]) * MIB > BACKUP * self.shape.data:
+                yield "backup too large", f"{size:.1f} MiB during '{name}'"
         with self.figures.phase("last backup"):
             file = eventually(self.last_backup, "an automatic backup with the last write")
         if any(self.outages()):
