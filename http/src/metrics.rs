@@ -1,6 +1,6 @@
 //! The measurements of a server as text for Prometheus.
 //!
-//! `docs/operations.md` lists the metrics; a test compares that list with what is served.
+//! `docs/metrics.md` lists the metrics; a test compares that list with what is served.
 
 use crate::backend::{Backend, BackupStatus, BudgetUse, Distribution, Figures, Process};
 use crate::config::HttpConfig;

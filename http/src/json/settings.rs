@@ -57,7 +57,7 @@ pub(crate) struct NewSettings {
     #[schema(nullable = false, example = "10m")]
     idempotency_window: Option<String>,
     /// Size of the history of keys in bytes. 0 turns it off; null returns to the leader's
-    /// `--changes`, or else to a default that follows the memory. It is set by a second entry,
+    /// `--changes`, or else to a default that follows the data. It is set by a second entry,
     /// after the other settings.
     #[serde(default, deserialize_with = "given")]
     #[schema(value_type = Option<Size>, inline)]

@@ -120,7 +120,7 @@ pub(in crate::cli) struct Tuning {
         value_parser = size_in::<u64>(64 * 1024..))]
     changes: Option<u64>,
     /// Memory that this process may use, such as 2GiB; the data may take a quarter of the smallest
-    /// member's [default: the lowest of the cgroup's limit, the resource limits and the RAM]
+    /// voter's [default: the lowest of the cgroup's limit, the resource limits and the RAM]
     #[arg(long, value_name = "SIZE", value_parser = limits::memory)]
     available_memory: Option<u64>,
     /// Host name that HTTP requests may use, in addition to this server's addresses

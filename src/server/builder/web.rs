@@ -91,8 +91,8 @@ impl<M: StateMachine> Builder<M> {
 
 impl Builder<Store> {
     /// Sets the size in bytes of the history of keys. The leader's value applies, unless the
-    /// cluster has the setting `history_bytes`. The default is an eighth of the smallest voter's
-    /// memory, from 64 MiB to 1 GiB, and 64 MiB for a storage in memory.
+    /// cluster has the setting `history_bytes`. The default follows the data and the traffic,
+    /// within the voters' memory and disks.
     pub fn changes(mut self, bytes: u64) -> Self {
         self.machine = MachineType::new(move || Store::with_changes(bytes));
         self.is_default_store = false;

@@ -285,7 +285,7 @@ pub(super) fn pages() -> Vec<Operation> {
             .answers(200, "It can.", vec![(TEXT, text())])
             .fails(&[READY, TIMED]),
         Operation::new("get", "/metrics", "get_metrics", "Measurements for Prometheus")
-            .about("`docs/operations.md` lists them.")
+            .about("`docs/metrics.md` lists them.")
             .answers(
                 200,
                 "The measurements.",

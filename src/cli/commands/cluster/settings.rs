@@ -57,7 +57,7 @@ struct New {
     #[arg(long, value_parser = duration, value_name = "TIME")]
     idempotency_window: Option<Duration>,
     /// Size of the history, such as 256MiB; 0 turns it off, and `default` returns to the leader's
-    /// --changes, or else to a size that follows the memory
+    /// --changes, or else to a size that follows the data
     #[arg(long, value_parser = budget, value_name = "SIZE")]
     history_bytes: Option<Value>,
 }
