@@ -5,15 +5,16 @@
 //! which a single page is left (`khugepaged`).
 
 use super::platform;
-use std::hint::black_box;
+use mimalloc::sys::mi_option_arena_purge_min_size;
 use std::thread;
 use std::time::Duration;
 
-/// The time between two purges. mimalloc keeps freed memory for at least a second.
+/// The time between two purges.
 const PAUSE: Duration = Duration::from_secs(3);
-/// The size in bytes of a block that mimalloc gives a page of its own. Freeing that starts a purge,
-/// whose own function would need `unsafe`.
-const BLOCK: usize = 1 << 20;
+/// The smallest free range that is purged, in KiB. By default, only whole huge pages are.
+const PURGED_KIB: std::ffi::c_long = 64;
+/// The memory limit up to which a process cannot spare the unused parts of huge pages.
+const SMALL: u64 = 512 << 20;
 /// The bytes that are not worth doing without huge pages.
 const LITTLE: usize = 64 << 20;
 
@@ -22,6 +23,10 @@ fn has_shrunk(bytes: usize, peak: usize) -> bool {
 }
 
 fn run() {
+    mimalloc::option_set(mi_option_arena_purge_min_size, PURGED_KIB);
+    if copycat::server::process_memory().is_some_and(|limit| limit <= SMALL) {
+        platform::forbid_huge_pages(true);
+    }
     // An operator may have switched them off for good.
     let has_huge_pages = platform::has_huge_pages();
     let mut peak = 0;
@@ -32,11 +37,12 @@ fn run() {
             // The huge pages that exist stay.
             platform::forbid_huge_pages(has_shrunk(bytes, peak));
         }
-        drop(black_box(Vec::<u8>::with_capacity(BLOCK)));
+        mimalloc::collect(true);
     }
 }
 
-/// Starts a thread that purges, and forbids new huge pages while the process has shrunk by half.
+/// Starts a thread that purges. It forbids new huge pages if memory is scarce, and while the
+/// process has shrunk by half.
 pub(super) fn purge_now_and_then() {
     if let Err(error) = thread::Builder::new().name("purge".into()).spawn(run) {
         tracing::warn!("freed memory may stay with this server: no thread to purge it: {error}");
