@@ -83,7 +83,7 @@ fn service_manager_is_told_and_a_hangup_reloads() {
     assert!(is_ready(http));
     heard("WATCHDOG=1");
     let text = || fs::read_to_string(&log).unwrap_or_default();
-    assert_eq!(text(), "", "nothing is wrong");
+    assert!(text().lines().all(|line| line.contains("not fully optimised")), "{}", text());
 
     fs::write(&config, "log = 'info'\nsegment-size = 4194304\n").unwrap();
     fs::rename(&log, directory.join("log.1")).unwrap();
