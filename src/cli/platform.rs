@@ -2,7 +2,6 @@
 //! systems.
 
 use rustix::time::ClockId;
-use std::fs;
 
 #[cfg(target_os = "linux")]
 pub(crate) use linux::*;
@@ -17,13 +16,6 @@ pub(crate) const TRACKS_ORPHANS: bool = cfg!(target_os = "linux");
 pub(crate) const CLOCK: ClockId = ClockId::Boottime;
 #[cfg(not(any(target_os = "linux", target_os = "android")))]
 pub(crate) const CLOCK: ClockId = ClockId::Monotonic;
-
-/// Returns the bytes of resident memory that belong to no file.
-pub(crate) fn anonymous_memory() -> Option<usize> {
-    let text = fs::read_to_string("/proc/self/statm").ok()?;
-    let pages = |field| text.split(' ').nth(field)?.parse::<usize>().ok();
-    Some(pages(1)?.saturating_sub(pages(2)?) * rustix::param::page_size())
-}
 
 #[cfg(target_os = "linux")]
 mod linux {
@@ -86,14 +78,9 @@ mod linux {
         fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(read).collect()
     }
 
-    /// Returns true if this process may get transparent huge pages.
-    pub(crate) fn has_huge_pages() -> bool {
-        rustix::thread::transparent_huge_pages_are_disabled() == Ok(false)
-    }
-
-    /// Forbids or allows new transparent huge pages.
-    pub(crate) fn forbid_huge_pages(forbid: bool) {
-        let _ = rustix::thread::disable_transparent_huge_pages(forbid);
+    /// Forbids new transparent huge pages.
+    pub(crate) fn forbid_huge_pages() {
+        let _ = rustix::thread::disable_transparent_huge_pages(true);
     }
 
     /// Returns the magic number of a file system. Its type differs between architectures.
@@ -160,15 +147,11 @@ mod portable {
         String::from_utf8_lossy(&table).lines().filter_map(parse).collect()
     }
 
-    pub(crate) fn has_huge_pages() -> bool {
-        false
-    }
-
     pub(crate) fn abstract_socket(_: &[u8]) -> io::Result<SocketAddr> {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    pub(crate) fn forbid_huge_pages(_: bool) {}
+    pub(crate) fn forbid_huge_pages() {}
 
     pub(crate) fn file_system(_: &Path) -> Option<u32> {
         None

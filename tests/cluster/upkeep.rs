@@ -6,7 +6,6 @@ use crate::harness::{Cluster, Server, get, json, turn, wait_for};
 use crate::insistent::Insistent;
 use serde_json::{Value, json};
 use std::net::SocketAddr;
-use std::time::Duration;
 
 const SEGMENT: u64 = 2 << 20;
 
@@ -151,13 +150,12 @@ fn idle_server_returns_the_memory_of_deleted_keys() {
     let (before, value) = (memory(), "x".repeat(1_000_000));
     (0..120).for_each(|number| drop(c.ok(&format!("PUT /v1/kv/k{number}"), &value)));
     assert!(memory() > before + 100_000_000);
-    // The server looks at its memory every three seconds.
-    std::thread::sleep(Duration::from_secs(7));
-    delete_and_forget(&mut c);
-    wait_for("the memory to shrink", || (memory() < before + 70_000_000).then_some(()));
+    // The kernel would undo a slow shrinking as it goes.
     let status = format!("/proc/{}/status", cluster.servers[0].process().pid().as_raw_nonzero());
     let may_regrow = || std::fs::read_to_string(&status).unwrap().contains("THP_enabled:\t1");
     wait_for("huge pages to be forbidden", || (!may_regrow()).then_some(()));
+    delete_and_forget(&mut c);
+    wait_for("the memory to shrink", || (memory() < before + 70_000_000).then_some(()));
 }
 
 #[test]
