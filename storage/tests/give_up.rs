@@ -76,3 +76,28 @@ fn giving_up_the_log_on_a_full_disk_changes_nothing() {
     assert_log(&storage, &log);
     assert!(!storage.meta().lost);
 }
+
+#[test]
+fn log_is_given_up_without_space_for_a_whole_segment() {
+    for (is_flushed, length) in [(false, 100), (false, 9000), (true, 100), (true, 9000)] {
+        let disk = MemDisk::new();
+        disk.set_capacity(Some(1 << 20));
+        let mut storage = open(&disk, 1 << 16);
+        fill(&mut storage, &mut Vec::new(), 30, 3, 9000);
+        settle(&mut storage);
+        disk.set_capacity(Some((1 << 20) - disk.available().unwrap() + (1 << 14)));
+        storage.give_up().unwrap();
+        match is_flushed {
+            true => settle(&mut storage),
+            false => disk.set_capacity(None),
+        }
+        let mut log = Vec::new();
+        fill(&mut storage, &mut log, 10, 4, length);
+        settle(&mut storage);
+        drop(storage);
+        disk.restart();
+        let storage = open(&disk, 1 << 16);
+        assert_log(&storage, &log);
+        assert!(storage.meta().lost);
+    }
+}

@@ -260,6 +260,9 @@ impl<D: Disk> Log<D> {
     /// Continues in a new segment.
     pub(crate) fn roll(&mut self) -> Result<(), AppendError> {
         self.check()?;
+        if self.last_index() == 0 && self.anew != Anew::No {
+            return self.restart(self.make.size);
+        }
         // An active segment without an entry was created by an earlier open with a smaller segment
         // size. No chain may lead through an empty segment, so it is replaced.
         let keep =
@@ -274,7 +277,7 @@ impl<D: Disk> Log<D> {
         self.check()?;
         let keep = self.segments.partition_point(|s| s.first() <= last);
         if last == 0 && self.anew != Anew::No {
-            self.restart()?;
+            self.restart(self.make.size)?;
         } else if self.active().untouched() {
             // Nothing was ever written there, so the segment can begin elsewhere. First index and
             // id together still identify its contents, because the first index only falls.

@@ -333,10 +333,10 @@ impl<D: Disk> Log<D> {
     /// Gives up the whole log, in memory, and restarts it at index 1 in a file with a temporary
     /// name. The next flush job writes the meta record, gives the file its final name, and then
     /// deletes the old files.
-    pub(crate) fn restart(&mut self) -> Result<(), AppendError> {
+    pub(crate) fn restart(&mut self, size: u32) -> Result<(), AppendError> {
         self.check()?;
         let mut header = self.make.header(self.next_id);
-        header.first = 1;
+        (header.first, header.size) = (1, size);
         let name = header::temporary(header.id, header.version);
         let file = self.disk.create(&name, u64::from(header.size)).map_err(AppendError::create)?;
         self.next_id += 1;

@@ -94,7 +94,11 @@ impl<D: Disk> Storage<D> {
     /// # Errors
     /// As [`Storage::append`]; nothing has changed then.
     pub fn give_up(&mut self) -> Result<(), AppendError> {
-        self.log.restart()?;
+        match self.log.restart(self.log.segment_size()) {
+            // The old files free their space only after the new one exists.
+            Err(AppendError::Full(_)) => self.log.restart(super::MIN_SEGMENT)?,
+            result => result?,
+        }
         if let Some(name) = self.snapshots.give_up() {
             // Delete the file now and not with a flush: by then the name may belong to another
             // snapshot. If the file remains, the next open deletes it.
