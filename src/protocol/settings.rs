@@ -142,8 +142,9 @@ impl Encode for NamedSettings {
     }
 }
 
-impl<C> Decode<C> for NamedSettings {
-    fn decode<D: Decoder<Context = C>>(decoder: &mut D) -> Result<Self, DecodeError> {
+// The parameters are named as in the released, derived implementations.
+impl<__Context> Decode<__Context> for NamedSettings {
+    fn decode<D: Decoder<Context = __Context>>(decoder: &mut D) -> Result<Self, DecodeError> {
         let mut named = Self::default();
         for (number, value) in Vec::<(u32, u64)>::decode(decoder)? {
             match (Setting::ALL.get(number as usize), named.1.by_number(number)) {
@@ -156,7 +157,13 @@ impl<C> Decode<C> for NamedSettings {
     }
 }
 
-bincode::impl_borrow_decode!(NamedSettings);
+impl<'__de, __Context> BorrowDecode<'__de, __Context> for NamedSettings {
+    fn borrow_decode<D: BorrowDecoder<'__de, Context = __Context>>(
+        decoder: &mut D,
+    ) -> Result<Self, DecodeError> {
+        Self::decode(decoder)
+    }
+}
 
 impl NamedSettings {
     /// Returns the included settings that [`Setting`] lacks.
