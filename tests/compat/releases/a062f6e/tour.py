@@ -123,10 +123,10 @@ class Tour:
         same((await done(client.get("text", consistency="sequential"))).value, b"ab")
         await done(client.delete("text"))
         await done(client.push("work/", "job"))
-        async with entered(client.claim("work/", ttl=LONG, wait=LONG)) as job:
+        async with entered(await done(client.claim("work/", ttl=LONG, wait=LONG))) as job:
             same((job.value, job.lost.is_set()), (b"job", False))
             await done(job.release())
-        async with entered(client.claim("work/", ttl=LONG, wait=LONG)) as job:
+        async with entered(await done(client.claim("work/", ttl=LONG, wait=LONG))) as job:
             await done(job.finish())
         same(await done(client.get(job.key)), None)
 
