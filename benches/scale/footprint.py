@@ -44,6 +44,6 @@ async def restart(trial: Trial, n: int) -> None:
         revision = max(1, await trial.client.put(b"end") - KEPT)
         await trial.client.kv.Compact(rpc.CompactionRequest(revision=revision, physical=True))
     else:
-        server.command("snapshot take --timeout 1m")
+        server.command("snapshot take")
     await server.restart()
     trial.results["A restart with N keys that were written twice, CPU ms"] = server.cpu() * 1000
