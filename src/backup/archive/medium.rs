@@ -15,7 +15,7 @@ pub(super) type Listing = BTreeMap<Name, Stamp>;
 
 /// Returns true for a failure of the network or of a server, which says nothing about a file.
 pub(super) fn is_outage(error: &io::Error) -> bool {
-    matches!(error.kind(), ErrorKind::Other | ErrorKind::TimedOut)
+    matches!(error.kind(), ErrorKind::Other | ErrorKind::TimedOut | ErrorKind::OutOfMemory)
 }
 
 /// A check of the stored bytes.
