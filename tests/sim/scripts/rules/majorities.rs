@@ -85,8 +85,8 @@ fn replacement_gets_its_vote_only_after_it_has_caught_up() {
 fn new_reserve_resumes_a_discard_that_a_full_disk_has_stopped() {
     for then in ["poll 1", "crash 1; start 1; poll 1"] {
         let lab = &mut three();
-        lab.run("turn 3 1 reserve 0; deliver; flush; free 1 8000; beat; beat");
-        assert_ne!(lab.running(1).storage().last_index(), 0, "a new segment does not fit");
+        lab.run("turn 3 1 reserve 0; deliver; flush; free 1 4000; beat; beat");
+        assert_ne!(lab.running(1).storage().last_index(), 0, "the smallest segment does not fit");
         lab.run("free 1 1000000000");
         lab.run(then);
         assert_eq!(lab.running(1).storage().last_index(), 0, "{then}");
