@@ -16,7 +16,9 @@
 
 mod admission;
 mod ahead;
+mod losses;
 mod returns;
+mod stopping;
 mod table;
 
 pub use admission::Preload;
@@ -43,10 +45,6 @@ const RETRY: Duration = Duration::from_millis(50);
 const PATIENCE: u32 = 6;
 /// The same at a server that has known no leader yet. The others may still be starting, too.
 const FIRST_PATIENCE: u32 = 30;
-/// The limit of both at a stopping server, whose clients must get an answer before it ends.
-const LAST_PATIENCE: Duration = Duration::from_secs(3);
-/// Time that a stopping server waits for requests that are still on their way to it.
-const LINGER: Duration = Duration::from_millis(20);
 
 /// A client of this server that waits for a reply.
 pub trait Caller {
@@ -321,87 +319,6 @@ impl<C: Caller> Desk<C> {
         Ok(())
     }
 
-    /// Processes a change of leadership. Repeatable requests held by a former leader go to the new
-    /// one. For all others, the former leader has an election timeout to reply, since it may be
-    /// paused or gone.
-    ///
-    /// # Errors
-    /// If the engine must stop.
-    pub fn follow_leader<D: Disk>(
-        &mut self,
-        engine: &mut Engine<D>,
-        now: Now,
-    ) -> Result<(), Fatal> {
-        let leads = engine.role() == Role::Leader;
-        let led = std::mem::replace(&mut self.leads, leads);
-        let leader = engine.leader();
-        let news = leader.is_some() && leader != self.leader;
-        if led && !leads {
-            // A server that has just started hears of the successor only once that has dialed it.
-            self.addressed_until = now.monotonic + engine.election_timeout() / 4;
-            // The next leader may or may not commit the requests submitted here. The engine replies
-            // to queries by itself.
-            let until = now.monotonic + engine.election_timeout() * PATIENCE;
-            for id in self.table.held(|place| place == Place::Engine) {
-                match self.table.get(id).map(|pending| &pending.request) {
-                    None | Some(Request::Query { .. }) => {}
-                    Some(request) if request.is_repeatable() => self.lose(engine, now, id),
-                    // The engine will know the outcome once there is a leader.
-                    Some(_) => self.table.doubt(id, Some(until)),
-                }
-            }
-        }
-        if news {
-            if std::mem::replace(&mut self.leader, leader).is_none() {
-                for id in self.table.held(|place| place == Place::Parked) {
-                    self.restart_wait(now, id);
-                }
-            }
-            let former = |place| matches!(place, Place::Member(member) if Some(member) != leader);
-            for id in self.table.held(former) {
-                self.lose(engine, now, id);
-            }
-        }
-        if news || led != leads {
-            self.retry(engine, now)?;
-        }
-        Ok(())
-    }
-
-    /// Handles the possible loss of a request's holder, and of the outcome with it. A repeatable
-    /// request is submitted again. Any other ends as "unknown" unless a reply arrives within an
-    /// election timeout.
-    fn lose<D: Disk>(&mut self, engine: &Engine<D>, now: Now, id: RequestId) {
-        let Some(pending) = self.table.get_mut(id) else { return };
-        if pending.request.is_repeatable() {
-            (pending.uncertain, pending.waits_since) = (true, now.monotonic);
-            self.park(now, id);
-        } else if pending.doubted_until.is_none() {
-            self.table.doubt(id, Some(now.monotonic + engine.election_timeout()));
-        }
-    }
-
-    /// Reports that the connection to or from a member broke, or was replaced by a new one.
-    /// Requests or replies on the old connection may be lost.
-    pub fn disconnected<D: Disk>(&mut self, engine: &Engine<D>, now: Now, server: ServerId) {
-        self.admission.disconnected(server);
-        for id in self.table.held(|place| place == Place::Member(server)) {
-            self.lose(engine, now, id);
-        }
-    }
-
-    /// Reports that a new connection to a member was refused or reset. Its last replies get only a
-    /// moment to arrive, so that their callers are free again before the next leader is elected.
-    #[doc(hidden)]
-    pub fn connection_refused<D: Disk>(&mut self, engine: &mut Engine<D>, now: Now, to: ServerId) {
-        engine.connection_refused(to);
-        let soon = now.monotonic + engine.heartbeat_interval();
-        for id in self.table.held(|place| place == Place::Member(to)) {
-            let until = self.table.get(id).and_then(|pending| pending.doubted_until);
-            self.table.doubt(id, until.map(|until| until.min(soon)));
-        }
-    }
-
     /// Processes a member's reply to a forwarded request.
     pub fn returned<D: Disk>(
         &mut self,
@@ -539,7 +456,7 @@ impl<C: Caller> Desk<C> {
     /// Returns the time at which [`pass_time`](Self::pass_time) is due if nothing happens before.
     #[must_use]
     pub fn deadline(&self) -> Option<Duration> {
-        let finished = self.idle_since.map(|since| since + LINGER);
+        let finished = self.idle_since.map(|since| since + stopping::LINGER);
         let all = [self.table.next_due(), self.retry_at, self.admission.deadline(), finished];
         all.into_iter().flatten().min()
     }
@@ -572,40 +489,5 @@ impl<C: Caller> Desk<C> {
     #[cfg(feature = "planted-bugs")]
     fn planted(&self, bug: super::Bug) -> bool {
         self.bug == Some(bug)
-    }
-
-    /// Shortens the wait for a leader, because the server has begun to stop.
-    #[doc(hidden)]
-    pub fn hurry(&mut self) {
-        self.longest_wait = LAST_PATIENCE;
-    }
-
-    /// Prepares the server for stopping. Existing requests are finished; new ones are refused once
-    /// the server is not the leader.
-    pub fn close(&mut self) {
-        self.closing = true;
-    }
-
-    /// Returns whether a stopping server has finished. It must have had no request, and no reply to
-    /// return, for 20 ms, so that servers which still take it for the leader learn that it is not.
-    /// `alone` means that there is no other server, so requests that wait for a leader are not
-    /// waited for.
-    pub fn is_finished(&mut self, now: Duration, alone: bool) -> bool {
-        if alone {
-            return self.table.held(|place| place != Place::Parked).is_empty();
-        }
-        if !self.table.is_empty() || !self.unreturned.is_empty() {
-            self.idle_since = None;
-            return false;
-        }
-        now >= *self.idle_since.get_or_insert(now.max(self.addressed_until)) + LINGER
-    }
-
-    /// Refuses all remaining requests, since the server has stopped.
-    pub fn end(&mut self) {
-        for id in self.table.held(|_| true) {
-            let unknown = self.table.get(id).is_some_and(Pending::may_have_effect);
-            self.finish(id, Err(if unknown { Refusal::LeaderLost } else { Refusal::ShuttingDown }));
-        }
     }
 }
