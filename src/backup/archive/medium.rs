@@ -13,7 +13,7 @@ pub(super) struct Stamp {
 
 pub(super) type Listing = BTreeMap<Name, Stamp>;
 
-/// Returns true for a failure of the network or of a server, which says nothing about a file.
+/// Returns true for a failure of the network, a server or memory, which says nothing about a file.
 pub(super) fn is_outage(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::Other | ErrorKind::TimedOut | ErrorKind::OutOfMemory)
 }

@@ -7,6 +7,8 @@ mod name;
 mod retention;
 #[cfg(feature = "cli")]
 mod s3;
+#[cfg(test)]
+mod tests;
 mod verdicts;
 
 pub use location::Location;
