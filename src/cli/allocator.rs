@@ -5,7 +5,8 @@
 //! 2 MiB in which a single page is left (`khugepaged`).
 
 use super::platform;
-use mimalloc::sys::mi_option_arena_purge_min_size;
+use mimalloc::sys::{mi_option_arena_eager_commit, mi_option_arena_purge_min_size};
+use rustix::process::{Resource, getrlimit};
 use std::thread;
 use std::time::Duration;
 
@@ -13,6 +14,14 @@ use std::time::Duration;
 const PAUSE: Duration = Duration::from_secs(3);
 /// The smallest free range that is purged, in KiB. By default, only whole huge pages are.
 const PURGED_KIB: std::ffi::c_long = 64;
+
+/// Makes memory writable only when it is used, if `RLIMIT_DATA` is set. That limit counts all
+/// writable memory, and mimalloc would ask for 128 MiB or more at a time.
+pub(super) fn fit_data_limit() {
+    if getrlimit(Resource::Data).current.is_some() {
+        mimalloc::option_set(mi_option_arena_eager_commit, 0);
+    }
+}
 
 fn run() {
     loop {

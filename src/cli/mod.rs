@@ -270,6 +270,7 @@ impl From<ServerError> for Failure {
 }
 
 pub(crate) fn run() -> ExitCode {
+    allocator::fit_data_limit();
     let given = config::tokens::sort_out(std::env::args_os().collect());
     let line = match config::complete(config::command(), given) {
         Ok(line) => line,
