@@ -6,12 +6,11 @@ from typing import Any, Literal, cast
 
 import httpx
 
-from ._background import Background
 from ._connections import Connections
 from ._plan import Plan, Sleep, T, Undo, now
 from ._process import process
 from ._settings import Settings
-from ._transport import FAILURES, Transport
+from ._transport import FAILURES, BackgroundWork, Transport
 
 
 class AsyncExpiry(asyncio.Event):
@@ -51,7 +50,7 @@ class AsyncExpiry(asyncio.Event):
 class AsyncTransport(Transport):
     event = AsyncExpiry
 
-    def __init__(self, settings: Settings, background: Background) -> None:
+    def __init__(self, settings: Settings, background: BackgroundWork) -> None:
         super().__init__(settings, background)
         self._connections = Connections(httpx.AsyncHTTPTransport, settings.tls)
         self._undos: dict[Plan[Any], Undo] = {}

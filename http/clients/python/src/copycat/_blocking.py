@@ -6,7 +6,6 @@ import ssl
 import threading
 import time
 from contextlib import nullcontext, suppress
-from typing import TYPE_CHECKING
 
 import httpx
 
@@ -14,10 +13,7 @@ from ._connections import Connections
 from ._plan import Plan, Sleep, T, Undo, now
 from ._process import process
 from ._settings import Settings
-from ._transport import FAILURES, Transport
-
-if TYPE_CHECKING:
-    from ._background import Background
+from ._transport import FAILURES, BackgroundWork, Transport
 
 
 class BlockingExpiry(threading.Event):
@@ -58,7 +54,7 @@ def _unshared_http(tls: ssl.SSLContext) -> httpx.HTTPTransport:
 class BlockingTransport(Transport):
     event = BlockingExpiry
 
-    def __init__(self, settings: Settings, background: "Background") -> None:
+    def __init__(self, settings: Settings, background: BackgroundWork) -> None:
         super().__init__(settings, background)
         self._connections = Connections(_unshared_http, settings.tls)
 

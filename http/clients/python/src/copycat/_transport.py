@@ -7,7 +7,7 @@ import random
 import ssl
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple, Protocol
 from urllib.parse import quote, urlencode
 
 import httpx
@@ -18,10 +18,7 @@ from ._process import PerProcess, process
 from ._responses import read, unanswered
 from ._settings import Settings
 from ._values import Json, duration
-from ._writers import Write
-
-if TYPE_CHECKING:
-    from ._background import Background
+from ._writers import Write, Writers
 
 log = logging.getLogger("copycat")
 
@@ -42,10 +39,21 @@ class Reply(NamedTuple):
     token: str
 
 
+class BackgroundWork(Protocol):
+    """What a transport needs of the work that outlives its calls."""
+
+    was_answered: bool
+    writers: Writers
+
+    def undo(self, plan: Callable[["Transport"], Plan[None]]) -> None: ...
+    def settle(self) -> Plan[None]: ...
+    def acknowledge_all(self, transport: "Transport") -> Plan[None]: ...
+
+
 class Transport(ABC):
     event: Callable[[float], Expiry]
 
-    def __init__(self, settings: Settings, background: "Background") -> None:
+    def __init__(self, settings: Settings, background: BackgroundWork) -> None:
         self.settings, self.background = settings, background
         self.closing = self.closed = False
         # The plans that end the open sessions and claims of this process.
