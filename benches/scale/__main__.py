@@ -6,7 +6,7 @@ import signal
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
-from . import distant, failover, footprint, leases, ranges, table, watches
+from . import distant, footprint, leases, ranges, table, watches
 from .servers import ETCD, cluster
 from .trial import REFUSALS, Result, Trial
 
@@ -25,9 +25,7 @@ LOADS = {
     "resume": Load(watches.resume, [100, 1000]),
     "progress-notify": Load(watches.progress_notify, [100, 10_000]),
     "progress-request": Load(watches.progress_request, [1000, 10_000]),
-    "fan-out": Load(watches.fan_out, [1000]),
     "stalled": Load(watches.stalled, [40], memory="1GiB"),
-    "failover": Load(failover.failover, [8] * 7, servers=3),
     "large-put": Load(distant.large_put, [1_000_000]),
     "keep-alives": Load(leases.keep_alives, [1000, 10_000], servers=3),
     "grants": Load(leases.grants, [70_000]),

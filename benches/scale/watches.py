@@ -58,14 +58,6 @@ async def progress_request(trial: Trial, n: int) -> None:
         await watches.read_until(lambda: watches.notifications > 0)
 
 
-async def fan_out(trial: Trial, n: int) -> None:
-    streams, rounds = [await trial.client.watch([{"key": b"k"}]) for _ in range(n)], 10
-    with trial.cpu("One event to N streams", per=rounds):
-        for turn in range(rounds):
-            await trial.client.put(b"k")
-            await asyncio.gather(*(it.expect(turn + 1) for it in streams))
-
-
 async def stalled(trial: Trial, n: int) -> None:
     first, streams, pages = await trial.client.put(b"start"), [], 10
     await trial.client.load(keys("k", 2000), 3072)

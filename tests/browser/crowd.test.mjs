@@ -30,7 +30,7 @@ describe("a crowded cluster", { timeout: 3_600_000 }, () => {
   test("every page draws only the rows in sight", async () => {
     await page.locator(PAGES.overview).first().waitFor();
     for (const to of Object.keys(PAGES)) {
-      const { rows } = await usePage(page, to, LONG ? 3000 : 0);
+      const rows = await usePage(page, to, LONG ? 3000 : 0);
       assert.ok(rows < 120, `${to} has ${rows} rows`);
       if (to === "sessions") await page.waitForURL(/filter=o\+12/);
     }

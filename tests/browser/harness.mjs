@@ -1,7 +1,7 @@
 // Real servers, a real browser, and what both are asked.
 
 import { spawn } from "node:child_process";
-import { existsSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, openSync, rmSync } from "node:fs";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -126,13 +126,6 @@ export class Cluster {
 
   signal(id, name) {
     this.processes.get(id).kill(name);
-  }
-
-  usage(id) {
-    const stat = readFileSync(`/proc/${this.processes.get(id).pid}/stat`, "utf8");
-    const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
-    // Clock ticks are hundredths of a second on every Linux.
-    return (Number(fields[11]) + Number(fields[12])) / 100;
   }
 
   async get(id, path) {

@@ -99,27 +99,23 @@ export const PAGES = {
 
 /**
  * Opens one of PAGES, stays for some milliseconds, and types into its filter. Returns its number of
- * rows, and the milliseconds until it was shown and of its slowest keystroke.
+ * rows.
  */
 export function usePage(page, to, stay) {
   return page.evaluate(async ([to, ready, stay]) => {
     const painted = () => new Promise((done) => requestAnimationFrame(() => setTimeout(done)));
-    const begun = performance.now();
     location.hash = `#/${to}`;
     do await painted();
     while (!document.querySelector(ready));
-    const [shown, strokes] = [performance.now() - begun, [0]];
     await new Promise((done) => setTimeout(done, stay));
     const rows = document.querySelectorAll(".table-row").length;
     const field = document.querySelector("main input:not([type])");
     field?.focus();
     for (const letter of field ? "o 12" : "") {
       await new Promise((done) => setTimeout(done, stay / 20));
-      const pressed = performance.now();
       document.execCommand("insertText", false, letter);
       await painted();
-      strokes.push(performance.now() - pressed);
     }
-    return { rows, shown, stroke: Math.max(...strokes) };
+    return rows;
   }, [to, PAGES[to], stay]);
 }
