@@ -1,127 +1,25 @@
 // Real servers, a real browser, and what both are asked.
 
-import { spawn } from "node:child_process";
-import { existsSync, mkdtempSync, openSync, rmSync } from "node:fs";
-import { createServer } from "node:net";
-import { tmpdir } from "node:os";
+import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { chromium } from "playwright-core";
+import { Cluster as Servers } from "../kit/node/cluster.mjs";
+import { PATIENCE, sleep, until } from "../kit/node/wait.mjs";
 
-/** How long anything may take that should take no time: on a busy machine, or never. */
-export const PATIENCE = Number(process.env.COPYCAT_PATIENCE || 90_000);
+export { PATIENCE, sleep, until };
 
 /** True in the campaign, which runs the long versions on a quiet machine. */
 export const LONG = process.env.COPYCAT_TEST_LONG === "1";
 
 const CHROMIUM = process.env.COPYCAT_CHROMIUM || "/usr/bin/chromium";
-const BINARY = process.env.COPYCAT_BINARY;
 
-export const sleep = (ms) => new Promise((done) => setTimeout(done, ms));
-
-/** Waits until `look` gives something; an error counts as not yet. */
-export async function until(what, look) {
-  const start = Date.now();
-  let last;
-  while (Date.now() - start < PATIENCE) {
-    try {
-      const found = await look();
-      if (found) return found;
-    } catch (e) {
-      last = e;
-    }
-    await sleep(50);
-  }
-  throw new Error(`waited ${PATIENCE} ms in vain for ${what}${last ? `: ${last}` : ""}`);
-}
-
-async function isFree(port) {
-  return new Promise((done) => {
-    const server = createServer();
-    server.once("error", () => done(false));
-    server.listen(port, "127.0.0.1", () => server.close(() => done(true)));
-  });
-}
-
-/** Below those of the system and of the other tests, so that they stay free for their server. */
-async function freePorts(count) {
-  for (let first = 11_000 + (process.pid % 200) * 20; first < 16_000; first += count) {
-    const all = await Promise.all([...Array(count).keys()].map((i) => isFree(first + i)));
-    if (all.every(Boolean)) return first;
-  }
-  throw new Error("no free ports");
-}
-
-export class Cluster {
-  static async start(arguments_ = [], size = 3) {
-    if (!BINARY || !existsSync(BINARY))
-      throw new Error("COPYCAT_BINARY names no program: run `make browser`");
-    const cluster = new this();
-    cluster.directory = mkdtempSync(join(tmpdir(), "copycat-browser-"));
-    cluster.first = await freePorts(20);
-    cluster.arguments = arguments_;
-    cluster.processes = new Map();
-    cluster.ids = Array.from({ length: size }, (_, i) => i + 1);
-    await cluster.prepare?.();
-    for (const id of cluster.ids) cluster.run(id);
-    await Promise.all(cluster.ids.map((id) => cluster.ready(id)));
-    return cluster;
-  }
-
-  url(id) {
-    return `http://127.0.0.1:${this.first + id - 1}`;
-  }
-
-  peer(id) {
-    return `127.0.0.1:${this.first + 9 + id}`;
-  }
-
-  addresses(id) {
-    return ["--peer", this.peer(id)];
-  }
-
-  run(id, how = ["--bootstrap", this.ids.map((i) => `${i}=${this.peer(i)}`).join(",")]) {
-    const log = openSync(join(this.directory, `server-${id}.log`), "a");
-    const [program, ...before] = [...(this.wrapper?.(id) ?? []), BINARY];
-    const child = spawn(
-      program,
-      [
-        ...before,
-        "server",
-        "--id",
-        String(id),
-        "--data",
-        join(this.directory, `server-${id}`),
-        "--http",
-        new URL(this.url(id)).host,
-        ...this.addresses(id),
-        ...how,
-        ...this.arguments,
-      ],
-      { stdio: ["ignore", log, log] },
-    );
-    this.processes.set(id, child);
-  }
-
+export class Cluster extends Servers {
   /** A server that joins the others; it is none of those that are looked after. */
   async join(id, type) {
     this.run(id, ["--join", this.ids.map((i) => this.peer(i)).join(","), "--type", type]);
     await until(`server ${id} to be a member`, async () =>
       (await this.get(1, "/v1/cluster")).members.some((m) => m.id === id),
     );
-  }
-
-  async ready(id) {
-    await until(`server ${id} to be ready`, async () => (await fetch(`${this.url(id)}/readyz`)).ok);
-  }
-
-  /** kill -9 */
-  async kill(id) {
-    const child = this.processes.get(id);
-    this.processes.delete(id);
-    if (child.exitCode !== null) return;
-    const gone = new Promise((done) => child.once("exit", done));
-    child.kill("SIGKILL");
-    await gone;
   }
 
   signal(id, name) {
@@ -190,11 +88,6 @@ export class Cluster {
       const isNamed = (id) => named.filter((n) => n === id).length > this.ids.length / 2;
       return named.find((id) => this.processes.has(id) && isNamed(id));
     });
-  }
-
-  async stop() {
-    await Promise.all([...this.processes.keys()].map((id) => this.kill(id)));
-    rmSync(this.directory, { recursive: true, force: true });
   }
 }
 

@@ -13,7 +13,7 @@ const OUTAGE = 4000;
 class BackedUp extends Cluster {
   prepare() {
     this.target = join(this.directory, "backups");
-    this.arguments.push("--backup-to", this.target, "--backup-every", "3s");
+    this.flags.push("--backup-to", this.target, "--backup-every", "3s");
   }
 }
 

@@ -1,7 +1,7 @@
 // Clusters with a slow network, a load, and a crowd.
 
 import { Agent, request } from "node:http";
-import { connect, createServer } from "node:net";
+import { delay } from "../kit/node/relay.mjs";
 import { Cluster, sleep } from "./harness.mjs";
 
 /**
@@ -11,26 +11,14 @@ import { Cluster, sleep } from "./harness.mjs";
 export class Delayed extends Cluster {
   delays = {};
 
-  addresses(id) {
-    return ["--peer", this.peer(id + 5), "--advertise-peer", this.peer(id)];
+  line(id) {
+    return [...super.line(id, this.peer(id + 5)), "--advertise-peer", this.peer(id)];
   }
 
   prepare() {
     const port = (id) => Number(this.peer(id).split(":")[1]);
-    const pass = (id) => (near) => {
-      const far = connect({ port: port(id + 5), host: "127.0.0.1", noDelay: true });
-      let order = Promise.resolve();
-      near.on("data", (bytes) => {
-        const delay = this.delays[id];
-        const due = delay > 0 ? sleep(delay) : delay;
-        order = order.then(() => due).then(() => far.write(bytes));
-      });
-      far.pipe(near);
-      const end = () => [near, far].forEach((socket) => socket.destroy());
-      for (const socket of [near, far]) socket.on("error", end).on("close", end);
-    };
-    for (const id of this.ids)
-      createServer({ noDelay: true }, pass(id)).listen(port(id), "127.0.0.1").unref();
+    const hold = (id) => (this.delays[id] > 0 ? sleep(this.delays[id]) : this.delays[id]);
+    for (const id of this.ids) delay(port(id), port(id + 5), () => hold(id));
   }
 }
 

@@ -11,9 +11,10 @@ const MOUNTS = spawnSync("unshare", ["-rm", "mount", "-t", "tmpfs", "x", "/tmp"]
 
 /** Server 1 has a small disk of its own. */
 class Cramped extends Cluster {
-  wrapper(id) {
+  line(id) {
     const mount = 'mount -t tmpfs -o size=200m x "$0" && exec "$@"';
-    return id === 1 && MOUNTS ? ["unshare", "-rm", "sh", "-c", mount, this.directory] : [];
+    const wrapper = id === 1 && MOUNTS ? ["unshare", "-rm", "sh", "-c", mount, this.directory] : [];
+    return [...wrapper, ...super.line(id)];
   }
 }
 

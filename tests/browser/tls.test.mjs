@@ -14,10 +14,6 @@ const copycat = (...words) =>
   execFileSync(process.env.COPYCAT_BINARY, words, { encoding: "utf8", stdio: "pipe" });
 
 class Secured extends Cluster {
-  url(id) {
-    return super.url(id).replace("http:", "https:");
-  }
-
   /** Repeats a command until it succeeds. Node's own client does not know the CA. */
   insist(id, ...words) {
     return until(words[0], () => [copycat(...words, "--endpoint", this.url(id), "--tls", certs)]);

@@ -1,20 +1,22 @@
 // Real servers, and stand-ins for proxies in front of them.
 
 import assert from "node:assert/strict";
-import { execFile, spawn } from "node:child_process";
+import { execFile } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync } from "node:fs";
-import { createServer, type IncomingMessage, type RequestListener, request } from "node:http";
-import type { AddressInfo } from "node:net";
-import { join, resolve } from "node:path";
+import { mkdtempSync } from "node:fs";
+import { resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { text } from "copycat-client";
+import { BINARY, Cluster } from "testkit/cluster.mjs";
+
+export { forward, serve } from "testkit/relay.mjs";
 
 export const textOf = (item: { value: Uint8Array } | null | undefined) =>
   item && text(item.value);
 export const aborted = async (signal: AbortSignal) => signal.aborted || once(signal, "abort");
 
+/** Unlike the wait of the kit, this fails at the first error. */
 export async function until(condition: () => unknown) {
   for (const end = Date.now() + 60_000; !(await condition()); await sleep(20)) {
     assert.ok(Date.now() < end, `never true: ${condition}`);
@@ -35,57 +37,17 @@ export function script(code: string, variables: Record<string, string>) {
 }
 
 export async function cli(...args: string[]) {
-  return (await promisify(execFile)(process.env.COPYCAT_BINARY ?? "", args)).stdout.trim();
+  return (await promisify(execFile)(BINARY, args)).stdout.trim();
 }
 
-/** Starts a cluster of one, on other ports if the first are taken. */
+/** Starts a cluster of one. A last flag of `--tls` gets new certificates. */
 export async function cluster(...flags: string[]) {
-  const binary = process.env.COPYCAT_BINARY ?? assert.fail("COPYCAT_BINARY is not set");
-  for (let attempt = 1; ; attempt++) {
-    const cwd = resolve(mkdtempSync("cluster-"));
-    const address = `127.0.0.1:${18_600 + Math.floor(Math.random() * 400)}`;
-    const all = ["dev", "--servers=1", "--durability=never", `--http=${address}`, ...flags];
-    const child = spawn(binary, all, { cwd });
-    const exited = once(child, "close");
-    process.once("exit", () => child.kill("SIGKILL"));
-    let log = "";
-    for (const stream of [child.stdout, child.stderr]) stream.on("data", (part) => (log += part));
-    const url = `${flags.includes("--tls") ? "https" : "http"}://${address}`;
-    const stop = async () => {
-      child.kill("SIGKILL");
-      await exited;
-      rmSync(cwd, { recursive: true });
-    };
-    await until(() => child.exitCode !== null || log.includes(url));
-    const ca = join(cwd, "copycat-certs/ca.crt");
-    if (child.exitCode === null) return { url, ca, log: () => log, [Symbol.asyncDispose]: stop };
-    await stop();
-    assert.ok(attempt < 5, log);
+  if (flags.at(-1) === "--tls") {
+    const certs = resolve(mkdtempSync("tls-"), "certs");
+    await cli("cert", "init", certs, "--host=127.0.0.1");
+    flags.push(certs);
   }
-}
-
-export async function serve(listener: RequestListener) {
-  const server = createServer(listener).listen(0, "127.0.0.1");
-  await once(server, "listening");
-  return {
-    url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
-    [Symbol.dispose]: () => server.close().closeAllConnections(),
-  };
-}
-
-type Exchange = Parameters<RequestListener>;
-
-/** Forwards a request. Its reply is passed on unless `intercept` returns true. */
-export function forward(
-  url: string,
-  [incoming, outgoing]: Exchange,
-  intercept: (reply: IncomingMessage) => unknown = () => false,
-) {
-  const headers = { ...incoming.headers, host: new URL(url).host };
-  const options = { method: incoming.method, headers, agent: false };
-  const upstream = request(url + incoming.url, options, (reply) => {
-    if (intercept(reply)) reply.resume();
-    else reply.pipe(outgoing.writeHead(reply.statusCode ?? 502, reply.headers));
-  });
-  incoming.pipe(upstream).on("error", () => outgoing.destroy());
+  const it = await Cluster.start(["--durability=never", ...flags], 1);
+  const stop = () => it.stop();
+  return { url: it.url(1), ca: it.ca, log: () => it.log(1), [Symbol.asyncDispose]: stop };
 }
