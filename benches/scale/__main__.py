@@ -6,8 +6,10 @@ import signal
 from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
+from testkit.etcd import ETCD
+
 from . import distant, footprint, leases, ranges, table, watches
-from .servers import ETCD, cluster
+from .servers import cluster
 from .trial import REFUSALS, Result, Trial
 
 

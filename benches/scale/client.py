@@ -10,7 +10,7 @@ from aetcd import rpc  # type: ignore[import-not-found]
 
 __all__ = ["grpc", "rpc"]  # The other modules get these untyped packages from here.
 
-HOST, BATCH, PAGE = "127.0.0.1", 100, 500
+BATCH, PAGE = 100, 500
 T = TypeVar("T")
 
 
@@ -43,8 +43,8 @@ async def in_parallel(task: Callable[[T], Awaitable[Any]], items: Iterable[T], w
 class Client:
     """One connection. Without `has_growing_window`, it takes only 64 KiB that nobody reads."""
 
-    def __init__(self, port: int, has_growing_window: bool = True) -> None:
-        self.channel = grpc.aio.insecure_channel(f"ipv4:{HOST}:{port}", [
+    def __init__(self, address: str, has_growing_window: bool = True) -> None:
+        self.channel = grpc.aio.insecure_channel(f"ipv4:{address}", [
             ("grpc.max_receive_message_length", -1), ("grpc.use_local_subchannel_pool", 1),
             ("grpc.enable_http_proxy", 0), ("grpc.enable_retries", 0),
             ("grpc.initial_reconnect_backoff_ms", 100), ("grpc.max_reconnect_backoff_ms", 100),

@@ -6,8 +6,10 @@ import random
 import tempfile
 from pathlib import Path
 
+from testkit.etcd import ETCD
+
 from .client import keys, rpc
-from .servers import ETCD, Server
+from .servers import Server
 from .trial import Trial
 
 VALUE, REST = 256, 15 * 60

@@ -2,8 +2,10 @@
 
 import tempfile
 
+from testkit.etcd import ETCD
+
 from .client import PAGE, in_parallel, keys, rpc, under
-from .servers import ETCD, Server
+from .servers import Server
 from .trial import Trial
 
 VALUE = 3072
@@ -75,8 +77,8 @@ async def native(trial: Trial, n: int) -> None:
     revision = await trial.client.put(b"start")
     await trial.client.load(names, 20)
     with trial.cpu("`diff` of N rewritten keys"):
-        assert trial.leader.command(f"diff --prefix k/ --from {revision}").count(b"k/") >= n
+        assert trial.leader.command(f"diff --prefix k/ --from {revision}").count("k/") >= n
     with trial.cpu("`list --at` of N rewritten keys"):
-        assert trial.leader.command(f"list k/ --at {revision}").count(b"k/") == n
+        assert trial.leader.command(f"list k/ --at {revision}").count("k/") == n
     with trial.cpu("`undo` of N rewritten keys"):
         trial.leader.command(f"undo --prefix k/ --to {revision}")

@@ -65,7 +65,7 @@ async def stalled(trial: Trial, n: int) -> None:
     async with AsyncExitStack() as stack:
         with trial.memory("N watchers resume 6 MB behind and stop reading"):
             for _ in range(n):
-                client = Client(trial.leader.port, has_growing_window=False)
+                client = Client(trial.leader.address, has_growing_window=False)
                 stack.push_async_callback(client.channel.close)
                 streams.append(rpc.WatchStub(client.channel).Watch())
                 await streams[-1].write(request)

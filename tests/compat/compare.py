@@ -12,7 +12,7 @@ import flags
 import library
 import packages
 import routes
-import server
+from testkit import Cluster
 
 HERE = Path(__file__).resolve().parent
 RELEASES = HERE / "releases"
@@ -77,8 +77,8 @@ def check_packages(source: Path, program: Path | None, record: Path | None, work
             release = baseline.parent
             released = packages.Package(current.language, release, work)
             for which, package in ("released", released), ("current", current):
-                with server.running(program) as url:
-                    package.run(release / "tour", url)
+                with Cluster(program, level=0) as cluster:
+                    package.run(release / "tour", cluster.urls[0])
                 print(f"compat: {name} tour of {release.name}: passed with the {which} package")
     return all(results)
 

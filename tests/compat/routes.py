@@ -1,18 +1,16 @@
 """Lists the routes of the HTTP API with their input and output, from a server's OpenAPI."""
 
 import json
-import urllib.request
 from pathlib import Path
 
-import server
 from facts import LIMITS, Facts, Json
+from testkit import Cluster
 
 
 def fetch(program: Path) -> Json:
     """Starts a server on free ports, and returns its OpenAPI document."""
-    with server.running(program) as url:
-        direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-        return json.load(direct.open(f"{url}/openapi.json", timeout=60))
+    with Cluster(program, level=0) as cluster:
+        return json.loads(cluster.text("GET /openapi.json", 0))
 
 
 def contents(body: Json) -> Json:

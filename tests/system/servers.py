@@ -1,15 +1,15 @@
 """Three real servers, in namespaces of their own."""
 
-import http.client
 import os
 import subprocess
 import sys
 import tempfile
-import time
 
 PROGRAM = os.path.realpath(sys.argv[1])
 ROOT = os.path.realpath(f"{os.path.dirname(__file__)}/../..")
-IDS = [1, 2, 3]
+sys.path.append(f"{ROOT}/tests/kit/python")
+
+from testkit import Cluster, eventually, send
 
 
 def sh(line):
@@ -38,31 +38,12 @@ def start(name, line):
         return subprocess.Popen(["bash", "-c", f"exec {line}"], stdout=log, stderr=log)
 
 
-def server(n):
-    members = ",".join(f"{n}=10.0.0.{n}:9700" for n in IDS)
-    own = f"--id {n} --data s{n} --http 10.0.0.{n}:8700 --peer 10.0.0.{n}:9700"
-    return start(f"s{n}", f"{PROGRAM} server {own} --insecure --bootstrap {members}")
-
-
-def send(host, method, path, body=None, headers=None, timeout=90):
-    connection = http.client.HTTPConnection(host, timeout=timeout)
-    connection.request(method, path, body, headers or {})
-    return connection.getresponse()
+def three_hosts():
+    """Starts servers on the default ports of the addresses that `isolate` adds."""
+    return Cluster(
+        PROGRAM, 3, flags="--insecure", path=".", address=lambda n, port: f"10.0.0.{n + 1}:{port}"
+    ).__enter__()
 
 
 def until(what, holds, seconds=90):
-    """Returns the first true result of a function. A broken connection counts as false."""
-    end = time.monotonic() + seconds
-    while time.monotonic() < end:
-        try:
-            if found := holds():
-                return found
-        except (OSError, http.client.HTTPException):
-            pass
-        time.sleep(0.1)
-    raise AssertionError(f"waited in vain for {what}")
-
-
-def await_ready():
-    for n in IDS:
-        until(f"server {n}", lambda: send(f"10.0.0.{n}:8700", "GET", "/readyz").status == 200)
+    return eventually(holds, what, seconds)

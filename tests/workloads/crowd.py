@@ -8,7 +8,7 @@ from contextlib import suppress
 
 import checks
 from journal import Alarm, Journal, Mark
-from servers import ENVIRONMENT
+from testkit import ENVIRONMENT
 
 # The time without progress after which a wait ends. It is long, for machines that are busy.
 PATIENCE = 120
@@ -38,10 +38,9 @@ class Crowd:
         self.processes.clear()
 
     def start(self, name, line, variables):
-        usual = {key: it for key, it in ENVIRONMENT.items() if not key.lower().endswith("_proxy")}
         with open(self.directory / f"{name}.log", "a") as log:
             self.processes[name] = subprocess.Popen(
-                line, env=usual | variables | {"WHO": name, "TMPDIR": str(self.directory)},
+                line, env=ENVIRONMENT | variables | {"WHO": name, "TMPDIR": str(self.directory)},
                 cwd=self.directory, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
                 start_new_session=True,
             )

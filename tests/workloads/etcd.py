@@ -5,47 +5,31 @@ limit on memory, so that a run can show how much they take.
 """
 
 import json
+import shutil
 import subprocess
 from collections import Counter
 
 from backup import FILE, Backup
 from cluster import Cluster
-from etcdctl import NEUTRAL
 from mistake import PREFIX, Mistake
 from report import say
-from servers import eventually
+from testkit import eventually
+from testkit.etcd import Etcd
 
 TRANSACTION_OPERATIONS = 128
 STOP_SECONDS = 15
 
 
-class EtcdCluster(Cluster):
+class EtcdCluster(Etcd, Cluster):
     """It uses the certificates of `copycat init`."""
 
-    def spawn(self, n, *more):
-        home, url = f"cluster/servers/{n + 1}", self.etcdctl.urls[n]
-        peers = [f"https://{peer}" for peer in self.peers]
-        tls = {
-            "cert-file": f"{home}/server.crt", "key-file": f"{home}/server.key",
-            "trusted-ca-file": self.ca, "client-cert-auth": "true",
-        }
-        flags = tls | {f"peer-{name}": value for name, value in tls.items()} | {
-            "name": n + 1, "data-dir": f"{home}/data",
-            "listen-client-urls": url, "advertise-client-urls": url,
-            "listen-peer-urls": peers[n], "initial-advertise-peer-urls": peers[n],
-            "initial-cluster": ",".join(f"{name}={peer}" for name, peer in enumerate(peers, 1)),
-        }
-        with open(self.path / f"server-{n + 1}.log", "a") as log:
-            return subprocess.Popen(
-                ["etcd-3.5", *(f"--{name}={value}" for name, value in flags.items()), *more],
-                cwd=self.path, env=NEUTRAL, stdout=log, stderr=log, start_new_session=True,
-            )
+    home = Cluster.home
 
     def admit_etcd_clients(self):
         """Any certificate of the CA has all rights."""
 
-    def await_ready(self, n):
-        eventually(lambda: self.etcdctl.run(n, "get", "ready", seconds=2), f"server {n + 1}")
+    def is_ready(self, n):
+        return self.etcdctl.run(n, "get", "ready", seconds=2)
 
     def await_exit(self, n):
         """etcd can hang at SIGTERM while it has stalled clients. A service manager kills it."""
@@ -72,7 +56,8 @@ class EtcdCluster(Cluster):
             eventually(lambda: self.etcdctl.run(other, "member", *line), f"member {line[0]}")
 
         member = self.status(n)["header"]["member_id"]
-        self.destroy(n)
+        self.kill(n)
+        shutil.rmtree(self.path / f"etcd-{n + 1}")
         change("remove", f"{member:x}")
         change("add", str(n + 1), f"--peer-urls=https://{self.peers[n]}")
         self.restart(n, "--initial-cluster-state=existing")

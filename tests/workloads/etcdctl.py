@@ -4,20 +4,14 @@ import json
 import subprocess
 from base64 import b64decode
 
-from servers import ENVIRONMENT, HOST, free_port
+from testkit import ENVIRONMENT
 
 CLIENT = "workload"
-# etcd and etcdctl read their flags from the environment too.
-NEUTRAL = {
-    name: value for name, value in ENVIRONMENT.items()
-    if not name.startswith("ETCD") and not name.lower().endswith("_proxy")
-}
 
 
 class Etcdctl:
-    def __init__(self, certificates):
-        self.ports = [free_port() for _ in range(3)]
-        self.urls = [f"https://{HOST}:{port}" for port in self.ports]
+    def __init__(self, certificates, addresses):
+        self.urls = [f"https://{it}" for it in addresses]
         self.variables = {
             "ETCDCTL_ENDPOINTS": ",".join(self.urls),
             "ETCDCTL_CACERT": f"{certificates}/ca.crt",
@@ -28,7 +22,7 @@ class Etcdctl:
     def run(self, n, *line, seconds=120, **options):
         done = subprocess.run(
             ["etcdctl-3.5", f"--command-timeout={seconds}s", "--write-out=json", *line],
-            env=NEUTRAL | self.variables | {"ETCDCTL_ENDPOINTS": self.urls[n]},
+            env=ENVIRONMENT | self.variables | {"ETCDCTL_ENDPOINTS": self.urls[n]},
             capture_output=True, text=True, **options,
         )
         if done.returncode:

@@ -49,6 +49,8 @@ def run(options, cluster, crowd, meter, mistake, backup):
 
     def under_load():
         report.say("loading the data and connecting the clients")
+        if cluster.etcdctl:
+            cluster.admit_etcd_clients()
         mistake.prepare()
         workload.prepare()
         with meter:

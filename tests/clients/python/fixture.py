@@ -7,7 +7,8 @@ import uuid
 
 import copycat
 from flavours import FLAVOURS, in_thread
-from servers import PATIENCE, Cluster, Proxy, eventually
+from testkit import PATIENCE, Cluster, eventually
+from testkit.proxy import Proxy
 
 cluster = Cluster(os.environ["COPYCAT_BIN"]).__enter__()
 atexit.register(cluster.__exit__)
@@ -29,7 +30,7 @@ class Fixture:
         return client
 
     def proxy(self):
-        proxy = Proxy(cluster.ports[0])
+        proxy = Proxy(cluster.http[0])
         self.addCleanup(proxy.__exit__)
         return proxy
 

@@ -10,7 +10,8 @@ from unittest.mock import patch
 import copycat
 from fixture import Fixture, cluster, soon
 from flavours import in_thread
-from servers import HOST, eventually, lose_reply, refuse, relay
+from testkit import HOST, eventually
+from testkit.proxy import lose_reply, refuse, relay
 
 
 class Both(Fixture):

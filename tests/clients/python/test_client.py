@@ -14,7 +14,8 @@ import copycat
 from copycat import txn
 from fixture import Fixture, cluster, soon
 from flavours import in_thread
-from servers import eventually, hang, lose_reply, refuse
+from testkit import eventually
+from testkit.proxy import hang, lose_reply, refuse
 
 ODD = [b".", b"..", b"a/../b", b"/a//", b"a b+c%2F&d=#?", "é\u2028".encode(), b"\0\xff\r\n"]
 

@@ -12,7 +12,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import httpx
 from fixture import cluster
-from servers import ENVIRONMENT, HOST, PATIENCE, Cluster, Proxy, eventually, hang, relay
+from testkit import ENVIRONMENT, HOST, PATIENCE, Cluster, eventually
+from testkit.proxy import Proxy, hang, relay
 
 
 class Processes(unittest.TestCase):
@@ -62,7 +63,7 @@ class Processes(unittest.TestCase):
 
         cluster.call("PUT kv/ctrl-c/1", body="job")
         for program in ("pops", "pops_in_event_loop"):
-            with Proxy(cluster.ports[0]) as proxy:
+            with Proxy(cluster.http[0]) as proxy:
                 proxy.inject("DELETE", stall)
                 process = self.start(f"programs {program} ctrl-c/", url=proxy.url)
                 self.assertTrue(taken.acquire(timeout=PATIENCE))
@@ -83,7 +84,7 @@ class Processes(unittest.TestCase):
                 acknowledged.update(json.loads(exchange.body)["keys"])
             relay(exchange)
 
-        with Proxy(cluster.ports[0]) as proxy:
+        with Proxy(cluster.http[0]) as proxy:
             proxy.default = record
             self.passes("exits", url=proxy.url)
             eventually(lambda: acknowledged == written, "the acknowledgements")

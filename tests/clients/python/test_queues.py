@@ -13,7 +13,8 @@ import copycat
 from copycat import txn
 from fixture import Fixture, cluster, soon
 from flavours import in_thread
-from servers import PATIENCE, eventually, hang, lose_reply, refuse
+from testkit import PATIENCE, eventually
+from testkit.proxy import hang, lose_reply, refuse
 
 
 class Both(Fixture):

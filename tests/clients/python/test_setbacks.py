@@ -9,7 +9,8 @@ import copycat
 import recipes
 from fixture import Fixture, cluster, soon
 from flavours import in_thread
-from servers import eventually, hang, lose_reply, refuse
+from testkit import eventually
+from testkit.proxy import hang, lose_reply, refuse
 
 FULL = refuse(507, "storage_full")
 

@@ -40,7 +40,8 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
 import scenarios
-from servers import ENVIRONMENT, PATIENCE, Cluster, Proxy
+from testkit import ENVIRONMENT, PATIENCE, Cluster
+from testkit.proxy import Proxy
 
 
 class Driver(subprocess.Popen):
@@ -68,7 +69,7 @@ class World(ExitStack):
         return self.enter_context(Cluster(self.binary, **options))
 
     def proxy(self, cluster, server=0):
-        return self.enter_context(Proxy(cluster.ports[server]))
+        return self.enter_context(Proxy(cluster.http[server]))
 
     def client(self, *endpoints, **variables):
         variables = ENVIRONMENT | variables | {"COPYCAT_ENDPOINT": ",".join(endpoints)}

@@ -3,7 +3,8 @@
 import signal
 import threading
 
-from servers import PATIENCE, eventually, hang, lose_reply, refuse, relay
+from testkit import PATIENCE, eventually
+from testkit.proxy import hang, lose_reply, refuse, relay
 
 WRITE = "^(PUT|POST|DELETE) /v1/(kv|transactions|commands)"
 
@@ -185,8 +186,9 @@ def trimmed_history(world):
 
 def start_from_backup(cluster):
     cluster.stop()
-    cluster.command(f"snapshot restore backup --data new-0 --id 1 --bootstrap {cluster.members}")
-    cluster.start("new")
+    (cluster.path / "server-1").rename(cluster.path / "old")
+    cluster.command(f"snapshot restore backup {cluster.identity(0)}")
+    cluster.start()
 
 
 def restore(world):

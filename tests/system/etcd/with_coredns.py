@@ -26,10 +26,10 @@ Path("Corefile").write_text(f"""example.test:5300 {{
 start("coredns", "coredns")
 addresses = ["192.0.2.1", "192.0.2.2"]
 for n, address in enumerate(addresses):
-    cluster.copycat(f"put /skydns/test/example/web/{n} '{json.dumps({'host': address})}'")
+    cluster.command(f"put /skydns/test/example/web/{n} '{json.dumps({'host': address})}'")
 until("both addresses", lambda: sorted(dig("+short").split()) == addresses)
-cluster.copycat("delete /skydns/test/example/web/0")
+cluster.command("delete /skydns/test/example/web/0")
 assert dig("+short") == addresses[1]
-cluster.copycat("delete /skydns/test/example/web/1")
+cluster.command("delete /skydns/test/example/web/1")
 assert "NXDOMAIN" in dig("+comments")
 print("coredns: records were resolved and removed")

@@ -59,8 +59,8 @@ class Traffic:
 isolate()
 cluster = Cluster(secure=True)
 sh(f"{PROGRAM} cert client certs kube")
-cluster.copycat("auth role put kube --keys =write --sessions")
-cluster.copycat("auth token create cert@kube --role kube")
+cluster.command("auth role put kube --keys =write --sessions")
+cluster.command("auth token create cert@kube --role kube")
 
 api = Client("certs/ca.crt", secrets.token_hex())
 start_apiserver(api)

@@ -81,7 +81,7 @@ for node in nodes:
     node.terminate()
     node.wait(60)
 sh(f"etcdctl --endpoints {url} get --prefix /service/main/ -w json >export.json")
-cluster.copycat("import --from-etcd export.json")
+cluster.command("import --from-etcd export.json")
 etcd.kill()
 nodes = [patroni(n, ENDPOINTS) for n in NODES]
 await_primary(1)

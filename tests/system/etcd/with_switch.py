@@ -7,8 +7,10 @@ import subprocess
 from pathlib import Path
 
 from apiserver import FLAGS, PORT, start_apiserver
-from cluster import ENDPOINTS, MEMBERS, Client, server_command
-from servers import IDS, PROGRAM, isolate, sh, start, until
+from cluster import ENDPOINTS, LAYOUT, Client
+from servers import PROGRAM, isolate, sh, start, until
+from testkit import Cluster
+from testkit.etcd import Etcd
 
 REVISION = 500_000_000
 LARGE = 1_400_000
@@ -18,68 +20,41 @@ ETCDCTL = (
     f"etcdctl-3.5 --command-timeout 30s --cacert {FLAGS['etcd-cafile']} "
     f"--cert {FLAGS['etcd-certfile']} --key {FLAGS['etcd-keyfile']}"
 )
-PEERS = {n: f"http://127.0.0.1:{2500 + n}" for n in IDS}
 
 
 def etcdctl(line, n=1):
     return sh(f"{ETCDCTL} --endpoints https://{ENDPOINTS[n - 1]} {line} 2>>etcdctl.log")
 
 
-def await_store():
+def start_store(store):
+    for n in store.servers:
+        store.spawn(n)
     line = f"{ETCDCTL} --endpoints {FLAGS['etcd-servers']} endpoint health"
     until("the store", lambda: subprocess.run(line.split(), capture_output=True).returncode == 0)
-
-
-def stop(*processes):
-    for process in processes:
-        process.kill()
-        process.wait()
-
-
-def member(n, directory):
-    members = ",".join(f"e{m}={url}" for m, url in PEERS.items())
-    return (
-        f"--name e{n} --data-dir {directory}/{n} --initial-cluster {members} "
-        f"--initial-advertise-peer-urls {PEERS[n]}"
-    )
-
-
-def start_etcd(directory):
-    def command(n):
-        url = f"https://{ENDPOINTS[n - 1]}"
-        return (
-            f"etcd-3.5 {member(n, directory)} --listen-peer-urls {PEERS[n]} "
-            f"--listen-client-urls {url} --advertise-client-urls {url} --client-cert-auth "
-            "--trusted-ca-file certs/ca.crt --cert-file certs/server.crt "
-            "--key-file certs/server.key"
-        )
-
-    servers = [start(f"e{n}", command(n)) for n in IDS]
-    await_store()
-    return servers
+    return store
 
 
 def restore_etcd(file, flags=""):
-    directory = Path(file).stem
-    for n in IDS:
-        sh(f"etcdutl-3.5 snapshot restore {file} {member(n, directory)} {flags} &>>etcdutl.log")
-    return start_etcd(directory)
+    store = Etcd(PROGRAM, secure=True, **LAYOUT)
+    for n in store.servers:
+        sh(f"rm -r etcd-{n + 1}")
+        sh(f"etcdutl-3.5 snapshot restore {file} {store.identity(n)} {flags} &>>etcdutl.log")
+    return start_store(store)
 
 
 def restore_copycat(file):
-    sh(f"{PROGRAM} snapshot verify {file}")
-    for n in IDS:
-        sh(f"{PROGRAM} snapshot restore {file} --id {n} --data s{n} --bootstrap {MEMBERS}")
-    servers = [start(f"s{n}", server_command(n, "--tls certs --tls-require-client")) for n in IDS]
-    await_store()
-    return servers
+    store = Cluster(PROGRAM, flags="--tls certs --tls-require-client", **LAYOUT)
+    store.command(f"snapshot verify {file}")
+    for n in store.servers:
+        store.command(f"snapshot restore {file} {store.identity(n)}")
+    return start_store(store)
 
 
 def start_old_etcd():
     """Returns an empty etcd with the revision of one that has run for years."""
-    servers = start_etcd("new")
+    store = start_store(Etcd(PROGRAM, secure=True, **LAYOUT))
     etcdctl("snapshot save empty.db")
-    stop(*servers)
+    store.stop()
     return restore_etcd("empty.db", f"--bump-revision {REVISION} --mark-compacted")
 
 
@@ -158,15 +133,16 @@ add_objects("first")
 
 for target, restore in ("copycat", restore_copycat), ("etcd", restore_etcd):
     before = objects()
-    stop(apiserver)
+    apiserver.kill()
+    apiserver.wait()
     revision, keys, leases = contents(1)
     assert revision > REVISION and any("lease" in it for it in keys.values())
     assert any(len(it["value"]) * 3 / 4 > LARGE for it in keys.values())
     etcdctl(f"snapshot save to-{target}.db")
-    stop(*store)
+    store.stop()
 
     store = restore(f"to-{target}.db")
-    for n in IDS:
+    for n in (1, 2, 3):
         new_revision, new_keys, new_leases = contents(n)
         assert_same("keys", keys, new_keys)
         assert_same("leases", leases, new_leases)

@@ -5,7 +5,7 @@ from servers import isolate, send, start, until
 
 
 def route(path: str) -> None:
-    cluster.copycat(f"put traefik/http/routers/test/rule 'Path(`{path}`)'")
+    cluster.command(f"put traefik/http/routers/test/rule 'Path(`{path}`)'")
 
 
 def await_status(path: str, status: int) -> None:
@@ -14,7 +14,7 @@ def await_status(path: str, status: int) -> None:
 
 isolate()
 cluster = Cluster()
-cluster.copycat("put traefik/http/routers/test/service ping@internal")
+cluster.command("put traefik/http/routers/test/service ping@internal")
 route("/first")
 start(
     "traefik",

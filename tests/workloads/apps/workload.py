@@ -14,7 +14,7 @@ from pathlib import Path
 
 import checks
 from journal import Watch
-from servers import HOST, free_port
+from testkit import HOST, free_port
 
 HERE = Path(__file__).resolve().parent
 KEYS = " ".join(f"--keys {it}/=write" for it in "app jobs leases done runs services".split())

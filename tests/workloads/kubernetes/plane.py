@@ -3,7 +3,7 @@
 import json
 import secrets
 
-from servers import HOST, free_port
+from testkit import HOST, free_port
 
 from .api import Api, Failed
 from .objects import KINDS

@@ -17,7 +17,7 @@ class ClusterOnVolumes(Cluster):
     def __init__(self, binary: str, shape: Shape) -> None:
         super().__init__(binary, has_etcd_api=False)
         self.shape, self.memory, self.disk = shape, shape.memory, shape.disk
-        self.volumes = [self.path / f"cluster/servers/{n + 1}/volume" for n in range(3)]
+        self.volumes = [self.home(n) / "volume" for n in range(3)]
 
     def mount(self, n: int) -> None:
         if not (volume := self.volumes[n]).is_mount():
@@ -32,10 +32,10 @@ class ClusterOnVolumes(Cluster):
     def backups(self, n: int) -> Path:
         return (self.volumes[n] if self.shape.has_backups_on_volume else self.path) / "saved"
 
-    def spawn(self, n: int, *more: str) -> subprocess.Popen[bytes]:
+    def spawn(self, n: int, *more: str) -> None:
         self.mount(n)
         # `init` gives all servers the same path, which on one machine is the same volume.
-        return super().spawn(n, "--backup-to", self.backups(n), *more)
+        super().spawn(n, "--backup-to", self.backups(n), *more)
 
     def destroy(self, n: int) -> None:
         self.kill(n)
@@ -54,4 +54,4 @@ class ClusterOnVolumes(Cluster):
             self.mount(n)
             config = str(volume.with_name("copycat.toml"))
             self.operate("snapshot", "restore", copy, "--config", config, prefix=self.limited())
-        self.start_all()
+        self.start()

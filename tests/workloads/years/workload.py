@@ -6,7 +6,7 @@ import checks
 import faults
 from copycat import Client
 from report import say
-from servers import eventually
+from testkit import eventually
 from years.figures import Figures
 from years.shapes import MIB, SMALL_VALUE, smallest_server
 from years.volumes import ClusterOnVolumes
