@@ -29,7 +29,8 @@ class Backup:
         yield from checks.freshness(records, self.cut)
         say("restoring the backup")
         self.cluster.restore(FILE)
-        found = workload.verify_restored(checks.as_of(records, self.cut))
-        for kind, evidence in chain(found, mistake.verify()):
+        saved, keys = checks.as_of(records, self.cut), self.cluster.keys() - mistake.values.keys()
+        strays = checks.strays(saved, keys, workload.expects)
+        for kind, evidence in chain(workload.verify_restored(saved), mistake.verify(), strays):
             yield f"{kind} after the restore", evidence
         yield from checks.exits("restored server", self.cluster.exit_codes())

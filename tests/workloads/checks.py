@@ -8,7 +8,7 @@ from collections import Counter, defaultdict
 from itertools import pairwise
 from typing import NamedTuple
 
-from journal import Alarm, Call, Departure, Event, Hold, Mark, Watch
+from journal import Alarm, Call, Departure, Event, FailedLoad, Hold, Mark, Watch
 
 APPLIED = ("ok", "applied")
 
@@ -45,6 +45,14 @@ def puts(records, state, initial):
     for key, value in last.items():
         if state.get(key) != value and (key, state.get(key)) not in doubtful:
             yield "lost write", f"{key} is {state.get(key)!r}, not {value!r}"
+
+
+def strays(records, keys, is_expected):
+    """Each key is one that a call may have written, or that the workload expects without a call."""
+    writes = (it for it in records[Call] if it.verb in ("put", "add", "load", "session"))
+    for key in sorted(keys - {it.key for it in writes if it.outcome != "not_applied"}):
+        if not is_expected(key):
+            yield "stray key", f"nobody wrote {key}"
 
 
 def counters(records, state):
@@ -188,12 +196,20 @@ def holders(records):
         tokens[name] = token
 
 
-def errors(records, blows):
-    """Only a call that was in flight at the moment of a kill or pause may fail."""
+def errors(records, outages):
+    """Only a call that was in flight at a killed or paused server may fail."""
     for call in records[Call]:
-        if call.outcome != "ok" and not any(call.begin <= b and a <= call.end for a, b in blows):
+        if call.outcome != "ok" and not any(it.explains_call(call) for it in outages):
             took = f"at {call.end:.1f}, after {call.end - call.begin:.1f} s"
-            yield "client error", f"{call.who}: {call.verb} {call.key} {took}: {call.result}"
+            who = f"{call.who} (server: {call.server})" if call.server else call.who
+            yield "client error", f"{who}: {call.verb} {call.key} {took}: {call.result}"
+
+
+def loads(records, outages):
+    """A request of the dashboard may fail only because its server is out of service."""
+    for load in records[FailedLoad]:
+        if not any(it.explains_load(load) for it in outages):
+            yield "dashboard error", f"{load.url} at {load.end:.1f}: {load.error}"
 
 
 def alarms(records):

@@ -8,11 +8,10 @@ from collections import Counter
 
 import testkit
 from etcdctl import CLIENT, Etcdctl
+from outage import Outage
 from testkit import PATIENCE, eventually
 
 MEMORY = 1 << 30
-# The seconds that a gRPC client may take to notice a closed connection, on a busy machine.
-NOTICE = 0.1
 
 
 class Cluster(testkit.Cluster):
@@ -24,7 +23,7 @@ class Cluster(testkit.Cluster):
         self.ca = str(self.path / "cluster/ca.crt")
         self.etcdctl = Etcdctl(self.path / "cluster", self.etcd) if has_etcd_api else None
         self.memory: int | None = MEMORY  # The limit of the servers that start from now on.
-        self.blows = []  # The times just before and after each kill or pause.
+        self.outages = []  # They never overlap.
         self.killed = set()
         self.before_kill = lambda n: None
 
@@ -67,30 +66,27 @@ class Cluster(testkit.Cluster):
         for n in range(3):
             self.page("prefix=&count", n)
 
-    def strike(self, n, which):
+    def strike(self, n, kind, which):
         assert self.processes[n].poll() is None, f"server {n + 1} has exited"
-        before = time.time()
+        addresses, before = [self.http[n], *self.etcd[n : n + 1]], time.time()
         self.processes[n].send_signal(which)
-        self.blows.append((before, time.time()))
-
-    def prolong_blow(self):
-        """etcd's client sends writes to each server whose connection is open, and retries none."""
-        if self.etcdctl:
-            self.blows[-1] = (self.blows[-1][0], time.time() + NOTICE)
+        self.outages.append(Outage(kind, addresses, before, time.time()))
 
     def kill(self, n):
         self.before_kill(n)
-        self.strike(n, signal.SIGKILL)
+        self.strike(n, "kill", signal.SIGKILL)
         self.killed.add(self.processes[n])
         self.processes[n].wait()
-        self.prolong_blow()
+        self.outages[-1].over = time.time()
 
     def terminate(self, n):
-        """Stops a server gracefully. This is no blow, so it excuses no error."""
-        assert (process := self.processes[n]).poll() is None, f"server {n + 1} has exited"
         self.before_kill(n)
-        process.terminate()
+        self.strike(n, "stop", signal.SIGTERM)
         self.await_exit(n)
+
+    def restart(self, n, *more):
+        super().restart(n, *more)
+        self.outages[-1].ready = time.time()
 
     def await_exit(self, n):
         code = self.processes[n].wait(PATIENCE)
@@ -103,6 +99,7 @@ class Cluster(testkit.Cluster):
     def replace(self, n, other):
         """Takes the steps for a dead server in docs/operations.md, through another server."""
         self.destroy(n)
+        self.outages[-1].is_replaced = True
         self.operate("cluster", "remove", str(n + 1))
         self.restart(n, "--join", self.peers[other])
 
@@ -111,13 +108,16 @@ class Cluster(testkit.Cluster):
             return any((it["id"], it["type"]) == (n + 1, "active") for it in members)
 
         eventually(is_voter, f"server {n + 1} to vote")
+        self.outages[-1].ready = time.time()
 
     def pause(self, n):
-        self.strike(n, signal.SIGSTOP)
+        self.strike(n, "pause", signal.SIGSTOP)
 
     def resume(self, n):
+        self.outages[-1].over = time.time()
         self.processes[n].send_signal(signal.SIGCONT)
-        self.prolong_blow()
+        self.await_ready(n)
+        self.outages[-1].ready = time.time()
 
     def exit_codes(self):
         return {n + 1: it.poll() for n, it in self.processes.items() if it not in self.killed}
@@ -135,10 +135,19 @@ class Cluster(testkit.Cluster):
                 sums[name.split("{")[0]] += float(value)
         return sums
 
-    def contents(self, prefix, n):
+    def contents(self, prefix, n, more=""):
         """Returns all keys with a prefix, and their values, as one server has them."""
-        request = f"GET /v1/kv?prefix={prefix}&limit=1000"
+        request = f"GET /v1/kv?prefix={prefix}&limit=1000{more}"
         lines = self.text(request, n, Accept="application/x-ndjson")
         *items, last = map(json.loads, lines.splitlines())
         assert last.get("end"), f"the list of {prefix} at server {n + 1} ended with {last}"
-        return {item["key"]: item["value"] for item in items}
+        return {item["key"]: item.get("value") for item in items}
+
+    def keys(self):
+        """Returns every key that any server has."""
+        def listed(n):
+            if self.etcdctl:
+                return self.etcdctl.contents("", n, "--keys-only")
+            return self.contents("", n, "&values=none")
+
+        return set().union(*map(listed, self.servers))

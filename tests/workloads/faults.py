@@ -27,7 +27,6 @@ def pause_follower(cluster, seconds):
     say(f"paused server {follower + 1}, a follower")
     time.sleep(min(20, seconds / 3))
     cluster.resume(follower)
-    cluster.await_ready(follower)
     say(f"server {follower + 1} is back")
 
 

@@ -11,6 +11,8 @@ from collections import defaultdict
 from typing import NamedTuple
 
 FILE = "journal.log"
+# kube-apiserver does not tell which server it asked, only whether the connection to it broke.
+DISCONNECTED, UNNAMED = "disconnected", "unnamed"
 
 
 class Call(NamedTuple):
@@ -24,6 +26,17 @@ class Call(NamedTuple):
     end: float
     outcome: str  # `ok`, or the error's: `applied`, `not_applied` or `unknown`.
     result: str  # The version, sum, key or value, if the client tells it; or the error.
+    server: str = ""  # The address that an etcd client asked last. Other clients try all servers.
+
+
+class FailedLoad(NamedTuple):
+    """A request of the dashboard that got no response, or an error status."""
+
+    url: str
+    begin: float
+    end: float
+    error: str
+    refused_origin: str  # The page's own address, if the error is one of CORS.
 
 
 class Watch(NamedTuple):
@@ -69,7 +82,7 @@ class Mark(NamedTuple):
     what: str
 
 
-KINDS = {kind.__name__: kind for kind in (Call, Watch, Event, Departure, Hold, Alarm, Mark)}
+KINDS = {it.__name__: it for it in (Call, FailedLoad, Watch, Event, Departure, Hold, Alarm, Mark)}
 
 
 @functools.cache

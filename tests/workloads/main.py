@@ -3,7 +3,8 @@
 A workload has these methods: `prepare` loads data and connects the clients, `start` begins the
 load, `disturb` inflicts the workload's own fault, `finish` ends the load and waits for what is
 under way, and `verify` yields its failed checks. `verify_restored` yields those of a restored
-cluster, given the calls as of its backup.
+cluster, given the calls as of its backup. `expects` tells whether a key may exist although no
+recorded call wrote it.
 """
 
 import argparse
@@ -63,11 +64,14 @@ def run(options, cluster, crowd, meter, mistake, backup):
         report.figures(crowd.journal.read(), meter, workload.rate)
         yield from workload.verify()
         yield from mistake.verify()
+        keys = cluster.keys() - mistake.values.keys()
+        yield from checks.strays(crowd.journal.read(), keys, workload.expects)
 
     is_complete = yield from guarded(under_load())
     yield from checks.exits("server", cluster.exit_codes())
     yield from checks.exits("client", crowd.exit_codes())
-    yield from checks.errors(crowd.journal.read(), cluster.blows)
+    yield from checks.errors(crowd.journal.read(), cluster.outages)
+    yield from checks.loads(crowd.journal.read(), cluster.outages)
     yield from checks.reads(crowd.journal.read())
     yield from checks.alarms(crowd.journal.read())
     if is_complete:
@@ -87,6 +91,7 @@ def run_on(system, options):
         try:
             failures = list(run(options, cluster, crowd, meter, mistake, new_backup(cluster)))
         finally:
+            (logs / "outages.log").write_text("".join(f"{it}\n" for it in cluster.outages))
             for log in cluster.path.glob("*.log"):
                 shutil.copy(log, logs)
     report.failures(failures)

@@ -5,8 +5,10 @@ import unittest
 from pathlib import Path
 
 import checks
-from journal import Alarm, Call, Departure, Event, Hold, Journal, Mark, Watch
+from journal import Alarm, Call, Departure, Event, FailedLoad, Hold, Journal, Mark, Watch
+from kubernetes.api import Failed
 from kubernetes.objects import FIRST_STAMP, SECRETS
+from outage import Outage
 
 
 def call(verb, value, result="", outcome="ok"):
@@ -136,8 +138,45 @@ class Checks(unittest.TestCase):
 
     def test_errors(self):
         records = history(call("put", "x"), call("put", "y", outcome="unknown"))
-        self.finds(checks.errors(records, [(11, 11.1)]))
-        self.finds(checks.errors(records, [(9, 9.1), (13, 13.1)]), "client error")
+        self.finds(checks.errors(records, [Outage("kill", ["a:1"], 11, 11.1)]))
+        for kind, begin in [("pause", 9), ("kill", 13), ("stop", 11)]:
+            outage = Outage(kind, ["a:1"], begin, begin + 0.1)
+            self.finds(checks.errors(records, [outage]), "client error")
+
+    def test_errors_of_etcd_clients(self):
+        broken = Failed("500 error reading from server: EOF").server
+        answered = Failed("500 etcdserver: request timed out").server
+        for server, kind, begin, over, *kinds in [
+            ["a:1", "pause", 5, 25], ["a:1", "kill", 11, 11], [broken, "kill", 11, 11],
+            [answered, "pause", 5, 11],
+            ["a:2", "pause", 5, 25, "client error"], ["a:2", "kill", 11, 11, "client error"],
+            ["a:1", "pause", 5, 9, "client error"], ["a:1", "stop", 11, 11, "client error"],
+            [answered, "pause", 5, 25, "client error"], [answered, "kill", 11, 11, "client error"],
+            [broken, "kill", 9, 9, "client error"],
+        ]:
+            records = history(call("put", "x", outcome="unknown")._replace(server=server))
+            self.finds(checks.errors(records, [Outage(kind, ["a:1"], begin, begin, over)]), *kinds)
+
+    def test_loads(self):
+        error = "dashboard error"
+        for server, at, origin, is_replaced, *kinds in [
+            ["a:1", 15, "", False], ["a:2", 15, "a:1", True],
+            ["a:1", 5, "", False, error], ["a:1", 21, "", False, error],
+            ["a:2", 15, "", True, error], ["a:2", 15, "a:1", False, error],
+            ["a:2", 21, "a:1", True, error],
+        ]:
+            records = history(FailedLoad(f"https://{server}/v1/kv", at, at + 1, "failed", origin))
+            outage = Outage("kill", ["a:1"], 10, 10, 10, 20, is_replaced)
+            self.finds(checks.loads(records, [outage]), *kinds)
+
+    def test_strays(self):
+        for verb, outcome, key, *kinds in [
+            ["put", "ok", "p/k"], ["add", "unknown", "p/k"], ["put", "ok", "loaded"],
+            ["put", "ok", "other", "stray key"], ["get", "ok", "p/k", "stray key"],
+            ["put", "not_applied", "p/k", "stray key"],
+        ]:
+            records = history(call(verb, "1", outcome=outcome))
+            self.finds(checks.strays(records, {key}, lambda it: it == "loaded"), *kinds)
 
     def test_alarms(self):
         for kind in ("lease expired", "watch ended"):

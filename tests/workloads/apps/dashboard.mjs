@@ -8,20 +8,38 @@ process.once("SIGTERM", () => chrome.close().finally(() => process.exit()));
 // Chromium takes further CAs only from the user's database.
 const { page, faults } = await watched(await chrome.newContext({ ignoreHTTPSErrors: true }), urls);
 const { live } = dashboard();
+let isSignedIn = false;
+
+// The protocol has the browser's own times. On a busy machine, its events arrive here much later.
+const network = await page.context().newCDPSession(page);
+const requests = new Map();
+function failed({ requestId, timestamp, corsErrorStatus }, error) {
+  const sent = requests.get(requestId);
+  const end = sent.wallTime + timestamp - sent.timestamp;
+  const origin = corsErrorStatus || sent.request.method === "OPTIONS" ? new URL(urls[0]).host : "";
+  note("FailedLoad", sent.request.url, sent.wallTime, end, error, origin);
+}
+network.on("Network.requestWillBeSent", (it) => requests.set(it.requestId, it));
+network.on("Network.loadingFailed", (it) => it.canceled || failed(it, it.errorText));
+network.on("Network.responseReceived", (it) => {
+  const { status } = it.response;
+  if (status >= 400 && (isSignedIn || status !== 401)) failed(it, status);
+});
+await network.send("Network.enable");
 
 await page.goto(urls[0]);
 await page.getByLabel("Token", { exact: true }).fill(process.env.COPYCAT_TOKEN);
 await page.getByRole("button", { name: "Sign in" }).click();
 await live(page);
+isSignedIn = true;
 
 async function stayOpen() {
   await phase("stop");
   await live(page).catch(async () => faults.push(`not live: ${await page.innerText("body")}`));
-  // Chromium itself logs every request to a server that is down, and every one that the others
-  // refuse while the server that the page came from is being replaced, and so is no member.
-  const expected = /Failed to load resource|blocked by CORS policy/;
+  // The journal has these already, and the checks compare them with the outages.
+  const recorded = /Failed to load resource|blocked by CORS policy/;
   for (const fault of faults) {
-    if (!expected.test(fault)) note("Alarm", WHO, "dashboard error", fault);
+    if (!recorded.test(fault)) note("Alarm", WHO, "dashboard error", fault);
   }
 }
 

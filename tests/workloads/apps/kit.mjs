@@ -55,7 +55,7 @@ export async function call(verb, key, value, make) {
       return [error.outcome ?? "unknown", error];
     },
   );
-  note("Call", WHO, verb, key, value, begin / 1000, Date.now() / 1000, outcome, result);
+  note("Call", WHO, verb, key, value, begin / 1000, Date.now() / 1000, outcome, result, "");
 }
 
 export function count(keys, name) {

@@ -65,15 +65,17 @@ def serve(*tasks):
 def call(verb, key, value=""):
     """Records the block as a call, with the `result` that it sets or the error that it raises."""
     begin, made, outcome = time.time(), SimpleNamespace(result=""), "ok"
+    server = ""
     try:
         yield made
     except Exception as error:
         outcome, made.result = getattr(error, "outcome", "unknown"), repr(error)
+        server = getattr(error, "server", "")
         if type(error).__name__ in ("LockLost", "SessionLost", "ClaimLost"):
             note(Alarm(WHO, "lease expired", f"{key}: {error}"))
         elif not hasattr(error, "outcome"):
             note(Alarm(WHO, "error without outcome", f"{verb} {key}: {error!r}"))
-    note(Call(WHO, verb, key, value, begin, time.time(), outcome, made.result))
+    note(Call(WHO, verb, key, value, begin, time.time(), outcome, made.result, server))
 
 
 @contextmanager

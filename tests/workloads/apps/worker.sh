@@ -67,7 +67,7 @@ finish() {
 		"then":[{"delete":{"key":"'"$job"'"}},{"add":{"key":"runs/'"$job"'","by":1}},
 			{"put":{"key":"done/'"$job"'","value":"'"${digest%% *}"'"}}]}'
 	if [[ $body == *'"succeeded":true'* ]]; then
-		note Call "$WHO" finish "$job" '' "$begin" "$EPOCHREALTIME" ok ''
+		note Call "$WHO" finish "$job" '' "$begin" "$EPOCHREALTIME" ok '' ''
 	else
 		note Alarm "$WHO" "lease expired" "$job"
 	fi

@@ -7,13 +7,14 @@
 """
 
 import os
+import re
 import shutil
 import sys
 from hashlib import sha256
 from pathlib import Path
 
 import checks
-from journal import Watch
+from journal import Hold, Watch
 from testkit import HOST, free_port
 
 HERE = Path(__file__).resolve().parent
@@ -100,6 +101,13 @@ class Apps:
         crowd.await_mark("done", self.services)
         crowd.settle(lambda: self.cluster.page("prefix=jobs/&count")["count"])
         crowd.await_events()
+
+    def expects(self, key):
+        """The servers name the jobs. `checks.jobs` compares what workers took with the pushes."""
+        job = re.fullmatch(r"(?:leases/|done/|runs/)?(jobs/\d+)", key)
+        if job:
+            return any(it.name == job[1] for it in self.crowd.journal.read()[Hold])
+        return key in self.initial
 
     def verify_keys(self, records, queued=()):
         read = self.cluster.contents

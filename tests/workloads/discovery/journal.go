@@ -9,6 +9,9 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/peer"
 )
 
 var (
@@ -35,16 +38,31 @@ func now() float64 {
 	return float64(time.Now().UnixMicro()) / 1e6
 }
 
+type serverKey struct{}
+
+// traceServer tells `call` the server of each attempt.
+func traceServer(
+	ctx context.Context, method string, request, reply any,
+	link *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption,
+) error {
+	var asked peer.Peer
+	err := invoke(ctx, method, request, reply, link, append(options, grpc.Peer(&asked))...)
+	if server, isTraced := ctx.Value(serverKey{}).(*string); isTraced && asked.Addr != nil {
+		*server = asked.Addr.String()
+	}
+	return err
+}
+
 // call records a request, and returns whether it succeeded. etcd's errors state no outcome.
 func call(verb, key, value string, request func(context.Context) (any, error)) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	begin, outcome := now(), "ok"
-	result, err := request(ctx)
+	begin, outcome, server := now(), "ok", "none"
+	result, err := request(context.WithValue(ctx, serverKey{}, &server))
 	if err != nil {
 		outcome, result = "unknown", err
 	}
-	note("Call", who, verb, key, value, begin, now(), outcome, result)
+	note("Call", who, verb, key, value, begin, now(), outcome, result, server)
 	return err == nil
 }
 

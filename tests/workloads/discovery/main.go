@@ -32,6 +32,7 @@ var (
 )
 
 func connect(endpoints []string, options ...grpc.DialOption) *etcd.Client {
+	options = append(options, grpc.WithChainUnaryInterceptor(traceServer))
 	return must(etcd.New(etcd.Config{
 		Endpoints: endpoints, TLS: must(identity.ClientConfig()), DialOptions: options,
 		// This also bounds the wait for a lease's first renewal.

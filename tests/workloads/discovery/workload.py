@@ -42,6 +42,9 @@ class Discovery:
         self.crowd.settle(lambda: len(departed & self.cluster.etcdctl.keys("services/")), pause=5)
         self.crowd.await_events()
 
+    def expects(self, key):
+        return False
+
     def verify_settings(self, records):
         """Yields the failed checks of the keys without a lease, and returns the other keys."""
         stored = (self.cluster.etcdctl.contents("services/", n) for n in range(3))

@@ -2,14 +2,23 @@
 
 import http.client
 import json
+import re
 import ssl
+
+from journal import DISCONNECTED, UNNAMED
 
 # Answers have only metadata, which saves the client's CPU. The store's work is the same.
 METADATA = "application/json;g=meta.k8s.io;v=v1;as=PartialObjectMetadata"
+# What gRPC reports if a server has died or stays silent.
+BROKEN = "error reading from server|transport is closing|connection error|keepalive ping failed"
 
 
 class Failed(OSError):
     outcome = "unknown"
+
+    @property
+    def server(self):
+        return DISCONNECTED if re.search(BROKEN, str(self)) else UNNAMED
 
 
 class Api:

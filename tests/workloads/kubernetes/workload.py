@@ -21,6 +21,7 @@ class Kubernetes:
         self.cluster, self.crowd, self.size, self.rate = cluster, crowd, options.size, 50
         self.plane = ControlPlane(cluster, crowd, options.seconds)
         self.objects = [(kind, name) for kind in KINDS for name in kind.names(self.size)]
+        self.initial = {kind.prefix + name: FIRST_STAMP for kind, name in self.objects}
         self.users = None
 
     def load(self, share):
@@ -74,6 +75,12 @@ class Kubernetes:
         for failure in (*idle, *checks.watch_caches(self.plane.connect().text("/metrics"))):
             crowd.journal.add(Alarm("kube-apiserver", *failure))
 
+    def expects(self, key):
+        """The control plane writes objects of its own, which the journal does not have."""
+        if key.startswith(tuple(f"{kind.prefix}o-" for kind in KINDS)):
+            return key in self.initial
+        return key.startswith("/registry/") or key == "compact_rev_key"
+
     def stamps(self, n):
         return {
             key: kind.stamp(key, stored) for kind in KINDS
@@ -82,8 +89,7 @@ class Kubernetes:
 
     def verify_objects(self, records):
         yield from checks.replicas(states := [self.stamps(n) for n in range(3)])
-        initial = {kind.prefix + name: FIRST_STAMP for kind, name in self.objects}
-        yield from checks.puts(records, states[0], initial)
+        yield from checks.puts(records, states[0], self.initial)
 
     def verify_restored(self, records):
         yield from self.verify_objects(records)
