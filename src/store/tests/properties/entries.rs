@@ -62,7 +62,7 @@ impl Dice {
         self.pick(&tokens.chain([MEMBER]).collect::<Vec<_>>())
     }
 
-    fn idempotency_key(&mut self) -> String {
+    pub(super) fn idempotency_key(&mut self) -> String {
         let name = self.pick(&["x:", "y:", "x:;copycat-seq=", "y:;copycat-seq="]);
         format!("{name}{}", 1 + self.below(5))
     }

@@ -19,7 +19,9 @@ impl Dice {
             }
             5 => Command::Etcd(etcd::Command::Grant { id: self.lease(), ttl: 5 }),
             6 => Command::Etcd(etcd::Command::Revoke(self.lease())),
+            7 if self.flip() => Command::Etcd(etcd::Command::KeepAlives(self.few(Self::lease))),
             7 => Command::Etcd(etcd::Command::KeepAlive(self.lease())),
+            8 if self.one_in(4) => Command::Acknowledge { keys: self.few(Self::idempotency_key) },
             _ => Command::Etcd(etcd::Command::Kv(self.etcd_operation(true))),
         }
     }
@@ -56,6 +58,7 @@ impl Dice {
             3 => history::Query::Diff(Diff { range, from: index, to: None, limit, values }),
             4 => history::Query::Preview(self.undo(), limit),
             5 => history::Query::IndexAt(1000 + self.below(3000)),
+            6 if self.flip() => history::Query::Undoable(range, limit),
             6 => history::Query::Summary,
             7 => return Query::Quotas,
             8 => return Query::HasOrphans(self.ticket().host),
@@ -74,7 +77,9 @@ impl Dice {
     pub(super) fn undo(&mut self) -> Undo {
         let (range, index) = (self.range(), self.index());
         let to = Scope::To { index, unchanged_since: self.one_in(4).then(|| self.index()) };
-        Undo { range, scope: self.pick(&[to, Scope::Index(index)]) }
+        let several = Scope::Indexes(vec![index, index + 1]);
+        let single = self.pick(&[to, Scope::Index(index)]);
+        Undo { range, scope: if self.one_in(5) { several } else { single } }
     }
 
     fn lease(&mut self) -> i64 {
@@ -86,19 +91,25 @@ impl Dice {
     }
 
     fn etcd_keys(&mut self) -> Keys {
-        Keys { key: self.name(), range_end: self.pick(&["", "", "\0", "c"]).into() }
+        Keys { key: self.name(), range_end: self.pick(&["", "", "\0", "c", "b0"]).into() }
     }
 
     fn etcd_put(&mut self, key: Vec<u8>) -> Operation {
         let (value, lease) = (self.value(), self.maybe(Self::lease).unwrap_or(0));
-        let (ignore_value, ignore_lease) = (false, lease == 0 && self.one_in(4));
+        let (ignore_value, ignore_lease) = (self.one_in(6), lease == 0 && self.one_in(4));
+        let value = if ignore_value { Vec::new() } else { value };
         let prev_kv = self.flip();
         Operation::Put(etcd::Put { key, value, lease, prev_kv, ignore_value, ignore_lease })
     }
 
     fn compare(&mut self) -> Compare {
-        let targets =
-            [Target::Version(0), Target::Mod(self.revision()), Target::Value(self.value())];
+        let targets = [
+            Target::Version(0),
+            Target::Mod(self.revision()),
+            Target::Create(self.revision()),
+            Target::Lease(self.lease()),
+            Target::Value(self.value()),
+        ];
         let result = self.pick(&[Relation::Equal, Relation::Greater]);
         Compare { keys: self.etcd_keys(), result, target: self.pick(&targets) }
     }

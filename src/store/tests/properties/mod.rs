@@ -3,13 +3,16 @@
 
 mod dice;
 mod entries;
+mod etcd_rights;
 mod extended;
+mod growth;
 mod lean;
 mod permits;
 mod released;
 mod rights;
 mod snapshots;
 mod undo;
+mod variants;
 
 use crate::{Answer, LockState, Query, SessionId, Store};
 use copycat_engine::machine::{Applied, Ask, Executor, Outcome};

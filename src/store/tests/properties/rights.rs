@@ -15,7 +15,7 @@ use serde::de::DeserializeOwned;
 use std::fmt::Debug;
 
 // The ids that `populated` creates.
-const USER: u64 = 3;
+pub(super) const USER: u64 = 3;
 const ADMIN_SESSION: SessionId = 4;
 const SESSIONS: [SessionId; 2] = [5, 6];
 const LEASE: i64 = 1;
@@ -101,7 +101,7 @@ fn item(world: &World, key: &[u8]) -> Option<Item> {
     item
 }
 
-fn etcd_command(command: etcd::Command) -> Vec<u8> {
+pub(super) fn etcd_command(command: etcd::Command) -> Vec<u8> {
     extension::encode(&extension::Command::Etcd(command))
 }
 
@@ -152,15 +152,17 @@ fn user_command(protected: Protected, dice: &mut Dice) -> Entry {
 }
 
 /// Decodes an operation of either of two types, for the message of a failure.
-fn text<A: Debug + DeserializeOwned, B: Debug + DeserializeOwned>(bytes: &[u8]) -> String {
+pub(super) fn text<A: Debug + DeserializeOwned, B: Debug + DeserializeOwned>(
+    bytes: &[u8],
+) -> String {
     format!("{:?} {:?}", decode_operation::<A>(bytes), extension::decode::<B>(bytes))
 }
 
-fn outcome(world: &mut World, entry: &Entry) -> Outcome {
+pub(super) fn outcome(world: &mut World, entry: &Entry) -> Outcome {
     world.apply(entry).answers.remove(0).outcome
 }
 
-fn is_denied(outcome: &Outcome) -> bool {
+pub(super) fn is_denied(outcome: &Outcome) -> bool {
     matches!(outcome, Outcome::Denied(_))
 }
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use copycat_engine::machine::StateMachine;
-use copycat_extension as extension;
+use copycat_extension::{self as extension, etcd::Query::Events};
 use copycat_protocol::internal::Feature;
 use std::fmt::Debug;
 
@@ -19,15 +19,27 @@ fn gauges(World { executor, .. }: &World) -> impl PartialEq + Debug {
     )
 }
 
-fn question(dice: &mut Dice, level: u32) -> Ask {
+fn question(dice: &mut Dice, level: u32, floor: u64) -> Ask {
     let is_extended = Feature::Extension.is_in(level);
+    // Snapshots of level 5 lack the proof that a range was quiet before the history's floor.
+    let is_unproven = |after| level == 5 && after < floor;
     match (dice.below(6), dice.query()) {
         (0, _) => Ask::Session(dice.index()),
         (1, _) => Ask::Events { session: dice.session(), after: None, bytes: 9999 },
-        (2 | 3, _) if is_extended => Ask::Machine(extension::encode(&dice.extended_query())),
+        (2 | 3, _) if is_extended => match dice.extended_query() {
+            extension::Query::Etcd(Events { start, .. })
+                if is_unproven(start.cast_unsigned().saturating_sub(1)) =>
+            {
+                question(dice, level, floor)
+            }
+            query => Ask::Machine(extension::encode(&query)),
+        },
         // Each server knows for itself when a lock last changed, and below level 5 when keys did.
-        (_, Query::LockState { .. }) => question(dice, level),
-        (_, Query::Changes(_)) if !is_extended => question(dice, level),
+        (_, Query::LockState { .. }) => question(dice, level, floor),
+        (_, Query::Changes(_)) if !is_extended => question(dice, level, floor),
+        (_, Query::Changes(it)) if it.after.is_some_and(is_unproven) => {
+            question(dice, level, floor)
+        }
         (_, query) => Ask::Machine(encode_operation(&query)),
     }
 }
@@ -66,7 +78,8 @@ fn compare(seed: u64, levels: [u32; 2]) {
         }
         assert_eq!(gauges(&original), gauges(&loaded), "{at}");
         for _ in 0..3 {
-            let ask = question(dice, level).by(dice.token(&original));
+            let floor = original.executor.machine().history.summary().oldest;
+            let ask = question(dice, level, floor).by(dice.token(&original));
             assert_eq!(original.executor.ask(&ask), loaded.executor.ask(&ask), "{at}: {ask:?}");
         }
     }
