@@ -27,6 +27,9 @@ class Outage:
     def explains_call(self, call: Call) -> bool:
         if self.kind == "stop":
             return False
+        if self.kind == "kill" and "previous leader failure" in call.result:
+            # Another server had forwarded it to the killed leader.
+            return overlaps(call, self.begin, self.over + NOTICE)
         if call.server in (*self.addresses, DISCONNECTED):
             # etcd's client sends writes to each server whose connection is open, and retries none.
             return overlaps(call, self.begin, self.over + NOTICE)

@@ -157,6 +157,13 @@ class Checks(unittest.TestCase):
             records = history(call("put", "x", outcome="unknown")._replace(server=server))
             self.finds(checks.errors(records, [Outage(kind, ["a:1"], begin, begin, over)]), *kinds)
 
+    def test_errors_of_forwarded_writes(self):
+        lost = call("put", "x", "possibly due to previous leader failure", "unknown")
+        records = history(lost._replace(server="a:2"))
+        error = "client error"
+        for kind, at, *kinds in [["kill", 11], ["kill", 9, error], ["pause", 11, error]]:
+            self.finds(checks.errors(records, [Outage(kind, ["a:1"], at, at, at)]), *kinds)
+
     def test_loads(self):
         error = "dashboard error"
         for server, at, origin, is_replaced, *kinds in [
