@@ -183,9 +183,9 @@ fn a_caller_that_fills_the_table_of_keys_is_the_one_refused() {
 #[ignore = "takes 12 minutes and 4 GB: make long-soak"]
 fn five_thousand_keyed_puts_a_second_go_on_beyond_the_window() {
     const CLIENTS: u32 = 100;
-    const SECONDS: u32 = 660;
-    // Making up for more would put more keys into one window than these settings are for.
-    const MOST_LAG: Duration = Duration::from_secs(2);
+    const WINDOW: Duration = Duration::from_secs(600);
+    /// The puts of one client in one window.
+    const SHARE: usize = 600 * 5000 / CLIENTS as usize;
     let _turn = alone();
     let cluster = Cluster::start_with(&["--changes", "64MiB"], |_, _, _| {});
     let servers = cluster.addresses();
@@ -197,20 +197,27 @@ fn five_thousand_keyed_puts_a_second_go_on_beyond_the_window() {
     let begin = Instant::now();
     let run = |client: u32| {
         let mut c = http::Client::new(servers[client as usize % 3], PATIENCE);
-        let mut due = Duration::ZERO;
-        for n in 0..SECONDS * 5000 / CLIENTS {
-            due += Duration::from_secs(1) * CLIENTS / 5000;
-            due = due.max(begin.elapsed().saturating_sub(MOST_LAG));
+        let mut replies = Vec::<Duration>::new();
+        for n in 0..SHARE + SHARE / 10 {
+            // It fills its share at once, and then replaces each key as that expires.
+            let due = n.checked_sub(SHARE).map_or(Duration::ZERO, |old| replies[old] + WINDOW);
             thread::sleep(due.saturating_sub(begin.elapsed()));
             let key = format!("{client:04}-{n:031}");
             let answer = c.request("PUT", "/v1/kv/k", &[("Idempotency-Key", &key)], b"x").unwrap();
-            assert!(answer.status < 300, "after {due:?}: {}", answer.text());
+            assert!(answer.status < 300, "put {n}: {}", answer.text());
+            replies.push(begin.elapsed());
         }
+        replies[SHARE - 1]
     };
-    thread::scope(|scope| (0..CLIENTS).for_each(|client| drop(scope.spawn(move || run(client)))));
+    let filled = thread::scope(|scope| {
+        let all = Vec::from_iter((0..CLIENTS).map(|client| scope.spawn(move || run(client))));
+        all.into_iter().map(|it| it.join().unwrap()).max().unwrap()
+    });
+    if filled > WINDOW {
+        copycat_testkit::skip("the soak: this machine is too slow to fill one window");
+    }
     let memory = cluster.servers.iter().map(|server| server.process().usage().1).max().unwrap();
-    let rate = f64::from(SECONDS * 5000) / begin.elapsed().as_secs_f64();
-    println!("{rate:.0} keyed puts a second, {} MiB on a server", memory >> 20);
+    println!("three million keyed puts in {filled:.0?}, {} MiB on a server", memory >> 20);
     assert!(memory < 2 << 30, "{memory} bytes on a server");
 }
 

@@ -4,7 +4,7 @@
 use crate::certs::Certs;
 use crate::frames::port;
 use crate::handmade::{self, connect, frame, number, query_request, text};
-use crate::harness::{BINARY, Cluster, Server, ask, get, long, turn, wait_for};
+use crate::harness::{Cluster, Server, ask, binary, get, long, turn, wait_for};
 use copycat::client::blocking::wait;
 use copycat::client::{Consistency, Keys};
 use copycat_testkit::metrics::{Format, parse, value};
@@ -56,7 +56,7 @@ fn start(certs: Option<&Certs>) -> Cluster {
     let tls = certs.map(|certs| format!("--tls={}", certs.path("")));
     let more: Vec<&str> = SMALL.into_iter().chain(tls.as_deref()).collect();
     let client = certs.map(Certs::anonymous);
-    let cluster = Cluster::start_for(client.as_ref(), BINARY, 1, &more, |_, _, _| {});
+    let cluster = Cluster::start_for(client.as_ref(), binary(), 1, &more, |_, _, _| {});
     for (path, size) in [("/v1/kv/short", 1), ("/v1/kv/long", MIB)] {
         let put = || ask(cluster.servers[0].http, "PUT", path, &[], &vec![b'x'; size]).status;
         wait_for(path, || (put() / 100 == 2).then_some(()));

@@ -1,6 +1,6 @@
 //! Certificates for servers and clients, and clusters that use them.
 
-use crate::harness::{BINARY, Cluster, Directory, copycat};
+use crate::harness::{Cluster, Directory, binary, copycat};
 use copycat_testkit::tls::Tls;
 use copycat_tls::issue::{Authority, Holder};
 use std::path::PathBuf;
@@ -46,22 +46,20 @@ impl Certs {
         Authority::open(&self.join("")).unwrap().issue(holder, end, &self.join(to)).unwrap();
         self.showing(&format!("{to}/{}.crt", if holder.is_server { "server" } else { "client" }))
     }
-}
 
-impl Cluster {
     /// Starts three servers with `--tls`. While they exist, `ask`, `get`, `Load`, `http::Client`
     /// and the clients of `handmade` speak TLS with them, without a certificate.
-    pub fn start_tls(certs: &Certs, more: &[&str]) -> Self {
-        let directory = certs.path("");
+    pub fn cluster(&self, more: &[&str]) -> Cluster {
+        let directory = self.path("");
         let more = [&["--tls", &directory], more].concat();
-        Self::start_for(Some(&certs.anonymous()), BINARY, 3, &more, |_, _, _| {})
+        Cluster::start_for(Some(&self.anonymous()), binary(), 3, &more, |_, _, _| {})
     }
 
-    /// Like [`Self::start_tls`], with one certificate for each member, in `servers/ID`.
-    pub fn start_tls_by_id(certs: &Certs) -> Self {
-        let more = ["--tls", &certs.path("servers/{id}")];
-        Self::start_for(Some(&certs.anonymous()), BINARY, 3, &more, |id, _, _| {
-            certs.run("server", &["--id", &id.to_string(), "--host", "127.0.0.1"]);
+    /// Like [`Self::cluster`], with one certificate for each member, in `servers/ID`.
+    pub fn cluster_by_id(&self) -> Cluster {
+        let more = ["--tls", &self.path("servers/{id}")];
+        Cluster::start_for(Some(&self.anonymous()), binary(), 3, &more, |id, _, _| {
+            self.run("server", &["--id", &id.to_string(), "--host", "127.0.0.1"]);
         })
     }
 }

@@ -1,7 +1,7 @@
 //! `/v1/changes`, lists that wait, and `copycat watch` with a template.
 
 use crate::harness::{
-    BINARY, Cluster, Directory, PATIENCE, beside, get, json, long, turn, wait_for,
+    Cluster, Directory, PATIENCE, beside, binary, get, json, long, turn, wait_for,
 };
 use crate::insistent::Insistent;
 use crate::program::{Program, text};
@@ -118,7 +118,7 @@ fn the_window_leaves_a_late_follower_behind_but_not_a_waiting_one() {
     }
     c.ok(&format!("GET /v1/kv?prefix=b/&after={start}&wait=1m"), "");
     let line = ["watch", "a/1", "--after", &start, "--endpoint", &server.to_string()];
-    let watch = Program::start(BINARY, &line, &[]);
+    let watch = Program::start(binary(), &line, &[]);
     wait_for("a warning", || watch.err().contains("may have been missed").then_some(()));
 }
 
@@ -132,7 +132,7 @@ fn watch_rewrites_a_file_and_runs_a_command() {
     c.ok("PUT /v1/kv/web/port", "80");
     let (exec, server) = (format!("cat {to} >>{seen}"), cluster.servers[0].http.to_string());
     let line = ["watch", "--prefix", "web/", "--template", &template, "--to", &to, "--exec", &exec];
-    let watch = Program::start(BINARY, &line, &[("COPYCAT_ENDPOINT", &server)]);
+    let watch = Program::start(binary(), &line, &[("COPYCAT_ENDPOINT", &server)]);
     let expect = |all: &str| wait_for(all, || (text(&files.join("seen")) == all).then_some(()));
     expect("80 port;");
     c.ok("PUT /v1/kv/web/port", "80");

@@ -1,13 +1,13 @@
 //! The conditions under which the jobs of locks and watches start, and what they inherit.
 
-use crate::harness::{BINARY, Cluster, Directory, beside, copycat, local, wait_for};
+use crate::harness::{Cluster, Directory, beside, binary, copycat, local, wait_for};
 use crate::program::Program;
 use copycat_testkit::proxy::{Link, Proxy};
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use copycat_testkit::{http::Answer, relay::relay};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::{fs, io, thread};
+use std::{fs, thread};
 
 #[test]
 fn jobs_inherit_ignored_signals_and_connection_settings() {
@@ -25,9 +25,10 @@ fn jobs_inherit_ignored_signals_and_connection_settings() {
         ("watch --prefix k --template ca.crt --to out --once", "--exec"),
     ] {
         let script = format!(
-            "cd {}; trap '' HUP INT TERM; exec {BINARY} {command} --endpoint {at} --tls . \
+            "cd {}; trap '' HUP INT TERM; exec {binary} {command} --endpoint {at} --tls . \
              {run} '{job}'",
-            files.join("").display()
+            files.join("").display(),
+            binary = binary()
         );
         let said = Program::start("sh", &["-c", &script], &[("COPYCAT_CA", "/")]).said();
         assert_eq!(said.out, format!("at {at}\n"), "{command}: {}", said.err);
@@ -37,34 +38,16 @@ fn jobs_inherit_ignored_signals_and_connection_settings() {
 /// Starts a proxy that answers the first keep-alives with pages of its own. Returns its address and
 /// the number of keep-alives so far.
 fn refusing(server: SocketAddr, statuses: &'static [u16]) -> (SocketAddr, Arc<AtomicUsize>) {
-    let listener = TcpListener::bind(local(0)).unwrap();
-    let (address, seen) = (listener.local_addr().unwrap(), Arc::new(AtomicUsize::new(0)));
+    let seen = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&seen);
-    let serve = move |client: TcpStream| -> io::Result<()> {
-        let mut reader = BufReader::new(&client);
-        let lines = reader.by_ref().lines().map_while(Result::ok);
-        let head = lines.take_while(|line| !line.is_empty()).collect::<Vec<_>>().join("\r\n");
-        let mut upstream = TcpStream::connect(server)?;
-        if head.contains("/keep-alive")
-            && let Some(status) = statuses.get(count.fetch_add(1, Ordering::Relaxed))
+    let address = relay(move |request| {
+        if request.path.contains("/keep-alive")
+            && let Some(&status) = statuses.get(count.fetch_add(1, Ordering::Relaxed))
         {
-            let rest = "Retry-After: 60\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
-            write!(&client, "HTTP/1.1 {status} No\r\n{rest}")?;
-            return io::copy(&mut reader, &mut io::sink()).map(drop);
+            let headers = vec![("retry-after".into(), "60".into())];
+            return Some(Answer { status, headers, body: Vec::new() });
         }
-        write!(upstream, "{head}\r\nConnection: close\r\n\r\n")?;
-        let (mut from, mut to) = (upstream.try_clone()?, client.try_clone()?);
-        thread::spawn(move || {
-            let _ = io::copy(&mut from, &mut to);
-            to.shutdown(std::net::Shutdown::Write)
-        });
-        io::copy(&mut reader, &mut upstream).map(drop)
-    };
-    thread::spawn(move || {
-        for client in listener.incoming().flatten() {
-            let serve = serve.clone();
-            thread::spawn(move || serve(client));
-        }
+        request.forward(server)
     });
     (address, seen)
 }
@@ -77,7 +60,7 @@ fn neither_a_slow_registration_nor_refused_keep_alives_cost_a_lock() {
     let job = format!("until [ -e {} ]; do sleep 0.1; done", files.join("go").display());
     let lock = |name: &str, ttl: &str, at: SocketAddr| {
         let flags = ["lock", name, "--ttl", ttl, "--wait", "1m", "--endpoint", &at.to_string()];
-        Program::start(BINARY, &[&flags[..], &["--", "sh", "-c", &job]].concat(), &[])
+        Program::start(binary(), &[&flags[..], &["--", "sh", "-c", &job]].concat(), &[])
     };
     let (proxy, seen) = refusing(server, &[429, 404, 502]);
     let mut refused = lock("refused", "20s", proxy);

@@ -1,6 +1,6 @@
 //! The command line against a running cluster.
 
-use crate::harness::{BINARY, Cluster, Said, ask, beside, copycat, get, json, peek, wait_for};
+use crate::harness::{Cluster, Said, ask, beside, binary, copycat, get, json, peek, wait_for};
 use crate::program::Program;
 use rustix::process::Signal;
 
@@ -121,11 +121,10 @@ fn bench_reports_rates_and_deletes_its_keys() {
     let said = copycat(&[arguments.as_slice(), &rest].concat());
     assert!(said.status.success(), "{}{}", said.out, said.err);
     let told: serde_json::Value = serde_json::from_str(&said.out).unwrap();
-    if std::env::var_os("COPYCAT_TEST_PROGRAM").is_none() {
-        let is_slow = matches!(env!("COPYCAT_OPT_LEVEL"), "0" | "1");
-        for output in [said.err.clone(), cluster.servers[0].process().output()] {
-            assert_eq!(output.contains("not fully optimised"), is_slow, "{output}");
-        }
+    let is_slow =
+        ["first", "debug", "quick"].iter().any(|it| binary().ends_with(&format!("/{it}/copycat")));
+    for output in [said.err.clone(), cluster.servers[0].process().output()] {
+        assert_eq!(output.contains("not fully optimised"), is_slow, "{output}");
     }
     let rows = told["rows"].as_array().unwrap();
     assert_eq!(rows.len(), 5, "one for each operation");
@@ -142,7 +141,7 @@ fn bench_reports_rates_and_deletes_its_keys() {
     assert!(!has_keys());
     let endless =
         ["bench", "--keys", "1", "--clients", "1", "--operations", "get", "--duration", "1h"];
-    let running = Program::start(BINARY, &[endless.as_slice(), &rest].concat(), &[]);
+    let running = Program::start(binary(), &[endless.as_slice(), &rest].concat(), &[]);
     wait_for("its key", || has_keys().then_some(()));
     running.signal(Signal::TERM);
     assert_eq!((running.said().status.code(), has_keys()), (Some(143), false));
@@ -166,7 +165,10 @@ fn script_runs_neither_quoted_lines_nor_those_after_an_interrupt() {
     let at = cluster.servers[0].http;
     // The job interrupts the shell, which has taken the place of `sh`.
     let script = "put a 1\nput b 'x\ndelete a\n'\nlock l -- sh -c 'kill -INT $$'\ndelete a";
-    let line = format!("exec env --default-signal {BINARY} shell --endpoint {at} <<E\n{script}\nE");
+    let line = format!(
+        "exec env --default-signal {binary} shell --endpoint {at} <<E\n{script}\nE",
+        binary = binary()
+    );
     assert!(!Program::start("sh", &["-c", &line], &[]).said().status.success());
     assert_eq!(["/v1/kv/a", "/v1/kv/b"].map(|key| get(at, key).text()), ["1", "x\ndelete a\n"]);
 }

@@ -1,6 +1,6 @@
 //! `copycat lock`, `watch` and `session`.
 
-use crate::harness::{BINARY, Cluster, Directory, Said, ask, beside, copycat, get, json, wait_for};
+use crate::harness::{Cluster, Directory, Said, ask, beside, binary, copycat, get, json, wait_for};
 use crate::program::{ALONE, Program, assert_alone, sessions, text};
 use rustix::process::Signal;
 use serde_json::Value;
@@ -44,7 +44,7 @@ impl Locking {
 fn lock(endpoint: &str, options: &[&str], script: &str, directory: &Directory) -> Program {
     let command = ["--endpoint", endpoint, "--", "sh", "-c", script];
     let arguments = [&["lock"], options, &command].concat();
-    Program::start(BINARY, &arguments, &[("DIR", &directory.join("").display().to_string())])
+    Program::start(binary(), &arguments, &[("DIR", &directory.join("").display().to_string())])
 }
 
 fn run(endpoint: &str, arguments: &[&str]) -> Said {
@@ -223,7 +223,7 @@ fn a_lock_and_a_watch_outlive_the_leader() {
     let held = Locking::start(&all, &["kept", "--ttl", "20s"], wait_for_go);
     wait_for("the command to run", || held.has("up").then_some(()));
     let watch = Program::start(
-        BINARY,
+        binary(),
         &["watch", "--prefix", "w/", "--endpoint", &all, "--count", "20"],
         &[],
     );
@@ -260,7 +260,7 @@ fn watch_prints_a_line_an_event() {
     let http = cluster.servers[0].http;
     let start = |arguments: &[&str]| {
         let watch =
-            Program::start(BINARY, &[&["watch", "--endpoint", server], arguments].concat(), &[]);
+            Program::start(binary(), &[&["watch", "--endpoint", server], arguments].concat(), &[]);
         wait_for("the watch", || watch.err().contains("watching").then_some(()));
         watch
     };

@@ -1,6 +1,6 @@
 //! The flags of the commands for keys, and what the program prints for shells and for `man`.
 
-use crate::harness::{BINARY, Cluster, Directory, Said, ask, beside, copycat, json};
+use crate::harness::{Cluster, Directory, Said, ask, beside, binary, copycat, json};
 use serde_json::{Value, json};
 use std::fs::{self, File};
 use std::path::Path;
@@ -45,7 +45,7 @@ impl Alone {
 
 /// Runs a command with a file as its standard input.
 fn with_input(arguments: &[&str], input: &Path) -> Output {
-    Command::new(BINARY).args(arguments).stdin(File::open(input).unwrap()).output().unwrap()
+    Command::new(binary()).args(arguments).stdin(File::open(input).unwrap()).output().unwrap()
 }
 
 #[test]
@@ -206,7 +206,8 @@ fn value_that_no_server_takes_is_not_sent() {
 
 #[test]
 fn completions_and_manual_pages() {
-    let line = format!("source <({BINARY} completions bash) && complete -p copycat");
+    let line =
+        format!("source <({binary} completions bash) && complete -p copycat", binary = binary());
     let said = Command::new("bash").args(["-c", &line]).output().unwrap();
     let out = String::from_utf8_lossy(&said.stdout);
     assert!(said.status.success() && out.contains("_copycat"), "{out}{:?}", said.stderr);

@@ -1,8 +1,8 @@
 //! Bounded logs: disk usage, servers that were away for long, corrupt bytes and full disks.
 
+use crate::harness::{Shape, put};
 use crate::harness::{alone, ask, copycat, get, json, long, peek, turn, wait_for};
 use crate::load::Load;
-use crate::shape::{Shape, put};
 use copycat_testkit::http::Client;
 use std::fs;
 use std::net::SocketAddr;

@@ -1,9 +1,9 @@
 //! Servers that start on a copy of their directory.
 
+use crate::harness::Shape;
 use crate::harness::{get, is_ready, peek, turn, wait_for};
 use crate::insistent::Insistent;
 use crate::recover::copy;
-use crate::shape::Shape;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::path::Path;

@@ -1,6 +1,6 @@
 //! Circles of waiting sessions, and downgrades.
 
-use crate::harness::{BINARY, Cluster, beside, json, peek, wait_for};
+use crate::harness::{Cluster, beside, binary, json, peek, wait_for};
 use crate::insistent::Insistent;
 use crate::program::Program;
 use serde_json::json;
@@ -84,8 +84,8 @@ fn lock_command_within_its_own_lock_is_a_deadlock() {
     let _turn = beside();
     let cluster = Cluster::start_some(1, &[], |_, _, _| {});
     let http = cluster.servers[0].http;
-    let words = ["lock", "a", "--", BINARY, "lock", "a", "--wait", "5m", "--", "true"];
-    let mut job = Program::start(BINARY, &words, &[("COPYCAT_ENDPOINT", &http.to_string())]);
+    let words = ["lock", "a", "--", binary(), "lock", "a", "--wait", "5m", "--", "true"];
+    let mut job = Program::start(binary(), &words, &[("COPYCAT_ENDPOINT", &http.to_string())]);
     let lock =
         wait_for("a waiter", || peek(http, "/v1/locks/a").filter(|it| it["queue"][0].is_object()));
     job.kill_all();

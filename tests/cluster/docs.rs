@@ -13,7 +13,7 @@
 //! its output. The parts between `…` and blanks must appear in this order. A remark in parentheses
 //! after three blanks is ignored.
 
-use crate::harness::{BINARY, Directory, alone, beside, copycat};
+use crate::harness::{Directory, alone, beside, binary, copycat};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -210,7 +210,7 @@ fn faults(shell: &[Block], output: &str) -> Vec<String> {
 /// Creates a shell with its own network, processes and directory.
 fn shell(directory: &Directory, words: &str) -> Command {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let own = Path::new(BINARY).parent().unwrap().to_path_buf();
+    let own = Path::new(binary()).parent().unwrap().to_path_buf();
     let path = std::env::join_paths([own].into_iter().chain(std::env::split_paths(&path))).unwrap();
     let mut command = Command::new("unshare");
     command

@@ -1,7 +1,7 @@
 //! Elections as their observers see them, from any server, and the delay after a leader that has
 //! expired.
 
-use crate::harness::{BINARY, Cluster, Directory, ask, get, json, turn, wait_for};
+use crate::harness::{Cluster, Directory, ask, binary, get, json, turn, wait_for};
 use crate::program::Program;
 use serde_json::json as value;
 use std::net::SocketAddr;
@@ -12,7 +12,7 @@ fn candidate(server: SocketAddr, value: &str, directory: &Directory) -> Program 
     let endpoint = format!("http://{server}");
     let job = "while [ ! -e \"$DIR/end\" ]; do sleep 0.02; done";
     let line = ["elect", "mail", "--value", value, "--endpoint", &endpoint, "--", "sh", "-c", job];
-    Program::start(BINARY, &line, &[("DIR", &directory.join("").display().to_string())])
+    Program::start(binary(), &line, &[("DIR", &directory.join("").display().to_string())])
 }
 
 #[test]

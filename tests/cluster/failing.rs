@@ -1,8 +1,8 @@
 //! Disks that fail under a running server.
 
 use crate::disks::put;
+use crate::harness::Shape;
 use crate::harness::{Directory, ask, beside, get, is_ready, json, wait_for};
-use crate::shape::Shape;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::process::Command;

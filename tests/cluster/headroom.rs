@@ -1,6 +1,6 @@
 //! Servers whose data is at the memory quota have enough memory for everything else.
 
-use crate::harness::{BINARY, Cluster, Directory, Server, ask, copycat, get, long, turn, wait_for};
+use crate::harness::{Cluster, Directory, Server, ask, binary, copycat, get, long, turn, wait_for};
 use crate::insistent::{Insistent, STEADY, set_election_timeout};
 use serde_json::Value;
 use std::fs;
@@ -34,7 +34,11 @@ fn back_up(server: &Server) {
 fn survives(memory: usize, value: usize) {
     let directory = Directory::new();
     let limited = directory.join("limited");
-    fs::write(&limited, format!("#!/bin/sh\nulimit -d 1048576\nexec '{BINARY}' \"$@\"\n")).unwrap();
+    fs::write(
+        &limited,
+        format!("#!/bin/sh\nulimit -d 1048576\nexec '{binary}' \"$@\"\n", binary = binary()),
+    )
+    .unwrap();
     fs::set_permissions(&limited, fs::Permissions::from_mode(0o755)).unwrap();
     // Another test's new child process may still have the script open for writing.
     wait_for("the script", || std::process::Command::new(&limited).arg("--version").output().ok());

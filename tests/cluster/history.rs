@@ -3,11 +3,11 @@
 use crate::backup::restore;
 use crate::full::SMALL;
 use crate::full_rounds::leave_behind;
+use crate::harness::Shape;
 use crate::harness::{
     Cluster, Directory, PATIENCE, Server, beside, get, json, peek, turn, wait_for,
 };
 use crate::insistent::Insistent;
-use crate::shape::Shape;
 use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpStream};

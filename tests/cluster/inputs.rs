@@ -1,6 +1,6 @@
 //! Files, variables and values in the forms that editors, shells and other systems produce.
 
-use crate::harness::{BINARY, Cluster, Directory, Said, ask, beside, get};
+use crate::harness::{Cluster, Directory, Said, ask, beside, binary, get};
 use crate::program::Program;
 use serde_json::json;
 use std::fs;
@@ -11,7 +11,7 @@ fn run(line: &str, file: impl AsRef<[u8]>, variables: &[(&str, &str)]) -> Said {
     fs::write(home.join("f"), file).unwrap();
     let script = format!(r#"export HOME="$1"; cd; copycat() {{ "$0" "$@"; }}; {line}"#);
     let home = home.join("").display().to_string();
-    Program::start("sh", &["-c", &script, BINARY, &home], variables).said()
+    Program::start("sh", &["-c", &script, binary(), &home], variables).said()
 }
 
 fn succeeded(said: Said) -> String {

@@ -1,7 +1,7 @@
 //! The feature level, and the priorities of members, which need a level of their own.
 
+use crate::harness::Shape;
 use crate::harness::{ask, copycat, get, json, turn, wait_for};
-use crate::shape::Shape;
 use crate::upkeep::thin_out;
 use copycat::engine::LEVEL;
 use serde_json::{Value, json};

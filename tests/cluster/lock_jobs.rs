@@ -1,7 +1,7 @@
 //! The jobs of `copycat lock`. The old job is dead before the new one begins, whatever is paused,
 //! killed or ignored.
 
-use crate::harness::{BINARY, Cluster, Directory, copycat, get, json, long, turn, wait_for};
+use crate::harness::{Cluster, Directory, binary, copycat, get, json, long, turn, wait_for};
 use crate::program::{Program, text};
 use copycat_testkit::proxy::{Link, Proxy};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
@@ -35,7 +35,7 @@ fn stubborn(directory: &Directory) -> String {
 
 fn lock(directory: &Directory, endpoint: &str, options: &[&str], command: &[&str]) -> Program {
     let arguments = [&["lock"], options, &["--endpoint", endpoint, "--"], command].concat();
-    Program::start(BINARY, &arguments, &[("DIR", &directory.join("").display().to_string())])
+    Program::start(binary(), &arguments, &[("DIR", &directory.join("").display().to_string())])
 }
 
 /// Returns the pids of the stubborn job's processes once all of them run. The job itself is last.
@@ -151,7 +151,7 @@ fn job_ends_when_copycat_lock_ends() {
         let at = endpoint(http);
         let mut line = vec!["--default-signal"];
         line.extend([
-            BINARY,
+            binary(),
             "lock",
             "ends",
             "--ttl",
@@ -245,7 +245,7 @@ fn a_job_has_its_standard_input_and_may_be_told_to_ignore_hangups() {
     let _turn = turn();
     let cluster = Cluster::start();
     let server = endpoint(cluster.servers[0].http);
-    let mut child = Command::new(BINARY)
+    let mut child = Command::new(binary())
         .args(["lock", "input", "--endpoint", &server, "--", "cat"])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -262,8 +262,10 @@ fn a_job_has_its_standard_input_and_may_be_told_to_ignore_hangups() {
     if cfg!(target_os = "linux") {
         let directory = Directory::new();
         let job = ": >$DIR/up; while [ ! -e $DIR/go ]; do sleep 0.02; done; exit 7";
-        let script =
-            format!("trap '' HUP; exec {BINARY} lock input --endpoint {server} -- sh -c '{job}'");
+        let script = format!(
+            "trap '' HUP; exec {binary} lock input --endpoint {server} -- sh -c '{job}'",
+            binary = binary()
+        );
         let environment = [("DIR", &*directory.join("").display().to_string())];
         let program = Program::start("sh", &["-c", &script], &environment);
         wait_for("the job to run", || directory.join("up").exists().then_some(()));

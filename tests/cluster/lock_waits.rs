@@ -1,9 +1,9 @@
 //! A wait for a lock that has ended is never granted, and the requests of a session do not undo
 //! each other.
 
+use crate::harness::Shape;
 use crate::harness::{Cluster, PATIENCE, ask, beside, get, json, turn, wait_for};
 use crate::insistent::{BRISK, Insistent, STEADY, set_election_timeout};
-use crate::shape::Shape;
 use copycat_testkit::http::Answer;
 use rustix::process::Signal;
 use std::io::{BufRead, BufReader, Write};

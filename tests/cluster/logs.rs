@@ -1,8 +1,8 @@
 //! The log of a server.
 
-use crate::harness::{BINARY, get, is_ready};
 use crate::harness::{Cluster, ask, json, server_arguments, turn, wait_for};
 use crate::harness::{Directory, Process, beside, copycat, free_ports, local};
+use crate::harness::{binary, get, is_ready};
 use crate::program::Program;
 use rustix::process::Signal;
 use serde_json::Value;
@@ -72,7 +72,10 @@ fn start_on_full_pipe(directory: &Directory, port: u16, output: &str) -> (Progra
     let flags = rustix::fs::OFlags::NONBLOCK.bits().cast_signed();
     let mut pipe = File::options().read(true).write(true).custom_flags(flags).open(&path).unwrap();
     while pipe.write(&[b'\n'; 512]).is_ok() {}
-    let line = format!("exec {BINARY} dev --servers 1 --data {data} --http $HTTP {output}");
+    let line = format!(
+        "exec {binary} dev --servers 1 --data {data} --http $HTTP {output}",
+        binary = binary()
+    );
     let variables = [("PIPE", &*path), ("HTTP", &*local(port).to_string())];
     let server = Program::start("sh", &["-c", &line], &variables);
     wait_for("a server", || is_ready(local(port)).then_some(()));

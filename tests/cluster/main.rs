@@ -73,7 +73,6 @@ mod scheduled;
 mod service;
 mod sessions;
 mod settings;
-mod shape;
 mod sizes;
 mod space;
 mod status;

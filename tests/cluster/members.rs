@@ -3,8 +3,8 @@
 
 use crate::chaos::watched;
 use crate::harness::{PATIENCE, ask, get, json, long, peek, turn, wait_for};
+use crate::harness::{Shape, put};
 use crate::load::{Load, assert_kept};
-use crate::shape::{Shape, put};
 use serde_json::Value;
 use std::net::SocketAddr;
 use std::thread;

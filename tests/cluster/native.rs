@@ -1,8 +1,8 @@
 //! The native client against real processes, with one test for each kind of scenario.
 //! `src/scenarios` covers them all, at every consistency and storage level, on a simulated clock.
 
+use crate::harness::Shape;
 use crate::harness::{ask, turn};
-use crate::shape::Shape;
 use async_std::future::timeout;
 use async_std::task::{self, JoinHandle, block_on};
 use copycat::client::{Change, Client, Consistency, Error, Keys, ServerSelection, State, Watch};

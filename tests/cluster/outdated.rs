@@ -1,7 +1,7 @@
 //! Members that come back after the others were replaced.
 
+use crate::harness::{Shape, put};
 use crate::harness::{free_ports, local, turn, wait_for};
-use crate::shape::{Shape, put};
 
 fn add(shape: &mut Shape, id: u64, through: u64) {
     shape.join(id, &[through], "active");

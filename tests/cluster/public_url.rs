@@ -1,7 +1,7 @@
 //! A server that a proxy offers below a path. `tests/system/proxies` has real proxies.
 
+use crate::harness::Shape;
 use crate::harness::{ask, beside, get, json};
-use crate::shape::Shape;
 
 #[test]
 fn server_answers_below_its_public_path_and_at_the_root() {

@@ -3,7 +3,7 @@
 
 use crate::disks::{assert_many, files, put, put_many, recover};
 use crate::harness::{
-    BINARY, Cluster, Directory, Process, Server, ask, copycat, free_ports, get, is_ready, json,
+    Cluster, Directory, Process, Server, ask, binary, copycat, free_ports, get, is_ready, json,
     local, peek, server_arguments, turn, wait_for,
 };
 use serde_json::json as value;
@@ -218,8 +218,9 @@ fn a_restore_is_all_or_nothing() {
         refused.err
     );
     // Save and restore through a pipe.
+    let program = binary();
     let restore = format!(
-        "{BINARY} snapshot save - --endpoint {endpoint} | {BINARY} snapshot restore - --data {} \
+        "{program} snapshot save - --endpoint {endpoint} | {program} snapshot restore - --data {} \
          --id 1 --bootstrap {list}",
         data[0].display()
     );
@@ -243,7 +244,7 @@ fn a_restore_is_all_or_nothing() {
     // Restore from a socket, which some remote shells provide as standard input.
     let (mut from, stdin) = UnixStream::pair().unwrap();
     let feeding = thread::spawn(move || from.write_all(&fs::read(backup).unwrap()));
-    let mut restore = Command::new(BINARY);
+    let mut restore = Command::new(binary());
     restore
         .args(["snapshot", "restore", "-", "--id", "2", "--bootstrap", &list, "--data"])
         .arg(&data[1]);

@@ -2,7 +2,7 @@
 //! `tests/clients` cover lost replies and frozen servers.
 
 use crate::commands::Alone;
-use crate::harness::{BINARY, Cluster, Directory, Said, ask, beside, copycat, wait_for};
+use crate::harness::{Cluster, Directory, Said, ask, beside, binary, copycat, wait_for};
 use crate::program::{Program, text};
 use serde_json::json;
 use std::io::{self, BufRead, BufReader, Write};
@@ -28,7 +28,7 @@ fn page(head: &str) -> String {
 }
 
 fn run(line: &str, variables: &[(&str, &str)]) -> Said {
-    Program::start(BINARY, &Vec::from_iter(line.split(' ')), variables).said()
+    Program::start(binary(), &Vec::from_iter(line.split(' ')), variables).said()
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn token_comes_from_a_file_or_a_pipe() {
         COPYCAT_TOKEN_FILE=$1.missing "$0" get a --token "$2"
         cat "$1" | COPYCAT_TOKEN_FILE=/dev/stdin "$0" lock job --ttl 1m -- "$0" get a
         echo get a | COPYCAT_TOKEN=ct_wrong "$0" shell --token-file "$1""#;
-    let words = ["-c", script, BINARY, &file, token.trim()];
+    let words = ["-c", script, binary(), &file, token.trim()];
     let said = Program::start("sh", &words, &[("COPYCAT_ENDPOINT", &http)]).said();
     assert!(said.out.ends_with("\n111"), "{}{}", said.out, said.err);
     fs::write(&file, "\n").unwrap();
@@ -120,7 +120,7 @@ fn text_of_other_clients_cannot_control_a_terminal() {
         return copycat_testkit::skip("a terminal needs script of util-linux");
     }
     for line in ["get plain", "get plain --meta", "export -"] {
-        let line = format!("'{BINARY}' {line} --endpoint {http}");
+        let line = format!("'{binary}' {line} --endpoint {http}", binary = binary());
         check(&Program::start("script", &["-qec", &line, "/dev/null"], &[]).said().out);
     }
 }

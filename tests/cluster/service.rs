@@ -2,7 +2,7 @@
 //! exit codes.
 
 use crate::harness::{
-    BINARY, Directory, beside, copycat, free_ports, is_ready, local, server_arguments, wait_for,
+    Directory, beside, binary, copycat, free_ports, is_ready, local, server_arguments, wait_for,
 };
 use crate::program::Program;
 use rustix::process::Signal;
@@ -20,7 +20,7 @@ fn printed_configuration_names_the_source_of_each_value() {
     fs::write(&file, text).unwrap();
     let run = |words: &[&str], variables: &[(&str, &str)]| {
         let line = [&["server", "--config", &file, "--print-config"], words].concat();
-        Program::start(BINARY, &line, variables).said()
+        Program::start(binary(), &line, variables).said()
     };
     let said =
         run(&["--http", "a:1"], &[("COPYCAT_DATA", "there"), ("COPYCAT_BOOTSTRAP", "1=a:1")]);
@@ -78,7 +78,7 @@ fn service_manager_is_told_and_a_hangup_reloads() {
     fs::write(&config, "log = 'warn'\n").unwrap();
     let notified = place(&notified);
     let variables = [("NOTIFY_SOCKET", notified.as_str()), ("WATCHDOG_USEC", "3000000")];
-    let mut program = Program::start(BINARY, &words, &variables);
+    let mut program = Program::start(binary(), &words, &variables);
     heard("READY=1");
     assert!(is_ready(http));
     heard("WATCHDOG=1");
@@ -112,7 +112,7 @@ fn exit_codes_tell_whether_a_restart_helps() {
         let words = server_arguments(1, &data, local(http), local(peer), &list);
         words.into_iter().chain(more.iter().map(ToString::to_string)).collect::<Vec<_>>()
     };
-    let first = Program::start(BINARY, &line(port, port + 1, &[]), &[]);
+    let first = Program::start(binary(), &line(port, port + 1, &[]), &[]);
     wait_for("a server", || is_ready(local(port)).then_some(()));
     let second = copycat(&line(port + 2, port + 3, &[]));
     assert_eq!(second.status.code(), Some(6), "{}", second.err);
@@ -148,7 +148,7 @@ fn service_manager_is_told_at_an_abstract_socket() {
     socket.set_nonblocking(true).unwrap();
     let (http, peer) = (local(port), local(port + 1));
     let words = server_arguments(1, &directory.join("data"), http, peer, &format!("1={peer}"));
-    let _server = Program::start(BINARY, &words, &[("NOTIFY_SOCKET", &name)]);
+    let _server = Program::start(binary(), &words, &[("NOTIFY_SOCKET", &name)]);
     wait_for("READY=1", || {
         let mut message = [0; 1024];
         socket.recv(&mut message).ok().filter(|_| message.starts_with(b"READY=1\n"))

@@ -2,8 +2,8 @@
 //! no event is missed.
 
 use crate::chaos::fault;
+use crate::harness::Shape;
 use crate::harness::{Cluster, PATIENCE, ask, get, json, long, turn, wait_for};
-use crate::shape::Shape;
 use copycat_testkit::Rng;
 use copycat_testkit::http::{Answer, Client};
 use serde_json::{Value, json as value};

@@ -1,9 +1,9 @@
 //! Settings that all members share. Flags determine them at a cluster's first start, a server with
 //! other flags is refused, and a command changes them while the cluster serves.
 
+use crate::harness::{Shape, put};
 use crate::harness::{ask, copycat, get, json, peek, turn, wait_for};
 use crate::load::{Load, assert_kept};
-use crate::shape::{Shape, put};
 use rustix::process::Signal;
 use serde_json::Value;
 use std::net::SocketAddr;

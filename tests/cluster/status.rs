@@ -1,7 +1,7 @@
 //! `copycat status` and `copycat doctor` in the states of a cluster. `full.rs` has full disks.
 
+use crate::harness::Shape;
 use crate::harness::{Process, copycat, get, peek, server_arguments, turn, wait_for};
-use crate::shape::Shape;
 
 /// Waits until the status at a server has this exit code and all of these parts. Returns it.
 fn says(shape: &Shape, at: u64, code: i32, parts: &[&str]) -> String {

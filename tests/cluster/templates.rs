@@ -1,6 +1,6 @@
 //! `copycat watch` with `--template` and `--exec`.
 
-use crate::harness::{BINARY, Cluster, Directory, beside, wait_for};
+use crate::harness::{Cluster, Directory, beside, binary, wait_for};
 use crate::insistent::Insistent;
 use crate::program::{Program, text};
 use rustix::process::{Pid, Signal, test_kill_process};
@@ -18,8 +18,9 @@ fn cluster() -> Cluster {
 /// Starts a watch in a directory that renders a template to `out`.
 fn watch(cluster: &Cluster, files: &Directory, template: &str, more: &[&str]) -> Program {
     fs::write(files.join("in"), template).unwrap();
+    let program = binary();
     let script = format!(
-        r#"cd {}; exec {BINARY} watch --prefix w/ --template in --to out --endpoint {} "$@""#,
+        r#"cd {}; exec {program} watch --prefix w/ --template in --to out --endpoint {} "$@""#,
         files.join("").display(),
         cluster.servers[0].http
     );

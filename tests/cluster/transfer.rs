@@ -1,7 +1,8 @@
 //! `copycat export` and `copycat import`, and the shell with their commands.
 
-use crate::harness::{BINARY, Directory, Process, ask, beside, copycat, free_ports, get, is_ready};
+use crate::harness::{Directory, Process, ask, beside, binary, copycat, free_ports, get, is_ready};
 use crate::harness::{local, server_arguments, wait_for};
+use copycat_testkit::relay::relay;
 use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener};
@@ -96,25 +97,19 @@ fn awkward_values_survive_export_and_import() {
 fn import_applies_a_batch_once_although_its_answer_is_lost() {
     let (_turn, directory) = (beside(), Directory::new());
     let (_server, http) = server(&directory);
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let endpoints = format!("{},{http}", listener.local_addr().unwrap());
-    let relay = std::thread::spawn(move || {
-        let mut from = BufReader::new({ listener }.accept().unwrap().0);
-        let lines = from.by_ref().lines().map(|line| line.unwrap().to_lowercase());
-        let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
-        let header = |name| head.iter().filter_map(|it| it.split_once(": ")).find(|h| h.0 == name);
-        let mut body = vec![0; header("content-length").unwrap().1.parse().unwrap()];
-        from.read_exact(&mut body).unwrap();
-        let headers: Vec<_> =
-            ["content-type", "idempotency-key"].iter().flat_map(|name| header(*name)).collect();
-        assert_eq!(ask(http, "POST", "/v1/commands", &headers, &body).status, 200);
-        assert_eq!(ask(http, "PUT", "/v1/kv/a", &[], b"newer").status, 200);
+    let losing = relay(move |request| {
+        if request.number == 0 {
+            assert_eq!(request.forward(http)?.status, 200);
+            assert_eq!(get(http, "/v1/kv/a").text(), "imported");
+            ask(http, "PUT", "/v1/kv/a", &[], b"newer");
+        }
+        None
     });
+    let endpoints = format!("{losing},{http}");
     let file = directory.join("keys").display().to_string();
     fs::write(&file, r#"{"key":"a","value":"imported"}"#).unwrap();
     let said = copycat(&["import", &file, "--endpoint", &endpoints]);
     assert!(said.out.contains("imported keys: 1"), "{}", said.err);
-    relay.join().unwrap();
     assert_eq!(get(http, "/v1/kv/a").text(), "newer");
 }
 
@@ -162,7 +157,7 @@ fn shell_carries_out_the_lines_of_its_input() {
     let _turn = beside();
     let directory = Directory::new();
     let (_server, http) = server(&directory);
-    let mut shell = Command::new(BINARY)
+    let mut shell = Command::new(binary())
         .args(["shell", "--endpoint", &http.to_string()])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -236,7 +231,7 @@ fn bash_completes_keys_and_members() {
     ] {
         // A completion gives the server only a second.
         wait_for(offered, || {
-            let said = Command::new("bash").args(["-c", script, BINARY, &line]).output();
+            let said = Command::new("bash").args(["-c", script, binary(), &line]).output();
             (said.unwrap().stdout == offered.as_bytes()).then_some(())
         });
     }

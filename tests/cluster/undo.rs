@@ -1,13 +1,14 @@
 //! Past reads, undo and consistent lists, with the command line and the Rust client.
 
 use crate::commands::Alone;
-use crate::harness::{BINARY, Cluster, Directory, Said, ask, beside, copycat};
+use crate::harness::{Cluster, Directory, Said, ask, beside, binary, copycat};
 use copycat::client::{Client, Consistency, Error, blocking};
 use copycat::store::KeyRange;
+use copycat_testkit::relay::relay;
 use serde_json::json;
 use std::fs;
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpListener};
+use std::io::BufRead;
+use std::net::SocketAddr;
 use std::process::Command;
 
 fn words(line: &str) -> Vec<&str> {
@@ -28,32 +29,15 @@ impl Alone {
     /// address. It returns the body to send, or `None` to lose the answer.
     fn relay(
         &self,
-        change: impl Fn(usize, String, SocketAddr) -> Option<String> + Send + 'static,
+        change: impl Fn(usize, String, SocketAddr) -> Option<String> + Send + Sync + 'static,
     ) -> String {
-        let (listener, http) = (TcpListener::bind("127.0.0.1:0").unwrap(), self.0.servers[0].http);
-        let endpoint = listener.local_addr().unwrap().to_string();
-        std::thread::spawn(move || {
-            for (number, mut stream) in listener.incoming().flatten().enumerate() {
-                let mut from = BufReader::new(&stream);
-                let lines = from.by_ref().lines().map(Result::unwrap);
-                let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
-                let header =
-                    |name| head.iter().filter_map(|it| it.split_once(": ")).find(|h| h.0 == name);
-                let mut body =
-                    vec![0; header("content-length").map_or(0, |h| h.1.parse().unwrap())];
-                from.read_exact(&mut body).unwrap();
-                let headers: Vec<_> =
-                    ["accept", "idempotency-key"].into_iter().filter_map(header).collect();
-                let request = words(&head[0]);
-                let answer = ask(http, request[0], request[1], &headers, &body);
-                let Some(body) = change(number, answer.text(), http) else { continue };
-                let (status, index) =
-                    (answer.status, answer.header("copycat-index").unwrap_or("0"));
-                let head = "Copycat-Served-By: 1\r\nConnection: close\r\nCopycat-Index";
-                let _ = write!(stream, "HTTP/1.1 {status} -\r\n{head}: {index}\r\n\r\n{body}");
-            }
+        let http = self.0.servers[0].http;
+        let address = relay(move |request| {
+            let mut answer = request.forward(http)?;
+            answer.body = change(request.number, answer.text(), http)?.into();
+            Some(answer)
         });
-        endpoint
+        address.to_string()
     }
 }
 
@@ -65,7 +49,7 @@ fn through(endpoint: &str, line: &str) -> Said {
 fn follow(said: &Said, label: &str) -> String {
     let (_, hint) = said.err.lines().find_map(|it| it.split_once(label)).expect(&said.err);
     let script = hint.replacen("copycat", "\"$0\"", 1);
-    let ran = Command::new("bash").args(["-c", &script, BINARY]).output().unwrap();
+    let ran = Command::new("bash").args(["-c", &script, binary()]).output().unwrap();
     assert!(ran.status.success(), "{hint}: {}", String::from_utf8_lossy(&ran.stderr));
     String::from_utf8(ran.stdout).unwrap()
 }

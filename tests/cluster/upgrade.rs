@@ -8,7 +8,7 @@ use crate::chaos::watched;
 use crate::full::SMALL;
 use crate::full_rounds::leave_behind;
 use crate::harness::{
-    BINARY, Cluster, Server, alone, ask, beside, copycat, get, json, peek, wait_for,
+    Cluster, Server, alone, ask, beside, binary, copycat, get, json, peek, wait_for,
 };
 use crate::load::{Load, assert_kept, read_all};
 use crate::sessions::{Caller, Ends, contend, count_up};
@@ -90,7 +90,7 @@ fn lead(cluster: &Cluster, at: usize) {
 /// by a crash.
 fn mix(cluster: &mut Cluster, leader: usize, follower: usize) {
     lead(cluster, leader);
-    for server in cluster.servers.iter().filter(|server| server.program == BINARY) {
+    for server in cluster.servers.iter().filter(|server| server.program == binary()) {
         let mut caller = Caller::new(&[server.http], 1);
         for path in ["/v1/locks", "/v1/sessions", "/v1/kv?prefix=none", "/v1/cluster"] {
             let answer = caller.until_sure("GET", path, &[], b"");
@@ -136,14 +136,14 @@ fn set_level(cluster: &Cluster, level: u32) -> u16 {
 
 fn up_down_and_up(cluster: &mut Cluster, previous: &str) {
     wait_for_level(cluster, LEVEL - 1);
-    roll(cluster, BINARY);
+    roll(cluster, binary());
     wait_for_level(cluster, LEVEL);
     // Neither the load nor the upkeep of these batches uses the new level.
     thin_out(&cluster.addresses(), 10);
     assert_eq!(set_level(cluster, LEVEL - 1), 200);
     wait_for_level(cluster, LEVEL - 1);
     roll(cluster, previous);
-    roll(cluster, BINARY);
+    roll(cluster, binary());
     wait_for("the level to be raised", || (set_level(cluster, LEVEL) == 200).then_some(()));
     wait_for_level(cluster, LEVEL);
     let endpoint = cluster.servers[0].http.to_string();
@@ -190,7 +190,7 @@ fn latest_release_is_upgraded_and_returned_to_under_load() {
     let mut cluster = Cluster::start_as(&latest, 3, &flags, |_, _, _| {});
     wait_for_level(&cluster, LATEST_LEVEL);
     under_load(&mut cluster, |cluster| {
-        for program in [BINARY, &latest] {
+        for program in [binary(), &latest] {
             // The leader frees these batches by commands of level 4, which the other release reads.
             thin_out(&cluster.addresses(), 10);
             roll(cluster, program);
@@ -216,7 +216,7 @@ fn cluster_is_upgraded_and_downgraded_under_load() {
     wait_for("the previous release to end", || server.has_ended().then_some(()));
     assert!(server.process().output().contains("a later release has written it"));
     server.kill();
-    server.program = BINARY.to_string();
+    server.program = binary().to_string();
     server.start();
     cluster.wait_until_ready();
 }

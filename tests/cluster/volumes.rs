@@ -1,7 +1,7 @@
 //! Commands that write to mount points, and to file systems with fewer features.
 
 use crate::disks::{put, recover};
-use crate::harness::{BINARY, Cluster, Directory, beside, copycat, wait_for};
+use crate::harness::{Cluster, Directory, beside, binary, copycat, wait_for};
 use crate::program::Program;
 use std::fs::{self, File};
 use std::path::Path;
@@ -47,7 +47,8 @@ fn files_are_written_without_links_renames_or_directory_flushes() {
     let endpoint = cluster.servers[0].http.to_string();
     let place = directory.join("").canonicalize().unwrap().display().to_string();
     let run = |fault: &str, command: &str| {
-        let line = format!("-f -o /dev/null -e inject={fault} {BINARY} {command}");
+        let line =
+            format!("-f -o /dev/null -e inject={fault} {binary} {command}", binary = binary());
         let words: Vec<_> = line.split_whitespace().collect();
         let said = Program::start("strace", &words, &[("COPYCAT_ENDPOINT", &endpoint)]).said();
         print!("{}", said.err);

@@ -113,33 +113,6 @@ struct TxnResponse {
     response: Option<ResponseOp>,
 }
 
-#[derive(Clone, PartialEq, prost::Message)]
-struct LeaseRequest {
-    #[prost(int64, tag = "1")]
-    seconds: i64,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct LeaseResponse {
-    #[prost(int64, tag = "2")]
-    id: i64,
-}
-
-/// Also the request to unlock, with the key as its name and without a lease.
-#[derive(Clone, PartialEq, prost::Message)]
-struct LockRequest {
-    #[prost(bytes = "vec", tag = "1")]
-    name: Vec<u8>,
-    #[prost(int64, tag = "2")]
-    lease: i64,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct LockResponse {
-    #[prost(bytes = "vec", tag = "2")]
-    key: Vec<u8>,
-}
-
 /// The target of a comparison with the revision of a key's last change.
 const MODIFIED: i32 = 2;
 
@@ -212,35 +185,6 @@ impl Etcd {
         let done = self.put_if(&key, revision, value.to_vec()).await?;
         self.own = Some((key, done.header.unwrap_or_default().revision));
         if done.succeeded { Ok(()) } else { Err(failure("an uncontended swap failed")) }
-    }
-
-    /// Adds one to a counter. A transaction that fails returns the value for the next attempt.
-    pub async fn increment(&mut self, key: &str) -> io::Result<()> {
-        let range = RangeRequest { key: key.into(), serializable: false };
-        let mut read: RangeResponse = self.unary("/etcdserverpb.KV/Range", range).await?;
-        loop {
-            let KeyValue { revision, value } = read.found.pop().unwrap_or_default();
-            let value = (value.try_into().map_or(0, u64::from_be_bytes) + 1).to_be_bytes().into();
-            let done = self.put_if(key, revision, value).await?;
-            if done.succeeded {
-                return Ok(());
-            }
-            read = done.response.and_then(|one| one.range).ok_or_else(|| failure("no range"))?;
-        }
-    }
-
-    /// Returns a lease that outlasts a measurement.
-    pub async fn lease(&mut self) -> io::Result<i64> {
-        let granted = self.unary("/etcdserverpb.Lease/LeaseGrant", LeaseRequest { seconds: 3600 });
-        granted.await.map(|LeaseResponse { id }| id)
-    }
-
-    /// Takes a lock and releases it. etcd's lock service runs its `concurrency` package.
-    pub async fn pass_lock(&mut self, name: &str, lease: i64) -> io::Result<()> {
-        let lock = LockRequest { name: name.into(), lease };
-        let LockResponse { key } = self.unary("/v3lockpb.Lock/Lock", lock).await?;
-        let unlock = LockRequest { name: key, lease: 0 };
-        self.unary::<_, Ignored>("/v3lockpb.Lock/Unlock", unlock).await.map(drop)
     }
 
     pub async fn watch(&mut self, key: &str) -> io::Result<Watch> {

@@ -201,7 +201,7 @@ pub async fn failover(target: Target, cluster: &mut Cluster) -> io::Result<f64> 
             }
         })
         .await;
-    cluster.start_member(leader)?;
+    cluster.start_member(leader);
     cluster.wait_until_ready().await?;
     tokio::time::sleep(Duration::from_secs(1)).await;
     outage

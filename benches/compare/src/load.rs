@@ -19,8 +19,6 @@ pub struct Sample {
     pub p99: f64,
     /// CPU time per operation in microseconds, summed over all servers.
     pub cpu: f64,
-    /// The leader's part of it.
-    pub leader_cpu: f64,
     /// Share of the machine's CPU that neither the servers nor this tool used.
     pub others: f64,
 }
@@ -41,9 +39,7 @@ pub async fn addresses(
     cluster: &Cluster,
     clients: usize,
 ) -> io::Result<Vec<String>> {
-    if cluster.asks_leader
-        || matches!(target, Target::CopycatLeader | Target::CopycatNative | Target::Bare)
-    {
+    if matches!(target, Target::CopycatLeader | Target::CopycatNative | Target::Bare) {
         let leader = cluster.leader().await?;
         return Ok(vec![cluster.kind.address(leader); clients]);
     }
@@ -91,7 +87,7 @@ pub async fn run(
     duration: Duration,
 ) -> io::Result<Sample> {
     let addresses = addresses(target, cluster, clients).await?;
-    let (leader, keys) = (cluster.leader().await?, cluster.keys);
+    let keys = cluster.keys;
     let (counting, over) = (Rc::new(Cell::new(false)), Rc::new(Cell::new(false)));
     LocalSet::new()
         .run_until(async {
@@ -127,12 +123,11 @@ pub async fn run(
             tokio::time::sleep(WARM_UP).await;
             let (servers, own, machine, begin) =
                 (cluster.cpu(), own_cpu(), machine_cpu(), Instant::now());
-            let leading = cluster.cpu_of(leader);
             counting.set(true);
             tokio::time::sleep(duration).await;
             counting.set(false);
             let took = begin.elapsed();
-            let (used, leading) = (cluster.cpu() - servers, cluster.cpu_of(leader) - leading);
+            let used = cluster.cpu() - servers;
             let others = (machine_cpu() - machine).saturating_sub(used + own_cpu() - own);
             over.set(true);
             let mut times: Histogram<u64> =
@@ -147,9 +142,15 @@ pub async fn run(
                 p50: times.value_at_quantile(0.5) as f64 / 1000.0,
                 p99: times.value_at_quantile(0.99) as f64 / 1000.0,
                 cpu: used as f64 / count,
-                leader_cpu: leading as f64 / count,
                 others: others as f64 / (took.as_micros() as f64 * cores),
             })
         })
         .await
+}
+
+/// Latencies of puts in microseconds.
+pub type Times = Histogram<u64>;
+
+pub fn times() -> io::Result<Times> {
+    Histogram::new_with_bounds(1, 60_000_000, 3).map_err(io::Error::other)
 }

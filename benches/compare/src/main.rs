@@ -1,16 +1,13 @@
 //! The same load on Copycat, etcd and ZooKeeper, side by side on one machine.
 
 mod client;
-mod coordinate;
-mod curve;
 mod etcd;
 mod events;
+mod fan_out;
 mod http1;
 mod load;
-mod overwrite;
 mod picture;
 mod report;
-mod restart;
 mod servers;
 mod strain;
 mod zookeeper;
@@ -32,15 +29,7 @@ enum Comparison {
     /// Compare Copycat, etcd and ZooKeeper: rates, latencies, CPU, memory, event delivery and
     /// failover
     Peers(Arguments),
-    /// Overwrite the same keys again and again: rates, latencies and disk usage with and without
-    /// log compaction
-    Curve(curve::Curve),
-    /// Measure the time from a server's start until it serves, with a compacted log and with a
-    /// complete one
-    Restart(restart::Restart),
-    /// Compare Copycat, etcd and ZooKeeper: a counter, a lock, and many watchers of one key
-    Coordinate(coordinate::Coordinate),
-    /// Measure the tail, large values beside small ones, many keys, more members, and bursts
+    /// Measure the tail of latencies, and the memory of a key
     Strain(strain::Strain),
 }
 
@@ -186,7 +175,7 @@ async fn measure(arguments: &Arguments, report: &mut Report) -> io::Result<()> {
         }
         for &target in targets.iter().filter(|t| t.is_grpc() && arguments.wants("fan-out")) {
             let (cluster, seconds) = (&clusters[&Kind::of(target)], arguments.seconds);
-            let cell = coordinate::fan_out(target, cluster, report::WATCHERS, seconds);
+            let cell = fan_out::fan_out(target, cluster, report::WATCHERS, seconds);
             let cell = tokio::time::timeout(Duration::from_secs(seconds + 60), cell);
             let time = tokio::task::LocalSet::new().run_until(cell).await??;
             eprintln!("round {round}: fan-out, {}: {time:.1} ms", target.name());
@@ -278,9 +267,6 @@ async fn peers(arguments: Arguments) -> io::Result<()> {
 async fn main() -> io::Result<()> {
     match Comparison::parse() {
         Comparison::Peers(arguments) => peers(arguments).await,
-        Comparison::Curve(curve) => curve.run().await,
-        Comparison::Restart(restart) => restart.run().await,
-        Comparison::Coordinate(coordinate) => coordinate.run().await,
         Comparison::Strain(strain) => strain.run().await,
     }
 }

@@ -28,17 +28,8 @@ pub struct Report {
 /// The markers around the part of the page that one measurement writes.
 pub type Marks = [&'static str; 2];
 pub const PEERS: Marks = ["<!-- peers -->", "<!-- end of peers -->"];
-pub const CURVE: Marks = ["<!-- curve -->", "<!-- end of curve -->"];
-pub const COORDINATE: Marks = ["<!-- coordinate -->", "<!-- end of coordinate -->"];
-pub const RESTART: Marks = ["<!-- restart -->", "<!-- end of restart -->"];
-pub const STRAIN: [Marks; 6] = [
-    ["<!-- tail -->", "<!-- end of tail -->"],
-    ["<!-- large -->", "<!-- end of large -->"],
-    ["<!-- growth -->", "<!-- end of growth -->"],
-    ["<!-- memory -->", "<!-- end of memory -->"],
-    ["<!-- members -->", "<!-- end of members -->"],
-    ["<!-- bursts -->", "<!-- end of bursts -->"],
-];
+pub const STRAIN: [Marks; 2] =
+    [["<!-- tail -->", "<!-- end of tail -->"], ["<!-- memory -->", "<!-- end of memory -->"]];
 
 /// Returns the page with new text between two markers, or `None` if the page lacks them.
 pub fn replaced(page: &str, marks: Marks, text: &str) -> Option<String> {

@@ -2,10 +2,9 @@
 
 use crate::client::{KEYS, Target};
 use crate::http1::Http;
-use std::fs::File;
+use copycat_testkit::servers::{Process, bootstrap, local, server_line};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 pub const MEMBERS: usize = 3;
@@ -15,10 +14,7 @@ pub struct Cluster {
     pub kind: Kind,
     /// The number of keys that loads use.
     pub keys: u64,
-    /// True if all clients of a load are the leader's.
-    pub asks_leader: bool,
-    voters: usize,
-    children: Vec<Option<Child>>,
+    children: Vec<Option<Process>>,
     directory: PathBuf,
     program: PathBuf,
     /// Additional flags for Copycat's servers.
@@ -30,8 +26,6 @@ pub enum Kind {
     Copycat,
     /// A second Copycat cluster, the yardstick for the first.
     Yardstick,
-    /// A single Copycat server, which is its own majority.
-    Alone,
     /// A Copycat cluster that is used through its etcd port.
     EtcdPort,
     Etcd,
@@ -52,20 +46,23 @@ impl Kind {
     }
 
     fn members(self) -> usize {
-        if matches!(self, Self::Bare | Self::Alone) { 1 } else { MEMBERS }
+        if matches!(self, Self::Bare) { 1 } else { MEMBERS }
     }
 
     pub fn address(self, member: usize) -> String {
+        local(self.port(member)).to_string()
+    }
+
+    fn port(self, member: usize) -> u16 {
         let port = match self {
             Self::Copycat => 18700 + member,
             Self::Yardstick => 18720 + member,
-            Self::Alone => 18740,
             Self::EtcdPort => 18760 + member,
             Self::Etcd => 18800 + 10 * member,
             Self::ZooKeeper => 18900 + member,
             Self::Bare => 18600,
         };
-        format!("127.0.0.1:{port}")
+        port as u16
     }
 
     /// Returns the reason why this system cannot run here, if there is one.
@@ -76,9 +73,7 @@ impl Kind {
             })
         };
         match self {
-            Self::Copycat | Self::Yardstick | Self::Alone | Self::EtcdPort | Self::Bare
-                if !program.is_file() =>
-            {
+            Self::Copycat | Self::Yardstick | Self::EtcdPort | Self::Bare if !program.is_file() => {
                 Some(format!("{} is not built", program.display()))
             }
             Self::Etcd if !on_path("etcd") => Some("etcd is not installed".into()),
@@ -100,13 +95,13 @@ impl Cluster {
         data: &Path,
         flags: &[&str],
     ) -> io::Result<Self> {
-        Self::shaped(kind, [kind.members(), 0], program, data, flags).await
+        Self::shaped(kind, kind.members(), program, data, flags).await
     }
 
-    /// Starts so many voters and passive members on empty directories, and waits until they serve.
+    /// Starts so many members on empty directories, and waits until they serve.
     pub async fn shaped(
         kind: Kind,
-        [voters, passive]: [usize; 2],
+        members: usize,
         program: &Path,
         data: &Path,
         flags: &[&str],
@@ -117,82 +112,54 @@ impl Cluster {
         let mut cluster = Self {
             kind,
             keys: KEYS,
-            asks_leader: false,
-            voters,
-            children: Vec::new(),
+            children: (0..members).map(|_| None).collect(),
             directory,
             program: program.to_path_buf(),
             flags: flags.iter().map(|&flag| flag.to_string()).collect(),
         };
-        for member in 0..voters + passive {
-            cluster.children.push(None);
-            cluster.start_member(member)?;
-            if member + 1 >= voters {
-                cluster.wait_until_ready().await?;
-            }
-        }
+        (0..members).for_each(|member| cluster.start_member(member));
+        cluster.wait_until_ready().await?;
         Ok(cluster)
     }
 
-    /// Kills a follower, and returns the seconds from its start until it serves.
+    /// Kills a follower, and returns the seconds until it serves again.
     pub async fn restart_follower(&mut self) -> io::Result<f64> {
-        let follower = (self.leader().await? + 1) % self.voters;
+        let follower = (self.leader().await? + 1) % self.members();
         self.kill(follower);
         let begin = Instant::now();
-        self.start_member(follower)?;
+        self.start_member(follower);
         self.wait_until_ready().await?;
         Ok(begin.elapsed().as_secs_f64())
     }
 
-    pub fn start_member(&mut self, member: usize) -> io::Result<()> {
-        let directory = self.data(member);
-        let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("peers");
-        let mut command = match self.kind {
-            Kind::Copycat | Kind::Yardstick | Kind::Alone | Kind::EtcdPort => {
-                let first = match self.kind {
-                    Kind::Copycat => 19700,
-                    Kind::Yardstick => 19720,
-                    Kind::EtcdPort => 19760,
-                    _ => 19740,
-                };
-                let peer = |i: usize| format!("127.0.0.1:{}", first + i);
-                let list: Vec<String> =
-                    (0..self.voters).map(|i| format!("{}={}", i + 1, peer(i))).collect();
-                let mut command = Command::new(&self.program);
-                command.args(["server", "--id", &(member + 1).to_string()]);
-                match member < self.voters {
-                    true => command.args(["--bootstrap", &list.join(",")]),
-                    false => command.args(["--join", &peer(0), "--type", "passive"]),
-                };
-                let mut http = self.kind.address(member);
-                if self.kind == Kind::EtcdPort {
-                    command.args(["--etcd", &http]);
-                    http = format!("127.0.0.1:{}", 18780 + member);
+    pub fn start_member(&mut self, member: usize) {
+        let (kind, data) = (self.kind, self.data(member));
+        let (mut program, address) = (self.program.display().to_string(), kind.address(member));
+        let arguments = match kind {
+            Kind::Copycat | Kind::Yardstick | Kind::EtcdPort => {
+                let peer = |member| local(kind.port(member) + 1000);
+                let list = bootstrap((0..self.members()).map(peer));
+                let (mut more, mut http) = (vec!["--bootstrap", &list], kind.port(member));
+                if kind == Kind::EtcdPort {
+                    more.extend(["--etcd", &address]);
+                    http += 20;
                 }
-                command.args(["--http", &http, "--peer", &peer(member), "--data"]).arg(&directory);
-                command.args(&self.flags).env("COPYCAT_LOG", "warn");
-                command
+                more.extend(self.flags.iter().map(String::as_str));
+                server_line(member as u64 + 1, &data, [local(http), peer(member)], &more)
             }
-            Kind::Bare => {
-                let mut command = Command::new(&self.program);
-                command.arg(self.kind.address(0)).env("ASYNC_STD_THREAD_COUNT", "1");
-                command
-            }
+            Kind::Bare => vec![address],
             Kind::Etcd | Kind::ZooKeeper => {
-                let (script, base) = if self.kind == Kind::Etcd {
-                    ("etcd.sh", "18800")
-                } else {
-                    ("zookeeper.sh", "18900")
-                };
-                let mut command = Command::new(scripts.join(script));
-                command.args([&member.to_string(), &self.voters.to_string(), base]).arg(&directory);
-                command
+                let script = if kind == Kind::Etcd { "etcd" } else { "zookeeper" };
+                program = format!("{}/peers/{script}.sh", env!("CARGO_MANIFEST_DIR"));
+                let numbers = [member, self.members(), kind.port(0).into()].map(|n| n.to_string());
+                [&numbers[..], &[data.display().to_string()]].concat()
             }
         };
-        let log = File::create(self.directory.join(format!("{member}.log")))?;
-        let child = command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?;
-        self.children[member] = Some(child);
-        Ok(())
+        let variable =
+            if kind == Kind::Bare { "ASYNC_STD_THREAD_COUNT=1" } else { "COPYCAT_LOG=warn" };
+        let log = self.directory.join(format!("{member}.log"));
+        self.children[member] =
+            Some(Process::start_as(&["env", variable, &program], log, &arguments));
     }
 
     /// Waits until every member accepts a write or a read.
@@ -228,7 +195,7 @@ impl Cluster {
     pub async fn is_ready(&self, member: usize) -> bool {
         let address = self.kind.address(member);
         match self.kind {
-            Kind::Copycat | Kind::Yardstick | Kind::Alone => {
+            Kind::Copycat | Kind::Yardstick => {
                 matches!(Http::new(&address).call("GET", "/readyz", b"").await, Ok(a)
                     if a.status == 200)
             }
@@ -250,7 +217,7 @@ impl Cluster {
             let address = self.kind.address(member);
             let leads = match self.kind {
                 Kind::Bare => true,
-                Kind::Copycat | Kind::Yardstick | Kind::Alone => {
+                Kind::Copycat | Kind::Yardstick => {
                     let answer = Http::new(&address).call("GET", "/v1/server", b"").await;
                     answer.is_ok_and(|a| {
                         String::from_utf8_lossy(&a.body).contains(r#""role":"leader""#)
@@ -279,42 +246,17 @@ impl Cluster {
 
     /// Kills a member without warning, as a power cut would.
     pub fn kill(&mut self, member: usize) {
-        if let Some(mut child) = self.children[member].take() {
-            // The process may have ended already.
-            let _ = child.kill();
-            let _ = child.wait();
-        }
-    }
-
-    fn processes(&self) -> impl Iterator<Item = u32> + '_ {
-        self.children.iter().flatten().map(Child::id)
+        self.children[member] = None;
     }
 
     /// Returns the CPU time used by all members so far, in microseconds.
     pub fn cpu(&self) -> u64 {
-        (0..self.members()).map(|member| self.cpu_of(member)).sum()
-    }
-
-    pub fn cpu_of(&self, member: usize) -> u64 {
-        self.children[member].as_ref().map_or(0, |one| cpu_of(&format!("/proc/{}/stat", one.id())))
+        self.children.iter().flatten().map(|it| (it.usage().0 * 1e6) as u64).sum()
     }
 
     /// Returns the resident memory of each member in bytes.
     pub fn memory(&self) -> Vec<u64> {
-        let resident = |pid: u32| {
-            let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
-            let line = status.lines().find_map(|l| l.strip_prefix("VmRSS:"));
-            line.and_then(|l| l.split_whitespace().next()?.parse::<u64>().ok()).unwrap_or(0) * 1024
-        };
-        self.processes().map(resident).collect()
-    }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for member in 0..self.children.len() {
-            self.kill(member);
-        }
+        self.children.iter().flatten().map(|it| it.usage().1).collect()
     }
 }
 
@@ -325,24 +267,6 @@ async fn four_letters(address: &str, word: &[u8]) -> io::Result<String> {
     let mut answer = String::new();
     stream.read_to_string(&mut answer).await?;
     Ok(answer)
-}
-
-/// Returns the size of a data directory in bytes. Preallocated files count with their full length.
-pub fn bytes(directory: &Path) -> u64 {
-    let sizes = std::fs::read_dir(directory).into_iter().flatten().flatten();
-    // A file may vanish after it was listed.
-    sizes.map(|file| file.metadata().map_or(0, |m| m.len())).sum()
-}
-
-/// Returns true if a snapshot or a compaction is being written in this directory. A name that ends
-/// in `-0001.tmp` is the next segment, which is empty, and `-0000.tmp` is the recorder's file.
-pub fn is_compacting(directory: &Path) -> bool {
-    let mut names =
-        std::fs::read_dir(directory).into_iter().flatten().flatten().map(|file| file.file_name());
-    names.any(|name| {
-        let stem = name.to_str().and_then(|name| name.strip_suffix(".tmp"));
-        stem.is_some_and(|stem| !stem.ends_with("-0001") && !stem.ends_with("-0000"))
-    })
 }
 
 /// Returns the user and system time in a `stat` file, in microseconds. Linux counts hundredths of a
@@ -359,11 +283,6 @@ fn cpu_of(file: &str) -> u64 {
 /// Returns the CPU time that this process has used, in microseconds.
 pub fn own_cpu() -> u64 {
     cpu_of("/proc/self/stat")
-}
-
-/// Returns the CPU time that this thread has used, in microseconds.
-pub fn thread_cpu() -> u64 {
-    cpu_of("/proc/thread-self/stat")
 }
 
 /// Returns the sum of some of the machine's CPU times, in microseconds. They are: user, nice,

@@ -1,28 +1,20 @@
 //! A minimal ZooKeeper client: jute over TCP (ZooKeeper's `zookeeper.jute`), one session per
 //! connection.
 
-use bytes::{Buf, Bytes};
 use std::io;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 const CREATE: i32 = 1;
-const DELETE: i32 = 2;
 const GET_DATA: i32 = 4;
 const SET_DATA: i32 = 5;
-const GET_CHILDREN: i32 = 8;
 const SYNC: i32 = 9;
-const EPHEMERAL_SEQUENTIAL: i32 = 3;
-const NO_NODE: i32 = -101;
-const BAD_VERSION: i32 = -103;
 const NODE_EXISTS: i32 = -110;
 const WATCH_EVENT: i32 = -1;
 
 pub struct ZooKeeper {
     stream: TcpStream,
     xid: i32,
-    /// The unread part of the last reply.
-    reply: Bytes,
 }
 
 fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
@@ -34,7 +26,7 @@ impl ZooKeeper {
     pub async fn connect(address: &str) -> io::Result<Self> {
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
-        let mut zk = Self { stream, xid: 0, reply: Bytes::new() };
+        let mut zk = Self { stream, xid: 0 };
         let mut hello = Vec::new();
         hello.extend_from_slice(&0_i32.to_be_bytes());
         hello.extend_from_slice(&0_i64.to_be_bytes());
@@ -72,9 +64,7 @@ impl ZooKeeper {
             let int =
                 |at: usize| i32::from_be_bytes(reply[at..at + 4].try_into().expect("four bytes"));
             if reply.len() >= 16 && int(0) == self.xid {
-                let code = int(12);
-                self.reply = Bytes::from(reply).slice(16..);
-                return Ok(code);
+                return Ok(int(12));
             }
         }
     }
@@ -84,10 +74,6 @@ impl ZooKeeper {
     }
 
     pub async fn create(&mut self, path: &str, value: &[u8]) -> io::Result<()> {
-        self.create_as(path, value, 0).await
-    }
-
-    async fn create_as(&mut self, path: &str, value: &[u8], flags: i32) -> io::Result<()> {
         let mut payload = Vec::new();
         put_bytes(&mut payload, path.as_bytes());
         put_bytes(&mut payload, value);
@@ -95,7 +81,7 @@ impl ZooKeeper {
         payload.extend_from_slice(&31_i32.to_be_bytes());
         put_bytes(&mut payload, b"world");
         put_bytes(&mut payload, b"anyone");
-        payload.extend_from_slice(&flags.to_be_bytes());
+        payload.extend_from_slice(&0_i32.to_be_bytes());
         match self.request(CREATE, &payload).await? {
             NODE_EXISTS => Ok(()),
             code => Self::checked(code),
@@ -124,51 +110,6 @@ impl ZooKeeper {
         put_bytes(&mut payload, path.as_bytes());
         Self::checked(self.request(SYNC, &payload).await?)?;
         self.get(path, false).await
-    }
-
-    /// Sends a request that consists of a path and further bytes.
-    async fn about(&mut self, kind: i32, path: &str, rest: &[u8]) -> io::Result<i32> {
-        let mut payload = Vec::new();
-        put_bytes(&mut payload, path.as_bytes());
-        payload.extend_from_slice(rest);
-        self.request(kind, &payload).await
-    }
-
-    fn take_text(&mut self) -> String {
-        let length = self.reply.get_u32() as usize;
-        String::from_utf8_lossy(&self.reply.split_to(length)).into_owned()
-    }
-
-    /// Adds one to a counter, by reads and conditional writes.
-    pub async fn increment(&mut self, path: &str) -> io::Result<()> {
-        loop {
-            self.get(path, false).await?;
-            let (sum, mut rest) = (self.take_text().parse().unwrap_or(0_u64) + 1, Vec::new());
-            put_bytes(&mut rest, sum.to_string().as_bytes());
-            // The version follows two transaction ids and two times.
-            rest.extend_from_slice(&self.reply[32..36]);
-            match self.about(SET_DATA, path, &rest).await? {
-                BAD_VERSION => {}
-                code => return Self::checked(code),
-            }
-        }
-    }
-
-    /// Takes a lock and releases it, by ZooKeeper's recipe: each waits for the node before its own.
-    pub async fn pass_lock(&mut self, path: &str) -> io::Result<()> {
-        self.create_as(&format!("{path}/n"), b"", EPHEMERAL_SEQUENTIAL).await?;
-        let own = self.take_text();
-        loop {
-            Self::checked(self.about(GET_CHILDREN, path, &[0]).await?)?;
-            let nodes = (0..self.reply.get_u32()).map(|_| format!("{path}/{}", self.take_text()));
-            let Some(before) = nodes.filter(|node| *node < own).max() else { break };
-            match self.about(GET_DATA, &before, &[1]).await? {
-                NO_NODE => continue,
-                code => Self::checked(code)?,
-            }
-            self.event().await?;
-        }
-        Self::checked(self.about(DELETE, &own, &(-1_i32).to_be_bytes()).await?)
     }
 
     /// Waits for a watch event.

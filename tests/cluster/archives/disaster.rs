@@ -2,7 +2,7 @@
 
 use super::bucket::Bucket;
 use super::kit::output;
-use crate::harness::{BINARY, Directory, Process, beside, wait_for};
+use crate::harness::{Directory, Process, beside, binary, wait_for};
 use crate::program::Program;
 use copycat_testkit::ports::free_ports;
 use serde_json::{Value, json};
@@ -22,7 +22,7 @@ fn secure_cluster_returns_from_its_last_automatic_backup() {
         (three("127.0.0.1:", port), path("c/ca.crt"), path("c/admin.token"));
     let admin =
         [("COPYCAT_ENDPOINT", &*endpoints), ("COPYCAT_CA", &ca), ("COPYCAT_TOKEN_FILE", &token)];
-    let run = |line: &[&str]| Program::start(BINARY, line, &[&aws[..], &admin].concat()).said();
+    let run = |line: &[&str]| Program::start(binary(), line, &[&aws[..], &admin].concat()).said();
     let insist =
         |line: &[&str]| wait_for(line[0], || Some(run(line)).filter(|it| it.status.success())).out;
 

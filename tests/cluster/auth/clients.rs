@@ -2,7 +2,7 @@
 //! that is replaced, and a lost quorum.
 
 use super::{below, closed};
-use crate::harness::{BINARY, Directory, Server, beside, copycat, wait_for};
+use crate::harness::{Directory, Server, beside, binary, copycat, wait_for};
 use crate::program::Program;
 use serde_json::json;
 use std::fs;
@@ -43,7 +43,7 @@ fn waiting_commands_take_up_a_new_token_from_their_file() {
     admin.done(&format!("PUT /v1/locks/l?session={session}"));
     let start = |line: &str| {
         let variables = [("COPYCAT_ENDPOINT", &*at), ("COPYCAT_TOKEN_FILE", &*file)];
-        Program::start(BINARY, &line.split(' ').collect::<Vec<_>>(), &variables)
+        Program::start(binary(), &line.split(' ').collect::<Vec<_>>(), &variables)
     };
     let (watch, elect) = (start("watch k --count 1"), start("elect l --ttl 8s -- echo leading"));
     wait_for("the watch", || watch.err().contains("watching").then_some(()));

@@ -1,6 +1,6 @@
 //! `copycat init`
 
-use crate::harness::{BINARY, Directory, Process, Said, copycat, free_ports, turn, wait_for};
+use crate::harness::{Directory, Process, Said, binary, copycat, free_ports, turn, wait_for};
 use crate::program::{Program, text};
 use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};
@@ -36,7 +36,7 @@ fn moved_folders_form_a_secure_cluster() {
         Process::start(directory.join(&format!("{id}.log")), &line)
     });
     let source = said.out.lines().find(|line| line.starts_with("  . ")).unwrap();
-    let shell = |line| Program::start("sh", &["-c", &format!("{source}; {line}"), BINARY], &[]);
+    let shell = |line| Program::start("sh", &["-c", &format!("{source}; {line}"), binary()], &[]);
     wait_for("all servers", || shell("\"$0\" status").said().out.contains("3 of 3").then_some(()));
     let anonymous = shell("COPYCAT_TOKEN= \"$0\" put k v").said();
     assert!(anonymous.err.contains("401"), "{}", anonymous.err);

@@ -7,7 +7,7 @@ use copycat::client::blocking::wait;
 use copycat::{Client, Consistency, Keys, Tls, TlsFiles};
 
 fn start(certs: &Certs) -> (Cluster, Caller) {
-    let cluster = Cluster::start_tls(certs, &[]);
+    let cluster = certs.cluster(&[]);
     let anybody = Caller::anonymous(cluster.servers[0].http);
     (cluster, anybody.created(r#"POST /v1/auth {"enabled":true}"#))
 }

@@ -2,7 +2,7 @@
 
 use super::Caller;
 use crate::harness::{
-    BINARY, Directory, Process, beside, copycat, free_ports, is_ready, local, server_arguments,
+    Directory, Process, beside, binary, copycat, free_ports, is_ready, local, server_arguments,
     wait_for,
 };
 use crate::program::Program;
@@ -68,7 +68,7 @@ fn weak_or_missing_token_stops_the_start() {
         refused(&line);
     }
     line.pop();
-    let empty = Program::start(BINARY, &line, &[("COPYCAT_ADMIN_TOKEN_FILE", "")]).said();
+    let empty = Program::start(binary(), &line, &[("COPYCAT_ADMIN_TOKEN_FILE", "")]).said();
     assert!(empty.err.contains("is empty"), "{}", empty.err);
     line.push(format!("--admin-token-file={good}"));
     refused(&line);

@@ -14,9 +14,8 @@ mod restarts;
 mod services;
 mod switch;
 
-use crate::harness::{Cluster, Server};
+use crate::harness::Cluster;
 use crate::insistent::{STEADY, set_election_timeout};
-use std::net::SocketAddr;
 use std::process::Command;
 
 /// The flags that give each server of a [`Cluster`] an etcd port.
@@ -28,14 +27,6 @@ fn start(count: u16, more: &[&str]) -> Cluster {
     let cluster = Cluster::start_some(count, &[&FLAGS, more].concat(), |_, _, _| {});
     set_election_timeout(&cluster.addresses(), STEADY);
     cluster
-}
-
-impl Server {
-    /// Returns the address of the etcd port.
-    fn etcd(&self) -> SocketAddr {
-        let mut rest = self.arguments().iter().skip_while(|word| *word != "--etcd");
-        rest.nth(1).expect("--etcd").parse().unwrap()
-    }
 }
 
 /// Returns whether a tool is installed, and reports a skip if it is not.

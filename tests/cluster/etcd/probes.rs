@@ -4,7 +4,7 @@ use super::FLAGS;
 use super::client::Grpc;
 use crate::certs::Certs;
 use crate::harness::{
-    BINARY, Cluster, Directory, PATIENCE, Server, ask, copycat, free_ports, get, json, local,
+    Cluster, Directory, PATIENCE, Server, ask, binary, copycat, free_ports, get, json, local,
     server_arguments, turn, wait_for,
 };
 use copycat_etcd::messages::{PutRequest, StatusResponse};
@@ -114,7 +114,7 @@ fn probes_need_neither_a_certificate_nor_a_token() {
     certs.run("client", &["kube"]);
     let (folder, tls) = (certs.path(""), certs.showing("clients/kube/client.crt"));
     let flags = [&FLAGS[..], &METRICS, &["--tls", &folder, "--tls-require-client"]].concat();
-    let cluster = Cluster::start_for(Some(&tls), BINARY, 1, &flags, |_, _, _| {});
+    let cluster = Cluster::start_for(Some(&tls), binary(), 1, &flags, |_, _, _| {});
     let server = &cluster.servers[0];
     let first = json(&ask(server.http, "POST", "/v1/auth", &[], br#"{"enabled":true}"#));
     assert!(first["token"].is_string(), "{first}");

@@ -4,7 +4,7 @@ use super::client::{Grpc, Status, Stream};
 use super::{FLAGS, is_installed, start};
 use crate::certs::Certs;
 use crate::harness::{
-    BINARY, Cluster, Directory, PATIENCE, Process, Server, ask, copycat, free_ports, get, json,
+    Cluster, Directory, PATIENCE, Process, Server, ask, binary, copycat, free_ports, get, json,
     local, server_arguments, turn, wait_for,
 };
 use crate::insistent::{STEADY, set_election_timeout};
@@ -279,7 +279,7 @@ fn tokens_are_required_limited_revoked_and_audited() {
 fn certificate_acts_only_as_the_token_that_is_named_for_it() {
     let (_turn, certs) = (turn(), Certs::new());
     let flags = [FLAGS[0], FLAGS[1], "--tls", &certs.path("")];
-    let cluster = Cluster::start_for(Some(&certs.anonymous()), BINARY, 1, &flags, |_, _, _| {});
+    let cluster = Cluster::start_for(Some(&certs.anonymous()), binary(), 1, &flags, |_, _, _| {});
     let at = cluster.servers[0].etcd();
     assert!(post_put(at, &[]).text().contains("this port speaks TLS"));
     let [kube, namesake] = ["kube", "admin"].map(|name| {

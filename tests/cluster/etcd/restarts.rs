@@ -3,8 +3,8 @@
 use super::client::{Grpc, Status};
 use super::etcdctl::{await_output, spawn};
 use super::{FLAGS, is_installed, start};
+use crate::harness::put;
 use crate::harness::{Cluster, PATIENCE, Server, ask, get, json, peek, turn, wait_for};
-use crate::shape::put;
 use copycat_etcd::messages::{PutRequest, PutResponse};
 use copycat_testkit::http::{Client, Lost};
 use rustix::process::Signal;

@@ -4,7 +4,7 @@ use super::client::Grpc;
 use super::protection::everything;
 use super::real::Etcd;
 use super::{FLAGS, is_installed, start};
-use crate::harness::{BINARY, Cluster, Directory, Said, ask, copycat, get, json, turn, wait_for};
+use crate::harness::{Cluster, Directory, Said, ask, binary, copycat, get, json, turn, wait_for};
 use crate::program::Program;
 use copycat_etcd::messages::*;
 use std::net::SocketAddr;
@@ -210,8 +210,9 @@ fn cluster_from_an_etcd_with_users_is_closed_and_gets_their_rights_back() {
     });
     let (endpoint, at) = (format!("http://{}", cluster.servers[0].http), cluster.servers[0].etcd());
     let lines: Vec<&str> = advice.lines().filter_map(|line| line.strip_prefix("  ")).collect();
+    let program = binary();
     let script = format!(
-        "copycat() {{ {BINARY} \"$@\" --endpoint {endpoint} --token {admin}; }}\n{}\n\
+        "copycat() {{ {program} \"$@\" --endpoint {endpoint} --token {admin}; }}\n{}\n\
          copycat auth role put job --cluster backup; copycat auth token create job --role job",
         lines.join("\n")
     );

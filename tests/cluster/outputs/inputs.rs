@@ -2,13 +2,13 @@
 
 use super::{Row, Stage, To, assert_sane, each, errors, run, run_by};
 use crate::certs::Certs;
-use crate::harness::{BINARY, Cluster, Said, beside};
+use crate::harness::{Cluster, Said, beside, binary};
 use std::process::Command;
 
 /// Runs a script in which `"$@"` is the program with these words.
 fn within(script: &str, stage: &Stage, words: &[String]) -> Said {
     let mut shell = Command::new("bash");
-    shell.args(["-o", "pipefail", "-c", script, "bash", BINARY]);
+    shell.args(["-o", "pipefail", "-c", script, "bash", binary()]);
     run_by(shell, stage, words, &To::File, &To::File)
 }
 
@@ -54,7 +54,7 @@ fn commands_work_in_pipelines_with_closed_input() {
 fn mismatch_of_tls_is_named_and_leaves_no_doubt() {
     let (_turn, stage, certs, other) = (beside(), Stage::new(), Certs::new(), Certs::new());
     let flags = ["--tls", &certs.path("")];
-    let cluster = Cluster::start_for(Some(&certs.anonymous()), BINARY, 1, &flags, |_, _, _| {});
+    let cluster = Cluster::start_for(Some(&certs.anonymous()), binary(), 1, &flags, |_, _, _| {});
     let (secured, ca) = (cluster.servers[0].http, other.path("ca.crt"));
     let rows: Vec<_> = Row::all().into_iter().filter(Row::asks).collect();
     for (endpoint, why) in [

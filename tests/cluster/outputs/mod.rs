@@ -4,7 +4,7 @@
 mod inputs;
 
 use crate::harness::{
-    BINARY, Directory, Process, Said, ask, beside, copycat, free_ports, is_ready, json, local,
+    Directory, Process, Said, ask, beside, binary, copycat, free_ports, is_ready, json, local,
     server_arguments, wait_for,
 };
 use crate::program::Program;
@@ -208,7 +208,7 @@ impl To {
 /// Runs a command until it ends, without a terminal. Meanwhile, writes to the keys that `watch`
 /// watches.
 fn run(stage: &Stage, words: &[String], out: &To, err: &To) -> Said {
-    run_by(Command::new(BINARY), stage, words, out, err)
+    run_by(Command::new(binary()), stage, words, out, err)
 }
 
 /// Works like [`run`], with a command that starts the program.
@@ -319,8 +319,11 @@ fn long_list_ends_when_its_reader_stops() {
         let path = format!("/v1/kv?key={}{n}", "long/".repeat(800));
         assert_eq!(ask(stage.http, "PUT", &path, &[], b"").status, 201);
     }
-    let line =
-        format!("{BINARY} list --endpoint {} | head -n 1; echo \"${{PIPESTATUS[0]}}\"", stage.http);
+    let program = binary();
+    let line = format!(
+        "{program} list --endpoint {} | head -n 1; echo \"${{PIPESTATUS[0]}}\"",
+        stage.http
+    );
     let said = Command::new("bash").args(["-c", &line]).output().unwrap();
     let (out, err) = (String::from_utf8_lossy(&said.stdout), String::from_utf8_lossy(&said.stderr));
     assert!(out.ends_with("\n141\n") && err.is_empty(), "{out}{err}");
@@ -402,7 +405,7 @@ fn server_serves_when_nobody_reads_its_log() {
             let words = stage.words(row, "");
             let http: SocketAddr =
                 words[words.iter().position(|word| word == "--http").unwrap() + 1].parse().unwrap();
-            let mut command = Command::new(BINARY);
+            let mut command = Command::new(binary());
             let file = stage.new_path();
             command
                 .args(&words)
@@ -430,7 +433,7 @@ fn log_is_written_as_text_or_json() {
     let stage = Stage::new();
     let server = Row::all().into_iter().find(|row| row.name == "server").unwrap();
     let refused =
-        Program::start(BINARY, &stage.words(&server, ""), &[("COPYCAT_LOG", "loud")]).said();
+        Program::start(binary(), &stage.words(&server, ""), &[("COPYCAT_LOG", "loud")]).said();
     assert_eq!(refused.status.code(), Some(2), "{}", refused.err);
     assert!(
         ["loud", "error", "warn", "info", "debug", "trace"]
@@ -442,7 +445,7 @@ fn log_is_written_as_text_or_json() {
     for (environment, json) in [("text", false), ("json", true)] {
         let words = stage.words(&server, "");
         let program = Program::start(
-            BINARY,
+            binary(),
             &words,
             &[("COPYCAT_LOG_FORMAT", environment), ("NO_COLOR", "1")],
         );
@@ -500,7 +503,7 @@ fn flag_overrides_the_variable_of_a_contradicting_flag() {
         words.push(stage.new_path().display().to_string());
         words.extend(["--http", &http, "--peer", &peer].map(String::from));
         words.extend(flags.map(String::from));
-        let mut program = Program::start(BINARY, &words, &variables);
+        let mut program = Program::start(binary(), &words, &variables);
         wait_for(expected, || {
             assert!(program.has_ended().is_none(), "{words:?}: {}", program.err());
             program.err().contains(expected).then_some(())

@@ -95,7 +95,7 @@ fn harm(cluster: &Cluster) -> Vec<u8> {
 #[test]
 fn only_its_own_certificate_makes_a_member() {
     let (_turn, certs) = (turn(), Certs::new());
-    let mut cluster = Cluster::start_tls_by_id(&certs);
+    let mut cluster = certs.cluster_by_id();
     let (at, http) = (port(&cluster.servers[0]), cluster.servers[0].http);
     insist(cluster.servers[1].http, "PUT", "/v1/kv/kept", b"kept");
     let ((id, identity), attackers) = (secrets(&cluster, &certs), attackers(&certs));
@@ -160,7 +160,7 @@ fn only_its_own_certificate_makes_a_member() {
 #[test]
 fn malicious_requests_do_no_harm_with_any_certificate() {
     let (_turn, certs) = (turn(), Certs::new());
-    let mut cluster = Cluster::start_tls_by_id(&certs);
+    let mut cluster = certs.cluster_by_id();
     // The server treats all clients alike, so the short version has only one, and short frames.
     let clients = attackers(&certs).into_iter().filter(|attacker| attacker.is_client);
     for tls in clients.filter_map(|attacker| attacker.tls).take(if long() { 9 } else { 1 }) {
@@ -218,7 +218,7 @@ fn replayed_greeting_has_no_effect() {
 #[test]
 fn members_say_nothing_to_an_impostor_at_the_address_of_a_member() {
     let (_turn, certs, other) = (turn(), Certs::new(), Certs::new());
-    let mut cluster = Cluster::start_tls_by_id(&certs);
+    let mut cluster = certs.cluster_by_id();
     certs.run("server", &["--host", "127.0.0.9"]);
     // The impostor of the other CA accepts the members' certificates.
     let both = [&other, &certs].map(|of| std::fs::read(of.join("ca.crt")).unwrap());

@@ -7,7 +7,7 @@ use crate::certs::Certs;
 use crate::frames::port;
 use crate::fuzz::{client_frames, peer_frames};
 use crate::handmade::{Peer, client_hello, cluster_at, frame};
-use crate::harness::{BINARY, Cluster, PATIENCE, long, turn};
+use crate::harness::{Cluster, PATIENCE, binary, long, turn};
 use copycat_testkit::Mutator;
 use copycat_testkit::tls::{Stream, Tls};
 use std::io::{self, Read, Write};
@@ -38,7 +38,7 @@ fn ports_with_and_without_tls_survive_changed_bytes() {
     let (directory, member) = (certs.path(""), certs.showing("server.crt"));
     let mut both = [(None, 2), (Some(&member), 4)].map(|(tls, flags)| {
         let more = ["--allow-origin", "http://a", "--tls", &directory];
-        let cluster = Cluster::start_for(tls, BINARY, 1, &more[..flags], |_, _, _| {});
+        let cluster = Cluster::start_for(tls, binary(), 1, &more[..flags], |_, _, _| {});
         let server = &cluster.servers[0];
         insist(server.http, "PUT", "/v1/kv/kept", b"kept");
         let (id, idle) = (cluster_at(port(server)), server.process().usage().1);

@@ -7,7 +7,7 @@ mod rotation;
 mod upkeep;
 mod usage;
 
-use crate::harness::{BINARY, Cluster, PATIENCE, wait_for};
+use crate::harness::{Cluster, PATIENCE, binary, wait_for};
 use copycat_testkit::http::Client;
 use copycat_testkit::tls::{Stream, Tls};
 use std::io::{ErrorKind, Read};
@@ -15,7 +15,7 @@ use std::net::SocketAddr;
 
 /// Starts a cluster of one server, which `client` can ask.
 fn single(client: &Tls, more: &[&str]) -> Cluster {
-    Cluster::start_for(Some(client), BINARY, 1, more, |_, _, _| {})
+    Cluster::start_for(Some(client), binary(), 1, more, |_, _, _| {})
 }
 
 /// Repeats a request until it succeeds. Returns the body of the answer.

@@ -63,7 +63,7 @@ fn step(cluster: &Cluster, certs: &Certs, command: &str, more: &[&str]) {
 fn certificates_and_ca_are_replaced_under_load() {
     let (_turn, certs) = (if long() { alone() } else { turn() }, Certs::new());
     certs.run("client", &["alice"]);
-    let cluster = Cluster::start_tls_by_id(&certs);
+    let cluster = certs.cluster_by_id();
     let (at, term) = (cluster.servers[0].http, office(&cluster).1);
     for server in &cluster.servers {
         wait_for("connections", || (said(server, ": connected to") >= 2).then_some(()));
@@ -112,7 +112,7 @@ fn certificates_and_ca_are_replaced_under_load() {
 #[test]
 fn connections_to_and_from_a_member_with_a_new_certificate_are_renewed() {
     let (_turn, certs) = (turn(), Certs::new());
-    let cluster = Cluster::start_tls_by_id(&certs);
+    let cluster = certs.cluster_by_id();
     let [first, second, _] = &cluster.servers[..] else { unreachable!() };
     // A connection that has broken by chance is not renewed, so this is repeated.
     wait_for("renewals", || {

@@ -4,7 +4,7 @@ use super::usage::words;
 use crate::certs::Certs;
 use crate::frames::port;
 use crate::harness::{
-    BINARY, Cluster, Directory, Process, copycat, free_ports, local, turn, wait_for,
+    Cluster, Directory, Process, binary, copycat, free_ports, local, turn, wait_for,
 };
 use crate::program::Program;
 use rustix::process::Signal;
@@ -94,7 +94,7 @@ fn end_of_a_certificate_is_announced_and_a_running_command_drops_a_withdrawn_ca(
     certs.run("renew", &["--days", "3"]);
     certs.run("client", &["ann"]);
     let more = ["--tls", &certs.path("")];
-    let cluster = Cluster::start_for(Some(&certs.anonymous()), BINARY, 1, &more, |_, _, _| {});
+    let cluster = Cluster::start_for(Some(&certs.anonymous()), binary(), 1, &more, |_, _, _| {});
     let (server, ca) = (&cluster.servers[0], certs.path("clients/ann/ca.crt"));
     let (target, notice) = (format!("--endpoint {} --ca {ca}", server.http), "ends within 3 days");
     server.process().signal(Signal::HUP);
@@ -104,7 +104,7 @@ fn end_of_a_certificate_is_announced_and_a_running_command_drops_a_withdrawn_ca(
 
     let mut line = words(&format!("lock l --ttl 5s {target} -- sh -c"));
     line.push(format!("cp {} {ca}; sleep 600", other.path("ca.crt")));
-    let mut holder = Program::start(BINARY, &line, &[]);
+    let mut holder = Program::start(binary(), &line, &[]);
     assert!(!wait_for("the loss of the lock", || holder.has_ended()).success());
 }
 

@@ -4,7 +4,7 @@ use super::{insist, single};
 use crate::certs::Certs;
 use crate::frames::port;
 use crate::harness::{
-    BINARY, Cluster, Directory, PATIENCE, Process, ask, copycat, free_ports, is_ready, local,
+    Directory, PATIENCE, Process, ask, binary, copycat, free_ports, is_ready, local,
     server_arguments, turn, wait_for,
 };
 use crate::program::Program;
@@ -44,7 +44,7 @@ fn fails(line: &str, code: i32, why: &str) {
 #[test]
 fn commands_native_clients_and_new_members_use_tls() {
     let (_turn, certs) = (turn(), Certs::new());
-    let cluster = Cluster::start_tls(&certs, &[]);
+    let cluster = certs.cluster(&[]);
     let (at, peer, ca) = (cluster.servers[0].http, port(&cluster.servers[0]), certs.path("ca.crt"));
     let target = format!("--endpoint {at} --ca {ca}");
     done(&format!("put a 1 {target}"));
@@ -54,7 +54,7 @@ fn commands_native_clients_and_new_members_use_tls() {
     done(&format!("bench --duration 50ms --clients 2 --operations get --keys 1 {target}"));
     done(&format!("doctor {target}"));
     wait_for("the shell", || {
-        let line = format!("echo get a | {BINARY} shell {target}");
+        let line = format!("echo get a | {binary} shell {target}", binary = binary());
         (Program::start("sh", &["-c", &line], &[]).said().out.trim() == "1").then_some(())
     });
     let page = ask(at, "GET", "/", &[("Accept", "text/html")], b"");

@@ -122,12 +122,24 @@ fn malformed(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, what.to_string())
 }
 
-fn line(from: &mut impl BufRead) -> io::Result<String> {
+pub(crate) fn line(from: &mut impl BufRead) -> io::Result<String> {
     let mut line = String::new();
     if from.take(64 * 1024).read_line(&mut line)? == 0 {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     Ok(line.trim_end().to_string())
+}
+
+pub(crate) fn read_headers(from: &mut impl BufRead) -> io::Result<Vec<(String, String)>> {
+    let mut headers = Vec::new();
+    loop {
+        let header = line(from)?;
+        if header.is_empty() {
+            return Ok(headers);
+        }
+        let (name, value) = header.split_once(':').ok_or_else(|| malformed("no header"))?;
+        headers.push((name.to_ascii_lowercase(), value.trim().to_string()));
+    }
 }
 
 /// Reads a response. The flag is true if the connection can be used again.
@@ -139,15 +151,7 @@ fn read_answer(from: &mut impl BufRead, method: &str) -> io::Result<(Answer, boo
             .nth(1)
             .and_then(|s| s.parse().ok())
             .ok_or_else(|| malformed("no status line"))?;
-        let mut headers = Vec::new();
-        loop {
-            let header = line(from)?;
-            if header.is_empty() {
-                break;
-            }
-            let (name, value) = header.split_once(':').ok_or_else(|| malformed("no header"))?;
-            headers.push((name.to_ascii_lowercase(), value.trim().to_string()));
-        }
+        let headers = read_headers(from)?;
         if status >= 200 {
             break (status, headers);
         }

@@ -4,7 +4,6 @@
 
 mod cells;
 mod keys;
-mod measure;
 mod tags;
 
 use copycat_engine::machine::replay::{Coverage, Difference, Rule, Subject, Trial};

@@ -1,8 +1,7 @@
 //! The memory of keys of several kinds, and what remains of it after deletes.
 
 use super::Strain;
-use super::bursts::ask;
-use super::growth::rest;
+use super::rest;
 use crate::http1::Http;
 use crate::servers::{Cluster, Kind};
 use std::io;
@@ -14,6 +13,15 @@ const KINDS: [(&str, &str); 3] =
     [("plain", ""), ("ephemeral", r#","ephemeral":true"#), ("with a TTL", r#","ttl":"1h""#)];
 /// The window of changes would hide what deletes give back.
 const FLAGS: &[&str] = &["--changes", "1048576"];
+
+async fn ask(
+    http: &mut Http,
+    method: &str,
+    path: &str,
+    body: &[u8],
+) -> io::Result<serde_json::Value> {
+    Ok(serde_json::from_str(&crate::events::ask(http, method, path, body).await?)?)
+}
 
 /// Sends a command for each of these keys, whose names are in no order.
 async fn send(
@@ -48,7 +56,7 @@ impl Strain {
     /// Returns the bytes per key, and the share of them that remains.
     async fn filled_and_thinned(&self, fields: &str) -> io::Result<(u64, f64)> {
         let (program, data) = (&self.common.copycat, &self.common.data);
-        let cluster = Cluster::shaped(Kind::Copycat, [1, 0], program, data, FLAGS).await?;
+        let cluster = Cluster::shaped(Kind::Copycat, 1, program, data, FLAGS).await?;
         let (empty, mut http) = (cluster.memory()[0], Http::new(&cluster.kind.address(0)));
         let opened = ask(&mut http, "POST", "/v1/sessions", br#"{"timeout":"1h"}"#).await?;
         let path = format!("/v1/commands?session={}", opened["session"]);

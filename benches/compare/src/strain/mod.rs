@@ -1,34 +1,25 @@
-//! Measurements of the tail, large values, many keys, memory, more members, and bursts.
+//! Measurements of the tail of latencies, and of the memory of a key.
 
-mod bursts;
-mod growth;
-mod large;
-mod members;
 mod memory;
-mod relay;
 mod tail;
 
 use crate::Common;
 use crate::client::{Operation, Target};
+use crate::load::Times;
 use crate::load::{self, Sample};
-use crate::overwrite::Times;
 use crate::report::{STRAIN, spread};
-use crate::servers::{Cluster, Kind, MEMBERS};
+use crate::servers::{Cluster, Kind};
 use clap::{Args, ValueEnum};
 use std::io;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::task::LocalSet;
 
 /// In the order of [`STRAIN`].
 #[derive(Clone, Copy, ValueEnum)]
 enum Part {
     Tail,
-    Large,
-    Growth,
     Memory,
-    Members,
-    Bursts,
 }
 
 #[derive(Args)]
@@ -36,17 +27,14 @@ pub struct Strain {
     #[command(flatten)]
     common: Common,
     /// The measurements
-    #[arg(long, value_delimiter = ',', default_value = "tail,large,growth,memory,members,bursts")]
+    #[arg(long, value_delimiter = ',', default_value = "tail,memory")]
     only: Vec<Part>,
     /// Only systems whose name ends with one of these
-    #[arg(long, value_delimiter = ',', default_value = "copycat,gRPC,ZooKeeper,relay")]
+    #[arg(long, value_delimiter = ',', default_value = "copycat,gRPC,ZooKeeper")]
     systems: Vec<String>,
-    /// An earlier copycat binary, which takes turns with this one in `large`
-    #[arg(long)]
-    before: Option<PathBuf>,
-    /// Numbers of keys for `growth`; `tail` has the first. Ten million need 16 GB of memory
-    #[arg(long, value_delimiter = ',', default_value = "1000000")]
-    keys: Vec<u64>,
+    /// Number of keys for `tail`
+    #[arg(long, default_value_t = 1_000_000)]
+    keys: u64,
     /// Duration of each closed loop in seconds
     #[arg(long, default_value_t = 3)]
     seconds: u64,
@@ -74,6 +62,17 @@ fn medians<const N: usize>(rounds: &[[f64; N]]) -> [f64; N] {
     std::array::from_fn(|column| spread(rounds.iter().map(|round| round[column])).0)
 }
 
+/// Waits until snapshots and compactions have ended, which would slow down the other cluster.
+/// A server may begin a snapshot when it has been quiet for up to seven seconds.
+async fn rest(cluster: &Cluster) {
+    let (begin, mut idle_seconds) = (Instant::now(), 0);
+    while idle_seconds < 8 && begin.elapsed() < Duration::from_secs(180) {
+        let before = cluster.cpu();
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        idle_seconds = if cluster.cpu() - before < 60_000 { idle_seconds + 1 } else { 0 };
+    }
+}
+
 impl Strain {
     fn targets(&self) -> impl Iterator<Item = Target> {
         [Target::Copycat, Target::EtcdGrpc, Target::ZooKeeper].into_iter().filter(|&target| {
@@ -83,19 +82,14 @@ impl Strain {
         })
     }
 
-    /// Starts a cluster with so many voters and passive members, and fills it.
-    async fn shaped(&self, target: Target, shape: [usize; 2], keys: u64) -> io::Result<Cluster> {
+    async fn filled(&self, target: Target, keys: u64) -> io::Result<Cluster> {
         let Common { copycat, data, .. } = &self.common;
-        let mut cluster = Cluster::shaped(Kind::of(target), shape, copycat, data, &[]).await?;
+        let mut cluster = Cluster::start(Kind::of(target), copycat, data, &[]).await?;
         cluster.keys = keys;
         let is_ours = matches!(target, Target::Copycat | Target::Before);
         load::fill(if is_ours { Target::CopycatNative } else { target }, &cluster).await?;
         eprintln!("{}: {keys} keys", target.name());
         Ok(cluster)
-    }
-
-    async fn filled(&self, target: Target, keys: u64) -> io::Result<Cluster> {
-        self.shaped(target, [MEMBERS, 0], keys).await
     }
 
     async fn puts(&self, target: Target, cluster: &Cluster, clients: usize) -> io::Result<Sample> {
@@ -107,11 +101,7 @@ impl Strain {
             let measured = async {
                 match part {
                     Part::Tail => self.tail().await,
-                    Part::Large => self.large().await,
-                    Part::Growth => self.growth().await,
                     Part::Memory => self.memory().await,
-                    Part::Members => self.members().await,
-                    Part::Bursts => self.bursts().await,
                 }
             };
             let text = self.common.run(LocalSet::new().run_until(measured)).await?;

@@ -1,12 +1,12 @@
 //! An open loop at half of a system's own peak. A put's time counts from when it was due, so a
 //! stall delays all puts that fall into it (Tene, "How NOT to Measure Latency").
 
-use super::growth::rest;
+use super::rest;
 use super::{Strain, medians, micros, ms};
 use crate::client::{Client, Target, expect, key};
 use crate::http1::Http;
+use crate::load::{Times, times};
 use crate::load::{addresses, draw};
-use crate::overwrite::{Times, times};
 use crate::picture;
 use crate::servers::{Cluster, stolen_cpu};
 use std::io;
@@ -97,7 +97,7 @@ impl Strain {
     }
 
     pub(super) async fn tail(&self) -> io::Result<String> {
-        let (keys, seconds) = (self.keys[0], self.open_seconds);
+        let (keys, seconds) = (self.keys, self.open_seconds);
         let mut text = format!(
             "{keys} keys. Puts arrive on a schedule for {seconds} s, at half of what 64 clients \
              reach just before.\nTimes count from when a put was due, and include the tool's \

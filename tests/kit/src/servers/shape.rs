@@ -1,8 +1,8 @@
 //! A cluster of real servers whose members come and go.
 
-use crate::harness::{
-    Directory, Process, Said, ask, copycat, free_ports, get, is_ready, json, local, peek, wait_for,
-};
+use super::calls::{get, json, peek, wait_until_caught_up};
+use super::{Directory, Process, Said, bootstrap, copycat, local, server_line, wait_for};
+use crate::ports::free_ports;
 use rustix::process::Signal;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -74,7 +74,7 @@ impl Shape {
     }
 
     pub fn bootstrap(&self, voters: u64) -> String {
-        (1..=voters).map(|id| format!("{id}={}", self.peer(id))).collect::<Vec<_>>().join(",")
+        bootstrap((1..=voters).map(|id| self.peer(id)))
     }
 
     /// Returns the success and the output of a server that has ended by itself, or `None` if it
@@ -87,10 +87,8 @@ impl Shape {
     }
 
     pub fn run(&mut self, id: u64, how: &[&str]) {
-        let (number, data) = (id.to_string(), self.data(id));
-        let (http, peer) = (self.http(id).to_string(), self.peer(id).to_string());
-        let fixed = ["server", "--id", &number, "--data", &data, "--http", &http, "--peer", &peer];
-        let mut arguments: Vec<String> = fixed.iter().chain(how).map(ToString::to_string).collect();
+        let ports = [self.http(id), self.peer(id)];
+        let mut arguments = server_line(id, self.data(id).as_ref(), ports, how);
         arguments.extend(self.extra.iter().cloned());
         let log = self.directory.join(&format!("server-{id}.log"));
         self.running.insert(id, Process::start(log, &arguments));
@@ -108,14 +106,8 @@ impl Shape {
     }
 
     pub fn wait_until_ready(&mut self, id: u64) {
-        let http = self.http(id);
-        wait_for("a server to be ready", || {
-            let process = self.running.get_mut(&id).expect("it runs");
-            if let Some(status) = process.has_ended() {
-                panic!("server {id} ended, {status}: {}", process.output());
-            }
-            is_ready(http).then_some(())
-        });
+        let (http, process) = (self.http(id), self.running.get_mut(&id).expect("it runs"));
+        wait_for("a server to be ready", || process.is_ready(http).then_some(()));
     }
 
     pub fn signal(&self, id: u64, signal: Signal) {
@@ -133,9 +125,7 @@ impl Shape {
 
     /// Waits until a removed server has ended by itself. Returns its success and output.
     pub fn ended(&mut self, id: u64) -> (bool, String) {
-        let mut process = self.running.remove(&id).expect("it runs");
-        let status = wait_for("a removed server to end", || process.has_ended());
-        (status.success(), process.output())
+        wait_for("a removed server to end", || self.has_ended(id))
     }
 
     pub fn cluster(&self, at: u64) -> Value {
@@ -181,18 +171,6 @@ impl Shape {
 
     /// Waits until this server has applied everything that the leader had committed.
     pub fn wait_until_caught_up(&self, id: u64) {
-        let target =
-            json(&get(self.http(self.leader()), "/v1/server"))["commit_index"].as_u64().unwrap();
-        wait_for("a server to catch up", || {
-            peek(self.http(id), "/v1/server")?["applied_index"]
-                .as_u64()
-                .filter(|&applied| applied >= target)
-        });
+        wait_until_caught_up(self.http(self.leader()), &[self.http(id)]);
     }
-}
-
-pub fn put(server: SocketAddr, key: &str, value: &str) -> u64 {
-    let answer = ask(server, "PUT", &format!("/v1/kv/{key}"), &[], value.as_bytes());
-    assert!(matches!(answer.status, 200 | 201), "{} {}", answer.status, answer.text());
-    json(&answer)["index"].as_u64().unwrap()
 }
