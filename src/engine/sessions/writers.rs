@@ -117,6 +117,7 @@ mod tests {
         writers.record(&key.key(1), 900);
         writers.record(&key.key(2), 500);
         writers.expire(899);
+        assert_eq!((writers.len(), Vec::from_iter(writers.ends())), (1, vec![900, 900]));
         assert_eq!([899, 900].map(|time| writers.highest(&key, time)), [Some(2), None]);
         writers.expire(900);
         assert_eq!((writers.len(), writers.ends().count()), (0, 0));

@@ -28,6 +28,15 @@ fn on_disk(capacity: u64, data: u64) -> u64 {
     (capacity / 2).saturating_sub(data).clamp(capacity / 32, capacity / 5).max(LEAST)
 }
 
+/// Returns the ceiling that follows the `logged` one, given those that memory and disk allow.
+fn next_ceiling(logged: u64, memory: u64, disk: Option<u64>, knows_all_voters: bool) -> u64 {
+    // Free space changes all the time.
+    let disk = disk.map(|it| if it.abs_diff(logged) < logged / 8 { logged } else { it });
+    let fitting = memory.min(disk.unwrap_or(u64::MAX));
+    // The smallest voter may be one that has not reported.
+    if knows_all_voters { fitting } else { fitting.min(logged) }
+}
+
 /// Returns the bytes that a history with old changes may have, if the data had `then` bytes at its
 /// beginning. Deleted data comes on top, so that a large delete stays undoable.
 fn allowance(now: u64, then: u64) -> u64 {
@@ -53,13 +62,9 @@ impl Store {
         let memory =
             upkeep.memory.map_or(CHANGES_BYTES, |it| (it / MEMORY.0).clamp(least, MEMORY.1));
         let disk = upkeep.disk.filter(|_| ages).map(|it| on_disk(it, self.disk_bytes()));
-        // Free space changes all the time.
-        let disk = disk.map(|it| if it.abs_diff(logged) < logged / 8 { logged } else { it });
-        let fitting = memory.min(disk.unwrap_or(u64::MAX));
-        // The smallest voter may be one that has not reported.
-        let knows_memory = upkeep.knows_all_memory || upkeep.memory.is_none();
-        let knows_disks = upkeep.knows_all_disks || disk.is_none();
-        if knows_memory && knows_disks { fitting } else { fitting.min(logged) }
+        let knows_all = (upkeep.knows_all_memory || upkeep.memory.is_none())
+            && (upkeep.knows_all_disks || disk.is_none());
+        next_ceiling(logged, memory, disk, knows_all)
     }
 
     /// Returns an index through which the changes are old at a log time, and exceed the allowance.
@@ -87,5 +92,22 @@ impl Store {
             (last, bytes, then) = (Some(index), bytes - size, then.saturating_add_signed(growth));
         }
         last
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn history_and_data_fit_the_disk_twice() {
+        let mib = |data: u64| on_disk(1600 << 20, data << 20) >> 20;
+        assert_eq!([0, 600, 1500].map(mib), [320, 200, 50]);
+    }
+
+    #[test]
+    fn ceiling_ignores_small_changes_and_rises_only_when_all_have_reported() {
+        let next = |all| [700, 701, 899, 2000].map(|it| next_ceiling(800, 1000, Some(it), all));
+        assert_eq!([next(true), next(false)], [[700, 800, 800, 1000], [700, 800, 800, 800]]);
     }
 }

@@ -164,6 +164,7 @@ mod tests {
         );
         r.note(key(b"z"), 100_000);
         assert_eq!((r.last(b"a"), r.last(b"c")), (9, 9));
+        assert_eq!([9, 10].map(|first| r.since(first).is_some()), [false, true]);
         assert!(r.index.len() <= REMEMBERED && r.order.len() == REMEMBERED);
     }
 }

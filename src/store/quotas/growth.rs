@@ -210,3 +210,27 @@ impl Store {
         self.check_totals(total.growth(), memory)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sum_weighs_its_digits_unless_an_earlier_part_may_change_it() {
+        let store = Store::default();
+        let mut plan = Plan::new(&store, Some(1), 2);
+        plan.write(b"b".into(), Weight::default(), true);
+        assert_eq!([b"a", b"b"].map(|key| plan.of_sum(key, -50).bytes), [1 + 3, 1 + 20]);
+        (0..2).for_each(|_| plan.create(b"q/", 1, ""));
+        assert_eq!(plan.writes.len(), 3);
+    }
+
+    #[test]
+    fn full_store_still_takes_claims_up_to_their_share() {
+        let mut store = Store::default();
+        store.sizes.weight.memory = u64::from(u32::MAX);
+        let fits =
+            |claims| Plan { claims, ..Plan::new(&store, None, 0) }.check(Some(20_480)).is_ok();
+        assert_eq!([10, 11].map(fits), [true, false]);
+    }
+}

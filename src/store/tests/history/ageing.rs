@@ -27,3 +27,12 @@ fn large_delete_stays_undoable_until_newer_changes_take_as_much() {
     }
     assert!(m.summary().bytes <= 64 << 20);
 }
+
+#[test]
+fn changes_of_the_last_ten_minutes_stay_however_large() {
+    let mut m = Logged::at_level(7);
+    m.run(Command::SetDefaultBudget(1 << 30));
+    (0..70).for_each(|_| _ = m.write(&put("hot", 1 << 20)));
+    let forgets = |ms| m.executor.machine().outdated(m.time + ms).is_some();
+    assert_eq!([0, 600_000, 604_999, 605_000].map(forgets), [false, false, false, true]);
+}

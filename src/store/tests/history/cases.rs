@@ -7,18 +7,18 @@ use copycat_extension::quotas::{Quota, share_of};
 
 impl Logged {
     /// Returns the numbers of restored, deleted and skipped keys.
-    fn undo(&mut self, index: u64) -> Option<[u64; 3]> {
+    pub(super) fn undo(&mut self, index: u64) -> Option<[u64; 3]> {
         match self.run(Command::Undo(undo("", Scope::Index(index))))? {
             Output::Undone(it) => Some([it.restored, it.deleted, it.skipped]),
             other => panic!("{other:?}"),
         }
     }
 
-    fn current(&self, key: &str) -> Option<Item> {
+    pub(super) fn current(&self, key: &str) -> Option<Item> {
         self.get(key, self.index()).expect("the latest index")
     }
 
-    fn overwrite(&mut self, times: usize) {
+    pub(super) fn overwrite(&mut self, times: usize) {
         for _ in 0..times {
             self.write(&put("k", 1000));
         }

@@ -6,6 +6,9 @@ mod etcd;
 mod forecast;
 mod index;
 mod model;
+mod pages;
+mod rules;
+mod shed;
 
 use crate::{Answer as KeyAnswer, Command as KeyCommand, Query as KeyQuery};
 use crate::{ChangeKind, Condition, Item, KeyRange, Store};
@@ -33,7 +36,11 @@ struct Logged {
 
 impl Logged {
     fn at_level(level: u32) -> Self {
-        let (executor, held) = (Executor::new(Store::default()), BTreeMap::new());
+        Self::of(Store::default(), level)
+    }
+
+    fn of(store: Store, level: u32) -> Self {
+        let (executor, held) = (Executor::new(store), BTreeMap::new());
         let mut m = Self { executor, held, token: ADMIN, session: 0, time: 1000 };
         m.executor.raise_level(level);
         let rule = |it: &str| Rule { prefix: it.into(), keys: Some(Right::Write), locks: None };

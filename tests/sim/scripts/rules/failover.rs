@@ -62,3 +62,19 @@ fn leader_of_an_earlier_release_is_not_suspected() {
     refuse_at(5, lab, &[1, 2]);
     assert_lacks(&lab.run("crash 3; beat; beat; beat; beat"), "Poll");
 }
+
+#[test]
+fn refusal_by_a_follower_is_no_reason_to_stand() {
+    let lab = &mut started("cluster 1 2 3 leader=2");
+    refuse(lab, &[1]);
+    assert_lacks(&lab.run("crash 2; beat; beat; beat; beat"), "Poll");
+}
+
+#[test]
+fn early_candidate_polls_again_soon_unless_it_has_yielded() {
+    let lab = &mut three();
+    refuse(lab, &[1, 2]);
+    lab.run("crash 3; wait 125ms; deliver 1 2; drop 2 1");
+    let trace = lab.run("wait 10ms");
+    assert_eq!(trace.matches("Poll").count(), 2, "only server 1 asks its two peers: {trace}");
+}
