@@ -23,6 +23,7 @@ fn keys(count: i64, bytes: usize) -> Vec<KeyValue> {
 
 fn file(keys: Vec<KeyValue>) -> Vec<u8> {
     let encoder = Encoder::new(Export {
+        deleted: Vec::new(),
         revision: 1 << 40,
         keys: Box::new(keys),
         leases: vec![(-9, 60), (3, 5)],

@@ -15,25 +15,34 @@ fn message(row: Row<'_>) -> KeyValue {
 /// follows if no key has that revision. etcd's own `--bump-revision` writes the same.
 struct Records {
     keys: List,
+    deleted: Vec<Vec<u8>>,
     revision: i64,
 }
 
 impl Records {
     fn row(&self, at: usize) -> Row<'_> {
-        if at < self.keys.count() { self.keys.row(at) } else { Row::default() }
+        match at.checked_sub(self.keys.count()) {
+            None => self.keys.row(at),
+            Some(at) => Row { key: self.deleted.get(at).map_or(&[], |it| it), ..Row::default() },
+        }
     }
 }
 
 impl Items for Records {
     fn count(&self) -> usize {
         let last = self.row(self.keys.count().saturating_sub(1)).mod_revision;
-        self.keys.count() + usize::from(last.max(1) < self.revision)
+        self.keys.count() + self.deleted.len().max(usize::from(last.max(1) < self.revision))
     }
 
     /// The numbers of a revision's changes need only rise.
     fn key(&self, at: usize) -> Vec<u8> {
         let is_key = at < self.keys.count();
-        encode_revision(if is_key { self.row(at).mod_revision } else { self.revision }, at as u64)
+        let mut key = encode_revision(
+            if is_key { self.row(at).mod_revision } else { self.revision },
+            at as u64,
+        );
+        key.extend((!is_key && !self.deleted.is_empty()).then_some(b't'));
+        key
     }
 
     fn value_length(&self, at: usize) -> usize {
@@ -58,14 +67,14 @@ impl Encoder {
     /// Lays out the file, which takes time for each key. It has no history, and says so by a
     /// compaction at its revision. From that, etcd also learns where to go on.
     #[must_use]
-    pub fn new(Export { revision, keys, leases }: Export) -> Self {
+    pub fn new(Export { revision, keys, deleted, leases }: Export) -> Self {
         let lease =
             |(id, ttl): (i64, i64)| (id.to_be_bytes().into(), Lease { id, ttl }.encode_to_vec());
         let mut leases: Pairs = leases.into_iter().map(lease).collect();
         leases.sort_unstable();
         let meta: Pairs = COMPACTIONS.map(|key| (key.into(), encode_revision(revision, 0))).into();
         let mut buckets: Vec<(&str, Box<dyn Items>)> = vec![
-            ("key", Box::new(Records { keys, revision })),
+            ("key", Box::new(Records { keys, deleted, revision })),
             ("lease", Box::new(leases)),
             ("meta", Box::new(meta)),
         ];

@@ -39,6 +39,8 @@ pub struct Export {
     pub revision: i64,
     /// All keys, in the order of their last changes.
     pub keys: List,
+    /// The keys that the revision has deleted. etcd still serves a watch from it.
+    pub deleted: Vec<Vec<u8>>,
     /// The id of each lease, and its TTL in seconds.
     pub leases: Vec<(i64, i64)>,
 }

@@ -141,6 +141,15 @@ impl Store {
         lost + u64::from(!is_derivable)
     }
 
+    /// Returns whether a compaction hides events from `start` on. Revisions have gaps, so the one
+    /// after a client's last event may lie below a compaction that has spared its next event.
+    pub(super) fn misses_compacted(&self, start: i64) -> bool {
+        let (after, compacted) = (start.cast_unsigned() - 1, self.compacted());
+        let next = || self.history.after(after).next().map(|it| it.index.cast_signed());
+        start < compacted
+            && (after < self.history.revisions().lost.max(1) || next() < Some(compacted))
+    }
+
     pub(super) fn compacted_error(&self) -> Error {
         Error::Compacted { oldest: self.compacted().max(self.oldest_events().cast_signed()) }
     }

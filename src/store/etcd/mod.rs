@@ -116,7 +116,7 @@ impl Store {
     ) -> Result<Option<Reply>, AccessError> {
         self.authorize_etcd_query(query, context.rights)?;
         let result = match *query {
-            Query::Events { start, .. } if start != 0 && start.max(1) < self.compacted() => {
+            Query::Events { start, .. } if start != 0 && self.misses_compacted(start.max(1)) => {
                 Some(Err(self.compacted_error()))
             }
             Query::Kv(_) | Query::Events { .. } => {

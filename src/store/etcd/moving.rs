@@ -43,6 +43,9 @@ impl Store {
     pub fn export_etcd(&self, sessions: &Sessions) -> impl FnOnce() -> Export + Send + use<> {
         let (keys, leases, revision) = (self.keys.clone(), self.leases.clone(), self.revision());
         let timeout_ms = sessions.timeouts();
+        let (history, last) = (self.history.clone(), revision.cast_unsigned());
+        let removed: Option<Vec<_>> =
+            self.removed.since(last).map(|all| all.map(<[u8]>::to_vec).collect());
         let bytes = usize::try_from(self.sizes.weight.bytes).unwrap_or(usize::MAX);
         move || {
             let mut records: Vec<Record> = keys.iter().cloned().collect();
@@ -52,8 +55,18 @@ impl Store {
                 let ttl = || timeout_ms(meta.session).div_ceil(1000).cast_signed();
                 leases.entry(shown(&meta)).or_insert_with(ttl);
             }
+            let of_history = || {
+                let changed = history.after(last - 1).map(crate::history::Kept::key);
+                changed.filter(|&key| !keys.contains_key(key)).map(<[u8]>::to_vec).collect()
+            };
+            let deleted = removed.or_else(|| (history.revisions().lost < last).then(of_history));
+            // If they are unknown, a further revision tells their watchers that they are compacted.
+            let revision = revision + i64::from(deleted.is_none());
+            let mut deleted = deleted.unwrap_or_default();
+            deleted.sort_unstable();
+            deleted.dedup();
             let keys = Box::new(Selected { records, has_values: true, bytes });
-            Export { revision, keys, leases: leases.into_iter().collect() }
+            Export { revision, keys, deleted, leases: leases.into_iter().collect() }
         }
     }
 }

@@ -225,3 +225,21 @@ fn cluster_from_an_etcd_with_users_is_closed_and_gets_their_rights_back() {
     assert_eq!([web, root, job].map(|it| may(it, "put app/k w")), [false, true, false]);
     assert_eq!([web, root, job].map(|it| save_as(at, it).status.success()), [false, true, true]);
 }
+
+#[test]
+fn watch_gets_the_last_delete_after_a_move_back() {
+    use super::services::{Watches, below, clear};
+    let (_turn, files) = (turn(), Directory::new());
+    let Some(release) = releases().pop() else { return };
+    let (cluster, file) = (start(1, &[]), files.join("snapshot.db"));
+    let client = Grpc::connect(cluster.servers[0].etcd()).unwrap();
+    put(&client, b"a/gone", 1, 0);
+    clear(&client, "a");
+    save(cluster.servers[0].etcd(), &file);
+    let etcd = etcd_from(release, &file);
+    let (client, (_, start_revision)) =
+        (Grpc::connect(etcd.address).unwrap(), contents(etcd.address));
+    let mut watches = Watches::open(&client);
+    watches.create(WatchCreateRequest { start_revision, ..below("a") });
+    assert_eq!(watches.next().events[0].kv.as_ref().unwrap().key, b"a/gone");
+}

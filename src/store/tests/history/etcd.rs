@@ -324,3 +324,14 @@ fn alarms_survive_a_snapshot_and_refuse_their_kinds_of_writes() {
     m.must(set(NoSpace, false));
     m.must(Command::Kv(put("a", 1, 1)));
 }
+
+#[test]
+fn watch_resumes_in_the_gap_before_a_compacted_revision() {
+    let mut m = Logged::at_level(7);
+    let last = m.must(each([put("a", 1, 0)]));
+    m.grant(1);
+    let newest = m.must(each([put("b", 1, 0)]));
+    m.must(Command::Compact(newest));
+    assert_eq!(m.watched(last + 1), Ok(vec![(b'b', 1, 0)]));
+    assert_eq!(m.watched(last), Err(Error::Compacted { oldest: newest }));
+}
