@@ -59,8 +59,10 @@ macro_rules! limits {
     };
 }
 
-const EIGHTH: &str = "at most an eighth of the smallest voter's memory";
+const EIGHTH: &str =
+    "at most an eighth of the smallest voter's memory beyond 192 MiB, or 8 MiB if that is more";
 const BUFFER: &str = "at most a 32nd of the server's memory, but at least 8 MiB";
+const OUTGOING: &str = "at most a 32nd of the server's memory; 4 MiB with up to 256 MiB";
 const NUMBER: &str = "number the keys or shorten the idempotency window";
 const ACKNOWLEDGE: &str = "make clients acknowledge them sooner";
 const REUSE: &str = "reuse connections";
@@ -90,7 +92,8 @@ limits! {
             "copycat quota set --sessions", "end unused ones", "none";
         Keys "idempotency_keys" "idempotency keys", 256 * KI,
             "copycat cluster settings --idempotency-keys", NUMBER,
-            "one caller may use 7/8 of what the others leave free";
+            "fewer below 704 MiB of memory, such as 32,768 with 256 MiB; one caller may use 7/8 of \
+             what the others leave free";
         KeyBytes "idempotency_key_bytes" "responses saved for idempotency keys", 64 * MI,
             "copycat cluster settings --idempotency-key-bytes", NUMBER, EIGHTH;
         LargeKeyBytes "idempotency_large_bytes" "saved responses, for commands that return much",
@@ -113,6 +116,10 @@ limits! {
             "copycat cluster settings --session-answers", ACKNOWLEDGE, "";
         SessionAnswerBytes "session_answer_bytes" "bytes of one session's responses", 4 * MI,
             "copycat cluster settings --session-answer-bytes", ACKNOWLEDGE, "";
+        AnswerBytes "answer_bytes" "unacknowledged responses of all sessions", 0,
+            "--available-memory", ACKNOWLEDGE,
+            "a 32nd of the smallest voter's memory, but at least 8 MiB; sessions that hold more \
+             than their share are refused from half of that";
         SessionWatches "session_watches" "watches of one session", 1000, "",
             "remove some, or watch a prefix", "";
         Tokens "tokens" "tokens", access::TOKENS, "", "revoke unused ones", "";
@@ -128,17 +135,21 @@ limits! {
             "a quarter of its memory; it refuses no write, so the member may run out";
         Descriptors "descriptors" "file descriptors", 0, "ulimit -n", REUSE,
             "the process's limit, less a quarter (at most 4,096) for the log and peers";
-        HttpConnections "http_connections" "HTTP connections", 16 * KI, "--connections", REUSE, "";
-        EtcdConnections "etcd_connections" "etcd connections", 16 * KI, "--connections", REUSE, "";
-        NativeConnections "native_connections" "native connections", 4 * KI, "", REUSE, "";
+        ConnectionBytes "connection_bytes" "memory for connections and waiting clients", 0,
+            "--available-memory", "add memory or spread clients over more servers",
+            "[what the data leaves](operations.md#waiting-clients)";
+        HttpConnections "http_connections" "HTTP connections", 64 * KI, "--connections", REUSE, "";
+        EtcdConnections "etcd_connections" "etcd connections", 64 * KI, "--connections", REUSE, "";
+        NativeConnections "native_connections" "native connections", 4 * KI, "", REUSE,
+            "at most four for each MiB of the server's memory";
         AddressConnections "address_connections" "connections from one address", 4 * KI,
             "--connections-per-address", REUSE, "for HTTP and etcd each";
         TokenConnections "token_connections" "connections of one token", 4 * KI,
             "--connections-per-token", REUSE, "";
         TokenRate "token_rate" "requests per second of one token", 0,
             "copycat auth token create --requests-per-second", "slow the client down", "none";
-        HttpRequests "http_requests" "HTTP requests in progress", 16 * KI, "", FEWER, "";
-        EtcdRequests "etcd_requests" "etcd calls in progress", 16 * KI, "", FEWER, "";
+        HttpRequests "http_requests" "HTTP requests in progress", 64 * KI, "", FEWER, "";
+        EtcdRequests "etcd_requests" "etcd calls in progress", 64 * KI, "", FEWER, "";
         Inbox "queued_requests" "queued requests and messages", 16 * KI, "", FEWER, "";
         Pending "pending_requests" "pending commands and reads", 16 * KI, "", FEWER, "";
         PendingBytes "pending_bytes" "bytes of pending commands", 0, "--available-memory", FEWER,
@@ -147,9 +158,9 @@ limits! {
         Deferred "deferred_requests" "requests that wait for the log", 16 * KI, "", FEWER, "";
         AheadBytes "future_read_bytes" "reads that wait for a future index", 32 * MI, "",
             "pass only indexes from responses", "each counts as at least 4 KiB";
-        Waiters "waiting_requests" "requests that wait for a change", 16 * KI, "", SPREAD, "";
+        Waiters "waiting_requests" "requests that wait for a change", 64 * KI, "", SPREAD, "";
         LockWaits "lock_waits" "HTTP waits for locks", 32 * KI, "", SPREAD, "";
-        EtcdStreams "etcd_streams" "etcd streams", 16 * KI, "", SPREAD, "";
+        EtcdStreams "etcd_streams" "etcd streams", 64 * KI, "", SPREAD, "";
         ConnectionStreams "etcd_connection_streams" "streams of one etcd connection", 2 * KI, "",
             "use more connections", "";
         EtcdWatches "etcd_watches" "etcd watches and lock waiters", 64 * KI, "", SPREAD, "";
@@ -159,14 +170,15 @@ limits! {
             "use more streams", "";
         HttpBytesIn "http_in_bytes" "HTTP request buffers", 128 * MI, "--bytes-in", FEWER, BUFFER;
         HttpBytesOut "http_out_bytes" "HTTP response buffers", 128 * MI, "--bytes-out", READERS,
-            BUFFER;
+            OUTGOING;
         EtcdBytesIn "etcd_in_bytes" "etcd request buffers", 128 * MI, "--bytes-in", FEWER, BUFFER;
         EtcdBytesOut "etcd_out_bytes" "etcd response buffers", 128 * MI, "--bytes-out", READERS,
-            BUFFER;
+            OUTGOING;
         NativeBytesIn "native_in_bytes" "native request buffers", 64 * MI, "--bytes-in", FEWER,
             BUFFER;
         NativeBytesOut "native_out_bytes" "native response buffers", 64 * MI, "--bytes-out",
-            READERS, BUFFER;
+            READERS,
+            OUTGOING;
     }
 }
 

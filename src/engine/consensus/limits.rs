@@ -57,6 +57,8 @@ impl<D: Disk> Engine<D> {
             Limit::LargeKeyBytes.at(keys.bytes_of(Pool::Commands), shared / 8 * 7),
             keys.writers.usage(),
         ];
+        let answers = self.answer_bytes();
+        all.extend(answers.map(|most| Limit::AnswerBytes.at(sessions.answer_weight, most)));
         for pool in [Pool::Commands, Pool::Registrations] {
             let ([count, size], (most, bytes)) = (pool.limits(), self.bounds_of(pool));
             all.extend([count.at(keys.count_of(pool), most), size.at(keys.bytes_of(pool), bytes)]);

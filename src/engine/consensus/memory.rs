@@ -7,6 +7,9 @@ use copycat_storage::Disk;
 
 /// Queued events may take this fraction of the least memory, and so may idempotency keys.
 const SHARE: u64 = 8;
+/// The bytes of memory that yield no such share, because the process and its buffers need them, and
+/// the share that a small server has all the same.
+const FIXED: (u64, u64) = (192 << 20, 8 << 20);
 
 impl<D: Disk> Engine<D> {
     /// Records the memory limit of this server or of another member, in bytes.
@@ -35,7 +38,22 @@ impl<D: Disk> Engine<D> {
 
     /// Lowers a bound in bytes to the share of memory that the smallest voter has for it.
     pub(super) fn within_memory(&self, bytes: u64) -> u64 {
-        self.least_memory().map_or(bytes, |memory| bytes.min(memory / SHARE))
+        let share = |all: u64| (all.saturating_sub(FIXED.0) / SHARE).max(FIXED.1.min(all / SHARE));
+        self.least_memory().map_or(bytes, |memory| bytes.min(share(memory)))
+    }
+
+    /// Returns the bytes that the unacknowledged answers of all sessions may take.
+    pub(super) fn answer_bytes(&self) -> Option<u64> {
+        self.least_memory().map(|memory| (memory / 32).max(FIXED.1))
+    }
+
+    /// Returns whether the answers of all sessions take too much memory for this one to add to
+    /// them. Those that hold more than an equal share have to acknowledge theirs first.
+    pub(super) fn lacks_memory_for_answers(&self, session: u64) -> bool {
+        let (sessions, most) = (self.state().sessions(), self.answer_bytes().unwrap_or(u64::MAX));
+        let own = || sessions.get(session).map_or(0, crate::sessions::Session::answer_weight);
+        sessions.answer_weight >= most
+            || sessions.answer_weight >= most / 2 && own() * sessions.len() as u64 >= most / 2
     }
 
     /// Returns the limit of each voter, if it is known. Other members never limit the voters.

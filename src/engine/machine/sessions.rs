@@ -73,9 +73,8 @@ impl<M: StateMachine> Executor<M> {
                 if Self::was_refused(&answer.outcome) {
                     return answer;
                 }
-                if let Some(session) = self.context.sessions.get_mut(session) {
-                    session.keep(sequence, hash, answer.clone());
-                }
+                let sessions = &mut self.context.sessions;
+                sessions.change_answers(session, |it| it.keep(sequence, hash, answer.clone()));
                 answer
             }
         }

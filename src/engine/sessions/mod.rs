@@ -22,6 +22,7 @@ mod events;
 #[doc(hidden)]
 pub mod ids;
 mod keys;
+pub(crate) mod memory;
 mod notes;
 mod published;
 mod queued;
@@ -77,6 +78,8 @@ pub struct Sessions {
     ended: Ended,
     pub(crate) keys: Keys,
     depths: Depths,
+    /// The sum of [`Session::answer_weight`].
+    pub(crate) answer_weight: u64,
     /// The number of sessions that ended here for each [`EndReason`], for monitoring. No snapshot
     /// contains it.
     tally: [u64; 4],
@@ -130,7 +133,7 @@ impl Sessions {
         self.open.get(&id).map(AsRef::as_ref)
     }
 
-    pub(crate) fn get_mut(&mut self, id: SessionId) -> Option<&mut Session> {
+    fn get_mut(&mut self, id: SessionId) -> Option<&mut Session> {
         self.open.get_mut(&id).map(Arc::make_mut)
     }
 
@@ -253,8 +256,8 @@ impl Sessions {
         if item.alive {
             self.touch(item.session, index, time);
         }
+        self.change_answers(item.session, |session| session.acknowledge(item.sequence));
         let Some(session) = self.get_mut(item.session) else { unreachable!("it is open") };
-        session.acknowledge(item.sequence);
         let queued = session.events.depth();
         session.events.acknowledge(item.event_index);
         let left = session.events.depth();
@@ -279,6 +282,7 @@ impl Sessions {
         }
         self.by_deadline.remove(&(session.deadline(), item.session));
         self.depths.change(session.events.depth(), Depth::default());
+        self.answer_weight -= session.answer_weight();
         self.tally[item.reason as usize] += 1;
         self.notes.end(item.session, session, item.reason, time);
         self.full.remove(&item.session);
@@ -297,9 +301,7 @@ impl Sessions {
     ) {
         match name {
             CommandName::Number(sequence) => {
-                if let Some(session) = self.get_mut(session) {
-                    session.answer_again(*sequence, index, answer);
-                }
+                self.change_answers(session, |it| it.answer_again(*sequence, index, answer));
             }
             CommandName::Key(key) => self.keys.answer_again(key, index, answer),
         }
@@ -376,7 +378,8 @@ impl Sessions {
         for session in open.values() {
             depths.change(Depth::default(), session.events.depth());
         }
-        Ok(Self { open, by_deadline, full, ended, keys, depths, ..Self::default() })
+        let answer_weight = open.values().map(|session| session.answer_weight()).sum();
+        Ok(Self { open, by_deadline, full, ended, keys, depths, answer_weight, ..Self::default() })
     }
 
     /// Passes over what [`load`](Self::load) reads.

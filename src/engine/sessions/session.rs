@@ -50,6 +50,11 @@ pub(crate) struct Session {
 }
 
 impl Session {
+    /// Returns the approximate memory of its unacknowledged answers in bytes.
+    pub(crate) fn answer_weight(&self) -> u64 {
+        self.answer_bytes + self.answers.len() as u64 * 128
+    }
+
     pub(super) fn new(index: Index, time: u64, register: Register) -> Self {
         Self {
             name: register.name,

@@ -8,6 +8,7 @@ use crate::simulation::oracles::Cue;
 use crate::simulation::server::{Place, Server, SimEngine, SimInput};
 use crate::simulation::world::{ELECTION_TIMEOUT, LONGEST_HANG, World};
 use copycat_engine::{Fatal, Input, Output, Role, Work};
+use copycat_storage::Meta;
 
 /// Age of an unfinished flush, in microseconds, above which its server must not be elected: four
 /// election timeouts, plus the difference between clocks.
@@ -51,6 +52,9 @@ impl World {
                 self.schedule(delay, Event::Met { at: other, life: other_life, id, identity });
             }
         }
+        if let Some(engine) = self.servers[at].engine.as_mut().filter(|_| self.recalls_commits) {
+            engine.recall_commit();
+        }
         self.act(at, None)
     }
 
@@ -89,6 +93,11 @@ impl World {
             self.say(|| format!("{} is asked {input:?}", at + 1));
         }
         let Some(engine) = &mut self.servers[at].engine else { return Ok(()) };
+        let committed = engine.commit_index().min(engine.storage().durable_index());
+        if self.recalls_commits && committed > engine.storage().meta().committed + 8 {
+            let meta = Meta { committed, ..engine.storage().meta().clone() };
+            engine.storage_mut().set_meta(meta);
+        }
         let mut result = input.map_or(Ok(()), |input| engine.step(now, input));
         // Messages that were sent to a paused server arrive in its first moments.
         if drained {

@@ -96,7 +96,12 @@ pub(crate) struct World {
     /// True if every message and event is printed.
     pub talkative: bool,
     pub initial: Configuration,
+    /// True if servers record their commit index, and recall it at a start as for a stale read.
+    pub recalls_commits: bool,
 }
+
+/// Lower seeds, which catch the planted bugs, run without records of the commit index.
+const FIRST_RECALLING: u64 = 1000;
 
 /// Runs one seed to its end.
 pub(crate) fn run(setup: &Setup) -> Report {
@@ -181,6 +186,7 @@ impl World {
             trace: 0xcbf2_9ce4_8422_2325,
             healed: false,
             healed_at: u64::MAX,
+            recalls_commits: setup.seed >= FIRST_RECALLING && setup.seed % 4 == 3,
             talkative: std::env::var_os("COPYCAT_SIM_TRACE").is_some(),
             initial,
         };

@@ -4,6 +4,7 @@ pub(super) mod digests;
 pub(super) mod executor_slot;
 pub(super) mod expiry;
 pub(super) mod reads;
+mod stale;
 pub(super) mod upkeep;
 
 use super::{Applied, Engine, Event, Fatal, Output, RoleState, Unserved};

@@ -260,7 +260,7 @@ impl<D: Disk> Engine<D> {
 
     /// Returns the index through which this server's log was recorded as committed.
     /// That says nothing about a log that was lost since.
-    fn known_committed(&self) -> Index {
+    pub(in crate::consensus) fn known_committed(&self) -> Index {
         let meta = self.storage.meta();
         if meta.lost { 0 } else { meta.committed }
     }

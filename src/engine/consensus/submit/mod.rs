@@ -365,6 +365,7 @@ impl<D: Disk> Engine<D> {
     /// Returns the maximum number of idempotency keys in a pool, and their maximum size.
     pub(super) fn bounds_of(&self, pool: Pool) -> (u64, u64) {
         let Settings { keys, key_bytes, sessions, .. } = *self.settings();
+        let keys = keys.min(self.within_memory(u64::MAX) / crate::sessions::memory::KEY);
         if pool == Pool::Registrations {
             // The share of one caller is enough for all sessions. A limit that follows the memory
             // does not count: the pool would grow into the fixed bytes for commands.
@@ -492,7 +493,9 @@ impl<D: Disk> Engine<D> {
         let Settings { session_answers: most, session_answer_bytes: most_bytes, .. } =
             *self.settings();
         let by_count = ((kept + coming) as u64 >= most).then_some(Limit::SessionAnswers);
-        by_count.or((bytes >= most_bytes).then_some(Limit::SessionAnswerBytes))
+        by_count
+            .or((bytes >= most_bytes).then_some(Limit::SessionAnswerBytes))
+            .or_else(|| self.lacks_memory_for_answers(session).then_some(Limit::AnswerBytes))
     }
 
     /// Appends the command whose turn it is, and the held commands that follow it.

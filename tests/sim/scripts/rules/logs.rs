@@ -91,3 +91,18 @@ fn log_time_continues_after_a_restart() {
         assert!(lab.leads(1) && last_time(lab) >= before);
     }
 }
+
+#[test]
+fn stale_query_sees_exactly_the_entries_that_are_recorded_as_committed() {
+    let ask = copycat_engine::machine::Ask::Sessions { after: 0, limit: 1 };
+    for (committed, lost, seen) in [(2, false, Some(2)), (3, false, Some(3)), (3, true, None)] {
+        let lab = &mut with_an_entry();
+        lab.restart_with(1, |meta| (meta.committed, meta.lost) = (committed, lost));
+        lab.running(1).recall_commit();
+        lab.run("wait 1ms");
+        let engine = lab.running(1);
+        let read = |least| engine.query_stale(least, &ask).unwrap().ok().map(|it| it.index);
+        assert_eq!([read(0), read(committed + 1)], [seen, None]);
+        assert!(engine.query_now(0, &ask).is_none());
+    }
+}
