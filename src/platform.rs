@@ -2,28 +2,16 @@
 //! their figures are unknown, and a server assumes that a crash has lost the page cache.
 
 use rustix::time::ClockId;
-use std::os::fd::AsFd;
+use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
-use std::{fs, io};
 
 /// A monotonic clock that also runs while the machine sleeps, as the ordinary one does on macOS.
 #[cfg(any(target_os = "linux", target_os = "android"))]
 pub(crate) const CLOCK: ClockId = ClockId::Boottime;
 #[cfg(not(any(target_os = "linux", target_os = "android")))]
 pub(crate) const CLOCK: ClockId = ClockId::Monotonic;
-
-/// Limits the unsent bytes that the kernel takes for a TCP connection.
-#[cfg(target_os = "linux")]
-pub(crate) fn limit_unsent(socket: &impl AsFd, bytes: u32) -> io::Result<()> {
-    socket2::SockRef::from(socket).set_tcp_notsent_lowat(bytes)
-}
-
-#[cfg(not(target_os = "linux"))]
-pub(crate) fn limit_unsent(_: &impl AsFd, _bytes: u32) -> io::Result<()> {
-    Err(io::ErrorKind::Unsupported.into())
-}
 
 /// Returns the text of a file in `/proc`, which is empty if the file is missing.
 fn proc_file(name: &str) -> String {

@@ -4,9 +4,13 @@
 //! task that moves many bytes lets the others run, and connections share a [`budget`] of memory.
 
 pub mod budget;
+#[doc(hidden)]
+pub mod crowd;
 mod fairness;
 #[doc(hidden)]
 pub mod meter;
+#[doc(hidden)]
+pub mod platform;
 #[doc(hidden)]
 pub mod requests;
 mod socket;
@@ -19,7 +23,7 @@ pub use async_std::io::timeout as io_timeout;
 pub use async_std::task::{JoinHandle, block_on, sleep, spawn_blocking, yield_now};
 pub use fairness::in_line;
 pub use socket::{Listener, Socket};
-pub use task::{compute, spawn, start, wait_for};
+pub use task::{compute, small_thread, spawn, start, wait_for};
 
 /// The number of lines of the log and the audit log that this process could not write.
 #[doc(hidden)]

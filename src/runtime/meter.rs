@@ -1,5 +1,6 @@
 //! The meter of a server, below all of its ports: their requests, and their usage of limits.
 
+use crate::crowd::Crowd;
 use crate::requests::Requests;
 use copycat_protocol::Refusal;
 use copycat_protocol::internal::Refused;
@@ -30,13 +31,17 @@ struct Gauge {
 pub struct Meter {
     /// The finished requests.
     pub requests: Arc<Requests>,
+    /// The memory of the connections.
+    pub crowd: Arc<Crowd>,
     gauges: Arc<[Mutex<Gauge>]>,
 }
 
 impl Default for Meter {
     fn default() -> Self {
         let gauges = Limit::ALL.iter().map(|_| Mutex::default()).collect();
-        Self { requests: Arc::default(), gauges }
+        let meter = Self { requests: Arc::default(), crowd: Arc::default(), gauges };
+        meter.add(Limit::ConnectionBytes, &meter.crowd);
+        meter
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::fairness::transfer;
 use async_std::net::{TcpListener, TcpStream};
+use atomic_waker::AtomicWaker;
 use futures_lite::future::poll_once;
 use futures_lite::{AsyncRead, AsyncWrite};
 use socket2::SockRef;
@@ -9,11 +10,17 @@ use std::io::{self, IoSlice};
 use std::net::{Shutdown, SocketAddr};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::task::{Context, Poll};
+use std::task::{Wake, Waker};
 
 /// The number of connections that wait to be accepted, unless the system allows fewer. The kernel
 /// ignores further ones, whose clients try again after a second. The standard library asks for 128.
 const BACKLOG: i32 = 4096;
+/// The unsent bytes that the kernel takes for a client. It would take megabytes, and report free
+/// space only when a third of them is gone, so that a steady reader would seem to have stalled.
+const UNSENT: u32 = 64 * 1024;
 
 /// A listening socket. Dropping it frees its address, even if copies of its descriptor are open.
 #[derive(Debug)]
@@ -26,6 +33,8 @@ impl Listener {
     /// Returns the errors of `listen(2)`.
     pub fn new(listener: TcpListener) -> io::Result<Self> {
         SockRef::from(&listener).listen(BACKLOG)?;
+        // A sandbox may lack this option.
+        let _ = crate::platform::limit_unsent(&listener, UNSENT);
         Ok(Self(listener))
     }
 
@@ -58,7 +67,40 @@ impl Drop for Listener {
 
 /// A connection. Its clones share it: one task at a time may read, and one may write.
 #[derive(Clone, Debug)]
-pub struct Socket(TcpStream);
+pub struct Socket(TcpStream, Option<Arc<Bell>>);
+
+/// The waker of a read, which remembers that it has rung.
+#[derive(Debug, Default)]
+struct Bell {
+    is_awaited: AtomicBool,
+    task: AtomicWaker,
+}
+
+impl Wake for Bell {
+    fn wake(self: Arc<Self>) {
+        self.is_awaited.store(false, SeqCst);
+        self.task.wake();
+    }
+}
+
+impl Bell {
+    /// Reads, unless an earlier attempt still waits.
+    fn poll<T>(
+        self: &Arc<Self>,
+        cx: &Context<'_>,
+        read: impl FnOnce(&mut Context<'_>) -> Poll<T>,
+    ) -> Poll<T> {
+        self.task.register(cx.waker());
+        if self.is_awaited.swap(true, SeqCst) {
+            return Poll::Pending;
+        }
+        let polled = read(&mut Context::from_waker(&Waker::from(self.clone())));
+        if polled.is_ready() {
+            self.is_awaited.store(false, SeqCst);
+        }
+        polled
+    }
+}
 
 impl Socket {
     /// Takes over a connection. Small writes are not delayed.
@@ -66,7 +108,14 @@ impl Socket {
     pub fn new(stream: TcpStream) -> Self {
         // If this fails, the other side is gone, which the first use of the connection reports.
         let _ = stream.set_nodelay(true);
-        Self(stream)
+        Self(stream, None)
+    }
+
+    /// Repeats a read only when bytes have arrived. hyper tries one at each poll of its connection,
+    /// and async-std would make a system call each time.
+    #[must_use]
+    pub fn patient(self) -> Self {
+        Self(self.0, Some(Arc::default()))
     }
 
     /// Waits for the next byte, and leaves it to be read.
@@ -94,7 +143,12 @@ impl AsyncRead for Socket {
         cx: &mut Context<'_>,
         buffer: &mut [u8],
     ) -> Poll<io::Result<usize>> {
-        transfer(cx, |cx| Pin::new(&mut self.0).poll_read(cx, buffer))
+        let Self(stream, bell) = &mut *self;
+        let read = |cx: &mut Context<'_>| Pin::new(stream).poll_read(cx, buffer);
+        transfer(cx, |cx| match bell {
+            Some(bell) => bell.poll(cx, read),
+            None => read(cx),
+        })
     }
 }
 

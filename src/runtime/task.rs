@@ -63,3 +63,9 @@ pub async fn compute<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'stati
     });
     done.await.unwrap_or_else(|panic| resume_unwind(panic))
 }
+
+/// Returns the builder of a thread that runs no deep code, and none of a state machine. A stack
+/// counts in full towards `RLIMIT_DATA`.
+pub fn small_thread() -> thread::Builder {
+    thread::Builder::new().stack_size(256 * 1024)
+}

@@ -17,6 +17,8 @@ use std::{fmt, io, thread};
 
 /// The interval at which the files are read.
 const LOOK: Duration = Duration::from_secs(10);
+/// The stack of a thread in bytes. It counts in full towards `RLIMIT_DATA`.
+const STACK: usize = 512 * 1024;
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// The number of days before its end from which a certificate is reported.
 const NOTICE: u64 = 14;
@@ -28,7 +30,7 @@ const UNSENT: usize = 32 * 1024;
 static HANDSHAKES: Executor<'static> = Executor::new();
 static HAS_THREAD: LazyLock<bool> = LazyLock::new(|| {
     let run = || future::block_on(HANDSHAKES.run(future::pending::<()>()));
-    thread::Builder::new().name("copycat-tls".into()).spawn(run).is_ok()
+    thread::Builder::new().name("copycat-tls".into()).stack_size(STACK).spawn(run).is_ok()
 });
 
 /// The certificates of a server or a client. Clones share them.
@@ -108,7 +110,7 @@ impl Tls {
                 Self(shared).look();
             }
         };
-        match thread::Builder::new().name("copycat-certs".into()).spawn(watch) {
+        match thread::Builder::new().name("copycat-certs".into()).stack_size(STACK).spawn(watch) {
             Ok(_) => Ok(Self(shared)),
             Err(e) => Err(TlsError::of(&shared.files.ca, format!("no thread can watch it: {e}"))),
         }

@@ -27,7 +27,7 @@ fn connection(stream: Socket, remote: SocketAddr) -> Connection {
 
 fn to_peer(stream: TcpStream) -> Socket {
     // A sandbox may lack this option. The connection is only slower then.
-    let _ = crate::platform::limit_unsent(&stream, UNSENT);
+    let _ = runtime::platform::limit_unsent(&stream, UNSENT);
     Socket::new(stream)
 }
 

@@ -1,11 +1,15 @@
 //! A memory budget for long requests or replies, shared by all connections of a port. Memory is
 //! taken as bytes arrive, not by the announced length.
 
+mod line;
+
 use crate::meter::{Meter, Source};
 use async_std::channel::{self, Receiver, Sender};
 use copycat_protocol::limits::Limit;
+use line::{Line, Want};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 /// The time that a connection waits for room before it may be closed in favour of the others.
@@ -13,7 +17,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// The minimum interval between two such closings, because the memory freed by one may be enough
 /// for the others.
 const CLOSING: Duration = Duration::from_millis(250);
-/// The interval at which a waiting connection tries again.
+/// An interval for callers that poll a budget.
 pub const LOOK: Duration = Duration::from_millis(20);
 
 /// The time for which a client may accept nothing while others wait for room.
@@ -24,6 +28,10 @@ const CONTENDED: Duration = Duration::from_secs(1);
 /// The number of bytes that a connection may hold even if its budget is used up. Short requests are
 /// thus always served, and the number of connections bounds their memory.
 pub const FREE: usize = 16 * 1024;
+/// The bytes that a write is assumed to return if the server has no state to look at.
+pub const UNKNOWN_REPLY: u64 = 256 * 1024;
+/// The number of copies of the returned bytes that exist while a write is answered.
+pub const REPLY_COPIES: u64 = 2;
 
 /// A number of bytes shared by all connections. A clone refers to the same budget.
 #[derive(Clone, Debug)]
@@ -44,9 +52,23 @@ struct State {
     /// The last time that somebody found no room, and a channel that closes at the next.
     wanted_at: Option<Instant>,
     wanted: (Sender<()>, Receiver<()>),
+    line: Line,
 }
 
 impl State {
+    fn set_held(&mut self, bytes: usize) {
+        if std::mem::replace(&mut self.held, bytes) > bytes {
+            self.line.wake(bytes);
+        }
+    }
+
+    /// Returns the most that others may hold for a reply to [fit](Share::fit).
+    fn level_for(&self, bytes: usize, in_bulk: bool) -> usize {
+        let limit = self.limit;
+        let most = if in_bulk || bytes > limit / 16 { limit - limit / 4 } else { limit };
+        most - bytes.min(limit / 2)
+    }
+
     fn contend(&mut self) {
         self.wanted_at = Some(Instant::now());
         if self.wanted.0.receiver_count() > 1 {
@@ -85,6 +107,7 @@ impl Budget {
             meter: None,
             wanted_at: None,
             wanted: channel::bounded(1),
+            line: Line::default(),
         };
         Self { state: Arc::new(Mutex::new(state)), trusted: 0 }
     }
@@ -105,7 +128,9 @@ impl Budget {
 
     /// Changes the size.
     pub fn set_limit(&self, bytes: usize) {
-        self.lock().limit = bytes;
+        let mut state = self.lock();
+        state.limit = bytes;
+        state.line.wake(0);
     }
 
     /// Returns an empty share.
@@ -144,7 +169,8 @@ impl Budget {
 
     /// Returns whether somebody has just lacked room.
     pub fn is_contended(&self) -> bool {
-        self.lock().wanted_at.is_some_and(|at| at.elapsed() < CONTENDED)
+        let state = self.lock();
+        !state.line.is_empty() || state.wanted_at.is_some_and(|at| at.elapsed() < CONTENDED)
     }
 
     /// Waits until somebody lacks room.
@@ -158,15 +184,43 @@ impl Budget {
     /// Waits until the budget is not full.
     pub async fn relief(&self) {
         if !self.admits(1) {
-            while self.is_full() {
-                self.contend();
-                crate::sleep(LOOK).await;
-            }
+            // The callers take their bytes later, so they pass a few at a time.
+            let level = |it: &State| it.limit.saturating_sub(1);
+            self.wait(FREE, level, || !self.is_full()).await;
         }
+    }
+
+    /// Makes an attempt to take some bytes whenever no more than a level is held.
+    async fn wait(
+        &self,
+        bytes: usize,
+        level: impl Fn(&State) -> usize,
+        mut attempt: impl FnMut() -> bool,
+    ) {
+        let ticket = Ticket(self, self.lock().line.ticket());
+        let poll = |cx: &mut std::task::Context<'_>| {
+            let mut state = self.lock();
+            let want = Want { level: level(&state), bytes };
+            state.line.join(ticket.1, want, cx.waker());
+            drop(state);
+            if attempt() { Poll::Ready(()) } else { Poll::Pending }
+        };
+        std::future::poll_fn(poll).await;
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A place in the line. Whoever leaves it passes on the space that is left.
+struct Ticket<'a>(&'a Budget, u64);
+
+impl Drop for Ticket<'_> {
+    fn drop(&mut self) {
+        let State { line, held, .. } = &mut *self.0.lock();
+        line.leave(self.1);
+        line.wake(*held);
     }
 }
 
@@ -220,10 +274,10 @@ impl Share {
     pub fn fit(&mut self, bytes: usize, in_bulk: bool) -> bool {
         let mut state = self.budget.lock();
         let (others, limit) = (state.held - self.bytes, state.limit);
-        let most = if in_bulk || bytes > limit / 16 { limit - limit / 4 } else { limit };
-        let fits = bytes <= FREE.max(self.bytes) || others + bytes.min(limit / 2) <= most;
+        let fits = bytes <= FREE.max(self.bytes) || others <= state.level_for(bytes, in_bulk);
         if fits {
-            (state.held, self.bytes) = (others + bytes, bytes);
+            self.bytes = bytes;
+            state.set_held(others + bytes);
         }
         if !fits || state.held > limit && others > 0 {
             state.contend();
@@ -236,16 +290,25 @@ impl Share {
     pub async fn wait_to_fit(&mut self, bytes: usize, in_bulk: bool) {
         self.give_back(usize::MAX);
         self.budget.lock().count(false);
-        while !self.fit(bytes, in_bulk) {
-            crate::sleep(LOOK).await;
-        }
+        let level = |it: &State| it.level_for(bytes, in_bulk);
+        self.budget.clone().wait(bytes, level, || self.fit(bytes, in_bulk)).await;
+    }
+
+    /// Takes the space for a reply before that is made. Returns false if there is none in time.
+    pub async fn reserve(&mut self, bytes: usize, timeout: Duration) -> bool {
+        self.fit(bytes, false)
+            || Box::pin(crate::timeout(timeout, self.wait_to_fit(bytes, false))).await.is_ok()
     }
 
     /// Gives back this many bytes, or all if there are fewer.
     pub fn give_back(&mut self, bytes: usize) {
         let bytes = bytes.min(self.bytes);
-        self.bytes -= bytes;
-        self.budget.lock().held -= bytes;
+        if bytes > 0 {
+            self.bytes -= bytes;
+            let mut state = self.budget.lock();
+            let left = state.held - bytes;
+            state.set_held(left);
+        }
     }
 
     /// Waits until the share has at least `bytes` bytes.
@@ -259,14 +322,18 @@ impl Share {
         }
         self.budget.lock().count(false);
         let begun = Instant::now();
-        while !self.try_grow(bytes) {
+        let (budget, more) = (self.budget.clone(), bytes.saturating_sub(self.bytes));
+        let level = |it: &State| it.limit.saturating_sub(more);
+        while crate::timeout(CLOSING, budget.wait(more, level, || self.try_grow(bytes)))
+            .await
+            .is_err()
+        {
             if begun.elapsed() >= PATIENCE && self.may_close() {
                 return Err(io::Error::new(
                     io::ErrorKind::OutOfMemory,
                     "too many long frames are under way",
                 ));
             }
-            crate::sleep(LOOK).await;
         }
         Ok(())
     }
@@ -295,7 +362,7 @@ impl Share {
 
 impl Drop for Share {
     fn drop(&mut self) {
-        self.budget.lock().held -= self.bytes;
+        self.give_back(usize::MAX);
     }
 }
 
