@@ -12,7 +12,8 @@ pub(super) const SHORTEST: Duration = Duration::from_millis(2);
 /// The longest pause, so that a snapshot advances under any load.
 const LONGEST: Duration = Duration::from_millis(20);
 /// The most that longer pauses add to a snapshot. Meanwhile, the log grows and callers wait.
-const DELAY: Duration = Duration::from_secs(30);
+/// A million keys with a full history stay well below it: beyond it, the tail of latencies suffers.
+const DELAY: Duration = Duration::from_secs(120);
 /// The CPU time that a snapshot may take at full speed. Small ones are frequent, and must keep up.
 /// It is short because writes cost most just after a freeze, when each one copies shared nodes.
 const UNPACED: Duration = Duration::from_millis(10);
@@ -96,7 +97,7 @@ mod tests {
     fn pauses_are_bounded() {
         assert_eq!(pause_after(5000, MS / 10, 100), SHORTEST);
         assert_eq!(pause_after(1, 1000 * MS, 100), LONGEST);
-        assert_eq!(pause_after(6009, MS, 100), 7 * MS);
-        assert_eq!(pause_after(6010, MS, 100), SHORTEST);
+        assert_eq!(pause_after(24_009, MS, 100), 7 * MS);
+        assert_eq!(pause_after(24_010, MS, 100), SHORTEST);
     }
 }
