@@ -3,18 +3,21 @@
 use crate::backend::{Backend, Command, KeyRange, Keys};
 use crate::budget::Budgets;
 use crate::config::HttpConfig;
+use crate::extract::params;
 use crate::problem::Problem;
 use crate::recorder::{Recorder, Tape};
 use crate::slow::Slow;
 use axum::extract::FromRequestParts;
+use axum::http::HeaderValue;
 use axum::http::request::Parts;
 use copycat_protocol::Code;
 use copycat_protocol::access::{Need, Token};
 use copycat_protocol::audit::Subjects;
 use copycat_protocol::internal::Feature;
 use copycat_protocol::limits::Limit;
-use copycat_runtime::meter::{Meter, Slot};
+use copycat_runtime::meter::Meter;
 use std::convert::Infallible;
+use std::fmt::Write;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -69,6 +72,14 @@ impl App {
         }
     }
 
+    /// Returns the state for a read that names this consistency.
+    pub(crate) fn reading(self: Shared, consistency: Option<&str>) -> Shared {
+        match (consistency == Some(params::STALE)).then(|| self.backend.accepting_stale()) {
+            Some(Some(backend)) => Arc::new(Self { backend, ..Self::clone(&self) }),
+            _ => self,
+        }
+    }
+
     /// Returns the recorder of the last hour, with the history of an earlier run.
     pub(crate) fn recorder(&self) -> Recorder {
         let Self { backend, config, meter, slow, tape, .. } = self.clone();
@@ -116,13 +127,14 @@ impl FromRequestParts<Shared> for Acting {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, anonymous: &Shared) -> Result<Self, Infallible> {
-        Ok(parts.extensions.remove().unwrap_or_else(|| Self(anonymous.clone())))
+        let Self(app) = parts.extensions.remove().unwrap_or_else(|| Self(anonymous.clone()));
+        Ok(Self(app.reading(params::raw(&parts.uri, "consistency"))))
     }
 }
 
-/// The slot of a running request, in its extensions. A response that continues after its handler
-/// has returned keeps a clone.
-pub(crate) type InFlight = Arc<Slot>;
+/// The limit for which a request may not wait, in its extensions.
+#[derive(Clone, Copy)]
+pub(crate) struct Crowded(pub(crate) Limit);
 
 /// A generator of numbers. It starts at a random number, so that two servers, or two runs of the
 /// same server, do not generate the same ones.
@@ -143,7 +155,8 @@ impl Numbers {
     }
 
     /// Returns a new request id: the upper half of the random number, and a count.
-    pub(crate) fn next_id(&self) -> String {
-        format!("{:08x}-{:x}", self.life >> 32, self.next.fetch_add(1, Ordering::Relaxed))
+    pub(crate) fn next_id(&self) -> HeaderValue {
+        let count = self.next.fetch_add(1, Ordering::Relaxed);
+        crate::values::written(|text| _ = write!(text, "{:08x}-{count:x}", self.life >> 32))
     }
 }

@@ -68,6 +68,7 @@ mod serve;
 mod slow;
 mod status;
 mod timing;
+mod values;
 
 pub use backend::{
     Answer, Auth, Backend, Backup, Batch, Caller, Change, ClusterEvent, Command, Compaction,

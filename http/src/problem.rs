@@ -104,8 +104,8 @@ impl Problem {
 
     /// Creates the error for a limit that is reached: 429 if it is one of this client, else 503.
     pub(crate) fn of_limit(limit: limits::Limit) -> Self {
-        use limits::Limit::{AddressConnections, SessionWatches};
-        let is_own = matches!(limit, AddressConnections | SessionWatches);
+        use limits::Limit::{AddressConnections, SessionWatches, TokenConnections};
+        let is_own = matches!(limit, AddressConnections | SessionWatches | TokenConnections);
         let code = if is_own { Code::TooManyRequests } else { Code::Overloaded };
         Self::new(code, limit.to_string())
             .with("limit_name", limit.row().name)
@@ -192,6 +192,9 @@ impl Problem {
     pub(crate) fn of_query(refusal: Refusal) -> Self {
         let mut problem = match copycat_runtime::meter::explained(refusal).limit {
             Some(limit) if refusal == Refusal::Overloaded => return Self::of_limit(limit),
+            Some(limit) if refusal == Refusal::SessionBusy => {
+                Self::new(refusal.code(), refusal.to_string()).with("limit_name", limit.row().name)
+            }
             _ => Self::new(refusal.code(), refusal.to_string()),
         };
         problem.0.lacks_disk = refusal == Refusal::StorageFull;

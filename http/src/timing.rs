@@ -2,7 +2,6 @@
 
 use crate::backend::{FollowerStages, Stages};
 use axum::http::HeaderValue;
-use std::fmt::{Display, Write};
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -55,10 +54,22 @@ impl Timing {
 
     /// Returns the value of the header `Server-Timing`, in milliseconds.
     pub(crate) fn header(&self) -> HeaderValue {
-        let mut text = String::new();
-        let mut put = |name: &dyn Display, time: Option<Duration>| {
+        crate::values::written(|text| self.write(text))
+    }
+
+    fn write(&self, text: &mut String) {
+        let mut put = |name: &str, time: Option<Duration>| {
             if let Some(us) = time.map(micros) {
-                let _ = write!(text, ", {name};dur={}.{:03}", us / 1000, us % 1000);
+                let [mut whole, mut part] = [itoa::Buffer::new(); 2];
+                let (whole, part) = (whole.format(us / 1000), &part.format(1000 + us % 1000)[1..]);
+                text.extend([
+                    if text.is_empty() { "" } else { ", " },
+                    name,
+                    ";dur=",
+                    whole,
+                    ".",
+                    part,
+                ]);
             }
         };
         let stages = [
@@ -70,13 +81,12 @@ impl Timing {
             ("apply", self.apply),
         ];
         for (name, time) in stages {
-            put(&name, time);
+            put(name, time);
         }
         for one in &self.followers {
-            put(&format_args!("append-{}", one.member), one.append);
-            put(&format_args!("flush-{}", one.member), one.flush);
+            put(&format!("append-{}", one.member), one.append);
+            put(&format!("flush-{}", one.member), one.flush);
         }
-        text.trim_start_matches(", ").try_into().expect("it is ASCII")
     }
 }
 

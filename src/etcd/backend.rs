@@ -47,13 +47,11 @@ pub trait Backend: Send + Sync + 'static {
         timeout: Duration,
     ) -> Result<Reply<etcd::Reply>, Failure>;
 
-    /// Renews a lease. If it `is_patient`, it may wait a little for others to share its entry.
-    async fn renew(
-        &self,
-        id: i64,
-        is_patient: bool,
-        timeout: Duration,
-    ) -> Result<Reply<etcd::Reply>, Failure>;
+    /// Estimates the bytes that an operation would return now, if this server can tell.
+    fn reply_bytes(&self, operation: &etcd::Operation) -> Option<u64>;
+
+    /// Renews a lease. It may share its entry with others.
+    async fn renew(&self, id: i64, timeout: Duration) -> Result<Reply<etcd::Reply>, Failure>;
 
     /// Reads any amount of keys, or of the events of a running watch, without copying them.
     async fn read(

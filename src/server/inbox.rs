@@ -180,6 +180,8 @@ pub(crate) enum Event {
         bytes: usize,
         reply: Sender<Result<Vec<Entry>, String>>,
     },
+    /// See [`Engine::recall_commit`].
+    RecallCommit,
     /// Reads the engine for monitoring.
     Inspect(Inspector),
     /// The same, once the state machine is not lent.

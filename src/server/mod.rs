@@ -10,6 +10,7 @@ mod attendance;
 mod audit;
 #[cfg(feature = "http")]
 mod backups;
+mod bell;
 mod budgets;
 mod builder;
 #[cfg_attr(not(feature = "etcd"), allow(dead_code))]

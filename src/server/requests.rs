@@ -12,6 +12,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// dropped.
 #[derive(Debug)]
 pub(crate) enum ReplyTo {
+    /// The cheapest channel, for a caller that only awaits the reply.
+    Once(futures_channel::oneshot::Sender<Result<Reply, Refused>>),
     /// A channel for this reply only.
     One(Sender<Result<Reply, Refused>>),
     /// The same for a client that may leave. The flag is set when it does, and the effect of its
@@ -42,6 +44,7 @@ impl ReplyTo {
             Self::Numbered(id, replies) => {
                 drop(replies.try_send((id, result.map_err(|why| why.refusal))));
             }
+            Self::Once(reply) => drop(reply.send(result)),
             Self::Nobody => {}
         }
     }
@@ -53,6 +56,7 @@ impl Caller for ReplyTo {
             Self::One(reply) => reply.is_closed(),
             Self::Leaving(_, left) => left.load(Ordering::Relaxed),
             Self::Numbered(_, replies) => replies.is_closed(),
+            Self::Once(reply) => reply.is_canceled(),
             Self::Nobody => false,
         }
     }

@@ -3,6 +3,7 @@
 use async_channel::{Receiver, Sender};
 use copycat_runtime as runtime;
 use futures_lite::future::or;
+use futures_util::FutureExt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,11 +36,12 @@ impl Stop {
     }
 
     /// Waits for a future, but at most for this time and until the stop begins.
-    pub(crate) async fn wait<T>(&self, time: Duration, it: impl Future<Output = T>) -> Option<T> {
-        let stopped = async {
-            self.begun().await;
-            None
-        };
-        or(async { runtime::timeout(time, it).await.ok() }, stopped).await
+    pub(crate) fn wait<T>(
+        &self,
+        time: Duration,
+        it: impl Future<Output = T>,
+    ) -> impl Future<Output = Option<T>> {
+        // An async function would have room for the future twice.
+        or(it.map(Some), or(runtime::sleep(time), self.begun()).map(|()| None))
     }
 }

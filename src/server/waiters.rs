@@ -3,8 +3,8 @@
 //! Invariant: an entry that touches a topic wakes all waiters that were registered for it before
 //! the entry was applied here. (Later ones query the state, which includes the change.)
 
+use super::bell::Bell;
 use crate::engine::machine::Topic;
-use async_channel::{Receiver, Sender};
 use copycat_protocol::limits::Limit;
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -17,7 +17,7 @@ const WAITERS: usize = Limit::Waiters.row().default;
 /// write waits for so many answers in each of its turns.
 pub(super) const SLICE: usize = 16;
 
-type ByTopic = HashMap<Topic, HashMap<u64, Sender<u64>>>;
+type ByTopic = HashMap<Topic, HashMap<u64, Arc<Bell>>>;
 
 /// All waiters of a server. Clones share them.
 #[derive(Clone, Debug, Default)]
@@ -36,7 +36,7 @@ pub(super) struct Waiter {
     waiters: Waiters,
     id: u64,
     topic: Topic,
-    woken: Receiver<u64>,
+    woken: Arc<Bell>,
 }
 
 impl Waiters {
@@ -50,11 +50,9 @@ impl Waiters {
             self.0.count.fetch_sub(1, Ordering::SeqCst);
             return None;
         }
-        // Room for one: several changes wake the waiter once, and it then looks at the latest
-        // state.
-        let (sender, woken) = async_channel::bounded(1);
+        let woken = Arc::<Bell>::default();
         let id = self.0.next.fetch_add(1, Ordering::Relaxed);
-        self.lock().entry(topic.clone()).or_default().insert(id, sender);
+        self.lock().entry(topic.clone()).or_default().insert(id, woken.clone());
         Some(Waiter { waiters: self.clone(), id, topic, woken })
     }
 
@@ -70,19 +68,17 @@ impl Waiters {
     /// Wakes the waiters for these topics, which entries through `index` have changed.
     pub(super) fn wake(&self, topics: &[Topic], index: u64) {
         let by_topic = self.lock();
-        for sender in
-            topics.iter().filter_map(|topic| by_topic.get(topic)).flat_map(HashMap::values)
+        for bell in topics.iter().filter_map(|topic| by_topic.get(topic)).flat_map(HashMap::values)
         {
-            // If the channel is full, the waiter was already woken and has not looked yet.
-            let _ = sender.try_send(index);
+            bell.ring(index);
         }
     }
 
     /// Wakes all waiters, so that they look again. Called when the server ends, has installed a
     /// snapshot, or applies no entries.
     pub(super) fn wake_all(&self) {
-        for sender in self.lock().values().flat_map(HashMap::values) {
-            let _ = sender.try_send(0);
+        for bell in self.lock().values().flat_map(HashMap::values) {
+            bell.ring(0);
         }
     }
 }
@@ -93,7 +89,7 @@ impl Waiters {
 /// Invariant: `order` has the same waiters as `indexes`, each once.
 #[derive(Debug, Default)]
 pub(super) struct Due {
-    order: VecDeque<(u64, Sender<u64>)>,
+    order: VecDeque<(u64, Arc<Bell>)>,
     indexes: HashMap<u64, u64>,
 }
 
@@ -105,14 +101,14 @@ impl Due {
         // An entry may touch one topic thousands of times.
         let mut seen = HashSet::new();
         let once = topics.iter().filter_map(|it| by_topic.get(it).filter(|_| seen.insert(it)));
-        for (&id, sender) in once.flatten() {
+        for (&id, bell) in once.flatten() {
             if self.indexes.insert(id, index).is_none() {
-                self.order.push_back((id, sender.clone()));
+                self.order.push_back((id, bell.clone()));
             }
         }
         drop(by_topic);
-        for (id, sender) in self.order.drain(..self.order.len().min(SLICE)) {
-            let _ = sender.try_send(self.indexes.remove(&id).unwrap_or(index));
+        for (id, bell) in self.order.drain(..self.order.len().min(SLICE)) {
+            bell.ring(self.indexes.remove(&id).unwrap_or(index));
         }
         !self.order.is_empty()
     }
@@ -120,18 +116,17 @@ impl Due {
 
 impl Waiter {
     /// Waits for a change. Returns the index that the state must have to include it.
-    pub(super) async fn woken(&self) -> u64 {
-        // The sender lives as long as this waiter is registered.
-        self.woken.recv().await.unwrap_or_default()
+    pub(super) fn woken(&self) -> impl Future<Output = u64> {
+        self.woken.rung()
     }
 }
 
 impl Drop for Waiter {
     fn drop(&mut self) {
         let mut by_topic = self.waiters.lock();
-        if let Some(senders) = by_topic.get_mut(&self.topic) {
-            senders.remove(&self.id);
-            if senders.is_empty() {
+        if let Some(bells) = by_topic.get_mut(&self.topic) {
+            bells.remove(&self.id);
+            if bells.is_empty() {
                 by_topic.remove(&self.topic);
             }
         }
@@ -156,9 +151,9 @@ mod tests {
         let (a, also_a, b) = (a.expect("room"), also_a.expect("room"), b.expect("room"));
         waiters.wake(&[key("a"), key("x")], 7);
         waiters.wake(&[key("a")], 8);
-        assert_eq!(async_std::task::block_on(a.woken()), 7, "one wake-up for several changes");
-        assert_eq!(async_std::task::block_on(also_a.woken()), 7);
-        assert!(b.woken.is_empty());
+        assert_eq!(async_std::task::block_on(a.woken()), 8, "one wake-up for several changes");
+        assert_eq!(async_std::task::block_on(also_a.woken()), 8);
+        assert!(b.woken.take().is_none());
         drop(a);
         waiters.wake(&[key("a")], 9);
         assert_eq!(async_std::task::block_on(also_a.woken()), 9);
@@ -173,10 +168,10 @@ mod tests {
         for index in 1..=3 {
             assert!(due.wake(&waiters, &[key("a"), key("a")], index));
         }
-        let woken: Vec<_> = all.iter().filter_map(|one| one.woken.try_recv().ok()).collect();
+        let woken: Vec<_> = all.iter().filter_map(|one| one.woken.take()).collect();
         assert_eq!([1, 2, 3].map(|i| woken.iter().filter(|&&at| at == i).count()), [SLICE; 3]);
         assert!(due.wake(&waiters, &[], 4) && !due.wake(&waiters, &[], 4));
-        assert_eq!(all.iter().filter(|one| one.woken.try_recv() == Ok(3)).count(), 2 * SLICE);
+        assert_eq!(all.iter().filter(|one| one.woken.take() == Some(3)).count(), 2 * SLICE);
     }
 
     #[test]

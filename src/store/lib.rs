@@ -22,6 +22,7 @@ mod locks;
 mod memory;
 mod queries;
 mod quotas;
+mod replies;
 mod snapshot;
 mod subject;
 mod watches;

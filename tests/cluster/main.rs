@@ -85,6 +85,7 @@ mod undo;
 mod upgrade;
 mod upkeep;
 mod volumes;
+mod waiting;
 mod waits;
 
 #[test]

@@ -4,7 +4,7 @@ use crate::harness::{Directory, Process, ask, beside, binary, copycat, free_port
 use crate::harness::{local, server_arguments, wait_for};
 use copycat_testkit::relay::relay;
 use std::fs;
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufRead, BufReader, Write};
 use std::net::{SocketAddr, TcpListener};
 use std::process::{Command, Stdio};
 

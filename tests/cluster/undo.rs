@@ -7,7 +7,6 @@ use copycat::store::KeyRange;
 use copycat_testkit::relay::relay;
 use serde_json::json;
 use std::fs;
-use std::io::BufRead;
 use std::net::SocketAddr;
 use std::process::Command;
 

@@ -18,7 +18,10 @@ HERE = Path(__file__).resolve().parent
 RELEASES = HERE / "releases"
 
 # Released defaults that are now the lower bound of one that follows the memory.
-RAISED = {(f"copycat {name} --changes", "lost: default 67108864") for name in ("dev", "server")}
+RAISED = {
+    (f"copycat {name} --{flag}", f"lost: default {old}")
+    for name in ("dev", "server") for flag, old in (("changes", 67108864), ("connections", 16384))
+}
 
 
 def report(baseline: Path, new: set[facts.Fact]) -> bool:

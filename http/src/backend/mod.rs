@@ -123,8 +123,12 @@ pub trait Keys: Send + Sync {
         wait: Duration,
         read: Read,
     ) -> Result<Reply<Changes>, Refusal>;
-    /// Returns the index that the `after` of a request for changes stands for. It may be the id of
-    /// a session, which means its registration.
+    /// Estimates the bytes of the keys and values that a command would return now.
+    fn reply_bytes(&self, _command: &Command) -> Option<u64> {
+        None
+    }
+    /// Returns the index that a caller's number stands for. It may be the id of a session, which
+    /// means its registration.
     fn position(&self, after: u64) -> u64 {
         after
     }
@@ -253,6 +257,11 @@ pub trait Auth: Send + Sync {
     /// # Errors
     /// If the token has too many connections.
     fn acting(&self, token: TokenId) -> Result<Arc<dyn Backend>, Refusal>;
+
+    /// Works like [`acting`](Self::acting) for one request, beyond the token's connections.
+    fn acting_once(&self, token: TokenId) -> Result<Arc<dyn Backend>, Refusal> {
+        self.acting(token)
+    }
 
     /// Returns the roles and tokens as this server knows them, and the log time.
     fn table(&self) -> (Arc<Access>, u64);
@@ -411,6 +420,17 @@ pub trait Backend: Send + Sync + 'static {
     /// Returns whether the server has begun to stop. Its waits then end early, and so do streams.
     fn is_stopping(&self) -> bool {
         false
+    }
+
+    /// Works like [`Keys::position`] for any state machine.
+    fn index_of(&self, number: u64) -> u64 {
+        self.keys().map_or(number, |keys| keys.position(number))
+    }
+
+    /// Returns a backend whose sequential reads accept any committed state, if those of this one
+    /// need a leader first. They do until the server has caught up after its start.
+    fn accepting_stale(&self) -> Option<Arc<dyn Backend>> {
+        None
     }
 
     /// Reads the state that is recorded once a second. It waits only briefly for a busy server.

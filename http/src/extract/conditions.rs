@@ -7,7 +7,7 @@ use copycat_protocol::Code;
 
 /// Returns the ETag of a version.
 pub(crate) fn etag(version: u64) -> HeaderValue {
-    format!("\"{version}\"").try_into().expect("it is ASCII")
+    crate::values::written(|text| text.extend(["\"", itoa::Buffer::new().format(version), "\""]))
 }
 
 /// The value of `If-Match` or `If-None-Match`.

@@ -9,6 +9,8 @@ use copycat_protocol::Code;
 use percent_encoding::percent_decode_str;
 use std::time::Duration;
 
+/// The consistency of a sequential read that also accepts the state of a restarted server.
+pub(crate) const STALE: &str = "stale";
 /// Default timeout of a request.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longest timeout that a request may ask for.
@@ -24,6 +26,12 @@ pub(crate) fn pairs(query: Option<&str>) -> impl Iterator<Item = (&str, &str)> {
     pairs.map(|pair| pair.split_once('=').unwrap_or((pair, "")))
 }
 
+/// Returns the value of a parameter, which is not decoded.
+pub(crate) fn raw<'a>(uri: &'a Uri, name: &str) -> Option<&'a str> {
+    pairs(uri.query().filter(|query| query.contains(name)))
+        .find_map(|pair| (pair.0 == name).then_some(pair.1))
+}
+
 /// Returns whether a request asks to wait.
 pub(crate) fn waits(uri: &Uri) -> bool {
     pairs(uri.query()).any(|(name, _)| percent_decode_str(name).eq(*b"wait"))
@@ -31,8 +39,7 @@ pub(crate) fn waits(uri: &Uri) -> bool {
 
 /// Returns the timeout of a request whose parameters are valid.
 pub(crate) fn timeout_of(uri: &Uri) -> Duration {
-    let given = pairs(uri.query()).find(|(name, _)| *name == "timeout");
-    given.and_then(|(_, text)| parse_duration(text)).unwrap_or(DEFAULT_TIMEOUT)
+    raw(uri, "timeout").and_then(parse_duration).unwrap_or(DEFAULT_TIMEOUT)
 }
 
 /// The query parameters of a request.
@@ -51,7 +58,7 @@ impl Params {
                     let name = String::from_utf8(decode("query", name)?).map_err(|_| {
                         Problem::bad_request("query", "a parameter's name is not UTF-8")
                     })?;
-                    find(&name).ok_or_else(|| unknown(&name, allowed))?
+                    find(&name).ok_or_else(|| unknown(&name, value, allowed))?
                 }
             };
             if found.iter().any(|(other, _)| *other == known) {
@@ -143,10 +150,11 @@ impl Params {
         let consistency = match agreed("consistency", consistency, self.text("consistency")?)? {
             None | Some("linearizable") => Consistency::Linearizable,
             Some("lease") => Consistency::Lease,
-            Some("sequential") => Consistency::Sequential,
+            Some("sequential" | STALE) => Consistency::Sequential,
             Some(other) => {
-                let detail =
-                    format!("consistency: {other:?} is none of linearizable, lease, sequential");
+                let detail = format!(
+                    "consistency: {other:?} is none of linearizable, lease, sequential, stale"
+                );
                 let problem = Problem::new(Code::BadConsistency, detail);
                 return Err(problem.with("field", "consistency"));
             }
@@ -171,11 +179,15 @@ fn agreed<T: PartialEq>(name: &str, body: Option<T>, url: Option<T>) -> Result<O
     }
 }
 
-fn unknown(name: &str, allowed: &[&str]) -> Problem {
+fn unknown(name: &str, value: &str, allowed: &[&str]) -> Problem {
     if allowed.is_empty() {
         return Problem::bad_request(name, "no such parameter; there are none here");
     }
-    Problem::bad_request(name, format!("no such parameter here; there are {}", allowed.join(", ")))
+    let hint = if value.is_empty() { "; in a name, write ? as %3F and & as %26" } else { "" };
+    Problem::bad_request(
+        name,
+        format!("no such parameter here; there are {}{hint}", allowed.join(", ")),
+    )
 }
 
 /// Returns the value of a header, which must be given only once.
@@ -209,8 +221,10 @@ pub(crate) fn bad_duration(field: &str, detail: &str) -> Problem {
 
 /// Percent-decodes text. A plus sign is a space, as in forms.
 fn decode(field: &str, text: &str) -> Result<Vec<u8>, Problem> {
-    let spaced: Vec<u8> = text.bytes().map(|b| if b == b'+' { b' ' } else { b }).collect();
-    key::decoded(field, &spaced)
+    match text.contains('+') {
+        true => key::decoded(field, text.replace('+', " ").as_bytes()),
+        false => key::decoded(field, text.as_bytes()),
+    }
 }
 
 #[cfg(test)]

@@ -73,13 +73,15 @@ pub(crate) fn response(status: StatusCode, body: &impl Serialize) -> Response {
     typed(status, MEDIA_TYPE, line(body))
 }
 
+/// The number of headers that a response has room for. The middleware and hyper add a dozen.
+pub(crate) const HEADERS: usize = 16;
+
 /// The media type of JSON.
 pub(crate) const MEDIA_TYPE: HeaderValue = HeaderValue::from_static("application/json");
 
 /// Creates a response with a body of any media type.
 pub(crate) fn typed(status: StatusCode, kind: HeaderValue, body: Vec<u8>) -> Response {
-    // The layers and hyper add a dozen headers.
-    let mut headers = HeaderMap::with_capacity(16);
+    let mut headers = HeaderMap::with_capacity(HEADERS);
     headers.insert(header::CONTENT_TYPE, kind);
     let mut response = Response::new(Body::from(body));
     (*response.status_mut(), *response.headers_mut()) = (status, headers);

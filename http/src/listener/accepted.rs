@@ -53,6 +53,11 @@ impl Accepted {
         self.slot.as_ref().err().copied()
     }
 
+    /// Returns its place in the memory for connections.
+    pub fn seat(&self) -> std::sync::Arc<super::Seat> {
+        self.place.watched.seat.clone()
+    }
+
     /// Makes the TLS handshake, and detects the version of HTTP. The caller must set a timeout.
     pub async fn open(
         &self,
@@ -107,10 +112,11 @@ impl Accepted {
         self.drive_lingering(connection, Order::Leave, finish)
     }
 
-    /// Makes a response of HTTP/1 the last on its connection, if the server is stopping.
+    /// Makes a response of HTTP/1 the last on its connection, if the server is stopping or full.
     pub fn announce_stop<B>(&self, mut response: Response<B>) -> Response<B> {
         // Long polls end on the same signal, and may be ahead of the order.
-        if self.stop.is_closed() || self.place.watched.ordered() >= Order::Leave {
+        let watched = &self.place.watched;
+        if self.stop.is_closed() || watched.ordered() >= Order::Leave || watched.seat.must_close() {
             response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
         }
         response

@@ -131,7 +131,12 @@ impl Guard {
         if (is_api(uri.path()) || !method.is_safe())
             && is_foreign(host.unwrap_or_default(), headers)
         {
-            let detail = "the request comes from a page of another site";
+            let origin = headers.get(header::ORIGIN).and_then(|it| it.to_str().ok());
+            let detail = format!(
+                "the request comes from a page of another site; to allow {}, start the server \
+                 with --allow-origin",
+                origin.map_or("it".into(), |origin| format!("{origin:?}"))
+            );
             return Err(Problem::new(Code::ForeignOrigin, detail));
         }
         let polls = uri.path().starts_with("/v1/sessions/") && uri.path().ends_with("/events");

@@ -4,6 +4,7 @@
 mod accepted;
 pub(crate) mod guard;
 mod owed;
+mod seat;
 pub(crate) mod socket;
 pub(crate) mod stream;
 mod timer;
@@ -11,12 +12,13 @@ pub(crate) mod watch;
 
 pub use accepted::{Accepted, Opened};
 pub use guard::Guard;
+pub use seat::Seat;
 
 use crate::config::HttpConfig;
 use async_channel::Receiver;
 use copycat_protocol::limits::Limit;
 use copycat_runtime::budget::Budget;
-use copycat_runtime::meter::Meter;
+use copycat_runtime::meter::{Meter, Source};
 use copycat_runtime::{self as runtime, Socket};
 use futures_lite::FutureExt;
 use std::io;
@@ -27,19 +29,23 @@ use std::time::{Duration, Instant};
 use tracing::{debug, warn};
 use watch::{Connections, Order};
 
-/// Maximum number of concurrent refusals. Beyond that, connections are closed without a response.
-const REFUSALS: usize = 64;
+/// Maximum number of concurrent refusals. Further connections wait to be accepted, since they may
+/// bring keep-alives. Those above the limit of their address are closed without a response.
+const REFUSALS: usize = 128;
 /// Longest and shortest wait before the next attempt to accept a connection, after the system could
 /// not provide one (no more file descriptors).
 const BACK_OFF: [Duration; 2] = [Duration::from_secs(1), Duration::from_millis(10)];
-/// Number of reserved file descriptors that may be used to tell clients that their connections are
-/// refused.
-const REFUSED_ABOVE: u64 = 8;
+/// The least number of reserved file descriptors that may be used for refusals, and the fraction of
+/// the clients' descriptors up to which that grows.
+const REFUSED_ABOVE: (u64, u64) = (8, 64);
 /// Interval at which a stopping server checks whether its connections have ended.
 const LOOK: Duration = Duration::from_millis(5);
 /// Time for which a stopping server keeps idle connections. A request may be on its way, and its
 /// client could not tell whether it was applied.
 const NOTICE: Duration = Duration::from_millis(500);
+/// The number of looks at the memory in each tick, while connections take over half of theirs. The
+/// state can grow by many megabytes in a tick.
+const CROWDED_LOOKS: u32 = 10;
 /// Time for connections that are cut off to end.
 const LAST_LOOK: Duration = Duration::from_millis(100);
 
@@ -58,11 +64,17 @@ pub async fn accept(
     meter.add(Limit::AddressConnections, &connections);
     let HttpConfig { drain, descriptors, .. } = *config;
     let ticking = {
-        let connections = connections.clone();
+        let (connections, meter) = (connections.clone(), meter.clone());
         runtime::spawn(async move {
             loop {
                 connections.any().await;
-                runtime::sleep(connections.tick()).await;
+                let turns = if meter.crowd.fits(meter.crowd.usage().0) { 1 } else { CROWDED_LOOKS };
+                for _ in 0..turns {
+                    runtime::sleep(connections.tick() / turns).await;
+                    if meter.crowd.is_tight() && connections.evict(&meter.crowd) {
+                        meter.hit(Limit::ConnectionBytes);
+                    }
+                }
                 connections.look();
                 if replies.is_contended() {
                     connections.shed();
@@ -70,35 +82,45 @@ pub async fn accept(
             }
         })
     };
-    let admit = move |stream: Socket, address: IpAddr, connections: &Arc<Connections>| {
+    let spare = REFUSED_ABOVE.0.max(descriptors / REFUSED_ABOVE.1);
+    let bytes = seat::PLAIN + if config.tls.is_some() { seat::TLS } else { 0 };
+    // Returns true if the limit of this connection would refuse any other.
+    let admit = |stream: Socket, address: IpAddr| {
         let above =
             u64::try_from(stream.as_fd().as_raw_fd()).unwrap_or(u64::MAX).checked_sub(descriptors);
-        if above.is_some_and(|above| above >= REFUSED_ABOVE) {
+        if above.is_some_and(|above| above >= spare) {
             meter.hit(Limit::Descriptors);
-            return;
+            return true;
         }
         let slot = match slots.take() {
             Ok(_) if above.is_some() => Err(meter.hit(Limit::Descriptors)),
             Ok(_) if connections.from(address) >= config.connections_per_address => {
                 Err(meter.hit(Limit::AddressConnections))
             }
+            Ok(_) if !meter.crowd.fits(bytes) => Err(meter.hit(Limit::ConnectionBytes)),
             slot => slot,
         };
-        let place = match slot {
-            Ok(_) => connections.begin(address),
-            Err(_) if refused.len() >= REFUSALS => return,
-            Err(_) => refused.begin(address),
+        let refusal = slot.as_ref().err().copied();
+        let place = match refusal {
+            None => connections.begin(address, meter.crowd.weigh(bytes)),
+            Some(_) if refused.len() >= REFUSALS => return false,
+            Some(_) => refused.begin(address, meter.crowd.weigh(0)),
         };
+        refusal.inspect(|&limit| place.watched.seat.deny(limit));
         serve(
-            stream,
+            stream.patient(),
             Accepted { slot, place, stop: stop.clone(), address: address.to_canonical() },
         );
+        refusal.is_some_and(|limit| limit != Limit::AddressConnections)
     };
     while let Some((stream, address)) = next(&listener, stop).await {
-        admit(stream, address, &connections);
+        let is_full = admit(stream, address);
+        while is_full && refused.len() as u64 >= spare.min(REFUSALS as u64) && !stop.is_closed() {
+            runtime::sleep(LOOK).await;
+        }
     }
     for (stream, address) in listener.close().await {
-        admit(stream, address.ip(), &connections);
+        admit(stream, address.ip());
     }
     let notice = NOTICE.min(drain / 2);
     connections.order(Order::Leave);

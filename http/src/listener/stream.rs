@@ -23,7 +23,7 @@ const PIECE: usize = 16 * 1024;
 pub(crate) type Rewrite = Box<dyn FnMut(&mut [u8]) + Send>;
 
 /// The part of an API that follows its replies to the socket.
-pub(crate) trait Replies: Send {
+pub(crate) trait Replies: Send + Sync {
     /// Returns the bytes that replace hyper's own reply to an unreadable request.
     fn instead_of(&self, status: u16) -> Vec<u8>;
     /// Records that the client has accepted a whole reply.
@@ -37,7 +37,7 @@ pub(crate) struct WatchedStream {
     /// Set once our side is closed: the number of bytes that may still be discarded.
     closing: Option<usize>,
     /// Without it, hyper's own replies are sent as they are.
-    api: Option<Box<dyn Replies>>,
+    api: Option<Arc<dyn Replies>>,
     /// A problem document that is being sent instead of hyper's reply to an unreadable request.
     instead: Option<Vec<u8>>,
     /// True while the end of the client's stream is hidden from hyper.
@@ -53,7 +53,7 @@ impl WatchedStream {
     pub(crate) fn new(
         inner: Box<dyn Duplex>,
         watched: Arc<Watched>,
-        api: Option<Box<dyn Replies>>,
+        api: Option<Arc<dyn Replies>>,
     ) -> Self {
         Self {
             inner,
@@ -78,6 +78,7 @@ impl WatchedStream {
             if bytes == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
+            self.watched.seat.receive(bytes)?;
             self.ahead.extend_from_slice(&piece[..bytes]);
         }
         Ok(())
@@ -127,8 +128,9 @@ impl hyper::rt::Read for WatchedStream {
         BUFFER.with_borrow_mut(|buffer| {
             let room = &mut buffer[..cursor.remaining().min(READ_BUFFER)];
             let bytes = ready!(AsyncRead::poll_read(self.as_mut(), cx, room))?;
-            if let Some(rewrite) = &mut self.rewrite {
-                rewrite(&mut room[..bytes]);
+            match &mut self.rewrite {
+                Some(rewrite) => rewrite(&mut room[..bytes]),
+                None => self.watched.seat.receive(bytes)?,
             }
             cursor.put_slice(&room[..bytes]);
             Poll::Ready(Ok(()))
@@ -146,7 +148,7 @@ impl WatchedStream {
 
     /// Waits for a client that accepts no bytes, until its deadline.
     fn stalled<T>(&self) -> Poll<io::Result<T>> {
-        self.watched.await_write();
+        self.watched.await_write()?;
         if self.watched.passed(&self.watched.write) {
             return Poll::Ready(Err(io::Error::new(
                 io::ErrorKind::TimedOut,
@@ -216,7 +218,7 @@ impl hyper::rt::Write for WatchedStream {
         if polled.is_pending() {
             return self.stalled();
         }
-        self.watched.write.clear();
+        self.watched.end_write();
         if self.watched.owed.flushed()
             && let Some(api) = &self.api
         {

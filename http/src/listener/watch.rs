@@ -3,9 +3,11 @@
 //! most [`LONGEST_TICK`] late.
 
 use super::owed::Owed;
+use super::seat::{STALLED, Seat};
 use crate::config::HttpConfig;
 use atomic_waker::AtomicWaker;
 use copycat_runtime::budget::STALL;
+use copycat_runtime::crowd::{Crowd, Weight};
 use copycat_runtime::meter::Source;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -108,7 +110,7 @@ impl Connections {
     }
 
     /// Adds a connection. It is removed when the returned value is dropped.
-    pub(crate) fn begin(self: &Arc<Self>, address: IpAddr) -> Place {
+    pub(crate) fn begin(self: &Arc<Self>, address: IpAddr, weight: Weight) -> Place {
         let address = address.to_canonical();
         let watched = Arc::new(Watched {
             clock: self.clock.clone(),
@@ -121,10 +123,12 @@ impl Connections {
             reading: AtomicBool::new(false),
             waiting: AtomicBool::new(false),
             owed: Owed::default(),
+            seat: Seat::new(weight).into(),
             head: Deadline::default(),
             body: Deadline::default(),
             write: Deadline::default(),
             linger: Deadline::default(),
+            cut: Deadline::default(),
         });
         let mut all = self.lock();
         if all.open.is_empty() {
@@ -151,6 +155,9 @@ impl Connections {
         let now = self.clock.now();
         self.clock.ticked.store(now, Ordering::Relaxed);
         for watched in self.lock().open.values() {
+            if watched.cut.passed(now) {
+                watched.order(Order::Cut);
+            }
             if [&watched.head, &watched.body, &watched.write, &watched.linger]
                 .iter()
                 .any(|d| d.passed(now))
@@ -166,6 +173,32 @@ impl Connections {
         for watched in self.lock().open.values().filter(|watched| watched.write.passed(due)) {
             watched.order(Order::Cut);
         }
+    }
+
+    /// Sheds connections while they take too much memory. Each gets a moment to finish
+    /// its request. Among equals the newest go, which frees whole pages. Returns whether any did.
+    pub(crate) fn evict(&self, crowd: &Crowd) -> bool {
+        let (all, mut staying, mut leaving) = (self.lock(), 0, 0);
+        for watched in all.open.values() {
+            *(if watched.is_leaving() { &mut leaving } else { &mut staying }) +=
+                watched.seat.weight.bytes();
+        }
+        let mut left = crowd.excess(staying + leaving).saturating_sub(leaving);
+        if left == 0 {
+            return false;
+        }
+        let mut ranked = Vec::from_iter(all.open.values().filter(|it| !it.is_leaving()));
+        ranked.sort_by_cached_key(|watched| watched.seat.rank());
+        // A port with a few small connections is not the cause.
+        while let Some(watched) = ranked.pop().filter(|_| left >= STALLED) {
+            left = left.saturating_sub(watched.seat.weight.bytes());
+            watched.seat.evict();
+            // A client that does not read would only keep the memory for longer.
+            let grace = if watched.write.is_set() { 0 } else { self.limits.linger };
+            watched.cut.set(self.clock.now() + grace);
+            watched.order(Order::Finish);
+        }
+        true
     }
 
     /// Gives every connection an order.
@@ -254,10 +287,13 @@ pub(crate) struct Watched {
     pub(crate) waiting: AtomicBool,
     /// Tracks whether a handler's reply is outstanding.
     pub(crate) owed: Owed,
+    pub(crate) seat: Arc<Seat>,
     pub(crate) head: Deadline,
     pub(crate) body: Deadline,
     pub(crate) write: Deadline,
     pub(crate) linger: Deadline,
+    /// The end of a connection that was shed.
+    cut: Deadline,
 }
 
 impl Watched {
@@ -268,6 +304,10 @@ impl Watched {
     fn order(&self, order: Order) {
         self.order.fetch_max(order as u8, Ordering::Release);
         self.waker.wake();
+    }
+
+    fn is_leaving(&self) -> bool {
+        self.seat.is_evicted() || self.seat.is_passing() && !self.idle.load(Ordering::Relaxed)
     }
 
     pub(crate) fn ordered(&self) -> Order {
@@ -287,6 +327,7 @@ impl Watched {
     /// client connected in order to send it. A further one has the idle time until its first byte
     /// arrives.
     pub(crate) fn await_head(&self) {
+        self.seat.begin_request();
         let fresh = self.fresh.swap(false, Ordering::Relaxed);
         self.idle.store(!fresh, Ordering::Relaxed);
         self.head.set(self.now() + if fresh { self.limits.head } else { self.limits.idle });
@@ -308,9 +349,19 @@ impl Watched {
     }
 
     /// Starts the deadline of a client that accepts no bytes, unless it is already running.
-    pub(crate) fn await_write(&self) {
-        if !self.write.is_set() {
-            self.write.set(self.now() + self.limits.write);
+    pub(crate) fn await_write(&self) -> std::io::Result<()> {
+        if self.write.is_set() {
+            return Ok(());
+        }
+        self.write.set(self.now() + self.limits.write);
+        self.seat.grow(STALLED)
+    }
+
+    /// Records that the client has accepted all bytes.
+    pub(crate) fn end_write(&self) {
+        if self.write.is_set() {
+            self.write.clear();
+            self.seat.weight.remove(STALLED);
         }
     }
 
@@ -350,9 +401,10 @@ mod tests {
         let connections = Arc::new(Connections::new(&config));
         // Returns the second in which a client that accepts so much per second is cut off.
         let cut_off = |bytes: usize| {
-            let place = connections.begin(Ipv4Addr::LOCALHOST.into());
+            let place =
+                connections.begin(Ipv4Addr::LOCALHOST.into(), Arc::new(Crowd::default()).weigh(0));
             connections.clock.ticked.store(AHEAD + 1000, Ordering::Relaxed);
-            place.watched.await_write();
+            place.watched.await_write().expect("there is memory");
             (2..200).find(|second| {
                 connections.clock.ticked.store(AHEAD + second * 1000, Ordering::Relaxed);
                 place.watched.wrote(bytes);
@@ -363,8 +415,9 @@ mod tests {
         assert_eq!(cut_off(1), Some(32), "a byte now and then changes nothing");
         assert_eq!(cut_off(SLOWEST / 2), Some(62));
         assert_eq!(cut_off(SLOWEST), None);
-        let place = connections.begin(Ipv4Addr::LOCALHOST.into());
-        place.watched.await_write();
+        let place =
+            connections.begin(Ipv4Addr::LOCALHOST.into(), Arc::new(Crowd::default()).weigh(0));
+        place.watched.await_write().expect("there is memory");
         let now = connections.clock.ticked.load(Ordering::Relaxed);
         place.watched.wrote(1000 * SLOWEST);
         connections.clock.ticked.store(now + 31_000, Ordering::Relaxed);

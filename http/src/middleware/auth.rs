@@ -3,16 +3,16 @@
 //! Only rights to the cluster are checked here. Rights to keys, locks and sessions are checked by
 //! the backend, for which each connection has a handle that acts with its token.
 
+use super::crowding::renewed_session;
 use super::visit::Visit;
 use crate::app::{Acting, App, Shared};
 use crate::backend::Refusal;
 use crate::problem::Problem;
-use crate::routes::{is_api, snapshots};
+use crate::routes::snapshots;
 use axum::extract::Request;
 use axum::http::{HeaderMap, Method, header};
-use axum::middleware::Next;
-use axum::response::Response;
 use copycat_protocol::access::{ClusterRight, Token};
+use copycat_protocol::limits::Limit;
 use std::sync::Arc;
 
 /// Returns the right to the cluster that a request to the API needs. A path that is not listed here
@@ -44,32 +44,35 @@ fn secret(headers: &HeaderMap) -> Option<&str> {
 }
 
 /// Checks the caller of a request to the API, and gives its handler the state for its token.
-pub(super) async fn authorize(mut request: Request, next: Next) -> Result<Response, Problem> {
-    let visit = Visit::of(&request);
+pub(super) async fn authorize(visit: &Visit<'_>, request: &mut Request) -> Result<(), Problem> {
     let (auth, secret) = (visit.api.app.backend.auth(), secret(request.headers()));
     let is_anonymous = secret.is_none() && !auth.is_audited() && auth.is_open();
-    if is_api(request.uri().path()) && !is_anonymous {
-        let (token, verdict) = match request.uri().path() {
+    if visit.is_api() && !is_anonymous {
+        let (token, verdict) = match visit.uri.path() {
             "/v1/snapshots" | snapshots::LATEST => auth.admit_to_backup(secret).await,
-            path => auth.admit(secret, need(request.method(), path)).await,
+            path => auth.admit(secret, need(&visit.method, path)).await,
         };
         if let Some(token) = &token {
             visit.token.get_or_init(|| token.clone());
         }
-        let app = verdict.and_then(|()| acting(&visit, token)).map_err(Problem::of_query)?;
+        let app = verdict.and_then(|()| acting(visit, token)).map_err(Problem::of_query)?;
         request.extensions_mut().insert(Acting(app));
     }
-    Ok(next.run(request).await)
+    Ok(())
 }
 
-fn acting(visit: &Visit, token: Option<Arc<Token>>) -> Result<Shared, Refusal> {
+fn acting(visit: &Visit<'_>, token: Option<Arc<Token>>) -> Result<Shared, Refusal> {
     let (anonymous, mut last) = (&*visit.api.app, visit.visitor.app());
     if let Some(app) = last.as_ref().filter(|app| app.token == token) {
         return Ok(app.clone());
     }
     let auth = anonymous.backend.auth();
     let backend = match &token {
-        Some(token) => auth.acting(token.id)?,
+        Some(token) => auth.acting(token.id).or_else(|refusal| {
+            renewed_session(visit.uri.path()).ok_or(refusal)?;
+            visit.visitor.watched.seat.deny(Limit::TokenConnections);
+            auth.acting_once(token.id)
+        })?,
         None => anonymous.backend.clone(),
     };
     let subjects = auth.is_audited().then(Arc::default);

@@ -48,8 +48,10 @@ const CONSISTENCIES: [Consistency; 3] =
 /// Returns the requested consistency. It is used for reads that fail: their responses do not name
 /// one.
 fn asked(uri: &Uri) -> Consistency {
-    let given = params::pairs(uri.query())
-        .find_map(|(name, value)| (name == "consistency").then_some(value));
+    let given = params::raw(uri, "consistency");
+    if given == Some(params::STALE) {
+        return Consistency::Sequential;
+    }
     CONSISTENCIES.into_iter().find(|c| given == Some(c.name())).unwrap_or(Consistency::Linearizable)
 }
 

@@ -1,30 +1,20 @@
-//! The layer that refuses requests for other hosts, and those from pages of other sites.
+//! The step that refuses requests for other hosts, and those from pages of other sites.
 
-use super::visit::Visit;
+use super::Api;
 use crate::app::App;
 use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::{HeaderMap, header};
-use axum::middleware::Next;
-use axum::response::Response;
 use copycat_protocol::Code;
 
 /// Refuses a request that fails the checks of the listener's guard.
-pub(super) async fn check(request: Request, next: Next) -> Result<Response, Problem> {
-    let visit = Visit::of(&request);
-    let (app, headers) = (&visit.api.app, request.headers());
+pub(super) fn check(api: &Api, request: &Request) -> Result<(), Problem> {
+    let (app, headers) = (&api.app, request.headers());
     let members = || app.backend.cluster().members.into_iter().filter_map(|m| m.http).collect();
-    match visit.api.guard.check(
-        request.method(),
-        request.uri(),
-        request.version(),
-        headers,
-        members,
-    ) {
-        Err(e) if e.code() == Code::ForeignOrigin && is_sibling(app, headers) => {}
-        checked => checked?,
+    match api.guard.check(request.method(), request.uri(), request.version(), headers, members) {
+        Err(e) if e.code() == Code::ForeignOrigin && is_sibling(app, headers) => Ok(()),
+        checked => checked,
     }
-    Ok(next.run(request).await)
 }
 
 /// Returns whether a request comes from another member's dashboard, while tokens are on. Such a

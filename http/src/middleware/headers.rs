@@ -1,28 +1,14 @@
 //! The headers that every response has.
 
 use super::Api;
-use super::visit::{REQUEST_ID, Visit};
+use super::visit::REQUEST_ID;
 use crate::problem::Problem;
-use crate::routes::{RESOURCE_POLICY, SERVED_BY, is_api, sse};
-use axum::extract::Request;
+use crate::routes::{RESOURCE_POLICY, SERVED_BY};
 use axum::http::{HeaderValue, StatusCode, header};
-use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 
-/// Adds these headers. The errors of streams become events here, after they have been counted.
-pub(super) async fn add(request: Request, next: Next) -> Response {
-    let (visit, is_api) = (Visit::of(&request), is_api(request.uri().path()));
-    let is_stream = sse::is_event_source(&request);
-    let mut response = next.run(request).await;
-    if is_stream {
-        response = Box::pin(sse::survivable(&visit.api.app, response)).await;
-    }
-    visit.api.sign(&mut response, &visit.id, is_api);
-    response
-}
-
 impl Api {
-    fn sign(&self, response: &mut Response, id: &str, is_api: bool) {
+    pub(super) fn sign(&self, response: &mut Response, id: HeaderValue, is_api: bool) {
         let status = response.status();
         let headers = response.headers_mut();
         if is_api {
@@ -30,8 +16,8 @@ impl Api {
             // The probes need to be reachable: dashboards of other members ask for them.
             headers.insert(RESOURCE_POLICY, HeaderValue::from_static("same-origin"));
         }
-        headers.insert(REQUEST_ID, id.try_into().expect("an id is visible ASCII"));
-        headers.entry(SERVED_BY).or_insert_with(|| self.app.backend.id().into());
+        headers.insert(REQUEST_ID, id);
+        headers.entry(SERVED_BY).or_insert_with(|| crate::values::number(self.app.backend.id()));
         headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
         // Caches may keep only the dashboard's files, whose ETags are hashes. A version does not
         // cover a lock's queue or a key's remaining time, and a rebuilt cluster uses it again.
@@ -51,7 +37,7 @@ impl Api {
         self.app.meter.requests.record_error(problem.code());
         let (status, body) = (problem.status(), problem.body());
         let mut response = problem.closing().into_response();
-        self.sign(&mut response, &self.ids.next_id(), true);
+        self.sign(&mut response, self.ids.next_id(), true);
         let head = format!("HTTP/1.1 {status}\r\ncontent-length: {}\r\n", body.len());
         let mut answer = head.into_bytes();
         for (name, value) in response.headers() {

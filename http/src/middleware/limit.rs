@@ -1,47 +1,27 @@
 //! The limits on concurrent requests, and on the memory of their responses.
 
-use super::is_command;
+use super::crowding::renewed_session;
 use super::visit::Visit;
-use crate::app::InFlight;
 use crate::extract::params;
 use crate::problem::Problem;
 use crate::routes::changes::Again;
-use crate::routes::is_api;
+use async_channel::Receiver;
 use axum::body::Body;
 use axum::extract::Request;
-use axum::middleware::Next;
+use axum::http::{HeaderName, HeaderValue, header};
 use axum::response::Response;
 use bytes::Bytes;
 use copycat_protocol::limits::Limit;
+use copycat_runtime::meter::Slot;
 use http_body::Body as _;
 use http_body_util::BodyExt;
-use std::time::Instant;
+use std::mem::take;
+use std::time::{Duration, Instant};
 
-/// Gives a request a slot, and afterwards exchanges its memory for that of its response.
-pub(super) async fn admit(mut request: Request, next: Next) -> Result<Response, Problem> {
-    let (visit, is_command) = (Visit::of(&request), is_command(&request));
-    let is_api = is_api(request.uri().path());
-    // These have a bounded size, and are needed most while the buffers are full.
-    let shows_limits = matches!(request.uri().path(), "/metrics" | "/v1/server/limits");
+pub(super) fn take_slot(visit: &Visit<'_>) -> Result<Option<Slot>, Problem> {
     // Probes and scrapes need no slot: their senders would take a busy server for a dead one.
-    let _slot = request
-        .uri()
-        .path()
-        .starts_with("/v1")
-        .then(|| take_slot(&visit, &mut request))
-        .transpose()?;
-    if !is_api {
-        return Ok(next.run(request).await);
-    }
-    if !is_command && !shows_limits {
-        return read(&visit, request, next).await;
-    }
-    let response = next.run(request).await;
-    let mut memory = visit.visitor.memory();
-    memory.clear();
-    // It is sent even if it does not fit: nobody would know the outcome of a command.
-    memory.answer.add_reply(length(&response));
-    Ok(response)
+    let slot = visit.uri.path().starts_with("/v1").then(|| visit.api.slots.take());
+    slot.transpose().map_err(|limit| Problem::of_limit(limit).closing())
 }
 
 /// Returns the size of a response, or 0 for a stream, which counts its own pieces.
@@ -49,43 +29,101 @@ fn length(response: &Response) -> usize {
     usize::try_from(response.body().size_hint().exact().unwrap_or(0)).unwrap_or(usize::MAX)
 }
 
-/// Answers a read. If its response does not fit, it waits for room and then runs again.
-async fn read(visit: &Visit, request: Request, next: Next) -> Result<Response, Problem> {
-    let ((mut head, mut body), mut copy) = (request.into_parts(), None);
-    if !body.is_end_stream() {
-        let (sender, pieces) = async_channel::unbounded::<Bytes>();
-        copy = Some(pieces);
-        body = Body::new(body.inspect_frame(move |frame| {
-            let _ = sender.try_send(frame.data_ref().cloned().unwrap_or_default());
-        }));
+/// Counts the response of a read, if it fits.
+pub(super) fn fits(visit: &Visit<'_>, response: &Response) -> bool {
+    visit.visitor.memory().answer.fit(length(response), false)
+}
+
+/// Exchanges the memory of a request for that of its response. A stream keeps the slot.
+pub(super) fn hand_over(
+    visit: &Visit<'_>,
+    is_counted: bool,
+    slot: Option<Slot>,
+    response: &mut Response,
+) {
+    let mut memory = visit.visitor.memory();
+    memory.body.give_back(usize::MAX);
+    if !is_counted && visit.is_api() {
+        // It is sent even if it does not fit: nobody would know the outcome of a command.
+        memory.answer.add_reply(length(response));
     }
-    let (mut share, mut sent, mut end) = (visit.api.app.budget.answers.share(), Vec::new(), None);
-    loop {
-        let response = next.clone().run(Request::from_parts(head.clone(), body)).await;
-        let bytes = length(&response);
-        if share.fit(bytes, false) {
-            let mut memory = visit.visitor.memory();
-            memory.clear();
-            memory.answer = share;
-            return Ok(response);
-        }
-        if let Some(Again(after)) = response.extensions().get() {
-            head.uri = format!("{}&after={after}", head.uri).parse().unwrap_or(head.uri);
-        }
-        drop(response);
-        let end = *end.get_or_insert_with(|| Instant::now() + params::timeout_of(&head.uri));
-        let left = end.saturating_duration_since(Instant::now());
-        let waited = copycat_runtime::timeout(left, share.wait_to_fit(bytes, false)).await;
-        // Each request that waits behind this one would be answered in full, and then refused.
-        waited.map_err(|_| Problem::of_limit(Limit::HttpBytesOut).closing())?;
-        sent.extend(std::iter::from_fn(|| copy.as_ref()?.try_recv().ok()));
-        body = sent.concat().into();
+    if response.body().size_hint().exact().is_none() {
+        let body = take(response.body_mut()).inspect_frame(move |_| _ = slot.is_some());
+        *response.body_mut() = Body::new(body);
     }
 }
 
-fn take_slot(visit: &Visit, request: &mut Request) -> Result<InFlight, Problem> {
-    let full = |limit| Problem::of_limit(limit).closing();
-    let slot = InFlight::new(visit.api.slots.take().map_err(full)?);
-    request.extensions_mut().insert(slot.clone());
-    Ok(slot)
+/// All that a read needs to run again, beside its visit.
+#[derive(Default)]
+pub(super) struct Retry {
+    headers: Vec<(HeaderName, HeaderValue)>,
+    /// The pieces of the body, and those that were taken from there.
+    arriving: Option<Receiver<Bytes>>,
+    body: Vec<Bytes>,
+    after: Option<u64>,
+    end: Option<Instant>,
+}
+
+impl Retry {
+    /// Returns `None` if the response never waits.
+    pub(super) fn of(visit: &Visit<'_>, request: &mut Request) -> Option<Self> {
+        // These have a bounded size, and are needed most while the buffers are full.
+        let shows_limits = matches!(visit.uri.path(), "/metrics" | "/v1/server/limits");
+        if visit.is_command() || shows_limits || !visit.is_api() {
+            return None;
+        }
+        // Only the guard reads these, and many requests have no others.
+        let needed = request
+            .headers()
+            .iter()
+            .filter(|it| !matches!(*it.0, header::HOST | header::USER_AGENT));
+        let headers = needed.map(|(name, value)| (name.clone(), value.clone())).collect();
+        let arriving = (!request.body().is_end_stream()).then(|| {
+            let (sender, pieces) = async_channel::unbounded();
+            let body = take(request.body_mut()).inspect_frame(move |frame| {
+                let _ = sender.try_send(frame.data_ref().cloned().unwrap_or_default());
+            });
+            *request.body_mut() = Body::new(body);
+            pieces
+        });
+        Some(Self { headers, arriving, ..Self::default() })
+    }
+
+    /// Drops a response that does not fit, waits for its space, and returns the request again.
+    pub(super) async fn wait(
+        &mut self,
+        visit: &Visit<'_>,
+        response: Response,
+    ) -> Result<Box<Request>, Problem> {
+        let bytes = length(&response);
+        self.after = self.after.or(response.extensions().get().map(|&Again(after)| after));
+        drop(response);
+        visit.visitor.memory().answer.give_back(usize::MAX);
+        let end = match self.end {
+            Some(end) => end,
+            None => *self.end.insert(Instant::now() + patience(visit).await),
+        };
+        let (mut share, left) = (visit.api.app.budget.answers.share(), end - Instant::now());
+        let waited = copycat_runtime::timeout(left, share.wait_to_fit(bytes, false)).await;
+        // Each request that waits behind this one would be answered in full, and then refused.
+        waited.map_err(|_| Problem::of_limit(Limit::HttpBytesOut).closing())?;
+        visit.visitor.memory().answer = share;
+        self.body.extend(std::iter::from_fn(|| self.arriving.as_ref()?.try_recv().ok()));
+        let mut request = Box::new(Request::new(self.body.concat().into()));
+        let uri = self.after.and_then(|after| format!("{}&after={after}", visit.uri).parse().ok());
+        *request.uri_mut() = uri.unwrap_or_else(|| visit.uri.clone());
+        *request.method_mut() = visit.method.clone();
+        request.headers_mut().extend(self.headers.iter().cloned());
+        Ok(request)
+    }
+}
+
+/// Returns the time for which a response may wait for space. A poll may have been held for half of
+/// its session's timeout, so it renews the session, and leaves its client time to ask again.
+async fn patience(visit: &Visit<'_>) -> Duration {
+    let timeout = params::timeout_of(&visit.uri);
+    let Some(session) = renewed_session(visit.uri.path()) else { return timeout };
+    let app = visit.visitor.app().clone().unwrap_or_else(|| visit.api.app.clone());
+    let kept = app.backend.keep_alive(session, None, None, timeout).await;
+    timeout.min(Duration::from_millis(kept.map_or(0, |it| it.output.timeout_ms / 4)))
 }

@@ -2,7 +2,7 @@
 //! is listed if it was slow or failed.
 
 use super::classify::{self, is_failure};
-use super::visit::{TRACE_PARENT, Visit, trace_id};
+use super::visit::{Visit, trace_id};
 use crate::app::App;
 use crate::backend::Consistency;
 use crate::backend::DiskUsage;
@@ -16,12 +16,11 @@ use crate::timing::{Timing, micros};
 use axum::extract::Request;
 use axum::http::header::CONTENT_LENGTH;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
-use axum::middleware::Next;
 use axum::response::Response;
 use copycat_protocol::access::without_secrets;
 use copycat_runtime::requests::{Finished, Kind, Protocol};
 use std::sync::atomic::Ordering;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 const SERVER_TIMING: HeaderName = HeaderName::from_static("server-timing");
 
@@ -40,57 +39,33 @@ pub(crate) fn takes_trace(method: &Method, uri: &Uri) -> bool {
 }
 
 /// Reads `?trace` of a command and removes it, so that no route has to know it.
-pub(super) async fn take_trace(mut request: Request) -> Result<Request, Problem> {
+pub(super) fn take_trace(visit: &Visit<'_>, request: &mut Request) -> Result<(), Problem> {
     let uri = request.uri();
     let query = uri.query().unwrap_or_default();
     let is_trace = |pair: &&str| pair.split('=').next() == Some(TRACE);
     // Most requests end here.
     if !query.contains(TRACE) || !takes_trace(request.method(), uri) {
-        return Ok(request);
+        return Ok(());
     }
     let (found, others): (Vec<&str>, Vec<&str>) = query.split('&').partition(is_trace);
     let is_traced = match found[..] {
-        [] => return Ok(request),
+        [] => return Ok(()),
         ["trace" | "trace=" | "trace=true"] => true,
         ["trace=false"] => false,
         [_] => return Err(Problem::bad_request(TRACE, "give true or false")),
         _ => return Err(Problem::bad_request(TRACE, "given twice")),
     };
-    Visit::of(&request).is_traced.store(is_traced, Ordering::Relaxed);
+    visit.is_traced.store(is_traced, Ordering::Relaxed);
     let mut parts = uri.clone().into_parts();
     let rest = format!("{}?{}", uri.path(), others.join("&"));
     parts.path_and_query = Some(rest.parse().map_err(|e| Problem::bad_request(TRACE, e))?);
     *request.uri_mut() = Uri::from_parts(parts).map_err(|e| Problem::bad_request(TRACE, e))?;
-    Ok(request)
+    Ok(())
 }
 
-/// Accounts for a request.
-pub(super) async fn account(request: Request, next: Next) -> Response {
-    let (visit, mut observed) = (Visit::of(&request), Observed::new(&request));
-    let mut response = next.run(request).await;
-    observed.is_traced = visit.is_traced.load(Ordering::Relaxed);
-    visit.api.app.account(observed, &visit, &mut response).await;
-    response
-}
-
-/// A request while it is processed.
-struct Observed {
-    method: Method,
-    uri: Uri,
-    kind: Option<Kind>,
-    start: Instant,
-    is_traced: bool,
-    /// The header `traceparent`.
-    parent: Option<HeaderValue>,
-}
-
-impl Observed {
-    fn new(request: &Request) -> Self {
-        // These clones share the bytes.
-        let (method, uri) = (request.method().clone(), request.uri().clone());
-        let kind = classify::kind(&method, &uri);
-        let parent = request.headers().get(TRACE_PARENT).cloned();
-        Self { method, uri, kind, start: Instant::now(), is_traced: false, parent }
+impl Visit<'_> {
+    fn is_traced(&self) -> bool {
+        self.is_traced.load(Ordering::Relaxed)
     }
 
     /// Returns the path as others may see it.
@@ -119,13 +94,13 @@ fn number(headers: &HeaderMap, name: &HeaderName) -> Option<u64> {
 
 impl App {
     /// Accounts for a request that is answered with `response`.
-    async fn account(&self, request: Observed, visit: &Visit, response: &mut Response) {
+    pub(super) async fn account(&self, request: &Visit<'_>, response: &mut Response) {
         let took = request.start.elapsed();
-        let recv = visit.visitor.arrival.after(request.start).min(took);
-        let timing = self.timing(&request, recv, took - recv, response.headers()).await;
+        let recv = request.visitor.arrival.after(request.start).min(took);
+        let timing = self.timing(request, recv, took - recv, response.headers()).await;
         response.headers_mut().insert(SERVER_TIMING, timing.header());
         if let Some(parent) = &request.parent {
-            self.log_trace(&request, parent, response);
+            self.log_trace(request, parent, response);
         }
         let served = response.headers().get(CONSISTENCY).map(HeaderValue::as_bytes);
         let kind = request.kind.map(|kind| classify::served(kind, served));
@@ -148,7 +123,7 @@ impl App {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let (operation, consistency) = kind.map(Kind::names).unzip();
         let listed = SlowRequest {
-            id: without_secrets(visit.id.clone()),
+            id: without_secrets(request.id().into()),
             time_ms: micros(now) / 1000,
             method: request.method.to_string(),
             path: request.path(),
@@ -159,7 +134,7 @@ impl App {
             status: response.status().as_u16(),
             code: failure.map(|failure| failure.code.name().into()),
             server: self.backend.id(),
-            principal: visit.token.get().map(|token| token.name.to_string()),
+            principal: request.token.get().map(|token| token.name.to_string()),
             served_by: number(response.headers(), &SERVED_BY),
             took_us: micros(took),
             stages: StageTimes::from(&timing),
@@ -184,7 +159,7 @@ impl App {
     /// has served it.
     fn log_trace(
         &self,
-        request: &Observed,
+        request: &Visit<'_>,
         parent: &HeaderValue,
         response: &Response,
     ) -> Option<()> {
@@ -194,15 +169,15 @@ impl App {
         let (method, path) = (&request.method, request.path());
         let times = headers.get(SERVER_TIMING)?.to_str().ok()?;
         let line = format_args!("server {me}: {method} {path}: {status} ({times})");
-        match request.is_traced && !is_refusal(status) {
+        match request.is_traced() && !is_refusal(status) {
             true => tracing::info!(trace_id, index, "{line}"),
             false => tracing::debug!(trace_id, index, "{line}"),
         }
         let flags = u8::from_str_radix(parent.to_str().ok()?.split('-').nth(3)?, 16).ok()?;
         let server = number(headers, &SERVED_BY)?;
-        if server != me && (request.is_traced || flags & SAMPLED != 0) {
+        if server != me && (request.is_traced() || flags & SAMPLED != 0) {
             let trace = u128::from_str_radix(trace_id, 16).ok()?;
-            self.backend.traced(server, trace, index?, request.is_traced);
+            self.backend.traced(server, trace, index?, request.is_traced());
         }
         Some(())
     }
@@ -210,7 +185,7 @@ impl App {
     /// Returns the times of a request's stages. `rest` is the time since its body had arrived.
     async fn timing(
         &self,
-        request: &Observed,
+        request: &Visit<'_>,
         recv: Duration,
         rest: Duration,
         headers: &HeaderMap,
@@ -238,8 +213,8 @@ impl App {
                 None if is_forwarded => timing.forward = Some(rest),
                 None => {}
             }
-            if request.is_traced {
-                let server = number(headers, &SERVED_BY).unwrap_or_default();
+            if request.is_traced() {
+                let server = served_by.unwrap_or_default();
                 timing.followers = self.backend.followers(index, server).await;
             }
         }

@@ -1,15 +1,21 @@
-//! The state of one connection and of one request, which the layers share.
+//! The state of one connection and of one request, which the steps share.
 
 use super::Api;
+use super::classify;
 use crate::app::Shared;
 use crate::budget::Shares;
+use crate::listener::watch::Watched;
+use crate::routes::{is_api, queries};
 use crate::timing::Arrival;
 use axum::extract::Request;
 use axum::http::{HeaderName, HeaderValue};
+use axum::http::{Method, Uri};
 use copycat_protocol::access::Token;
+use copycat_runtime::requests::Kind;
 use std::net::IpAddr;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Instant;
 
 pub(super) const REQUEST_ID: HeaderName = HeaderName::from_static("request-id");
 pub(super) const TRACE_PARENT: HeaderName = HeaderName::from_static("traceparent");
@@ -19,6 +25,8 @@ const REQUEST_ID_BYTES: usize = 128;
 
 /// The client at the other end of a connection.
 pub(crate) struct Visitor {
+    pub(crate) api: Arc<Api>,
+    pub(crate) watched: Arc<Watched>,
     pub(super) address: IpAddr,
     pub(crate) arrival: Arrival,
     memory: Mutex<Shares>,
@@ -26,8 +34,9 @@ pub(crate) struct Visitor {
 }
 
 impl Visitor {
-    pub(crate) fn new(address: IpAddr, memory: Shares) -> Self {
-        Self { address, arrival: Arrival::default(), memory: memory.into(), app: Mutex::default() }
+    pub(crate) fn new(api: Arc<Api>, watched: Arc<Watched>, address: IpAddr) -> Self {
+        let (memory, (arrival, app)) = (api.app.budget.shares().into(), Default::default());
+        Self { api, watched, address, arrival, memory, app }
     }
 
     /// Returns the memory of the current request, or later of its response.
@@ -42,34 +51,61 @@ impl Visitor {
 }
 
 /// One request of a visitor.
-pub(crate) struct Visit {
-    pub(super) api: Arc<Api>,
-    pub(super) visitor: Arc<Visitor>,
+pub(super) struct Visit<'a> {
+    pub(super) api: &'a Api,
+    pub(super) visitor: &'a Visitor,
+    pub(super) method: Method,
+    pub(super) uri: Uri,
+    pub(super) kind: Option<Kind>,
+    pub(super) start: Instant,
+    /// The header `traceparent`.
+    pub(super) parent: Option<HeaderValue>,
     /// The request's own id, that of the trace that it belongs to, or a generated one.
-    pub(super) id: String,
+    pub(super) id: HeaderValue,
     /// The caller's token, once it is known.
     pub(super) token: OnceLock<Arc<Token>>,
     /// True if the request asks for the times at the followers.
     pub(super) is_traced: AtomicBool,
 }
 
-impl Visit {
-    /// Adds a visit to the extensions of a request.
-    pub(crate) fn begin(api: Arc<Api>, visitor: Arc<Visitor>, request: &mut Request) {
+impl<'a> Visit<'a> {
+    pub(super) fn begin(visitor: &'a Visitor, request: &mut Request) -> Self {
         let headers = request.headers_mut();
         if headers.get_all(TRACE_PARENT).iter().count() > 1 {
             headers.remove(TRACE_PARENT);
         }
-        let given = headers.get(REQUEST_ID).and_then(|id| id.to_str().ok());
-        let given = given.filter(|id| is_sane(id.as_bytes()));
-        let given = given.or_else(|| trace_id(headers.get(TRACE_PARENT)?));
-        let id = given.map_or_else(|| api.ids.next_id(), str::to_string);
-        let visit = Self { api, visitor, id, token: OnceLock::new(), is_traced: false.into() };
-        request.extensions_mut().insert(Arc::new(visit));
+        let (api, parent) = (&*visitor.api, headers.get(TRACE_PARENT).cloned());
+        let given = headers.get(REQUEST_ID).filter(|id| is_sane(id.as_bytes())).cloned();
+        let given = given.or_else(|| trace_id(parent.as_ref()?)?.try_into().ok());
+        let id = given.unwrap_or_else(|| api.ids.next_id());
+        // These clones share the bytes.
+        let (method, uri) = (request.method().clone(), request.uri().clone());
+        let (kind, (token, is_traced)) = (classify::kind(&method, &uri), Default::default());
+        Self {
+            api,
+            visitor,
+            method,
+            uri,
+            kind,
+            start: Instant::now(),
+            parent,
+            id,
+            token,
+            is_traced,
+        }
     }
 
-    pub(super) fn of(request: &Request) -> Arc<Self> {
-        request.extensions().get().cloned().expect("the connection has begun a visit")
+    pub(super) fn id(&self) -> &str {
+        self.id.to_str().unwrap_or_default()
+    }
+
+    pub(super) fn is_api(&self) -> bool {
+        is_api(self.uri.path())
+    }
+
+    /// Returns whether the request may change something.
+    pub(super) fn is_command(&self) -> bool {
+        !self.method.is_safe() && self.uri.path() != queries::PATH
     }
 }
 

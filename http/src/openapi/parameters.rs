@@ -324,8 +324,9 @@ fn of_all(name: &str) -> Meaning {
         "consistency" => (
             "`linearizable` (the default) sees every write acknowledged before the read. `lease` \
              saves a round trip by relying on clock rates. `sequential` reads this server's own \
-             state: it needs no leader, but may be stale.",
-            json!({ "type": "string", "enum": ["linearizable", "lease", "sequential"] }),
+             state: it needs no leader, but may be stale. After a restart, it needs a leader once. \
+             `stale` works like `sequential`, but then reads what the server's disk has.",
+            json!({ "type": "string", "enum": ["linearizable", "lease", "sequential", "stale"] }),
         ),
         "index" => (
             "Makes a sequential read see at least this index. Pass the `Copycat-Index` of your \
@@ -452,6 +453,8 @@ pub(super) fn answer_headers() -> Value {
             "description": "For a session's command, the index of the last event that the session \
                             got before it.", "schema": number(),
         },
+        "Copycat-Hint": { "description": "Advice on a request that is valid, but probably not what \
+                                          you meant.", "schema": text() },
         "Location": { "description": "The path of the new resource.", "schema": text() },
         "Copycat-Wait": { "description": "The wait that was used, if shorter than asked.",
         "schema": duration() },
@@ -488,6 +491,7 @@ pub(super) fn headers_of(status: u16, stamped: &[&str], is_api: bool) -> Value {
         "Location" => status == 201,
         _ => true,
     }));
+    names.extend(stamped.contains(&"Copycat-Wait").then_some("Copycat-Hint"));
     let one =
         |name: &str| (name.to_string(), json!({ "$ref": format!("#/components/headers/{name}") }));
     names.into_iter().map(one).collect::<Map<_, _>>().into()

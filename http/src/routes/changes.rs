@@ -103,11 +103,10 @@ pub(super) async fn changes(Acting(app): Acting, request: Request) -> Result<Res
     }
     let asked = params.wait()?.unwrap_or_default();
     let mut response = if accept::names(headers, sse::KIND) {
-        follow.after = sse::begins(follow.after, headers)?;
+        follow.after = sse::begins_at_index(&app, follow.after, headers)?;
         let first = Page::read(&app, follow.clone(), Duration::ZERO, read).await?;
-        let place = request.extensions().get().cloned();
         let begun = (follow.after.map(|after| (after, read)), first.said(read));
-        let stream = sse::response(&app.clone(), begun, place, move |(after, step)| {
+        let stream = sse::response(&app.clone(), begun, move |(after, step)| {
             let (app, follow) = (app.clone(), Follow { after: Some(after), ..follow.clone() });
             async move {
                 let page = Page::further(&app, follow, step);

@@ -41,8 +41,7 @@ pub(super) async fn dashboard(Acting(app): Acting, request: Request) -> Result<R
         let state = serde_json::to_value(&snapshot.state).unwrap_or_default();
         let told = Told { state, event: last_event, point: snapshot.last_point };
         let first = sse::message(last_event, "snapshot", &snapshot);
-        let place = request.extensions().get().cloned();
-        sse::response(&app.clone(), (None, (first, Some(told))), place, move |told| {
+        sse::response(&app.clone(), (None, (first, Some(told))), move |told| {
             next(app.clone(), told)
         })
     } else {

@@ -1,7 +1,8 @@
 //! `GET /v1/sessions/{session}/events`: the events of a session, as a long poll or as a stream.
 
 use super::sse::{self, Said};
-use super::{Acting, App, InFlight, Shared, accept, sessions, stamped, wait};
+use super::{Acting, App, Shared, accept, sessions, stamped, wait};
+use crate::app::Crowded;
 use crate::backend::{Batch, Event, EventPage, Poll, Refusal, Told};
 use crate::extract::caller::Claims;
 use crate::extract::params::Params;
@@ -24,10 +25,12 @@ pub(super) async fn events(Acting(app): Acting, request: Request) -> Result<Resp
     let (after, wait, timeout) =
         (params.number("after")?, params.wait()?.unwrap_or_default(), params.timeout()?);
     let mut response = if accept::names(headers, sse::KIND) {
-        let after = sse::begins(after, headers)?;
-        stream(app, session, after, timeout, request.extensions().get().cloned()).await?
+        let after = sse::begins_at_index(&app, after, headers)?;
+        Box::pin(stream(app, session, after, timeout)).await?
     } else {
-        poll(&app, session, after, wait, timeout).await?
+        let crowded = request.extensions().get().copied().filter(|_| !wait.is_zero());
+        let after = after.map(|it| app.backend.index_of(it));
+        poll(&app, session, after, (wait, crowded), timeout).await?
     };
     response.headers_mut().insert(header::VARY, HeaderValue::from_static("Accept"));
     Ok(response)
@@ -52,13 +55,17 @@ async fn poll(
     app: &App,
     session: u64,
     after: Option<u64>,
-    asked: Duration,
+    (asked, crowded): (Duration, Option<Crowded>),
     timeout: Duration,
 ) -> Result<Response, Problem> {
-    let wait = asked.min(app.config.wait);
+    let wait = if crowded.is_some() { Duration::ZERO } else { asked.min(app.config.wait) };
     let poll = Poll { session, acknowledge: after, after, wait, keep_alive: true, stream: None };
     let answer = app.backend.events(poll, timeout).await.map_err(|it| refused(it, after))?;
     let EventPage { batches, event_index, wait } = &answer.output;
+    // The session has been kept alive. After an empty page, its client would ask again at once.
+    if let (Some(Crowded(limit)), []) = (crowded, &batches[..]) {
+        return Err(Problem::of_limit(limit));
+    }
     let batches = batches.iter().map(json::Batch::from).collect();
     let body = json::Events { batches, event_index: *event_index, session };
     let mut response = json::response(StatusCode::OK, &body);
@@ -73,7 +80,6 @@ async fn stream(
     session: u64,
     after: Option<u64>,
     timeout: Duration,
-    place: Option<InFlight>,
 ) -> Result<Response, Problem> {
     let stream = Some(app.streams.next());
     let step = move |acknowledge, after, wait| Poll {
@@ -87,7 +93,7 @@ async fn stream(
     let answer = app.backend.events(step(after, after, Duration::ZERO), timeout).await;
     let answer = answer.map_err(|it| refused(it, after))?;
     let first = said(&answer.output, after);
-    let response = sse::response(&app.clone(), (Some(after), first), place, move |after| {
+    let response = sse::response(&app.clone(), (Some(after), first), move |after| {
         let app = app.clone();
         async move {
             match app.backend.events(step(None, after, app.config.comment), timeout).await {

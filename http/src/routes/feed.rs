@@ -30,7 +30,7 @@ pub(super) async fn feed(Acting(app): Acting, request: Request) -> Result<Respon
             feed => read(feed).map(|(events, last)| said(&events, last, after))?,
         };
         let next = app.clone();
-        sse::response(&app, (None, first), request.extensions().get().cloned(), move |after| {
+        sse::response(&app, (None, first), move |after| {
             let app = next.clone();
             async move {
                 match read(app.backend.feed(after, app.config.comment).await) {

@@ -72,20 +72,20 @@ const OF_MANY: &[&str] = &[
 pub(super) async fn handle(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (app, (key, params)) = (&app, parse(&request)?);
     let (params, headers) = (&params, request.headers());
+    // The other branches are boxed, so that a read or a wait does not carry their state.
     match (request.method(), key) {
-        (&Method::PUT, Some(key)) => put(app, key, params, request).await,
-        (&Method::DELETE, Some(key)) => delete(app, key, params, headers).await,
-        (&Method::POST, Some(key)) => post::change(app, key, params, request).await,
+        (&Method::PUT, Some(key)) => Box::pin(put(app, key, params, request)).await,
+        (&Method::DELETE, Some(key)) => Box::pin(delete(app, key, params, headers)).await,
+        (&Method::POST, Some(key)) => Box::pin(post::change(app, key, params, request)).await,
         (_, Some(key)) => get(app, key, params, headers).await,
         (&Method::PUT, None) => {
             Err(Problem::bad_request("key", "missing: write /v1/kv/{key} or /v1/kv?key=…"))
         }
-        (&Method::DELETE, None) => remove::remove(app, params, headers).await,
-        (&Method::POST, None) => post::create(app, params, request).await,
+        (&Method::DELETE, None) => Box::pin(remove::remove(app, params, headers)).await,
+        (&Method::POST, None) => Box::pin(post::create(app, params, request)).await,
         (_, None) => {
             conditions::refuse_for_read(headers)?;
-            let place = request.extensions().get().cloned();
-            list::list(app, params, &list::Asked { headers, place }).await
+            Box::pin(list::list(app, params, headers)).await
         }
     }
 }
@@ -215,7 +215,7 @@ async fn get(
             at(conditions::explained(mismatch(Some(item.version)), headers), &from).into_response()
         }
         Found::NotModified => item::not_modified(Some(item.version), &from),
-        Found::Send if preview => item::preview(app, item, changed_by, &from).await,
+        Found::Send if preview => Box::pin(item::preview(app, item, changed_by, &from)).await,
         Found::Send => item::found(item, meta, changed_by, &from),
     })
 }

@@ -1,7 +1,7 @@
 //! `GET /v1/kv?prefix=…`: keys in order, page by page, or all of them line by line.
 
 use super::listing::Listing;
-use super::{App, InFlight, Shared, accept, count, item, stamped, stream, wait};
+use super::{App, Shared, accept, count, item, stamped, stream, wait};
 use crate::backend::{Changes, Consistency, Follow, Read, Reply, Scan};
 use crate::extract::at::At;
 use crate::extract::params::Params;
@@ -11,31 +11,37 @@ use crate::problem::Problem;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use std::time::Duration;
+use std::time::Instant;
 
 pub(super) async fn list(
     app: &Shared,
     params: &Params,
-    request: &Asked<'_>,
+    headers: &HeaderMap,
 ) -> Result<Response, Problem> {
-    let (read, at) = (params.read(request.headers)?, At::parse(params)?);
+    let (read, at) = (params.read(headers)?, At::parse(params)?);
     let (after, Some(asked)) = (params.number("after")?, params.wait()?) else {
         if params.bytes("after").is_some() {
             return Err(Problem::bad_request("after", "needs wait"));
         }
-        return at_once(app, params, request, at, read).await;
+        return Box::pin(at_once(app, params, headers, at, read)).await;
     };
     if params.flag("count")? {
         count::check(params)?;
     }
-    let used = asked.min(app.config.wait);
+    let (used, begun) = (asked.min(app.config.wait), Instant::now());
     let (changed, from) = hold(app, Wanted::parse(params)?, after, used, read).await?.split();
+    let held = wait::held(app, begun, used);
+    // An empty list would say that no key has come in time.
+    if !changed && after.is_none() && held < used {
+        return Err(Problem::of_query(crate::backend::Refusal::ShuttingDown));
+    }
     let mut response = if changed || after.is_none() {
         let read = Read { consistency: Consistency::Sequential, index: from.index, ..read };
-        at_once(app, params, request, at, read).await?
+        Box::pin(at_once(app, params, headers, at, read)).await?
     } else {
         item::not_modified(None, &from)
     };
-    wait::tell(&mut response, asked, used);
+    wait::tell(&mut response, asked, held);
     Ok(response)
 }
 
@@ -44,11 +50,12 @@ pub(super) async fn list(
 async fn hold(
     app: &App,
     scan: Scan,
-    mut after: Option<u64>,
+    after: Option<u64>,
     wait: Duration,
     read: Read,
 ) -> Result<Reply<bool>, Problem> {
-    let range = scan.range.clone();
+    let (keys, range) = (app.keys()?, scan.range.clone());
+    let mut after = after.map(|it| keys.position(it));
     app.note_range(&range);
     if after.is_none() {
         let found =
@@ -59,7 +66,7 @@ async fn hold(
         after = Some(found.from.index);
     }
     let follow = Follow { range, after, limit: 1, values: false };
-    let reply = app.keys()?.changes(follow, wait, read).await.map_err(Problem::of_query)?;
+    let reply = keys.changes(follow, wait, read).await.map_err(Problem::of_query)?;
     // Changes that are no longer kept may have been in the range.
     let is_same = matches!(&reply.output, Changes::Page { changes, .. } if changes.is_empty());
     Ok(reply.with(!is_same))
@@ -68,7 +75,7 @@ async fn hold(
 async fn at_once(
     app: &Shared,
     params: &Params,
-    request: &Asked<'_>,
+    headers: &HeaderMap,
     at: At,
     read: Read,
 ) -> Result<Response, Problem> {
@@ -81,10 +88,10 @@ async fn at_once(
     }
     let listing = Listing(Wanted::parse(params)?, at);
     app.note_range(&listing.0.range);
-    let streamed = accept::names(request.headers, stream::KIND);
+    let streamed = accept::names(headers, stream::KIND);
     let found = listing.read(app, read).await?;
     let mut response = if streamed {
-        Box::pin(stream::lines(app.clone(), listing, read, found, request.place.clone())).await?
+        Box::pin(stream::lines(app.clone(), listing, read, found)).await?
     } else {
         let next = found.cursor;
         let link = next
@@ -100,11 +107,4 @@ async fn at_once(
     };
     response.headers_mut().insert(header::VARY, HeaderValue::from_static("Accept"));
     Ok(response)
-}
-
-/// The parts of a request that a list needs.
-pub(super) struct Asked<'a> {
-    pub(super) headers: &'a HeaderMap,
-    /// The request's slot, held until the response is complete.
-    pub(super) place: Option<InFlight>,
 }

@@ -53,6 +53,7 @@ pub(super) async fn query(app: &App, request: Request) -> Result<Response, Probl
     let Object(MachineQuery { query, consistency, index }) =
         json::parse(&body, app.config.json_depth)?;
     let read = params.read_as(consistency.as_deref(), index, &parts.headers)?;
+    let app = std::sync::Arc::new(app.clone()).reading(consistency.as_deref());
     let answer =
         app.backend.query(query, read).await.map_err(|u| problem(u, "query", Problem::of_query))?;
     let body = MachineAnswer { index: answer.index, output: &answer.output };

@@ -39,7 +39,7 @@ mod submit;
 mod wait;
 pub(crate) mod watches;
 
-use crate::app::{Acting, App, InFlight, Shared};
+use crate::app::{Acting, App, Shared};
 use crate::backend::Reply;
 use crate::extract::key;
 use crate::extract::name;
@@ -47,6 +47,7 @@ use crate::extract::params;
 pub(crate) use crate::listener::guard::is_api;
 use crate::problem::Problem;
 use crate::status::ServerView;
+use crate::values;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Request;
@@ -184,7 +185,11 @@ async fn other(Acting(app): Acting, request: Request) -> Response {
     {
         return problem.into_response();
     }
-    Problem::no_such_endpoint().into_response()
+    let has_name =
+        [name::PATH, "/v1/auth/roles/"].iter().any(|it| request.uri().path().starts_with(it));
+    let detail = "there is nothing at this path; write a / in the name of a lock or a role as %2F";
+    let problem = Problem::no_such_endpoint();
+    if has_name { problem.about(detail) } else { problem }.into_response()
 }
 
 /// Returns the number in this segment of a path.
@@ -194,11 +199,11 @@ fn number_in_path(uri: &Uri, place: usize, field: &str) -> Result<u64, Problem> 
 
 /// Adds headers that say which server sent the reply, and at which index and term.
 fn stamp<T>(headers: &mut HeaderMap, answer: &Reply<T>) {
-    headers.insert(INDEX, answer.index.into());
-    headers.insert(TERM, answer.term.into());
-    headers.insert(SERVED_BY, answer.served_by.into());
+    headers.insert(INDEX, values::number(answer.index));
+    headers.insert(TERM, values::number(answer.term));
+    headers.insert(SERVED_BY, values::number(answer.served_by));
     if let Some(index) = answer.event_index {
-        headers.insert(EVENT_INDEX, index.into());
+        headers.insert(EVENT_INDEX, values::number(index));
     }
     if let Some(consistency) = answer.consistency {
         headers.insert(CONSISTENCY, HeaderValue::from_static(consistency.name()));
@@ -227,6 +232,7 @@ fn locate(response: &mut Response, path: &str) {
 fn empty(status: axum::http::StatusCode) -> Response {
     let mut response = Response::new(Body::empty());
     *response.status_mut() = status;
+    response.headers_mut().reserve(crate::json::HEADERS);
     response
 }
 

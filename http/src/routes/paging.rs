@@ -57,7 +57,10 @@ pub(super) fn read_again(params: &Params, read: Read, index: u64) -> Result<Stri
     let mut text = match read.consistency {
         Consistency::Linearizable => String::new(),
         Consistency::Lease => "&consistency=lease".into(),
-        Consistency::Sequential => format!("&consistency=sequential&index={index}"),
+        Consistency::Sequential => {
+            let name = params.text("consistency")?.unwrap_or("sequential");
+            format!("&consistency={name}&index={index}")
+        }
     };
     if let Some(timeout) = params.text("timeout")? {
         text.push_str(&format!("&timeout={timeout}"));

@@ -25,6 +25,7 @@ pub(super) async fn queries(Acting(app): Acting, request: Request) -> Result<Res
     let Object(QueryRequest { query, consistency, index, at }) =
         json::parse(&body, app.config.json_depth)?;
     let read = params.read_as(consistency.as_deref(), index, &parts.headers)?;
+    let app = app.reading(consistency.as_deref());
     match query {
         json::Query::Get(name) => {
             let key = decode::key_of(name).map_err(|fault| fault.within("query.get"))?;

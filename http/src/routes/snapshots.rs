@@ -1,6 +1,6 @@
 //! `/v1/snapshots` and `/v1/log/compactions`: the snapshots and the log of this server.
 
-use super::{Acting, INDEX, InFlight, TERM, locate, of_server};
+use super::{Acting, INDEX, TERM, locate, of_server};
 use crate::app::App;
 use crate::backend::Refusal;
 use crate::budget;
@@ -50,12 +50,11 @@ pub(super) async fn take(Acting(app): Acting, request: Request) -> Result<Respon
 /// The usual size of a piece of a backup, in bytes.
 const PIECE: usize = 256 * 1024;
 
-/// Streams the backup as fast as the client reads it. The request's slot is released with the body.
+/// Streams the backup as fast as the client reads it.
 /// If the backup fails midway, the connection is closed, and the backup lacks its end.
 pub(super) async fn latest(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let timeout = Params::parse(request.uri().query(), PARAMS)?.timeout()?;
     app.await_room(timeout).await?;
-    let place = request.extensions().get::<InFlight>().cloned();
     let missing = || {
         Problem::new(
             Code::NoSuchEndpoint,
@@ -64,15 +63,15 @@ pub(super) async fn latest(Acting(app): Acting, request: Request) -> Result<Resp
     };
     let backup =
         app.backend.backup(timeout).await.map_err(Problem::of_query)?.ok_or_else(missing)?;
-    let state = (backup.pieces, app.budget.answers.clone(), place);
-    let pieces = stream::unfold(state, |(mut pieces, budget, place)| async move {
+    let state = (backup.pieces, app.budget.answers.clone());
+    let pieces = stream::unfold(state, |(mut pieces, budget)| async move {
         let mut share = budget.share();
         if !share.fit(PIECE, true) {
             share.wait_to_fit(PIECE, true).await;
         }
         let broken = |failure| io::Error::other(format!("the backup was interrupted: {failure}"));
         let piece = pieces.next().await?.map(|data| budget::piece(data, share)).map_err(broken);
-        Some((piece, (pieces, budget, place)))
+        Some((piece, (pieces, budget)))
     });
     let mut response = Response::new(Body::from_stream(pieces));
     let headers = response.headers_mut();

@@ -1,6 +1,6 @@
 //! Server-Sent Events (HTML Standard, section 9.2): a response that continues message by message.
 
-use super::{App, InFlight, accept, of_server};
+use super::{App, accept, of_server};
 use crate::budget;
 use crate::extract::params;
 use crate::problem::Problem;
@@ -50,6 +50,10 @@ pub(super) fn ending(problem: &Problem) -> Vec<u8> {
     format!("event: {event}\ndata: {}\n\n", problem.json()).into_bytes()
 }
 
+pub(crate) fn is_asked(headers: &HeaderMap) -> bool {
+    accept::names(headers, KIND)
+}
+
 /// Returns true if a request for a stream may come from an `EventSource`. Other programs rely on
 /// the status of an error, for example to try another server.
 pub(crate) fn is_event_source(request: &Request) -> bool {
@@ -95,6 +99,15 @@ pub(super) fn begins(after: Option<u64>, headers: &HeaderMap) -> Result<Option<u
     Ok(after.max(params::number_in(headers, "Last-Event-ID")?))
 }
 
+/// Works like [`begins`] for indexes, either of which may be the id of a session.
+pub(super) fn begins_at_index(
+    app: &App,
+    after: Option<u64>,
+    headers: &HeaderMap,
+) -> Result<Option<u64>, Problem> {
+    Ok(after.into_iter().chain(begins(None, headers)?).map(|it| app.backend.index_of(it)).max())
+}
+
 /// The output of one step of a stream, and the state for the next step. `None` after the last step.
 pub(super) type Said<S> = (Vec<u8>, Option<S>);
 
@@ -106,11 +119,10 @@ pub(super) fn at_stop<S>() -> Said<S> {
 /// Streams the output of the first step, which began with the state `start`, and of those that
 /// follow. A step runs when the connection asks for more of the body, which it does once the client
 /// has accepted what was there. One whose output has to wait for memory runs again, unless it is a
-/// first one without a `start`. The request's slot is released with the body.
+/// first one without a `start`.
 pub(super) fn response<S, F>(
     app: &App,
     (start, first): (Option<S>, Said<S>),
-    place: Option<InFlight>,
     next: impl Fn(S) -> F + Send + 'static,
 ) -> Response
 where
@@ -119,8 +131,8 @@ where
 {
     let backend = app.backend.clone();
     let next = move |state| (!backend.is_stopping()).then(|| next(state));
-    let all = (start, Some(first), next, app.budget.answers.clone(), place);
-    let steps = stream::unfold(all, |(state, mut said, next, budget, place)| async move {
+    let all = (start, Some(first), next, app.budget.answers.clone());
+    let steps = stream::unfold(all, |(state, mut said, next, budget)| async move {
         let mut share = budget.share();
         loop {
             let (text, then) = if let Some(said) = said.take() {
@@ -138,7 +150,7 @@ where
             let bytes = text.len();
             if share.fit(bytes, bytes > BULK) || state.is_none() {
                 let piece = Ok::<_, Infallible>(budget::piece(text, share));
-                return Some((piece, (then, None, next, budget, place)));
+                return Some((piece, (then, None, next, budget)));
             }
             drop(text);
             share.wait_to_fit(bytes, bytes > BULK).await;

@@ -1,7 +1,7 @@
 //! `Accept: application/x-ndjson`: a whole list, line by line, over as many pages as it takes.
 
 use super::listing::{Found, Listing};
-use super::{InFlight, Shared, stamped};
+use super::{Shared, stamped};
 use crate::backend::{Consistency, KeyView, Read, Reply};
 use crate::budget;
 use crate::extract::at::At;
@@ -35,8 +35,6 @@ struct Pages {
     read: Read,
     /// The reply of the first page.
     from: Reply<()>,
-    /// The request's slot, which is released with the body.
-    _place: Option<InFlight>,
 }
 
 impl Pages {
@@ -103,7 +101,6 @@ pub(super) async fn lines(
     mut listing: Listing,
     read: Read,
     first: Found,
-    place: Option<InFlight>,
 ) -> Result<Response, Problem> {
     let mut from = first.from.clone();
     let read = Read { consistency: Consistency::Sequential, index: from.index, ..read };
@@ -115,7 +112,7 @@ pub(super) async fn lines(
     from.index = view.as_ref().map_or(from.index, |view| view.index());
     let step = if from.index == first.from.index { Step::Items(first) } else { Step::Read };
     listing.1 = At::Index(from.index);
-    let pages = Pages { app, listing, view, read, from: from.clone(), _place: place };
+    let pages = Pages { app, listing, view, read, from: from.clone() };
     let pages = stream::unfold((pages, step), |(mut pages, step)| async move {
         let (text, next) = pages.piece(step).await?;
         Some((Ok::<_, Infallible>(text), (pages, next)))

@@ -11,6 +11,7 @@ use axum::http::header;
 use copycat_extension::Failure;
 use copycat_protocol::Code;
 use copycat_protocol::limits::Limit;
+use copycat_runtime::budget::{REPLY_COPIES, UNKNOWN_REPLY};
 use std::time::Duration;
 
 /// Carries out a command. A reply that says that nothing was changed becomes an error.
@@ -21,8 +22,14 @@ pub(super) async fn submit(
     timeout: Duration,
 ) -> Result<Reply<Output>, Problem> {
     app.note_command(&command);
+    // The response cannot be made again, so its space is reserved first.
+    let mut reserved = app.budget.answers.share();
     if reads(&command) {
-        app.await_room(timeout).await?;
+        let bytes = app.keys()?.reply_bytes(&command).unwrap_or(UNKNOWN_REPLY).min(READ_BYTES);
+        let bytes = usize::try_from(bytes * REPLY_COPIES).unwrap_or(usize::MAX);
+        if !reserved.reserve(bytes, timeout).await {
+            return Err(Problem::of_limit(Limit::HttpBytesOut));
+        }
     }
     let (known, harmless) = (is_known(&caller), does_nothing_twice(&command));
     let lock = lock_of(&command).filter(|_| !known).map(<[u8]>::to_vec);

@@ -10,8 +10,8 @@ use crate::listener::Accepted;
 use crate::listener::socket::{self, Duplex};
 use crate::listener::stream::{Replies, WatchedStream};
 use crate::listener::watch::Order;
-use crate::middleware::visit::{Visit, Visitor};
-use crate::middleware::{Api, Stack};
+use crate::middleware::visit::Visitor;
+use crate::middleware::{self, Api};
 use crate::problem::Problem;
 use axum::body::Body;
 use axum::http::{HeaderValue, Version, header};
@@ -52,10 +52,9 @@ async fn open(
     runtime::io_timeout(config.header_timeout, opened.or(accepted.dismissed())).await
 }
 
-/// Passes a request to the stack, and keeps track of its body and of that of its response.
+/// Passes a request to the service, and keeps track of its body and of that of its response.
 fn answer(
     request: Request<Incoming>,
-    (api, stack): (&Arc<Api>, &Stack),
     (accepted, visitor): (&Accepted, &Arc<Visitor>),
 ) -> impl Future<Output = Result<Response, Infallible>> {
     let watched = &accepted.place.watched;
@@ -63,22 +62,19 @@ fn answer(
     let waits = request.uri().path().ends_with("/events") || params::waits(request.uri());
     watched.waiting.store(waits, Ordering::Relaxed);
     watched.reading.store(request.method().is_safe() && !waits, Ordering::Relaxed);
-    let request = detached(request);
+    watched.unread.store(false, Ordering::Relaxed);
+    let version = request.version();
+    let request = Box::new(detached(request, waits).map(|inner| match inner.is_end_stream() {
+        true => Body::empty(),
+        false => {
+            let (watched, visitor) = (watched.clone(), visitor.clone());
+            Body::new(TimedBody { inner, watched, visitor, ended: false })
+        }
+    }));
     async move {
-        watched.unread.store(false, Ordering::Relaxed);
         watched.owed.begin();
-        let version = request.version();
-        let mut request = request.map(|inner| match inner.is_end_stream() {
-            true => Body::empty(),
-            false => Body::new(TimedBody {
-                inner,
-                watched: watched.clone(),
-                visitor: visitor.clone(),
-                ended: false,
-            }),
-        });
-        Visit::begin(api.clone(), visitor.clone(), &mut request);
-        let mut response = accepted.announce_stop(stack.clone().oneshot(request).await?);
+        let response = middleware::service(visitor).oneshot(request).await?;
+        let mut response = accepted.announce_stop(response);
         watched.reading.store(false, Ordering::Relaxed);
         watched.waiting.store(false, Ordering::Relaxed);
         // The client may still be sending the body, so the next request cannot be found.
@@ -94,25 +90,39 @@ fn answer(
 }
 
 /// Serves a connection until the client or the server ends it.
-pub(super) async fn run(stream: Socket, api: Arc<Api>, stack: Stack, accepted: Accepted) {
-    let watched = &accepted.place.watched;
-    let visitor = Arc::new(Visitor::new(accepted.address, api.app.budget.shares()));
-    let replies = Box::new((api.clone(), visitor.clone()));
-    let stream = match open(stream, &api, &api.app.config, &accepted).await {
-        Ok(stream) => WatchedStream::new(stream, watched.clone(), Some(replies)),
-        Err(e) => return debug!("a connection ended before it began: {e}"),
-    };
-    let service = service_fn(|request| answer(request, (&api, &stack), (&accepted, &visitor)));
-    let connection = accepted.http1().serve_connection(stream, service);
-    accepted.drive_lingering(connection, Order::Finish, http1::Connection::graceful_shutdown).await;
+pub(super) async fn run(socket: Socket, api: Arc<Api>, accepted: Accepted) {
+    // Boxed, so that the connection does not keep the memory of its handshake.
+    let opened = Box::pin(open(socket, &api, &api.app.config, &accepted)).await;
+    match opened {
+        Ok(stream) => serve((stream, Vec::new()), api, &accepted).await,
+        Err(e) => debug!("a connection ended before it began: {e}"),
+    }
 }
 
-impl Replies for (Arc<Api>, Arc<Visitor>) {
+/// Serves a stream from which some bytes have been read.
+pub(super) async fn serve(
+    (stream, ahead): (Box<dyn Duplex>, Vec<u8>),
+    api: Arc<Api>,
+    accepted: &Accepted,
+) {
+    let watched = &accepted.place.watched;
+    let visitor = Arc::new(Visitor::new(api, watched.clone(), accepted.address));
+    let served = {
+        let mut stream = WatchedStream::new(stream, watched.clone(), Some(visitor.clone()));
+        stream.ahead = ahead;
+        let service = service_fn(|request| answer(request, (accepted, &visitor)));
+        let connection = accepted.http1().serve_connection(stream, service);
+        accepted.drive_lingering(connection, Order::Finish, http1::Connection::graceful_shutdown)
+    };
+    served.await;
+}
+
+impl Replies for Visitor {
     fn instead_of(&self, status: u16) -> Vec<u8> {
-        self.0.whole(unread::unreadable(status))
+        self.api.whole(unread::unreadable(status))
     }
 
     fn sent(&self) {
-        self.1.memory().clear();
+        self.memory().clear();
     }
 }

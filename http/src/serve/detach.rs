@@ -1,12 +1,11 @@
 //! Requests that do not keep their connection's read buffer.
 
-use crate::extract::params;
 use axum::http::{HeaderValue, Request, Uri};
 
 /// Copies the target and the headers of a request that waits. They refer to hyper's read buffer, so
 /// hyper would allocate another 8 KiB for as long as the request lasts.
-pub(super) fn detached<B>(mut request: Request<B>) -> Request<B> {
-    if !params::waits(request.uri()) {
+pub(super) fn detached<B>(mut request: Request<B>, waits: bool) -> Request<B> {
+    if !waits {
         return request;
     }
     if let Ok(uri) = Uri::try_from(request.uri().to_string()) {

@@ -38,11 +38,11 @@ pub async fn serve(
     let listener = runtime::Listener::new(listener)?;
     let app = Arc::new(App::new(backend, config, openapi::text));
     let api = Arc::new(Api::new(app.clone(), local));
-    let (stack, recording) = (api.stack(), runtime::spawn(app.recorder().run()));
+    let recording = runtime::spawn(app.recorder().run());
     let serve = |stream, accepted: Accepted| match accepted.refusal() {
-        Some(limit) => refusal::refuse(stream, &api, limit, accepted),
+        Some(limit) => drop(runtime::spawn(refusal::refuse(stream, api.clone(), limit, accepted))),
         None => {
-            let served = connection::run(stream, api.clone(), stack.clone(), accepted);
+            let served = connection::run(stream, api.clone(), accepted);
             runtime::spawn(runtime::in_line(served));
         }
     };

@@ -1,14 +1,18 @@
 //! Refusals of connections over the limits, a few at a time.
 
+use super::connection;
 use crate::listener::Accepted;
+use crate::listener::socket::Duplex;
 use crate::listener::socket::speaks_tls;
 use crate::middleware::Api;
+use crate::middleware::crowding::renewed_session;
 use crate::problem::Problem;
 use crate::routes::sse;
 use copycat_protocol::limits::Limit;
 use copycat_runtime as runtime;
-use futures_lite::{AsyncRead, AsyncReadExt, AsyncWriteExt};
+use futures_lite::{AsyncReadExt, AsyncWriteExt};
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Time limit for a client to receive a refusal.
@@ -16,38 +20,49 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// The part of that time for which a refusal waits for the request.
 const GLANCE: Duration = Duration::from_millis(250);
 
-/// Sends a refusal and closes the connection.
-pub(super) fn refuse(stream: runtime::Socket, api: &Api, limit: Limit, accepted: Accepted) {
-    let (answer, tls) = (api.whole(Problem::of_limit(limit)), api.app.config.tls.clone());
-    runtime::spawn(async move {
-        let said = async {
-            match tls {
-                Some(tls) if speaks_tls(&stream).await? => {
-                    let mut secured = tls.accept(stream.clone()).await?;
-                    let answer = fitting(&mut secured, &answer).await;
-                    secured.write_all(answer).await?;
-                    secured.close().await?;
-                    say(stream, &[]).await
-                }
-                _ => {
-                    let answer = fitting(&mut stream.clone(), &answer).await;
-                    say(stream, answer).await
-                }
-            }
-        };
-        let _ = runtime::timeout(PATIENCE, said).await;
-        drop(accepted);
-    });
-}
+/// Time limit for a request that is served all the same.
+const RENEWAL: Duration = Duration::from_secs(5);
 
-/// Returns the refusal, or nothing if the request is for an event stream: an `EventSource` retries
-/// a closed connection, and gives up on an error status.
-async fn fitting<'a>(stream: &mut (impl AsyncRead + Unpin), answer: &'a [u8]) -> &'a [u8] {
+/// Sends a refusal and closes the connection. A request that keeps a session alive is served.
+pub(super) async fn refuse(
+    socket: runtime::Socket,
+    api: Arc<Api>,
+    limit: Limit,
+    accepted: Accepted,
+) -> io::Result<()> {
+    let opened = async {
+        Ok(match &api.app.config.tls {
+            Some(tls) if speaks_tls(&socket).await? => {
+                (Box::new(tls.accept(socket.clone()).await?) as Box<dyn Duplex>, true)
+            }
+            tls => (Box::new(socket.clone()) as Box<dyn Duplex>, tls.is_none()),
+        })
+    };
+    let (mut stream, may_serve) = runtime::io_timeout(PATIENCE, opened).await?;
     let mut head = vec![0; 8192];
     let length = runtime::io_timeout(GLANCE, stream.read(&mut head)).await.unwrap_or(0);
-    let head = String::from_utf8_lossy(&head[..length]).to_ascii_lowercase();
+    head.truncate(length);
+    let text = String::from_utf8_lossy(&head).to_ascii_lowercase();
+    // A proxy may put a path of its own in front.
+    let path = text.split([' ', '?']).nth(1).and_then(|it| it.get(it.find("/v1/")?..));
+    if may_serve && path.and_then(renewed_session).is_some() {
+        let served = connection::serve((stream, head), api, &accepted);
+        return runtime::timeout(RENEWAL, served).await.map_err(io::Error::other);
+    }
+    let answer = api.whole(Problem::of_limit(limit));
+    // An `EventSource` retries a closed connection, and gives up on an error status.
     let asks = |line: &str| line.starts_with("accept:") && line.contains(sse::KIND);
-    if head.starts_with("get ") && head.lines().any(asks) { &[] } else { answer }
+    let is_stream = text.starts_with("get ") && text.lines().any(asks);
+    let said = async {
+        stream.write_all(if is_stream { &[] } else { &answer }).await?;
+        stream.close().await?;
+        // Without unread bytes, closing loses nothing, and makes way for the next refusal.
+        if text.starts_with("get ") && text.ends_with("\r\n\r\n") {
+            return Ok(());
+        }
+        say(socket, &[]).await
+    };
+    runtime::io_timeout(PATIENCE, said).await
 }
 
 /// Sends a refusal. The request is read and discarded: if the connection were closed with unread

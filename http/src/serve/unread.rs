@@ -25,7 +25,8 @@ pub(super) fn unreadable(status: u16) -> Problem {
         _ => Problem::new(
             Code::BadRequest,
             "this is not a valid HTTP/1.1 request: its first line, a header or its length cannot \
-             be read; Content-Length may appear only once",
+             be read; Content-Length may appear only once, and a space or a quote in a name \
+             must be percent-encoded (%20, %22)",
         ),
     }
 }

@@ -22,6 +22,7 @@ pub(super) enum Consistency {
     Linearizable,
     Lease,
     Sequential,
+    Stale,
 }
 
 impl Consistency {
@@ -30,6 +31,7 @@ impl Consistency {
             Self::Linearizable => b"linearizable",
             Self::Lease => b"lease",
             Self::Sequential => b"sequential",
+            Self::Stale => b"stale",
         };
         ("consistency", name.to_vec())
     }

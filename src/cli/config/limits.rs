@@ -12,6 +12,7 @@ use std::time::Duration;
 
 /// The default size of a budget of native clients in bytes, if there is enough memory.
 const NATIVE_BYTES: usize = 64 << 20;
+const LEAST_BUFFER: usize = 8 << 20;
 
 /// The limits of HTTP requests. The maximum sizes are the largest that the log and the servers'
 /// messages are designed for.
@@ -49,7 +50,7 @@ pub(in crate::cli) struct Requests {
     #[arg(long, env = "COPYCAT_BODY_TIMEOUT", default_value = "30s", value_parser = patience)]
     body_timeout: Duration,
     /// Maximum number of connections
-    #[arg(long, env = "COPYCAT_CONNECTIONS", value_name = "N", default_value_t = 16 * 1024,
+    #[arg(long, env = "COPYCAT_CONNECTIONS", value_name = "N", default_value_t = 64 * 1024,
           value_parser = clap::value_parser!(u32).range(1..))]
     connections: u32,
     /// Maximum number of connections from one address
@@ -103,7 +104,7 @@ impl Requests {
         config.connections = size(self.connections);
         config.connections_per_address = size(self.connections_per_address);
         config.bytes_in = self.bytes_in.map_or(config.bytes_in.min(buffer), size);
-        config.bytes_out = self.bytes_out.map_or(config.bytes_out.min(buffer), size);
+        config.bytes_out = self.bytes_out.map_or(config.bytes_out.min(outgoing(buffer)), size);
     }
 
     /// Applies the limits of native and etcd clients.
@@ -116,8 +117,11 @@ impl Requests {
         if let Some(bytes) = self.etcd_request_bytes {
             server = server.etcd_request_bytes(bytes as usize);
         }
-        let size = |given: Option<u32>| given.map_or(NATIVE_BYTES.min(buffer), |it| it as usize);
-        server.client_bytes_in(size(self.bytes_in)).client_bytes_out(size(self.bytes_out))
+        let size =
+            |given: Option<u32>, most| given.map_or(NATIVE_BYTES.min(most), |it| it as usize);
+        server
+            .client_bytes_in(size(self.bytes_in, buffer))
+            .client_bytes_out(size(self.bytes_out, outgoing(buffer)))
     }
 }
 
@@ -132,7 +136,15 @@ pub(in crate::cli) fn memory(text: &str) -> Result<u64, String> {
 /// Returns the largest default size of a buffer for a server with this much memory. There are six,
 /// a request is copied on its way into the log, and the largest request must fit.
 pub(in crate::cli) fn buffer(memory: Option<u64>) -> usize {
-    memory.and_then(|bytes| usize::try_from(bytes / 32).ok()).unwrap_or(usize::MAX).max(8 << 20)
+    memory
+        .and_then(|bytes| usize::try_from(bytes / 32).ok())
+        .unwrap_or(usize::MAX)
+        .max(LEAST_BUFFER)
+}
+
+/// Returns the same for responses. They can wait for space, so the smallest servers give them half.
+fn outgoing(buffer: usize) -> usize {
+    if buffer > LEAST_BUFFER { buffer } else { buffer / 2 }
 }
 
 /// Raises the limit of open files as far as the system allows. Each waiting client is an open

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
-use std::{io, mem, thread};
+use std::{io, mem};
 
 /// The size of the waiting lines from which further ones are dropped and counted.
 const WAITING_BYTES: usize = 1024 * 1024;
@@ -50,7 +50,7 @@ impl Spool {
     pub(super) fn push(&'static self, line: &[u8]) {
         let mut queue = self.queue();
         if !queue.has_writer {
-            let named = thread::Builder::new().name("copycat-output".into());
+            let named = copycat_runtime::small_thread().name("copycat-output".into());
             queue.has_writer = named.spawn(|| self.run()).is_ok();
         }
         if queue.bytes >= WAITING_BYTES {

@@ -107,15 +107,23 @@ impl Backlog {
     }
 }
 
-/// Returns the body for a service, and the future that fills it.
-pub(super) fn drain(mut body: Incoming, port: Arc<Port>) -> (Body, impl Future<Output = ()>) {
+/// Returns the body for a service, and the future that fills it. Most requests are short and have
+/// arrived whole, and need none.
+pub(super) fn drain(
+    mut body: Incoming,
+    port: &Arc<Port>,
+) -> (Body, Option<impl Future<Output = ()> + use<>>) {
     let (share, (bytes, end, reader, drainer)) = (port.requests.share(), Default::default());
-    let backlog = Backlog { bytes, share, end, reader, drainer };
-    let backlog = Arc::new(Mutex::new(backlog));
-    (Body::new(Reader(backlog.clone())), async move {
+    let mut backlog = Backlog { bytes, share, end, reader, drainer };
+    let _ = backlog.poll_fill(&mut body, &mut Context::from_waker(Waker::noop()));
+    if matches!(backlog.end, Some(Ok(()))) && backlog.bytes.len() <= LITTLE {
+        return (backlog.bytes.freeze().into(), None);
+    }
+    let (backlog, port) = (Arc::new(Mutex::new(backlog)), port.clone());
+    let reader = Body::new(Reader(backlog.clone()));
+    let drainer = async move {
         let mut is_open = true;
-        while is_open {
-            is_open = poll_fn(|cx| lock(&backlog).poll_fill(&mut body, cx)).await;
+        loop {
             if lock(&backlog).bytes.len() > LITTLE {
                 // A service that waits for these bytes takes them meanwhile.
                 yield_now().await;
@@ -124,6 +132,11 @@ pub(super) fn drain(mut body: Incoming, port: Arc<Port>) -> (Body, impl Future<O
                     return backlog.discard(Err(overloaded()));
                 }
             }
+            if !is_open {
+                return;
+            }
+            is_open = poll_fn(|cx| lock(&backlog).poll_fill(&mut body, cx)).await;
         }
-    })
+    };
+    (reader, Some(drainer))
 }

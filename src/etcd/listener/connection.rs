@@ -18,6 +18,8 @@ use tonic::Status;
 
 /// The time that a refused connection has for its handshake, and then to learn the reason.
 const PATIENCE: Duration = Duration::from_secs(1);
+/// The memory that HTTP/2 adds to a connection, in bytes.
+const HTTP2_BYTES: usize = 40 * 1024;
 
 /// Serves a connection until the client or the server ends it.
 pub(super) async fn run(port: Arc<Port>, socket: Socket, accepted: Accepted) {
@@ -40,7 +42,9 @@ pub(super) async fn run(port: Arc<Port>, socket: Socket, accepted: Accepted) {
     let refusal = refusal.or_else(|| lacks_tls.then(|| Status::failed_precondition(plain)));
     let streams = port.services.meter.fixed_slots(Limit::ConnectionStreams);
     let (address, (acting, unsent)) = (accepted.address, Default::default());
-    let visitor = Visitor { port, address, common_name, refusal, streams, acting, unsent };
+    let seat = accepted.seat();
+    seat.weight.add(if is_http2 && refusal.is_none() { HTTP2_BYTES } else { 0 });
+    let visitor = Visitor { port, seat, address, common_name, refusal, streams, acting, unsent };
     let visitor = Arc::new(visitor);
     let dismissed = async {
         if visitor.refusal.is_some() { runtime::sleep(PATIENCE).await } else { pending().await }

@@ -86,8 +86,8 @@ pub(super) fn serve<'a>(
     let (client, drainers) = (visitor.clone(), executor.clone());
     let service = service_fn(move |request: Request<Incoming>| {
         let request = request.map(|body| {
-            let (body, drainer) = backlog::drain(body, client.port.clone());
-            lock(&drainers.0).push(drainer.map(|()| Ended::Stream).boxed());
+            let (body, drainer) = backlog::drain(body, &client.port);
+            lock(&drainers.0).extend(drainer.map(|it| it.map(|()| Ended::Stream).boxed()));
             body
         });
         layers::respond(client.clone(), request)

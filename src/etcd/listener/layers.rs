@@ -1,4 +1,4 @@
-//! The tower layers that every call passes on its way to the services.
+//! The tower service that every call passes on its way to the services.
 
 use super::Scope;
 use super::body::{Interruptible, Tracked};
@@ -7,9 +7,9 @@ use crate::services::{self, Call, refuse, status_of};
 use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, Method, Version, header};
-use axum::middleware::{Next, from_fn};
 use axum::response::Response;
 use copycat_protocol::access::AccessError;
+use copycat_protocol::limits::Limit;
 use copycat_protocol::{Code, Refusal};
 use futures_lite::FutureExt;
 use futures_lite::future::{Boxed, or};
@@ -17,22 +17,29 @@ use std::convert::Infallible;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use tonic::Status;
-use tower::{ServiceBuilder, ServiceExt};
+use tower::ServiceExt;
 
-/// The future of a response.
-pub(super) type Responding = Boxed<Result<Response, Infallible>>;
+/// The memory of a short call and of a long one, in bytes.
+const CALL_BYTES: [usize; 2] = [8 * 1024, 16 * 1024];
+/// The weight up to which a connection's short calls and renewals are always served, in bytes.
+const LIGHT: usize = 256 * 1024;
 
-/// Passes a request through the layers, from the top.
-pub(super) fn respond(visitor: Arc<Visitor>, mut request: Request) -> Responding {
-    Visit::begin(visitor, &mut request);
-    let stack = ServiceBuilder::new()
-        .layer(from_fn(observe))
-        .layer(from_fn(guard))
-        .layer(from_fn(limit))
-        .layer(from_fn(hold))
-        .layer(from_fn(authorize))
-        .service_fn(call);
-    stack.oneshot(request).boxed()
+/// Passes a request to the service.
+pub(super) fn respond(
+    visitor: Arc<Visitor>,
+    request: Request,
+) -> Boxed<Result<Response, Infallible>> {
+    let visit = Arc::new(Visit::new(visitor, &request));
+    tower::service_fn(observe).oneshot((visit, request)).boxed()
+}
+
+/// Runs the steps of a call in order.
+async fn pass(visit: &Arc<Visit>, request: Request) -> Result<Response, Status> {
+    guard(visit, &request)?;
+    take_slots(visit, request.method())?;
+    hold(visit).await?;
+    authorize(visit, secret(request.headers())).await?;
+    call(visit, request).await
 }
 
 fn is_grpc(kind: Option<&HeaderValue>) -> bool {
@@ -45,28 +52,34 @@ fn refuse_as(kind: Option<HeaderValue>, status: Status) -> Response {
 }
 
 /// Measures a call, and turns a panic into an error.
-async fn observe(request: Request, next: Next) -> Response {
-    let visit = Visit::of(&request);
-    let kind = request.headers().get(header::CONTENT_TYPE).cloned();
-    let response = AssertUnwindSafe(next.run(request)).catch_unwind().await.unwrap_or_else(|_| {
-        tracing::error!("the etcd call {} panicked; please report it", visit.name());
-        refuse_as(kind, status_of(&Refusal::Internal))
-    });
+async fn observe((visit, request): (Arc<Visit>, Request)) -> Result<Response, Infallible> {
+    let is_api = visit.visitor.port.scope == Scope::Api;
+    let kind = request.headers().get(header::CONTENT_TYPE).filter(|_| is_api).cloned();
+    let result =
+        AssertUnwindSafe(pass(&visit, request)).catch_unwind().await.unwrap_or_else(|_| {
+            tracing::error!("the etcd call {} panicked; please report it", visit.name());
+            Err(status_of(&Refusal::Internal))
+        });
+    let is_grpc = is_grpc(kind.as_ref());
+    let mut response = result.unwrap_or_else(|status| refuse_as(kind, status));
+    if is_grpc {
+        response.headers_mut().insert("grpc-accept-encoding", HeaderValue::from_static("gzip"));
+    }
     visit.responded(&response);
     if let Some(code) = visit.final_code(&response) {
         visit.code.get_or_init(|| code);
     }
-    response.map(|inner| Body::new(Tracked { inner, visit }))
+    Ok(response.map(|inner| Body::new(Tracked { inner, visit })))
 }
 
 /// Refuses requests outside the listener's scope, or that a page of another site may have sent.
-async fn guard(request: Request, next: Next) -> Response {
-    let (visit, headers) = (Visit::of(&request), request.headers());
+fn guard(visit: &Visit, request: &Request) -> Result<(), Status> {
+    let headers = request.headers();
     let port = &visit.visitor.port;
     if port.scope == Scope::Monitoring && !visit.method.is_some_and(services::Method::is_monitoring)
     {
         let why = "this port serves only /health, /livez, /readyz and /metrics";
-        return refuse_as(None, Status::not_found(why));
+        return Err(Status::not_found(why));
     }
     // gRPC clients name any of their endpoints as the authority, or something else. A browser
     // cannot pass for one, because it adds `Origin` to each POST.
@@ -74,26 +87,18 @@ async fn guard(request: Request, next: Next) -> Response {
         && request.method() == Method::POST
         && is_grpc(headers.get(header::CONTENT_TYPE))
         && !headers.contains_key(header::ORIGIN);
-    if !is_program
-        && let Err((code, why)) = port.guard.verdict(&request, || port.server.addresses())
+    if !is_program && let Err((code, why)) = port.guard.verdict(request, || port.server.addresses())
     {
         if !matches!(code, Code::ForeignHost | Code::ForeignOrigin) {
-            return refuse(headers, Status::invalid_argument(why));
+            return Err(Status::invalid_argument(why));
         }
         visit.audit(None, code);
-        return refuse(headers, Status::permission_denied(why));
+        return Err(Status::permission_denied(why));
     }
-    next.run(request).await
+    Ok(())
 }
 
 /// Refuses calls beyond the limits of their connection and of the port.
-async fn limit(request: Request, next: Next) -> Response {
-    match take_slots(&Visit::of(&request), request.method()) {
-        Ok(()) => next.run(request).await,
-        Err(status) => refuse(request.headers(), status),
-    }
-}
-
 fn take_slots(visit: &Visit, method: &Method) -> Result<(), Status> {
     let (visitor, port) = (&visit.visitor, &visit.visitor.port);
     if let Some(refusal) = &visitor.refusal {
@@ -116,25 +121,34 @@ fn take_slots(visit: &Visit, method: &Method) -> Result<(), Status> {
     } else {
         (port.calls.take().map_err(full)?, None)
     };
-    visit.slots.get_or_init(|| slots);
+    let (meter, bytes) = (&port.services.meter, CALL_BYTES[usize::from(visit.is_long())]);
+    let renews = visit.method == Some(services::Method::LeaseKeepAlive);
+    let has_room = match visit.is_long() && !renews {
+        true => meter.crowd.has_seat(bytes),
+        false => meter.crowd.fits(bytes) || visitor.seat.weight.bytes() < LIGHT,
+    };
+    if !has_room {
+        return Err(Status::unavailable(meter.hit(Limit::ConnectionBytes).to_string()));
+    }
+    if renews {
+        visitor.seat.note_session();
+    }
+    visitor.seat.weight.add(bytes);
+    visit.slots.get_or_init(|| (slots.0, slots.1, bytes));
     Ok(())
 }
 
 /// Holds the calls of a server that has not been ready yet, except for probes.
-async fn hold(request: Request, next: Next) -> Response {
-    let visit = Visit::of(&request);
+async fn hold(visit: &Visit) -> Result<(), Status> {
     if !visit.is_public() {
         let port = &visit.visitor.port;
         port.hold().await;
         // etcd's Go client would end a watch for good on "no leader". It retries on other texts.
         if visit.is_long() && !port.started.is_closed() {
-            return refuse(
-                request.headers(),
-                Status::unavailable("copycat: the server is starting"),
-            );
+            return Err(Status::unavailable("copycat: the server is starting"));
         }
     }
-    next.run(request).await
+    Ok(())
 }
 
 /// Returns the secret of a request. Other schemes than `Bearer` are meant for a proxy.
@@ -147,8 +161,7 @@ fn secret(headers: &HeaderMap) -> Option<&str> {
 }
 
 /// Recognises the caller. Its backend checks the rights to keys and to the cluster.
-async fn authorize(request: Request, next: Next) -> Response {
-    let (visit, secret) = (Visit::of(&request), secret(request.headers()));
+async fn authorize(visit: &Visit, secret: Option<&str>) -> Result<(), Status> {
     let visitor = &visit.visitor;
     let is_backup = visit.method == Some(services::Method::Snapshot);
     let (token, mut verdict) = match visit.is_public() {
@@ -161,11 +174,11 @@ async fn authorize(request: Request, next: Next) -> Response {
     match verdict.and_then(|()| visitor.caller(token.as_ref())) {
         Ok(caller) => {
             visit.caller.get_or_init(|| caller);
-            next.run(request).await
+            Ok(())
         }
         Err(refusal) => {
             visit.audit(token, refusal.code());
-            refuse(request.headers(), status_of(&refusal))
+            Err(status_of(&refusal))
         }
     }
 }
@@ -189,8 +202,7 @@ async fn interruption(visit: Arc<Visit>) -> Status {
 }
 
 /// Runs the service of a call.
-async fn call(request: Request) -> Result<Response, Infallible> {
-    let visit = Visit::of(&request);
+async fn call(visit: &Arc<Visit>, request: Request) -> Result<Response, Status> {
     let port = &visit.visitor.port;
     let call = Call {
         backend: visit.caller.get().cloned().expect("the caller was admitted"),
@@ -199,18 +211,15 @@ async fn call(request: Request) -> Result<Response, Infallible> {
         replies: port.replies.clone(),
         body_timeout: port.config.body_timeout,
     };
-    let kind = request.headers().get(header::CONTENT_TYPE).cloned();
+    let is_grpc = is_grpc(request.headers().get(header::CONTENT_TYPE));
     let responding = services::respond(request, call).boxed();
     if !visit.is_long() {
         return Ok(responding.await);
     }
-    let (is_grpc, mut end) = (is_grpc(kind.as_ref()), interruption(visit.clone()).boxed());
-    let response = or(async { Ok(responding.await) }, async { Err((&mut end).await) }).await;
-    Ok(match response {
-        Err(status) => refuse_as(kind, status),
-        Ok(whole) if visit.final_code(&whole).is_some() => whole,
-        Ok(open) => {
-            open.map(|inner| Body::new(Interruptible { inner, end: Some(end), is_grpc, left: 0 }))
-        }
-    })
+    let mut end = interruption(visit.clone()).boxed();
+    let response = or(async { Ok(responding.await) }, async { Err((&mut end).await) }).await?;
+    if visit.final_code(&response).is_some() {
+        return Ok(response);
+    }
+    Ok(response.map(|inner| Body::new(Interruptible { inner, end: Some(end), is_grpc, left: 0 })))
 }

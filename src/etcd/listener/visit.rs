@@ -1,10 +1,11 @@
-//! The state of one connection and of one call, which the layers share.
+//! The state of one connection and of one call, which the steps share.
 
 use super::outbox::Outbox;
 use super::{Caller, Port, Scope, lock};
 use crate::services::{self, Method};
 use axum::extract::Request;
 use axum::response::Response;
+use copycat_http::listener::Seat;
 use copycat_protocol::Refusal;
 use copycat_protocol::access::{Token, TokenId};
 use copycat_protocol::audit::Record;
@@ -34,6 +35,7 @@ pub(super) struct Visitor {
     /// The answer to all calls of a connection that is not served.
     pub(super) refusal: Option<Status>,
     pub(super) streams: Slots,
+    pub(super) seat: Arc<Seat>,
     /// The backend of the last call.
     pub(super) acting: Mutex<Option<Acting>>,
     pub(super) unsent: Mutex<Outbox>,
@@ -60,7 +62,8 @@ pub(super) struct Visit {
     pub(super) visitor: Arc<Visitor>,
     pub(super) method: Option<Method>,
     pub(super) caller: OnceLock<Arc<dyn Caller>>,
-    pub(super) slots: OnceLock<(Slot, Option<Slot>)>,
+    /// Its slots at the port and at the connection, and the bytes that it adds to the seat.
+    pub(super) slots: OnceLock<(Slot, Option<Slot>, usize)>,
     pub(super) code: OnceLock<Code>,
     begun: Instant,
     /// The time until the head of the response, and the kind and ending that it names.
@@ -68,16 +71,10 @@ pub(super) struct Visit {
 }
 
 impl Visit {
-    /// Adds a visit to the extensions of a request.
-    pub(super) fn begin(visitor: Arc<Visitor>, request: &mut Request) {
+    pub(super) fn new(visitor: Arc<Visitor>, request: &Request) -> Self {
         let method = services::method(request.uri().path());
         let (caller, slots, code, head) = Default::default();
-        let visit = Self { visitor, method, caller, slots, code, head, begun: Instant::now() };
-        request.extensions_mut().insert(Arc::new(visit));
-    }
-
-    pub(super) fn of(request: &Request) -> Arc<Self> {
-        request.extensions().get().cloned().expect("the connection has begun a visit")
+        Self { visitor, method, caller, slots, code, head, begun: Instant::now() }
     }
 
     pub(super) fn name(&self) -> &'static str {
@@ -131,6 +128,7 @@ impl Visit {
 
 impl Drop for Visit {
     fn drop(&mut self) {
+        self.visitor.seat.weight.remove(self.slots.get().map_or(0, |it| it.2));
         let code = self.code.take().unwrap_or(Code::Cancelled);
         let (head, requests) = (self.head.take(), &self.visitor.port.services.meter.requests);
         let took = head.map(|(took, ..)| took).filter(|_| !self.is_long());

@@ -83,6 +83,10 @@ impl Shared {
         if !self.memory.admits(bytes) {
             return Err(errors::overloaded());
         }
+        if !self.meter.crowd.has_seat(bytes) {
+            self.meter.hit(Limit::ConnectionBytes);
+            return Err(errors::overloaded());
+        }
         let mut share = self.memory.share();
         share.add(bytes);
         Ok((self.watches.take().map_err(|_| errors::overloaded())?, share))
@@ -211,8 +215,8 @@ impl Context {
         Ok(self.note(self.call.backend.read(query, read).await?))
     }
 
-    pub(super) async fn renew(&self, id: i64, is_patient: bool) -> Result<Answer, Refusal> {
-        Ok(self.note(self.call.backend.renew(id, is_patient, self.timeout()).await?))
+    pub(super) async fn renew(&self, id: i64) -> Result<Answer, Refusal> {
+        Ok(self.note(self.call.backend.renew(id, self.timeout()).await?))
     }
 
     async fn query(

@@ -145,6 +145,13 @@ impl Incoming {
             if !self.share.add_request(data.len()) {
                 return Err(errors::overloaded());
             }
+            let length = self.buffer.len() + data.len();
+            // By itself, the buffer would grow to twice what the budget counts.
+            if length > self.buffer.capacity().max(FREE) {
+                let old =
+                    std::mem::replace(&mut self.buffer, BytesMut::with_capacity(length / 4 * 5));
+                self.buffer.extend_from_slice(&old);
+            }
             self.buffer.extend_from_slice(&data);
         }
         Ok(())

@@ -10,6 +10,7 @@ use copycat_extension::etcd::{
     self, Command, Error, Keys, Operation, Query, Relation, Response, SortOrder, SortTarget, Target,
 };
 use copycat_protocol::Consistency;
+use copycat_runtime::budget::{REPLY_COPIES, UNKNOWN_REPLY};
 use copycat_runtime::requests::Kind;
 use tonic::{Code, Status};
 
@@ -59,10 +60,13 @@ pub(super) async fn run(cx: &Context, operation: Operation) -> Result<ResponseOp
                 | Operation::Delete { prev_kv: true, .. }
         );
     });
+    // The response to a write cannot be made again, so its space is reserved first.
+    let mut reserved = cx.call.replies.share();
     if returns_keys {
-        // The response to a write cannot be made again.
-        let relief = copycat_runtime::timeout(cx.timeout(), cx.call.replies.relief());
-        relief.await.map_err(|_| errors::overloaded())?;
+        let bytes = cx.call.backend.reply_bytes(&operation).unwrap_or(UNKNOWN_REPLY) * REPLY_COPIES;
+        if !reserved.reserve(usize::try_from(bytes).unwrap_or(usize::MAX), cx.timeout()).await {
+            return Err(errors::overloaded());
+        }
     }
     let answer = match operation.is_read_only() {
         true => cx.linearizable(Query::Kv(operation)).await,

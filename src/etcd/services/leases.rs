@@ -11,32 +11,10 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
 use std::future::poll_fn;
 use std::task::Poll;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 /// The memory of a keep-alive that waits for its commit, in bytes.
 const RENEWAL_BYTES: usize = 1024;
-/// A client that sends this soon after an answer may have waited for it.
-const SOON: Duration = Duration::from_millis(250);
-/// The interval in keep-alives at which such a client is delayed, to see whether it does wait.
-const PROBE: u64 = 64;
-
-/// The habits of a client. One that renews its leases one after the other would be slowed down by
-/// each delay, so only the keep-alives of other clients wait for company.
-#[derive(Default)]
-struct Habits {
-    count: u64,
-    pipelines: bool,
-    answered: Option<Instant>,
-}
-
-impl Habits {
-    fn is_patient(&mut self, unanswered: usize) -> bool {
-        (self.count, self.pipelines) = (self.count + 1, self.pipelines || unanswered > 0);
-        self.pipelines
-            || self.count.is_multiple_of(PROBE)
-            || self.answered.is_some_and(|at| at.elapsed() > SOON)
-    }
-}
 
 pub(super) async fn grant(cx: &Context, request: LeaseGrantRequest) -> Result<LeaseGrantResponse> {
     match cx.open(cx.execute(Command::Grant { id: request.id, ttl: request.ttl }).await)? {
@@ -63,7 +41,7 @@ fn has_room(waiting: usize, budget: &Budget) -> bool {
 
 pub(super) async fn keep_alive(cx: Context, input: Incoming, mut output: Outgoing) -> Result<()> {
     let (mut requests, mut pending) = (input.all().fuse(), FuturesOrdered::new());
-    let (mut habits, mut share) = (Habits::default(), cx.call.requests.share());
+    let mut share = cx.call.requests.share();
     loop {
         let has_output = !output.buffer.is_empty();
         let next = poll_fn(|task| {
@@ -71,7 +49,7 @@ pub(super) async fn keep_alive(cx: Context, input: Incoming, mut output: Outgoin
                 && let Poll::Ready(Some(request)) = requests.poll_next_unpin(task)
             {
                 share.add(RENEWAL_BYTES);
-                pending.push_back(renew(&cx, request, habits.is_patient(pending.len())));
+                pending.push_back(renew(&cx, request));
             }
             match pending.poll_next_unpin(task) {
                 Poll::Ready(Some(response)) => Poll::Ready(Some(response)),
@@ -82,7 +60,6 @@ pub(super) async fn keep_alive(cx: Context, input: Incoming, mut output: Outgoin
         match next.await {
             Some(Ok(response)) => {
                 share.give_back(RENEWAL_BYTES);
-                habits.answered = Some(Instant::now());
                 output.push(&response).await;
             }
             Some(Err(status)) => {
@@ -98,10 +75,9 @@ pub(super) async fn keep_alive(cx: Context, input: Incoming, mut output: Outgoin
 async fn renew(
     cx: &Context,
     request: Result<LeaseKeepAliveRequest>,
-    is_patient: bool,
 ) -> Result<LeaseKeepAliveResponse> {
     let (id, begun) = (request?.id, Instant::now());
-    let answer = retry(TIMEOUT, || cx.renew(id, is_patient)).await;
+    let answer = retry(TIMEOUT, || cx.renew(id)).await;
     let ending = match &answer {
         Ok(answer) => answer.result.as_ref().map_or(Ending::Refused, |_| Ending::Ok),
         Err(refusal) => Ending::of(*refusal),

@@ -106,12 +106,10 @@ pub(super) fn single(cx: &Context, message: &impl Message) -> Result<Response<Bo
         Protocol::Json => bytes = to_json(message).into_bytes(),
     }
     let mut share = cx.call.replies.share();
-    if !share.add_reply(bytes.len()) {
-        return Err(match cx.method {
-            // The write has been applied, so the error must not invite a retry.
-            Method::Put | Method::DeleteRange | Method::Txn => errors::timed_out(),
-            _ => errors::overloaded(),
-        });
+    // A write has been applied, so its response is sent even if its reservation was too small.
+    let is_write = matches!(cx.method, Method::Put | Method::DeleteRange | Method::Txn);
+    if !share.add_reply(bytes.len()) && !is_write {
+        return Err(errors::overloaded());
     }
     let bytes = Bytes::from_owner(Charged { bytes, _share: share });
     if cx.protocol == Protocol::Json {

@@ -451,7 +451,8 @@ pub(in crate::server) fn start(
     let views = Views::new(View::of(&engine), door.unreached.clone());
     let name = format!("copycat-{id}");
     let waiters = Waiters::default();
-    let (feeds, changes) = (Feeds::new(), ChangeFeed::new(memory.bytes()));
+    let memory_bytes = memory.bytes();
+    let (feeds, changes) = (Feeds::new(), ChangeFeed::new(memory_bytes));
     let watchdog = Watchdog::start(&name, id).map_err(|e| no_thread(&e))?;
     let wiring = Wiring {
         flusher: Flusher::start(&name, inbox.clone(), door.monitor.clone())
@@ -485,7 +486,7 @@ pub(in crate::server) fn start(
     // Open as long as the driver runs. The tasks that serve sockets end when it is closed.
     let (running, ended) = async_channel::bounded::<()>(1);
     let descriptors = Descriptors::of_process();
-    let clients = Clients::new(port.clone(), descriptors);
+    let clients = Clients::new(port.clone(), descriptors, memory_bytes);
     let hall = |clients, peers| {
         let (door, inbox, transport) = (door.clone(), inbox.clone(), settings.transport.clone());
         Hall::new(door, inbox, transport, clients, peers, silence)

@@ -12,6 +12,7 @@ mod tests;
 
 pub(super) use relay::run as relay;
 
+use super::bell::Bell;
 use super::waiters::SLICE;
 use crate::engine::Index;
 use crate::store::{Store, Window};
@@ -24,6 +25,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The window takes at most this fraction of the memory, and so many bytes.
 const WINDOW: (u64, u64) = (32, 32 << 20);
+/// The bytes of memory that do not count for it, up to half of all.
+const FIXED: u64 = 128 << 20;
 /// The steps of work in one turn of the driver, which take a few milliseconds.
 const STEPS: usize = 32 * 1024;
 
@@ -32,7 +35,7 @@ struct Shared {
     state: State,
     /// The index after which the store's journal begins.
     taken: Index,
-    bells: HashMap<u64, Sender<()>>,
+    bells: HashMap<u64, Arc<Bell>>,
     last_number: u64,
 }
 
@@ -48,7 +51,8 @@ impl ChangeFeed {
     /// Creates the feed of a server with this much memory.
     pub(super) fn new(memory: Option<u64>) -> Self {
         let mut shared = Shared::default();
-        shared.state.limit = memory.map_or(WINDOW.1, |bytes| WINDOW.1.min(bytes / WINDOW.0));
+        let share = |all: u64| all.saturating_sub(FIXED).max(all / 2) / WINDOW.0;
+        shared.state.limit = memory.map_or(WINDOW.1, |bytes| WINDOW.1.min(share(bytes)));
         Self { shared: Arc::new(shared.into()), asks: async_channel::bounded(1) }
     }
 
@@ -84,22 +88,22 @@ impl ChangeFeed {
         let Shared { state, bells, .. } = &mut *self.lock();
         let more = state.work(STEPS);
         let woken = state.due.drain(..state.due.len().min(SLICE));
-        woken.filter_map(|number| bells.get(&number)).for_each(|bell| _ = bell.try_send(()));
+        woken.filter_map(|number| bells.get(&number)).for_each(|bell| bell.ring(0));
         more || !state.due.is_empty()
     }
 
     /// Wakes all subscribers, whose next reads then learn that the server has ended.
     pub(super) fn end(&self) {
         self.asks.0.close();
-        self.lock().bells.values().for_each(|bell| _ = bell.try_send(()));
+        self.lock().bells.values().for_each(|bell| bell.ring(0));
     }
 
     /// Adds a subscriber. The limits of requests and of etcd watches bound their number.
     pub(crate) fn subscribe(&self) -> Subscriber {
-        let (mut shared, (bell, woken)) = (self.lock(), async_channel::bounded(1));
+        let (mut shared, woken) = (self.lock(), Arc::<Bell>::default());
         shared.last_number += 1;
         let number = shared.last_number;
-        shared.bells.insert(number, bell);
+        shared.bells.insert(number, woken.clone());
         shared.state.join(number);
         Subscriber { feed: self.clone(), number, woken }
     }
@@ -119,7 +123,7 @@ impl ChangeFeed {
 pub(crate) struct Subscriber {
     feed: ChangeFeed,
     number: u64,
-    woken: Receiver<()>,
+    woken: Arc<Bell>,
 }
 
 impl Subscriber {
@@ -136,7 +140,7 @@ impl Subscriber {
 
     /// Waits until there may be news.
     pub(crate) async fn woken(&self) {
-        let _ = self.woken.recv().await;
+        self.woken.rung().await;
     }
 
     pub(crate) fn notice(&self) -> Notice {

@@ -6,7 +6,7 @@ use crate::server::monitor::Monitor;
 use copycat_storage::{AnyDisk, FlushJob, PrepareJob};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::thread::{self, JoinHandle};
+use std::thread::JoinHandle;
 
 /// A handle to the flush thread.
 #[derive(Debug)]
@@ -27,7 +27,7 @@ impl Flusher {
         // The storage hands out one job at a time.
         let (jobs, queue) = sync_channel(1);
         let back = inbox.clone();
-        let thread = thread::Builder::new()
+        let thread = copycat_runtime::small_thread()
             .name(format!("{name}-flush"))
             .spawn(move || run(&queue, &back, &monitor))?;
         Ok(Self { jobs, inbox, thread, preparing: None })
@@ -44,9 +44,10 @@ impl Flusher {
     /// flush.
     pub(in crate::server) fn prepare(&mut self, job: PrepareJob<AnyDisk>) {
         let inbox = self.inbox.clone();
-        let spawned = thread::Builder::new().name("copycat-prepare".into()).spawn(move || {
-            inbox.deliver(Event::Prepared(job.run()));
-        });
+        let spawned =
+            copycat_runtime::small_thread().name("copycat-prepare".into()).spawn(move || {
+                inbox.deliver(Event::Prepared(job.run()));
+            });
         match spawned {
             Ok(thread) => self.preparing = Some(thread),
             Err(e) => {

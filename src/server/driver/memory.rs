@@ -1,11 +1,28 @@
 //! The reports of this server's memory limit and etcd URL.
 
 use super::Driver;
+use crate::engine::Engine;
+use crate::server::memory::for_connections;
 use crate::server::peer::frame::Frame;
+use copycat_protocol::limits::Limit;
+use copycat_runtime::meter::Meter;
+use copycat_storage::AnyDisk;
 use std::time::Duration;
 
 /// The interval between two reports. A limit can change, and a frame can be lost.
 const INTERVAL: Duration = Duration::from_secs(5);
+
+/// Gives the connections the memory that the state leaves. Does nothing while the state is lent.
+pub(super) fn bound_connections(engine: &Engine<AnyDisk>, memory: Option<u64>, meter: &Meter) {
+    if let (Some(memory), Some(sessions), Some(figures)) =
+        (memory, engine.sessions(), engine.figures())
+    {
+        let data = figures.iter().filter(|it| matches!(it.0, "memory_bytes" | "history_bytes"));
+        let watches = meter.usage(Limit::EtcdWatchBytes).map_or(0, |it| it.used);
+        let bytes = for_connections(memory, data.map(|it| it.1).sum(), sessions.memory() + watches);
+        meter.crowd.set_bound(usize::try_from(bytes).unwrap_or(usize::MAX));
+    }
+}
 
 impl Driver {
     /// Tells the engine and all members the limit, and the members the URL, if that is due.
@@ -21,6 +38,7 @@ impl Driver {
             self.links.send(member, Frame::EtcdUrl(etcd.url(self.id)));
         }
         let Some(bytes) = self.memory.bytes() else { return };
+        self.state.memory = Some(bytes);
         self.engine.set_memory(self.id, bytes);
         for &member in self.engine.configuration().members.keys() {
             self.links.send(member, Frame::Memory(bytes));

@@ -127,6 +127,8 @@ pub(crate) async fn run(
 
 async fn drive(shared: &Shared, inbox: &Arriving, watchdog: Watchdog) -> Result<(), Stopped> {
     let mut next = Turn::Again;
+    // Setting a timer wakes the reactor, so one that is due earlier than needed is kept.
+    let (mut timer, mut set_for) = (std::pin::pin!(runtime::sleep(Duration::ZERO)), Duration::MAX);
     loop {
         // Readers run the state machine on their own tasks.
         assert!(!shared.is_poisoned(), "a query has panicked");
@@ -135,8 +137,17 @@ async fn drive(shared: &Shared, inbox: &Arriving, watchdog: Watchdog) -> Result<
         // Other threads may keep the inbox full. Heartbeats leave only if other tasks run, too.
         // And after a pause of the process, they read what has arrived before a deadline counts.
         let is_idle = matches!(next, Turn::Wait) && !time.is_zero() && inbox.is_empty();
-        let first = if is_idle && let Ok(event) = runtime::timeout(time, inbox.next()).await {
-            event
+        if is_idle && until < set_for {
+            timer.set(runtime::sleep(time));
+            set_for = until;
+        }
+        let due = async {
+            timer.as_mut().await;
+            set_for = Duration::MAX;
+            None
+        };
+        let first = if is_idle && let Some(event) = due.or(inbox.next()).await {
+            Some(event)
         } else {
             runtime::yield_now().await;
             inbox.take()
@@ -235,6 +246,8 @@ struct Progress {
     save_at: Option<Duration>,
     /// The time at which the other members are next told this server's memory limit.
     memory_at: Duration,
+    /// That limit in bytes.
+    memory: Option<u64>,
     reported: reports::Reported,
     due: Due,
     feeding: changes::Pace,
@@ -500,6 +513,10 @@ impl Driver {
                 (inspector.0)(&self.engine);
                 return Ok(());
             }
+            Event::RecallCommit => {
+                self.engine.recall_commit();
+                return Ok(());
+            }
             Event::Segments { reply } => {
                 let _ = reply.try_send(self.segments());
                 return Ok(());
@@ -579,6 +596,7 @@ impl Driver {
         let news = news || self.state.is_removed || self.state.lacks_figures && !is_lent;
         self.views.publish(now.monotonic, status, news, || {
             self.state.lacks_figures = is_lent;
+            memory::bound_connections(&self.engine, self.state.memory, &self.door.monitor.meter);
             let queues = self.desk.limits(&self.engine);
             View { is_removed: self.state.is_removed, queues, ..View::of(&self.engine) }
         });

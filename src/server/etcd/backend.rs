@@ -86,18 +86,17 @@ impl Backend for EtcdBackend {
         result
     }
 
-    async fn renew(
-        &self,
-        id: i64,
-        is_patient: bool,
-        timeout: Duration,
-    ) -> Result<Reply<etcd::Reply>, Failure> {
+    fn reply_bytes(&self, operation: &etcd::Operation) -> Option<u64> {
+        self.port.peek_soon(|store| store.etcd_reply_bytes(operation))
+    }
+
+    async fn renew(&self, id: i64, timeout: Duration) -> Result<Reply<etcd::Reply>, Failure> {
         self.throttle(timeout).await?;
         if self
             .views
             .read(|view, _| Feature::BatchedRenewals.is_in(view.configuration.feature_level.used))
         {
-            match self.renew_together(id, is_patient).await {
+            match self.renew_together(id).await {
                 Err(Refusal::Access(_)) => {}
                 result => return Ok(result?),
             }

@@ -15,8 +15,6 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 
-/// The time for which patient renewals wait for others: a fortieth of the shortest TTL.
-const GATHER: Duration = Duration::from_millis(50);
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 type Renewed = Result<Reply<etcd::Reply>, Refusal>;
@@ -30,10 +28,7 @@ struct Batch {
 }
 
 /// The next round of a token. It exists while a task submits that token's rounds.
-struct Round {
-    batches: Vec<Batch>,
-    hurry: Sender<()>,
-}
+type Round = Vec<Batch>;
 
 /// The next rounds of all tokens. The streams bound the number of renewals.
 #[derive(Default)]
@@ -45,13 +40,12 @@ impl Renewals {
     }
 
     /// Submits the rounds of a token until there is none.
-    async fn submit(self: Arc<Self>, token: TokenId, port: Typed<Store>, hurry: Receiver<()>) {
+    async fn submit(self: Arc<Self>, token: TokenId, port: Typed<Store>) {
         loop {
-            let _ = runtime::timeout(GATHER, hurry.recv()).await;
             let batches = {
                 let mut rounds = self.lock();
-                match rounds.get_mut(&token).filter(|round| !round.batches.is_empty()) {
-                    Some(round) => std::mem::take(&mut round.batches),
+                match rounds.get_mut(&token).filter(|round| !round.is_empty()) {
+                    Some(round) => std::mem::take(round),
                     None => return drop(rounds.remove(&token)),
                 }
             };
@@ -78,22 +72,18 @@ impl Batch {
 
 impl EtcdBackend {
     /// Renews a lease together with others. Any of them may be the cause of a denial.
-    pub(super) async fn renew_together(&self, id: i64, is_patient: bool) -> Renewed {
+    pub(super) async fn renew_together(&self, id: i64) -> Renewed {
         let (all, token) =
             (&self.server.renewals, self.token.as_ref().map_or(ANONYMOUS, |it| it.id));
         let (place, result) = {
             let mut rounds = all.lock();
-            let Round { batches, hurry } = rounds.entry(token).or_insert_with(|| {
-                let (hurry, hurried) = async_channel::bounded(1);
-                runtime::spawn(all.clone().submit(token, self.port.clone(), hurried));
-                Round { batches: Vec::new(), hurry }
+            let batches = rounds.entry(token).or_insert_with(|| {
+                runtime::spawn(all.clone().submit(token, self.port.clone()));
+                Round::new()
             });
             let mut batch = batches.pop_if(|it| it.ids.len() < RENEWALS).unwrap_or_else(Batch::new);
             let ticket = (batch.ids.len(), batch.result.clone());
             batch.ids.push(id);
-            if !is_patient || batch.ids.len() == RENEWALS {
-                let _ = hurry.try_send(());
-            }
             batches.push(batch);
             ticket
         };

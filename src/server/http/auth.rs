@@ -3,6 +3,7 @@
 use super::ServerBackend;
 use super::keys::StoreKeys;
 use crate::secret;
+use crate::server::port::Port;
 use crate::server::port::Typed;
 use async_trait::async_trait;
 use copycat_http::{Auth, Backend, Refusal, Reply};
@@ -12,6 +13,24 @@ use copycat_protocol::access::{
 use copycat_protocol::audit::Record;
 use std::sync::Arc;
 use std::time::Duration;
+
+impl ServerBackend {
+    /// Returns this backend with another port.
+    pub(super) fn on(&self, port: Arc<Port>) -> Arc<dyn Backend> {
+        let keys = self
+            .keys
+            .as_ref()
+            .map(|keys| StoreKeys { port: Typed::new(port.clone()), views: keys.views.clone() });
+        Arc::new(Self {
+            operations: self.operations.on(port.clone()),
+            port,
+            keys,
+            sample: self.sample.clone(),
+            picking: self.picking.clone(),
+            ..*self
+        })
+    }
+}
 
 #[async_trait]
 impl Auth for ServerBackend {
@@ -39,19 +58,11 @@ impl Auth for ServerBackend {
     }
 
     fn acting(&self, token: TokenId) -> Result<Arc<dyn Backend>, Refusal> {
-        let port = self.port.acting(token)?;
-        let keys = self
-            .keys
-            .as_ref()
-            .map(|keys| StoreKeys { port: Typed::new(port.clone()), views: keys.views.clone() });
-        Ok(Arc::new(Self {
-            operations: self.operations.on(port.clone()),
-            port,
-            keys,
-            sample: self.sample.clone(),
-            picking: self.picking.clone(),
-            ..*self
-        }))
+        Ok(self.on(self.port.acting(token)?))
+    }
+
+    fn acting_once(&self, token: TokenId) -> Result<Arc<dyn Backend>, Refusal> {
+        Ok(self.on(self.port.acting_once(token).into()))
     }
 
     fn table(&self) -> (Arc<Access>, u64) {

@@ -66,7 +66,8 @@ impl StoreKeys {
         let needs = |rights: Rights<'_>| rights.check(Space::Keys, &key, Right::Read);
         let (asked, mut read, mut unchecked) = (read.consistency, read, after);
         loop {
-            let (seen, Answer::Value { mut item, changed }) = self.port.look(&query, read).await?
+            let (seen, Answer::Value { mut item, changed }) =
+                Box::pin(self.port.look(&query, read)).await?
             else {
                 return Err(Refusal::Internal);
             };
@@ -177,7 +178,7 @@ impl Keys for StoreKeys {
     }
 
     async fn view(&self, range: KeyRange, at: Option<u64>, read: Read) -> Option<Box<dyn KeyView>> {
-        self.freeze(range, at, read).await
+        self.freeze(range, at.map(|it| self.position(it)), read).await
     }
 
     async fn lock(
@@ -232,8 +233,11 @@ impl Keys for StoreKeys {
     }
 
     fn position(&self, after: u64) -> u64 {
-        let applied = self.port.views().read(|view, _| view.status.applied);
-        crate::engine::sessions::ids::as_index(after, self.port.views().cluster(), applied)
+        self.port.index_of(after)
+    }
+
+    fn reply_bytes(&self, command: &Command) -> Option<u64> {
+        self.port.peek_soon(|store| store.reply_bytes(command))
     }
 
     async fn further_changes(
@@ -252,7 +256,7 @@ impl Keys for StoreKeys {
         wait: Duration,
         read: Read,
     ) -> Result<Reply<WatchedLock>, Refusal> {
-        self.observe(lock, after, wait, read).await
+        self.observe(lock, after.map(|it| self.position(it)), wait, read).await
     }
 
     async fn watch(
@@ -262,7 +266,7 @@ impl Keys for StoreKeys {
         wait: Duration,
         read: Read,
     ) -> Result<Reply<Watched>, Refusal> {
-        self.wait_for_key(key, (after, false), wait, read).await
+        self.wait_for_key(key, (after.map(|it| self.position(it)), false), wait, read).await
     }
 
     async fn watch_version(

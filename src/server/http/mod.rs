@@ -236,7 +236,7 @@ impl Backend for ServerBackend {
         max_bytes: u64,
     ) -> Result<Vec<EntryView>, Refusal> {
         let size = |n: u64| usize::try_from(n).unwrap_or(usize::MAX);
-        let (limit, bytes) = (size(limit), size(max_bytes));
+        let (from, limit, bytes) = (self.port.index_of(from), size(limit), size(max_bytes));
         let entries =
             self.port.hear(LOOK, |reply| Event::Entries { from, limit, bytes, reply }).await;
         let entries = entries?.map_err(|e| {
@@ -247,7 +247,7 @@ impl Backend for ServerBackend {
     }
 
     async fn entries_down(&self, from: u64) -> Result<(Vec<EntryView>, Option<u64>), Refusal> {
-        self.read_down(from).await
+        self.read_down(self.port.index_of(from)).await
     }
 
     async fn inspect(&self) -> Inspection {
@@ -384,6 +384,15 @@ impl Backend for ServerBackend {
             checks.0.insert(0, ("running", Err("this server is stopping: use another".into())));
         }
         checks
+    }
+
+    fn index_of(&self, number: u64) -> u64 {
+        self.port.index_of(number)
+    }
+
+    fn accepting_stale(&self) -> Option<Arc<dyn Backend>> {
+        let is_needed = !self.port.views().started().is_closed();
+        is_needed.then(|| self.on(self.port.accepting_stale().into()))
     }
 
     fn is_stopping(&self) -> bool {

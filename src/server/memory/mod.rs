@@ -38,6 +38,17 @@ pub(crate) fn quota(logged: Option<u64>, least_memory: Option<u64>) -> Option<u6
     logged.into_iter().chain(least_memory.map(copycat_extension::quotas::share_of)).min()
 }
 
+/// Returns the bytes that connections may take, beside the data and history as the quota counts
+/// them, and the `other` state. A quarter of the memory is left to buffers, snapshots and undos.
+pub(crate) fn for_connections(memory: u64, data: u64, other: u64) -> u64 {
+    /// The least that is left, since the process itself takes a third of this.
+    const HEADROOM: u64 = 160 << 20;
+    const LEAST: u64 = 8 << 20;
+    memory
+        .saturating_sub(HEADROOM.max(memory / 4) + data / 4 * 5 + other)
+        .max(LEAST.max(memory / 32))
+}
+
 /// The source of a running server's memory limit.
 #[derive(Debug)]
 pub(crate) struct MemoryLimit {

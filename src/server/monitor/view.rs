@@ -208,7 +208,6 @@ impl Views {
     }
 
     /// Reads the latest view without copying it, and whether there is an [outage](Self::outage).
-    #[cfg(feature = "http")]
     pub(crate) fn read<T>(&self, read: impl FnOnce(&View, bool) -> T) -> T {
         let slot = self.lock();
         read(&slot.1, slot.3.signal.0.is_closed())

@@ -4,7 +4,6 @@ use crate::engine::ServerId;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, Sender, channel};
-use std::thread;
 use std::time::Duration;
 
 /// The number of looks, one a second, after which a turn is reported. Looks are counted instead of
@@ -48,7 +47,7 @@ impl Watchdog {
         let (edges, (running, ended)) = (Arc::<AtomicU64>::default(), channel());
         let (watchdog, mut seen) =
             (Self { edges: edges.clone(), _running: running }, Seen::default());
-        thread::Builder::new().name(format!("{name}-watch")).spawn(move || {
+        copycat_runtime::small_thread().name(format!("{name}-watch")).spawn(move || {
             while ended.recv_timeout(Duration::from_secs(1)) == Err(RecvTimeoutError::Timeout) {
                 match seen.look(edges.load(Ordering::Relaxed)) {
                     Some(News::Blocked) => tracing::warn!(

@@ -58,6 +58,8 @@ const WRITE_BYTES: usize = 256 * 1024;
 const TIMEOUTS_MS: std::ops::RangeInclusive<u64> = 1000..=24 * 3600 * 1000;
 /// The maximum length of a session's name, and of a registration's key, in bytes.
 const NAME: usize = 255;
+/// The memory of a connection in bytes.
+const CONNECTION_BYTES: usize = 32 * 1024;
 
 type Answered = (u64, Result<Reply, Refusal>);
 
@@ -85,11 +87,14 @@ fn cluster(port: &Port) -> Cluster {
 }
 
 impl Clients {
-    pub(crate) fn new(port: Arc<Port>, descriptors: Descriptors) -> Self {
+    pub(crate) fn new(port: Arc<Port>, descriptors: Descriptors, memory: Option<u64>) -> Self {
         let (meter, budgets) = (&port.monitor().meter, &port.monitor().budgets);
         budgets.requests.metered(meter, Limit::NativeBytesIn);
         budgets.replies.metered(meter, Limit::NativeBytesOut);
-        let slots = meter.fixed_slots(Limit::NativeConnections);
+        // These connections are never shed, so they get at most an eighth of the memory.
+        let fitting = memory.and_then(|it| usize::try_from(it / 8).ok()).unwrap_or(usize::MAX);
+        let limit = Limit::NativeConnections;
+        let slots = meter.slots(limit, limit.row().default.min(fitting / CONNECTION_BYTES));
         Self { port, slots, descriptors, elsewhere: None, pausing: Arc::default() }
     }
 
@@ -122,9 +127,10 @@ impl Clients {
         (hello, address): (&wire::Hello, &str),
         budget: &Budget,
     ) -> io::Result<()> {
+        let meter = &self.port.monitor().meter;
         let place = match self.descriptors.has_room() {
-            true => self.slots.take(),
-            false => Err(self.port.monitor().meter.hit(Limit::Descriptors)),
+            true => self.slots.take().map(|slot| (slot, meter.crowd.weigh(CONNECTION_BYTES))),
+            false => Err(meter.hit(Limit::Descriptors)),
         };
         let (mut port, mut trail) = (self.port.clone(), Trail::new(&self.port, address));
         let welcome = match &self.elsewhere {
@@ -433,7 +439,8 @@ impl Client<'_> {
             let finished =
                 ended.into_iter().map(|(it, end)| Finished::new(it.kind, end, now - it.at));
             self.port.monitor().meter.requests.record(Protocol::Native, finished);
-            for piece in buffer.chunks(WRITE_BYTES) {
+            // A client that reads 64 KiB a second takes each piece before it counts as stalled.
+            for piece in buffer.chunks(WRITE_BYTES / 4) {
                 let written = or(writer.write_all(piece), self.unsent.stalled());
                 runtime::io_timeout(WRITE_TIMEOUT, written).await?;
             }

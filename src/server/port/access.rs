@@ -44,6 +44,12 @@ impl Port {
         Ok(Arc::new(Self { token, _connected: Some(Arc::new(connected)), ..self.clone() }))
     }
 
+    /// Works like [`acting`](Self::acting) for a single request, which counts as no connection.
+    #[cfg(feature = "http")]
+    pub(crate) fn acting_once(&self, token: TokenId) -> Self {
+        Self { token, ..self.clone() }
+    }
+
     /// Counts a request against its token's rate.
     pub(crate) fn count(&self, token: &Token) -> Result<(), AccessError> {
         let counted = self.gate.count(token, clock::monotonic());
@@ -99,6 +105,7 @@ impl Port {
     /// Checks this port's token for a query of a state at or above `index`. Returns the lowest
     /// index whose state may answer it.
     pub(super) fn admit_query(&self, index: Index) -> Result<Index, Refusal> {
+        let index = self.index_of(index);
         if self.token == ANONYMOUS {
             return Ok(index);
         }
@@ -108,13 +115,19 @@ impl Port {
         Ok(index.max(self.gate.confirmed().unwrap_or(0)))
     }
 
-    /// Adds this port's token to a request.
-    pub(super) fn sign(&self, request: Request) -> Result<Request, Refusal> {
+    /// Adds this port's token to a request, and turns the ids of sessions into indexes.
+    pub(super) fn sign(&self, mut request: Request) -> Result<Request, Refusal> {
+        match &mut request {
+            Request::Submit(Submit::KeepAlive(it)) => {
+                it.event_index = self.index_of(it.event_index);
+            }
+            Request::Query { index, .. } => *index = self.admit_query(*index)?,
+            _ => {}
+        }
         Ok(match request {
             _ if self.token == ANONYMOUS => request,
             Request::Submit(submit) => Request::Submit(submit.by(self.token)),
             Request::Query { consistency, index, ask } => {
-                let index = self.admit_query(index)?;
                 Request::Query { consistency, index, ask: ask.by(self.token) }
             }
             Request::Change(_) | Request::Transfer(_) => request,

@@ -13,6 +13,7 @@ mod limits;
 mod pause;
 mod poll;
 mod polls;
+mod stale;
 mod typed;
 
 pub(crate) use copycat_protocol::{Caller, Poll, Read};
@@ -40,6 +41,7 @@ use access::Asker;
 use async_channel::{Receiver, Sender};
 use copycat_extension::quotas::Exceeded;
 use copycat_protocol::access::{ANONYMOUS, ClusterRight, TokenId};
+use copycat_protocol::internal::legacy::Founding;
 use copycat_protocol::limits::Limit;
 use copycat_runtime as runtime;
 use polls::Polls;
@@ -70,6 +72,7 @@ pub(crate) struct Port {
     askers: (Sender<Asker>, Receiver<Asker>),
     pub(crate) audit: Option<Audit>,
     token: TokenId,
+    accepts_stale: bool,
     _connected: Option<Arc<Connected>>,
 }
 
@@ -98,6 +101,7 @@ impl Port {
             askers: async_channel::unbounded(),
             audit,
             token: ANONYMOUS,
+            accepts_stale: false,
             _connected: None,
         }
     }
@@ -120,6 +124,17 @@ impl Port {
     /// Returns the source of the views.
     pub(crate) fn views(&self) -> Views {
         self.views.clone()
+    }
+
+    /// Returns the index that a caller's number stands for. It may be the id of a session.
+    pub(crate) fn index_of(&self, number: u64) -> Index {
+        if number < Founding::LEAST_OFFSET {
+            return number;
+        }
+        self.views.read(|View { configuration, status, .. }, _| {
+            let reached = status.commit.max(configuration.index);
+            crate::engine::sessions::ids::as_index(number, configuration.cluster, reached)
+        })
     }
 
     /// Returns the estimated current log time, in milliseconds since the Unix epoch.
@@ -154,7 +169,9 @@ impl Port {
 
     /// Sends a request to the driver and waits for the reply.
     pub(crate) async fn ask(&self, request: Request, timeout: Duration) -> Answered {
-        self.hand_in(request, timeout)?.recv().await.unwrap_or(Err(Refusal::LeaderLost))
+        let (reply, answer) = futures_channel::oneshot::channel();
+        self.hand_in_for(request, timeout, ReplyTo::Once(reply))?;
+        answer.await.map_err(|_| Refusal::LeaderLost)?.map_err(runtime::meter::view_of)
     }
 
     /// Logs and applies a submission.
@@ -200,6 +217,10 @@ impl Port {
         if let Some(reply) = self.query_at_once(consistency, index, &ask) {
             return Ok(reply);
         }
+        if self.accepts_stale && consistency == Consistency::Sequential && !self.views.has_leader()
+        {
+            return Box::pin(self.query_stale(ask, read)).await;
+        }
         self.ask(Request::Query { consistency, index, ask }, timeout).await
     }
 
@@ -228,6 +249,7 @@ impl Port {
         floor: Index,
         timeout: Duration,
     ) -> Result<(Reply, EventPage), Refusal> {
+        let after = after.map(|it| self.index_of(it));
         let ask = Ask::Events { session, after, bytes: EVENT_BYTES };
         let read = Read { consistency: Consistency::Sequential, index: floor, timeout };
         let mut reply = self.query(ask, read).await?;

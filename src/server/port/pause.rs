@@ -8,6 +8,7 @@ use crate::server::requests::{Refusal, Request};
 use copycat_protocol::access::{AccessError, Rights};
 use copycat_runtime as runtime;
 use futures_lite::future::or;
+use futures_util::FutureExt;
 use std::time::Duration;
 
 /// The time for which a sequential wait asks the leader about a position that it does not know.
@@ -20,21 +21,21 @@ impl Port {
     /// Returns [`Refusal::NoLeader`] in an outage, unless the caller accepts stale answers. Returns
     /// the error of `needs` as soon as the caller loses a right, since an error at the next change
     /// would reveal the time of that change.
-    pub(crate) async fn pause<T>(
+    pub(crate) fn pause<T>(
         &self,
         (asked, seen): (Consistency, Index),
         needs: impl Fn(Rights<'_>) -> Result<(), AccessError>,
         woken: impl Future<Output = T>,
-    ) -> Result<T, Refusal> {
-        let outage = async {
+    ) -> impl Future<Output = Result<T, Refusal>> {
+        let outage = async move {
             match asked {
                 Consistency::Sequential => std::future::pending().await,
                 _ => self.views.outage().await,
             }
             Err(Refusal::NoLeader)
         };
-        let denied = async { Err(Refusal::Access(self.loss_of_right(seen, needs).await)) };
-        or(async { Ok(woken.await) }, or(denied, outage)).await
+        let denied = self.loss_of_right(seen, needs).map(|error| Err(Refusal::Access(error)));
+        or(woken.map(Ok), or(denied, outage))
     }
 
     /// Checks that a wait until `end` may now report that nothing has happened. A stopping server
@@ -64,7 +65,10 @@ impl Port {
                 return error;
             }
             match left {
-                Some(ms) => drop(runtime::timeout(Duration::from_millis(ms), change.recv()).await),
+                Some(ms) => {
+                    let _ =
+                        Box::pin(runtime::timeout(Duration::from_millis(ms), change.recv())).await;
+                }
                 None => drop(change.recv().await),
             }
         }

@@ -117,9 +117,13 @@ impl Port {
     /// Returns [`Refusal::Superseded`] as soon as a newer poll of the session has taken over, on
     /// this or another server. A poll without events fails if its keep-alive does, and a step of a
     /// stream if no leader answers.
-    pub(crate) async fn poll(&self, poll: Poll, timeout: Duration) -> Result<Polled, Refusal> {
+    pub(crate) async fn poll(&self, mut poll: Poll, timeout: Duration) -> Result<Polled, Refusal> {
         let session = poll.session;
-        self.admit_poll(&poll, timeout).await?;
+        for position in poll.after.iter_mut().chain(&mut poll.acknowledge) {
+            *position = self.index_of(*position);
+        }
+        // The steps before and between the waits are boxed, so that a waiting poll is small.
+        Box::pin(self.admit_poll(&poll, timeout)).await?;
         let (ticket, waiter, mut announced) = {
             // Polls on two threads must be logged in the order in which they began here.
             static ORDER: Mutex<()> = Mutex::new(());
@@ -160,7 +164,7 @@ impl Port {
         timeout: Duration,
     ) -> Result<Polled, Refusal> {
         let session = poll.session;
-        let first = self.registered_by(session, timeout).await;
+        let first = Box::pin(self.registered_by(session, timeout)).await;
         let mut floor = first;
         // If this server has applied less than its client has seen, it usually catches up. But
         // there may be no such index yet, so it gets only as long as the poll may last.
@@ -180,7 +184,7 @@ impl Port {
                     std::future::pending().await
                 }
             };
-            let (reply, page) = match or(or(look, told), changed).await {
+            let (reply, page) = match Box::pin(or(or(look, told), changed)).await {
                 Looked::Changed(index) => {
                     (floor, patience) = (first.max(index), timeout);
                     continue;

@@ -138,6 +138,12 @@ impl<M: StateMachine> Typed<M> {
         self.driver.try_lock().ok()?.as_ref()?.machine_now().map(read)
     }
 
+    /// Works like [`peek`](Self::peek), but waits for the end of the driver's turn.
+    #[cfg(feature = "http")]
+    pub(crate) fn peek_soon<T>(&self, read: impl FnOnce(&M) -> T) -> Option<T> {
+        self.driver.lock().ok()?.as_ref()?.machine_now().map(read)
+    }
+
     /// Decodes the answer to a query.
     pub(crate) fn answer(reply: Reply) -> Result<(Reply, M::Answer), Refusal> {
         let Outcome::Output(bytes) = &reply.output else { return Err(Refusal::Internal) };

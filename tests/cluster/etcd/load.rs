@@ -168,3 +168,38 @@ fn defaults_follow_the_memory_and_a_short_history_is_reported() {
     }
     assert!(json(&get(http, "/v1/cluster/settings")).to_string().contains("262112"));
 }
+
+#[test]
+fn writes_with_long_responses_wait_for_space_before_they_are_applied() {
+    let (_turn, cluster) = (turn(), start(1, &["--bytes-out", "2MiB"]));
+    put(&connect(&cluster, 0), "a/k", &"x".repeat(1 << 20));
+    let request =
+        &PutRequest { key: "a/k".into(), prev_kv: true, ignore_value: true, ..Default::default() };
+    let client = connect(&cluster, 0);
+    std::thread::scope(|scope| {
+        for mut call in [(); 12].map(|()| begin(&client, "KV/Put", request)) {
+            scope.spawn(move || assert!(call.recv::<PutResponse>().unwrap().prev_kv.is_some()));
+        }
+    });
+    let grpc = [("Content-Type", "application/grpc")];
+    let answer = ask(cluster.servers[0].etcd(), "POST", "/etcdserverpb.KV/Range", &grpc, &[0; 5]);
+    assert_eq!(answer.header("grpc-accept-encoding"), Some("gzip"));
+}
+
+#[test]
+fn leases_that_are_renewed_in_turn_stay() {
+    let (_turn, (_cluster, client)) = (turn(), alone());
+    let mut streams = Vec::from_iter((0..250).map(|_| client.stream("Lease/LeaseKeepAlive")));
+    for id in 1..=250 {
+        client
+            .call::<LeaseGrantResponse>("Lease/LeaseGrant", &LeaseGrantRequest { id, ttl: 12 })
+            .unwrap();
+    }
+    for _ in 0..3 {
+        for (id, stream) in (1..).zip(&mut streams) {
+            stream.send(&LeaseKeepAliveRequest { id });
+            assert_eq!(stream.recv::<LeaseKeepAliveResponse>().unwrap().ttl, 12);
+        }
+        std::thread::sleep(std::time::Duration::from_millis(300));
+    }
+}

@@ -6,7 +6,7 @@ import { bytes, type Data, decodeItem, type Item, type WireItem } from "./values
 
 const PAGE = 1000;
 
-export type Consistency = "linearizable" | "lease" | "sequential";
+export type Consistency = "linearizable" | "lease" | "sequential" | "stale";
 
 export interface ReadOptions {
   /** Linearizable by default. A sequential read needs no quorum, and may be stale. */

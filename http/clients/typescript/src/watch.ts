@@ -47,7 +47,8 @@ export async function* watch(transport: Transport, prefix: Data, options: WatchO
     let update: Update;
     try {
       // A server that lags must not take a sequential watch back in time.
-      const least = consistency === "sequential" ? after : undefined;
+      const isLocal = consistency === "sequential" || consistency === "stale";
+      const least = isLocal ? after : undefined;
       const isProbe = consistency !== options.consistency;
       const timeoutMs = isProbe ? transport.settings.attemptTimeoutMs : undefined;
       const call = { params: { ...range, consistency, index: least }, signal, timeoutMs };
@@ -57,7 +58,7 @@ export async function* watch(transport: Transport, prefix: Data, options: WatchO
       if (transport.closing.aborted) return;
       if (after === undefined || !transport.isOutage(error)) throw error;
       // Only a leader can tell that the index will never come, as in a cluster that was rebuilt.
-      consistency = consistency === "sequential" ? "linearizable" : options.consistency;
+      consistency = isLocal ? "linearizable" : options.consistency;
       const pause = Math.max((error as CopycatError).retryAfterMs, OUTAGE_PAUSE_MS);
       await sleep(pause, [signal, transport.closing]);
       continue;

@@ -91,7 +91,7 @@ pub(super) async fn query(
     at: Option<u64>,
     read: Read,
 ) -> Result<Reply<backend::Answer>, Problem> {
-    let Some(index) = at else {
+    let Some(index) = at.map(|it| app.backend.index_of(it)) else {
         return app.keys()?.query(query, read).await.map_err(Problem::of_query);
     };
     // Boxed, so that current reads do not carry its state.

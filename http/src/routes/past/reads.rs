@@ -140,7 +140,8 @@ pub(crate) async fn diff(
     let (read, mut range) = (params.read(&headers)?, scan::key_or_range(&params)?);
     let (limit, values) = (paging::limit(&params)?, scan::wants_values(&params)?);
     let missing = || Problem::bad_request("from", "missing: give the index of the first state");
-    let (from, mut to) = (params.number("from")?.ok_or_else(missing)?, params.number("to")?);
+    let index = |name| params.number(name).map(|it| it.map(|it| app.backend.index_of(it)));
+    let (from, mut to) = (index("from")?.ok_or_else(missing)?, index("to")?);
     app.note_range(&range);
     if let Some((position, pinned)) = params.bytes("cursor").map(at::unpin) {
         range.start = range.start.max(cursor::decode(position, &range.prefix)?);

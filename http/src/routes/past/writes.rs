@@ -58,7 +58,10 @@ pub(crate) async fn undo(Acting(app): Acting, request: Request) -> Result<Respon
     let (timeout, caller) = (params.timeout()?, Claims::parse(&params, &parts.headers)?.caller()?);
     let body = read_json(&app.config, &parts.headers, body).await?;
     let Object::<shapes::UndoRequest>(request) = json::parse(&body, app.config.json_depth)?;
-    let (preview, undo) = (request.preview()?, request.checked()?);
+    let (preview, mut undo) = (request.preview()?, request.checked()?);
+    if let Scope::To { index, unchanged_since } = &mut undo.scope {
+        unchanged_since.iter_mut().chain([index]).for_each(|it| *it = app.backend.index_of(*it));
+    }
     let (field, subject) = match undo.scope {
         Scope::Index(_) => ("index", "undo"),
         Scope::Indexes(_) => ("indexes", "undo"),
@@ -92,6 +95,7 @@ pub(crate) async fn undo(Acting(app): Acting, request: Request) -> Result<Respon
 
 pub(crate) async fn compact(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (timeout, Object(shapes::CompactRequest { index })) = cluster::read(&app, request).await?;
+    let index = app.backend.index_of(index);
     app.note(|subjects| subjects.add("compact", index.to_string().as_bytes()));
     check_level(&app, Query::Summary, timeout).await?;
     let reply = execute(&app, Command::Compact(index), Caller::default(), timeout, "index").await?;

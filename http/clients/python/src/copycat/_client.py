@@ -155,7 +155,7 @@ class BaseClient(Keys, Generic[S, L, J]):
         ask_leader = False
         while True:
             # With `index`, a lagging server cannot take the watch back in time.
-            floor = params["after"] if consistency == "sequential" else None
+            floor = params["after"] if consistency in ("sequential", "stale") else None
             options = {} if ask_leader else {"consistency": consistency, "index": floor}
             try:
                 page, *_ = yield from self._transport.request(

@@ -9,7 +9,7 @@ from urllib.parse import quote
 
 Data = str | bytes
 Json = dict[str, Any]
-Consistency = Literal["linearizable", "lease", "sequential"]
+Consistency = Literal["linearizable", "lease", "sequential", "stale"]
 
 
 @dataclass(frozen=True)
