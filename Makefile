@@ -20,7 +20,7 @@ SEEDS_OF_TWO ?= 10000
 STEPS ?= 4200
 # The length of a run of `workloads`, which outlasts the idempotency window.
 WORKLOAD_SECONDS ?= 720
-WORKLOADS ?= apps kubernetes discovery years
+WORKLOADS ?= apps kubernetes discovery years full
 # Tests run the code that ships. Only the simulator and one storage test get `planted-bugs`, which
 # also shrinks tree nodes and snapshot pieces.
 SHIPPED = --workspace --exclude copycat-sim
@@ -137,8 +137,9 @@ fuzz: build ## all endpoints as /openapi.json has them, and as it has not, on a 
 clients: build ## the Python and TypeScript packages under faults, their recipes, generated clients, Terraform
 	@.ci/clients $(PROGRAM)
 
-short-workloads: build ## one minute of the `apps` workload
+short-workloads: build ## one minute of the `apps` workload, and a full server with 256 MiB
 	@tests/workloads/run $(PROGRAM) apps 60
+	tests/workloads/run $(PROGRAM) full 256
 
 chart: build ## the Helm chart in a kube-apiserver, and its pods as local processes; needs root
 	@tests/system/chart/run $(PROGRAM)
@@ -157,10 +158,10 @@ mutants: ## one-line slips that unit tests and scripts miss; hours, needs cargo-
 campaign: ## the long versions, some six hours: the targets from here to `idle`
 	@.ci/stages campaign
 
-workloads: build ## applications, Kubernetes and service discovery through faults, the last two also on etcd; five runs of 12 minutes, then years of overwrites
+workloads: build ## applications, Kubernetes and service discovery through faults, the last two also on etcd; five runs of 12 minutes, then years of overwrites, and a full server
 	@status=0
 	for workload in $(WORKLOADS); do
-		[ $$workload = years ] && seconds= || seconds=$(WORKLOAD_SECONDS)
+		[[ $$workload =~ years|full ]] && seconds= || seconds=$(WORKLOAD_SECONDS)
 		tests/workloads/run $(PROGRAM) $$workload $$seconds || status=1
 	done
 	exit $$status

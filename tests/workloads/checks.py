@@ -8,7 +8,7 @@ from collections import Counter, defaultdict
 from itertools import pairwise
 from typing import NamedTuple
 
-from journal import Alarm, Call, Departure, Event, FailedLoad, Hold, Mark, Watch
+from journal import Alarm, Call, Departure, Event, FailedLoad, Hold, Mark, Seen, Watch
 
 APPLIED = ("ok", "applied")
 
@@ -140,6 +140,16 @@ def events(records):
             yield "lost event", f"{who} missed {times} changes of {key}"
         for key, times in (others - due - doubtful).items():
             yield "repeated write", f"{who} saw {times} more changes of {key} than were applied"
+
+
+def values(records):
+    """An event has the value of the put with its version."""
+    written = {(it.key, version_of(it)): it.value for it in calls(records, "put")}
+    for key, version, value in records[Seen]:
+        if written.get((key, version), value) != value:
+            yield "wrong event", f"{key} at {version} came as {value!r}"
+    if not records[Seen]:
+        yield "idle client", "no event had a value"
 
 
 def leases(stored, renewed, ended):

@@ -52,6 +52,14 @@ class Event(NamedTuple):
     version: int
 
 
+class Seen(NamedTuple):
+    """The value of an event, for watchers that ask for values."""
+
+    key: str
+    version: int
+    value: str
+
+
 class Departure(NamedTuple):
     """A client no longer renews this key's lease. The key must go, and its watchers see that."""
 
@@ -82,7 +90,9 @@ class Mark(NamedTuple):
     what: str
 
 
-KINDS = {it.__name__: it for it in (Call, FailedLoad, Watch, Event, Departure, Hold, Alarm, Mark)}
+KINDS = {
+    it.__name__: it for it in (Call, FailedLoad, Watch, Event, Seen, Departure, Hold, Alarm, Mark)
+}
 
 
 @functools.cache

@@ -5,7 +5,7 @@ import unittest
 from pathlib import Path
 
 import checks
-from journal import Alarm, Call, Departure, Event, FailedLoad, Hold, Journal, Mark, Watch
+from journal import Alarm, Call, Departure, Event, FailedLoad, Hold, Journal, Mark, Seen, Watch
 from kubernetes.api import Failed
 from kubernetes.objects import FIRST_STAMP, SECRETS
 from outage import Outage
@@ -46,6 +46,10 @@ class Checks(unittest.TestCase):
         self.finds(checks.reads(history(call("get", "x", "x"))))
         self.finds(checks.reads(history(call("get", "x", "y"))), "wrong read")
         self.finds(checks.reads(history(call("list", "200", "199"))), "wrong read")
+
+    def test_values(self):
+        for value, *kinds in [["x"], ["y", "wrong event"]]:
+            self.finds(checks.values(history(call("put", "x", "4"), Seen("p/k", 4, value))), *kinds)
 
     def test_replicas(self):
         self.finds(checks.replicas([{"k": "x"}, {"k": "x"}]))

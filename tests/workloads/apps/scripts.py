@@ -10,6 +10,7 @@ from .kit import WHO, background, call, every, serve
 from .programs import contend, follow, run
 
 EXAMPLES = Path(__file__).resolve().parents[3] / "examples/curl"
+LOCKS = [f"lock-{n % 10}" for n in range(9, 20)]
 
 
 def count():
@@ -31,5 +32,5 @@ for n in range(3):
     background(follow, watch.who, process, "type version key")
 serve(
     (every, 10, count),
-    (every, 1, contend, "lock-9", EXAMPLES / "lock-around-a-job.sh", "lock-9"),
+    *[(every, 1, contend, it, EXAMPLES / "lock-around-a-job.sh", it) for it in LOCKS],
 )

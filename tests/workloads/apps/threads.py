@@ -61,6 +61,6 @@ for group in range(990, 993):
 serve(
     *[(every, 0.8, count, client, WHO)] * 4,
     *[(every, 0.8, visit)] * 4,
-    *[(every, 1, contend, f"lock-{n % 10}") for n in range(12, 36)],
+    *[(every, 1, contend, f"lock-{n % 10}") for n in range(22, 36)],
     (register, f"services/{WHO}"),
 )

@@ -1,4 +1,4 @@
-// Most of the watchers, each on a group of 100 keys.
+// The watchers of the TypeScript package, each on a group of 100 keys.
 //   watchers.mjs FIRST-GROUP END-GROUP
 
 import { Client, text } from "copycat-client";
@@ -9,7 +9,10 @@ const clients = orders.map((urls) => new Client(urls));
 async function follow(who, updates) {
   for await (const { reset, index, changes } of updates) {
     if (reset) note("Alarm", who, "watch ended", `it had to list again at ${index}`);
-    else for (const change of changes) note("Event", who, text(change.key), change.index);
+    for (const change of reset ? [] : changes) {
+      note("Event", who, text(change.key), change.index);
+      note("Seen", text(change.key), change.index, text(change.value));
+    }
   }
   throw new Error("its iterator is exhausted");
 }

@@ -1,9 +1,10 @@
-"""Applications on the HTTP API: both packages, the command line, curl scripts and a dashboard.
+"""Applications on the HTTP API: plain REST, both packages, the command line, curl and a dashboard.
 
                      writes a second   watchers   lock contenders   queue workers
-    TypeScript                   570        990                12               2
-    Python, gunicorn              20          6                36               2
-    command line, curl            10          4                 2               2
+    plain REST                   450        500                 0               0
+    TypeScript                   120        490                12               2
+    Python, gunicorn              20          6                26               2
+    command line, curl            10          4                12               2
 """
 
 import os
@@ -20,7 +21,7 @@ from testkit import HOST, free_port
 HERE = Path(__file__).resolve().parent
 KEYS = " ".join(f"--keys {it}/=write" for it in "app jobs leases done runs services".split())
 TASKS = {
-    "node-writers": "put add push", "node-holders": "lock add",
+    "node-writers": "put get add push", "node-holders": "lock add",
     "python": "add lock visit", "asyncio": "add lock", "gunicorn": "get add",
     "cli": "put add get lock", "curl": "add lock",
     "python-worker": "finish killed", "node-worker": "finish killed",
@@ -68,7 +69,8 @@ class Apps:
         chromium = f"COPYCAT_CHROMIUM={os.environ.get('COPYCAT_CHROMIUM', '')}"
         self.launch("dashboard", cluster.token, "env", chromium, "node", HERE / "dashboard.mjs")
         self.launch("node-writers", plain, "node", "writers.mjs")
-        self.launch("node-watchers", plain, "node", "watchers.mjs", "0", "990")
+        self.launch("node-watchers", plain, "node", "watchers.mjs", "500", "990")
+        self.launch("pollers", full, "node", "pollers.mjs")
         self.launch("node-holders", full, "node", "holders.mjs")
         self.launch("python", full, *python, "apps.threads", self.web)
         self.launch("asyncio", full, *python, "apps.tasks")
@@ -124,5 +126,6 @@ class Apps:
     def verify(self):
         yield from self.verify_keys(records := self.crowd.journal.read())
         yield from checks.events(records)
+        yield from checks.values(records)
         yield from checks.holders(records)
         yield from checks.activity(records, TASKS)

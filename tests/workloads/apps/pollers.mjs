@@ -1,0 +1,27 @@
+// Half of the watchers: each has a session, which only its long polls keep alive.
+
+import { note, serve } from "./kit.mjs";
+import { caller } from "./rest.mjs";
+
+async function follow(who, ask, session) {
+  for (let after = session; ; ) {
+    const path = `sessions/${session}/events?wait=10s&after=${after}`;
+    for (const { index, events } of (await ask("GET", path, "", 13_000)).batches) {
+      after = index;
+      for (const { type, key, version, value } of events) {
+        if (type !== "put") throw new Error(`it got ${type}`);
+        note("Event", who, key, version);
+        note("Seen", key, version, value);
+      }
+    }
+  }
+}
+
+for (let group = 0; group < 500; group++) {
+  const [who, prefix, ask] = [`poller-${group}`, `app/data/${group}/`, caller(group)];
+  const { session } = await ask("POST", "sessions", "{}");
+  await ask("POST", `sessions/${session}/watches`, JSON.stringify({ prefix, values: true }));
+  note("Watch", who, prefix);
+  follow(who, ask, session).catch((error) => note("Alarm", who, "watch ended", error));
+}
+await serve(() => []);

@@ -1,0 +1,43 @@
+// Plain REST calls, with the retries that the manual describes and no client package.
+
+import { randomUUID } from "node:crypto";
+import { readFileSync } from "node:fs";
+import { Agent, request } from "node:https";
+import { createSecureContext } from "node:tls";
+import { sleep, urls } from "./kit.mjs";
+
+const secureContext = createSecureContext({ ca: readFileSync(process.env.COPYCAT_CA) });
+const agent = new Agent({ keepAlive: true, secureContext });
+const authorization = `Bearer ${process.env.COPYCAT_TOKEN}`;
+
+function send(url, options, body) {
+  return new Promise((resolve, reject) => {
+    const sent = request(url, { agent, ...options }, (response) => {
+      const parse = (pieces) => JSON.parse(Buffer.concat(pieces));
+      response.toArray().then(parse).then(resolve, reject);
+    });
+    sent.on("timeout", () => sent.destroy(new Error("no response")));
+    sent.on("error", reject).end(body);
+  });
+}
+
+/** Returns a function that makes one call at a time, beginning at one of the servers. */
+export function caller(first) {
+  const name = randomUUID();
+  let [at, writes] = [first, 0];
+  return async (method, path, body, timeout = 5000) => {
+    const headers = { authorization };
+    if (method !== "GET") headers["idempotency-key"] = `${name};copycat-seq=${++writes}`;
+    for (const end = Date.now() + 60_000; ; at++) {
+      const url = `${urls[at % urls.length]}/v1/${path}`;
+      const lost = (error) => ({ code: error.message, retryable: true });
+      const answer = await send(url, { method, headers, timeout }, body).catch(lost);
+      if (!answer.code) return answer;
+      // A paused server may yet pass on a poll that this caller has given up.
+      if (!(answer.retryable || answer.code === "superseded") || Date.now() > end) {
+        throw Object.assign(new Error(JSON.stringify(answer)), { outcome: "unknown" });
+      }
+      await sleep(200);
+    }
+  };
+}
