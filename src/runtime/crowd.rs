@@ -4,7 +4,6 @@
 //! or to stream. The last part of the memory has no seats, so that short requests are still served
 //! when all are taken.
 
-use crate::meter::Source;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
@@ -26,13 +25,12 @@ impl Default for Crowd {
     }
 }
 
-impl Source for Crowd {
-    fn usage(&self) -> (usize, usize) {
+impl Crowd {
+    /// Returns the bytes that are held, and the bound.
+    pub fn usage(&self) -> (usize, usize) {
         (self.held.load(Relaxed), self.bound.load(Relaxed))
     }
-}
 
-impl Crowd {
     /// Changes the bound.
     pub fn set_bound(&self, bytes: usize) {
         self.bound.store(bytes, Relaxed);

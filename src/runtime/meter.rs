@@ -19,6 +19,12 @@ pub trait Source: Send + Sync {
     fn usage(&self) -> (usize, usize);
 }
 
+impl Source for Crowd {
+    fn usage(&self) -> (usize, usize) {
+        Self::usage(self)
+    }
+}
+
 #[derive(Debug, Default)]
 struct Gauge {
     sources: Vec<Weak<dyn Source>>,

@@ -131,6 +131,7 @@ fn sessions_are_kept_alive_beyond_the_limits_on_connections() {
             get(at, &format!("{session}/events?wait=1ms")).text().contains(limit).then_some(())
         });
         assert_eq!(ask(at, "POST", &format!("{session}/keep-alive"), &[], b"").status, 200);
+        assert_eq!(ask(at, "DELETE", &session, &[], b"").status, 200);
     }
 }
 

@@ -1,7 +1,7 @@
 //! One connection of a listener: its handshake, and hyper under its deadlines.
 
-use super::socket::{Duplex, speaks_tls};
-use super::stream::{READ_BUFFER, Rewrite, WatchedStream};
+use super::socket::{Duplex, READ_BUFFER, speaks_tls};
+use super::stream::{Rewrite, WatchedStream};
 use super::timer::HeadTimer;
 use super::watch::{Order, Place};
 use async_channel::Receiver;

@@ -18,7 +18,7 @@ use crate::config::HttpConfig;
 use async_channel::Receiver;
 use copycat_protocol::limits::Limit;
 use copycat_runtime::budget::Budget;
-use copycat_runtime::meter::{Meter, Source};
+use copycat_runtime::meter::Meter;
 use copycat_runtime::{self as runtime, Socket};
 use futures_lite::FutureExt;
 use std::io;

@@ -13,7 +13,7 @@ pub(super) const TLS: usize = 8 * 1024;
 /// The bytes that the kernel, TLS and a short response take while a client does not read.
 pub(super) const STALLED: usize = 128 * 1024;
 /// The sizes of a request between which its connection's buffers grow with it. They never shrink.
-const GROWING: (usize, usize) = (2 * 1024, super::stream::READ_BUFFER);
+const GROWING: (usize, usize) = (2 * 1024, super::socket::READ_BUFFER);
 
 /// The place of a connection in the memory for all connections.
 #[derive(Debug)]

@@ -1,6 +1,6 @@
 //! The byte stream of a connection, with its deadlines.
 
-use super::socket::Duplex;
+use super::socket::{Duplex, READ_BUFFER};
 use super::watch::Watched;
 use futures_lite::io::{AsyncRead, AsyncWrite};
 use hyper::rt::ReadBufCursor;
@@ -11,9 +11,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Context, Poll, ready};
 
-/// Size of hyper's read buffer in bytes. hyper itself refuses a longer header block, with 431; for
-/// shorter ones, the configured limit applies.
-pub(crate) const READ_BUFFER: usize = 64 * 1024;
 /// Number of bytes of an unwanted request that are discarded before the connection is closed
 /// anyway.
 const LINGER_BYTES: usize = 8 << 20;

@@ -2,7 +2,6 @@
 
 use super::body::TimedBody;
 use super::detach::detached;
-use super::refusal;
 use super::unread;
 use crate::config::HttpConfig;
 use crate::extract::params;
@@ -46,7 +45,7 @@ async fn open(
         let detail = "this port speaks TLS: use https:// and the certificate of the CA (curl \
                       --cacert ca.crt, copycat --ca ca.crt)";
         let answer = api.whole(Problem::new(Code::BadRequest, detail));
-        Box::pin(refusal::say(stream, &answer)).await?;
+        Box::pin(socket::say(stream, &answer)).await?;
         Err(io::Error::other("plain HTTP"))
     };
     runtime::io_timeout(config.header_timeout, opened.or(accepted.dismissed())).await

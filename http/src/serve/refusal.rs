@@ -3,7 +3,7 @@
 use super::connection;
 use crate::listener::Accepted;
 use crate::listener::socket::Duplex;
-use crate::listener::socket::speaks_tls;
+use crate::listener::socket::{say, speaks_tls};
 use crate::middleware::Api;
 use crate::middleware::crowding::renewed_session;
 use crate::problem::Problem;
@@ -23,7 +23,8 @@ const GLANCE: Duration = Duration::from_millis(250);
 /// Time limit for a request that is served all the same.
 const RENEWAL: Duration = Duration::from_secs(5);
 
-/// Sends a refusal and closes the connection. A request that keeps a session alive is served.
+/// Sends a refusal and closes the connection. A request that keeps a session alive is served, and
+/// so is the release of a lock, for which the other connections may be waiting.
 pub(super) async fn refuse(
     socket: runtime::Socket,
     api: Arc<Api>,
@@ -45,7 +46,10 @@ pub(super) async fn refuse(
     let text = String::from_utf8_lossy(&head).to_ascii_lowercase();
     // A proxy may put a path of its own in front.
     let path = text.split([' ', '?']).nth(1).and_then(|it| it.get(it.find("/v1/")?..));
-    if may_serve && path.and_then(renewed_session).is_some() {
+    let releases = |path: &str| {
+        text.starts_with("delete ") && matches!(path.split('/').nth(2), Some("locks" | "sessions"))
+    };
+    if may_serve && path.is_some_and(|it| renewed_session(it).is_some() || releases(it)) {
         let served = connection::serve((stream, head), api, &accepted);
         return runtime::timeout(RENEWAL, served).await.map_err(io::Error::other);
     }
@@ -63,14 +67,4 @@ pub(super) async fn refuse(
         say(socket, &[]).await
     };
     runtime::io_timeout(PATIENCE, said).await
-}
-
-/// Sends a refusal. The request is read and discarded: if the connection were closed with unread
-/// bytes, the client would lose the response.
-pub(super) async fn say(mut stream: runtime::Socket, answer: &[u8]) -> io::Result<()> {
-    stream.write_all(answer).await?;
-    stream.close().await?;
-    let mut piece = [0; 4096];
-    while stream.read(&mut piece).await? > 0 {}
-    Ok(())
 }
