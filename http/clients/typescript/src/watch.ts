@@ -44,10 +44,10 @@ export async function* watch(transport: Transport, prefix: Data, options: WatchO
   const { exact, signal } = options;
   const range = exact ? { key: prefix } : { prefix };
   for (let { after, consistency } = options; ; ) {
+    const isLocal = consistency === "sequential" || consistency === "stale";
     let update: Update;
     try {
       // A server that lags must not take a sequential watch back in time.
-      const isLocal = consistency === "sequential" || consistency === "stale";
       const least = isLocal ? after : undefined;
       const isProbe = consistency !== options.consistency;
       const timeoutMs = isProbe ? transport.settings.attemptTimeoutMs : undefined;
