@@ -4,8 +4,10 @@
 //! it for minutes. And Linux undoes a purge as fast as a history ages: it makes a huge page of each
 //! 2 MiB in which a single page is left (`khugepaged`).
 
+use std::process::Command;
+use std::os::unix::process::CommandExt;
+use std::env;
 use super::platform;
-use mimalloc::sys::mi_option_arena_max_object_size;
 use mimalloc::sys::{mi_option_arena_eager_commit, mi_option_arena_purge_min_size};
 use rustix::process::{Resource, getrlimit};
 use std::thread;
@@ -15,17 +17,30 @@ use std::time::Duration;
 const PAUSE: Duration = Duration::from_secs(3);
 /// The smallest free range that is purged, in KiB. By default, only whole huge pages are.
 const PURGED_KIB: std::ffi::c_long = 64;
-/// Up to this `RLIMIT_DATA`, allocations above so many KiB are mapped one by one. The holes that
-/// they leave in an arena would go on counting, and take a tenth of the limit.
-const TIGHT: (u64, std::ffi::c_long) = (512 << 20, 512);
+
+/// The options of a server under `RLIMIT_DATA`, each with the highest limit that needs it. The last
+/// one maps large allocations one by one, since their holes in an arena would go on counting.
+const FRUGAL: [(&str, &str, u64); 3] = [
+    ("MIMALLOC_ARENA_EAGER_COMMIT", "0", u64::MAX),
+    ("MIMALLOC_PAGE_COMMIT_ON_DEMAND", "1", u64::MAX),
+    ("MIMALLOC_ARENA_MAX_OBJECT_SIZE", "512KiB", 512 << 20),
+];
 
 /// Makes memory writable only when it is used, if `RLIMIT_DATA` is set. That limit counts all
-/// writable memory, and mimalloc would ask for 128 MiB or more at a time.
+/// writable memory. mimalloc has taken its first 128 MiB before `main`, so a server starts again
+/// with the options in its environment.
 pub(super) fn fit_data_limit() {
     let Some(limit) = getrlimit(Resource::Data).current else { return };
     mimalloc::option_set(mi_option_arena_eager_commit, 0);
-    if limit <= TIGHT.0 {
-        mimalloc::option_set(mi_option_arena_max_object_size, TIGHT.1);
+    let missing = FRUGAL.iter().filter(|it| limit <= it.2 && env::var_os(it.0).is_none());
+    let missing: Vec<_> = missing.map(|&(name, value, _)| (name, value)).collect();
+    let words: Vec<_> = env::args_os().collect();
+    if !missing.is_empty()
+        && words.get(1).is_some_and(|it| it == "server")
+        && let Ok(program) = env::current_exe()
+    {
+        // If that fails, it goes on as it is.
+        let _ = Command::new(program).arg0(&words[0]).args(&words[1..]).envs(missing).exec();
     }
 }
 

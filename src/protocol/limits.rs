@@ -62,6 +62,7 @@ macro_rules! limits {
 const EIGHTH: &str =
     "at most an eighth of the smallest voter's memory beyond 192 MiB, or 8 MiB if that is more";
 const BUFFER: &str = "at most a 32nd of the server's memory, but at least 8 MiB";
+const INCOMING: &str = "at most a 32nd of the server's memory; 5 MiB with up to 256 MiB";
 const OUTGOING: &str = "at most a 32nd of the server's memory; 4 MiB with up to 256 MiB";
 const NUMBER: &str = "number the keys or shorten the idempotency window";
 const ACKNOWLEDGE: &str = "make clients acknowledge them sooner";
@@ -168,10 +169,12 @@ limits! {
             "each counts as 1 KiB and three times its keys";
         StreamWatches "etcd_stream_watches" "watches of one etcd stream", 16 * KI, "",
             "use more streams", "";
-        HttpBytesIn "http_in_bytes" "HTTP request buffers", 128 * MI, "--bytes-in", FEWER, BUFFER;
+        HttpBytesIn "http_in_bytes" "HTTP request buffers", 128 * MI, "--bytes-in", FEWER,
+            INCOMING;
         HttpBytesOut "http_out_bytes" "HTTP response buffers", 128 * MI, "--bytes-out", READERS,
             OUTGOING;
-        EtcdBytesIn "etcd_in_bytes" "etcd request buffers", 128 * MI, "--bytes-in", FEWER, BUFFER;
+        EtcdBytesIn "etcd_in_bytes" "etcd request buffers", 128 * MI, "--bytes-in", FEWER,
+            INCOMING;
         EtcdBytesOut "etcd_out_bytes" "etcd response buffers", 128 * MI, "--bytes-out", READERS,
             OUTGOING;
         NativeBytesIn "native_in_bytes" "native request buffers", 64 * MI, "--bytes-in", FEWER,

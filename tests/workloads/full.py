@@ -77,8 +77,8 @@ class Server(Cluster):
                 try:
                     answer, closes = receive(link := self.send(*request(number), link=link))
                 except BROKEN:  # Its connection was shed.
-                    answer, closes = {}, True
-                assert time.monotonic() < end and self.kib("VmData"), f"{step}: {number}: {answer}"
+                    answer, closes = {}, self.kib("VmData")
+                assert time.monotonic() < end, f"{step}: {number}: {answer}"
                 link = None if closes else link
                 if "code" in answer and not re.match("conn|desc|http_|pend", cause(answer)):
                     refusals.append(cause(answer))
@@ -102,7 +102,7 @@ def crowd(server):
     """Opens long polls until one is refused."""
     line, polls = "GET /v1/changes?prefix=quiet/&wait=", []
     while "code" not in (probe := server.ask(line + "1ms")):
-        polls += [server.send(line + "5m") for _ in range(50)]
+        polls += ThreadPoolExecutor(2).map(server.send, [line + "5m"] * 50)
     assert cause(probe) in ("connection_bytes", "descriptors"), probe
     server.report(f"{len(polls)} long polls, up to {cause(probe)}")
     return polls

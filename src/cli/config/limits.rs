@@ -103,7 +103,7 @@ impl Requests {
         config.body_timeout = self.body_timeout;
         config.connections = size(self.connections);
         config.connections_per_address = size(self.connections_per_address);
-        config.bytes_in = self.bytes_in.map_or(config.bytes_in.min(buffer), size);
+        config.bytes_in = self.bytes_in.map_or(config.bytes_in.min(incoming(buffer)), size);
         config.bytes_out = self.bytes_out.map_or(config.bytes_out.min(outgoing(buffer)), size);
     }
 
@@ -140,6 +140,11 @@ pub(in crate::cli) fn buffer(memory: Option<u64>) -> usize {
         .and_then(|bytes| usize::try_from(bytes / 32).ok())
         .unwrap_or(usize::MAX)
         .max(LEAST_BUFFER)
+}
+
+/// Returns the same for requests over HTTP. On the smallest servers, the largest one just fits.
+fn incoming(buffer: usize) -> usize {
+    if buffer > LEAST_BUFFER { buffer } else { 5 << 20 }
 }
 
 /// Returns the same for responses. They can wait for space, so the smallest servers give them half.

@@ -40,12 +40,13 @@ pub(crate) fn quota(logged: Option<u64>, least_memory: Option<u64>) -> Option<u6
 
 /// Returns the bytes that connections may take, beside the data and history as the quota counts
 /// them, and the `other` state. A quarter of the memory is left to buffers, snapshots and undos.
+/// The state counts twice, since values of a new size do not fit into the holes of the old ones.
 pub(crate) fn for_connections(memory: u64, data: u64, other: u64) -> u64 {
     /// The least that is left, since the process itself takes a third of this.
     const HEADROOM: u64 = 160 << 20;
     const LEAST: u64 = 8 << 20;
     memory
-        .saturating_sub(HEADROOM.max(memory / 4) + data / 4 * 5 + other)
+        .saturating_sub(HEADROOM.max(memory / 4) + 2 * (data + other))
         .max(LEAST.max(memory / 32))
 }
 

@@ -33,6 +33,7 @@ export function caller(first) {
       const lost = (error) => ({ code: error.message, retryable: true });
       const answer = await send(url, { method, headers, timeout }, body).catch(lost);
       if (!answer.code) return answer;
+      console.error(new Date(), url, answer.code);
       // A paused server may yet pass on a poll that this caller has given up.
       if (!(answer.retryable || answer.code === "superseded") || Date.now() > end) {
         throw Object.assign(new Error(JSON.stringify(answer)), { outcome: "unknown" });
