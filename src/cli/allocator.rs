@@ -4,12 +4,12 @@
 //! it for minutes. And Linux undoes a purge as fast as a history ages: it makes a huge page of each
 //! 2 MiB in which a single page is left (`khugepaged`).
 
-use std::process::Command;
-use std::os::unix::process::CommandExt;
-use std::env;
 use super::platform;
 use mimalloc::sys::{mi_option_arena_eager_commit, mi_option_arena_purge_min_size};
 use rustix::process::{Resource, getrlimit};
+use std::env;
+use std::os::unix::process::CommandExt;
+use std::process::Command;
 use std::thread;
 use std::time::Duration;
 

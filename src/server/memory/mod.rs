@@ -45,9 +45,7 @@ pub(crate) fn for_connections(memory: u64, data: u64, other: u64) -> u64 {
     /// The least that is left, since the process itself takes a third of this.
     const HEADROOM: u64 = 160 << 20;
     const LEAST: u64 = 8 << 20;
-    memory
-        .saturating_sub(HEADROOM.max(memory / 4) + 2 * (data + other))
-        .max(LEAST.max(memory / 32))
+    memory.saturating_sub(HEADROOM.max(memory / 4) + 2 * (data + other)).max(LEAST.max(memory / 32))
 }
 
 /// The source of a running server's memory limit.
