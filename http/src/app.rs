@@ -40,6 +40,8 @@ pub(crate) struct App {
     pub(crate) budget: Budgets,
     /// Held while a page of the log is made.
     pub(crate) log_turn: Arc<async_lock::Mutex<()>>,
+    /// The turns of requests with `precheck`, by a hash. Each has the index of its last command.
+    pub(crate) turns: Arc<[async_lock::Mutex<u64>; 256]>,
     /// Returns the OpenAPI document of a server with or without keys and locks, below a path.
     pub(crate) openapi: fn(bool, &str) -> String,
 }
@@ -64,6 +66,7 @@ impl App {
             slow: Arc::new(Slow::new(config.slow, backend.id())),
             tape: Arc::default(),
             log_turn: Arc::default(),
+            turns: Arc::new(std::array::from_fn(|_| 0.into())),
             budget: Budgets::new(&config, &meter),
             meter,
             config: Arc::new(config),

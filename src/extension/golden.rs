@@ -1,5 +1,6 @@
 //! The bytes of stored values. A change here makes existing logs unreadable.
 
+use crate::locks::{Locked, NewSession};
 use crate::quotas::{Exceeded, Limit, Quota};
 use crate::waits::{Host, Ticket};
 use crate::{Command, Output, decode, encode};
@@ -9,6 +10,7 @@ fn commands_keep_their_bytes() {
     let prefix = Quota::Prefix { prefix: b"a".to_vec(), bytes: None, keys: Some(3) };
     let sessions = Quota::Sessions { token: Some("b".into()), most: Some(4) };
     let ticket = Ticket { host: Host { server: 1, run: 2 }, number: 3 };
+    let session = NewSession { ttl_ms: 4, lock_delay_ms: 5, name: "a".into(), within: vec![6] };
     for (command, bytes) in [
         (Command::SetQuota(Quota::Bytes(Some(9))), &[0xf0, 0, 0, 1, 9][..]),
         (Command::SetQuota(prefix), &[0xf0, 0, 1, 1, 97, 0, 1, 3]),
@@ -18,6 +20,12 @@ fn commands_keep_their_bytes() {
         (Command::EndWait { lock: vec![9], session: 4, ticket }, &[0xf0, 3, 1, 9, 4, 1, 2, 3]),
         (Command::EndOrphans(ticket.host), &[0xf0, 4, 1, 2]),
         (Command::Acknowledge { keys: vec!["a".into()] }, &[0xf0, 7, 1, 1, 97]),
+        (
+            Command::Lock { session, ticket: Some(ticket), request: vec![9] },
+            &[0xf0, 8, 4, 5, 1, 97, 1, 6, 1, 1, 2, 3, 1, 9],
+        ),
+        (Command::Abandon { lock: vec![9], ticket }, &[0xf0, 9, 1, 9, 1, 2, 3]),
+        (Command::Rewrite { request: vec![9] }, &[0xf0, 10, 1, 9]),
     ] {
         assert_eq!(encode(&command), bytes, "{command:?}");
         assert_eq!(decode(bytes), Some(command));
@@ -26,6 +34,10 @@ fn commands_keep_their_bytes() {
 
 #[test]
 fn outputs_keep_their_bytes() {
+    let output = copycat_protocol::keys::Output::Put { created: true };
+    let locked = Output::Locked(Locked { session: Some(2), waited_ms: 3, output });
+    assert_eq!(encode(&locked), [0xf0, 5, 1, 2, 3, 0, 1]);
+    assert_eq!(encode(&Output::TooManySessions), [0xf0, 6]);
     assert_eq!([Output::Done, Output::TooManyQuotas].map(|it| encode(&it)), [[0xf0, 0], [0xf0, 1]]);
     let exceeded = Exceeded { limit: Limit::PrefixKeys(b"a".to_vec()), most: 2, used: 3 };
     assert_eq!(exceeded.encode(), [0xf1, 3, 1, 97, 2, 3]);
@@ -38,6 +50,7 @@ fn history_commands_keep_their_bytes() {
     let undo = |scope| History::Undo(Undo { range: Default::default(), scope });
     for (command, bytes) in [
         (undo(Scope::Index(7)), &[0, 0, 0, 0, 0, 7][..]),
+        (undo(Scope::Revive(7)), &[0, 0, 0, 0, 3, 7]),
         (undo(Scope::To { index: 7, unchanged_since: Some(8) }), &[0, 0, 0, 0, 1, 7, 1, 8]),
         (undo(Scope::Indexes(vec![7, 8])), &[0, 0, 0, 0, 2, 2, 7, 8]),
         (History::Compact(7), &[1, 7]),

@@ -222,6 +222,8 @@ pub enum Scope {
     },
     /// Several indexes in rising order, as if they were one. It needs feature level 6.
     Indexes(Vec<Index>),
+    /// Like `Index`, but deleted ephemeral keys return to their sessions, if those are open.
+    Revive(Index),
 }
 
 impl Scope {
@@ -229,7 +231,9 @@ impl Scope {
     #[must_use]
     pub fn indexes(&self) -> &[Index] {
         match self {
-            Self::Index(index) | Self::To { index, .. } => std::slice::from_ref(index),
+            Self::Revive(index) | Self::Index(index) | Self::To { index, .. } => {
+                std::slice::from_ref(index)
+            }
             Self::Indexes(all) => all,
         }
     }

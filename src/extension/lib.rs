@@ -7,6 +7,7 @@
 
 pub mod etcd;
 pub mod history;
+pub mod locks;
 pub mod quotas;
 pub mod waits;
 
@@ -67,6 +68,31 @@ pub enum Command {
         /// The last key of each writer.
         keys: Vec<String>,
     },
+    /// Requests a lock for a new session.
+    Lock {
+        /// The session to open.
+        session: locks::NewSession,
+        /// The name of the wait, if that ends with its client's connection.
+        ticket: Option<Ticket>,
+        /// An encoded `Acquire` or `Claim` without `queue`.
+        #[serde(with = "serde_bytes")]
+        request: Vec<u8>,
+    },
+    /// Ends the session of a [`Lock`](Self::Lock) whose client will never learn of it.
+    Abandon {
+        /// The lock's name.
+        #[serde(with = "serde_bytes")]
+        lock: Vec<u8>,
+        /// The name of the wait.
+        ticket: Ticket,
+    },
+    /// A put that keeps the key's session, and its TTL unless it names one. The output is that of
+    /// the put itself, and no [`Output`].
+    Rewrite {
+        /// An encoded `Put`, with at most one guard.
+        #[serde(with = "serde_bytes")]
+        request: Vec<u8>,
+    },
 }
 
 impl Command {
@@ -77,6 +103,9 @@ impl Command {
         match self {
             Self::History(Undo(undo)) if matches!(undo.scope, Scope::Indexes(_)) => {
                 Feature::AtomicUndo.level()
+            }
+            Self::History(Undo(undo)) if matches!(undo.scope, Scope::Revive(_)) => {
+                Feature::WriteBack.level()
             }
             Self::History(history::Command::Forget(_)) => Feature::AgeingHistory.level(),
             Self::Etcd(etcd::Command::KeepAlives(_)) => Feature::BatchedRenewals.level(),
@@ -93,6 +122,8 @@ impl Command {
             | Self::History(_)
             | Self::Etcd(_) => Feature::Extension.level(),
             Self::Acknowledge { .. } => Feature::Writers.level(),
+            Self::Lock { .. } | Self::Abandon { .. } => Feature::LockSessions.level(),
+            Self::Rewrite { .. } => Feature::WriteBack.level(),
         }
     }
 }
@@ -110,6 +141,10 @@ pub enum Output {
     HistoryError(history::Error),
     /// The reply to a write of the etcd API.
     Etcd(etcd::Reply),
+    /// The result of a [`Command::Lock`].
+    Locked(locks::Locked),
+    /// The command was declined, because the cluster has reached its limit on sessions.
+    TooManySessions,
 }
 
 /// A query of the store.
@@ -139,6 +174,14 @@ pub enum Query {
     History(history::Query),
     /// A read of the etcd API.
     Etcd(etcd::Query),
+    /// Asks how long a lock session has waited for its lock.
+    Waited {
+        /// The lock's name.
+        #[serde(with = "serde_bytes")]
+        lock: Vec<u8>,
+        /// The session.
+        session: u64,
+    },
 }
 
 /// The answer to a [`Query`].
@@ -159,6 +202,8 @@ pub enum Answer {
     History(Result<history::Answer, history::Error>),
     /// The reply to a read of the etcd API.
     Etcd(etcd::Reply),
+    /// See [`locks::Locked::waited_ms`]. `None` if the session does not hold the lock.
+    Waited(Option<u64>),
 }
 
 /// The reason why a command failed.

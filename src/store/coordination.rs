@@ -25,6 +25,9 @@ impl Store {
     /// Estimates the memory of all locks and watches in bytes. It follows from the replicated
     /// state.
     pub(crate) fn coordination_bytes(&self) -> u64 {
-        self.locks.len() as u64 * LOCK + self.claim_bytes + self.watches.bytes
+        self.locks.len() as u64 * LOCK
+            + self.lock_sessions.len() as u64 * CLAIM
+            + self.claim_bytes
+            + self.watches.bytes
     }
 }

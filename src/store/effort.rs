@@ -30,6 +30,7 @@ impl Store {
     pub(super) fn of_timer(&self, data: &[u8]) -> u64 {
         decode_operation(data).map_or(1, |timer| match timer {
             TimerData::Key(key) => self.of_delete(&key),
+            TimerData::EndSession(session) => self.of_close(session),
             TimerData::GiveUp { lock, .. } | TimerData::EndDelay { lock, .. } => {
                 self.of_release(&lock)
             }

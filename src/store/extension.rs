@@ -4,7 +4,7 @@ use crate::command::entry::Entry;
 use crate::{Context, Event, Store, queries};
 use copycat_engine::machine::{Decoded, Extension, Notice, QueryContext, Upkeep};
 use copycat_extension::quotas::Exceeded;
-use copycat_extension::{Command, Query, decode, encode};
+use copycat_extension::{Command, Output, Query, decode, encode};
 use copycat_protocol::access::AccessError;
 use copycat_protocol::audit::Subjects;
 use copycat_protocol::internal::Feature;
@@ -94,5 +94,6 @@ impl Extension<Store> for Extended {
 
     fn is_declined(&self, output: &[u8]) -> bool {
         Exceeded::decode(output).is_some()
+            || output.len() == 2 && decode(output) == Some(Output::TooManySessions)
     }
 }

@@ -135,6 +135,8 @@ enum TimerData {
         lock: Vec<u8>,
         token: u64,
     },
+    /// A lock session has left its lock.
+    EndSession(SessionId),
 }
 
 /// Starts the lifetime of a key; 0 if it does not expire.
@@ -168,6 +170,7 @@ pub struct Store {
     sizes: Sizes,
     waiting: OrdSet<(SessionId, Arc<[u8]>)>,
     nesting: locks::nesting::Nesting,
+    lock_sessions: OrdMap<SessionId, locks::sessions::LockSession>,
     /// The memory of all holders, waiters and delays in bytes. It follows from `locks`.
     claim_bytes: u64,
     /// The index of the last configuration in which each member was unavailable.
@@ -319,6 +322,7 @@ impl StateMachine for Store {
     fn close(&mut self, session: SessionId, context: &mut Context<Event>) {
         self.leases.forget(session);
         self.nesting.forget(session);
+        self.forget_lock_session(session, context);
         let Some(Part { keys, locks, watches, .. }) = self.parts.remove(&session) else { return };
         self.unwatch_all(session, watches.values().map(|(target, _)| target));
         self.remove_owned(keys, context);
@@ -344,6 +348,7 @@ impl StateMachine for Store {
             Some(TimerData::EndDelay { lock, token }) => {
                 self.end_delay(&lock, token, timer.id, context);
             }
+            Some(TimerData::EndSession(session)) => self.end_if_left(session, context),
             None => {}
         }
     }

@@ -17,7 +17,9 @@ pub(crate) fn add_subjects(query: &[u8], subjects: &mut Subjects) {
         None => decode_operation(query).iter().for_each(|it| access::add_subjects(it, subjects)),
         Some(Extended::History(query)) => history::queries::add_query_subjects(&query, subjects),
         Some(Extended::Etcd(query)) => query.add_subjects(subjects),
-        Some(Extended::Wait { lock, .. }) => subjects.add("lock", &lock),
+        Some(Extended::Wait { lock, .. } | Extended::Waited { lock, .. }) => {
+            subjects.add("lock", &lock);
+        }
         Some(Extended::Quotas | Extended::HasOrphans(_)) => {}
     }
 }
@@ -79,6 +81,10 @@ impl Store {
                 let was_absent = self.absences.get(&server).is_some_and(|&at| at > index);
                 extension::Answer::Wait { place, was_absent }
             }
+            Extended::Waited { lock, session } => {
+                context.rights.check(Space::Locks, &lock, Right::Read)?;
+                extension::Answer::Waited(self.waited_ms(&lock, session))
+            }
             Extended::HasOrphans(host) => {
                 context.rights.check_cluster(ClusterRight::Admin)?;
                 extension::Answer::HasOrphans(!self.hosted(|other| host.replaces(other)).is_empty())
@@ -102,7 +108,10 @@ impl Store {
         match query {
             Extended::History(query) => self.effort_of_history_query(query),
             Extended::Etcd(query) => self.effort_of_etcd_query(&query),
-            Extended::Quotas | Extended::Wait { .. } | Extended::HasOrphans(_) => 1,
+            Extended::Quotas
+            | Extended::Wait { .. }
+            | Extended::Waited { .. }
+            | Extended::HasOrphans(_) => 1,
         }
     }
 

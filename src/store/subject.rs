@@ -37,6 +37,8 @@ pub(crate) struct Turn {
     /// The number of the entry's puts before this part, including those that are not executed.
     pub(crate) place: u32,
     pub(crate) allowance: Allowance,
+    /// True if a put keeps the key's session, and its TTL unless it names one.
+    pub(crate) keeps_life: bool,
 }
 
 /// The output of a command, in the type that its caller decodes.

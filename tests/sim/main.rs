@@ -15,6 +15,7 @@ mod founding;
 mod history;
 mod lab;
 mod level;
+mod lock_sessions;
 #[cfg(feature = "planted-bugs")]
 mod planted;
 mod quotas;

@@ -36,6 +36,7 @@ pub use snapshots::{Backup, Compaction, SnapshotTaken};
 
 use crate::status::{Checks, ClusterView, SegmentView, ServerView, SettingsView};
 use async_trait::async_trait;
+use copycat_extension::locks::{Locked, NewSession};
 use copycat_extension::{self as extension, Failure};
 use copycat_protocol::access::{Access, AccessChange, ClusterRight, Hash, Token, TokenId};
 use copycat_protocol::audit::Record;
@@ -192,6 +193,28 @@ pub trait Keys: Send + Sync {
         timeout: Duration,
     ) -> Result<Reply<LockOutput>, Failure> {
         Ok(self.lock(request, caller, timeout).await?)
+    }
+
+    /// Requests a lock for a new session, which ends when it leaves that lock.
+    #[doc(hidden)]
+    async fn acquire_with_session(
+        &self,
+        _request: (LockRequest, NewSession),
+        _caller: Caller,
+        _timeout: Duration,
+    ) -> Result<Reply<Locked<LockOutput>>, Failure> {
+        Err(UNSUPPORTED.into())
+    }
+
+    /// Carries out a put that keeps the key's session, and its TTL unless it names one.
+    #[doc(hidden)]
+    async fn rewrite(
+        &self,
+        _put: Command,
+        _caller: Caller,
+        _timeout: Duration,
+    ) -> Result<Reply<Output>, Failure> {
+        Err(UNSUPPORTED.into())
     }
 
     /// Carries out a command of feature level 5 or above.

@@ -71,6 +71,7 @@ fn of_history(command: &history::Command) -> Value {
         C::Undo(Undo { range, scope }) => {
             let mut fields = match scope {
                 Scope::Index(index) => json!({ "index": index }),
+                Scope::Revive(index) => json!({ "index": index, "revive": true }),
                 Scope::Indexes(indexes) => json!({ "indexes": indexes }),
                 Scope::To { index, unchanged_since } => {
                     json!({ "to": index, "unchanged_since": unchanged_since })

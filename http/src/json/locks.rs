@@ -227,10 +227,24 @@ pub(crate) struct Held<'a> {
     /// The fencing token. It is higher than any token given before, over all locks.
     token: u64,
     mode: Mode,
+    /// With `ttl`: the timeout of the new session, which began with the grant.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    ttl_ms: Option<u64>,
+    /// With `ttl`: the time from the request to the grant. The session cannot expire before
+    /// `waited_ms` plus `ttl_ms` have passed since you sent the first attempt.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    waited_ms: Option<u64>,
     index: u64,
 }
 
 impl<'a> Held<'a> {
+    /// Adds the times of a new session, if there is one.
+    pub(crate) fn lasting(self, ttl_ms: Option<u64>, waited_ms: u64) -> Self {
+        Self { ttl_ms, waited_ms: ttl_ms.and(Some(waited_ms)), ..self }
+    }
+
     pub(crate) fn new(
         name: &'a [u8],
         session: u64,
@@ -239,7 +253,16 @@ impl<'a> Held<'a> {
         index: u64,
     ) -> Self {
         let (lock, lock_encoding) = text::key(name);
-        Self { lock, lock_encoding, session, token, mode: mode.into(), index }
+        Self {
+            lock,
+            lock_encoding,
+            session,
+            token,
+            mode: mode.into(),
+            ttl_ms: None,
+            waited_ms: None,
+            index,
+        }
     }
 }
 

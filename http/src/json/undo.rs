@@ -27,6 +27,9 @@ with_range! {
         to: Option<u64>,
         /// With `to`: a change in the range after this index, such as a dry run's, is a conflict.
         unchanged_since: Option<u64>,
+        /// With `index`: deleted ephemeral keys return to their sessions, if those are still open.
+        /// This puts a popped item back. Never use it on a key that stands for a lock.
+        revive: Option<bool>,
         /// True to see the effect without changing anything.
         #[serde(default)]
         dry_run: bool,
@@ -48,7 +51,10 @@ impl UndoRequest {
     pub(crate) fn checked(mut self) -> Result<Undo, Problem> {
         let bad = |field, detail| Err(Problem::bad_request(field, detail));
         let has_range = self.prefix.is_some() || self.start.is_some() || self.end.is_some();
+        let revives = self.revive == Some(true);
         let named = match (self.index, self.indexes.take()) {
+            (Some(index), None) if revives && !self.dry_run => Some(Scope::Revive(index)),
+            _ if revives => return bad("revive", "needs index, and has no dry run"),
             (Some(_), Some(_)) => return bad("indexes", "cannot be combined with index"),
             (None, Some(all)) if !(1..=UNDO_INDEXES).contains(&all.len()) => {
                 return bad("indexes", "give 1 to 10,000 indexes");

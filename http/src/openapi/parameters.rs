@@ -39,6 +39,7 @@ type Meaning = (&'static str, Value);
 /// Returns a query parameter of the operation with this id.
 pub(super) fn query(name: &str, operation: &str) -> Value {
     let (description, schema) = of_past(name, operation)
+        .or_else(|| of_lock_sessions(name, operation))
         .or_else(|| of_keys(name, operation))
         .or_else(|| of_pages(name, operation))
         .or_else(|| of_waits(name, operation))
@@ -53,6 +54,27 @@ pub(super) fn query(name: &str, operation: &str) -> Value {
     );
     json!({ "name": name, "in": "query", "required": required, "description": description,
         "schema": schema })
+}
+
+/// Returns the parameters of a request for a lock that choose its session.
+fn of_lock_sessions(name: &str, operation: &str) -> Option<Meaning> {
+    Some(match (name, operation) {
+        ("ttl", "acquire") => (
+            "Opens a session for this lock, with this timeout (1s to 24h). The timeout begins with \
+             the grant. Cannot be combined with `session` or `queue`.",
+            duration(),
+        ),
+        ("lock_delay", _) => {
+            ("With `ttl`: if the session expires, nobody gets the lock for this long.", duration())
+        }
+        ("session_name", _) => ("With `ttl`: a name for people, of at most 255 bytes.", text()),
+        ("session", "acquire") => (
+            "The session that requests the lock. Without `ttl`, it is required, either here or in \
+             the header `Copycat-Session`.",
+            from_one(),
+        ),
+        _ => return None,
+    })
 }
 
 pub(super) const AT: &str = "Reads the state as it was at this index. Your current rights apply. \
@@ -275,7 +297,18 @@ fn of_waits(name: &str, operation: &str) -> Option<Meaning> {
 
 fn of_commands(name: &str, operation: &str) -> Option<Meaning> {
     Some(match (name, operation) {
-        ("session", "acquire" | "release" | "set_lock_value" | "downgrade") => (
+        ("keep", _) => (
+            "The key keeps its session and its TTL, which starts again. `ttl` replaces the TTL.",
+            flag(),
+        ),
+        ("precheck", _) => (
+            "For workers that compete for one job. Fails with 412, without a log entry, if this \
+             server sees that the range to delete is empty, or that an `exists` condition at the \
+             top of the transaction fails. That view may be stale. The check ignores idempotency \
+             keys, so leave it out when you retry a request that may have been applied.",
+            flag(),
+        ),
+        ("session", "release" | "set_lock_value" | "downgrade") => (
             "The session that holds or requests the lock. Required, either here or in the header \
              `Copycat-Session`.",
             from_one(),

@@ -1,8 +1,9 @@
 //! `POST /v1/commands` and `POST /v1/transactions`: the operations of the state machine as JSON.
 
 use super::holders::{named, stale};
+use super::precheck;
 use super::submit::{at, internal, submit};
-use super::{Acting, App, Shared, locks, machine, stamped};
+use super::{Acting, App, Shared, acquire, machine, stamped};
 use crate::backend::{Caller, Command, LockRequest, Output, Refusal, Reply};
 use crate::extract::caller::{Claims, is_known};
 use crate::extract::fence::Fence;
@@ -20,6 +21,7 @@ use serde::de::DeserializeOwned;
 use std::time::{Duration, Instant};
 
 pub(crate) const PARAMS: &[&str] = &["session", "lock", "token", "timeout"];
+pub(crate) const TRANSACTION: &[&str] = &["session", "lock", "token", "precheck", "timeout"];
 
 /// Does the work for a request of this many bytes. That for a long one would hold up the driver,
 /// which may share this thread.
@@ -60,15 +62,21 @@ struct Asked {
     timeout: Duration,
     claims: Claims,
     fence: Option<Fence>,
+    prechecks: bool,
 }
 
 /// Reads a request and its JSON.
-async fn read(app: &App, request: Request) -> Result<(Asked, Vec<u8>), Problem> {
+async fn read(
+    app: &App,
+    request: Request,
+    allowed: &[&'static str],
+) -> Result<(Asked, Vec<u8>), Problem> {
     let (parts, body) = request.into_parts();
-    let params = Params::parse(parts.uri.query(), PARAMS)?;
+    let params = Params::parse(parts.uri.query(), allowed)?;
     let (timeout, claims) = (params.timeout()?, Claims::parse(&params, &parts.headers)?);
     let fence = Fence::parse(&params)?;
-    Ok((Asked { timeout, claims, fence }, read_json(&app.config, &parts.headers, body).await?))
+    let asked = Asked { timeout, claims, fence, prechecks: params.flag("precheck")? };
+    Ok((asked, read_json(&app.config, &parts.headers, body).await?))
 }
 
 /// Reports an entry that is too large as a whole, instead of a single value.
@@ -83,14 +91,18 @@ pub(super) async fn transactions(
     Acting(app): Acting,
     request: Request,
 ) -> Result<Response, Problem> {
-    let (Asked { mut timeout, claims, fence }, body) = read(&app, request).await?;
+    let (Asked { mut timeout, claims, fence, prechecks }, body) =
+        read(&app, request, TRANSACTION).await?;
     let caller = claims.caller()?;
     let Object(shape) = parse(&app, body, &mut timeout).await?;
     let bounds = bounds(&app, &caller);
     let command = decode::transaction(shape, bounds, bounds.read_bytes)?;
     let names = Names::of(&command);
+    let needs = if prechecks { precheck::needs_of(&command) } else { Vec::new() };
+    let turn = precheck::check(&app, needs).await?;
     let answer =
         submit(&app, Fence::around(fence, command)?, caller, timeout).await.map_err(large)?;
+    turn.end(answer.index);
     let Output::Transaction { succeeded, results } = &answer.output else { return Err(internal()) };
     let results = json::results(*succeeded, results, &names, answer.index);
     let body = TransactionAnswer { succeeded: *succeeded, results, index: answer.index };
@@ -101,7 +113,7 @@ pub(super) async fn commands(Acting(app): Acting, request: Request) -> Result<Re
     if app.backend.keys().is_none() {
         return machine::command(&app, request).await;
     }
-    let (mut asked, body) = read(&app, request).await?;
+    let (mut asked, body) = read(&app, request, PARAMS).await?;
     if json::is_array(&body) {
         return several(&app, body, asked).await;
     }
@@ -130,8 +142,9 @@ async fn lock(
     timeout: Duration,
 ) -> Result<Response, Problem> {
     let known = is_known(&caller);
-    let answer = locks::ask(app, request, caller, timeout).await?;
-    if let Some(problem) = locks::not_granted(app, &answer, known).await {
+    let (locked, from) = acquire::ask(app, (request, None), caller, timeout).await?.split();
+    let answer = from.with(locked.output);
+    if let Some(problem) = acquire::not_granted(app, &answer, known, !known).await {
         return Err(at(problem, &answer));
     }
     let output = json::CommandOutput::of_lock(&answer.output).ok_or_else(internal)?;
@@ -145,7 +158,7 @@ fn bounds<'a>(app: &'a App, caller: &Caller) -> Bounds<'a> {
 }
 
 async fn several(app: &Shared, body: Vec<u8>, asked: Asked) -> Result<Response, Problem> {
-    let Asked { mut timeout, claims, fence } = asked;
+    let Asked { mut timeout, claims, fence, .. } = asked;
     let (bytes, shared) = (body.len(), app.clone());
     let decode = move || {
         let requests: Vec<_> = json::parse(&body, shared.config.json_depth)?;

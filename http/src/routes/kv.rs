@@ -1,6 +1,6 @@
 //! `/v1/kv/{key}`, and `/v1/kv?key=…` for keys whose path a client would normalise: single keys.
 
-use super::submit::{at, internal, mismatch, returned, submit};
+use super::submit::{at, internal, mismatch, returned, submit, submit_as};
 use super::{Acting, App, item, list, locate, past, post, remove, stamped, wait};
 use crate::backend::{Answer, Command, Output, Query};
 use crate::extract::at::At;
@@ -19,16 +19,16 @@ use axum::response::{IntoResponse, Response};
 
 /// The parameters of `/v1/kv/{key}`.
 pub(crate) const PUT: &[&str] =
-    &["ttl", "ephemeral", "return", "session", "lock", "token", "timeout"];
+    &["ttl", "ephemeral", "keep", "return", "session", "lock", "token", "timeout"];
 pub(crate) const DELETE: &[&str] = &["return", "session", "lock", "token", "timeout"];
 pub(crate) const READ: &[&str] =
     &["meta", "preview", "wait", "after", "at", "consistency", "index", "timeout"];
 /// The parameters of `/v1/kv`: those of a single key, and those of many.
 pub(crate) const PUT_NAMED: &[&str] =
-    &["key", "ttl", "ephemeral", "return", "session", "lock", "token", "timeout"];
+    &["key", "ttl", "ephemeral", "keep", "return", "session", "lock", "token", "timeout"];
 pub(crate) const DELETE_NAMED: &[&str] = &[
-    "key", "prefix", "start", "end", "limit", "all", "return", "session", "lock", "token",
-    "timeout",
+    "key", "prefix", "start", "end", "limit", "all", "return", "precheck", "session", "lock",
+    "token", "timeout",
 ];
 pub(crate) const READ_NAMED: &[&str] = &[
     "key",
@@ -66,6 +66,7 @@ const OF_MANY: &[&str] = &[
     "separator",
     "values",
     "all",
+    "precheck",
 ];
 
 /// Handles `/v1/kv/{key}`, `/v1/kv?key=…` and `/v1/kv?prefix=…`.
@@ -141,6 +142,10 @@ async fn put(
     if ephemeral && caller.session.is_none() {
         return Err(Problem::bad_request("ephemeral", "needs a session that the key belongs to"));
     }
+    let keeps = params.flag("keep")?;
+    if keeps && (ephemeral || params.flag("return")?) {
+        return Err(Problem::bad_request("keep", "cannot be combined with ephemeral or return"));
+    }
     let condition = conditions::of_write(request.headers())?;
     let (parts, body) = request.into_parts();
     let headers = &parts.headers;
@@ -149,7 +154,7 @@ async fn put(
     let command =
         Command::Put { key: key.clone(), value, content_type, ttl_ms, ephemeral, condition };
     let command = returning(command, params.flag("return")?, read_bytes(&caller));
-    let answer = submit(app, Fence::around(fence, command)?, caller, timeout).await;
+    let answer = submit_as(app, (Fence::around(fence, command)?, keeps), caller, timeout).await;
     let answer = answer.map_err(|problem| conditions::explained(problem, headers))?;
     let (output, before) = returned(&answer.output);
     let Output::Put { created } = *output else { return Err(internal()) };

@@ -1,14 +1,13 @@
 //! `/v1/locks`: locks, their holders and their queues.
 
-use super::holders::{described, held, limit_mismatch, lock_not_found, stale, would_deadlock};
+use super::holders::{lock_not_found, stale};
 use super::paging::{self, Page};
 use super::submit::{at, internal, submit};
 use super::{Acting, App, item, sessions, stamped, wait};
 use crate::backend::{
-    Answer, Caller, Command, LockMode, LockOutput, LockRequest, LockState, Output, Permits, Query,
-    Read, Reply, WatchedLock,
+    Answer, Command, LockMode, LockState, Output, Query, Read, Reply, WatchedLock,
 };
-use crate::extract::caller::{Claims, is_known};
+use crate::extract::caller::Claims;
 use crate::extract::conditions::etag;
 use crate::extract::cursor;
 use crate::extract::name;
@@ -19,115 +18,17 @@ use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
-use copycat_extension::Failure;
 use std::time::Duration;
 
 const PATH: &str = "/v1/locks";
 
 pub(crate) const LIST: &[&str] = paging::PARAMS;
 pub(crate) const READ: &[&str] = &["wait", "after", "consistency", "index", "timeout"];
-pub(crate) const ACQUIRE: &[&str] =
-    &["session", "mode", "limit", "permits", "wait", "queue", "deadlock", "timeout"];
 pub(crate) const VALUE: &[&str] = &["session", "token", "timeout"];
 pub(crate) const RELEASE: &[&str] = &["session", "token", "timeout"];
 pub(crate) const VERIFY: &[&str] = &["token", "consistency", "index", "timeout"];
 pub(crate) const REVOKE: &[&str] = &["session", "token", "timeout"];
 pub(crate) const DISMISS: &[&str] = &["session", "timeout"];
-
-fn mode(params: &Params) -> Result<LockMode, Problem> {
-    match params.bytes("mode") {
-        None | Some(b"exclusive") => Ok(LockMode::Exclusive),
-        Some(b"shared") => Ok(LockMode::Shared),
-        Some(_) => Err(Problem::bad_request("mode", "give exclusive or shared")),
-    }
-}
-
-fn permits(params: &Params) -> Result<Option<Permits>, Problem> {
-    let has_mode = params.bytes("mode").is_some();
-    json::decode::permits(params.number("limit")?, params.number("permits")?, has_mode)
-        .map_err(Problem::from)
-}
-
-pub(super) async fn acquire(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
-    let (parts, body) = request.into_parts();
-    let params = Params::parse(parts.uri.query(), ACQUIRE)?;
-    let name = name::from_path(parts.uri.path())?;
-    let (session, caller) = Claims::parse(&params, &parts.headers)?.session()?;
-    let (asked, known) = (params.wait()?.unwrap_or_default(), is_known(&caller));
-    let (mode, permits) = (mode(&params)?, permits(&params)?);
-    let (queue, timeout) = (params.flag("queue")?, params.timeout()?);
-    let refuse_deadlock = match params.bytes("deadlock") {
-        None => false,
-        Some(b"refuse") => true,
-        Some(_) => return Err(Problem::bad_request("deadlock", "give refuse, or leave it out")),
-    };
-    let value = read_lock_value(&parts.headers, body).await?;
-    // Most requests have no body, and do not mean the empty value by that.
-    let value = Some(value).filter(|value| !value.bytes.is_empty());
-    let wait = Some(asked).filter(|wait| !wait.is_zero());
-    let request =
-        LockRequest { lock: name.clone(), mode, wait, queue, permits, value, refuse_deadlock };
-    let answer = ask(&app, request, caller, timeout).await?;
-    let index = answer.index;
-    let mut response = match (&answer.output, not_granted(&app, &answer, known).await) {
-        (_, Some(problem)) => at(problem, &answer).into_response(),
-        (LockOutput::Granted { token, mode }, _) => {
-            json::response(StatusCode::OK, &json::Held::new(&name, session, *token, *mode, index))
-        }
-        (LockOutput::Queued { position, view, .. }, _) => {
-            let lock = described(&app, view, index, known).await;
-            let body = json::Queued::new(&lock, session, *position, index);
-            json::response(StatusCode::ACCEPTED, &body)
-        }
-        _ => return Err(internal()),
-    };
-    if let LockOutput::Queued { wait, .. } | LockOutput::Held { wait, .. } = answer.output {
-        wait::tell(&mut response, asked, wait);
-    }
-    Ok(stamped(response, &answer))
-}
-
-/// Requests a lock.
-pub(super) async fn ask(
-    app: &App,
-    request: LockRequest,
-    caller: Caller,
-    timeout: Duration,
-) -> Result<Reply<LockOutput>, Problem> {
-    let known = is_known(&caller);
-    // The wait is a part of the command. A server that shortened it to another limit would take a
-    // repeat for another command.
-    app.note(|subjects| subjects.add("lock", &request.lock));
-    let most = if known { Duration::MAX } else { app.config.wait };
-    let wait = request.wait.map(|wait| wait.min(most)).filter(|wait| !wait.is_zero());
-    let answer = app.keys()?.acquire(LockRequest { wait, ..request }, caller, timeout).await;
-    answer.map_err(|failure| match failure {
-        Failure::Refused(refusal) if known => Problem::of_known_command(refusal),
-        // A repeat gets the same token, or the same place in the queue.
-        failure => Problem::of_failure(failure, true),
-    })
-}
-
-/// Returns the error of a request that was not granted. Returns `None` if the session has the lock,
-/// or stays in its queue.
-pub(super) async fn not_granted(
-    app: &App,
-    answer: &Reply<LockOutput>,
-    known: bool,
-) -> Option<Problem> {
-    Some(match &answer.output {
-        LockOutput::Granted { .. } | LockOutput::Queued { .. } => return None,
-        LockOutput::WouldDeadlock { view } => {
-            would_deadlock(&described(app, view, answer.index, known).await)
-        }
-        LockOutput::Held { position, view, .. } => {
-            let problem = held(&described(app, view, answer.index, known).await, *position);
-            // A repeat that is recognised as such gets the first reply again.
-            if known { problem } else { problem.retryable() }
-        }
-        LockOutput::LimitMismatch { limit, permits } => limit_mismatch(*limit, *permits),
-    })
-}
 
 pub(super) async fn set_value(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
     let (parts, body) = request.into_parts();

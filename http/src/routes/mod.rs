@@ -2,6 +2,7 @@
 
 mod accept;
 pub(crate) mod acknowledgements;
+pub(crate) mod acquire;
 mod auth;
 pub(crate) mod changes;
 pub(crate) mod cluster;
@@ -27,6 +28,7 @@ pub(crate) mod page;
 mod paging;
 pub(crate) mod past;
 pub(crate) mod post;
+mod precheck;
 pub(crate) mod queries;
 pub(crate) mod quotas;
 mod remove;
@@ -138,7 +140,7 @@ fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
         ("/v1/sessions/{session}/watches/{watch}", delete(watches::unwatch)),
         ("/v1/sessions/{session}/events", get(events::events)),
         ("/v1/locks", get(locks::list)),
-        ("/v1/locks/{name}", get(locks::one).put(locks::acquire).delete(locks::release)),
+        ("/v1/locks/{name}", get(locks::one).put(acquire::acquire).delete(locks::release)),
         ("/v1/locks/{name}/value", put(locks::set_value)),
         ("/v1/locks/{name}/downgrade", post(locks::downgrade)),
         ("/v1/locks/{name}/verify", get(locks::verify)),

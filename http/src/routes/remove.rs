@@ -1,7 +1,7 @@
 //! `DELETE /v1/kv?prefix=…`: deletes all keys with a prefix or in a range.
 
 use super::submit::{internal, returned, submit};
-use super::{App, stamped};
+use super::{App, precheck, stamped};
 use crate::backend::Output;
 use crate::extract::caller::Claims;
 use crate::extract::conditions;
@@ -21,10 +21,13 @@ pub(super) async fn remove(
     conditions::refuse(headers, "not supported when deleting by prefix or range")?;
     let range = scan::range_of(params).map_err(scan::refused)?;
     let (fence, caller) = (Fence::parse(params)?, Claims::parse(params, headers)?.caller()?);
+    let needs = Vec::from_iter(params.flag("precheck")?.then(|| (range.clone(), true)));
     let command = decode::delete_range(range, params.number("limit")?, params.flag("all")?)?;
     let (returns, max_bytes) = (params.flag("return")?, decode::read_bytes(&caller));
     let command = decode::returning(command, returns, max_bytes);
+    let turn = precheck::check(app, needs).await?;
     let answer = submit(app, Fence::around(fence, command)?, caller, params.timeout()?).await?;
+    turn.end(answer.index);
     let (output, items) = returned(&answer.output);
     let Output::DeletedMany { deleted, more } = *output else { return Err(internal()) };
     let items = items.map(json::keys);

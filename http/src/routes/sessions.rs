@@ -13,6 +13,8 @@ use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
+use copycat_extension::locks::NewSession;
+use copycat_protocol::internal::legacy;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -51,14 +53,9 @@ pub(super) async fn register(Acting(app): Acting, request: Request) -> Result<Re
     let key = Claims::parse(&params, &parts.headers)?.key_alone()?;
     let body = read_json(&app.config, &parts.headers, body).await?;
     let new: json::NewSession = json::parse_or_default(&body, app.config.json_depth)?;
-    let name = new.name.unwrap_or_default();
-    if name.len() > NAME_BYTES {
-        return Err(Problem::bad_request(
-            "name",
-            format!("{} bytes; at most {NAME_BYTES}", name.len()),
-        ));
-    }
-    let (session_timeout, known) = (session_timeout(new.timeout.as_deref())?, key.is_some());
+    let name = short_name("name", new.name.unwrap_or_default())?;
+    let (session_timeout, known) =
+        (session_timeout("timeout", new.timeout.as_deref())?, key.is_some());
     let lock_delay = lock_delay(new.lock_delay.as_deref())?;
     let answer = app.backend.open_session(session_timeout, lock_delay, name, key, timeout).await;
     let answer = answer.map_err(|failure| Problem::of_failure(failure, known))?;
@@ -66,6 +63,30 @@ pub(super) async fn register(Acting(app): Acting, request: Request) -> Result<Re
         json::response(StatusCode::CREATED, &json::Begun::new(&answer.output, answer.index));
     locate(&mut response, &format!("{PATH}/{}", answer.output.session));
     Ok(stamped(response, &answer))
+}
+
+/// Reads the session that a request for a lock opens, if it has a `ttl`.
+pub(super) fn of_lock(params: &Params) -> Result<Option<NewSession>, Problem> {
+    let Some(ttl) = params.text("ttl")? else {
+        let stray =
+            ["lock_delay", "session_name"].into_iter().find(|it| params.bytes(it).is_some());
+        return stray.map_or(Ok(None), |name| Err(Problem::bad_request(name, "needs ttl")));
+    };
+    let ms = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
+    let name = short_name("session_name", params.text("session_name")?.unwrap_or_default().into())?;
+    Ok(Some(NewSession {
+        ttl_ms: ms(session_timeout("ttl", Some(ttl))?),
+        lock_delay_ms: ms(lock_delay(params.text("lock_delay")?)?),
+        within: legacy::outer_sessions(&name),
+        name,
+    }))
+}
+
+fn short_name(field: &str, name: String) -> Result<String, Problem> {
+    match name.len() {
+        ..=NAME_BYTES => Ok(name),
+        bytes => Err(Problem::bad_request(field, format!("{bytes} bytes; at most {NAME_BYTES}"))),
+    }
 }
 
 fn lock_delay(given: Option<&str>) -> Result<Duration, Problem> {
@@ -81,13 +102,13 @@ fn lock_delay(given: Option<&str>) -> Result<Duration, Problem> {
     }
 }
 
-fn session_timeout(given: Option<&str>) -> Result<Duration, Problem> {
+fn session_timeout(field: &str, given: Option<&str>) -> Result<Duration, Problem> {
     let Some(text) = given else { return Ok(USUAL_TIMEOUT) };
     match parse_duration(text) {
         Some(timeout) if TIMEOUTS.contains(&timeout) => Ok(timeout),
-        Some(_) => Err(bad_duration("timeout", "give 1s to 24h")),
+        Some(_) => Err(bad_duration(field, "give 1s to 24h")),
         None => Err(bad_duration(
-            "timeout",
+            field,
             &format!("{text:?} is not a duration: write 1500ms, 30s or 5m"),
         )),
     }

@@ -21,6 +21,16 @@ pub(super) async fn submit(
     caller: Caller,
     timeout: Duration,
 ) -> Result<Reply<Output>, Problem> {
+    submit_as(app, (command, false), caller, timeout).await
+}
+
+/// Works like [`submit`]. With `keeps`, the command is a put that keeps the key's TTL and session.
+pub(super) async fn submit_as(
+    app: &App,
+    (command, keeps): (Command, bool),
+    caller: Caller,
+    timeout: Duration,
+) -> Result<Reply<Output>, Problem> {
     app.note_command(&command);
     // The response cannot be made again, so its space is reserved first.
     let mut reserved = app.budget.answers.share();
@@ -33,7 +43,10 @@ pub(super) async fn submit(
     }
     let (known, harmless) = (is_known(&caller), does_nothing_twice(&command));
     let lock = lock_of(&command).filter(|_| !known).map(<[u8]>::to_vec);
-    let answer = app.keys()?.execute(command, caller, timeout).await;
+    let answer = match keeps {
+        true => app.keys()?.rewrite(command, caller, timeout).await,
+        false => app.keys()?.execute(command, caller, timeout).await,
+    };
     let answer = answer.map_err(|failure| match failure {
         Failure::Refused(refusal) if known => Problem::of_known_command(refusal),
         failure => Problem::of_failure(failure, harmless),
@@ -111,7 +124,7 @@ fn refused(output: &Output) -> Option<Problem> {
             );
             Some(Problem::new(Code::BodyTooLarge, detail))
         }
-        // A lock that a command of a batch or with a token requests. Others wait in `locks::ask`.
+        // A lock that a command of a batch or with a token requests. Others wait in `acquire::ask`.
         Output::Held { position, view } => {
             Some(held(&LockState::from(view.clone()), *position).retryable())
         }

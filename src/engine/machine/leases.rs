@@ -20,12 +20,20 @@ impl<E> Context<E> {
         self.principals.open_sessions(self.token, &self.sessions)
     }
 
+    /// Returns whether [`open_session`](Self::open_session) would succeed.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn may_open_session(&self) -> bool {
+        (self.sessions.len() as u64) < self.settings.unwrap_or_default().sessions
+            && !self.is_open(self.next_session())
+    }
+
     /// Opens a session for the current command's token, without a callback. Returns `None` if the
     /// cluster has reached its limit, or this entry has already opened one.
     #[doc(hidden)]
     pub fn open_session(&mut self, name: String, timeout_ms: u64) -> Option<SessionId> {
         let (session, settings) = (self.next_session(), self.settings.unwrap_or_default());
-        if self.sessions.len() as u64 >= settings.sessions || self.is_open(session) {
+        if !self.may_open_session() {
             return None;
         }
         let limits = settings.session_limits;
@@ -43,6 +51,13 @@ impl<E> Context<E> {
     pub fn renew_session(&mut self, session: SessionId) {
         self.sessions.touch(session, self.index(), self.time());
         self.sessions.renewed_by = self.index();
+    }
+
+    /// Gives a session another timeout, which starts now.
+    #[doc(hidden)]
+    pub fn restart_session(&mut self, session: SessionId, timeout_ms: u64) {
+        self.sessions.set_timeout(session, timeout_ms);
+        self.renew_session(session);
     }
 
     /// Ends a session without a callback. The machine must drop what the session had.

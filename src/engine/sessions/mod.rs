@@ -240,6 +240,13 @@ impl Sessions {
         self.by_deadline.insert((session.deadline(), id));
     }
 
+    pub(crate) fn set_timeout(&mut self, id: SessionId, timeout_ms: u64) {
+        let Some(session) = self.open.get_mut(&id).map(Arc::make_mut) else { return };
+        self.by_deadline.remove(&(session.deadline(), id));
+        session.timeout_ms = timeout_ms;
+        self.by_deadline.insert((session.deadline(), id));
+    }
+
     /// Restarts the timeouts of all sessions. This happens at a new leader's first entry, so that
     /// an election expires no session.
     pub(crate) fn reset(&mut self, index: Index, time: u64) {

@@ -79,6 +79,12 @@ features! {
         NumberedFields,
         /// A default history that follows the data, the recent traffic and the disks.
         AgeingHistory,
+        /// Requests for a lock that open a session for it.
+        LockSessions,
+        /// Puts that keep a key's TTL and session, and undos that revive ephemeral keys.
+        WriteBack,
+        /// Space beyond the quotas for the leases of work queues.
+        LeaseReserve,
     }
 }
 

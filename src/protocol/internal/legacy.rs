@@ -140,10 +140,16 @@ pub const RESTORED_TERM: Term = Term::MAX;
 /// Reads a released registration, whose name may end with ` (within 61,64)`. The last eight count.
 #[must_use]
 pub fn registration(view: Register) -> Registration {
-    let list = view.name.strip_suffix(')').and_then(|it| it.rsplit_once(" (within "));
+    Registration { fields: SessionFields { within: outer_sessions(&view.name) }, view }
+}
+
+/// Returns the sessions that the name of a new one says it is within.
+#[must_use]
+pub fn outer_sessions(name: &str) -> Vec<u64> {
+    let list = name.strip_suffix(')').and_then(|it| it.rsplit_once(" (within "));
     let within: Option<_> =
         list.and_then(|(_, it)| it.rsplit(',').take(8).map(|id| id.parse().ok()).collect());
-    Registration { view, fields: SessionFields { within: within.unwrap_or_default() } }
+    within.unwrap_or_default()
 }
 
 /// Returns the end of the name of a session that is opened within another.

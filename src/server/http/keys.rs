@@ -8,6 +8,7 @@ use crate::store::large::without_value;
 use crate::store::{Changes, Follow, Item, Listed, Store};
 use async_lock::Semaphore;
 use async_trait::async_trait;
+use copycat_extension::locks::{Locked, NewSession};
 use copycat_extension::{self as extension, Failure};
 use copycat_http::{
     Answer, Caller, Command, Consistency, KeyRange, KeyView, Keys, LockOutput, LockRequest, Output,
@@ -197,6 +198,26 @@ impl Keys for StoreKeys {
         timeout: Duration,
     ) -> Result<Reply<LockOutput>, Failure> {
         self.acquire_lock(request, caller, timeout).await
+    }
+
+    async fn acquire_with_session(
+        &self,
+        request: (LockRequest, NewSession),
+        caller: Caller,
+        timeout: Duration,
+    ) -> Result<Reply<Locked<LockOutput>>, Failure> {
+        self.open_and_acquire(request, caller, timeout).await
+    }
+
+    async fn rewrite(
+        &self,
+        put: Command,
+        caller: Caller,
+        timeout: Duration,
+    ) -> Result<Reply<Output>, Failure> {
+        // This waits until the server knows the feature level.
+        self.terms_of(&caller, timeout).await?;
+        self.port.rewrite(put, caller, timeout).await
     }
 
     async fn query(&self, query: Query, read: Read) -> Result<Reply<Answer>, Refusal> {

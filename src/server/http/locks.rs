@@ -63,11 +63,11 @@ impl StoreKeys {
         let (end, known_until) = (begin + wait, begin.saturating_add(window));
         // A client whose repeat is recognised may go on with its wait at any server.
         let known = caller.sequence.is_some() || caller.idempotency_key.is_some();
-        let (mut begun, is_bound) = (Wait::new(&self.port, &lock, session), !known && !queue);
+        let (mut begun, is_bound) = (Wait::new(&self.port, &lock, Some(session)), !known && !queue);
         if is_bound {
             begun.bind()?;
         }
-        begun.submit((&command, caller.clone()), is_extended, timeout)?;
+        begun.submit((&command, caller.clone()), None, is_extended, timeout)?;
         let kept = async { if owes_keep_alive { keep_alive().await.err() } else { None } };
         let (answer, unkept) = zip(begun.answer(), kept).await;
         let (reply, output) = Typed::<Store>::output(Typed::within_quota(answer?)?)?;
@@ -88,6 +88,7 @@ impl StoreKeys {
             mode,
             queue,
             is_bound,
+            ends_session: false,
             index,
             wait,
             end,
@@ -120,7 +121,7 @@ impl StoreKeys {
 
     /// Returns the time for which a repeat by this caller is recognised, and whether feature level
     /// 5 is in use. A later repeat would be a new request for the lock.
-    async fn terms_of(
+    pub(super) async fn terms_of(
         &self,
         caller: &Caller,
         timeout: Duration,
@@ -150,7 +151,7 @@ impl StoreKeys {
 
     /// Waits until the session has the lock or has stopped waiting. Returns the state that this
     /// server sees then.
-    async fn until_over(
+    pub(super) async fn until_over(
         &self,
         waiting: &Waiting,
         waiter: &Waiter,
@@ -191,8 +192,9 @@ impl StoreKeys {
                 LockPlace::Neither { view } => {
                     // The session gave up or has ended.
                     let read = Read { index: seen.index, ..local };
-                    if let Err(ended @ Refusal::Session(_)) =
-                        self.port.query(Ask::Session(session), read).await
+                    if !waiting.ends_session
+                        && let Err(ended @ Refusal::Session(_)) =
+                            self.port.query(Ask::Session(session), read).await
                     {
                         return Err(ended);
                     }
@@ -313,24 +315,29 @@ impl StoreKeys {
 }
 
 /// A session that waits for a lock.
-struct Waiting {
-    lock: Vec<u8>,
-    session: u64,
-    mode: store::LockMode,
-    queue: bool,
+pub(super) struct Waiting {
+    pub(super) lock: Vec<u8>,
+    pub(super) session: u64,
+    pub(super) mode: store::LockMode,
+    pub(super) queue: bool,
     /// True if the wait ends with its connection.
-    is_bound: bool,
+    pub(super) is_bound: bool,
+    /// True if the session ends with the wait, unless it gets the lock.
+    pub(super) ends_session: bool,
     /// The index of the request, if the store tells a session's waits apart by it.
-    index: Option<u64>,
-    wait: Duration,
-    end: Duration,
+    pub(super) index: Option<u64>,
+    pub(super) wait: Duration,
+    pub(super) end: Duration,
     /// The time until which a repeat of the command is recognised.
-    known_until: Duration,
-    timeout: Duration,
+    pub(super) known_until: Duration,
+    pub(super) timeout: Duration,
 }
 
 /// Converts the reply to a lock command. Returns `None` if the session waits.
-fn outcome(output: store::Output, wait: Duration) -> Result<Option<LockOutput>, Refusal> {
+pub(super) fn outcome(
+    output: store::Output,
+    wait: Duration,
+) -> Result<Option<LockOutput>, Refusal> {
     Ok(Some(match output {
         store::Output::Granted { token, mode } => LockOutput::Granted { token, mode },
         store::Output::Queued { .. } if !wait.is_zero() => return Ok(None),

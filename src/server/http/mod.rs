@@ -8,6 +8,7 @@ mod frozen;
 mod inspect;
 mod keys;
 mod large;
+mod lock_sessions;
 mod locks;
 mod machine;
 mod members;
@@ -70,9 +71,12 @@ pub(super) struct ServerBackend {
 impl ServerBackend {
     /// Creates a backend that also serves keys and locks.
     pub(super) fn with_keys(port: Arc<Port>) -> Self {
+        use copycat_extension::Command::{Lock, Rewrite, Wait};
         let keys = Some(StoreKeys::new(Typed::new(port.clone())));
         let logged = |bytes: &[u8]| match copycat_extension::decode(bytes) {
-            Some(copycat_extension::Command::Wait { request, .. }) => keys::told(&request),
+            Some(Wait { request, .. } | Lock { request, .. } | Rewrite { request }) => {
+                keys::told(&request)
+            }
             Some(command) => Some(copycat_http::show_extended(&command)),
             None => keys::told(bytes),
         };

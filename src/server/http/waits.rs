@@ -6,6 +6,7 @@ use crate::server::port::{Caller, Read, Typed};
 use crate::server::requests::Awaited;
 use crate::server::requests::{Refusal, Reply};
 use crate::store::{Command, Store};
+use copycat_extension::locks::NewSession;
 use copycat_extension::waits::Ticket;
 use copycat_extension::{self as extension, Answer, Query};
 use copycat_protocol::Consistency;
@@ -34,7 +35,8 @@ pub(super) struct Wait {
 struct Place {
     port: Typed<Store>,
     lock: Vec<u8>,
-    session: u64,
+    /// `None` if the request opens its session.
+    session: Option<u64>,
     ticket: Option<Ticket>,
 }
 
@@ -67,7 +69,7 @@ impl Asked {
 }
 
 impl Wait {
-    pub(super) fn new(port: &Typed<Store>, lock: &[u8], session: u64) -> Self {
+    pub(super) fn new(port: &Typed<Store>, lock: &[u8], session: Option<u64>) -> Self {
         let place = Place { port: port.clone(), lock: lock.to_vec(), session, ticket: None };
         Self { place, bound: None, left: Arc::default(), asked: Asked::Over }
     }
@@ -91,15 +93,21 @@ impl Wait {
     pub(super) fn submit(
         &mut self,
         (command, caller): (&Command, Caller),
+        new: Option<NewSession>,
         is_extended: bool,
         timeout: Duration,
     ) -> Result<(), Refusal> {
         let (port, request) = (&self.place.port, encode_operation(command));
         let bound = self.bound.as_ref().filter(|_| is_extended);
         self.place.ticket = bound.map(|it| Ticket { host: port.host(), number: it.number });
-        let encoded = match self.place.ticket {
-            Some(ticket) => extension::encode(&extension::Command::Wait { ticket, request }),
-            None => request,
+        let encoded = match (new, self.place.ticket) {
+            (Some(session), ticket) => {
+                extension::encode(&extension::Command::Lock { session, ticket, request })
+            }
+            (None, Some(ticket)) => {
+                extension::encode(&extension::Command::Wait { ticket, request })
+            }
+            (None, None) => request,
         };
         let command = (encoded, Store::mode(command));
         self.asked = Asked::For(port.operate_for(command, caller, timeout, self.left.clone())?);
@@ -151,8 +159,8 @@ fn is_transient(refusal: Refusal) -> bool {
 }
 
 impl Place {
-    /// Ends the wait through the log. A lock that was granted before is not released. The attempts
-    /// outlast the wait's own time, since log time may stand still during an outage.
+    /// Ends the wait through the log. A granted lock is released only if its session
+    /// is new. The attempts outlast the wait's time, since log time may stand still in an outage.
     async fn withdraw(&self, mut asked: Asked) {
         let _ = asked.answer().await;
         while self.attempt(&asked).await.is_err_and(is_transient) {
@@ -163,13 +171,17 @@ impl Place {
     async fn attempt(&self, asked: &Asked) -> Result<(), Refusal> {
         // The client's token may have lost its right.
         let port = Typed::<Store>::new(self.port.own().await);
-        let (lock, session) = (self.lock.clone(), self.session);
-        match (asked, self.ticket) {
-            (&Asked::By(index), _) => {
+        let lock = self.lock.clone();
+        match (asked, self.session, self.ticket) {
+            (Asked::By(_) | Asked::Perhaps, None, Some(ticket)) => {
+                let command = extension::Command::Abandon { lock, ticket };
+                port.execute_extended(command, Caller::default(), ATTEMPT).await?;
+            }
+            (&Asked::By(index), Some(session), _) => {
                 let command = Command::Dismiss { lock, session, wait: Some(index) };
                 port.operate(command, Caller::default(), ATTEMPT).await?;
             }
-            (Asked::Perhaps, Some(ticket)) => {
+            (Asked::Perhaps, Some(session), Some(ticket)) => {
                 let command = extension::Command::EndWait { lock, session, ticket };
                 port.execute_extended(command, Caller::default(), ATTEMPT).await?;
             }

@@ -2,7 +2,7 @@
 
 use super::{Caller, Read, Typed};
 use crate::engine::Configuration;
-use crate::engine::machine::{Ask, CompactionMode, Executor, Outcome};
+use crate::engine::machine::{Ask, CompactionMode, Executor, Outcome, encode_operation};
 use crate::server::attendance::Attendance;
 use crate::server::inbox::{Event, Inspector};
 use crate::server::memory;
@@ -59,6 +59,28 @@ impl Typed<Store> {
         drop(command);
         let reply = Self::within_quota(self.submit(submit, timeout).await?)?;
         let (reply, output) = Self::output(reply)?;
+        Ok(reply.with(output))
+    }
+
+    /// Refuses a feature that the cluster does not use yet. Clients try such commands on their own,
+    /// which must not raise the level and so end the way back from an upgrade.
+    pub(crate) fn require(&self, feature: Feature) -> Result<(), Refusal> {
+        let level = self.view().configuration.feature_level.used;
+        if feature.is_in(level) { Ok(()) } else { Err(feature.missing()) }
+    }
+
+    /// Works like [`execute`](Self::execute) for a put that keeps the key's TTL and session.
+    pub(crate) async fn rewrite(
+        &self,
+        put: store::Command,
+        caller: Caller,
+        timeout: Duration,
+    ) -> Result<Reply<store::Output>, Failure> {
+        self.require(Feature::WriteBack)?;
+        let command = encode(&Command::Rewrite { request: encode_operation(&{ put }) });
+        let submit = Self::encoded_submission(command, CompactionMode::Default, caller);
+        let (reply, output) =
+            Self::output(Self::within_quota(self.submit(submit, timeout).await?)?)?;
         Ok(reply.with(output))
     }
 

@@ -1,7 +1,7 @@
 //! The way of every entry through the store: it is decoded, checked and applied.
 
 use super::interplay::Interplay;
-use super::{Command, Etcd, Extended, Group, Keys, Released};
+use super::{Command, Etcd, Extended, Group, Keys, Locks, Released};
 use crate::bounds::{DECODED_BYTES, Sums};
 use crate::etcd::PlainPut;
 use crate::keys::puts::{self, Guard, Put};
@@ -9,6 +9,7 @@ use crate::quotas::growth::{Odds, Plan};
 use crate::subject::{Reply, Turn};
 use crate::{Condition, Context, Event, Output, SessionId, Store};
 use copycat_engine::machine::{Decoded, GREAT_EFFORT, Principal, encode_operation};
+use copycat_extension::locks::NewSession;
 use copycat_extension::quotas::{Exceeded, share_of};
 use copycat_extension::{etcd, is_extended, waits::Ticket};
 use copycat_protocol::internal::Feature;
@@ -23,9 +24,11 @@ const EXPANSION: u64 = 64;
 /// A decoded command in one of its encodings. Plain puts stay in the bytes of the entry.
 pub(crate) enum Entry<'a> {
     Put((Option<Guard<'a>>, Put<'a>, Condition)),
+    Rewrite((Option<Guard<'a>>, Put<'a>, Condition)),
     EtcdPut(PlainPut<'a>),
     Released(Released),
     Wait(Released, Ticket),
+    Lock(Released, Option<Ticket>, NewSession),
     Extended(Extended),
 }
 
@@ -45,24 +48,42 @@ impl<'a> Entry<'a> {
             let put = puts::borrowed(bytes).map(Self::Put);
             return put.or_else(|| released(bytes).map(Self::Released));
         }
-        PlainPut::of(bytes).map(Self::EtcdPut).or_else(|| match copycat_extension::decode(bytes)? {
-            Extended::Wait { ticket, request } => released(&request)
+        if let Some(put) = puts::rewritten(bytes) {
+            return puts::borrowed(put).map(Self::Rewrite);
+        }
+        let for_lock = |request: &[u8]| {
+            released(request)
                 .filter(|it| matches!(it, Released::Acquire { .. } | Released::Claim { .. }))
-                .map(|request| Self::Wait(request, ticket)),
+        };
+        PlainPut::of(bytes).map(Self::EtcdPut).or_else(|| match copycat_extension::decode(bytes)? {
+            Extended::Wait { ticket, request } => Some(Self::Wait(for_lock(&request)?, ticket)),
+            Extended::Lock { session, ticket, request } => {
+                Some(Self::Lock(for_lock(&request)?, ticket, session))
+            }
+            Extended::Rewrite { .. } => None,
             command => Some(Self::Extended(command)),
         })
     }
 
     pub(crate) fn command(&self) -> Command<'_> {
         match self {
-            Self::Put((None, put, condition)) => Command::Keys(Keys::Put(*put, condition)),
-            Self::Put((Some(guard), put, condition)) => {
+            Self::Put((None, put, condition)) | Self::Rewrite((None, put, condition)) => {
+                Command::Keys(Keys::Put(*put, condition))
+            }
+            Self::Put((Some(guard), put, condition))
+            | Self::Rewrite((Some(guard), put, condition)) => {
                 let put = Command::Keys(Keys::Put(*put, condition));
                 Command::Group(Group::Guarded(*guard, put.into()))
             }
             Self::EtcdPut(put) => Command::Etcd(Etcd::Put(*put)),
             Self::Released(command) => Command::of(command, None),
             Self::Wait(request, ticket) => Command::of(request, Some(*ticket)),
+            Self::Lock(request, ticket, new) => match Command::of(request, *ticket) {
+                Command::Locks(Locks::Request(lock, wish, ticket)) => {
+                    Command::Locks(Locks::Open(lock, wish, ticket, new))
+                }
+                _ => unreachable!("only a request for a lock is decoded"),
+            },
             Self::Extended(command) => Command::of_extended(command),
         }
     }
@@ -71,6 +92,8 @@ impl<'a> Entry<'a> {
     pub(crate) fn level(&self) -> u32 {
         match self {
             Self::Put(_) => 1,
+            Self::Rewrite(_) => Feature::WriteBack.level(),
+            Self::Lock(..) => Feature::LockSessions.level(),
             Self::EtcdPut(_) | Self::Wait(..) => Feature::Extension.level(),
             Self::Released(command) => command.level(),
             Self::Extended(command) => command.level(),
@@ -83,13 +106,19 @@ impl<'a> Entry<'a> {
         store: &Store,
         index: Option<u64>,
         memory: Option<u64>,
+        level: u32,
     ) -> Result<(), Exceeded> {
         let puts = if let Self::Released(command) = self { puts::puts(command) } else { 0 };
         let (command, mut plan) = (self.command(), Plan::new(store, index, puts));
         if !command.subject().frees() {
             command.subject().grow(&mut plan, Odds::Alone);
         }
-        plan.check(memory)
+        plan.check(memory).or_else(|why| {
+            match Feature::LeaseReserve.is_in(level) && plan.fits_reserve(&why) {
+                true => Ok(()),
+                false => Err(why),
+            }
+        })
     }
 
     /// Applies the command, or declines it if it would exceed a quota.
@@ -99,8 +128,9 @@ impl<'a> Entry<'a> {
         session: SessionId,
         context: &mut Context<Event>,
     ) -> Reply {
-        let (index, mut turn) = (context.index(), Turn { session, ..Turn::default() });
-        if let Err(why) = self.check(store, Some(index), store.quotas.memory) {
+        let keeps_life = matches!(self, Self::Rewrite(_));
+        let (index, mut turn) = (context.index(), Turn { session, keeps_life, ..Turn::default() });
+        if let Err(why) = self.check(store, Some(index), store.quotas.memory, context.level()) {
             context.decline(why.encode());
             return Reply::Released(Output::Done);
         }
@@ -113,7 +143,11 @@ impl<'a> Entry<'a> {
             Self::Released(_) => store.batches.end(index),
             // These may change a bound of the history without changing a key.
             Self::Extended(_) => store.trim_history(context),
-            Self::Put(_) | Self::EtcdPut(_) | Self::Wait(..) => {}
+            Self::Put(_)
+            | Self::EtcdPut(_)
+            | Self::Rewrite(_)
+            | Self::Lock(..)
+            | Self::Wait(..) => {}
         }
         store.defragment();
         reply
@@ -179,6 +213,8 @@ impl Store {
         if self.memory() + command.len() as u64 * EXPANSION <= share_of(memory) {
             return Ok(());
         }
-        Entry::new(command).map_or(Ok(()), |entry| entry.check(self, None, Some(memory)))
+        // What a lower level forbids is declined when it is applied.
+        let level = copycat_engine::LEVEL;
+        Entry::new(command).map_or(Ok(()), |entry| entry.check(self, None, Some(memory), level))
     }
 }

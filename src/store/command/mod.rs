@@ -113,7 +113,10 @@ impl<'a> Command<'a> {
             Extended::SetQuota(quota) => Self::Quotas(Quotas::Set(quota)),
             Extended::SetMemory { bytes } => Self::Quotas(Quotas::SetMemory(*bytes)),
             Extended::Acknowledge { keys } => Self::Quotas(Quotas::Acknowledge(keys)),
-            Extended::Wait { .. } => unreachable!("an entry has the decoded request instead"),
+            Extended::Abandon { lock, ticket } => Self::Locks(Locks::Abandon(lock, *ticket)),
+            Extended::Wait { .. } | Extended::Lock { .. } | Extended::Rewrite { .. } => {
+                unreachable!("an entry has the decoded request instead")
+            }
             Extended::EndWait { lock, session, ticket } => {
                 Self::Locks(Locks::EndWait(lock, *session, *ticket))
             }

@@ -115,7 +115,7 @@ impl Store {
         rights: Rights<'_>,
     ) -> Result<(), AccessError> {
         match (rights.check_range(&undo.range, Right::Write), &undo.scope) {
-            (Err(_), Scope::Index(_) | Scope::Indexes(_)) => {
+            (Err(_), Scope::Index(_) | Scope::Indexes(_) | Scope::Revive(_)) => {
                 rights.visible(Space::Keys, &undo.range)?;
                 let (changes, touches) = self.reverted(undo);
                 let mut keys =
@@ -215,7 +215,12 @@ impl Store {
         undo: &Undo,
         context: &mut Context<Event>,
     ) -> Result<Undone, Error> {
-        let plan = self.plan_undo(undo, context.index() - 1, context.level())?;
+        let mut plan = self.plan_undo(undo, context.index() - 1, context.level())?;
+        for (step, record) in plan.iter_mut().filter(|_| matches!(undo.scope, Scope::Revive(_))) {
+            if !self.keys.contains_key(record.key()) && context.is_open(record.meta().session) {
+                *step = Step::Restore;
+            }
+        }
         if let Err(exceeded) = self.check_plan(&plan) {
             context.decline(exceeded.encode());
             return Ok(Undone::default());

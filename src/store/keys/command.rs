@@ -137,7 +137,17 @@ impl<'a> Subject<'a> for Command<'a> {
             Self::Put(put, _) | Self::Create(put) if put.ephemeral && turn.session == 0 => {
                 Output::NoSession
             }
-            Self::Put(put, _) => Output::Put { created: store.put(put.key, value(put), context) },
+            Self::Put(put, _) => {
+                let mut value = value(put);
+                if turn.keeps_life
+                    && let Some(there) = store.keys.get(put.key).map(crate::Record::meta)
+                {
+                    let kept = there.expiry.filter(|_| put.ttl_ms == 0);
+                    value.life = Life::New(kept.map_or(put.ttl_ms, |it| it.ttl_ms));
+                    value.session = there.session;
+                }
+                Output::Put { created: store.put(put.key, value, context) }
+            }
             Self::Create(put) => store.create(put.key, value(put), context),
             Self::Add { key, by, ttl_ms, .. } => store.add(key, by, ttl_ms, context),
             Self::Touch { key, ttl_ms, .. } => store.touch(key, ttl_ms, context),

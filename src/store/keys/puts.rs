@@ -8,6 +8,8 @@ use copycat_protocol::limited;
 /// The first bytes of an encoded [`Command::Put`] and of a [`Command::Guarded`].
 const PUT: u8 = 0;
 const GUARDED: u8 = 5;
+/// The same of a [`copycat_extension::Command::Rewrite`].
+const REWRITE: &[u8] = &[0xf0, 10];
 
 /// The fields of a [`Command::Put`], which may stay in the bytes of its entry.
 #[derive(Clone, Copy)]
@@ -62,9 +64,16 @@ pub(crate) fn puts(command: &Command) -> u32 {
     }
 }
 
+/// Returns the encoded put in a rewrite.
+pub(crate) fn rewritten(operation: &[u8]) -> Option<&[u8]> {
+    let (put, rest) = limited::take(operation.strip_prefix(REWRITE)?).ok()?;
+    rest.is_empty().then_some(put)
+}
+
 /// Returns the key and the value in an encoded command, if that is a single put. Unlike the
 /// decoding of the command, this allocates nothing, and does not check the other fields.
 pub(crate) fn single(operation: &[u8]) -> Option<(&[u8], &[u8])> {
+    let operation = rewritten(operation).unwrap_or(operation);
     let fields = operation.strip_prefix(&[PUT]).or_else(|| operation.strip_prefix(etcd::PUT))?;
     limited::take(fields).ok().map(|(put, _)| put)
 }
@@ -124,7 +133,7 @@ pub(crate) fn carried(operation: &[u8], index: u64) -> Option<(Load, Pairs)> {
         etcd::each_put(&operation, |put| pairs.push((put.key.clone(), put.value.clone())));
         return Some((etcd::load(&operation), pairs));
     }
-    let command = decode_operation(operation)?;
+    let command = decode_operation(rewritten(operation).unwrap_or(operation))?;
     let load = load(&command);
     values(command, index, &mut pairs);
     Some((load, pairs))

@@ -7,6 +7,7 @@ use crate::quotas::growth::{Odds, Plan};
 use crate::subject::{Reply, Subject, Turn};
 use crate::{Context, Event, LockValue, Output, Permits, SessionId, Store};
 use copycat_engine::machine::{CompactionMode, Principal};
+use copycat_extension::locks::NewSession;
 use copycat_extension::waits::{Host, Ticket};
 use copycat_protocol::access::{AccessError, ClusterRight, Need, Right};
 use copycat_protocol::audit::Subjects;
@@ -21,6 +22,9 @@ const SEARCH_PARTS: u64 = 4096;
 pub(crate) enum Command<'a> {
     /// With a ticket, the wait also ends with its server.
     Request(&'a [u8], Wish, Option<Ticket>),
+    /// The same for a new session.
+    Open(&'a [u8], Wish, Option<Ticket>, &'a NewSession),
+    Abandon(&'a [u8], Ticket),
     SetValue(&'a [u8], Option<u64>, &'a LockValue),
     Downgrade(&'a [u8], Option<u64>),
     Unlock(&'a [u8], Option<u64>),
@@ -49,6 +53,8 @@ impl Command<'_> {
             | Self::SetValue(lock, ..)
             | Self::Downgrade(lock, _)
             | Self::Unlock(lock, _)
+            | Self::Open(lock, ..)
+            | Self::Abandon(lock, _)
             | Self::EndWait(lock, ..) => (lock, None),
             Self::Revoke(lock, session) => (lock, Some(Need::Holder(session))),
             Self::Dismiss { lock, session, .. } => (lock, Some(Need::Session(session))),
@@ -62,7 +68,8 @@ impl Command<'_> {
 impl<'a> Subject<'a> for Command<'a> {
     fn validate(&self, sums: &mut Sums) -> bool {
         match self {
-            Self::Request(lock, wish, _) => {
+            Self::Open(_, wish, _, new) if wish.queue || !new.is_valid() => false,
+            Self::Request(lock, wish, _) | Self::Open(lock, wish, ..) => {
                 sums.count(if wish.refuse_deadlock { SEARCH_PARTS } else { LOCK_PARTS })
                     && is_put_small(lock, "")
                     && wish.permits.is_none_or(are_permits_valid)
@@ -70,9 +77,11 @@ impl<'a> Subject<'a> for Command<'a> {
             }
             Self::SetValue(.., value) => sums.count(TOKEN_PARTS) && is_value_small(value),
             Self::Downgrade(..) | Self::Unlock(..) => sums.count(TOKEN_PARTS),
-            Self::Revoke(..) | Self::Dismiss { .. } | Self::EndWait(..) | Self::EndOrphans(_) => {
-                true
-            }
+            Self::Abandon(..)
+            | Self::Revoke(..)
+            | Self::Dismiss { .. }
+            | Self::EndWait(..)
+            | Self::EndOrphans(_) => true,
         }
     }
 
@@ -82,15 +91,18 @@ impl<'a> Subject<'a> for Command<'a> {
 
     fn frees(&self) -> bool {
         match self {
-            Self::Request(..) | Self::SetValue(..) | Self::Downgrade(..) => false,
+            Self::Request(..) | Self::SetValue(..) | Self::Open(..) | Self::Downgrade(..) => false,
             Self::Unlock(..) | Self::Revoke(..) | Self::Dismiss { .. } => true,
-            Self::EndWait(..) | Self::EndOrphans(_) => true,
+            Self::EndWait(..) | Self::Abandon(..) | Self::EndOrphans(_) => true,
         }
     }
 
     fn authorize(&self, _: &Store, caller: &Principal<'_>) -> Result<(), AccessError> {
-        if let Self::EndWait(..) | Self::EndOrphans(_) = self {
+        if let Self::EndWait(..) | Self::Abandon(..) | Self::EndOrphans(_) = self {
             return caller.rights.check_cluster(ClusterRight::Admin);
+        }
+        if matches!(self, Self::Open(..)) && !caller.rights.sessions() {
+            return Err(AccessError::Sessions);
         }
         caller.check_all(|need| self.needs(need))
     }
@@ -101,25 +113,29 @@ impl<'a> Subject<'a> for Command<'a> {
 
     fn cost(&self, store: &Store) -> u64 {
         match *self {
-            Self::Request(lock, Wish { refuse_deadlock: true, .. }, _) => {
+            Self::Request(lock, Wish { refuse_deadlock: true, .. }, _)
+            | Self::Open(lock, Wish { refuse_deadlock: true, .. }, ..) => {
                 let steps = store.locks.get(lock).map_or(0, |it| store.search_steps(it, true));
                 store.of_lock(lock) + steps / LISTED
             }
-            Self::Request(lock, ..) | Self::SetValue(lock, ..) => store.of_lock(lock),
+            Self::Request(lock, ..) | Self::SetValue(lock, ..) | Self::Open(lock, ..) => {
+                store.of_lock(lock)
+            }
             Self::Downgrade(lock, _)
             | Self::Unlock(lock, _)
             | Self::Revoke(lock, _)
             | Self::Dismiss { lock, .. }
-            | Self::EndWait(lock, ..) => store.of_release(lock),
+            | Self::EndWait(lock, ..)
+            | Self::Abandon(lock, _) => store.of_release(lock) + store.of_lock_sessions(lock),
             Self::EndOrphans(_) => store.waiting.len() as u64,
         }
     }
 
     fn grow(&self, plan: &mut Plan<'a>, _: Odds) {
         match self {
-            Self::Request(..) | Self::SetValue(..) => plan.claims += 1,
+            Self::Request(..) | Self::SetValue(..) | Self::Open(..) => plan.claims += 1,
             Self::Downgrade(..) | Self::Unlock(..) | Self::Revoke(..) | Self::Dismiss { .. } => {}
-            Self::EndWait(..) | Self::EndOrphans(_) => {}
+            Self::EndWait(..) | Self::Abandon(..) | Self::EndOrphans(_) => {}
         }
     }
 
@@ -131,6 +147,17 @@ impl<'a> Subject<'a> for Command<'a> {
                     store.host_wait(lock, *position, context.index(), ticket);
                 }
                 output
+            }
+            Self::Open(lock, ref wish, ticket, new) => {
+                return Reply::Extended(store.lock_in_new_session(
+                    (lock, wish, ticket),
+                    new,
+                    context,
+                ));
+            }
+            Self::Abandon(lock, ticket) => {
+                store.abandon(lock, ticket, context);
+                return Reply::DONE;
             }
             Self::SetValue(lock, token, value) => {
                 store.set_lock_value(lock, turn.session, (token, value.clone()), context)

@@ -43,6 +43,7 @@ impl Store {
         lock.changed = Local(context.index());
         Self::touch_lock(name, context);
         self.part(session).locks.insert(name.into());
+        self.start_ttl(name, (session, token, mode), context);
         token
     }
 

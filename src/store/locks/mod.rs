@@ -30,6 +30,7 @@ mod more;
 pub(crate) mod nesting;
 mod releases;
 mod requests;
+pub(crate) mod sessions;
 mod state;
 
 pub(super) use more::More;
@@ -451,7 +452,7 @@ impl Store {
         self.claim_bytes -= lock.holders.remove(&token)?.claim.bytes(name);
         lock.changed = Local(context.index());
         if !waits || !self.leave_queue(name, session, context) {
-            self.forget_lock(name, session);
+            self.forget_lock(name, session, context);
         }
         Some(true)
     }
@@ -479,7 +480,7 @@ impl Store {
             );
         }
         if lock.token(session).is_none() {
-            self.forget_lock(name, session);
+            self.forget_lock(name, session, context);
         }
         true
     }
@@ -506,7 +507,8 @@ impl Store {
     }
 
     /// Removes a lock from the part of a session that neither holds it nor waits for it any more.
-    fn forget_lock(&mut self, name: &[u8], session: SessionId) {
+    fn forget_lock(&mut self, name: &[u8], session: SessionId, context: &mut Context<Event>) {
+        self.note_left(name, session, context);
         if let Some(part) = self.parts.get_mut(&session) {
             part.locks.remove(name);
         }

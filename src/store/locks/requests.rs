@@ -61,7 +61,7 @@ pub(super) fn covers(held: LockMode, asked: LockMode) -> bool {
 
 /// Returns the length of a wait. It must end while its idempotency key is kept. That bound is not
 /// in the command, whose retry has to be equal even if the setting has changed.
-fn length(wait_ms: u64, context: &Context<Event>) -> u64 {
+pub(super) fn length(wait_ms: u64, context: &Context<Event>) -> u64 {
     let window = context.settings().filter(|_| context.is_keyed()).map(|it| it.idempotency_window);
     let most = window.and_then(|window| u64::try_from(window.as_millis() / 2).ok());
     wait_ms.min(most.unwrap_or(u64::MAX))

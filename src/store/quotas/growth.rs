@@ -15,6 +15,11 @@ const LONGEST_NUMBER: usize = 20;
 /// Locks and watches may always take this fraction of the memory quota, so that clients can still
 /// coordinate while the cluster refuses data.
 const COORDINATION_SHARE: u64 = 4;
+/// The prefix of the leases of work queues. Workers could not drain a queue that has filled the
+/// cluster, so small values there may take this much memory whatever the total is.
+const LEASES: &[u8] = b"leases/";
+const LEASE_BYTES: u64 = 256;
+const LEASE_RESERVE: u64 = 512 * 1024;
 
 /// The amounts that some keys count for in quotas.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -158,6 +163,24 @@ impl<'a> Plan<'a> {
         let mut weight = self.store.weight(&key);
         weight += Weight::new(&key, value, content_type);
         self.write(key.into(), weight, false);
+    }
+
+    /// Returns whether the plan only writes leases, and their reserve covers what it exceeds.
+    pub(crate) fn fits_reserve(&self, exceeded: &Exceeded) -> bool {
+        let is_total = match &exceeded.limit {
+            Limit::PrefixBytes(prefix) | Limit::PrefixKeys(prefix) => prefix.is_empty(),
+            limit => matches!(limit, Limit::Bytes | Limit::Memory),
+        };
+        let is_lease =
+            |key: &[u8], bytes| key.starts_with(LEASES) && bytes <= key.len() as u64 + LEASE_BYTES;
+        let range = KeyRange::of_prefix(LEASES.to_vec());
+        let mut all = list::within(&self.store.keys, &range)
+            .map(Weight::of)
+            .chain(self.writes.values().copied());
+        is_total
+            && self.claims == 0
+            && self.writes.iter().all(|(key, weight)| is_lease(key, weight.bytes))
+            && all.try_fold(LEASE_RESERVE, |left, it| left.checked_sub(it.memory)).is_some()
     }
 
     /// Checks the plan against all quotas. `memory` is the limit of the smallest voter.

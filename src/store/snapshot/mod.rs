@@ -13,7 +13,7 @@
 pub(crate) mod records;
 
 use super::Target;
-use super::locks::{Lock, More, Wait, nesting::Nesting};
+use super::locks::{Lock, More, Wait, nesting::Nesting, sessions::LockSession};
 use super::{Keys, Part, Store};
 use crate::etcd::{Alarms, Leases};
 use crate::history::removed::{FrozenRemoved, Local, Removed};
@@ -44,6 +44,7 @@ copycat_protocol::numbered_fields! {
         1 => alarms: Alarms,
         /// Only a server that lacks memory has these, and then writes this version at level 6, too.
         2 => shed: Shed,
+        3 => lock_sessions: Vec<(SessionId, LockSession)>,
     }
 }
 
@@ -65,6 +66,7 @@ pub(super) struct FrozenStore {
     leases: Leases,
     alarms: Alarms,
     nesting: Nesting,
+    lock_sessions: OrdMap<SessionId, LockSession>,
     history: Option<FrozenHistory>,
     absences: BTreeMap<u64, u64>,
 }
@@ -88,6 +90,7 @@ impl FrozenStore {
             leases: store.leases.clone(),
             alarms: store.alarms.clone(),
             nesting: store.nesting.clone(),
+            lock_sessions: store.lock_sessions.clone(),
             absences: store.absences.clone(),
         }
     }
@@ -124,6 +127,7 @@ impl Frozen for FrozenStore {
     }
 
     fn write_and_drop(mut self: Box<Self>, writer: &mut SnapshotWriter) {
+        self.fields.lock_sessions = take(&mut self.lock_sessions).into_iter().collect();
         let version = match self.event_bound {
             _ if self.has_fields || !self.fields.is_empty() => VERSION,
             _ if self.history.as_ref().is_some_and(FrozenHistory::is_of_level_6) => 8,
@@ -210,7 +214,8 @@ pub(super) fn read(reader: &mut SnapshotReader<'_>, empty: Store) -> Result<Stor
         read_leases(reader, version, &mut store)?;
     }
     if version >= 9 {
-        let StoreFields { alarms, shed } = reader.read()?;
+        let StoreFields { alarms, shed, lock_sessions } = reader.read()?;
+        store.lock_sessions = lock_sessions.into_iter().collect();
         (store.alarms, store.has_fields) = (alarms, shed == Shed::default());
         store.history.prepend(shed);
     }

@@ -6,6 +6,7 @@ mod clients;
 mod history;
 mod init;
 mod life;
+mod lock_sessions;
 mod matrix;
 mod native;
 mod quotas;

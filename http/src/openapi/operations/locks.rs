@@ -4,7 +4,7 @@ use super::super::errors::{
     BACKEND, BY_PATH, FENCED, HELD, NO_LOCK, NUMBERED, RAW_BODY, READ, TIMED,
 };
 use super::{ANY, COMMAND, JSON, OF_COMMAND, OF_READ, Operation, bytes, shape};
-use crate::routes::locks;
+use crate::routes::{acquire, locks};
 
 pub(super) fn all() -> Vec<Operation> {
     const PATH: &str = "/v1/locks/{name}";
@@ -32,7 +32,11 @@ pub(super) fn all() -> Vec<Operation> {
             .fails(&[BACKEND, TIMED, READ, NO_LOCK, BY_PATH]),
         Operation::new("put", PATH, "acquire", "Asks for a lock")
             .about(
-                "First come, first served. A session that asks again gets the same fencing token, \
+                "With `ttl`, the request opens a session for this lock, and returns it as \
+                 `session`. Its keep-alive renews the lock, and it ends when the lock is released \
+                 or revoked, or the wait fails. Retry such a request with an `Idempotency-Key`: \
+                 without one, a lost response leaves the lock held for the TTL.\n\n\
+                 First come, first served. A session that asks again gets the same fencing token, \
                  or keeps its place in the queue. It leaves the queue when its wait ends or its \
                  connection closes. With `queue`, it stays, and gets the event `lock_acquired` at \
                  its turn. A retry with the same number or idempotency key says how the wait \
@@ -50,7 +54,7 @@ pub(super) fn all() -> Vec<Operation> {
                  `Content-Type`: who leads, and where. Asked again with another one, the lock has \
                  that one.",
             )
-            .takes(locks::ACQUIRE, COMMAND)
+            .takes(acquire::PARAMS, COMMAND)
             .maybe(ANY, bytes())
             .answers(200, "The session has the lock.", vec![(JSON, shape("Held"))])
             .answers(202, "The session stays in the queue.", vec![(JSON, shape("Queued"))])

@@ -57,8 +57,9 @@ pub(super) fn all() -> Vec<Operation> {
              addition is not possible (422) or the session of an ephemeral key is not open (410), \
              no operation is carried out.",
         )
-        .takes(commands::PARAMS, COMMAND)
+        .takes(commands::TRANSACTION, COMMAND)
         .body(JSON, shape("Transaction"))
+        .fails(&[CONDITIONAL])
         .answers(200, "One of the lists was carried out.", vec![(JSON, shape("TransactionAnswer"))])
         .stamped(OF_COMMAND)
         .fails(&[BACKEND, TIMED, NUMBERED, NUMBERS, FENCED, JSON_BODY, OPERATIONS]),

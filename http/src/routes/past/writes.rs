@@ -63,7 +63,10 @@ pub(crate) async fn undo(Acting(app): Acting, request: Request) -> Result<Respon
         unchanged_since.iter_mut().chain([index]).for_each(|it| *it = app.backend.index_of(*it));
     }
     let (field, subject) = match undo.scope {
-        Scope::Index(_) => ("index", "undo"),
+        Scope::Revive(_) if !app.uses(Feature::WriteBack) => {
+            return Err(Problem::of_command(Feature::WriteBack.missing(), false));
+        }
+        Scope::Index(_) | Scope::Revive(_) => ("index", "undo"),
         Scope::Indexes(_) => ("indexes", "undo"),
         Scope::To { .. } => ("to", "undo_to"),
     };

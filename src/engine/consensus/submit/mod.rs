@@ -68,6 +68,13 @@ impl<D: Disk> Engine<D> {
         }
     }
 
+    /// Returns whether a submission repeats a keyed command that only frees something. Its saved
+    /// answer holds even after the end of its session, which it may have caused.
+    fn repeats_release(&self, submit: &Submit, time: u64) -> bool {
+        matches!(submit, Submit::Command { operation, sequence: 0, key: Some(key), .. }
+            if self.state().sessions().keys.has(key, time) && self.frees(operation))
+    }
+
     /// Returns the reason why this server does not accept a submission now, if there is one.
     fn refusal(&mut self, now: Now, id: RequestId, submit: &Submit, time: u64) -> Option<Unserved> {
         let is_repeat = self.is_repeat(submit, time);
@@ -164,7 +171,10 @@ impl<D: Disk> Engine<D> {
             }
         };
         let session = submit.session();
-        if session != 0 && !self.state().sessions().is_open(session) {
+        if session != 0
+            && !self.state().sessions().is_open(session)
+            && !self.repeats_release(submit.inner(), time)
+        {
             if looked {
                 let error = self.state().sessions().missing(session, self.applied());
                 self.decline(id, Refusal::Session(error));

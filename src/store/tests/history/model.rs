@@ -61,7 +61,7 @@ impl Model {
 
     fn undo(&mut self, index: u64, undo: &Undo, oldest: u64) -> Result<Undone, Error> {
         let (to, last) = match undo.scope {
-            Scope::Index(at) => (at - 1, at),
+            Scope::Index(at) | Scope::Revive(at) => (at - 1, at),
             Scope::To { index: to, .. } => (to, index),
             Scope::Indexes(_) => unreachable!("they need feature level 6"),
         };

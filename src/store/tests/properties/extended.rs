@@ -3,6 +3,7 @@
 use super::{Dice, SessionId, encode_operation};
 use copycat_extension::etcd::{self, Alarm, AlarmKind, Compare, Keys, Operation, Relation, Target};
 use copycat_extension::history::{self, Diff, Scope, Undo, Versions};
+use copycat_extension::locks::NewSession;
 use copycat_extension::quotas::Quota;
 use copycat_extension::waits::{Host, Ticket};
 use copycat_extension::{Command, Query};
@@ -10,7 +11,30 @@ use copycat_extension::{Command, Query};
 impl Dice {
     /// Returns a command that needs no right to the cluster.
     pub(super) fn extended_command(&mut self, session: SessionId) -> Command {
-        match self.below(14) {
+        match self.below(17) {
+            14 | 15 => {
+                let (lock, mode, wait_ms) = (self.name(), self.mode(), self.duration());
+                let request = encode_operation(&crate::Command::Acquire {
+                    lock,
+                    mode,
+                    wait_ms,
+                    queue: false,
+                });
+                let session = NewSession {
+                    ttl_ms: 1000,
+                    lock_delay_ms: self.duration(),
+                    ..NewSession::default()
+                };
+                Command::Lock { session, ticket: self.maybe(Self::ticket), request }
+            }
+            16 => {
+                let (key, value, ttl_ms) = (self.name(), self.value(), self.duration());
+                let (content_type, ephemeral, condition) =
+                    (String::new(), false, crate::Condition::Always);
+                let put =
+                    crate::Command::Put { key, value, content_type, ttl_ms, ephemeral, condition };
+                Command::Rewrite { request: encode_operation(&put) }
+            }
             0..3 => Command::History(history::Command::Undo(self.undo())),
             3 | 4 => {
                 let lock = self.name();
@@ -35,6 +59,7 @@ impl Dice {
             1 => Command::SetQuota(Quota::Prefix { prefix: self.prefix(), bytes, keys: most }),
             2 => Command::SetQuota(Quota::Sessions { token: self.maybe(|_| "user".into()), most }),
             3 => Command::EndWait { lock: self.name(), session: self.session(), ticket },
+            4 if self.flip() => Command::Abandon { lock: self.name(), ticket },
             4 => Command::EndOrphans(ticket.host),
             5 => Command::History(history::Command::Compact(self.index())),
             6 => Command::History(history::Command::SetBudget(bytes.map(|it| it * 8))),
@@ -60,6 +85,9 @@ impl Dice {
             5 => history::Query::IndexAt(1000 + self.below(3000)),
             6 if self.flip() => history::Query::Undoable(range, limit),
             6 => history::Query::Summary,
+            7 if self.flip() => {
+                return Query::Waited { lock: self.name(), session: self.session() };
+            }
             7 => return Query::Quotas,
             8 => return Query::HasOrphans(self.ticket().host),
             9 => {
@@ -78,7 +106,7 @@ impl Dice {
         let (range, index) = (self.range(), self.index());
         let to = Scope::To { index, unchanged_since: self.one_in(4).then(|| self.index()) };
         let several = Scope::Indexes(vec![index, index + 1]);
-        let single = self.pick(&[to, Scope::Index(index)]);
+        let single = self.pick(&[to, Scope::Index(index), Scope::Revive(index)]);
         Undo { range, scope: if self.one_in(5) { several } else { single } }
     }
 

@@ -1,0 +1,124 @@
+//! Requests for a lock that open a session for it.
+
+use super::keys::StoreKeys;
+use super::locks::{Waiting, outcome};
+use super::waits::Wait;
+use crate::engine::machine::{Outcome, Topic};
+use crate::server::{clock, port::Typed};
+use crate::store::{self, LockMode};
+use copycat_extension::locks::{Locked, NewSession};
+use copycat_extension::{Answer, Failure, Output, Query, decode};
+use copycat_http::{Caller, Consistency, LockOutput, LockRequest, Read, Refusal, Reply};
+use copycat_protocol::internal::Feature;
+use copycat_protocol::limits::Limit;
+use futures_lite::future::or;
+use std::time::Duration;
+
+const IN_DOUBT: Refusal = Refusal::Timeout { maybe_applied: true };
+
+impl StoreKeys {
+    pub(super) async fn open_and_acquire(
+        &self,
+        (request, new): (LockRequest, NewSession),
+        caller: Caller,
+        timeout: Duration,
+    ) -> Result<Reply<Locked<LockOutput>>, Failure> {
+        let (window, _) = self.terms_of(&caller, timeout).await?;
+        self.port.require(Feature::LockSessions)?;
+        let (lock, asked) = (request.lock.clone(), request.wait.unwrap_or_default());
+        let mode = if request.permits.is_some() { LockMode::Shared } else { request.mode };
+        let command = request.command(u64::try_from(asked.as_millis()).unwrap_or(u64::MAX));
+        let (begin, wait) = (clock::monotonic(), asked.min(window / 2));
+        // A client with a key may go on with its wait at any server.
+        let is_bound = caller.idempotency_key.is_none();
+        let mut begun = Wait::new(&self.port, &lock, None);
+        if is_bound && !wait.is_zero() {
+            begun.bind()?;
+        }
+        let submit =
+            |to: &mut Wait| to.submit((&command, caller.clone()), Some(new.clone()), true, timeout);
+        submit(&mut begun)?;
+        let (reply, first) = self.locked(begun.answer().await?, wait)?;
+        let session = match first {
+            Ok(over) => {
+                begun.end();
+                return Ok(reply.with(over));
+            }
+            Err(waiting) => waiting,
+        };
+        let waiting = Waiting {
+            lock,
+            session,
+            mode,
+            queue: false,
+            is_bound,
+            ends_session: true,
+            index: Some(reply.index),
+            wait,
+            end: begin + wait,
+            known_until: begin.saturating_add(window),
+            timeout,
+        };
+        // After any error, dropping a bound wait ends its session.
+        let stop = async {
+            self.port.stop().begun().await;
+            Err(if is_bound { Refusal::ShuttingDown } else { IN_DOUBT })
+        };
+        let seen = or(self.see_through(&waiting, &reply), stop).await?;
+        // The saved answer is the one that repeats get.
+        if !is_bound
+            && clock::monotonic() + timeout < waiting.known_until
+            && submit(&mut begun).is_ok()
+            && let Ok(saved) = begun.answer().await
+            && let Ok((reply, Ok(over))) = self.locked(saved, wait)
+        {
+            return Ok(reply.with(over));
+        }
+        begun.end();
+        Ok(seen)
+    }
+
+    /// Decodes the reply to a request: its end, or else the session that waits.
+    fn locked(
+        &self,
+        reply: Reply,
+        wait: Duration,
+    ) -> Result<(Reply, Result<Locked<LockOutput>, u64>), Failure> {
+        let reply = Typed::within_quota(reply)?;
+        let Outcome::Output(bytes) = &reply.output else { return Err(Refusal::Internal.into()) };
+        let Locked { session, waited_ms, output } = match decode(bytes) {
+            Some(Output::Locked(locked)) => locked,
+            Some(Output::TooManySessions) => {
+                return Err(self.port.overloaded(Limit::Sessions).into());
+            }
+            _ => return Err(Refusal::Internal.into()),
+        };
+        match outcome(output, wait)? {
+            Some(output) => Ok((reply, Ok(Locked { session, waited_ms, output }))),
+            None => Ok((reply, Err(session.ok_or(Refusal::Internal)?))),
+        }
+    }
+
+    /// Returns the end of a wait as this server sees it.
+    async fn see_through(
+        &self,
+        waiting: &Waiting,
+        reply: &Reply,
+    ) -> Result<Reply<Locked<LockOutput>>, Refusal> {
+        let Waiting { ref lock, session, timeout, .. } = *waiting;
+        let topic = Topic::Machine(store::wait_topic(lock, session));
+        let waiter = self.port.wait(topic).map_err(|_| IN_DOUBT)?;
+        let (output, seen) = self.until_over(waiting, &waiter, reply).await?.split();
+        if let LockOutput::Held { .. } = output {
+            return Ok(seen.with(Locked { session: None, waited_ms: 0, output }));
+        }
+        let read = Read { consistency: Consistency::Sequential, index: seen.index, timeout };
+        let query = Query::Waited { lock: lock.clone(), session };
+        let waited_ms = match self.port.query_extended(&query, read).await.map(|it| it.output) {
+            Ok(Answer::Waited(Some(waited_ms))) => waited_ms,
+            // Too little only makes the client's deadline earlier.
+            _ => 0,
+        };
+        Ok(seen.with(Locked { session: Some(session), waited_ms, output }))
+    }
+}
