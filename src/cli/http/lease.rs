@@ -91,6 +91,16 @@ impl Lease {
         // Any of the attempts may have begun the session, but none did so before this time.
         let sent = now();
         let answer = client.insist(&call, ATTEMPT, until)?.expect(&[201])?;
+        Self::of(client, &answer, timeout, sent)
+    }
+
+    /// Takes over the session in the answer to a request that was first sent at `sent`.
+    pub(in crate::cli) fn of(
+        client: &Arc<Client>,
+        answer: &super::answer::Answer,
+        timeout: Duration,
+        sent: Duration,
+    ) -> Result<Arc<Self>, Failure> {
         let session = answer.json()?["session"].as_u64();
         let session =
             session.ok_or_else(|| Failure::new("the server's answer names no session"))?;
@@ -220,10 +230,17 @@ impl Lease {
         }
     }
 
+    /// Records that the session has ended. Returns whether that was known.
+    pub(in crate::cli) fn mark_ended(&self) -> bool {
+        self.ended.swap(true, Ordering::Relaxed)
+    }
+
     /// Ends the session and everything that it holds. If no server can be told in time, the session
     /// ends after its timeout.
     pub(in crate::cli) fn end(&self, time: Duration) -> Result<(), Failure> {
-        self.ended.store(true, Ordering::Relaxed);
+        if self.mark_ended() {
+            return Ok(());
+        }
         let path = format!("/v1/sessions/{}", self.session);
         let answer = self.client.insist(
             &Call::new("DELETE", &path),

@@ -5,7 +5,7 @@ use super::{Happening, NOT_OBTAINED, UNAVAILABLE, listen};
 use crate::cli::Failure;
 use crate::cli::http::answer::Answer;
 use crate::cli::http::client::{Call, Client, segment};
-use crate::cli::http::lease::{self, Lease, PATIENCE};
+use crate::cli::http::lease::{self, ATTEMPT, Lease, PATIENCE};
 use copycat_protocol::internal::legacy;
 use serde_json::Value;
 use std::env::var;
@@ -67,6 +67,8 @@ pub(super) struct Seeker {
 pub(super) struct Held {
     pub(super) lease: Arc<Lease>,
     pub(super) token: u64,
+    /// True if the session ends with the lock.
+    pub(super) ends_session: bool,
 }
 
 fn unavailable(failure: Failure) -> Failure {
@@ -79,10 +81,11 @@ impl Seeker {
             Patience::Forever => Instant::now() + PATIENCE,
             _ => self.patient(),
         };
-        let mut sessions = 0;
+        let (mut sessions, mut at_once) = (0, self.at_once(until)?);
         loop {
-            let lease = Lease::begin(&self.client, self.ttl, &self.own_name(), until)
-                .map_err(unavailable)?;
+            let (lease, granted) = at_once.take().unzip();
+            let begin = || Lease::begin(&self.client, self.ttl, &self.own_name(), until);
+            let lease = lease.map_or_else(begin, Ok).map_err(unavailable)?;
             until = self.patient();
             let owner = self.client.token_in_file();
             *self.session.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&lease));
@@ -95,9 +98,9 @@ impl Seeker {
             sessions += 1;
             let may_retry =
                 || !lease.has_ended() && (sessions < SESSIONS || !self.left().is_zero());
-            match self.ask(&lease)? {
+            match granted.map_or_else(|| self.ask(&lease), |token| Ok(Ok(token)))? {
                 Ok(token) if self.confirm(&lease)? => {
-                    let held = Held { lease, token };
+                    let held = Held { lease, token, ends_session: granted.is_some() };
                     listen(&self.name, &held, &self.teller);
                     return Ok(held);
                 }
@@ -121,6 +124,38 @@ impl Seeker {
                 Err(answer) => return Err(unavailable(answer.failure())),
             }
         }
+    }
+
+    /// Takes a free lock and its session in one request, if the cluster can do that. A wait needs a
+    /// session beforehand, to keep its place from one request to the next.
+    fn at_once(&self, until: Instant) -> Result<Option<(Arc<Lease>, u64)>, Failure> {
+        let path = format!("/v1/locks/{}", segment(&self.name));
+        let mut call = Client::with_plain_key(self.request(&path))?;
+        call.query.push(("ttl", lease::text(self.ttl).into_bytes()));
+        call.query.push(("session_name", self.own_name().into_bytes()));
+        // After a signal, the main thread waits for this guard, and then ends the session.
+        let mut session = self.session.lock().unwrap_or_else(PoisonError::into_inner);
+        let sent = lease::now();
+        match self.client.insist(&call, ATTEMPT, Instant::now()) {
+            Ok(answer) if answer.status == 200 => {
+                let lease = session.insert(Lease::of(&self.client, &answer, self.ttl, sent)?);
+                Ok(answer.json()?["token"].as_u64().map(|token| (lease.clone(), token)))
+            }
+            Ok(answer) if answer.code() == "lock_held" && self.left().is_zero() => {
+                Err(self.held_by_others(&answer))
+            }
+            Err(failure) if Instant::now() >= until => Err(unavailable(failure)),
+            _ => Ok(None),
+        }
+    }
+
+    fn request<'a>(&self, path: &'a str) -> Call<'a> {
+        let mut query = Vec::from_iter(self.terms.shared.then(|| ("mode", b"shared".to_vec())));
+        if let Some((limit, permits)) = self.terms.permits {
+            query.push(("limit", limit.to_string().into_bytes()));
+            query.push(("permits", permits.to_string().into_bytes()));
+        }
+        Call { query, body: self.terms.value.clone(), ..Call::new("PUT", path) }
     }
 
     /// Waits until the session is certain to live long enough for a job to begin, which it is not
@@ -169,22 +204,14 @@ impl Seeker {
         let path = format!("/v1/locks/{}", segment(&self.name));
         loop {
             let wait = self.left().min(lease.longest_wait());
-            let mut query = vec![("session", lease.session.to_string().into_bytes())];
-            if self.terms.shared {
-                query.push(("mode", b"shared".to_vec()));
-            }
-            if let Some((limit, permits)) = self.terms.permits {
-                query.push(("limit", limit.to_string().into_bytes()));
-                query.push(("permits", permits.to_string().into_bytes()));
-            }
+            let mut call = self.request(&path);
+            call.query.push(("session", lease.session.to_string().into_bytes()));
             if wait.as_millis() > 0 {
-                query.extend([
+                call.query.extend([
                     ("wait", lease::text(wait).into_bytes()),
                     ("queue", b"true".to_vec()),
                 ]);
             }
-            let body = self.terms.value.clone();
-            let call = Call { query, body, ..Call::new("PUT", &path) };
             let answer =
                 self.client.insist(&call, wait + GRACE, self.patient()).map_err(unavailable)?;
             match answer.status {

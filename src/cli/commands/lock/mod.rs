@@ -27,7 +27,7 @@ pub(in crate::cli) use job::run_supervised;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 pub(in crate::cli) use supervise::Supervise;
@@ -152,8 +152,15 @@ impl Task {
             Ok(held) => self.hold(&held, to_main, &happenings),
             Err(signal) => Ok(job::signal_code(signal)),
         });
-        let lease: Option<Arc<Lease>> =
-            session.lock().unwrap_or_else(PoisonError::into_inner).take();
+        // A request that opens a session may be on its way.
+        let end = Instant::now() + LOOK * 10;
+        let lease: Option<Arc<Lease>> = loop {
+            match session.try_lock() {
+                Ok(mut session) => break session.take(),
+                Err(_) if Instant::now() < end => thread::sleep(LOOK / 10),
+                Err(_) => break None,
+            }
+        };
         // The session is ended in any case, so that nothing stays behind.
         let farewell = lease.map_or(Ok(()), |lease| lease.end(FAREWELL.min(self.work.ttl)));
         if let (Ok(_), Err(failure)) = (&result, farewell) {
@@ -202,7 +209,9 @@ impl Task {
             match happenings.recv_timeout(LOOK) {
                 Ok(Happening::Signal(signal)) => job.pass_on(signal),
                 Ok(Happening::Lost(session, why)) if session == lease.session => {
-                    lost.get_or_insert(why);
+                    let cause =
+                        if held.ends_session { "it was revoked or has expired: " } else { "" };
+                    lost.get_or_insert(format!("{cause}{why}"));
                     job.stop();
                 }
                 Ok(Happening::Alive) => job.alive(lease.alive_until()),
@@ -249,15 +258,22 @@ impl Task {
         let path = format!("/v1/locks/{}", segment(self.name.as_bytes()));
         let session = held.lease.session.to_string().into_bytes();
         let query = vec![("session", session), ("token", held.token.to_string().into_bytes())];
-        // This is the session's only numbered command, so a repeat gets the first answer.
-        let headers = vec![("Copycat-Sequence", "1".to_string())];
-        let call = Call { method: "DELETE", path: &path, query, headers, body: None };
+        let call = Call { query, ..Call::new("DELETE", &path) };
+        // A repeat gets the first answer. Unlike a number, a key outlasts the session.
+        let call = match held.ends_session {
+            true => Client::with_plain_key(call)?,
+            false => Call { headers: vec![("Copycat-Sequence", "1".to_string())], ..call },
+        };
         let time = FAREWELL.min(self.work.ttl);
         match held.lease.client.insist(&call, time, Instant::now() + time) {
             Ok(answer) if matches!(answer.status, 404 | 410 | 412) => {
                 let why = answer.failure().text;
                 Err(self
                     .lost(&why, "the command had just ended, and may have run too long without it"))
+            }
+            Ok(answer) if answer.status == 200 && held.ends_session => {
+                held.lease.mark_ended();
+                Ok(())
             }
             // Without an answer, the lock is released by the end or the timeout of the session.
             Ok(_) | Err(_) => Ok(()),
@@ -274,6 +290,8 @@ fn listen(name: &[u8], held: &Held, teller: &Sender<Happening>) {
         let verify = Call { query, ..Call::new("GET", &path) };
         let mut pauses = Pauses::new(&lease.client);
         let mut after = None;
+        // A poll is a log entry, which a short job can do without.
+        thread::sleep(LOOK * 2);
         let why = loop {
             match lease.poll(after) {
                 Polled::Batches(batches) => {

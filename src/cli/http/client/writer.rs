@@ -50,9 +50,19 @@ impl Client {
         Ok(call)
     }
 
+    /// Gives a call with a small response a key that expires by itself. That spares an
+    /// acknowledgement.
+    pub(in crate::cli) fn with_plain_key(mut call: Call<'_>) -> Result<Call<'_>, Failure> {
+        let mut name = [0; 16];
+        getrandom::fill(&mut name).map_err(Failure::new)?;
+        call.headers.push((KEY, format!("cli:{:x}", u128::from_le_bytes(name))));
+        Ok(call)
+    }
+
     /// Tells the cluster that no write so far will be retried.
     pub(in crate::cli) fn acknowledge(&self) {
-        if std::mem::take(&mut self.writer().has_saved) {
+        let has_saved = std::mem::take(&mut self.writer().has_saved);
+        if has_saved && self.writer().number > 0 {
             let body = Some(json!({ "keys": [self.writer().key()] }).to_string().into());
             let call = Call { body, ..Call::new("POST", "/v1/acknowledgements") };
             let endpoint = &self.endpoints[self.position() % self.endpoints.len()];
