@@ -130,8 +130,8 @@ def writes_much():
 
 
 async def bursts():
-    async with copycat.AsyncClient(timeout=120, attempt_timeout=30) as burst:
-        assert max(await asyncio.gather(*(burst.add("much") for _ in range(600)))) == 600
+    async with copycat.AsyncClient(timeout=120) as burst:
+        assert max(await asyncio.gather(*(burst.add("burst") for _ in range(1500)))) == 1500
 
 
 if __name__ == "__main__":

@@ -96,6 +96,5 @@ class Processes(unittest.TestCase):
         self.passes("writes_much", token=self.secure.command("auth token create w --role w"))
 
     def test_burst_larger_than_the_table_drains(self):
-        with Cluster(cluster.binary) as small:
-            small.command("cluster settings --idempotency-keys 512")
-            self.passes("bursts", url=small.urls[0])
+        self.secure.command("cluster settings --idempotency-keys 512")
+        self.passes("bursts")

@@ -72,6 +72,64 @@ class Both(Fixture):
         await soon(self.client.claim(self.key, wait=None))
         self.assertTrue(job.lost.is_set())
 
+    async def test_failing_job_waits_and_is_set_aside(self):
+        # The lease of the first one would be too long for a key.
+        bad, good = self.key.ljust(4094, "a"), self.key + "b"
+        for key in (bad, good):
+            await self.client.put(key, "x", content_type="text/x-job")
+        options, seen = {"retry_delay": 100, "max_attempts": 4, "ttl": 300}, []
+        for delays in ([100_000], [200_000], []):
+            while job := await self.client.claim(self.key, **options):
+                seen.append(job.attempt)
+                await (job.finish() if job.key == good.encode() else job.release())
+            items = cluster.page(f"prefix=leases/{self.key}")["items"]
+            leases = [it for it in items if not it["value"]]
+            self.assertEqual([it["ttl_ms"] for it in leases], delays)
+            for lease in leases:
+                await self.client.delete(lease["key"])
+        self.assertEqual(seen, [1, 2, 1, 3, 4])
+        (dead,) = await self.client.list("dead/" + self.key)
+        self.assertEqual((dead.value, dead.content_type), (b"x", "text/x-job"))
+        self.assertEqual(cluster.values(self.key) | cluster.values("leases/" + self.key), {})
+
+    async def test_queue_drains_at_the_quota(self):
+        own = await self.own_cluster(level=7)
+        client = self.connect(own.urls)
+        await client.push("jobs/", "x" * 100)
+        own.command("quota set --bytes 10")
+        await (await client.claim("jobs/")).release()
+        await (await client.claim("jobs/")).finish("ok")
+        self.assertEqual([*own.values("").values()], ["ok"])
+        self.assertEqual(own.call("PUT kv/leases/a", 0, "x" * 300)["status"], 507)
+
+    async def test_lost_races_stay_out_of_the_log(self):
+        own = await self.own_cluster(level=7)
+        for call in ("claim", "pop"):
+            clients = [self.connect(own.urls, attempt_timeout=30) for _ in range(12)]
+            waits = asyncio.gather(*(getattr(it, call)(call, wait=4) for it in clients))
+            await asyncio.sleep(2)
+            index = own.call(f"POST kv?prefix={call}", 0, "x")["index"]
+            self.assertEqual(sum(map(bool, await waits)), 1)
+            self.assertLess(own.page("prefix=")["index"] - index, 8)
+
+    async def test_update_keeps_a_later_ttl_and_a_foreign_session(self):
+        own = await self.own_cluster(level=7, secure=True)
+        own.command("auth role put w --keys k=write")
+        token = own.command("auth token create w --role w")
+        client = self.connect(own.urls, ca=own.ca, token=token)
+        session = own.call("POST sessions", 0, '{"timeout":"1h"}')["session"]
+        own.call(f"PUT kv/k?session={session}&ephemeral&ttl=1m", 0, "a")
+        await client.update("k", lambda _: own.call("POST kv/k?touch&ttl=1h") and "b")
+        kept = {"value": "b", "ttl_ms": 3_600_000, "session": session}.items()
+        self.assertLessEqual(kept, own.call("GET kv/k?meta").items())
+        if self.flavour == "asyncio":
+            task = asyncio.create_task(client.pop("k"))
+            while "value" in own.call("GET kv/k?meta"):
+                await asyncio.sleep(0)
+            task.cancel()
+            await client.aclose()
+            self.assertLessEqual(kept, own.call("GET kv/k?meta").items())
+
     async def test_workers_get_past_claimed_jobs_and_each_other(self):
         keys = [self.key.encode() + b"\xff%04d" % n for n in range(420)]
         puts = [txn.put(it, "") for it in keys + [b"leases/" + it for it in keys[:400]]]

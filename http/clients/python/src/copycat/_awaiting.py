@@ -2,11 +2,13 @@
 
 import asyncio
 import math
+from collections import defaultdict
 from typing import Any, Literal, cast
 
 import httpx
 
 from ._connections import Connections
+from ._gates import Gate
 from ._plan import Plan, Sleep, T, Undo, now
 from ._process import process
 from ._settings import Settings
@@ -53,6 +55,7 @@ class AsyncTransport(Transport):
     def __init__(self, settings: Settings, background: BackgroundWork) -> None:
         super().__init__(settings, background)
         self._connections = Connections(httpx.AsyncHTTPTransport, settings.tls)
+        self._gates: dict[bytes, Gate] = defaultdict(Gate)
         self._undos: dict[Plan[Any], Undo] = {}
         self.tasks: set[asyncio.Task[None]] = set()
 
@@ -81,6 +84,13 @@ class AsyncTransport(Transport):
             self._undos.pop(plan, None)
 
     async def _send(self, request: httpx.Request) -> httpx.Response | Exception:
+        try:
+            async with self._gates[request.url.netloc].turn(request):
+                return await self._exchange(request)
+        except FAILURES as error:
+            return error
+
+    async def _exchange(self, request: httpx.Request) -> httpx.Response:
         connection, outdated = self._connections.borrow()
         is_kept = False
         try:
@@ -90,8 +100,6 @@ class AsyncTransport(Transport):
             await response.aread()
             is_kept = not self.closed and self._connections.keep(connection, response)
             return response
-        except FAILURES as error:
-            return error
         finally:
             if not is_kept:
                 await connection.http.aclose()

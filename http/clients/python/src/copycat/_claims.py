@@ -6,17 +6,20 @@ from typing import Any, Generic, TypeVar
 
 from . import txn
 from ._errors import ClaimLost, CopycatError, Unavailable
-from ._jobs import LEASES, RESULTS, BaseJob, drop_lease
+from ._jobs import BaseJob, drop_lease
 from ._keys import PAGE, Keys
 from ._plan import Expiry, Plan, Sleep, Undo, now
 from ._process import process_name
+from ._queues import KEPT, LEASES, RESULTS, Retries, attempts_of, lease_of
 from ._transport import Transport, log
 from ._undoable import undoable
-from ._values import Json, item_of, key_of
+from ._values import Json, item_of, key_of, value_of
 
 J = TypeVar("J", bound=BaseJob[Any])
 
 _FIRST_PAGE = 64
+# Longer keys do not bound a list of leases: their leases may be hashed, and URLs have a limit.
+_SHORT = 1000
 # After this many lost races, the list of free jobs counts as outdated.
 _RACES = 4
 # A waiting worker looks at the queue again after this many seconds, even without a change.
@@ -30,13 +33,18 @@ _PAUSE = 0.2
 class Search(Generic[J]):
     """One call of `claim`."""
 
-    def __init__(self, keys: Keys, job: type[J], prefix: bytes, ttl: float, end: float) -> None:
+    def __init__(
+        self, keys: Keys, job: type[J], prefix: bytes, ttl: float, end: float, retries: Retries
+    ) -> None:
+        if retries.most and (retries.dead + prefix).startswith(prefix):
+            raise ValueError(f"the queue {prefix!r} would contain its own dead jobs")
         if any((it + prefix).startswith(prefix) for it in (LEASES, RESULTS)):
             raise ValueError(f"the queue {prefix!r} would contain its own leases or results")
         if not 0 < ttl < math.inf:
             raise ValueError(f"the TTL of a claim must be finite and above 0: {ttl}")
         self._keys, self._transport, self._job = keys, keys._transport, job
         self._prefix, self._ttl, self._end = prefix, ttl, end
+        self._leases, self._retries = (LEASES + prefix)[:KEPT], retries
 
     def run(self) -> Plan[J | None]:
         yield from self._transport.background.settle()
@@ -71,12 +79,11 @@ class Search(Generic[J]):
             if not jobs:
                 return [], index
             index = index or reply.at
-            span = {
-                "prefix": LEASES + self._prefix, "values": "none",
-                "start": LEASES + jobs[0], "end": LEASES + jobs[-1] + b"\0",
-            }
+            span: Json = {"prefix": self._leases, "values": "none"}
+            if max(map(len, jobs)) <= _SHORT:
+                span |= {"start": LEASES + jobs[0], "end": LEASES + jobs[-1] + b"\0"}
             leases = {*map(key_of, (yield from self._keys._pages("kv", span, "items", None)))}
-            free = [it for it in jobs if LEASES + it not in leases]
+            free = [it for it in jobs if lease_of(it) not in leases]
             if free or not reply.body["next"]:
                 return free, index
             params |= {"cursor": reply.body["next"], "limit": min(params["limit"] * 4, PAGE)}
@@ -86,15 +93,17 @@ class Search(Generic[J]):
             if done["succeeded"]:
                 yield from drop_lease(transport, key, done["index"], self._ttl)
 
+        lease = lease_of(key)
         body = {
-            "if": {"all": [txn.exists(key), txn.version_is(LEASES + key, 0)]},
-            "then": [txn.put(LEASES + key, process_name(), ttl=self._ttl)],
+            "if": {"all": [txn.exists(key), txn.exists(lease) | {"exists": False}]},
+            "then": [txn.put(lease, process_name(), ttl=self._ttl), txn.get(attempts_of(key))],
         }
         sent = now()
-        done = yield from undoable(
-            self._transport, "POST", "transactions", {}, body, end=self._end, revert=revert
+        done, *_ = yield from undoable(
+            self._transport, "POST", "transactions", {}, body,
+            end=self._end, revert=revert, precheck=True,
         )
-        if not done["succeeded"]:
+        if not done.get("succeeded"):
             return None
         try:
             # The transaction could read only 64 KiB.
@@ -103,7 +112,11 @@ class Search(Generic[J]):
                 yield from revert(self._transport, done)
                 return None
             job = self._job(self._keys._transports, item_of(found), done["index"], self._ttl)
+            yield from job._count(self._retries, value_of(done["results"][1]["get"]["item"] or {}))
             yield from job._start(sent)
+            if not self._retries.allow(job.attempt):
+                yield from job._bury()
+                return None
         except ClaimLost:
             raise Unavailable("timeout", "claiming a job took longer than its TTL") from None
         except CopycatError:
@@ -120,7 +133,7 @@ class Search(Generic[J]):
         over = self._transport.event(min(self._end, now() + _LONGEST_WAIT))
         try:
             self._transport.spawn(self._follow(self._prefix, index, over, puts=True))
-            self._transport.spawn(self._follow(LEASES + self._prefix, index, over, puts=False))
+            self._transport.spawn(self._follow(self._leases, index, over, puts=False))
             yield Sleep(_LONGEST_WAIT, over)
         finally:
             over.set()

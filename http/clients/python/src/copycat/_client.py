@@ -12,6 +12,7 @@ from ._keys import Keys, end_of
 from ._leases import BaseLock, BaseSession
 from ._plan import Plan, now, operation
 from ._process import PerProcess
+from ._queues import Retries
 from ._settings import Settings
 from ._transport import LONGEST_POLL, Transport
 from ._values import (
@@ -89,13 +90,20 @@ class BaseClient(Keys, Generic[S, L, J]):
         return self._lock(self._transports, name, ttl, wait, lock_delay, {}, value)
 
     @operation
-    def claim(self, prefix: Data, *, ttl: float = 15, wait: float | None = 0) -> Plan[J | None]:
+    def claim(
+        self, prefix: Data, *, ttl: float = 15, wait: float | None = 0,
+        retry_delay: float = 1, max_attempts: int | None = None, dead: Data = "dead/",
+    ) -> Plan[J | None]:
         """Claims a job that was pushed to a queue, or returns None after `wait` (None: no limit).
 
         The claim is kept alive until the job is finished or given back. If this process dies,
         another worker gets the job after `ttl`. Older jobs come first, unless workers collide.
+
+        A job that is given back a second time waits for `retry_delay`, and then twice as long each
+        time. After `max_attempts`, it moves to the key `dead` + KEY.
         """
-        return (yield from Search(self, self._job, raw(prefix), ttl, end_of(wait)).run())
+        retries = Retries(retry_delay, max_attempts, raw(dead))
+        return (yield from Search(self, self._job, raw(prefix), ttl, end_of(wait), retries).run())
 
     @operation
     def leader(

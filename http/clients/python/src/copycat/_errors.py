@@ -48,6 +48,12 @@ class SessionLost(CopycatError):
     """The session has expired or was closed."""
 
 
+def is_unsupported(error: CopycatError, parameter: str) -> bool:
+    """Returns whether a request has failed because the cluster is too old for a parameter."""
+    is_unknown = error.code == "bad_request" and error.problem.get("field") == parameter
+    return is_unknown or error.code == "level_too_low"
+
+
 BY_CODE: dict[str, type[CopycatError]] = {
     "version_mismatch": ConditionFailed,
     "lock_held": LockHeld,

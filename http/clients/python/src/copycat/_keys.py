@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from typing import Any
 
 from . import txn
-from ._errors import ConditionFailed, CopycatError, SessionLost
+from ._errors import ConditionFailed, CopycatError, SessionLost, is_unsupported
 from ._plan import Plan, Sleep, Undo, now, operation
 from ._responses import NDJSON
 from ._transport import Connected, Reply
@@ -130,16 +130,25 @@ class Keys(Connected):
         content type, its session and its TTL, which starts again.
         """
         given = {} if ttl is None else {"ttl": duration(ttl)}
-        pause = 0.005
+        pause, keeps = 0.005, True
         while True:
             found = (yield from self._get(key)).body
             result = fn(optional_item(found))
             value = raw((yield result) if inspect.isawaitable(result) else result)
-            params = {"key": raw(key)} | lifetime_of(found) | given
             kept = None if found.get("content_type") == _TEXT else found.get("content_type")
             headers = if_version(found.get("version", 0)) | _content_type(content_type or kept)
             try:
-                return int((yield from self._write("PUT", "kv", params, value, headers))["version"])
+                while True:
+                    # Only the server knows of a `touch` meanwhile, which changes no version.
+                    life = {"keep": ""} if keeps else lifetime_of(found)
+                    params = {"key": raw(key)} | life | given
+                    try:
+                        done = yield from self._write("PUT", "kv", params, value, headers)
+                        return int(done["version"])
+                    except CopycatError as refusal:
+                        if not (keeps and is_unsupported(refusal, "keep")):
+                            raise
+                        keeps = False
             except (ConditionFailed, SessionLost) as error:
                 # Whatever an earlier attempt wrote has ended with its session.
                 if error.outcome != "not_applied" and not isinstance(error, SessionLost):
@@ -195,11 +204,15 @@ class Keys(Connected):
         """
         first: Json = {"prefix": raw(prefix), "limit": 1}
         peek = first | {"values": "none"}
-        end = end_of(wait)
+        end, has_rivals = end_of(wait), False
 
         def take(fence: Json) -> Plan[Json]:
             params = first | fence | {"return": ""}
-            return undoable(self._transport, "DELETE", "kv", params, None, end=end, revert=put_back)
+            reply = yield from undoable(
+                self._transport, "DELETE", "kv", params, None,
+                end=end, revert=put_back, precheck=has_rivals,
+            )
+            return reply.body
 
         yield from self._transport.background.settle()
         # A write that is sent into an outage would be in doubt, and so end the wait.
@@ -214,6 +227,7 @@ class Keys(Connected):
             if items:
                 return item_of(items[0])
             yield Undo(None)
+            has_rivals = True
             while not items:
                 if now() >= end:
                     return None

@@ -3,12 +3,13 @@
 from collections.abc import Callable
 from typing import Generic, TypeVar
 
-from ._errors import CopycatError, LockHeld, LockLost, SessionLost, Unavailable
+from ._errors import CopycatError, LockHeld, LockLost, SessionLost, Unavailable, is_unsupported
 from ._keys import Keys, end_of, if_version
 from ._nesting import lock_session_name, note_held
-from ._plan import Expiry, Plan, Sleep, now, operation
+from ._plan import Expiry, Plan, Sleep, Undo, now, operation
 from ._process import PerProcess, process_name
-from ._transport import Connected, Transport, log
+from ._transport import Connected, Reply, Transport, log
+from ._undoable import undoable
 from ._values import Data, Json, duration, lock_path, raw
 
 E = TypeVar("E", bound=Expiry)
@@ -51,9 +52,13 @@ class Lease(Connected, Generic[E]):
         reply = yield from self._transport.request(
             "POST", "sessions", body=self._options | {"name": name}, patience=self._patience
         )
+        self._keep(reply, reply.body["timeout_ms"])
+
+    def _keep(self, reply: Reply, ttl_ms: int) -> None:
+        """Keeps alive the session that a request has opened."""
         if self._transport.closing:
             raise CopycatError("closed", "the client is closed")
-        self._session, self._ttl = reply.body["session"], reply.body["timeout_ms"] / 1000
+        self._session, self._ttl = reply.body["session"], ttl_ms / 1000
         self._bearer = reply.token
         self.lost = self._event(reply.sent + self._ttl * TRUSTED)
         self._transport.cleanups.add(self._exit)
@@ -141,6 +146,15 @@ class BaseLock(Lease[E], Keys):
     def _enter(self) -> Plan[None]:
         end = end_of(self._wait)
         endpoints = self._transport.settings.endpoints
+        try:
+            if (yield from self._take_at_once(lock_session_name(endpoints), end)):
+                note_held(endpoints, self._session, self.lost)
+                return
+        except CopycatError as error:
+            waits = isinstance(error, LockHeld) and now() < end
+            if not (waits or error.code == "overloaded" or is_unsupported(error, "ttl")):
+                yield from self._transport.endure(error, end)
+        # A wait needs its session beforehand, to keep its place and to be withdrawn.
         while True:
             try:
                 if self.lost.is_set():
@@ -169,6 +183,28 @@ class BaseLock(Lease[E], Keys):
                     raise
             if now() >= end:
                 raise LockHeld("lock_held", f"{self.name!r} was not granted in {self._wait} s")
+
+    def _take_at_once(self, name: str, end: float) -> Plan[bool]:
+        """Takes a free lock and its session in one request. Returns false if that was too slow."""
+
+        def revert(via: Transport, held: Json) -> Plan[None]:
+            path = f"sessions/{held['session']}"
+            yield from via.request("DELETE", path, missing="session_expired")
+
+        session = {"ttl": duration(self._ttl), "lock_delay": self._options["lock_delay"]}
+        params, sent = session | self._params | {"session_name": name}, now()
+        reply = yield from undoable(
+            self._transport, "PUT", self._path, params, self._value,
+            end=end, revert=revert, patience=self._patience, has_fallback=True,
+        )
+        # The response may be the saved one of the first attempt.
+        self._keep(reply._replace(sent=sent), reply.body["ttl_ms"])
+        yield Undo(None)
+        if now() > sent + self._ttl / 2:
+            self.lost.set()
+            return False
+        self.token = reply.body["token"]
+        return True
 
     def _verify(self, event_index: int, lost: E) -> Plan[None]:
         if self.token and event_index > self._verified:

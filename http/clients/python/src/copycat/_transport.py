@@ -12,7 +12,7 @@ from urllib.parse import quote, urlencode
 
 import httpx
 
-from ._errors import CopycatError, SessionLost, Unavailable
+from ._errors import CopycatError, SessionLost, Unavailable, is_unsupported
 from ._plan import Expiry, Plan, Sleep, Undo, now
 from ._process import PerProcess, process
 from ._responses import read, unanswered
@@ -27,7 +27,7 @@ LONGEST_POLL = 5.0
 # httpx lets some TLS errors through unwrapped.
 FAILURES = (httpx.RequestError, ssl.SSLError)
 # These refusals are saved under the idempotency key, so they also answer for earlier attempts.
-_SAVED = {"version_mismatch", "lock_token_stale", "not_a_number", "key_not_found"}
+_SAVED = {"version_mismatch", "lock_token_stale", "not_a_number", "key_not_found", "lock_held"}
 
 
 class Reply(NamedTuple):
@@ -140,12 +140,15 @@ class Transport(ABC):
         timeout: float | None = None,
         patience: float | None = None,
         until: Expiry | None = None,
+        precheck: bool = False,
+        has_fallback: bool = False,
     ) -> Plan[Reply]:
         """Retries a request until it is answered, `timeout` has passed or `until` is set.
 
         A `write` gets an idempotency key; any other request must be harmless to repeat. The error
         code `missing` gives an empty body. `patience` is the silence that ends a first attempt.
         `token` is that of the request's session. `rounds` limits the attempts per server.
+        A `precheck` that fails gives an empty body. `has_fallback` gives up at a full server.
         """
         settings, count = self.settings, len(self.settings.endpoints)
         wait = min(max(wait, 0), LONGEST_POLL)
@@ -189,15 +192,23 @@ class Transport(ABC):
                 headers["Authorization"] = f"Bearer {bearer}"
             endpoint, limit = settings.endpoints[server], min(silence[server], deadline - sent)
             limits = httpx.Timeout(limit, read=min(limit + wait, deadline - sent))
+            precheck = precheck and not earlier_doubt
+            url = endpoint + target + ("&precheck" if query else "?precheck") * precheck
             response = yield httpx.Request(
-                method, endpoint + target, content=content, headers=headers,
-                extensions={"timeout": limits.as_dict()},
+                method, url, content=content, headers=headers,
+                extensions={
+                    "timeout": limits.as_dict(), "is_queued": not (wait or patience),
+                    "latest_turn": sent + limit if patience else deadline,
+                },
             )
             pause = min(0.05 * 2 ** min(attempt // count, 4), 0.5) * random.uniform(0.5, 1)
             if isinstance(response, httpx.Response):
                 result = read(endpoint, response)
                 if isinstance(result, CopycatError) and result.code == missing:
                     result = {}
+                if precheck and write and response.status_code == 412:
+                    write.is_void = "copycat-index" not in response.headers
+                    result = {} if write.is_void else result
                 if attempt and not isinstance(result, Unavailable):
                     settings.preferred = server
                 if isinstance(result, dict):
@@ -212,6 +223,11 @@ class Transport(ABC):
 
             if write and error.outcome != "unknown":
                 write.in_doubt_since = None if error.code in _SAVED else earlier_doubt
+            if precheck and is_unsupported(error, "precheck"):
+                precheck = False
+                continue
+            if has_fallback and error.code == "overloaded" and not earlier_doubt:
+                break
             if error.status == 401 and bearer != settings.token():
                 if token is not None:
                     error = SessionLost("session_expired", "the session's token is no longer valid")

@@ -23,6 +23,8 @@ class Write:
         self.token = ""
         self.in_doubt_since: float | None = None
         self.ended: float | None = None
+        # True if it is known to have left nothing to acknowledge.
+        self.is_void = False
 
     def deadline(self, timeout: float) -> float:
         """Returns the time from which the servers may have forgotten an attempt in doubt."""
@@ -48,9 +50,10 @@ class Writers:
         if write.ended is not None:
             return
         write.ended = now()
-        self.unacknowledged.add(write)
-        if write.previous and write.previous.token == write.token:
-            self.unacknowledged.discard(write.previous)
+        if not write.is_void:
+            self.unacknowledged.add(write)
+            if write.previous and write.previous.token == write.token:
+                self.unacknowledged.discard(write.previous)
         write.previous = None
         self._idle.append(write)
         self._on_idle()
