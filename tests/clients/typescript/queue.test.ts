@@ -205,3 +205,44 @@ test("an aborted pop waits for space, and warns if it cannot put its item back",
   }
   assert.match(`${await warned}`, new RegExp(key));
 });
+
+test("a failing job waits behind the others, and is then set aside", async () => {
+  const bad = "failing/".padEnd(4094, "a");
+  for (const key of [bad, "failing/b"]) await direct.put(key, "x", { contentType: "text/x-job" });
+  const [options, seen] = [{ retryDelayMs: 100_000, maxAttempts: 3 }, [] as number[]];
+  const drain = async () => {
+    for (;;) {
+      await using job = await direct.claim("failing/", options);
+      if (!job) return;
+      seen.push(job.attempt);
+      if (text(job.key) !== bad) await job.finish();
+    }
+  };
+  await drain();
+  assert.deepEqual(seen, [1, 2, 1]);
+  // The Python package has the same name for this lease.
+  assert.ok(await direct.delete(`${`leases/${bad}`.slice(0, 4080)}29f5ad0ef69e87b4`));
+  await drain();
+  assert.deepEqual(seen, [1, 2, 1, 3]);
+  assert.equal((await direct.list("dead/failing/"))[0]?.contentType, "text/x-job");
+  assert.deepEqual([await direct.list("failing/"), await direct.list("leases/failing/")], [[], []]);
+});
+
+test("a free lock takes one request, and an older cluster gets the older ones", async () => {
+  for (const [level, expected] of [
+    [7, "PUT locks, GET kv, PUT kv, DELETE sessions"],
+    [6, "PUT locks, POST sessions, PUT locks, GET kv, PUT kv, PUT kv, DELETE sessions"],
+  ]) {
+    await using own = await cluster(`--hold-level=${level}`);
+    const seen: string[] = [];
+    using relay = await serve((...exchange) => {
+      seen.push(`${exchange[0].method} ${exchange[0].url?.split(/[/?]/)[2]}`);
+      return forward(own.url, exchange);
+    });
+    await using client = new Client(relay.url, { attemptTimeoutMs: 30_000 });
+    const lock = await client.lock("l", { ttlMs: 600_000 });
+    await lock.update("k", () => "v");
+    await lock.release();
+    assert.equal(seen.filter((it) => !it.includes("ack")).join(", "), expected);
+  }
+});

@@ -8,6 +8,7 @@ export type { CallOptions, Keys, PutOptions, WriteOptions } from "./keys.js";
 export type { Lock, LockOptions } from "./lock.js";
 export type { ClaimOptions } from "./queue.js";
 export type { Consistency, ReadOptions } from "./reads.js";
+export type { RetryOptions } from "./retries.js";
 export type { Session, SessionOptions } from "./session.js";
 export type { ClientOptions } from "./settings.js";
 export * as txn from "./txn.js";

@@ -1,22 +1,35 @@
 // A claimed job. Its claim is the key `leases/JOB`, which expires unless it is renewed.
 
 import { ClaimLost, ConditionFailed, CopycatError } from "./errors.js";
-import { type CallOptions, Keys, writeOf } from "./keys.js";
+import { type CallOptions, Keys, transactionOf, writeOf } from "./keys.js";
 import { patienceFor, Renewed } from "./renewed.js";
+import {
+  attemptsOf,
+  delayAfter,
+  leaseOf,
+  REMEMBERED_MS,
+  type Retries,
+  resultOf,
+} from "./retries.js";
 import type { Call, Transport } from "./transport.js";
 import * as txn from "./txn.js";
-import { bytes, concat, type Data } from "./values.js";
+import { bytes, type Data } from "./values.js";
 
 export interface FinishOptions extends CallOptions {
   /** Further operations, which are applied if and only if the job is finished. */
   operations?: readonly txn.Operation[];
 }
 
-export const leaseOf = (job: Uint8Array): Uint8Array => concat([bytes("leases/"), job]);
-export const resultOf = (job: Uint8Array): Uint8Array => concat([bytes("done/"), job]);
+/** Returns the operation that counts an attempt at a version of a job. */
+export function count(job: Uint8Array, version: number, attempt: number): txn.Operation {
+  return txn.put(attemptsOf(job), `${version} ${attempt}`, { ttlMs: REMEMBERED_MS });
+}
 
 /** Its requests name the lease's version, so they are harmless to repeat. */
 export class Claim extends Renewed {
+  /** The operations that end the claim after a failed attempt. */
+  failure?: txn.Operation[];
+
   constructor(
     transport: Transport,
     readonly job: Uint8Array,
@@ -43,7 +56,14 @@ export class Claim extends Renewed {
     }
   }
 
+  /** Applies operations, unless the lease is gone. */
+  record(operations: txn.Operation[], call: Call): Promise<unknown> {
+    const body = transactionOf([txn.versionIs(leaseOf(this.job), this.version)], operations);
+    return this.transport.request("POST", "transactions", { ...call, body });
+  }
+
   protected remove(call: Call): Promise<unknown> {
+    if (this.failure) return this.record(this.failure, call);
     const { params, headers } = writeOf({ key: leaseOf(this.job) }, { version: this.version });
     return this.transport.request("DELETE", "kv", { ...call, params, headers });
   }
@@ -54,6 +74,7 @@ export class Job {
   readonly key: Uint8Array;
   readonly #claim: Claim;
   readonly #version: number;
+  readonly #retries: Retries;
   #isFinished = false;
   #inDoubt = false;
 
@@ -61,7 +82,11 @@ export class Job {
     claim: Claim,
     readonly value: Uint8Array,
     version: number,
+    /** The number of this attempt at the job, from 1. */
+    readonly attempt: number,
+    retries: Retries,
   ) {
+    this.#retries = retries;
     this.key = bytes(claim.job);
     this.#claim = claim;
     this.#version = version;
@@ -78,6 +103,8 @@ export class Job {
     const ours = [txn.versionIs(leaseOf(job), version), txn.versionIs(job, this.#version)];
     const record = result === undefined ? [] : [txn.put(resultOf(job), result)];
     const all = [txn.delete(job), txn.delete(leaseOf(job)), ...record, ...operations];
+    const isCounted = this.attempt > 1 || this.#retries.maxAttempts < Infinity;
+    if (isCounted) all.push(txn.delete(attemptsOf(job)));
     if (!this.lost.aborted) {
       const finishing = new Keys(transport).transaction(ours, all, [], { signal });
       const { succeeded } = await finishing.catch((error) => {
@@ -95,6 +122,12 @@ export class Job {
 
   /** Gives an unfinished job back, or leaves its claim to expire. It never throws. */
   async release(): Promise<void> {
+    if (!this.lost.aborted) {
+      const [{ job }, ttlMs] = [this.#claim, delayAfter(this.attempt, this.#retries)];
+      // The delay is a lease, which every kind of worker respects.
+      const end = ttlMs ? txn.put(leaseOf(job), "", { ttlMs }) : txn.delete(leaseOf(job));
+      this.#claim.failure = [count(job, this.#version, this.attempt), end];
+    }
     if (!this.#isFinished) await this.#claim.close();
   }
 

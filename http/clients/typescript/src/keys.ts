@@ -1,6 +1,7 @@
 import { ConditionFailed, CopycatError, SessionLost } from "./errors.js";
 import { deprecate } from "./platform.js";
 import { type ReadOptions, readKey, readPages, readPrefix } from "./reads.js";
+import { isUnsupported } from "./reply.js";
 import { asBefore, putBack, take, warnOfLoss } from "./take.js";
 import { endOf, now, sleep } from "./time.js";
 import type { Call, Params, Transport } from "./transport.js";
@@ -114,9 +115,16 @@ export class Keys {
       const contentType = options.contentType ?? kept;
       const how = { ...options, contentType, version: found?.version ?? 0 };
       const call = writeOf({ key: name }, how, value);
-      if (found) call.params = asBefore({ ...found, ttl_ms: options.ttlMs ?? found.ttl_ms });
+      const put = (params?: Params) =>
+        this.send<{ version: number }>("PUT", "kv", { ...call, params });
       try {
-        return (await this.send<{ version: number }>("PUT", "kv", call)).version;
+        // Only the server knows of a `touch` meanwhile, which changes no version.
+        const { version } = await put({ ...call.params, keep: "" }).catch((error) => {
+          if (!isUnsupported(error, "keep")) throw error;
+          const ttl_ms = options.ttlMs ?? found?.ttl_ms;
+          return put(found ? asBefore({ ...found, ttl_ms: ttl_ms ?? null }) : call.params);
+        });
+        return version;
       } catch (error) {
         const isConflict = error instanceof ConditionFailed && error.outcome === "not_applied";
         // Whatever an earlier attempt wrote has ended with its session.
@@ -180,22 +188,26 @@ export class Keys {
     prefix: Data,
     { waitMs = 0, signal }: CallOptions & { waitMs?: number } = {},
   ): Promise<Item | null> {
-    type Page = { items?: WireItem[] };
+    type Page = { items?: WireItem[]; index?: number };
     const first = { prefix: checked(prefix), limit: 1 };
     const end = endOf(waitMs);
     const call = { ...writeOf({ ...first, return: "" }, { signal }), end, settle: true };
-    const undo = async ({ items }: Page) => items?.[0] && putBack(this.#transport, items[0]);
+    const undo = async ({ items, index = 0 }: Page) =>
+      items?.[0] && putBack(this.#transport, items[0], index);
     const lose = ({ items }: Page, error: unknown) => items?.[0] && warnOfLoss(items[0], error);
+    let precheck = false;
     // A long wait begins with a read, which unlike a write can be retried through any outage.
     for (let isDue = waitMs < this.#transport.settings.timeoutMs; ; ) {
       if (isDue) {
-        const taking = this.send<Page>("DELETE", "kv", call);
+        const sending = this.send<Page | null>("DELETE", "kv", { ...call, precheck });
+        const taking = sending.then((page) => page ?? {});
         const { items } = await take(this.#transport, signal, taking, undo, lose);
         if (items?.[0]) return decodeItem(items[0]);
       }
       if (now() >= end) return null;
       const peek = { params: { ...first, values: "none" }, waitMs: end - now(), end, signal };
       isDue = Boolean((await this.send<Page>("GET", "kv", peek)).items?.length);
+      precheck = true;
     }
   }
 

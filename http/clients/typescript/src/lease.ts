@@ -3,6 +3,8 @@
 import { AbortError, type CopycatError, LockLost, SessionLost } from "./errors.js";
 import { ownerName } from "./platform.js";
 import { DEFAULT_TTL_MS, patienceFor, Renewed } from "./renewed.js";
+import { take } from "./take.js";
+import { now } from "./time.js";
 import type { Call, Reply, Transport } from "./transport.js";
 import { duration } from "./values.js";
 
@@ -26,6 +28,26 @@ export class Lease extends Renewed {
     const reply = await transport.request<Begun>("POST", "sessions", call);
     if (transport.closing.aborted) throw transport.aborted(signal);
     return new Lease(transport, attemptTimeoutMs, reply);
+  }
+
+  /** Takes a free lock and its session in one request. */
+  static async lock(transport: Transport, path: string, ask: Call, options: Options) {
+    const { ttlMs = DEFAULT_TTL_MS, name, lockDelayMs, signal } = options;
+    const attemptTimeoutMs = patienceFor(transport, ttlMs);
+    const session = { ttl: duration(ttlMs), lock_delay: duration(lockDelayMs), session_name: name };
+    const how = { attemptTimeoutMs, signal, write: true, settle: true, hasFallback: true };
+    // The response may be the saved one of the first attempt, so the TTL counts from here.
+    const sent = now();
+    type Held = { session: number; token: number; ttl_ms: number };
+    const call = { ...ask, ...how, params: { ...session, ...ask.params } };
+    const taking = transport.request<Held>("PUT", path, call).then((reply) => {
+      const body = { session: reply.body.session, timeout_ms: reply.body.ttl_ms };
+      const lease = new Lease(transport, attemptTimeoutMs, { ...reply, body, sent });
+      lease.held = { path, token: reply.body.token };
+      if (now() > sent + ttlMs / 2) lease.lose("the grant has arrived too late");
+      return lease;
+    });
+    return take(transport, signal, taking, (lease) => lease.close());
   }
 
   private constructor(transport: Transport, attemptTimeoutMs: number, reply: Reply<Begun>) {

@@ -2,6 +2,7 @@ import { CopycatError, LockHeld, SessionLost } from "./errors.js";
 import { Keys } from "./keys.js";
 import { Lease } from "./lease.js";
 import { loaded, ownerName } from "./platform.js";
+import { isUnsupported } from "./reply.js";
 import { awhile, endOf, now, sleep } from "./time.js";
 import type { Call, Transport } from "./transport.js";
 import { checked, type Data, percent } from "./values.js";
@@ -98,6 +99,16 @@ async function waitFor(
   const { waitMs = Infinity, signal } = options;
   const [path, end] = [lockPath(name), endOf(waitMs)];
   const session = { ...options, name: await ownerName(within) };
+  try {
+    const own = await Lease.lock(transport, path, ask, session);
+    if (own.held && !own.lost.aborted) return [new Lock(own, name, own.held.token), own];
+    await own.close();
+  } catch (error) {
+    const isFull = error instanceof CopycatError && error.code === "overloaded";
+    const waits = now() < end && (error instanceof LockHeld || transport.isOutage(error));
+    if (!(waits || isFull || isUnsupported(error, "ttl"))) throw error;
+  }
+  // A wait needs its session beforehand, to keep its place and to be withdrawn.
   let lease = await Lease.open(transport, session, end);
   try {
     for (;;) {

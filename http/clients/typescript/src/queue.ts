@@ -1,18 +1,21 @@
 // Finds a job without a lease, and claims it.
 
 import { CopycatError, Unavailable } from "./errors.js";
-import { Claim, Job, leaseOf, resultOf } from "./job.js";
+import { Claim, count, Job } from "./job.js";
 import { type CallOptions, transactionOf } from "./keys.js";
+import { warn } from "./platform.js";
 import { readPages } from "./reads.js";
 import { DEFAULT_TTL_MS, patienceFor } from "./renewed.js";
+import type { Retries, RetryOptions } from "./retries.js";
+import { attemptsOf, fitted, leaseOf, leasesOf, resultOf, retriesOf } from "./retries.js";
 import { NO_SPACE_PAUSE_MS, take } from "./take.js";
 import { awhile, endOf, now, onAbort, sleep } from "./time.js";
 import type { Call, Transport } from "./transport.js";
 import * as txn from "./txn.js";
-import { concat, decodeKey, type Item, type WireKey } from "./values.js";
+import { concat, decodeKey, type Item, percent, type WireItem, type WireKey } from "./values.js";
 import { poll } from "./watch.js";
 
-export interface ClaimOptions extends CallOptions {
+export interface ClaimOptions extends CallOptions, RetryOptions {
   /** The job goes to another worker after this long without a keep-alive, 15 s by default. */
   ttlMs?: number;
   /** How long to wait for a job, which may be Infinity. By default, the call does not wait. */
@@ -20,23 +23,29 @@ export interface ClaimOptions extends CallOptions {
 }
 
 const FIRST_PAGE = 32;
+// Longer keys do not bound a list of leases: their leases may be hashed, and URLs have a limit.
+const SHORT = 1000;
 const LARGEST_PAGE = 1000;
 // After each lost race, a worker picks at random from this many times more of the oldest jobs.
 const SPREAD = 16;
 const NO_HISTORY_PAUSE_MS = 250;
 
 type Wait = { end: number; signal?: AbortSignal };
+/** A claim, with the stored count of earlier attempts. */
+type Leased = { held: Claim; counted: string };
 
 export async function claim(
   transport: Transport,
   prefix: Uint8Array,
-  { ttlMs = DEFAULT_TTL_MS, waitMs = 0, signal }: ClaimOptions,
+  { ttlMs = DEFAULT_TTL_MS, waitMs = 0, signal, ...options }: ClaimOptions,
 ): Promise<Job | undefined> {
   const wait = { end: endOf(waitMs), signal };
   const attemptTimeoutMs = patienceFor(transport, ttlMs);
-  for (const key of [leaseOf(prefix), resultOf(prefix)]) {
+  const retries = retriesOf(options);
+  const dead = retries.maxAttempts < Infinity ? [fitted(retries.dead, prefix)] : [];
+  for (const key of [leaseOf(prefix), resultOf(prefix), ...dead]) {
     if (prefix.every((byte, at) => byte === key[at])) {
-      throw new RangeError('the prefix of a queue cannot be empty, or cover "leases/" or "done/"');
+      throw new RangeError("a queue's prefix cannot cover its own leases, results or dead jobs");
     }
   }
   const deadline = Math.max(wait.end, now() + transport.settings.timeoutMs);
@@ -52,7 +61,8 @@ export async function claim(
         await sleep(Math.min(NO_SPACE_PAUSE_MS, wait.end - now()), [signal, transport.closing]);
         return null;
       });
-      const job = held && (await open(held, wait));
+      const job = held && (await open(held, retries, wait));
+      if (job === "dead") continue;
       if (job) return job;
       if (held && now() >= deadline) throw new Unavailable("timeout", "no claim lasted its ttlMs");
       if (held === undefined) choices = Math.min(choices * SPREAD, LARGEST_PAGE);
@@ -76,7 +86,8 @@ async function unclaimed(transport: Transport, prefix: Uint8Array, wanted: numbe
     const [first, last] = [jobs[0], jobs.at(-1)];
     if (!first || !last) return { free: [], index };
     const range = { start: leaseOf(first), end: concat([leaseOf(last), Uint8Array.of(0)]) };
-    const call = { ...wait, params: { prefix: leaseOf(prefix), ...range, values: "none" } };
+    const bounds = jobs.every((it) => it.length <= SHORT) ? range : {};
+    const call = { ...wait, params: { prefix: leasesOf(prefix), ...bounds, values: "none" } };
     const leases = await readPages<WireKey>(transport, "kv", "items", call);
     const taken = new Set(leases.map((it) => decodeKey(it).join()));
     const free = jobs.filter((job) => !taken.has(leaseOf(job).join()));
@@ -87,28 +98,51 @@ async function unclaimed(transport: Transport, prefix: Uint8Array, wanted: numbe
 
 /** Creates the lease of a job, unless another worker was faster. */
 function lease(transport: Transport, job: Uint8Array, ttlMs: number, call: Call) {
-  const isFree = [txn.exists(job), txn.versionIs(leaseOf(job), 0)];
-  const body = transactionOf(isFree, [txn.put(leaseOf(job), "", { ttlMs })]);
+  const key = leaseOf(job);
+  const isMissing = { condition: txn.exists(key).condition.replace(/true}$/, "false}") };
+  const operations = [txn.put(key, "", { ttlMs }), txn.get(attemptsOf(job))];
+  const body = transactionOf([txn.exists(job), isMissing], operations);
   // The response may be the saved one of the first attempt, so the TTL counts from here.
   const sent = now();
-  type Done = { succeeded: boolean; index: number };
-  const taking = transport
-    .request<Done>("POST", "transactions", { ...call, body, write: true, settle: true })
-    .then(({ body }) =>
-      body.succeeded ? new Claim(transport, job, body.index, ttlMs, sent) : undefined,
-    );
-  return take(transport, call.signal, taking, async (held) => held?.close());
+  type Results = [unknown, { get: { item: WireItem | null } }];
+  type Done = { succeeded: boolean; index: number; results: Results } | null;
+  const how = { ...call, body, write: true, settle: true, precheck: true };
+  const taking = transport.request<Done>("POST", "transactions", how).then(({ body }) => {
+    if (!body?.succeeded) return undefined;
+    const held = new Claim(transport, job, body.index, ttlMs, sent);
+    return { held, counted: body.results[1].get.item?.value ?? "" };
+  });
+  return take(transport, call.signal, taking, async (leased) => leased?.held.close());
+}
+
+/** Moves a job to the place for dead ones. If that fails, it waits until its lease expires. */
+async function bury(job: Job, held: Claim, to: Uint8Array, contentType: string): Promise<void> {
+  const { operation, decode } = txn.put(to, job.value);
+  const typed = `${operation.slice(0, -2)},"content_type":${JSON.stringify(contentType)}}}`;
+  await job.finish(undefined, { operations: [{ operation: typed, decode }] }).catch((error) => {
+    warn(`the dead job ${percent(job.key)} stays in its queue: ${error}`);
+    held.lose("the job is dead");
+  });
 }
 
 /** Reads the value, which may be too large for the transaction's saved response. */
-async function open(held: Claim, wait: Wait): Promise<Job | undefined> {
+async function open({ held, counted }: Leased, retries: Retries, wait: Wait) {
   const call = { ...wait, params: { key: held.job }, raw: true, missing: "key_not_found" };
   let job: Job | undefined;
   try {
     const { body } = await held.transport.request<Item | null>("GET", "kv", call);
+    const earlier = /^(\d+) (\d+)$/.exec(counted);
+    const attempt = 1 + (earlier?.[1] === `${body?.version}` ? Number(earlier[2]) : 0);
+    // With a limit, an attempt counts even if it kills its worker.
+    if (body && retries.maxAttempts < Infinity) {
+      await held.record([count(held.job, body.version, attempt)], wait);
+    }
     if (wait.signal?.aborted) throw held.transport.aborted(wait.signal);
-    if (body && !held.lost.aborted) job = new Job(held, body.value, body.version);
-    return job;
+    if (!body || held.lost.aborted) return undefined;
+    job = new Job(held, body.value, body.version, attempt, retries);
+    if (attempt <= retries.maxAttempts) return job;
+    await bury(job, held, fitted(retries.dead, held.job), body.contentType);
+    return "dead";
   } finally {
     if (!job) await awhile(held.attemptTimeoutMs, held.close());
   }
@@ -128,7 +162,7 @@ async function changed(transport: Transport, jobs: Uint8Array, index: number, wa
     }
   };
   try {
-    await Promise.race([follow(jobs, true), follow(leaseOf(jobs), false)]);
+    await Promise.race([follow(jobs, true), follow(leasesOf(jobs), false)]);
   } finally {
     unsubscribe();
     woken.abort();

@@ -29,6 +29,13 @@ const BY_CODE = new Map<string, typeof CopycatError>([
   ["session_not_found", SessionLost],
 ]);
 
+/** Returns whether a request has failed because the cluster is too old for a parameter. */
+export function isUnsupported(error: unknown, parameter: string): boolean {
+  if (!(error instanceof CopycatError)) return false;
+  const isUnknown = error.code === "bad_request" && error.problem?.field === parameter;
+  return isUnknown || error.code === "level_too_low";
+}
+
 /** Parses JSON. Sums become strings, because a number cannot hold 64 bits. */
 function parse(json: string) {
   try {

@@ -62,8 +62,20 @@ export function asBefore(item: WireItem): Params {
   return { key: decodeKey(item), ttl: duration(item.ttl_ms ?? undefined), ...owner };
 }
 
-/** Puts a popped item back under its key, and so at its place in the queue. */
-export async function putBack(transport: Transport, item: WireItem): Promise<void> {
+/** Restores an item from the history. Returns false if the cluster cannot do that. */
+async function revive(transport: Transport, item: WireItem, index: number): Promise<boolean> {
+  const body = JSON.stringify({ index, revive: item.session ? true : undefined });
+  try {
+    await transport.request("POST", "undo", { body, write: true, until: transport.overdue });
+    return true;
+  } catch (error) {
+    if (error instanceof CopycatError && error.outcome === "not_applied") return false;
+    throw error;
+  }
+}
+
+/** Puts an item that was popped at an index back under its key, and so at its place. */
+export async function putBack(transport: Transport, item: WireItem, index: number): Promise<void> {
   const deadline = now() + LONGEST_TIMEOUT_MS;
   for (let { session } = item; ; ) {
     try {
@@ -81,6 +93,8 @@ export async function putBack(transport: Transport, item: WireItem): Promise<voi
       if (error instanceof ConditionFailed || error instanceof SessionLost) return;
       if (!(error instanceof CopycatError && error.outcome === "not_applied")) throw error;
       const isForeign = session && error.status === 403;
+      // No put can name another token's session, or carry all that the etcd API takes.
+      if ((isForeign || error.status === 413) && (await revive(transport, item, index))) return;
       if (isForeign) session = null;
       else if (error.status !== 507 || now() + NO_SPACE_PAUSE_MS >= deadline) throw error;
       else await sleep(NO_SPACE_PAUSE_MS, [transport.overdue]);

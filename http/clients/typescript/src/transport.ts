@@ -4,7 +4,7 @@ import type { Connector } from "./connector.js";
 import { AbortError, CopycatError, Unavailable } from "./errors.js";
 import { exchange } from "./exchange.js";
 import { connect } from "./platform.js";
-import { type Expected, interpret, unanswered } from "./reply.js";
+import { type Expected, interpret, isUnsupported, unanswered } from "./reply.js";
 import type { Settings } from "./settings.js";
 import { now, type Signals, sleep } from "./time.js";
 import { type Data, duration, percent } from "./values.js";
@@ -28,6 +28,10 @@ export interface Call extends Expected {
   end?: number;
   /** Once the write may have been applied, it goes on despite its signals, to learn the result. */
   settle?: boolean;
+  /** Lets the server refuse a race that is lost already, which gives a body of null. */
+  precheck?: boolean;
+  /** Gives up at a full server, unless the write may have been applied. */
+  hasFallback?: boolean;
   /** The access token to use in place of the client's current one. */
   bearer?: string;
 }
@@ -52,7 +56,7 @@ const SUSPICIOUS_MS = 200;
 // The files with credentials are read again at this age, and when they are refused.
 const REFRESH_MS = 1000;
 // These refusals are saved under the idempotency key, so they also answer for earlier attempts.
-const SAVED = ["version_mismatch", "lock_token_stale", "not_a_number", "key_not_found"];
+const SAVED = "version_mismatch lock_token_stale not_a_number key_not_found lock_held".split(" ");
 
 export class Transport {
   /** The sessions and claims to end when the client closes. */
@@ -136,6 +140,7 @@ export class Transport {
     // The servers may forget a write in doubt as soon as the client's timeout has passed.
     let safeUntil = Infinity;
     let bearer = "";
+    let { precheck } = call;
     for (;;) {
       await connector.refresh?.(now() - REFRESH_MS);
       if (signals.some((signal) => signal?.aborted)) {
@@ -160,12 +165,18 @@ export class Transport {
       // Idempotency keys belong to a token, so with another one the write could apply twice.
       if (!(writer && inDoubt)) bearer = call.bearer ?? connector.token;
       if (bearer) headers.authorization = `Bearer ${bearer}`;
-      writer?.sendsWith(bearer);
+      const wasVoid = writer?.sendsWith(bearer);
+      precheck &&= !inDoubt;
+      const flag = precheck ? `${target.includes("?") ? "&" : "?"}precheck` : "";
       try {
         const stops = call.settle ? [this.overdue] : signals;
         const limits = { silenceMs: waitMs + turn.patience, deadline, signals: stops };
         const send = connector.senderFor(server.endpoint);
-        const [response, content] = await exchange(send, target, init, limits);
+        const [response, content] = await exchange(send, target + flag, init, limits);
+        if (precheck && response.status === 412 && !response.headers.get("copycat-index")) {
+          wasVoid?.();
+          return { body: null as T, index: 0, sent, bearer };
+        }
         const result = interpret(server.endpoint, response, content, call);
         if (error && !(result instanceof Unavailable)) server.failed = 0;
         if (!(result instanceof CopycatError)) {
@@ -179,6 +190,11 @@ export class Transport {
       inDoubt = error.outcome === "unknown" || (inDoubt && !SAVED.includes(error.code));
       if (writer && inDoubt) safeUntil = Math.min(safeUntil, sent + this.settings.timeoutMs);
       deadline = Math.min(deadline, safeUntil);
+      if (precheck && isUnsupported(error, "precheck")) {
+        precheck = false;
+        continue;
+      }
+      if (call.hasFallback && error.code === "overloaded" && !inDoubt) break;
       if (error.status === 401 || error.status === 403 || error.code === "certificate") {
         await connector.refresh?.(now());
         if ((connector.changed ?? 0) > sent) continue;

@@ -25,8 +25,11 @@ export class Writer {
     return this.#key;
   }
 
-  sendsWith(bearer: string): void {
+  /** Returns a function to call if the write has left nothing to acknowledge. */
+  sendsWith(bearer: string): () => unknown {
+    const before = this.owed.get(bearer);
     this.owed.set(bearer, this.#key);
+    return () => (before ? this.owed.set(bearer, before) : this.owed.delete(bearer));
   }
 }
 
