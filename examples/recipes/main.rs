@@ -16,10 +16,16 @@ use std::time::Duration;
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// Returns the first page of the keys below a prefix.
+/// Returns the keys below a prefix, which come in pages.
 async fn items(keys: &Keys, prefix: &str) -> Result<Vec<Item>, Error> {
     let item = |listed| if let Listed::Key(item) = listed { Some(item) } else { None };
-    Ok(keys.list(prefix).await?.items.into_iter().filter_map(item).collect())
+    let (mut all, mut next) = (Vec::new(), Some(Vec::from(prefix)));
+    while let Some(start) = next {
+        let page = keys.list(prefix).start(start).await?;
+        all.extend(page.items.into_iter().filter_map(item));
+        next = page.next;
+    }
+    Ok(all)
 }
 
 /// Work queue: does the oldest job that nobody has. Returns whether its result counts. A task

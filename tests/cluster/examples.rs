@@ -112,8 +112,13 @@ fn examples_watch_loop() {
     expected += &format!("delete {last} conf/a\n");
     wait_for("the events", || (watch.out() == expected).then_some(()));
 
-    let session = sessions(http)[0]["session"].to_string();
-    ask(http, "DELETE", &format!("/v1/sessions/{session}"), &[], b"");
+    // Once the poll in flight is over, a change is erased before the script goes on.
+    watch.signal(Signal::STOP);
+    std::thread::sleep(std::time::Duration::from_secs(5));
+    let body = format!(r#"{{"index":{}}}"#, put("conf/missed"));
+    assert_eq!(ask(http, "POST", "/v1/compact", &[], body.as_bytes()).status, 200);
+    cluster.wait_until_caught_up();
+    watch.signal(Signal::CONT);
     expected += "lost 0 conf/\n";
     wait_for("word of the loss", || (watch.out() == expected).then_some(()));
     expected += &format!("put {} conf/c\n", put("conf/c"));

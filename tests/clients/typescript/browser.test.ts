@@ -58,3 +58,27 @@ test("the package works in Chromium from another origin, without a bundler", asy
     lost: true,
   });
 });
+
+test("the example page follows a key with a token, and shows markup as text", async () => {
+  const html = readFileSync(`${process.env.COPYCAT_SOURCES}/../../../examples/web/watch.html`);
+  using site = await serve((_, to) => to.setHeader("content-type", "text/html").end(html));
+  await using server = await cluster(`--allow-origin=${site.url}`);
+  const enabled = await fetch(`${server.url}/v1/auth`, { method: "POST", body: '{"enabled":true}' });
+  const { token } = await enabled.json();
+  const headers = { authorization: `Bearer ${token}` };
+  await using browser = await chromium.launch({ executablePath: process.env.COPYCAT_CHROMIUM });
+  const page = await browser.newPage();
+  await page.goto(site.url);
+  for (const [label, text] of Object.entries({ Server: server.url, Key: "a&b", Token: token })) {
+    await page.getByLabel(label).fill(text);
+  }
+  await page.getByRole("button").click();
+  for (const body of [undefined, "<b>one</b>", "two", undefined]) {
+    await fetch(`${server.url}/v1/kv/a%26b`, { method: body ? "PUT" : "DELETE", headers, body });
+    await page.getByText(body ?? "(no such key)").waitFor();
+  }
+  await fetch(`${server.url}/v1/kv/a%26b`, { method: "PUT", headers, body: "last" });
+  await page.getByText("last").waitFor();
+  await server[Symbol.asyncDispose]();
+  await page.getByText("May be out of date").waitFor();
+});
