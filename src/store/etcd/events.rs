@@ -133,14 +133,6 @@ pub(crate) fn page(log: &Log, wanted: &Wanted<'_>) -> Result<Found, Error> {
 }
 
 impl Store {
-    /// Returns the first revision whose events are known.
-    fn oldest_events(&self) -> Index {
-        let revisions = self.history.revisions();
-        let lost = revisions.lost;
-        let is_derivable = lost == revisions.latest && self.removed.since(lost).is_some();
-        lost + u64::from(!is_derivable)
-    }
-
     /// Returns whether a compaction hides events from `start` on. Revisions have gaps, so the one
     /// after a client's last event may lie below a compaction that has spared its next event.
     pub(super) fn misses_compacted(&self, start: i64) -> bool {
@@ -150,8 +142,25 @@ impl Store {
             && (after < self.history.revisions().lost.max(1) || next() < Some(compacted))
     }
 
+    /// Returns the error for a command or a read. It is the same on all servers.
     pub(super) fn compacted_error(&self) -> Error {
-        Error::Compacted { oldest: self.compacted().max(self.oldest_events().cast_signed()) }
+        self.compacted_after(self.history.replicated_revisions().lost)
+    }
+
+    /// Returns the error for a watch, which names a revision that this server can continue from.
+    pub(super) fn compacted_events(&self) -> Error {
+        self.compacted_after(self.history.revisions().lost)
+    }
+
+    fn compacted_after(&self, lost: Index) -> Error {
+        Error::Compacted { oldest: self.compacted().max(self.oldest_events(lost).cast_signed()) }
+    }
+
+    /// Returns the first revision whose events are known, if the changes up to `lost` are not.
+    fn oldest_events(&self, lost: Index) -> Index {
+        let is_derivable =
+            lost == self.history.revisions().latest && self.removed.since(lost).is_some();
+        lost + u64::from(!is_derivable)
     }
 
     /// Derives the changes of the latest revision from the keys, since clients watch from a
@@ -179,8 +188,8 @@ impl Store {
     ) -> Result<Found, Error> {
         let (revisions, last) = (self.history.revisions(), self.revision().cast_unsigned());
         let mut after = if start == 0 { last } else { start.max(1).cast_unsigned() - 1 };
-        if after + 1 < self.oldest_events() {
-            after = self.quiet_until(span, after).ok_or_else(|| self.compacted_error())?;
+        if after + 1 < self.oldest_events(revisions.lost) {
+            after = self.quiet_until(span, after).ok_or_else(|| self.compacted_events())?;
         }
         if bytes == 0 {
             return Ok(Events::default().through(after.min(last)));

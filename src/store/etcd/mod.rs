@@ -117,7 +117,7 @@ impl Store {
         self.authorize_etcd_query(query, context.rights)?;
         let result = match *query {
             Query::Events { start, .. } if start != 0 && self.misses_compacted(start.max(1)) => {
-                Some(Err(self.compacted_error()))
+                Some(Err(self.compacted_events()))
             }
             Query::Kv(_) | Query::Events { .. } => {
                 self.read_keys(query, READ_BYTES).map(|found| found.map(Found::copied))

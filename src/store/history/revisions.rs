@@ -18,6 +18,11 @@ pub(crate) struct Revisions {
 }
 
 impl History {
+    /// Returns the extent of the cluster's history, of which this server may have shed a part.
+    pub(crate) fn replicated_revisions(&self) -> Revisions {
+        self.extent.revisions
+    }
+
     pub(crate) fn revisions(&self) -> Revisions {
         let all = self.extent.revisions;
         Revisions { lost: all.lost.max(self.shed.last.0), ..all }
