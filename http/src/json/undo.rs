@@ -53,8 +53,8 @@ impl UndoRequest {
         let has_range = self.prefix.is_some() || self.start.is_some() || self.end.is_some();
         let revives = self.revive == Some(true);
         let named = match (self.index, self.indexes.take()) {
-            (Some(index), None) if revives && !self.dry_run => Some(Scope::Revive(index)),
-            _ if revives => return bad("revive", "needs index, and has no dry run"),
+            (Some(index), None) if revives => Some(Scope::Revive(index)),
+            _ if revives => return bad("revive", "needs index"),
             (Some(_), Some(_)) => return bad("indexes", "cannot be combined with index"),
             (None, Some(all)) if !(1..=UNDO_INDEXES).contains(&all.len()) => {
                 return bad("indexes", "give 1 to 10,000 indexes");

@@ -1,7 +1,6 @@
 //! The queries of the history, with their rights and costs.
 
 use crate::{Query as KeyQuery, Store, access};
-use copycat_engine::Index;
 use copycat_engine::machine::QueryContext;
 use copycat_extension::history::{Answer, Diff, Error, Query, Undo, Versions};
 use copycat_protocol::access::{AccessError, ClusterRight, Need, Right, Space, Visible};
@@ -41,7 +40,7 @@ impl Store {
     pub(crate) fn query_history(
         &self,
         query: Query,
-        &QueryContext { index: latest, level, rights, .. }: &QueryContext<'_>,
+        context @ &QueryContext { rights, .. }: &QueryContext<'_>,
     ) -> Result<Option<Result<Answer, Error>>, AccessError> {
         let visible = match &query {
             Query::Past(_, query) => access::visible(query, rights)?,
@@ -56,13 +55,13 @@ impl Store {
             Query::IndexAt(_) => rights.visible(Space::Keys, &crate::KeyRange::default())?,
             Query::Summary => rights.check_cluster(ClusterRight::Read).map(|()| Visible::ALL)?,
         };
-        Ok(self.answer_history(query, (latest, level), &visible).transpose())
+        Ok(self.answer_history(query, context, &visible).transpose())
     }
 
     fn answer_history(
         &self,
         query: Query,
-        (latest, level): (Index, u32),
+        context @ &QueryContext { index: latest, level, .. }: &QueryContext<'_>,
         visible: &Visible<'_>,
     ) -> Result<Option<Answer>, Error> {
         let history = &self.history;
@@ -95,7 +94,7 @@ impl Store {
                 history.check(diff.from, latest).and(history.check(to, latest))?;
                 self.diff(&diff, to, visible)
             }
-            Query::Preview(undo, limit) => self.preview(&undo, limit, (latest, level))?,
+            Query::Preview(undo, limit) => self.preview(&undo, limit, context)?,
             Query::Undoable(range, limit) => self.undoable(&range, limit, level),
         }))
     }

@@ -5,8 +5,9 @@ use super::touches::Touch;
 use super::versions::is_same;
 use crate::keys::list::{ITEMS, PAGE_BYTES};
 use crate::quotas::Weight;
-use crate::{ChangeKind, Context, Event, Expiry, Meta, Record, Store};
-use copycat_engine::{Index, machine::total_effort};
+use crate::{ChangeKind, Context, Event, Expiry, Meta, Record, SessionId, Store};
+use copycat_engine::Index;
+use copycat_engine::machine::{QueryContext, total_effort};
 use copycat_extension::history::{Answer, Error, Scope, Step, Undo, Undone};
 use copycat_extension::quotas::Exceeded;
 use copycat_protocol::access::{AccessError, Right, Rights, Space};
@@ -145,7 +146,12 @@ impl Store {
         total_effort(changed.map(|(key, _)| self.of_key(key)).chain([searches]))
     }
 
-    fn plan_undo(&self, undo: &Undo, latest: Index, level: u32) -> Result<Plan, Error> {
+    fn plan_undo(
+        &self,
+        undo: &Undo,
+        (latest, level): (Index, u32),
+        is_open: &dyn Fn(SessionId) -> bool,
+    ) -> Result<Plan, Error> {
         let (indexes, base) = (undo.scope.indexes(), base(&undo.scope));
         indexes
             .iter()
@@ -168,8 +174,14 @@ impl Store {
         if let Some((key, index)) = conflict {
             return Err(Error::Conflict { key: key.to_vec(), index });
         }
+        let revives = matches!(undo.scope, Scope::Revive(_));
         let steps = all.into_iter().filter_map(|(key, earlier)| {
-            step(earlier.record().as_ref(), self.keys.get(key), level)
+            match (earlier.record(), self.keys.get(key)) {
+                (Some(old), None) if revives && is_open(old.meta().session) => {
+                    Some((Step::Restore, old))
+                }
+                (old, current) => step(old.as_ref(), current, level),
+            }
         });
         Ok(steps.collect())
     }
@@ -187,12 +199,13 @@ impl Store {
         &self,
         undo: &Undo,
         limit: u64,
-        (latest, level): (Index, u32),
+        &QueryContext { index: latest, level, sessions, .. }: &QueryContext<'_>,
     ) -> Result<Answer, Error> {
         if self.history.lacks_for_undo(&undo.scope) {
             return Err(Error::Trimmed { oldest: self.history.floor() });
         }
-        let (plan, mut bytes) = (self.plan_undo(undo, latest, level)?, 0);
+        let (plan, mut bytes) =
+            (self.plan_undo(undo, (latest, level), &|session| sessions.is_open(session))?, 0);
         let has_several = matches!(undo.scope, Scope::Indexes(_));
         // Otherwise, the query may come from a server that cannot read this error.
         if Feature::AtomicUndo.is_in(level) || has_several {
@@ -215,12 +228,8 @@ impl Store {
         undo: &Undo,
         context: &mut Context<Event>,
     ) -> Result<Undone, Error> {
-        let mut plan = self.plan_undo(undo, context.index() - 1, context.level())?;
-        for (step, record) in plan.iter_mut().filter(|_| matches!(undo.scope, Scope::Revive(_))) {
-            if !self.keys.contains_key(record.key()) && context.is_open(record.meta().session) {
-                *step = Step::Restore;
-            }
-        }
+        let at = (context.index() - 1, context.level());
+        let plan = self.plan_undo(undo, at, &|session| context.is_open(session))?;
         if let Err(exceeded) = self.check_plan(&plan) {
             context.decline(exceeded.encode());
             return Ok(Undone::default());

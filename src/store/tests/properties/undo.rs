@@ -110,7 +110,11 @@ impl Model {
                 [self.target(undo, key, now), now, now + 1].map(|at| self.at(at, key));
             let [then, owner] = [old, before].map(|item| item.map_or(0, |it| it.session));
             let is_newer = old.map(|it| it.created_index) != before.map(|it| it.created_index);
+            let is_open = self.world.executor.sessions().is_open(then);
             let (kind, step) = match old {
+                _ if matches!(undo.scope, Scope::Revive(_)) && before.is_none() && is_open => {
+                    ("restored", Some(Step::Restore))
+                }
                 _ if owner != 0 && is_newer => ("owned", Some(Step::Skip)),
                 _ if then != 0 && then != owner => ("orphaned", Some(Step::Skip)),
                 _ if contents(old) == contents(before) => ("same", None),
