@@ -34,7 +34,9 @@ impl Dice {
             let command = match self.below(12) {
                 0 if Feature::Extension.is_in(level) => extension::encode(&self.admin_command()),
                 1..5 if Feature::Extension.is_in(level) => {
-                    extension::encode(&self.extended_command(session))
+                    // A leader puts a command's level in use before it logs the command.
+                    let mut all = std::iter::repeat_with(|| self.extended_command(session));
+                    extension::encode(&all.find(|it| it.level() <= level).unwrap())
                 }
                 _ => return encode_operation(&self.command(session)),
             };
