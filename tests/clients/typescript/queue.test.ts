@@ -67,7 +67,7 @@ test("contending workers finish each job once, with few lost races", async () =>
   await using client = new Client(server.url, {
     attemptTimeoutMs: 30_000,
     fetch(url, init) {
-      if (url.endsWith("transactions")) transactions++;
+      if (url.includes("transactions")) transactions++;
       return fetch(url, init);
     },
   });
@@ -179,7 +179,7 @@ test("a claim waits for space", async () => {
   let refusals = 2;
   await using client = new Client(server.url, {
     fetch: async (url, init) =>
-      url.endsWith("transactions") && refusals-- > 0 ? refusal(507) : fetch(url, init),
+      url.includes("transactions") && refusals-- > 0 ? refusal(507) : fetch(url, init),
   });
   await assert.rejects(client.claim("full/"), { status: 507 });
   assert.equal(textOf(await client.claim("full/", { waitMs: Infinity })), "x");
