@@ -183,6 +183,7 @@ impl Search {
     async fn reach(&self, address: &str) -> io::Result<(Link, Cluster)> {
         let mut address = address.to_string();
         for _ in 0..=REDIRECTIONS {
+            self.transport.resolve(&address).await?;
             match io_timeout(DIAL_TIMEOUT, self.greet(&address)).await? {
                 (Welcome::Accepted { server, cluster }, reader, writer) => {
                     return Ok((Link::start(server, reader, writer), cluster));

@@ -10,6 +10,8 @@ mod fairness;
 #[doc(hidden)]
 pub mod meter;
 #[doc(hidden)]
+pub mod names;
+#[doc(hidden)]
 pub mod platform;
 #[doc(hidden)]
 pub mod requests;

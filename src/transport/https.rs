@@ -1,9 +1,14 @@
-//! TLS for the blocking HTTP client, which the command line and backups to S3 share.
+//! Lookups and TLS for the blocking HTTP client, which the command line and backups to S3 share.
 
+use copycat_runtime::{self as runtime, names};
 use copycat_tls::rustls::{ClientConnection, StreamOwned};
 use copycat_tls::{Tls, explain, server_name};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
+use ureq::config::Config;
+use ureq::http::Uri;
+use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
 use ureq::unversioned::transport::{
     Buffers, ConnectionDetails, LazyBuffers, NextTimeout, Transport, TransportAdapter,
 };
@@ -15,6 +20,41 @@ const SYSTEM: [&str; 4] = [
     "/etc/ssl/ca-bundle.pem",
     "/etc/ssl/cert.pem",
 ];
+
+/// The longest wait for a lookup: enough for two dead name servers before a good one.
+const LOOKUP: Duration = Duration::from_secs(12);
+
+/// Returns the `HOST:PORT` of a URL.
+pub fn address_of(uri: &Uri) -> io::Result<String> {
+    let parts = uri.scheme().zip(uri.authority());
+    let address = parts.and_then(|(scheme, at)| DefaultResolver::host_and_port(scheme, at));
+    address.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "the URL names no host"))
+}
+
+/// Blocks on a lookup of [`names`].
+pub fn await_lookup<T>(lookup: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    let slow = |_| io::Error::other("its name is not resolved in time: check the name servers");
+    futures_lite::future::block_on(runtime::timeout(LOOKUP, lookup)).map_err(slow)?
+}
+
+/// A resolver with the cache of [`names`]. ureq's own makes a lookup for every request.
+#[derive(Debug)]
+pub struct Lookups;
+
+impl Resolver for Lookups {
+    fn resolve(
+        &self,
+        uri: &Uri,
+        _: &Config,
+        _: NextTimeout,
+    ) -> Result<ResolvedSocketAddrs, ureq::Error> {
+        let mut all = self.empty();
+        let found = await_lookup(names::SYSTEM.resolve(&address_of(uri)?))?;
+        // The list holds no more.
+        found.into_iter().take(16).for_each(|it| all.push(it));
+        Ok(all)
+    }
+}
 
 /// Returns the file with the CAs of the system.
 pub fn system_cas() -> Option<PathBuf> {

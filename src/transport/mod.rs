@@ -31,6 +31,16 @@ pub trait Transport: fmt::Debug + Send + Sync + 'static {
     /// be used.
     async fn listen(&self, address: &str) -> io::Result<Box<dyn Listener>>;
 
+    /// Waits until a name in this address is resolved. Callers do this before the timeout of a dial
+    /// begins, since a lookup can take longer than that.
+    ///
+    /// # Errors
+    /// Returns an error if the name cannot be resolved.
+    async fn resolve(&self, address: &str) -> io::Result<()> {
+        let _ = address;
+        Ok(())
+    }
+
     /// Connects to the listener at this address. This may take forever, so callers must set a
     /// timeout.
     ///

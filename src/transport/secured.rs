@@ -31,6 +31,10 @@ impl Transport for Secured {
         self.inner.listen(address).await
     }
 
+    async fn resolve(&self, address: &str) -> io::Result<()> {
+        self.inner.resolve(address).await
+    }
+
     async fn dial(&self, address: &str) -> io::Result<Connection> {
         let plain = Joined(self.inner.dial(address).await?);
         Ok(split(self.tls.connect(address, plain).await?))

@@ -3,7 +3,7 @@
 use super::{Connection, Listener, Transport};
 use async_std::net::{TcpListener, TcpStream};
 use async_trait::async_trait;
-use copycat_runtime::{self as runtime, Socket};
+use copycat_runtime::{self as runtime, Socket, names};
 use std::io;
 use std::net::SocketAddr;
 
@@ -39,8 +39,12 @@ impl Transport for Tcp {
         Ok(Box::new(Bound { listener: runtime::Listener::new(listener)?, address }))
     }
 
+    async fn resolve(&self, address: &str) -> io::Result<()> {
+        names::SYSTEM.prepare(address).await
+    }
+
     async fn dial(&self, address: &str) -> io::Result<Connection> {
-        let stream = TcpStream::connect(address).await?;
+        let stream = names::SYSTEM.connect(address).await?;
         let remote = stream.peer_addr()?;
         Ok(connection(to_peer(stream), remote))
     }

@@ -99,7 +99,13 @@ impl AsyncRead for WatchedStream {
         self.is_awaited = polled.is_pending();
         // hyper drops the request of a client that has closed its side. But tools such as `nc` do
         // that and still expect the response, so a plain read gets a moment to finish.
-        if matches!(polled, Poll::Ready(Ok(0))) && self.watched.reading.load(Ordering::Relaxed) {
+        let has_ended = match &polled {
+            Poll::Ready(Ok(bytes)) => *bytes == 0,
+            // TLS reports a client that has just exited in this way.
+            Poll::Ready(Err(e)) => e.kind() == io::ErrorKind::UnexpectedEof,
+            Poll::Pending => false,
+        };
+        if has_ended && self.watched.reading.load(Ordering::Relaxed) {
             self.watched.await_end();
             self.hides_end = !self.watched.passed(&self.watched.linger);
             if self.hides_end {

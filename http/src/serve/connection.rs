@@ -12,6 +12,7 @@ use crate::listener::watch::Order;
 use crate::middleware::visit::Visitor;
 use crate::middleware::{self, Api};
 use crate::problem::Problem;
+use crate::routes::acknowledgements;
 use axum::body::Body;
 use axum::http::{HeaderValue, Version, header};
 use axum::response::Response;
@@ -60,7 +61,10 @@ fn answer(
     // Set before hyper reads on, which it does before it first polls the future.
     let waits = request.uri().path().ends_with("/events") || params::waits(request.uri());
     watched.waiting.store(waits, Ordering::Relaxed);
-    watched.reading.store(request.method().is_safe() && !waits, Ordering::Relaxed);
+    // A command sends its acknowledgement and exits.
+    let lingers =
+        request.method().is_safe() || request.uri().path().ends_with(acknowledgements::PATH);
+    watched.reading.store(lingers && !waits, Ordering::Relaxed);
     watched.unread.store(false, Ordering::Relaxed);
     let version = request.version();
     let request = Box::new(detached(request, waits).map(|inner| match inner.is_end_stream() {

@@ -7,8 +7,8 @@ use crate::cli::Failure;
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
-/// The wait of one request. A server that is silent or cut off is left after about this time.
-const WAIT: Duration = Duration::from_secs(10);
+/// The wait of one request. A server that is silent or cut off is left 2 s after it.
+const WAIT: Duration = Duration::from_millis(2500);
 /// The patience with a cluster that has answered before, and is expected to come back.
 const FOREVER: Duration = Duration::from_secs(365 * 24 * 3600);
 

@@ -32,7 +32,7 @@ pub(super) async fn find(
     let hello = door.hello(Purpose::Members);
     let mut answered = false;
     for address in members {
-        match runtime::io_timeout(PATIENCE, ask(&*transport, &address, &hello)).await {
+        match ask(&*transport, &address, &hello, PATIENCE).await {
             Ok(Welcome::Joined { configuration, .. }) => {
                 answered = true;
                 if let Some(peer) = address_in(&configuration, hello.cluster, id)

@@ -29,17 +29,20 @@ const CONNECTIONS: usize = 256;
 /// The time within which members dial an address at which nobody has listened.
 const REDIALED: Duration = BACKOFF_LAST.saturating_add(Duration::from_millis(200));
 
+/// Greets a server, which has `time` to answer once its name is resolved.
 pub(super) async fn ask(
     transport: &dyn Transport,
     address: &str,
     hello: &Hello,
+    time: Duration,
 ) -> io::Result<Welcome> {
-    Ok(greet(transport, address, hello.clone(), 0).await?.1)
+    transport.resolve(address).await?;
+    Ok(runtime::io_timeout(time, greet(transport, address, hello.clone(), 0)).await?.1)
 }
 
 /// Returns whether a server that wants to join answers at the address in its greeting.
 pub(super) async fn answers(transport: &dyn Transport, joining: &Hello, hello: &Hello) -> bool {
-    let answer = runtime::io_timeout(LOOK, ask(transport, &joining.peer, hello)).await;
+    let answer = ask(transport, &joining.peer, hello, LOOK).await;
     matches!(answer, Ok(Welcome::Accepted { identity, .. }) if identity == joining.identity)
 }
 
@@ -98,9 +101,13 @@ pub(crate) fn join(
     let mut said = String::new();
     loop {
         for address in addresses {
-            let asked = ask(transport, address, &hello)
-                .or(answer(me, listener, tls, &|| Standing::Entering));
-            let why = match runtime::block_on(runtime::io_timeout(JOIN_TIMEOUT + PAUSE, asked)) {
+            let asked = ask(transport, address, &hello, JOIN_TIMEOUT + PAUSE).or(answer(
+                me,
+                listener,
+                tls,
+                &|| Standing::Entering,
+            ));
+            let why = match runtime::block_on(asked) {
                 Ok(Welcome::Joined { index, configuration }) => {
                     info!("server {}: joined through {address}, configuration {index}", me.id);
                     return Ok((index, *configuration));
@@ -191,7 +198,7 @@ pub(crate) fn has_leader(
 ) -> bool {
     let hello = Hello::new(me, cluster, None, Purpose::Look);
     addresses.iter().any(|address| {
-        let answer = runtime::block_on(runtime::io_timeout(LOOK, ask(transport, address, &hello)));
+        let answer = runtime::block_on(ask(transport, address, &hello, LOOK));
         matches!(answer, Ok(Welcome::Leader { leader: Some(leader) }) if leader != me.id)
     })
 }

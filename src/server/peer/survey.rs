@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use tracing::{info, warn};
 
-/// The time that a pod has to answer a survey, including the lookup of its name.
+/// The time that a pod has to answer a survey.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 /// The time after which a pod gives up. It exceeds a kubelet's longest pause between restarts, so
 /// that waiting pods meet.
@@ -46,7 +46,7 @@ fn failure(address: &str, reply: std::io::Result<Welcome>) -> String {
 async fn survey(me: &Me, transport: &dyn Transport, others: &BTreeMap<ServerId, String>) -> Survey {
     let hello = &Hello::new(me, 0, None, Purpose::Survey);
     let answers = others.iter().map(|(&id, address)| async move {
-        match runtime::io_timeout(ANSWER_TIMEOUT, ask(transport, address, hello)).await {
+        match ask(transport, address, hello, ANSWER_TIMEOUT).await {
             // An outdated DNS record can lead to another pod.
             Ok(Welcome::Standing { peer, standing }) if peer == *address => (id, Ok(standing)),
             reply => (id, Err(failure(address, reply))),
@@ -70,7 +70,7 @@ pub(crate) fn find_cluster(
     let standing = RefCell::new(pod.standing(None));
     let request = async |through: ServerId, cluster, purpose| {
         let (address, hello) = (&others[&through], Hello::new(me, cluster, None, purpose));
-        match runtime::io_timeout(JOIN_TIMEOUT + PAUSE, ask(transport, address, &hello)).await {
+        match ask(transport, address, &hello, JOIN_TIMEOUT + PAUSE).await {
             Ok(Welcome::Joined { index, configuration }) => Ok((index, *configuration)),
             reply => Err(failure(address, reply)),
         }

@@ -7,7 +7,6 @@ use std::io::{self, Error, ErrorKind};
 use std::path::PathBuf;
 use std::time::Duration;
 use ureq::http::Response;
-use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{ConnectionDetails, Connector, DefaultConnector, Transport};
 use ureq::{Agent, Body};
 
@@ -54,12 +53,11 @@ pub(super) fn agent(url: &str, ca: Option<PathBuf>, silence: Duration) -> io::Re
         .proxy(None)
         .http_status_as_error(false)
         .max_redirects(0)
-        .timeout_resolve(Some(silence))
         .timeout_connect(Some(silence))
         .timeout_per_read(Some(silence))
         .timeout_per_write(Some(silence))
         .build();
-    Ok(Agent::with_parts(config, Securing(tls.transpose()?), DefaultResolver::default()))
+    Ok(Agent::with_parts(config, Securing(tls.transpose()?), https::Lookups))
 }
 
 /// Returns the text of an element's child.

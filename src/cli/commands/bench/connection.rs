@@ -4,8 +4,7 @@
 use crate::cli::http::answer::{SERVED_BY, stranger};
 use crate::cli::http::trust::Trust;
 use crate::cli::{Endpoints, Failure};
-use async_std::net::TcpStream;
-use copycat_runtime::{self as runtime, Socket};
+use copycat_runtime::{self as runtime, Socket, names};
 use futures_lite::{AsyncRead, AsyncWrite};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Bytes;
@@ -62,7 +61,7 @@ impl Connection {
 
     async fn sender(&mut self) -> Result<&mut SendRequest<Full<Bytes>>, Failure> {
         if self.sender.as_ref().is_none_or(SendRequest::is_closed) {
-            let stream = TcpStream::connect(&self.address).await.map_err(|e| self.failure(e))?;
+            let stream = names::SYSTEM.connect(&self.address).await.map_err(|e| self.failure(e))?;
             let stream = Socket::new(stream);
             let sender = match &self.trust {
                 Some(trust) => {

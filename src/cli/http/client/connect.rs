@@ -2,11 +2,13 @@
 
 use crate::cli::Endpoints;
 use crate::cli::http::trust::Trust;
+use copycat::transport::https::{Lookups, address_of, await_lookup};
+use copycat_runtime::names;
 use ureq::SendBody;
 use ureq::config::Config;
 use ureq::http::{Request, Uri, header::AUTHORIZATION};
 use ureq::middleware::MiddlewareNext;
-use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver};
+use ureq::unversioned::resolver::{ResolvedSocketAddrs, Resolver};
 use ureq::unversioned::transport::{ConnectionDetails, Connector, DefaultConnector, NextTimeout};
 
 /// Checks an endpoint, `[http[s]://]HOST[:PORT][/PATH]`, before anything is sent. Returns it
@@ -53,8 +55,23 @@ struct Connecting {
     refusal_of_http: Option<&'static str>,
 }
 
-#[derive(Debug, Default)]
-struct Resolving(DefaultResolver);
+fn address(endpoint: &str) -> Option<String> {
+    address_of(&endpoint.parse().ok()?).ok()
+}
+
+/// Starts to look up the names of all endpoints, so that a failover does not wait for that.
+pub(super) fn prefetch(endpoints: &[String]) {
+    endpoints.iter().filter_map(|it| address(it)).for_each(|it| names::SYSTEM.prefetch(&it));
+}
+
+/// Waits for the first lookup of an endpoint, which must not count as the silence of its server.
+pub(super) fn prepare(endpoint: &str) -> Result<(), ureq::Error> {
+    let Some(address) = address(endpoint) else { return Ok(()) };
+    await_lookup(names::SYSTEM.prepare(&address)).map_err(|e| unconnected(e.into()))
+}
+
+#[derive(Debug)]
+struct Resolving;
 
 impl Resolver for Resolving {
     fn resolve(
@@ -63,7 +80,7 @@ impl Resolver for Resolving {
         config: &Config,
         timeout: NextTimeout,
     ) -> Result<ResolvedSocketAddrs, ureq::Error> {
-        self.0.resolve(uri, config, timeout).map_err(unconnected)
+        Lookups.resolve(uri, config, timeout).map_err(unconnected)
     }
 }
 
@@ -101,5 +118,5 @@ pub(super) fn agent(cluster: &Endpoints) -> ureq::Agent {
         .build();
     let (trust, refusal_of_http) = (cluster.trust.clone(), cluster.refusal_of_http());
     let connecting = Connecting { plain: DefaultConnector::default(), trust, refusal_of_http };
-    ureq::Agent::with_parts(config, connecting, Resolving::default())
+    ureq::Agent::with_parts(config, connecting, Resolving)
 }

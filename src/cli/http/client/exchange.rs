@@ -1,7 +1,7 @@
 //! One request to one server: its time limits, and the validation of the reply.
 
 use super::call::Call;
-use super::connect::Unconnected;
+use super::connect::{self, Unconnected};
 use crate::cli::http::answer::{Answer, SERVED_BY, stranger};
 use crate::cli::output::items::shown;
 use serde_json::Value;
@@ -119,6 +119,7 @@ fn send(
     body: impl AsSendBody,
     Limits { silence, total }: Limits,
 ) -> Result<Response<Body>, Error> {
+    connect::prepare(endpoint)?;
     let mut request = Request::builder().method(call.method).uri(call.url(endpoint));
     for (name, value) in &call.headers {
         request = request.header(*name, value);
@@ -126,13 +127,19 @@ fn send(
     let head = silence + call.held();
     let request = agent
         .configure_request(request.body(body)?)
-        .timeout_resolve(Some(head))
         .timeout_connect(Some(CONNECT.max(silence / 3)))
         .timeout_per_write(Some(head))
         .timeout_recv_response(Some(head))
         .timeout_per_read(Some(if call.is_streamed() { head.max(STALL) } else { head }))
         .timeout_global((!call.is_streamed()).then(|| total + call.held()));
     agent.run(request.build())
+}
+
+/// Sends a POST within a time limit, and does not wait for its response.
+pub(super) fn post_and_leave(agent: &Agent, url: &str, body: &Value, limit: Duration) {
+    let config = agent.post(url).config().timeout_global(Some(limit));
+    let request = config.timeout_recv_response(Some(Duration::from_millis(1))).build();
+    drop(request.send(body.to_string()));
 }
 
 fn validate(call: &Call<'_>, response: Response<Body>) -> Result<Answer, Miss> {

@@ -47,6 +47,7 @@ pub(in crate::cli) struct Client {
 impl Client {
     pub(in crate::cli) fn new(cluster: &Endpoints) -> Self {
         let endpoints = cluster.urls();
+        connect::prefetch(&endpoints);
         Self {
             agent: connect::agent(cluster),
             at: memory::recall(&endpoints).unwrap_or(0).into(),

@@ -67,6 +67,9 @@ impl Client {
     ) -> Result<Answer, Miss> {
         let (begun, count) = (Instant::now(), self.endpoints.len());
         let mut schedule = Schedule::new(count, begun, timeout, until);
+        if !call.is_write() && call.duration("wait").is_some_and(|it| !it.is_zero()) {
+            schedule.hurry();
+        }
         let (mut failed, mut doubted_since, mut is_reported) = (None::<Miss>, None, false);
         let first = self.position() % count;
         let mut at = first;

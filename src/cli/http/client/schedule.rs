@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 const SILENCE: Duration = Duration::from_secs(5);
 /// The same for a single endpoint. A running server reports a timeout after 10 s.
 const LONE_SILENCE: Duration = Duration::from_secs(12);
+/// The same after the wait of a long poll, whose caller is blind until it moves on.
+const POLL_SILENCE: Duration = Duration::from_secs(2);
 /// The first and the longest pause between two attempts at a call.
 pub(super) const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
@@ -34,6 +36,11 @@ impl Schedule {
         let silence = if count > 1 { SILENCE } else { LONE_SILENCE }.min(timeout);
         let server = Server { not_before: now, silence, pause: PAUSES.0, last: None };
         Self { servers: vec![server; count], begun: now, timeout, until }
+    }
+
+    /// Leaves a silent server sooner.
+    pub(super) fn hurry(&mut self) {
+        self.servers.iter_mut().for_each(|it| it.silence = it.silence.min(POLL_SILENCE));
     }
 
     /// Allows retries for at least the whole timeout.

@@ -2,14 +2,14 @@
 //! before, and an acknowledgement frees the last. A client has one such write in flight.
 
 use super::call::KEY;
-use super::exchange::{Limits, exchange};
+use super::exchange::post_and_leave;
 use super::{Call, Client};
 use crate::cli::Failure;
 use serde_json::{Value, json};
 use std::sync::{MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// The time that an acknowledgement may take. Without it, the response expires by itself.
+/// The time for sending an acknowledgement. Without it, the response expires by itself.
 const FAREWELL: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
@@ -59,15 +59,18 @@ impl Client {
         Ok(call)
     }
 
-    /// Tells the cluster that no write so far will be retried.
+    /// Tells the cluster that no write so far will be retried. It does not wait for that commit.
     pub(in crate::cli) fn acknowledge(&self) {
         let has_saved = std::mem::take(&mut self.writer().has_saved);
         if has_saved && self.writer().number > 0 {
-            let body = Some(json!({ "keys": [self.writer().key()] }).to_string().into());
-            let call = Call { body, ..Call::new("POST", "/v1/acknowledgements") };
             let endpoint = &self.endpoints[self.position() % self.endpoints.len()];
-            let limits = Limits { silence: FAREWELL, total: FAREWELL };
-            drop(exchange(&self.agent, endpoint, &call, limits));
+            let body = json!({ "keys": [self.writer().key()] });
+            post_and_leave(
+                &self.agent,
+                &format!("{endpoint}/v1/acknowledgements"),
+                &body,
+                FAREWELL,
+            );
         }
     }
 }

@@ -246,6 +246,10 @@ impl Link {
     async fn connect(&self, ways: &mut [Way], flaps: &mut u32) -> bool {
         let mut is_closed = false;
         for way in &mut *ways {
+            if let Err(e) = self.transport.resolve(&way.address).await {
+                self.failed(way, &format!("its name cannot be resolved ({e})"));
+                continue;
+            }
             match runtime::io_timeout(
                 DIAL_TIMEOUT,
                 self.dial(&way.address, Purpose::Peer { to: self.id }),
