@@ -57,5 +57,11 @@ export interface Connector {
   close?(): Promise<void>;
 }
 
-/** The token, and the names of the files with credentials. */
-export type Credentials = { token: string; tokenFile?: string; ca?: string; tls?: string };
+/** The token, the names of the files with credentials, and the servers that they are for. */
+export type Credentials = {
+  token: string;
+  tokenFile?: string;
+  ca?: string;
+  tls?: string;
+  endpoints: readonly string[];
+};

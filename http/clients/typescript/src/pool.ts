@@ -1,13 +1,13 @@
 // Node's global fetch can neither take a CA nor close its connections, and it may use a proxy from
 // the environment. So each endpoint gets a pool of undici, which implements that fetch.
 
-import dns from "node:dns";
-import type { LookupFunction, Socket } from "node:net";
+import type { Socket } from "node:net";
 import { createSecureContext } from "node:tls";
 import { buildConnector, Pool as Connections } from "undici";
 import type { Send } from "./connector.js";
 import { Dispatch } from "./dispatch.js";
 import type { Certificates } from "./files.js";
+import type { Lookup } from "./names.js";
 import { now } from "./time.js";
 
 // A TLS handshake blocks the event loop for milliseconds. Hundreds at once would make healthy
@@ -32,13 +32,13 @@ export class Pool {
   /** The time of the last response that was no server error. */
   heard = -Infinity;
 
-  constructor(endpoint: string, certificates: Certificates | undefined, failures: number) {
+  constructor(endpoint: string, certificates: Certificates | undefined, lookup: Lookup) {
     const { origin, pathname } = new URL(endpoint);
     this.#basePath = pathname.replace(/\/$/, "");
     // NODE_TLS_REJECT_UNAUTHORIZED must not override a CA.
     const secureContext = certificates && createSecureContext(certificates);
     const trust = secureContext && { secureContext, rejectUnauthorized: true };
-    const open = buildConnector({ ...trust, lookup: lookupFrom(failures) });
+    const open = buildConnector({ ...trust, lookup });
     this.#connections = new Connections(origin, {
       connect: (options, done) => {
         if (!this.#running) return done(unwanted(), null);
@@ -116,14 +116,4 @@ export class Pool {
     for (const socket of this.#connecting) socket.destroy(unwanted());
     if (this.#isRetired) void this.destroy();
   }
-}
-
-/** Resolves names, and begins with another of their addresses after each failure. */
-function lookupFrom(failures: number): LookupFunction {
-  return (host, options, done) =>
-    dns.lookup(host, options, (error, found, family) => {
-      if (error || !Array.isArray(found)) return done(error, found, family);
-      const first = failures % found.length;
-      done(null, [...found.slice(first), ...found.slice(0, first)]);
-    });
 }

@@ -3,6 +3,7 @@
 import { isDeepStrictEqual } from "node:util";
 import { type Connector, type Credentials, type Fetch, type Send, sendWith } from "./connector.js";
 import { type Certificates, latest, readCertificates, readToken } from "./files.js";
+import { Names } from "./names.js";
 import { Pool } from "./pool.js";
 import { now } from "./time.js";
 
@@ -16,6 +17,7 @@ class Sockets implements Connector {
   token: string;
   changed = 0;
   readonly #routes = new Map<string, Route>();
+  readonly #names: Names;
   #certificates?: Certificates;
   #refreshed = -Infinity;
   #reading?: Promise<void>;
@@ -25,6 +27,7 @@ class Sockets implements Connector {
     readonly given?: Fetch,
   ) {
     this.token = credentials.token;
+    this.#names = new Names(credentials.endpoints);
   }
 
   refresh(since: number): Promise<void> | undefined {
@@ -58,7 +61,7 @@ class Sockets implements Connector {
     if (this.given) return sendWith(this.given, endpoint);
     const route = this.#routes.get(endpoint) ?? { failures: 0, reconnected: 0 };
     this.#routes.set(endpoint, route);
-    route.pool ??= new Pool(endpoint, this.#certificates, route.failures);
+    route.pool ??= new Pool(endpoint, this.#certificates, this.#names.lookupFrom(route.failures));
     return route.pool.send;
   }
 

@@ -49,7 +49,9 @@ interface Prepared {
 }
 
 // Long polls are short, because they cannot tell a frozen server from a quiet one.
-const LONGEST_POLL_MS = 5000;
+const LONGEST_POLL_MS = 2500;
+// The same for a wait for a lock, each of which is a log entry.
+const LONGEST_WAIT_MS = 5000;
 // A server counts as failed if its caller gives up after this much silence. Otherwise, callers with
 // short deadlines would never get past a frozen server.
 const SUSPICIOUS_MS = 200;
@@ -109,7 +111,8 @@ export class Transport {
 
   /** Retries a request until it is answered, its time has passed or a signal ends it. */
   async request<T>(method: string, path: string, call: Call = {}): Promise<Reply<T>> {
-    const waitMs = Math.min(Math.max(call.waitMs ?? 0, 0), LONGEST_POLL_MS);
+    const longest = method === "GET" ? LONGEST_POLL_MS : LONGEST_WAIT_MS;
+    const waitMs = Math.min(Math.max(call.waitMs ?? 0, 0), longest);
     const target = targetOf(path, { ...call.params, wait: duration(waitMs || undefined) });
     this.#connector ??= connect(this.settings);
     const connector = await this.#connector;

@@ -9,6 +9,7 @@ import httpx
 
 from ._connections import Connections
 from ._gates import Gate
+from ._names import with_lookups
 from ._plan import Plan, Sleep, T, Undo, now
 from ._process import process
 from ._settings import Settings
@@ -54,7 +55,10 @@ class AsyncTransport(Transport):
 
     def __init__(self, settings: Settings, background: BackgroundWork) -> None:
         super().__init__(settings, background)
-        self._connections = Connections(httpx.AsyncHTTPTransport, settings.tls)
+        self._connections = Connections(
+            lambda tls: with_lookups(httpx.AsyncHTTPTransport(tls), settings.endpoints),
+            settings.tls,
+        )
         self._gates: dict[bytes, Gate] = defaultdict(Gate)
         self._undos: dict[Plan[Any], Undo] = {}
         self.tasks: set[asyncio.Task[None]] = set()

@@ -10,6 +10,7 @@ from contextlib import nullcontext, suppress
 import httpx
 
 from ._connections import Connections
+from ._names import with_lookups
 from ._plan import Plan, Sleep, T, Undo, now
 from ._process import process
 from ._settings import Settings
@@ -56,7 +57,9 @@ class BlockingTransport(Transport):
 
     def __init__(self, settings: Settings, background: BackgroundWork) -> None:
         super().__init__(settings, background)
-        self._connections = Connections(_unshared_http, settings.tls)
+        self._connections = Connections(
+            lambda tls: with_lookups(_unshared_http(tls), settings.endpoints), settings.tls
+        )
 
     def run(self, plan: Plan[T]) -> T:
         result: object = None

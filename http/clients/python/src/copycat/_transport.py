@@ -23,7 +23,9 @@ from ._writers import Write, Writers
 log = logging.getLogger("copycat")
 
 # A long poll is cut to this many seconds, because it cannot tell a frozen server from a quiet one.
-LONGEST_POLL = 5.0
+LONGEST_POLL = 2.5
+# The same for a wait for a lock, each of which is a log entry.
+_LONGEST_WAIT = 5.0
 # httpx lets some TLS errors through unwrapped.
 FAILURES = (httpx.RequestError, ssl.SSLError)
 # These refusals are saved under the idempotency key, so they also answer for earlier attempts.
@@ -151,7 +153,7 @@ class Transport(ABC):
         A `precheck` that fails gives an empty body. `has_fallback` gives up at a full server.
         """
         settings, count = self.settings, len(self.settings.endpoints)
-        wait = min(max(wait, 0), LONGEST_POLL)
+        wait = min(max(wait, 0), LONGEST_POLL if method == "GET" else _LONGEST_WAIT)
         params = {**(params or {}), "wait": duration(wait or None)}
         query = urlencode([it for it in params.items() if it[1] is not None], quote_via=quote)
         target = f"/v1/{path}?{query}" if query else f"/v1/{path}"
