@@ -24,7 +24,8 @@ pub struct HttpConfig {
     /// of a request for a lock with a sequence number or an idempotency key is not shortened, since
     /// it must be the same at every server.
     pub wait: Duration,
-    /// Idle time after which a stream of events sends a comment to show that it is alive.
+    /// Idle time after which a stream of events checks that a leader answers, and says so. It sends
+    /// a comment at least every 2 s in any case.
     pub comment: Duration,
     /// Maximum size of a header block in bytes. Larger ones get 431.
     pub header_bytes: usize,

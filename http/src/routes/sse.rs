@@ -9,10 +9,11 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::response::Response;
 use copycat_protocol::{Code, Refusal};
-use futures_lite::{future, stream};
+use futures_lite::{StreamExt, future, stream};
 use serde::Serialize;
 use std::convert::Infallible;
 use std::io::Write;
+use std::time::Duration;
 
 pub(crate) const KIND: &str = "text/event-stream";
 
@@ -22,6 +23,9 @@ const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
 /// The size in bytes above which a message is taken for that of a stream that is behind.
 const BULK: usize = 256 * 1024;
+
+/// The longest silence of a stream, by which its client can tell a dead server from a quiet one.
+const HEARTBEAT: Duration = Duration::from_secs(2);
 
 /// A comment that shows that an idle connection is alive.
 pub(super) const COMMENT: &[u8] = b":\n\n";
@@ -156,7 +160,11 @@ where
             share.wait_to_fit(bytes, bytes > BULK).await;
         }
     });
-    let mut response = Response::new(Body::from_stream(steps));
+    let beating = stream::unfold(Box::pin(steps), |mut steps| async {
+        let next = copycat_runtime::timeout(HEARTBEAT, steps.next()).await;
+        Some((next.unwrap_or(Some(Ok(COMMENT.into())))?, steps))
+    });
+    let mut response = Response::new(Body::from_stream(beating));
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(KIND));
     headers.insert(BUFFERING, HeaderValue::from_static("no"));

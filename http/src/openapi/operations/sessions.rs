@@ -115,7 +115,7 @@ fn told() -> Vec<Operation> {
              is one message with `event: events` and its index as `id`; `Last-Event-ID` resumes, \
              and acknowledges, as `after` does; the larger one counts. With a stream, send \
              keep-alives to acknowledge its events and to keep the session alive. There is a \
-             comment every 15 seconds while nothing happens. The stream ends instead if no leader \
+             comment every 2 seconds while nothing happens. The stream ends instead if no leader \
              answers within `timeout`: connect to another server. An error is the last message, \
              `event: session_expired`, `superseded`, `events_gap` or `error`, with a problem. A \
              stream takes no notice of `wait`. A poll by a browser that does not say for which \
