@@ -15,6 +15,9 @@ use copycat_runtime::budget::Share;
 /// The maximum length of a frame in bytes, well above one append of the largest entries.
 pub(super) const FRAME_LIMIT: u32 = 32 * 1024 * 1024;
 
+/// The version of the protocol from which answers are packed.
+pub(super) const PACKING: u16 = 11;
+
 /// A frame on an accepted connection.
 #[derive(Clone, Debug, PartialEq, Eq, Encode, Decode)]
 pub(crate) enum Frame {
@@ -51,6 +54,8 @@ pub(crate) enum Frame {
     Reached(String),
     /// The fields of the sender's [`Report`](copycat_protocol::internal::Report).
     Report(Vec<(u32, Vec<u8>)>),
+    /// An answer of `length` bytes that is [packed](super::packing).
+    PackedAnswer { id: RequestId, length: usize, bytes: Vec<u8> },
 }
 
 /// The place in a frame of the chunks with a number.
@@ -90,6 +95,7 @@ impl Frame {
             Self::Memory(_) | Self::EtcdUrl(_) | Self::BackupNote(_) => version >= 9,
             Self::Reached(_) => version >= 10,
             Self::Report(_) => version >= 11,
+            Self::PackedAnswer { .. } => version >= PACKING,
             Self::Chunk { .. } | Self::Spliced { .. } | Self::Forget { .. } => false,
         }
     }

@@ -5,6 +5,7 @@ use super::chunks::Joiner;
 use super::frame::Frame;
 use super::greeting::{self, Greeting, Hello, Purpose, Rejection, WIRE_VERSION, Welcome};
 use super::join::{JOIN_TIMEOUT, answers};
+use super::packing::Packing;
 use super::places::{Place, Places};
 use super::proving::{ALL_READ, CHUNKS, READING};
 use super::reading::{Reader, Reading, Report};
@@ -294,7 +295,7 @@ impl Hall {
         let budgets = &door.monitor.budgets;
         let budget = if guest.member { &budgets.members } else { &budgets.strangers };
         let mut reading = Reading::new(reader, self.silence);
-        let (mut joiner, mut reached) = (Joiner::default(), None);
+        let (mut joiner, mut packing, mut reached) = (Joiner::default(), Packing::default(), None);
         loop {
             let mut share = budget.share();
             let frame = reading.next(&mut share, Ends(inbox, from, &mut writer)).await?;
@@ -366,6 +367,10 @@ impl Hall {
                 }
                 Frame::Answer { id, answer } => {
                     inbox.offer(Event::Answered { from, id, answer: Some(answer) });
+                }
+                Frame::PackedAnswer { id, length, bytes } => {
+                    let answer = Some(packing.unpack(length, &bytes)?);
+                    inbox.offer(Event::Answered { from, id, answer });
                 }
                 Frame::Memory(_) | Frame::EtcdUrl(_) | Frame::BackupNote(_) | Frame::Report(_)
                     if !guest.member => {}

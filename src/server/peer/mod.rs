@@ -16,6 +16,7 @@ mod join;
 mod links;
 mod outbound;
 mod outgoing;
+mod packing;
 mod places;
 mod proving;
 mod queue;

@@ -4,9 +4,10 @@
 //! and one full of short replies long ones. Long payloads go in [chunks](super::chunks).
 
 use super::chunks::Splitter;
-use super::frame::Frame;
+use super::frame::{Frame, PACKING};
 use super::greeting::level_of;
 use super::outgoing::Outgoing;
+use super::packing::Packing;
 use super::queue::{Item, Leaving};
 use super::speed::Speed;
 use crate::engine::{ConfigurationError, Refusal, ServerId};
@@ -28,6 +29,7 @@ pub(super) struct Writing<'a> {
     splits: bool,
     splitter: Splitter,
     speed: Speed,
+    packing: Packing,
     pub(super) buffer: Outgoing,
 }
 
@@ -38,8 +40,8 @@ fn into(buffer: &mut Outgoing) -> impl FnMut(Frame) {
 
 impl<'a> Writing<'a> {
     pub(super) fn new(me: ServerId, (peer, version): (ServerId, u16), inbox: &'a Inbox) -> Self {
-        let (splitter, speed, buffer) = Default::default();
-        Self { me, peer, version, inbox, splits: false, splitter, speed, buffer }
+        let (splitter, speed, packing, buffer) = Default::default();
+        Self { me, peer, version, inbox, splits: false, splitter, speed, packing, buffer }
     }
 
     /// Returns whether there is something to write even with empty queues.
@@ -114,6 +116,7 @@ impl<'a> Writing<'a> {
 
     pub(super) fn put(&mut self, frame: Frame) {
         let Some(frame) = self.readable(frame) else { return };
+        let frame = if self.version >= PACKING { self.packing.pack(frame) } else { frame };
         if !self.buffer.put(self.splitter.shorten(frame)) {
             let (me, peer) = (self.me, self.peer);
             error!("server {me}: a frame to server {peer} is too long, and is not sent");
