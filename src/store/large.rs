@@ -6,6 +6,9 @@
 use super::{Answer, Item, Listed, Listing, Query, Store};
 use crate::keys::sizes;
 
+/// The size in bytes from which a value no longer fits into one packet with its reply.
+const LONG: usize = 1024;
+
 /// Returns a query whose page has the key without its value, if it exists. Leaders of all releases
 /// know it.
 #[must_use]
@@ -37,6 +40,13 @@ impl Store {
     #[must_use]
     pub fn value_of(&self, key: &[u8], version: u64) -> Option<Vec<u8>> {
         Some(self.keys.get(key).filter(|record| record.version() == version)?.value().to_vec())
+    }
+
+    /// Returns whether a key's value is worth keeping off the link from the leader to a follower.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_long_value(&self, key: &[u8]) -> bool {
+        self.keys.get(key).is_some_and(|record| record.value().len() >= LONG)
     }
 
     /// Returns whether a key has a value of 32 KiB or more. If no key has one, this costs nothing.

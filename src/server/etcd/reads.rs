@@ -40,8 +40,7 @@ impl EtcdBackend {
         let etcd::Query::Kv(Operation::Range(etcd::Range { keys, .. })) = query else {
             return false;
         };
-        keys.range_end.is_empty()
-            && self.port.peek(|it| it.has_large_value(&keys.key)) != Some(true)
+        keys.range_end.is_empty() && !self.port.reads_value_here(&keys.key)
     }
 
     /// Reads keys or events from this server's state, at an index that the leader has confirmed if

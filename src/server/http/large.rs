@@ -12,8 +12,7 @@ impl StoreKeys {
     /// Returns whether this server has a large value of the key at hand. Callers who may not read
     /// it must not learn that from the time of their refusal.
     pub(super) fn is_large_here(&self, key: &[u8]) -> bool {
-        self.port.peek(|store| store.has_large_value(key)) == Some(true)
-            && self.port.allows(Space::Keys, key, Right::Read)
+        self.port.reads_value_here(key) && self.port.allows(Space::Keys, key, Right::Read)
     }
 
     /// Answers a [`Query::Get`]. `own` returns this server's value, if it has that of a version at

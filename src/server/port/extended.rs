@@ -62,6 +62,16 @@ impl Typed<Store> {
         Ok(reply.with(output))
     }
 
+    /// Returns whether a linearizable read should take a key's value from this server's state.
+    pub(crate) fn reads_value_here(&self, key: &[u8]) -> bool {
+        let Some((true, is_large)) =
+            self.peek(|it| (it.has_long_value(key), it.has_large_value(key)))
+        else {
+            return false;
+        };
+        is_large || self.views().read(|view, _| view.status.leader != Some(self.id()))
+    }
+
     /// Refuses a feature that the cluster does not use yet. Clients try such commands on their own,
     /// which must not raise the level and so end the way back from an upgrade.
     pub(crate) fn require(&self, feature: Feature) -> Result<(), Refusal> {
