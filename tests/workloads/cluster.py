@@ -18,8 +18,9 @@ class Cluster(testkit.Cluster):
     HAS_OWN_SESSIONS = True
     INIT_OPTIONS = "--backup-to saved"
 
-    def __init__(self, binary, has_etcd_api):
-        super().__init__(binary, size=3, secure=True, etcd=has_etcd_api)
+    def __init__(self, binary, has_etcd_api, **more):
+        super().__init__(binary, size=3, secure=True, etcd=has_etcd_api, **more)
+        self.resolved = []  # HOST:PORT:ADDRESS, for each server that has a name.
         self.ca = str(self.path / "cluster/ca.crt")
         self.etcdctl = Etcdctl(self.path / "cluster", self.etcd) if has_etcd_api else None
         self.memory: int | None = MEMORY  # The limit of the servers that start from now on.
@@ -118,6 +119,10 @@ class Cluster(testkit.Cluster):
         self.processes[n].send_signal(signal.SIGCONT)
         self.await_ready(n)
         self.outages[-1].ready = time.time()
+
+    def own_faults(self, seconds):
+        """Returns further steps for `faults.inflict`."""
+        return []
 
     def exit_codes(self):
         return {n + 1: it.poll() for n, it in self.processes.items() if it not in self.killed}

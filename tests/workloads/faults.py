@@ -50,9 +50,10 @@ def inflict(cluster, seconds, workload, mistake, backup):
         # This follows kube-apiserver's first compaction, which its restart would put off.
         (0.84, workload.disturb),
         (0.85, backup.save),
+        *cluster.own_faults(seconds),
     ]
     begin = time.monotonic()
-    for share, step in steps:
+    for share, step in sorted(steps, key=lambda it: it[0]):
         time.sleep(max(0, begin + share * seconds - time.monotonic()))
         step()
     time.sleep(max(0, begin + seconds - time.monotonic()))

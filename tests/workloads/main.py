@@ -27,8 +27,9 @@ from etcd import EtcdBackup, EtcdCluster, EtcdMistake
 from kubernetes.workload import Kubernetes
 from meter import Meter
 from mistake import Mistake
+from zones.cluster import ZonedCluster
 
-WORKLOADS = {"apps": Apps, "kubernetes": Kubernetes, "discovery": Discovery}
+WORKLOADS = {"apps": Apps, "zones": Apps, "kubernetes": Kubernetes, "discovery": Discovery}
 SYSTEMS = {"copycat": (Cluster, Mistake, Backup), "etcd": (EtcdCluster, EtcdMistake, EtcdBackup)}
 BROKEN_OFF = "run broken off"
 
@@ -82,6 +83,8 @@ def run(options, cluster, crowd, meter, mistake, backup):
 def run_on(system, options):
     """Prints a run's report, and returns its meter and its failed checks."""
     new_cluster, new_mistake, new_backup = SYSTEMS[system]
+    if options.workload == "zones":
+        new_cluster = ZonedCluster
     title, logs = f"{options.workload} on {system}", options.logs / system
     report.say(title)
     logs.mkdir(parents=True, exist_ok=True)

@@ -1,4 +1,5 @@
 // Half of the watchers: each has a session, which only its long polls keep alive.
+//   pollers.mjs FIRST-GROUP END-GROUP
 
 import { note, serve } from "./kit.mjs";
 import { caller } from "./rest.mjs";
@@ -17,7 +18,8 @@ async function follow(who, ask, session) {
   }
 }
 
-for (let group = 0; group < 500; group++) {
+const [first, end] = process.argv.slice(2).map(Number);
+for (let group = first; group < end; group++) {
   const [who, prefix, ask] = [`poller-${group}`, `app/data/${group}/`, caller(group)];
   const { session } = await ask("POST", "sessions", "{}");
   await ask("POST", `sessions/${session}/watches`, JSON.stringify({ prefix, values: true }));

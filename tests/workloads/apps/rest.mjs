@@ -1,13 +1,20 @@
 // Plain REST calls, with the retries that the manual describes and no client package.
 
 import { randomUUID } from "node:crypto";
+import dns from "node:dns/promises";
 import { readFileSync } from "node:fs";
 import { Agent, request } from "node:https";
 import { createSecureContext } from "node:tls";
 import { sleep, urls } from "./kit.mjs";
 
 const secureContext = createSecureContext({ ca: readFileSync(process.env.COPYCAT_CA) });
-const agent = new Agent({ keepAlive: true, secureContext });
+// Like a caching resolver, it looks up each name once.
+const found = new Map();
+function lookup(name, { all }, done) {
+  if (!found.has(name)) found.set(name, dns.lookup(name));
+  found.get(name).then((it) => (all ? done(null, [it]) : done(null, it.address, it.family)), done);
+}
+const agent = new Agent({ keepAlive: true, secureContext, lookup });
 const authorization = `Bearer ${process.env.COPYCAT_TOKEN}`;
 
 function send(url, options, body) {

@@ -48,6 +48,8 @@ class Apps:
         urls = cluster.urls[first:] + cluster.urls[:first]
         (home := cluster.path / f"curl-{name}").mkdir()
         settings = f'cacert = "{cluster.ca}"\nheader = "Authorization: Bearer {token}"\n'
+        # A dead name server is the business of Copycat's own clients, and not of curl.
+        settings += "".join(f'resolve = "{it}"\n' for it in cluster.resolved)
         (home / ".curlrc").write_text(settings)
         self.crowd.start(name, line, {
             "COPYCAT_ENDPOINT": ",".join(urls), "COPYCAT_CA": cluster.ca, "COPYCAT_TOKEN": token,
@@ -70,7 +72,9 @@ class Apps:
         self.launch("dashboard", cluster.token, "env", chromium, "node", HERE / "dashboard.mjs")
         self.launch("node-writers", plain, "node", "writers.mjs")
         self.launch("node-watchers", plain, "node", "watchers.mjs", "500", "990")
-        self.launch("pollers", full, "node", "pollers.mjs")
+        # They stand for separate programs. One process could not redo 500 TLS handshakes in time.
+        for n in range(0, 500, 100):
+            self.launch(f"pollers-{n}", full, "node", "pollers.mjs", str(n), str(n + 100))
         self.launch("node-holders", full, "node", "holders.mjs")
         self.launch("python", full, *python, "apps.threads", self.web)
         self.launch("asyncio", full, *python, "apps.tasks")
