@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from testkit.etcd import ETCD
 
-from . import distant, footprint, leases, ranges, table, watches
+from . import distant, footprint, idle, leases, ranges, table, watches
 from .servers import cluster
 from .trial import REFUSALS, Result, Trial
 
@@ -29,6 +29,9 @@ LOADS = {
     "progress-request": Load(watches.progress_request, [1000, 10_000]),
     "stalled": Load(watches.stalled, [40], memory="1GiB"),
     "large-put": Load(distant.large_put, [1_000_000]),
+    "commands": Load(distant.commands, [1000]),
+    "idle": Load(idle.idle, [20], servers=3),
+    "idle-five": Load(idle.idle, [20], servers=5),
     "keep-alives": Load(leases.keep_alives, [1000, 10_000], servers=3),
     "grants": Load(leases.grants, [70_000]),
     "expiry": Load(leases.expiry, [3000]),
