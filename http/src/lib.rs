@@ -90,7 +90,7 @@ pub use extract::duration::parse_duration;
 #[doc(hidden)]
 pub use extract::size::parse_size;
 #[doc(hidden)]
-pub use json::{decode::check_put, show_extended};
+pub use json::{cluster::Cluster, decode::check_put, show_extended};
 pub use public::PublicUrl;
 pub use serve::{Incident, serve};
 pub use status::{

@@ -507,6 +507,14 @@ pub(crate) fn text(
     scrape.requests(meter.requests.totals());
     scrape.limits(meter, limits);
     scrape.raft(&server, &backend.cluster(), figures);
+    let critical =
+        Vec::from_iter(backend.layout().critical_zones.iter().map(|it| (it.clone(), 1_u64)));
+    scrape.gauges(
+        "copycat_zone_critical",
+        "1 for each zone whose loss would stop the cluster.",
+        "zone",
+        critical,
+    );
     let is_ready = backend.checks().0.iter().all(|(_, check)| check.is_ok());
     scrape.gauge("copycat_ready", "1 if /readyz answers 200, else 0.", u64::from(is_ready));
     scrape.storage(figures);

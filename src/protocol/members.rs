@@ -34,7 +34,19 @@ pub const HIGHEST_PRIORITY: u8 = 9;
 pub const DEFAULT_PRIORITY: u8 = 5;
 
 /// The type of a member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Encode, Decode)]
+#[derive(
+    Clone,
+    Copy,
+    Debug,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Encode,
+    Decode,
+    serde::Serialize,
+    serde::Deserialize,
+)]
 pub enum MemberType {
     /// Votes and keeps the state.
     Active,

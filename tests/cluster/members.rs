@@ -350,6 +350,8 @@ fn dead_voter_is_replaced_automatically() {
     let dead = leader % 3 + 1;
     shape.kill(dead);
     let killed = Instant::now();
+    // The leader waits out a restart.
+    thread::sleep(Duration::from_secs(25));
     wait_for("a passive member to take the place", || {
         let at = shape.leader();
         let cluster = peek(shape.http(at), "/v1/cluster")?;

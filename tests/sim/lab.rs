@@ -39,7 +39,12 @@ pub(crate) fn alone() -> Lab {
 
 /// Adds a member to a cluster that server 1 leads.
 pub(crate) fn join(lab: &mut Lab, id: u64, member_type: MemberType) {
-    let (peer, http, identity) = (format!("s{id}:1"), format!("s{id}:2"), node(id).identity);
+    join_with(lab, node(id), member_type);
+}
+
+pub(crate) fn join_with(lab: &mut Lab, node: Node<MemDisk, Number>, member_type: MemberType) {
+    let id = node.id;
+    let (peer, http, identity) = (format!("s{id}:1"), format!("s{id}:2"), node.identity);
     let (now, level) = (lab.now(), copycat_engine::LEVEL);
     let met = Input::Peer { id, identity, cluster: 0, http: http.clone(), level };
     lab.node_mut(1).step(now, met).expect("no failure");
@@ -47,7 +52,7 @@ pub(crate) fn join(lab: &mut Lab, id: u64, member_type: MemberType) {
     lab.node_mut(1).step(now, Input::Change { id: 1, change }).expect("no failure");
     pass(lab, SECOND / 5);
     let known = lab.engine(1).configuration().clone();
-    lab.add(Node { joined: Some((known.index, known)), ..node(id) });
+    lab.add(Node { joined: Some((known.index, known)), ..node });
     pass(lab, 2 * SECOND);
 }
 

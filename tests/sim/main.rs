@@ -11,6 +11,7 @@ mod etcd;
 mod expiry;
 #[cfg(feature = "planted-bugs")] // it copies engines, which needs this feature
 mod explorer;
+mod flapping;
 mod founding;
 mod history;
 mod lab;
@@ -32,6 +33,7 @@ mod streaming;
 mod timeouts;
 mod upgrade;
 mod writers;
+mod zones;
 
 /// With the system's allocator, a simulated run spends a sixth of its time on memory.
 #[global_allocator]

@@ -41,6 +41,7 @@ use copycat_extension::{self as extension, Failure};
 use copycat_protocol::access::{Access, AccessChange, ClusterRight, Hash, Token, TokenId};
 use copycat_protocol::audit::Record;
 use copycat_protocol::internal::Feature;
+use copycat_protocol::internal::Layout;
 use copycat_protocol::limits::Usage;
 use copycat_runtime::meter::Meter;
 use serde_json::Value;
@@ -486,6 +487,12 @@ pub trait Backend: Send + Sync + 'static {
     /// Returns the feature level in use, below which the cluster cannot go back, if it is known.
     fn used_level(&self) -> Option<u64> {
         None
+    }
+
+    /// Returns the zones of the members.
+    #[doc(hidden)]
+    fn layout(&self) -> Arc<Layout> {
+        Arc::default()
     }
 
     /// Returns the status of automatic backups, if any member has a target.

@@ -11,7 +11,8 @@ use utoipa::ToSchema;
 #[derive(Serialize, ToSchema)]
 pub(crate) struct DashboardState {
     pub(crate) server: ServerView,
-    pub(crate) cluster: ClusterView,
+    #[schema(value_type = ClusterView)]
+    pub(crate) cluster: super::cluster::Cluster,
     /// The readiness checks by name: `ok`, or why the check fails.
     #[schema(value_type = std::collections::BTreeMap<String, String>)]
     pub(crate) checks: Map<String, Value>,

@@ -5,6 +5,7 @@ pub(crate) mod acknowledgements;
 mod answers;
 pub(crate) mod auth;
 mod changes;
+pub(crate) mod cluster;
 mod command;
 mod cond;
 mod dashboard;

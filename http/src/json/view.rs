@@ -64,4 +64,6 @@ pub(crate) struct Server<'a> {
     pub(crate) backup: Option<BackupStatus>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) disks: Vec<crate::backend::DiskUsage>,
+    #[serde(skip_serializing_if = "Map::is_empty")]
+    pub(crate) round_trip_us: Map<String, Value>,
 }

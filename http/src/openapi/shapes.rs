@@ -59,6 +59,7 @@ pub(super) fn all(has_keys: bool) -> Value {
     add::<json::Revoked>(&mut schemas);
     add::<json::Dismissed>(&mut schemas);
     add::<ClusterView>(&mut schemas);
+    add::<json::cluster::Placement>(&mut schemas);
     add::<ServerView>(&mut schemas);
     add::<crate::backend::BackupStatus>(&mut schemas);
     add::<crate::backend::DiskUsage>(&mut schemas);
@@ -102,10 +103,17 @@ pub(super) fn all(has_keys: bool) -> Value {
     all.values_mut().for_each(unsigned);
     name_events(&mut all);
     add_history(&mut all);
+    add_zones(&mut all);
     let etcd = "The URL of the server's etcd port, if it has one. Only in `GET /v1/server`.";
     all["ServerView"]["properties"]["etcd"] = json!({ "type": "string", "description": etcd });
     all["ServerView"]["properties"]["disks"] =
         json!({ "type": "array", "items": { "$ref": "#/components/schemas/DiskUsage" } });
+    all["ServerView"]["properties"]["round_trip_us"] = json!({
+        "type": "object",
+        "additionalProperties": { "type": "integer" },
+        "description": "The microseconds of the last ping of each connected member, by its id. \
+                        Only in `GET /v1/server`.",
+    });
     all["ServerView"]["properties"]["backup"] =
         json!({ "$ref": "#/components/schemas/BackupStatus" });
     if !has_keys {
@@ -129,6 +137,20 @@ fn add_history(all: &mut Map<String, Value>) {
     number["description"] =
         "Size of the history of keys in bytes. Left out if this server knows of none.".into();
     all["SettingsView"]["properties"]["history_bytes"] = number;
+}
+
+/// Adds the fields that the released views of a cluster and of a member lack.
+fn add_zones(all: &mut Map<String, Value>) {
+    let placement = all.shift_remove("Placement").unwrap_or_default();
+    for (name, field) in placement["properties"].as_object().into_iter().flatten() {
+        all["MemberView"]["properties"][name] = field.clone();
+    }
+    all["ClusterView"]["properties"]["critical_zones"] = json!({
+        "type": "array",
+        "items": { "type": "string" },
+        "description": "The zones whose loss would stop a cluster that spans several. Left out if \
+                        there are none. The response to a change has no zones.",
+    });
 }
 
 /// Gives each type of event a schema of its own, with its tag among its fields. Some generators of

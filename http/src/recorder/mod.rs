@@ -13,6 +13,7 @@ pub(crate) use tape::Tape;
 
 use crate::backend::{Backend, Distribution, Figures, Inspection, Report};
 use crate::config::HttpConfig;
+use crate::json::cluster::Cluster;
 use crate::json::limits::LimitInfo;
 use crate::json::{FeedEvent, Frame, HistoryPoint, MemberLag, OperationRate, SlowRequest, TimeLag};
 use crate::metrics;
@@ -276,7 +277,8 @@ impl Recorder {
             };
             servers.insert(id.to_string(), server);
         }
-        let (source, mut cluster) = leading.unwrap_or_else(|| (me, json!(own)));
+        let (source, mut cluster) =
+            leading.unwrap_or_else(|| (me, json!(Cluster::new(own, &self.backend.layout()))));
         cluster["members"] = by("id", cluster["members"].take());
         let Inspection { segments, troubles, .. } = inspection;
         let segments =

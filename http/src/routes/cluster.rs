@@ -5,8 +5,9 @@ use super::{Acting, App, number_in_path, of_server, stamped};
 use crate::backend::Change;
 use crate::extract::params::Params;
 use crate::extract::value::read_json;
-use crate::json;
+use crate::json::{self, cluster::Cluster};
 use crate::problem::Problem;
+use crate::timing::micros;
 use axum::extract::Request;
 use axum::http::{StatusCode, Uri};
 use axum::response::Response;
@@ -96,17 +97,19 @@ pub(super) async fn transfer(Acting(app): Acting, request: Request) -> Result<Re
 pub(super) async fn cluster(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     Params::parse(uri.query(), READ)?.timeout()?;
     let server = app.backend.server();
-    Ok(of_server(json::response(StatusCode::OK, &app.backend.cluster()), &server))
+    let cluster = Cluster::new(app.backend.cluster(), &app.backend.layout());
+    Ok(of_server(json::response(StatusCode::OK, &cluster), &server))
 }
 
 pub(super) async fn server(Acting(app): Acting, uri: Uri) -> Result<Response, Problem> {
     Params::parse(uri.query(), READ)?.timeout()?;
-    let view = app.backend.server();
+    let (view, trips) = (app.backend.server(), app.backend.figures().round_trips.into_iter());
     let server = json::Server {
         view: &view,
         etcd: app.backend.etcd_url(),
         backup: app.backend.backups(),
         disks: app.backend.disks(),
+        round_trip_us: trips.map(|(id, time)| (id.to_string(), micros(time).into())).collect(),
     };
     Ok(of_server(json::response(StatusCode::OK, &server), &view))
 }

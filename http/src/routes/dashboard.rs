@@ -8,6 +8,7 @@ use super::sse::{self, Said};
 use super::{Acting, Shared, accept, cluster, of_server};
 use crate::backend::{Feed, Refusal};
 use crate::extract::params::Params;
+use crate::json::cluster::Cluster;
 use crate::json::{self, Dashboard, DashboardDelta, DashboardState, FeedEvent};
 use crate::patch::patch;
 use crate::problem::Problem;
@@ -56,7 +57,7 @@ fn state(app: &Shared) -> DashboardState {
     let keys_and_locks = app.backend.keys().is_some();
     DashboardState {
         server: app.backend.server(),
-        cluster: app.backend.cluster(),
+        cluster: Cluster::new(app.backend.cluster(), &app.backend.layout()),
         checks,
         keys_and_locks,
     }

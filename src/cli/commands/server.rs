@@ -78,6 +78,17 @@ pub(in crate::cli) struct Server {
         conflicts_with = "bootstrap"
     )]
     member_type: Type,
+    /// Zone of this server, such as its data centre; `doctor` and the dashboard then name a zone
+    /// whose loss would stop the cluster [default: none]
+    #[arg(long, env = "COPYCAT_ZONE", value_name = "NAME", value_parser = addresses::zone)]
+    zone: Option<String>,
+    /// With --replicas, the zone of each pod by its ordinal, in place of --zone
+    #[arg(long, value_name = "NAME,NAME,…", value_delimiter = ',', requires = "replicas",
+        value_parser = addresses::zone)]
+    pod_zones: Vec<String>,
+    /// Keep --auto-replace from promoting this server, as for a standby at a distant site
+    #[arg(long, env = "COPYCAT_NO_AUTO_PROMOTE")]
+    no_auto_promote: bool,
     /// HTTP address that other servers tell clients [default: that of --http]
     #[arg(long, env = "COPYCAT_ADVERTISE_HTTP", value_name = "ADDR",
         value_parser = addresses::reachable)]
@@ -144,8 +155,8 @@ pub(in crate::cli) struct Tuning {
     #[arg(long, env = "COPYCAT_SNAPSHOT_BYTES",
         value_parser = size_in::<u64>(64 * 1024..))]
     snapshot_bytes: Option<u64>,
-    /// While this server leads, replace members that it cannot reach with available passive and
-    /// reserve ones
+    /// While this server leads, replace members that are silent for 60 election timeouts with
+    /// available passive and reserve ones, until they return
     #[arg(long, env = "COPYCAT_AUTO_REPLACE")]
     auto_replace: bool,
     /// Feature level above which this server, while it leads, does not raise that of the cluster
@@ -304,6 +315,14 @@ impl Server {
         self.id.map_or_else(of_pod, Ok)
     }
 
+    fn zone(&self) -> Result<&str, Failure> {
+        if self.pod_zones.is_empty() {
+            return Ok(self.zone.as_deref().unwrap_or_default());
+        }
+        let own = usize::try_from(self.id()? - 1).ok().and_then(|at| self.pod_zones.get(at));
+        own.map(String::as_str).ok_or_else(|| Failure::with_code("--pod-zones lacks this pod", 2))
+    }
+
     /// Returns the options of the log.
     pub(in crate::cli) fn logs(&self) -> &Logs {
         &self.logs
@@ -371,6 +390,8 @@ impl Server {
             .keys_and_locks()
             .peer_address(&self.peer)
             .advertise_peer(&advertised)
+            .zone(self.zone()?)
+            .auto_promote(!self.no_auto_promote)
             .member_type(self.member_type.into());
         let mut server = self.tuning.apply(server, 1);
         if let Some(tls) = &tls {

@@ -258,6 +258,12 @@ impl Addresses<'_> {
     }
 }
 
+/// Parses the name of a zone.
+pub(in crate::cli) fn zone(text: &str) -> Result<String, String> {
+    copycat_protocol::internal::check_zone(text)?;
+    Ok(text.into())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -56,6 +56,8 @@ where
             transfer_reply: self.transfer_reply,
             attempts: self.attempts.clone(),
             met: self.met.clone(),
+            placement: self.placement.clone(),
+            replacement_patience: self.replacement_patience,
             clock: self.clock.clone(),
             heard: self.heard,
             suspects: self.suspects,

@@ -59,6 +59,7 @@ use super::sessions::Submit;
 use apply::executor_slot::ExecutorSlot;
 use apply::reads::Reads;
 use clock::LogClock;
+use copycat_protocol::internal::Placement;
 use copycat_protocol::{
     Index, Kind, Now, Outcome, Reply, RequestId, Role, ServerId, Term, decode, encode,
 };
@@ -130,6 +131,10 @@ pub struct Engine<D: Disk> {
     attempts: election::preference::Attempts,
     probation: election::copies::Probation,
     met: BTreeMap<ServerId, Met>,
+    /// See [`set_place`](Self::set_place).
+    placement: Placement,
+    /// See [`replace_after`](Self::replace_after).
+    replacement_patience: u32,
     clock: LogClock,
     /// Time at which a leader of any term was last heard. A restarted server acts as if it had just
     /// heard one.
@@ -247,6 +252,8 @@ impl<D: Disk> Engine<D> {
             attempts: election::preference::Attempts::default(),
             probation: election::copies::Probation::default(),
             met: BTreeMap::new(),
+            placement: Placement::default(),
+            replacement_patience: membership::replacement::PATIENCE,
             clock,
             heard: (!fresh && !led).then_some(now.monotonic),
             suspects: false,
@@ -356,6 +363,7 @@ impl<D: Disk> Engine<D> {
             self.prefer(now);
             self.append_keep_alives(now)?;
             self.expire_sessions(now);
+            self.log_service(now);
             self.keep_up(now)?;
             self.replicate(now)?;
             self.advance_commit();

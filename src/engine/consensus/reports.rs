@@ -1,8 +1,8 @@
-//! The use of the members' disks, as each reports it to the others.
+//! The reports that members send each other about themselves.
 
 use super::Engine;
 use copycat_protocol::ServerId;
-use copycat_protocol::internal::Report;
+use copycat_protocol::internal::{Report, check_zone};
 use copycat_storage::Disk;
 
 /// The segments that a log takes however little it holds: the active one and the next.
@@ -28,13 +28,18 @@ impl<D: Disk> Engine<D> {
             history,
             log,
             dead: log.saturating_sub(OPEN_SEGMENTS * u64::from(segment)),
+            zone: self.placement.zone.clone(),
+            is_barred: self.placement.is_barred,
             ..Report::default()
         })
     }
 
     /// Records the report of another member.
     #[doc(hidden)]
-    pub fn set_report(&mut self, member: ServerId, report: Report) {
+    pub fn set_report(&mut self, member: ServerId, mut report: Report) {
+        if check_zone(&report.zone).is_err() {
+            report.zone.clear();
+        }
         let members = &self.configurations.current().members;
         self.room.reports.insert(member, report);
         self.room.reports.retain(|id, _| members.contains_key(id));

@@ -268,7 +268,7 @@ impl<M: StateMachine> Executor<M> {
         let time = self.time.max(entry.time);
         self.context.turn_to(entry.index, time);
         self.context.token = self.context.principals.token_of(&entry);
-        self.term = entry.term;
+        let is_new_term = std::mem::replace(&mut self.term, entry.term) != entry.term;
         // An unreadable entry changes nothing on any server, except that log time advances. If it
         // were an error, the server would fail at every start, and so would all others.
         let malformed = |_: DecodeError| smallvec![Self::answer(&entry, None, Outcome::Malformed)];
@@ -286,7 +286,7 @@ impl<M: StateMachine> Executor<M> {
                 .map_or_else(malformed, |items| self.end(&entry, time, &items).into()),
             Kind::Initialize => {
                 if !planted_here!(self.context, ElectionExpires) {
-                    self.context.sessions.reset(entry.index, time);
+                    self.restart_timeouts(entry.index, time, is_new_term);
                 }
                 SmallVec::new()
             }

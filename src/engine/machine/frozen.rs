@@ -30,7 +30,8 @@ use std::collections::VecDeque;
 /// and lack the settings. Those of a cluster that never had tokens have a 2, so that servers of
 /// feature level 2 read them. The others end with roles, tokens and the owners of sessions. At
 /// feature level 5 they have a 4, and the level comes last. From level 6 on, the writers follow.
-/// With a 6, the offset of session ids follows those. With a 7, roles have numbered fields.
+/// With a 6, the offset of session ids follows those. With a 7, roles have numbered fields,
+/// and the index at which the timeouts of sessions were resumed comes last.
 const VERSION: u8 = 7;
 
 /// The position of an executor.
@@ -59,6 +60,7 @@ pub struct FrozenExecutor {
     sessions: FrozenSessions,
     writers: Writers,
     session_offset: u64,
+    resumed_by: Index,
     principals: Principals,
     machine: FrozenMachine,
 }
@@ -158,6 +160,9 @@ impl FrozenExecutor {
         if version >= 6 {
             to.put(&self.session_offset);
         }
+        if version >= 7 {
+            to.put(&self.resumed_by);
+        }
     }
 
     /// Returns the size of the snapshot in bytes, and that of the machine's part.
@@ -254,6 +259,7 @@ impl<M: StateMachine> Executor<M> {
             sessions: self.context.sessions.freeze(),
             writers: self.context.sessions.keys.writers.clone(),
             session_offset: self.context.sessions.offset,
+            resumed_by: self.context.sessions.resumed_by,
             principals: self.context.principals.clone(),
             machine: match self.machine.freeze() {
                 Some(machine) => FrozenMachine::Whole(machine),
@@ -331,6 +337,9 @@ impl<M: StateMachine> Executor<M> {
         }
         if let Some(6..) = bytes.first() {
             self.context.sessions.offset = from.take()?;
+        }
+        if let Some(7..) = bytes.first() {
+            self.context.sessions.resumed_by = from.take()?;
         }
         from.end()?;
         let Place { applied, term, time, digest, next_timer } = place;

@@ -7,7 +7,7 @@ use crate::sessions::{
 };
 use copycat_protocol::access::ANONYMOUS;
 use copycat_protocol::internal::{Feature, Registration};
-use copycat_protocol::{SessionId, Settings};
+use copycat_protocol::{Index, SessionId, Settings};
 use copycat_storage::EntryRef;
 
 impl<E> Context<E> {
@@ -195,6 +195,19 @@ impl<M: StateMachine> Executor<M> {
             self.keep_key(key, hash, end, &answer);
         }
         answer
+    }
+
+    /// Gives clients time after a stretch in which they could send no keep-alives: an election, or
+    /// else a full disk.
+    pub(super) fn restart_timeouts(&mut self, index: Index, time: u64, is_election: bool) {
+        let pauses = Feature::PausedTimeouts.is_in(self.context.level());
+        let least = self.context.settings.unwrap_or_default().election_timeout.as_millis();
+        let sessions = &mut self.context.sessions;
+        match pauses && is_election {
+            true => sessions.resume(index, time, self.time, least.try_into().unwrap_or(u64::MAX)),
+            false => sessions.reset(index, time),
+        }
+        sessions.resumed_by = if pauses { index } else { 0 };
     }
 
     pub(super) fn keep_alive(

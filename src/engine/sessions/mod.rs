@@ -88,6 +88,8 @@ pub struct Sessions {
     pub(crate) renewed_by: Index,
     /// The difference between the id of a session and the index of its registration.
     pub(crate) offset: u64,
+    /// The index of the last entry that restarted or resumed the timeouts; 0 below feature level 7.
+    pub(crate) resumed_by: Index,
 }
 
 /// Returns a hash that tells a repeat of a command from a different command.
@@ -254,6 +256,28 @@ impl Sessions {
         for id in ids {
             self.touch(id, index, time);
         }
+    }
+
+    /// Works like [`reset`](Self::reset), but only for sessions that were kept alive under the last
+    /// leader. Otherwise, frequent elections would keep a dead client's session open for ever.
+    ///
+    /// The others get back the time since `served`, the log time until which that leader provably
+    /// took keep-alives, and have at least `least_ms` left.
+    pub(crate) fn resume(&mut self, index: Index, time: u64, served: u64, least_ms: u64) {
+        for (id, session) in self.open.clone() {
+            let used = served.saturating_sub(session.kept_at);
+            let used = used.min(session.timeout_ms.saturating_sub(least_ms));
+            self.touch(
+                id,
+                index,
+                if session.kept_by == self.resumed_by { time - used } else { time },
+            );
+        }
+    }
+
+    /// Returns whether any session was not kept alive since the timeouts were resumed.
+    pub(crate) fn has_unheard(&self) -> bool {
+        self.resumed_by > 0 && self.open.values().any(|it| it.kept_by == self.resumed_by)
     }
 
     pub(crate) fn keep_alive(&mut self, index: Index, time: u64, item: &KeepAlive) -> Outcome {

@@ -85,6 +85,10 @@ features! {
         WriteBack,
         /// Space beyond the quotas for the leases of work queues.
         LeaseReserve,
+        /// Session timeouts that only the first of several elections restarts.
+        PausedTimeouts,
+        /// Zones of members, and the places that stand-ins have taken.
+        Zones,
     }
 }
 

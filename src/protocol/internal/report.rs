@@ -4,7 +4,7 @@ use super::fields::{Fields, List};
 use crate::{Index, numbered_fields};
 
 numbered_fields! {
-    /// The state of a member's disk. Sizes are in bytes.
+    /// The state of a member's disk, and its location. Sizes are in bytes.
     pub struct Report {
         /// The space that keys and history could take there.
         1 => capacity: Option<u64>,
@@ -26,6 +26,10 @@ numbered_fields! {
         9 => backups: u64,
         /// The index of its last backup, if that has no keys.
         10 => empty_backup: Option<Index>,
+        /// Its zone, or nothing.
+        11 => zone: String,
+        /// True if automatic replacement must leave its type alone.
+        12 => is_barred: bool,
     }
 }
 
@@ -88,10 +92,10 @@ mod tests {
     fn remedy_is_that_of_the_largest_part_that_can_go() {
         let small = Report { keys: 2, history: 3, log: 64, ..Report::default() };
         for (report, remedy) in [
-            (Report { keys: 99, ..small }, "delete keys"),
-            (Report { history: 99, ..small }, "--history-bytes"),
-            (Report { log: 163, dead: 99, ..small }, "log compact"),
-            (Report { backups: 99, ..small }, "--backup-to"),
+            (Report { keys: 99, ..small.clone() }, "delete keys"),
+            (Report { history: 99, ..small.clone() }, "--history-bytes"),
+            (Report { log: 163, dead: 99, ..small.clone() }, "log compact"),
+            (Report { backups: 99, ..small.clone() }, "--backup-to"),
             (small, "other files"),
         ] {
             assert!(report.remedy().contains(remedy), "{report:?}");

@@ -100,6 +100,8 @@ impl<M: StateMachine> Builder<M> {
             #[cfg(feature = "http")]
             backups: None,
             auto_replace: false,
+            auto_promote: true,
+            zone: String::new(),
             hold_level: LEVEL,
             trust_copy: false,
             available_memory: None,
@@ -251,6 +253,17 @@ impl<M: StateMachine> Builder<M> {
     /// members that are kept ready for this.
     pub fn auto_replace(self, replace: bool) -> Self {
         self.with(|s| s.auto_replace = replace)
+    }
+
+    /// Sets whether automatic replacement may promote this server. It may by default.
+    pub fn auto_promote(self, allowed: bool) -> Self {
+        self.with(|s| s.auto_promote = allowed)
+    }
+
+    /// Names the zone of this server: the servers that may fail together with it. A name has up to
+    /// 63 letters, digits, dots, dashes and underscores.
+    pub fn zone(self, name: impl Into<String>) -> Self {
+        self.with(|s| s.zone = name.into())
     }
 
     /// Sets the feature level above which this server, while it is the leader, does not raise that

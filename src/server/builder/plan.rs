@@ -74,6 +74,8 @@ pub(in crate::server) struct Settings {
     #[cfg(feature = "http")]
     pub(in crate::server) backups: Option<crate::server::backups::Plan>,
     pub(in crate::server) auto_replace: bool,
+    pub(in crate::server) auto_promote: bool,
+    pub(in crate::server) zone: String,
     pub(in crate::server) hold_level: u32,
     pub(in crate::server) trust_copy: bool,
     pub(in crate::server) available_memory: Option<u64>,

@@ -305,6 +305,8 @@ fn engine(
     machine: &MachineType,
     memory: Option<u64>,
 ) -> Result<(Engine<AnyDisk>, Gate), ServerError> {
+    copycat_protocol::internal::check_zone(&settings.zone)
+        .map_err(|why| ServerError::of_kind(ServerErrorKind::Parameters, why.to_string()))?;
     let mut own = crate::engine::Settings::default();
     own.sessions = memory.map_or(own.sessions, copycat_protocol::internal::sessions_for);
     let own = own.with(&settings.given);
@@ -325,6 +327,7 @@ fn engine(
         let mut engine =
             Engine::new(settings.id, options, seed, now, storage, machine, initial.clone())?;
         engine.offset_sessions();
+        engine.set_place(settings.zone.clone(), !settings.auto_promote);
         Ok((engine.logged_access()?, engine))
     };
     let Kept { storage, mut unflushed, .. } = kept;

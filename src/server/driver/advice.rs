@@ -1,7 +1,7 @@
 //! Advice for operators, which the log adds to the warnings of the engine.
 
 /// A part of a warning, and the advice for it. The first match counts.
-const ADVICE: [(&str, &str); 13] = [
+const ADVICE: [(&str, &str); 14] = [
     (
         "cannot be sent what it lacks",
         "its memory may have the only good copy, so do not stop it: save the keys by copycat \
@@ -17,6 +17,7 @@ const ADVICE: [(&str, &str); 13] = [
         "did not take over",
         "check its disk and its links to the other voters, or lower its priority",
     ),
+    ("keeps dropping out", "check its links and its disk, or lower its priority"),
     ("while it loads", "raise the limit of open files"),
     ("lags too far", "if this repeats, its link or disk is too slow, or the disk here too small"),
     ("beside the old log", "free that space; if the old log takes it, replace this member"),

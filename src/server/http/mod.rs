@@ -38,6 +38,7 @@ use copycat_http::{
     Keys, NamedSettings, Poll, Read, Refusal, Registered, Reply, Report, SegmentView, ServerView,
     SessionPage, SessionView, SettingsView, SnapshotTaken, Stages, Told, Unanswered,
 };
+use copycat_protocol::internal::Layout;
 use copycat_protocol::limits::Usage;
 use copycat_runtime::meter::Meter;
 use keys::StoreKeys;
@@ -351,6 +352,10 @@ impl Backend for ServerBackend {
 
     fn server(&self) -> ServerView {
         views::server(&self.port.view(), self.started)
+    }
+
+    fn layout(&self) -> Arc<Layout> {
+        self.port.views().read(|view, _| view.layout.clone())
     }
 
     fn used_level(&self) -> Option<u64> {

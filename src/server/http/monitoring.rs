@@ -46,8 +46,8 @@ pub(super) fn told(
     backup: Option<BackupStatus>,
     sample: &str,
 ) -> Vec<u8> {
-    let (server, cluster) =
-        (Server { view: views::server(view, started), backup }, views::cluster(view));
+    let server = Server { view: views::server(view, started), backup };
+    let cluster = copycat_http::Cluster::new(views::cluster(view), &view.layout);
     // The driver calls this, so it builds no tree of values.
     let [server, cluster] =
         [to_string(&server), to_string(&cluster)].map(Result::unwrap_or_default);

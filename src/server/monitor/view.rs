@@ -5,7 +5,7 @@ use super::lag::Lags;
 use crate::engine::{Configuration, Engine, Index, Role, ServerId, Settings, Status};
 use crate::server::peer::Unreached;
 use async_channel::{Receiver, Sender};
-use copycat_protocol::internal::legacy::Founding;
+use copycat_protocol::internal::{Layout, legacy::Founding};
 use copycat_protocol::limits::Usage;
 use copycat_storage::{Disk, SnapshotInfo};
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +19,8 @@ pub(crate) struct View {
     pub(crate) status: Status,
     /// The members of the cluster.
     pub(crate) configuration: Configuration,
+    /// Their zones.
+    pub(crate) layout: Arc<Layout>,
     /// True once the driver knows that this server's removal is committed.
     pub(crate) is_removed: bool,
     /// The settings that the engine uses.
@@ -83,6 +85,7 @@ impl View {
         let segments = engine.storage().segments();
         Self {
             full: full.chain(status.is_full.then_some(status.id)).collect(),
+            layout: engine.layout().into(),
             is_removed: false,
             status,
             matched: known.iter().map(|&(id, progress)| (id, progress.match_index)).collect(),

@@ -63,6 +63,8 @@ pub struct Node<D: Disk = MemDisk, C = Nobody> {
     pub machine: MachineType,
     /// The index and the configuration that it got when it joined.
     pub joined: Option<(Index, Configuration)>,
+    /// The election timeouts after which it replaces a member; `None` means as a real server.
+    pub replace_after: Option<u32>,
     /// The number of starts. Events for an earlier life are dropped.
     pub life: u64,
     /// The engine, or `None` while the server is down.
@@ -86,6 +88,8 @@ impl<D: Disk, C: Caller> Node<D, C> {
             options,
             machine,
             joined: None,
+            // The faults of random runs last only seconds.
+            replace_after: Some(0),
             life: 0,
             engine: None,
             desk: Desk::new(id, 0),
@@ -125,6 +129,9 @@ impl<D: Disk, C: Caller> Node<D, C> {
         self.kill();
         let (options, machine) = (self.options.clone(), self.machine.clone());
         self.engine = Some(Engine::new(self.id, options, seed, now, storage, machine, initial)?);
+        if let Some(timeouts) = self.replace_after {
+            self.engine_mut().replace_after(timeouts);
+        }
         self.life += 1;
         // No two lives share the id of a request.
         self.desk = Desk::new(self.id, self.life << 24);

@@ -219,7 +219,8 @@ impl World {
             return Ok(());
         }
         // A member declines for 20 s after a hung flush, and the pauses between attempts double.
-        self.within(3 * STUBBORN, "without the preferred leader", |w| {
+        // One that has often dropped out as the leader must first be steady for up to 320 s.
+        self.within(14 * STUBBORN, "without the preferred leader", |w| {
             w.leader().is_some_and(|leader| {
                 let current = w.servers[leader].engine().configuration();
                 let own = current.priority_of(w.servers[leader].id);

@@ -8,6 +8,7 @@ mod settings;
 mod status;
 pub(super) mod usage;
 mod view;
+pub(in crate::cli) mod zones;
 
 use crate::cli::Failure;
 use clap::{Args, Subcommand};

@@ -2,7 +2,7 @@
 
 use super::disks;
 use super::view::{self, cell};
-use super::{backups, usage};
+use super::{backups, usage, zones};
 use crate::cli::commands::history;
 use crate::cli::http::client::{Call, Client};
 use crate::cli::output::out;
@@ -205,7 +205,25 @@ impl Seen {
             let version = cell(&self.server(&m["id"])["server"]["version"]);
             [id, view::type_of(m), priority, status, http, peer, matched, lag, heard, version]
         });
-        text += &view::columns(&std::iter::once(heads).chain(rows).collect::<Vec<_>>());
+        let rows = std::iter::once(heads).chain(rows);
+        // Scripts may count columns, so that of the zones comes last, and only if there are any.
+        text += &match zones::of(&told) {
+            Some(zones) => {
+                let row = |(row, zone): ([String; 10], String)| -> [String; 11] {
+                    std::array::from_fn(|at| row.get(at).unwrap_or(&zone).clone())
+                };
+                view::columns(&Vec::from_iter(
+                    rows.zip(["ZONE".into()].into_iter().chain(zones)).map(row),
+                ))
+            }
+            None => view::columns(&Vec::from_iter(rows)),
+        };
+        for m in told["members"].as_array().into_iter().flatten() {
+            if let Some(absent) = m["stands_in_for"].as_u64() {
+                let _ = writeln!(text, "server {} stands in for server {absent}", m["id"]);
+            }
+        }
+        text.extend(zones::risk(&told).map(|risk| risk + "\n"));
         for one in self.servers() {
             let trouble = match one["error"].as_str() {
                 Some(why) => &format!("does not answer: {why}"),

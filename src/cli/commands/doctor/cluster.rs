@@ -1,6 +1,6 @@
 //! The cluster: its members, as each of them answers itself.
 
-use super::{Finding, limits, notes};
+use super::{Finding, limits, network, notes};
 use crate::cli::commands::cluster::disks;
 use crate::cli::http::answer::Answer;
 use crate::cli::http::client::{Call, Client};
@@ -8,7 +8,7 @@ use crate::cli::{Endpoints, Failure};
 use copycat_protocol::limits::Usage;
 use serde_json::Value;
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 /// The time that a server has to answer.
 const TIME: Duration = Duration::from_secs(3);
@@ -28,7 +28,6 @@ struct Seen {
     trouble: Option<String>,
     notes: Vec<String>,
     limits: Vec<Usage>,
-    round_trip: Duration,
     /// The difference between its clock and that of this machine.
     apart: Duration,
 }
@@ -64,12 +63,6 @@ fn ask(cluster: &Endpoints, member: &Value) -> Seen {
         Ok((server, answer)) => (seen.server, seen.apart) = (server, apart(&answer)),
         Err(failure) => return Seen { trouble: Some(failure.text), ..seen },
     }
-    // On a connection that is open already.
-    let begun = Instant::now();
-    if let Err(failure) = client.attempt(&Call::new("GET", "/livez"), TIME) {
-        return Seen { trouble: Some(failure.text), ..seen };
-    }
-    seen.round_trip = begun.elapsed();
     seen.limits = limits::read(&client, TIME).unwrap_or_default();
     let verbose = vec![("verbose", b"true".to_vec())];
     let ready =
@@ -105,7 +98,12 @@ pub(super) fn findings(
     for one in &seen {
         all.extend(one.notes.iter().filter_map(|note| notes::finding(one.id(), note, &running)));
     }
-    all.extend(timeout.map(|timeout| pace(timeout, &seen, slowest_flush)));
+    let voting: Vec<&Value> =
+        seen.iter().filter(|one| one.votes()).map(|one| &one.server).collect();
+    all.extend(timeout.map(|timeout| network::pace(timeout, &voting, slowest_flush)));
+    all.extend(network::zones(&cluster));
+    let now_ms = jiff::Timestamp::now().as_millisecond().unsigned_abs();
+    all.extend(get("/v1/cluster/events").ok().and_then(|it| network::elections(&it, now_ms)));
     let mut usage: Vec<_> = seen.iter().map(|one| (Some(one.id()), one.limits.clone())).collect();
     // Behind a proxy, only the endpoint may be reachable.
     if usage.iter().all(|(_, limits)| limits.is_empty()) {
@@ -290,27 +288,6 @@ fn state(one: &Seen) -> Option<Finding> {
     })
 }
 
-/// Compares the election timeout with what can delay heartbeats.
-fn pace(timeout: Duration, seen: &[Seen], slowest_flush: Option<Duration>) -> Finding {
-    let ms = |time: Duration| time.as_secs_f64() * 1000.0;
-    let round_trip = seen.iter().map(|one| one.round_trip).max().unwrap_or_default();
-    let flush = slowest_flush.map_or_else(String::new, |t| format!(", a flush {:.1} ms", ms(t)));
-    let text = format!(
-        "the election timeout is {:.0} ms; a round trip from here took up to {:.1} ms{flush}",
-        ms(timeout),
-        ms(round_trip)
-    );
-    let needed = (round_trip * 10).max(slowest_flush.unwrap_or_default() * 2);
-    if needed <= timeout {
-        return Finding::ok("timeout", text);
-    }
-    let wanted = ms(needed).ceil().min(60_000.0);
-    let remedy = format!(
-        "if leaders change without a reason: copycat cluster settings --election-timeout {wanted}ms"
-    );
-    Finding::advice("timeout", text, remedy)
-}
-
 #[cfg(test)]
 mod tests {
     use super::super::Level;
@@ -336,7 +313,6 @@ mod tests {
         assert!(found.iter().all(|finding| finding.level == Level::Ok), "{found:?}");
         assert_eq!(addresses(&all), None);
         assert!(all.iter().all(|one| silent(one, &all).is_none() && state(one).is_none()));
-        assert_eq!(pace(Duration::from_millis(500), &all, None).level, Level::Ok);
     }
 
     #[test]
@@ -394,11 +370,5 @@ mod tests {
         let hosts = |hosts: [&str; 2]| addresses(&hosts.map(|host| seen(1, host))).map(told);
         assert!(hosts(["127.0.0.1:1", "b:1"]).expect("a fault").contains("--advertise-http"));
         assert!(hosts(["a:1", "a:2"]).expect("advice").contains("fail with it"));
-        all[0].round_trip = Duration::from_millis(120);
-        let slow = told(pace(Duration::from_millis(500), &all, None));
-        assert!(slow.ends_with("--election-timeout 1200ms"), "{slow}");
-        let flush = Some(Duration::from_millis(700));
-        let slow = told(pace(Duration::from_millis(500), &three(), flush));
-        assert!(slow.contains("a flush 700.0 ms") && slow.ends_with("1400ms"), "{slow}");
     }
 }

@@ -5,6 +5,7 @@ mod cluster;
 mod history;
 mod limits;
 mod machine;
+mod network;
 mod notes;
 mod quotas;
 mod space;

@@ -12,6 +12,10 @@ pub(super) struct Options {
     #[arg(long, value_name = "HOST,HOST,…", value_delimiter = ',', value_parser = host,
         default_value = "127.0.0.1,127.0.0.1,127.0.0.1")]
     pub(super) host: Vec<String>,
+    /// Zone of each server, in the order of --host [default: none]
+    #[arg(long, value_name = "NAME,NAME,…", value_delimiter = ',',
+        value_parser = config::addresses::zone)]
+    pub(super) zone: Vec<String>,
     /// HTTP port, which counts up on a repeated host; or one port for each server
     #[arg(long, value_name = "PORT", value_delimiter = ',', default_value = "8700",
         value_parser = value_parser!(u16).range(1..))]

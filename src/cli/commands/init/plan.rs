@@ -17,6 +17,7 @@ pub(super) const STATE: &str = "/var/lib/copycat";
 pub(super) struct Member {
     pub(super) id: u64,
     pub(super) host: String,
+    zone: Option<String>,
     http: u16,
     peer: u16,
     etcd: Option<u16>,
@@ -43,7 +44,11 @@ impl Member {
         };
         let etcd = (!options.etcd_port.is_empty()).then(|| port("etcd", &options.etcd_port));
         let (http, peer) = (port("http", &options.http_port)?, port("peer", &options.peer_port)?);
-        Ok(Self { id: at as u64 + 1, host, http, peer, etcd: etcd.transpose()? })
+        if ![0, count].contains(&options.zone.len()) {
+            return Err(format!("--zone: give one zone for each host ({count})"));
+        }
+        let zone = options.zone.get(at).cloned();
+        Ok(Self { id: at as u64 + 1, host, zone, http, peer, etcd: etcd.transpose()? })
     }
 
     fn address(&self, port: u16) -> String {
@@ -145,6 +150,7 @@ impl Plan {
             "# The keys are the flags of `copycat server`. {CONFIG_DIR} is this file's folder.\n"
         );
         text += &line("id", json!(member.id));
+        text.extend(member.zone.as_ref().map(|zone| line("zone", json!(zone))));
         text += &line("data", json!(self.data));
         for (key, port) in member.ports() {
             let address = json!(member.address(port));

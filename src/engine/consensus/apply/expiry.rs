@@ -10,8 +10,12 @@
 //! the next one only then. So its session is spared for as long again, up to its timeout. That
 //! leaves the client at least half of the timeout after the answer. A leader that was suspended
 //! spares all sessions alike.
+//!
+//! A session that is silent for a whole term is charged, at the next election, with the time up to
+//! that term's last entry. While there may be such a session, an idle leader logs the time.
 
 use crate::consensus::{CompactionMode, Engine, Kind, RoleState, encode};
+use crate::machine::Replica;
 use crate::sessions::{Sessions, Unregister};
 use copycat_protocol::{Index, Now};
 use copycat_storage::{Disk, EntryRef};
@@ -40,6 +44,10 @@ pub(in crate::consensus) struct Expiry {
     late: Option<(Index, u64)>,
     /// Each is kept for its `length`.
     delays: Vec<Delay>,
+    /// The time at which the log time is next logged for silent sessions.
+    proof_at: Duration,
+    /// The entry since which all sessions were kept alive, once that is known.
+    all_heard_since: Index,
 }
 
 /// Entries that were applied late. Times are log times in milliseconds.
@@ -150,6 +158,34 @@ impl<D: Disk> Engine<D> {
         let Some(leader) = self.leading() else { return };
         leader.expiry.round = None;
         leader.expiry.logged = logged.unwrap_or(leader.expiry.logged);
+    }
+
+    /// Logs the time at growing intervals, until all sessions have been kept alive in this term.
+    pub(in crate::consensus) fn log_service(&mut self, now: Now) {
+        let RoleState::Leader(leader) = &self.role else { return };
+        let (expiry, t) = (&leader.expiry, self.election_timeout());
+        let Some(sessions) = self.executor_slot.resident().map(Replica::sessions) else {
+            return;
+        };
+        // The time counts against the sessions, so clients must have been able to reach the log.
+        let is_prompt = expiry.delays.is_empty() && self.applied() == self.storage.last_index();
+        if sessions.resumed_by == expiry.all_heard_since
+            || now.monotonic < expiry.proof_at.max(leader.since + t)
+            || !(is_prompt && leader.room && self.serves_reads() && !self.has_handed_over())
+        {
+            return;
+        }
+        let (has_unheard, since) = (sessions.has_unheard(), sessions.resumed_by);
+        let Some(leader) = self.leading() else { return };
+        leader.expiry.proof_at = now.monotonic + t.max((now.monotonic - leader.since) / 4);
+        if !has_unheard {
+            leader.expiry.all_heard_since = since;
+        } else if Duration::from_millis(self.leader_time(now).saturating_sub(self.clock.logged()))
+            >= t / 2
+        {
+            // On a full disk, the sessions only last longer.
+            let _ = self.append_own(now, Kind::Tick, CompactionMode::Release, Vec::new());
+        }
     }
 
     /// Removes the sessions whose last keep-alive was applied late. The next heartbeat checks them

@@ -261,6 +261,7 @@ impl<D: Disk> Engine<D> {
 
     pub(super) fn on_timeout_now(&mut self, now: Now, from: ServerId) {
         if self.leader == Some(from) && self.is_fit(now) && !self.waives_priority(now, from) {
+            self.attempts.followed = None;
             self.start_vote(now, true);
         }
     }

@@ -20,21 +20,35 @@ const AGAIN: u32 = 20;
 const DOUBLINGS: u32 = 8;
 /// Number of election timeouts after a hung flush for which a server makes no use of its priority.
 const WARY: u32 = 40;
+/// The number of times that the probation of a leader that drops out doubles, from [`AGAIN`].
+const DROPOUT_DOUBLINGS: u32 = 5;
+/// Number of election timeouts after which that is forgotten: an hour by default.
+const GRUDGE: u32 = 7200;
 
 /// This server's attempts to hand over to members that have not led since. They outlive its term,
-/// which a member that cannot win ends. Each new term gives all sessions their whole timeout again.
+/// which a member that cannot win ends.
 #[derive(Clone, Debug, Default)]
 pub(in crate::consensus) struct Attempts {
     /// The configuration in which they were made. An operator's change begins anew.
     configuration: Index,
     /// For each member, their number and the earliest time of the next one.
     failed: BTreeMap<ServerId, (u32, Duration)>,
+    /// The last leader, unless that has asked this server to take over, or there are no priorities.
+    pub(super) followed: Option<ServerId>,
+    /// For each leader that has dropped out, the number of times and the last time.
+    dropouts: BTreeMap<ServerId, (u32, Duration)>,
 }
 
 impl Attempts {
     /// Returns whether a member was to take over, and has not led since.
     pub(in crate::consensus) fn has_failed(&self, member: ServerId) -> bool {
         self.failed.contains_key(&member)
+    }
+
+    fn follow_changes(&mut self, configuration: Index) {
+        if self.configuration != configuration {
+            *self = Self { configuration, ..Self::default() };
+        }
     }
 
     pub(in crate::consensus) fn forget(&mut self, member: ServerId) {
@@ -54,15 +68,13 @@ impl<D: Disk> Engine<D> {
         {
             return;
         }
-        if self.attempts.configuration != self.configuration().index {
-            self.attempts =
-                Attempts { configuration: self.configuration().index, ..Attempts::default() };
-        }
+        self.attempts.follow_changes(self.configurations.current().index);
         let is_due = |id| self.attempts.failed.get(&id).is_none_or(|&(_, at)| now.monotonic >= at);
         let has_room = |id| leader.progress.get(&id).is_some_and(|p| !p.is_full);
         let preferred = self.with_known(now, |configuration, known| {
             let own = configuration.priority_of(known.me);
-            let fit = |id| (known.heard)(id) && (known.caught_up)(id) && has_room(id) && is_due(id);
+            let is_able = |id| (known.heard)(id) && (known.caught_up)(id) && has_room(id);
+            let fit = |id| is_able(id) && is_due(id) && self.has_served_probation(now, id);
             let voters = configuration.voters().map(|id| (configuration.priority_of(id), id));
             voters.filter(|&(priority, id)| priority > own && fit(id)).max()
         });
@@ -77,6 +89,29 @@ impl<D: Disk> Engine<D> {
             leader.prefer_at = now.monotonic + pause;
         }
         self.start_transfer(now, Some(id), None);
+    }
+
+    /// Records that this new leader was elected because the one before has dropped out.
+    pub(in crate::consensus) fn note_dropout(&mut self, now: Now) {
+        let (current, grudge) = (self.configurations.current(), self.election_timeout() * GRUDGE);
+        let is_preferred = |&id: &ServerId| current.priority_of(id) > current.priority_of(self.id);
+        let Some(id) = self.attempts.followed.take().filter(is_preferred) else { return };
+        self.attempts.follow_changes(current.index);
+        self.attempts.dropouts.retain(|_, (_, at)| now.monotonic < *at + grudge);
+        let (count, at) = self.attempts.dropouts.entry(id).or_default();
+        (*count, *at) = (*count + 1, now.monotonic);
+        if *count > 1 {
+            self.complain("a preferred leader keeps dropping out", format!("server {id}"));
+        }
+    }
+
+    /// Returns false if a member has dropped out as the leader, and has not been steady for long
+    /// enough since. On a flapping link, each of its absences would stop the cluster.
+    fn has_served_probation(&self, now: Now, id: ServerId) -> bool {
+        self.attempts.dropouts.get(&id).is_none_or(|&(count, _)| {
+            let timeouts = AGAIN << DROPOUT_DOUBLINGS.min(count - 1);
+            self.is_steady(now, id, self.election_timeout() * timeouts)
+        })
     }
 
     /// Returns whether this server declines a transfer from a leader of lower priority, because its

@@ -105,6 +105,8 @@ impl<D: Disk> Engine<D> {
     /// requested one.
     pub(in crate::consensus) fn transferred(&mut self, leader: ServerId) {
         self.attempts.forget(leader);
+        self.attempts.followed =
+            self.configuration().priorities.first_key_value().and(Some(leader));
         if let Some(reply) = self.transfer_reply.take() {
             self.name_leader(reply, leader);
         }

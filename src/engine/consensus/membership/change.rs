@@ -57,13 +57,14 @@ impl Roster {
                 next.want_as_changed(current, *id);
             }
             Change::Type { id, member_type, configuration, force } => {
+                next.end_standing_in(*id);
+                next.reason = format!("server {id} was made {member_type} by request");
                 let member = next.members.get_mut(id).ok_or(ConfigurationError::NotMember(*id))?;
                 stale(*configuration)?;
                 if member.becoming.unwrap_or(member.member_type) == *member_type {
-                    return Ok(None);
+                    return Ok((next.fields != current.fields).then_some(next));
                 }
                 member.turn_to(*member_type, || (known.heard)(*id) && (known.caught_up)(*id));
-                next.reason = format!("server {id} was made {member_type} by request");
                 next.want_as_changed(current, *id);
                 next.check_quorum(current, known, *force)?;
             }
@@ -181,7 +182,7 @@ impl Roster {
     }
 
     /// Checks that a majority of the voters is heard, if the voters have changed.
-    fn check_quorum(
+    pub(super) fn check_quorum(
         &self,
         before: &Self,
         known: &Known<'_>,
@@ -263,57 +264,11 @@ impl Roster {
         next.check_quorum(self, known, false).ok()?;
         Some(next)
     }
-
-    /// Returns the next step in replacing unavailable members, if there is one. An available
-    /// passive member becomes active, then the dead active member becomes passive. An available
-    /// reserve member becomes passive, then the dead passive member becomes reserve. Each step
-    /// leaves a quorum. A dead member is never promoted, so two dead members cannot take turns.
-    pub(in crate::consensus) fn replace_dead(&self, known: &Known<'_>) -> Option<Self> {
-        use MemberType::{Active, Passive, Reserve};
-        let alive = |id: &ServerId| self.is_available(*id) && (known.heard)(*id);
-        // A future voter is passive only in passing.
-        let staying = |of| self.of_type(of).filter(|id| self.members[id].becoming.is_none());
-        // A member that has not answered this leader yet may have just joined. It counts as missing
-        // only once it is marked unavailable.
-        let count = |of: MemberType| staying(of).filter(|&id| self.is_available(id)).count();
-        let total = |of: MemberType| staying(of).count();
-        let (actives, passives) = (self.wanted.0 as usize, self.wanted.1 as usize);
-        let dead = |of: MemberType| staying(of).find(|&id| !self.is_available(id));
-        let ready = |id: &ServerId| alive(id) && (known.caught_up)(*id);
-        // A member that came back after it was replaced is surplus.
-        let surplus = || self.of_type(Active).filter(|&id| id != known.me).last();
-        let (id, to, reason) = if total(Active) > actives
-            && let Some(id) = dead(Active).or_else(surplus)
-        {
-            (id, Passive, "it was replaced".to_string())
-        } else if count(Active) < actives
-            && let Some(gone) = dead(Active)
-            && let Some(id) = self.of_type(Passive).find(ready)
-        {
-            (id, Active, format!("in place of server {gone}, which is not heard"))
-        } else if count(Passive) < passives
-            && let Some(id) = self.of_type(Reserve).find(alive)
-        {
-            (id, Passive, "a passive member was missing".to_string())
-        } else if count(Passive) >= passives
-            && total(Passive) > passives
-            && let Some(id) = dead(Passive)
-        {
-            (id, Reserve, "it was replaced".to_string())
-        } else {
-            return None;
-        };
-        let mut next = self.clone();
-        let member = next.members.get_mut(&id)?;
-        (member.member_type, member.becoming) = (to, None);
-        next.reason = format!("server {id}: {reason}");
-        next.check_quorum(self, known, false).ok()?;
-        Some(next)
-    }
 }
 
 #[cfg(test)]
 mod tests {
+    use super::super::{replacement::Sight, zones::Place};
     use super::*;
     use crate::Configuration;
     use MemberType::{Active, Passive, Reserve};
@@ -343,6 +298,12 @@ mod tests {
     fn with_known<T>(c: &Roster, run: impl FnOnce(&Known<'_>) -> T) -> T {
         let heard = |id| c.is_available(id);
         run(&Known { me: 1, heard: &heard, caught_up: &|_| true, level: &|_| None })
+    }
+
+    /// Treats every member that is marked unavailable as gone.
+    fn replace(c: &Roster, known: &Known<'_>) -> Option<Roster> {
+        let (is_gone, place) = (&|id| !c.is_available(id), &|_| Place::default());
+        c.replace_dead(&Sight { known, is_gone, is_steady: &|_| true, place })
     }
 
     fn change(c: &Roster, change: &Change) -> Result<Option<Roster>, ConfigurationError> {
@@ -503,7 +464,7 @@ mod tests {
 
     #[test]
     fn dead_member_is_replaced_step_by_step() {
-        let step = |c: &Roster| with_known(c, |known| c.replace_dead(known));
+        let step = |c: &Roster| with_known(c, |known| replace(c, known));
         let mut c = of(&[Active, Active, Active, Passive, Passive, Reserve]);
         assert_eq!(step(&c), None);
         lose(&mut c, 2);
@@ -531,7 +492,7 @@ mod tests {
     fn wanted_counts_ignore_unfinished_replacement() {
         let mut c = of(&[Active, Active, Active, Passive]);
         lose(&mut c, 3);
-        let half = with_known(&c, |known| c.replace_dead(known)).expect("4 is promoted");
+        let half = with_known(&c, |known| replace(&c, known)).expect("4 is promoted");
         assert_eq!((types(&half), half.wanted), (vec![Active, Active, Active, Active], (3, 1)));
         let wanted =
             |c: &Roster, then: &Change| change(c, then).expect("fine").expect("new").wanted;
@@ -552,23 +513,26 @@ mod tests {
         let mut c = of(&[Active, Active, Active, Passive, Passive, Reserve]);
         // The leader has not heard member 5 yet, but has not marked it unavailable.
         let silent = Known { me: 1, heard: &|id| id != 5, caught_up: &|_| true, level: &|_| None };
-        assert_eq!(c.replace_dead(&silent), None);
+        assert_eq!(replace(&c, &silent), None);
         // The leader does not promote a member that it has not heard.
         lose(&mut c, 3);
-        let promoted = c.replace_dead(&Known {
-            me: 1,
-            heard: &|id| id != 3 && id != 4,
-            caught_up: &|_| true,
-            level: &|_| None,
-        });
+        let promoted = replace(
+            &c,
+            &Known {
+                me: 1,
+                heard: &|id| id != 3 && id != 4,
+                caught_up: &|_| true,
+                level: &|_| None,
+            },
+        );
         assert_eq!(
             promoted.map(|c| types(&c)),
             Some(vec![Active, Active, Active, Passive, Active, Reserve])
         );
         let nobody = Known { me: 1, heard: &|id| id < 3, caught_up: &|_| true, level: &|_| None };
-        assert_eq!(c.replace_dead(&nobody), None);
+        assert_eq!(replace(&c, &nobody), None);
         lose(&mut c, 5);
-        assert_eq!(c.replace_dead(&nobody), None, "the reserve has not answered either");
+        assert_eq!(replace(&c, &nobody), None, "the reserve has not answered either");
     }
 
     #[test]
@@ -576,7 +540,7 @@ mod tests {
         let c = change(&of(&[Active, Active, Active, Reserve]), &turn(4, Active));
         let mut c = c.expect("fine").expect("new");
         lose(&mut c, 4);
-        assert_eq!(with_known(&c, |known| c.replace_dead(known)), None);
+        assert_eq!(with_known(&c, |known| replace(&c, known)), None);
     }
 
     #[test]
@@ -584,6 +548,6 @@ mod tests {
         let mut c = of(&[Active, Active, Active, Passive]);
         lose(&mut c, 2);
         lose(&mut c, 3);
-        assert_eq!(with_known(&c, |known| c.replace_dead(known)), None, "2 of 4 would be heard");
+        assert_eq!(with_known(&c, |known| replace(&c, known)), None, "2 of 4 would be heard");
     }
 }

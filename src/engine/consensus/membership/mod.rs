@@ -10,8 +10,10 @@ pub(crate) mod configuration;
 mod founding;
 pub(super) mod joining;
 pub(super) mod level;
+pub(super) mod replacement;
 pub(crate) mod roster;
 pub(super) mod stack;
+mod zones;
 
 use super::apply::executor_slot::ExecutorSlot;
 use super::replication::progress::Progress;
@@ -144,10 +146,10 @@ impl<D: Disk> Engine<D> {
         }
         if let Some(next) = self.with_known(now, Roster::go_on) {
             self.propose(now, next, true);
-        } else if let Some(next) = self.learned_of_members(now) {
+        } else if let Some(next) = self.learned_of_members(now).or_else(|| self.learned_places()) {
             self.propose(now, next, false);
         } else if self.options.auto_replace
-            && let Some(next) = self.with_known(now, Roster::replace_dead)
+            && let Some(next) = self.replacement(now)
         {
             self.propose(now, next, true);
         }

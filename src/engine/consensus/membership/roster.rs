@@ -5,8 +5,8 @@ use bincode::de::{Decoder, read::Reader};
 use bincode::enc::Encoder;
 use bincode::error::{DecodeError, EncodeError};
 use bincode::{Decode, Encode};
-use copycat_protocol::internal::{AddedSettings, Feature, legacy};
-use copycat_protocol::{LEVEL, ServerId, Settings, numbered_fields};
+use copycat_protocol::internal::{AddedSettings, Feature, fields::Fields, legacy};
+use copycat_protocol::{LEVEL, MemberType, ServerId, Settings, numbered_fields};
 use std::collections::BTreeMap;
 use std::ops::{Deref, DerefMut};
 
@@ -15,6 +15,14 @@ numbered_fields! {
     pub struct MemberFields {
         /// Its priority as a leader, if an operator has set one.
         1 => priority: Option<u8>,
+        /// The zone that it has last reported, or nothing.
+        2 => zone: String,
+        /// True if it has last reported that automatic replacement must leave its type alone.
+        3 => is_barred: bool,
+        /// The voter whose place automatic replacement has given it.
+        4 => stands_in_for: Option<ServerId>,
+        /// The type that the operator has chosen, while automatic replacement has given it another.
+        5 => chosen_type: Option<MemberType>,
     }
 }
 
@@ -53,7 +61,9 @@ impl DerefMut for Roster {
 
 impl From<Configuration> for Roster {
     fn from(view: Configuration) -> Self {
-        let member = |(&id, &priority)| (id, MemberFields { priority: Some(priority) });
+        let member = |(&id, &priority)| {
+            (id, MemberFields { priority: Some(priority), ..MemberFields::default() })
+        };
         let fields = ClusterFields {
             settings: view.settings.as_ref().map(legacy::added_settings).unwrap_or_default(),
             members: view.priorities.iter().map(member).collect(),
@@ -78,8 +88,25 @@ impl Roster {
         self.view.priorities.insert(id, priority);
     }
 
+    /// Changes the fields of a member.
+    pub(super) fn update(&mut self, id: ServerId, change: impl FnOnce(&mut MemberFields)) {
+        change(self.fields.members.entry(id).or_default());
+        self.fields.members.retain(|_, fields| !fields.is_empty());
+    }
+
+    /// Makes the types of a member and of its stand-ins permanent.
+    pub(super) fn end_standing_in(&mut self, id: ServerId) {
+        self.fields.members.retain(|&member, fields| {
+            if id == member || fields.stands_in_for == Some(id) {
+                (fields.stands_in_for, fields.chosen_type) = (None, None);
+            }
+            !fields.is_empty()
+        });
+    }
+
     /// Removes a member and remembers the identity of its data directory.
     pub(super) fn remove(&mut self, id: ServerId) {
+        self.end_standing_in(id);
         self.fields.members.remove(&id);
         self.view.remove(id);
     }

@@ -168,6 +168,7 @@ impl<D: Disk> Engine<D> {
         }));
         self.leader = Some(self.id);
         self.tell_role("a majority voted for it");
+        self.note_dropout(now);
         if let Some(reply) = self.transfer_reply.take() {
             self.decline(reply, Refusal::Configuration(ConfigurationError::NotTransferred));
         }
@@ -209,6 +210,12 @@ impl<D: Disk> Engine<D> {
             *v == self.id || leader.progress.get(v).is_some_and(|p| now.monotonic < p.heard + t)
         });
         heard.count() >= self.quorum()
+    }
+
+    /// Returns whether a member has been answering this leader for some time.
+    pub(in crate::consensus) fn is_steady(&self, now: Now, id: ServerId, time: Duration) -> bool {
+        let RoleState::Leader(leader) = &self.role else { return false };
+        leader.progress.get(&id).is_some_and(|p| now.monotonic >= p.steady_since + time)
     }
 
     /// Returns whether this leader has told its successor to take over. An entry appended after
@@ -300,7 +307,7 @@ impl<D: Disk> Engine<D> {
         let hint = self.agreement_hint(outcome);
         let reserve = self.configuration().type_of(from) == Some(MemberType::Reserve);
         let is_comparable = digest.0 >= self.storage.resumed_at();
-        let restored_at = self.restored_at();
+        let (restored_at, t) = (self.restored_at(), self.election_timeout());
         let Some(leader) = self.leading() else { return };
         let Some(p) = leader.progress.get_mut(&from) else { return };
         if !p.is_of_last_start(start, round, leader.round) {
@@ -308,6 +315,9 @@ impl<D: Disk> Engine<D> {
         }
         if digest.0 > 0 && is_comparable {
             leader.digests.insert(from, digest);
+        }
+        if now.monotonic >= p.heard + t {
+            p.steady_since = now.monotonic;
         }
         (p.heard, p.answered) = (now.monotonic, Some(now.monotonic));
         p.configuration = p.configuration.max(configuration);

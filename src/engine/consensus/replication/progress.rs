@@ -42,6 +42,8 @@ pub(in crate::consensus) struct Progress {
     pub(in crate::consensus) heard: Duration,
     /// Time of the member's last reply in this leader's term.
     pub(in crate::consensus) answered: Option<Duration>,
+    /// The time since which the member has replied without a pause of an election timeout.
+    pub(in crate::consensus) steady_since: Duration,
     /// The entry of the latest configuration that the member knows to be committed.
     pub(in crate::consensus) configuration: Index,
     /// The highest index of a digest that the member has reported since its start.
@@ -83,6 +85,7 @@ impl Progress {
             round: 0,
             heard: now,
             answered: None,
+            steady_since: now,
             configuration: 0,
             digested: 0,
             commit_sent: 0,

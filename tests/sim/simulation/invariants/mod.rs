@@ -446,7 +446,9 @@ impl Invariants {
         };
         // The first leader's settings do not count as a change.
         let retimed = self.shape.settings.is_some() && self.shape.settings != next.settings;
-        let expected = if shape(&self.shape) == shape(&next) && !retimed {
+        // An operator may also confirm the type that automatic replacement has given a member.
+        let is_confirmed = next.index == entry.index && next.reason.ends_with("by request");
+        let expected = if shape(&self.shape) == shape(&next) && !retimed && !is_confirmed {
             self.shape.index
         } else {
             entry.index

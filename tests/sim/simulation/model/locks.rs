@@ -32,6 +32,9 @@ impl Model {
     }
 
     pub(super) fn configure(&mut self, configuration: &Configuration) {
+        let timeout = configuration.settings.unwrap_or_default().election_timeout;
+        self.election_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
+        self.pauses_timeouts |= Feature::PausedTimeouts.is_in(configuration.feature_level.used);
         if let Some(requests) = &mut self.requests {
             requests.end_at(|host| !configuration.is_available(host.server));
         } else if Feature::Extension.is_in(configuration.feature_level.used) {

@@ -63,7 +63,12 @@ struct Delay {
 #[derive(Debug, Default)]
 pub(crate) struct Model {
     time: u64,
+    term: u64,
     sessions: BTreeMap<SessionId, Session>,
+    /// True once the feature level lets elections pause timeouts, and the last one that did.
+    pauses_timeouts: bool,
+    resumed_by: Index,
+    election_ms: u64,
     /// Idempotency keys, and the log time at which each is forgotten.
     keys: BTreeMap<String, u64>,
     last_token: u64,
@@ -152,6 +157,7 @@ impl Model {
         reference: &Executor<Store>,
         appended: u64,
     ) -> Result<Vec<SessionId>, String> {
+        let (served, term) = (self.time, std::mem::replace(&mut self.term, entry.term));
         self.time = self.time.max(entry.time);
         let time = self.time;
         self.keys.retain(|_, end| *end > time);
@@ -159,9 +165,16 @@ impl Model {
         match Kind::from_byte(entry.kind) {
             Some(Kind::Initialize) => {
                 for session in self.sessions.values_mut() {
-                    (session.kept_at, session.kept_by, session.kept_true) =
-                        (self.time, index, appended);
+                    if session.kept_by == self.resumed_by && term != entry.term {
+                        let left = (session.kept_at + session.timeout_ms).saturating_sub(served);
+                        let left = left.max(self.election_ms).min(session.timeout_ms);
+                        session.kept_at = time + left - session.timeout_ms;
+                    } else {
+                        (session.kept_at, session.kept_true) = (time, appended);
+                    }
+                    session.kept_by = index;
                 }
+                self.resumed_by = if self.pauses_timeouts { index } else { 0 };
             }
             Some(Kind::Register) => {
                 let register = Register::decode(entry.data).map_err(|e| e.to_string())?;
