@@ -73,6 +73,7 @@ mod scheduled;
 mod service;
 mod sessions;
 mod settings;
+mod silence;
 mod sizes;
 mod space;
 mod status;
@@ -87,6 +88,7 @@ mod upkeep;
 mod volumes;
 mod waiting;
 mod waits;
+mod zones;
 
 #[test]
 #[cfg(not(target_os = "linux"))]
