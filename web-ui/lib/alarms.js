@@ -46,6 +46,16 @@ function* ofCluster({ members, cluster, server }) {
     const next = "A majority answers, so an election should end this. If not, read the votes.";
     yield { id: "leader", kind: "bad", title: "No leader.", next, page: "elections", commands };
   }
+  for (const zone of q.spare < 0 ? [] : (cluster.critical_zones ?? [])) {
+    yield {
+      id: `zone ${zone}`,
+      kind: "warn",
+      title: `The loss of zone ${zone} would stop the cluster.`,
+      next: "Spread the voters evenly over three zones, and bring back those that are down.",
+      page: "members",
+      commands: ["copycat doctor"],
+    };
+  }
   const levels = members.map((m) => m.report.supported_level ?? 0);
   const level = Math.min(...levels);
   if (cluster.cluster_id && cluster.level < (cluster.level_held ? Math.max(...levels) : level)) {

@@ -55,6 +55,7 @@ function One({ member: m, moment }) {
   const page = others().find((o) => o.id === m.id);
   const listed = [
     ["Type", `${m.type}, priority ${m.priority}`],
+    ...(m.zone ? [["Zone", m.zone]] : []),
     ["HTTP", m.http || "–"],
     ["Peers", m.peer],
     ["Identity", html`<code>${s.identity ?? m.identity}</code>`],

@@ -26,6 +26,11 @@ function lag(m) {
 }
 
 /** @param {any} m */
+function zoneOf(m) {
+  return m.zone ?? "–";
+}
+
+/** @param {any} m */
 function room({ report }) {
   return bytes(report.disk_free_mib && report.disk_free_mib * 1024 * 1024);
 }
@@ -59,6 +64,7 @@ export function MemberTable({ moment: { members, fresh }, more, selected }) {
       from: 560,
       cell: (m) => m.type + (m.becoming ? ` → ${m.becoming}` : ""),
     },
+    ...(members.some((m) => m.zone) ? [{ title: "Zone", cell: zoneOf }] : []),
     ...more.map((column) => ({ align: "end", ...column })),
   ];
   return html`
