@@ -50,6 +50,11 @@ resources:
   limits:
     memory: 1Gi
 
+# The pod's label that names its zone. Where Kubernetes does not copy it from the node to the pod,
+# list the zone of each pod's volume instead, by ordinal.
+zoneLabel: topology.kubernetes.io/zone
+zones: []
+
 clusterDomain: cluster.local
 # "[::]" for pods with IPv6 addresses.
 listenHost: 0.0.0.0

@@ -82,6 +82,8 @@ def await_voters() -> str:
         return [(it["id"], it["type"]) for it in get(pod, "/v1/cluster")["members"]] == wanted
 
     wait(f"{len(pods)} voters", lambda: all(map(is_complete, pods)))
+    zones = [f"zone-{n}" for n in range(len(pods))]
+    wait("zones", lambda: zones == [m.get("zone") for m in get(pods[0], "/v1/cluster")["members"]])
     for pod in pods:
         stored = stored_keys(pod)
         assert keys <= stored, f"{pod.name} lacks {keys - stored}"
@@ -125,6 +127,7 @@ def validate(kube: ControlPlane) -> None:
     assert spec["serviceAccountName"] == "role"
     assert "--backup-keep=3" in spec["containers"][0]["args"]
     kube.validate(PLAIN)
+    assert "--pod-zones=a,b,c" in json.dumps(kube.validate(PLAIN + ",zones={a,b,c}"))
     pod = kube.validate(
         f"{PLAIN},replicas=1,listenHost=[::],backup.to=/backups,backup.claimName=shared,"
         "backup.restoreFrom=/backups/old,storage.className=fast,allowHosts={kv.example},"
@@ -139,6 +142,7 @@ def validate(kube: ControlPlane) -> None:
         "insecure=false": "tls.secretName",
         "image=": "set image",
         "replicas=2": "replicas",
+        "zones={a,b}": "one entry for each replica",
         "tls.secret=a": "'secret'",
         "backup.to=/backups": "backup.claimName",
     }.items():

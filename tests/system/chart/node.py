@@ -110,9 +110,11 @@ class Pod:
         env = {"PATH": "/image:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/", "COPYCAT_DATA": "/data"}
         for source in self.container.get("envFrom", []):
             env |= SECRETS[source["secretRef"]["name"]]
+        zone = "metadata.labels['topology.kubernetes.io/zone']"
+        fields = {"metadata.name": self.name, zone: f"zone-{self.name[-1]}"}
         for it in self.container["env"]:
-            assert "value" in it or it["valueFrom"]["fieldRef"]["fieldPath"] == "metadata.name"
-            env[it["name"]] = it.get("value", self.name)
+            field = it.get("valueFrom", {}).get("fieldRef", {}).get("fieldPath")
+            env[it["name"]] = it["value"] if "value" in it else fields[field]
         return env
 
     def passes(self, probe: str) -> bool:

@@ -37,6 +37,9 @@ labels:
 
 {{/* The rules that concern several values. */}}
 {{- define "copycat.validate" -}}
+{{- if and .Values.zones (ne (len .Values.zones) (int .Values.replicas)) }}
+{{- fail "zones needs one entry for each replica" }}
+{{- end }}
 {{- if not (regexMatch "^[a-z][-a-z0-9]{0,51}$" .Release.Name) }}
 {{- fail "the release name must begin with a letter, and have no dot and at most 52 characters" }}
 {{- end }}

@@ -68,6 +68,9 @@ spec:
             - --advertise-http={{ $host }}:8700
             - --advertise-peer={{ $host }}:9700
             - {{ printf "--allow-host=%s" (include "copycat.hosts" .) | quote }}
+            {{- with .Values.zones }}
+            - --pod-zones={{ join "," . }}
+            {{- end }}
             {{- if .Values.etcd.enabled }}
             - --etcd={{ .Values.listenHost }}:2379
             - --advertise-etcd={{ $host }}:2379
@@ -100,6 +103,11 @@ spec:
             - name: POD_NAME
               valueFrom:
                 fieldRef: { fieldPath: metadata.name }
+            {{- with .Values.zoneLabel }}
+            - name: COPYCAT_ZONE
+              valueFrom:
+                fieldRef: { fieldPath: "metadata.labels['{{ . }}']" }
+            {{- end }}
             # A snapshot of etcd from S3 needs a temporary file, and the root is read-only.
             - { name: TMPDIR, value: /data }
             {{- range .Values.extraEnv }}
