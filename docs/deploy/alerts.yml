@@ -42,6 +42,14 @@ groups:
           summary: "{{ $value | humanize }} new leaders within 15 minutes"
           runbook_url: "docs/operations.md#copycatelections"
 
+      - alert: CopycatZoneCritical
+        expr: max by (job, zone) (copycat_zone_critical) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The loss of zone {{ $labels.zone }} would stop the cluster"
+          runbook_url: "docs/operations.md#copycatzonecritical"
+
       - alert: CopycatMemberBehind
         expr: copycat_peer_lag_entries > 10000 or copycat_peer_lag_seconds > 30
         for: 5m
