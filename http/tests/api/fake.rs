@@ -12,6 +12,7 @@ use copycat_http::{
     Reply, Report, SegmentView, ServerView, SessionPage, SessionView, Setting, SettingsView,
     SnapshotTaken, SnapshotView, Stages, Unanswered, serve,
 };
+use copycat_protocol::internal::Layout;
 use copycat_protocol::limits::Limit;
 use copycat_runtime::meter::{Meter, Slots};
 use futures_lite::{StreamExt, stream};
@@ -29,6 +30,7 @@ pub(crate) struct Fake {
     state: Mutex<State>,
     etcd: std::sync::OnceLock<[Slots; 2]>,
     pub(crate) access: Mutex<Arc<copycat_protocol::access::Access>>,
+    pub(crate) layout: Mutex<Arc<Layout>>,
     /// True to run a state machine without keys and locks.
     pub(crate) keyless: bool,
     /// Number of futures that are waiting, and of those that were dropped, finished ones included.
@@ -66,6 +68,10 @@ impl Fake {
 impl Backend for Fake {
     fn auth(&self) -> &dyn copycat_http::Auth {
         self
+    }
+
+    fn layout(&self) -> Arc<Layout> {
+        self.layout.lock().expect("nobody panics with it").clone()
     }
 
     fn keys(&self) -> Option<&dyn Keys> {

@@ -3,6 +3,7 @@
 use crate::client::{Client, Response, request};
 use crate::fake::{Server, server};
 use copycat_http::{HttpConfig, Refusal};
+use copycat_protocol::internal::Layout;
 use copycat_testkit::metrics::{Family, Format, parse, value};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -122,6 +123,8 @@ fn documented() -> BTreeMap<String, (String, BTreeSet<String>)> {
 fn table_in_the_docs_has_all_metrics() {
     let server = server();
     use_it(&server);
+    let layout = Layout { critical_zones: vec!["east".into()], ..Layout::default() };
+    *server.fake.layout.lock().expect("a layout") = layout.into();
     let served = scrape(&server).into_iter().map(|family| {
         let labels = family.samples.iter().flat_map(|sample| sample.labels.keys().cloned());
         let labels: BTreeSet<String> = labels.filter(|label| label != "le").collect();
