@@ -32,8 +32,7 @@ fn large_value_does_not_travel_to_a_follower_that_has_it() {
     const READS: usize = 200;
     let _turn = turn();
     let cluster = Cluster::start();
-    let values = ["x".repeat(LARGE - 1), "x".repeat(LARGE)];
-    let copies = values.map(|value| {
+    for value in ["x".repeat(4096), "x".repeat(LARGE)] {
         Insistent::new(&cluster.addresses(), 0).ok("PUT /v1/kv/k", &value);
         cluster.wait_until_caught_up();
         let between = || cluster.servers.iter().map(|it| it.proxy.bytes()).sum::<u64>();
@@ -41,9 +40,10 @@ fn large_value_does_not_travel_to_a_follower_that_has_it() {
         for at in cluster.addresses().into_iter().cycle().take(READS) {
             assert!(get(at, "/v1/kv/k").text() == value, "at {at}");
         }
-        (between() - before) / LARGE as u64
-    });
-    assert!(copies[1] < copies[0] / 2, "{copies:?}");
+        // Two thirds of the reads are at followers.
+        let copies = (between() - before) / value.len() as u64;
+        assert!(copies < READS as u64 / 3, "{copies} of {} bytes", value.len());
+    }
 }
 
 #[test]

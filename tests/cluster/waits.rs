@@ -313,10 +313,10 @@ fn events(server: SocketAddr, session: u64, query: &str) -> TcpStream {
     stream
 }
 
-/// Returns the type of a stream's next message, if that comes before its second comment.
+/// Returns the type of a stream's next message, if that comes within the comments of 14 s.
 fn next_message(stream: TcpStream) -> Option<String> {
     let lines = BufReader::new(stream).lines().map_while(Result::ok);
-    let mut said = lines.filter(|line| line == ":" || line.starts_with("event: ")).take(2);
+    let mut said = lines.filter(|line| line == ":" || line.starts_with("event: ")).take(8);
     said.find_map(|line| line.strip_prefix("event: ").map(String::from))
 }
 

@@ -17,7 +17,7 @@ async function call(t: TestContext, addresses: string[], delayMs: number) {
   t.mock.method(dns, "lookup", (_: string, __: object, done: (...all: unknown[]) => void) => {
     setTimeout(done, delayMs, null, found);
   });
-  await using client = new Client(`http://store.localhost:${port}`, { attemptTimeoutMs: 500 });
+  await using client = new Client(`http://localhost:${port}`, { attemptTimeoutMs: 500 });
   assert.equal(await client.add(t.name), 1n);
 }
 

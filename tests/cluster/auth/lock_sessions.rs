@@ -95,7 +95,7 @@ fn wait_leaves_no_session_when_its_client_or_its_server_goes() {
 
 #[test]
 fn rights_and_limits_are_those_of_a_session_and_a_lock() {
-    let (_turn, (_cluster, admin)) = (beside(), closed(1, &["--sessions", "2"]));
+    let (_turn, (_cluster, admin)) = (beside(), closed(1, &[]));
     let mut role = below("a", "write");
     let user = admin.grant("user", &role);
     role["sessions"] = false.into();
@@ -103,8 +103,10 @@ fn rights_and_limits_are_those_of_a_session_and_a_lock() {
     assert_eq!(user.send("PUT /v1/locks/b?ttl=1m").status, 403);
     let (at, token) =
         (format!("--endpoint=http://{}", admin.at), format!("--token={}", admin.secret));
-    let said = copycat(&["quota", "set", "--sessions", "1", &at, &token]);
-    assert!(said.status.success(), "{}", said.err);
+    for (command, most) in [(["cluster", "settings"], "2"), (["quota", "set"], "1")] {
+        let said = copycat(&[&command[..], &["--sessions", most, &at, &token]].concat());
+        assert!(said.status.success(), "{}", said.err);
+    }
     let held = user.done("PUT /v1/locks/a?ttl=1m");
     assert_eq!(admin.send(&release(&held)).status, 403);
     admin.session();
