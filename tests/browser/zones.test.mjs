@@ -15,9 +15,10 @@ class Zoned extends Cluster {
 test("a zone with the majority is named until a voter moves", { timeout: 300_000 }, async (t) => {
   const [cluster, chrome] = await Promise.all([Zoned.start(), browser()]);
   t.after(() => Promise.all([chrome.close(), cluster.stop()]));
-  const { page } = await dashboard(cluster, chrome, []).look(1, "members");
+  const { page } = await dashboard(cluster, chrome, []).look(1, "#/members");
   await alarm(page, "The loss of zone east would stop the cluster.");
-  assert.match(await page.locator("table").first().innerText(), /zone.*east.*west.*east/is);
+  const members = page.getByLabel("Members", { exact: true }).filter({ hasText: "west" });
+  assert.match(await members.innerText(), /zone.*east.*west.*east/is);
 
   await cluster.kill(3);
   cluster.zones[2] = "north";

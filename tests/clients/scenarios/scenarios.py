@@ -93,11 +93,12 @@ def lost_reply(world):
     same(client.ask("add", key="n", amount=1).get("outcome"), "unknown")
     eventually(lambda: cluster.values("n") == {"n": "6"}, "the first attempt")
 
-    for request in ("^POST /v1/sessions($|[?])", "^PUT /v1/locks", "^DELETE"):
+    for request in ("^PUT /v1/locks", "^DELETE"):
         proxy.inject(request, lose_reply)
     token = client.ok("lock", name="job", ttl=300)
     lock = cluster.call("GET locks/job")
     same(([it["token"] for it in lock["holders"]], lock["queue"]), ([token], []))
+    same(len(cluster.call("GET sessions")["sessions"]), 1)
     client.ok("unlock")
     same(cluster.call("GET locks")["locks"], [])
     same(proxy.pending, [])
