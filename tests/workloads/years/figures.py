@@ -33,7 +33,8 @@ def rates(writes: list[Write], begin: float, end: float) -> Counter[str]:
 
 def usage(cluster: ClusterOnVolumes, n: int) -> Counter[str]:
     found: Counter[str] = Counter()
-    with suppress(OSError, IndexError):  # The server is down, or has just deleted a backup.
+    # The server may be down, or have just deleted a backup.
+    with suppress(KeyError, OSError, IndexError):
         if (disk := shutil.disk_usage(cluster.volumes[n])).total <= cluster.shape.disk:
             found["disk MiB"] = disk.used / MIB  # A larger disk means that nothing is mounted.
         status = Path(f"/proc/{cluster.processes[n].pid}/status").read_text()
