@@ -30,7 +30,8 @@ pub struct HttpConfig {
     /// Maximum size of a header block in bytes. Larger ones get 431.
     pub header_bytes: usize,
     /// Time limit for a header block from its first byte, or for the first one of a connection,
-    /// from the start of the connection. The connection is closed when it passes.
+    /// from the start of the connection. The connection is closed when it passes. A TLS handshake
+    /// has four times as long.
     pub header_timeout: Duration,
     /// Time limit for a body. Slower ones get 408.
     pub body_timeout: Duration,

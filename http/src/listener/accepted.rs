@@ -4,6 +4,7 @@ use super::socket::{Duplex, READ_BUFFER, speaks_tls};
 use super::stream::{Rewrite, WatchedStream};
 use super::timer::HeadTimer;
 use super::watch::{Order, Place};
+use crate::config::HttpConfig;
 use async_channel::Receiver;
 use copycat_protocol::limits::Limit;
 use copycat_runtime::Socket;
@@ -131,6 +132,15 @@ impl Accepted {
                 false => Poll::Pending,
             }
         })
+    }
+
+    /// Returns the time that this connection has for its handshake. When all clients of a server
+    /// reconnect at once, their handshakes share the CPU. With a short limit none would finish, and
+    /// each retry would add to the load.
+    #[must_use]
+    pub fn time_to_open(&self, config: &HttpConfig) -> Duration {
+        let is_costly = config.tls.is_some() && self.refusal().is_none();
+        config.header_timeout.saturating_mul(if is_costly { 4 } else { 1 })
     }
 
     /// Returns hyper's settings for a connection.

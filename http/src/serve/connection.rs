@@ -31,7 +31,7 @@ use std::sync::atomic::Ordering;
 use tower::ServiceExt;
 use tracing::debug;
 
-/// Makes the handshake, if the server uses TLS. It has as much time as a header block.
+/// Makes the handshake, if the server uses TLS.
 async fn open(
     stream: Socket,
     api: &Api,
@@ -49,7 +49,7 @@ async fn open(
         Box::pin(socket::say(stream, &answer)).await?;
         Err(io::Error::other("plain HTTP"))
     };
-    runtime::io_timeout(config.header_timeout, opened.or(accepted.dismissed())).await
+    runtime::io_timeout(accepted.time_to_open(config), opened.or(accepted.dismissed())).await
 }
 
 /// Passes a request to the service, and keeps track of its body and of that of its response.

@@ -27,7 +27,7 @@ pub(super) async fn run(port: Arc<Port>, socket: Socket, accepted: Accepted) {
     let rewrite = Box::new(move |bytes: &mut [u8]| mask.apply(bytes));
     let opening =
         or(accepted.open(socket, port.config.tls.as_ref(), rewrite), accepted.dismissed());
-    let limit = accepted.refusal().map_or(port.config.header_timeout, |_| PATIENCE);
+    let limit = accepted.refusal().map_or(accepted.time_to_open(&port.config), |_| PATIENCE);
     let Opened { stream, is_http2, lacks_tls, common_name } =
         match runtime::io_timeout(limit, opening).await {
             Ok(opened) => opened,

@@ -157,6 +157,19 @@ fn server_refuses_to_start_with_open_ports_or_unusable_certificates() {
 }
 
 #[test]
+fn handshake_may_take_longer_than_a_header_block() {
+    let (_turn, certs) = (turn(), Certs::new());
+    let (client, more) = (certs.anonymous(), ["--tls", &certs.path("")]);
+    let cluster = single(&client, &more);
+    let at = cluster.servers[0].http;
+    let mut socket = std::net::TcpStream::connect(at).unwrap();
+    std::thread::sleep(Duration::from_secs(7));
+    let mut state = client.begin(at).unwrap();
+    state.complete_io(&mut socket).unwrap();
+    assert!(!state.is_handshaking());
+}
+
+#[test]
 fn connection_over_the_limit_is_answered_within_tls() {
     let (_turn, certs) = (turn(), Certs::new());
     let more = ["--tls", &certs.path(""), "--connections-per-address", "2"];
