@@ -18,22 +18,20 @@ const PAUSE: Duration = Duration::from_secs(3);
 /// The smallest free range that is purged, in KiB. By default, only whole huge pages are.
 const PURGED_KIB: std::ffi::c_long = 64;
 
-/// The options of a server under `RLIMIT_DATA`, each with the highest limit that needs it. The last
-/// one maps large allocations one by one, since their holes in an arena would go on counting.
-const FRUGAL: [(&str, &str, u64); 3] = [
-    ("MIMALLOC_ARENA_EAGER_COMMIT", "0", u64::MAX),
-    ("MIMALLOC_PAGE_COMMIT_ON_DEMAND", "1", u64::MAX),
-    ("MIMALLOC_ARENA_MAX_OBJECT_SIZE", "512KiB", 512 << 20),
-];
+/// The options of a server under `RLIMIT_DATA`. `MIMALLOC_ARENA_MAX_OBJECT_SIZE` must not join
+/// them: with large values, mappings outside the arenas grow until they reach the limit.
+const FRUGAL: [(&str, &str); 2] =
+    [("MIMALLOC_ARENA_EAGER_COMMIT", "0"), ("MIMALLOC_PAGE_COMMIT_ON_DEMAND", "1")];
 
 /// Makes memory writable only when it is used, if `RLIMIT_DATA` is set. That limit counts all
 /// writable memory. mimalloc has taken its first 128 MiB before `main`, so a server starts again
 /// with the options in its environment.
 pub(super) fn fit_data_limit() {
-    let Some(limit) = getrlimit(Resource::Data).current else { return };
+    if getrlimit(Resource::Data).current.is_none() {
+        return;
+    }
     mimalloc::option_set(mi_option_arena_eager_commit, 0);
-    let missing = FRUGAL.iter().filter(|it| limit <= it.2 && env::var_os(it.0).is_none());
-    let missing: Vec<_> = missing.map(|&(name, value, _)| (name, value)).collect();
+    let missing = Vec::from_iter(FRUGAL.into_iter().filter(|it| env::var_os(it.0).is_none()));
     let words: Vec<_> = env::args_os().collect();
     if !missing.is_empty()
         && words.get(1).is_some_and(|it| it == "server")
