@@ -38,9 +38,11 @@ impl Schedule {
         Self { servers: vec![server; count], begun: now, timeout, until }
     }
 
-    /// Leaves a silent server sooner.
+    /// Leaves a silent server sooner, if there is another.
     pub(super) fn hurry(&mut self) {
-        self.servers.iter_mut().for_each(|it| it.silence = it.silence.min(POLL_SILENCE));
+        if self.servers.len() > 1 {
+            self.servers.iter_mut().for_each(|it| it.silence = it.silence.min(POLL_SILENCE));
+        }
     }
 
     /// Allows retries for at least the whole timeout.
@@ -116,5 +118,21 @@ impl Pauses {
         let pause = self.next;
         self.next = (pause * 2).min(PAUSES.1);
         pause
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn poll_hurries_only_if_there_is_another_server() {
+        let silence = |count| {
+            let now = Instant::now();
+            let mut schedule = Schedule::new(count, now, Duration::from_secs(60), now);
+            schedule.hurry();
+            schedule.limits(0, now).silence
+        };
+        assert_eq!([1, 3].map(silence), [LONE_SILENCE, POLL_SILENCE]);
     }
 }
