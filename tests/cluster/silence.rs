@@ -1,11 +1,9 @@
 //! Servers that fall silent, and responses that a command must not wait for.
 
 use crate::harness::{Directory, PATIENCE, Process, Shape, copycat, get, put, turn, wait_for};
-use copycat_testkit::relay::relay;
 use rustix::process::Signal;
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
-use std::sync::{Mutex, mpsc};
 
 #[test]
 fn watcher_leaves_a_frozen_server_and_misses_nothing() {
@@ -39,22 +37,17 @@ fn quiet_stream_shows_that_it_is_alive() {
 }
 
 #[test]
-fn put_leaves_its_acknowledgement_behind() {
+fn acknowledgement_counts_after_its_command_has_exited() {
     let _turn = turn();
-    let shape = Shape::start(1, &[]);
-    let (at, (ended, end), (tell, told)) = (shape.http(1), mpsc::channel(), mpsc::channel());
-    let end = Mutex::new(end);
-    let slow = relay(move |request| {
-        if !request.path.ends_with("acknowledgements") {
-            return request.forward(at);
-        }
-        end.lock().unwrap().recv().ok()?;
-        tell.send(request.forward(at)?.status).ok();
-        None
+    let shape = Shape::start(3, &[]);
+    let follower = shape.http(shape.leader() % 3 + 1);
+    for _ in 0..5 {
+        let said = copycat(&["put", "k", "v", "--endpoint", &follower.to_string()]);
+        assert!(said.status.success(), "{}", said.err);
+    }
+    assert_eq!(get(follower, "/v1/kv/k").text(), "v");
+    let none = "copycat_limit_used{limit=\"idempotency_keys\"} 0\n";
+    wait_for("the responses to be freed", || {
+        get(follower, "/metrics").text().contains(none).then_some(())
     });
-    let said = copycat(&["put", "k", "v", "--endpoint", &slow.to_string()]);
-    assert!(said.status.success(), "{}", said.err);
-    ended.send(()).unwrap();
-    assert_eq!(told.recv_timeout(PATIENCE).map(|it| it / 100), Ok(2));
-    assert_eq!(get(at, "/v1/kv/k").text(), "v");
 }
