@@ -2,6 +2,8 @@
 //!
 //! These only explain a refusal. rustls alone decides what is accepted.
 
+use rustls::NamedGroup;
+use rustls::crypto::{self, CryptoProvider};
 use rustls::pki_types::{self, CertificateDer, SignatureVerificationAlgorithm as Algorithm};
 use x509_parser::asn1_rs::Oid;
 use x509_parser::objects::{oid_registry, oid2sn};
@@ -39,11 +41,14 @@ fn is_supported(
     let mut known = all.iter().copied().map(id);
     known.any(|id| id[2..].starts_with(used.algorithm.as_bytes()) && id.ends_with(parameters))
 }
-use rustls::crypto::{self, CryptoProvider};
 
+/// Returns the algorithms of ring. A client begins with the first key exchange, so P-384, the slow
+/// one, comes last.
 #[allow(deprecated, reason = "ring has no post-quantum key exchange, as docs/tls.md says")]
 pub(crate) fn provider() -> CryptoProvider {
-    crypto::ring::default_provider()
+    let mut provider = crypto::ring::default_provider();
+    provider.kx_groups.sort_by_key(|it| it.name() == NamedGroup::secp384r1);
+    provider
 }
 
 /// Returns the type of a certificate's key, unless it is supported.

@@ -4,6 +4,7 @@
 //! [`Stream`] is a connection that ends as soon as the other side's [`Certificate`] would no longer
 //! be accepted. `docs/tls.md` describes the rules for operators.
 
+mod accepting;
 mod algorithms;
 mod certificate;
 mod error;

@@ -1,18 +1,19 @@
 //! One version of the files: checked, and made into configurations of rustls.
 
+use crate::accepting::Accepting;
 use crate::algorithms::{provider, unsupported};
 use crate::certificate::{Certificate, first_end};
 use crate::error::{TlsError, flaw};
 use crate::files::{Contents, TlsFiles, certificates};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{Resumption, verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{self, CryptoProvider, WebPkiSupportedAlgorithms};
+use rustls::crypto::{self, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::server::ParsedCertificate;
 use rustls::sign::SingleCertAndKey;
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, OtherError, RootCertStore,
-    ServerConfig, SignatureScheme,
+    SignatureScheme,
 };
 use std::path::Path;
 use std::sync::Arc;
@@ -139,8 +140,7 @@ pub(crate) struct Loaded {
     pub(crate) own: Option<Certificate>,
     /// The files with certificates, and the time at which the first in each ends.
     pub(crate) ends: Vec<(String, SystemTime)>,
-    /// It has its own cache of sessions, so none of an earlier version can be resumed.
-    pub(crate) server: Option<Arc<ServerConfig>>,
+    pub(crate) server: Option<Accepting>,
     pub(crate) client: Arc<ClientConfig>,
     /// Like `client`, without the check of the name.
     pub(crate) member: Arc<ClientConfig>,
@@ -180,29 +180,14 @@ fn check(own: &Certificate, trust: &Trust, ca: &Path) -> Result<(), String> {
     })
 }
 
-fn accepting(
-    provider: Arc<CryptoProvider>,
-    trust: &Trust,
-    key: Arc<SingleCertAndKey>,
-    requires_clients: bool,
-) -> Result<ServerConfig, Box<dyn std::error::Error>> {
-    let clients =
-        WebPkiClientVerifier::builder_with_provider(trust.roots.clone(), provider.clone());
-    let clients = if requires_clients { clients } else { clients.allow_unauthenticated() };
-    Ok(ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()?
-        .with_client_cert_verifier(clients.build()?)
-        .with_cert_resolver(key))
-}
-
 impl Loaded {
     pub(crate) fn new(files: &TlsFiles, contents: Contents, role: Role) -> Result<Self, TlsError> {
-        let (ca, provider) = (&files.ca, Arc::new(provider()));
+        let ca = &files.ca;
         let bundle = certificates(ca, &contents.ca)?;
         let trust = Trust::new(ca, &bundle)?;
         let end = first_end(&bundle).ok_or_else(|| unreadable(ca))?;
         let mut ends = vec![(ca.display().to_string(), end)];
-        let mut client = ClientConfig::builder_with_provider(provider.clone())
+        let mut client = ClientConfig::builder_with_provider(Arc::new(provider()))
             .with_safe_default_protocol_versions()
             .map_err(|e| TlsError::of(ca, e))?
             .dangerous()
@@ -219,8 +204,8 @@ impl Loaded {
             client.client_auth_cert_resolver = key.clone();
             if let Role::Server { requires_clients } = role {
                 check(own, &trust, ca).map_err(|why| TlsError::of(file, why))?;
-                let config = accepting(provider, &trust, key, requires_clients);
-                server = Some(Arc::new(config.map_err(|e| TlsError::of(ca, e))?));
+                let config = Accepting::new(&trust.roots, &key, requires_clients);
+                server = Some(config.map_err(|e| TlsError::of(ca, e))?);
             }
         }
         let mut member = client.clone();

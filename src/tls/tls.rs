@@ -7,8 +7,9 @@ use crate::loaded::{Loaded, Role, Side};
 use crate::stream::{Shown, Stream};
 use async_executor::Executor;
 use futures_lite::{AsyncRead, AsyncWrite, FutureExt, future};
-use futures_rustls::{TlsAcceptor, TlsConnector, TlsStream};
+use futures_rustls::{LazyConfigAcceptor, TlsConnector, TlsStream};
 use rustls::ClientConfig;
+use rustls::server::Acceptor;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError, Weak};
@@ -277,12 +278,15 @@ impl Tls {
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         let (tls, loaded) = (self.clone(), self.loaded());
-        let mut config = loaded.server.clone().ok_or(io::ErrorKind::Unsupported)?;
-        for &protocol in protocols {
-            Arc::make_mut(&mut config).alpn_protocols.push(protocol.into());
-        }
+        let protocols = Vec::from_iter(protocols.iter().map(|&it| Vec::from(it)));
         let handshake = async move {
-            let mut stream = TlsAcceptor::from(config).accept(stream).await?;
+            let server = loaded.server.as_ref().ok_or(io::ErrorKind::Unsupported)?;
+            let begun = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+            let mut config = server.config_for(&begun.client_hello());
+            if !protocols.is_empty() {
+                Arc::make_mut(&mut config).alpn_protocols = protocols;
+            }
+            let mut stream = begun.into_stream(config).await?;
             stream.get_mut().1.set_buffer_limit(Some(UNSENT));
             tls.watch(stream.into(), &loaded)
         }

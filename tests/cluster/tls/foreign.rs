@@ -3,10 +3,12 @@
 use crate::harness::{Directory, beside, copycat};
 use copycat::client::blocking::wait;
 use copycat::{Tls, TlsFiles};
-use copycat_tls::rustls::NamedGroup;
+use copycat_tls::rustls::pki_types::{CertificateDer, pem::PemObject};
+use copycat_tls::rustls::{ClientConfig, ClientConnection, HandshakeKind, NamedGroup, RootCertStore};
 use futures_lite::future::zip;
+use std::os::unix::net::UnixStream;
 use std::process::Command;
-use std::{fs, io};
+use std::{fs, io, thread};
 
 const P256: &str = "ec -pkeyopt ec_paramgen_curve:P-256";
 const P384: &str = "ec -pkeyopt ec_paramgen_curve:P-384";
@@ -73,6 +75,41 @@ fn supported_keys_serve_and_sign() {
         }
         let refusal = shake(&place, "servers/1", "kv.test").unwrap_err().to_string();
         assert!(refusal.contains("not valid for name"), "{refusal}");
+    }
+}
+
+#[test]
+fn client_gets_the_key_exchange_that_it_begins_with() {
+    use NamedGroup::{X25519, secp256r1, secp384r1};
+    let _turn = beside();
+    if lacks_openssl() {
+        return;
+    }
+    let place = make(P256, P256, "");
+    let tls = Tls::server(TlsFiles::server(place.join(""))).unwrap();
+    let own = tls.client_config().crypto_provider().clone();
+    assert_eq!(own.kx_groups[0].name(), X25519);
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_file(place.join("ca.crt")).unwrap()).unwrap();
+    for groups in [&[X25519, secp384r1][..], &[secp256r1, secp384r1], &[secp384r1, X25519]] {
+        let mut provider = (*own).clone();
+        let group = |name| *own.kx_groups.iter().find(|it| it.name() == name).unwrap();
+        provider.kx_groups = groups.iter().copied().map(group).collect();
+        let config = ClientConfig::builder_with_provider(provider.into());
+        let config = config.with_safe_default_protocol_versions().unwrap();
+        let config = config.with_root_certificates(roots.clone()).with_no_client_auth();
+        let mut client = ClientConnection::new(config.into(), "kv.test".try_into().unwrap()).unwrap();
+        let (mut near, far) = UnixStream::pair().unwrap();
+        let far = async_std::os::unix::net::UnixStream::from(far);
+        thread::scope(|scope| {
+            let server = scope.spawn(|| wait(tls.accept(far)).unwrap());
+            while client.is_handshaking() {
+                client.complete_io(&mut near).unwrap();
+            }
+            server.join().unwrap();
+        });
+        assert_eq!(client.negotiated_key_exchange_group().unwrap().name(), groups[0]);
+        assert_eq!(client.handshake_kind(), Some(HandshakeKind::Full));
     }
 }
 
