@@ -61,9 +61,9 @@ macro_rules! limits {
 
 const EIGHTH: &str =
     "at most an eighth of the smallest voter's memory beyond 192 MiB, or 8 MiB if that is more";
-const BUFFER: &str = "at most a 32nd of the server's memory, but at least 8 MiB";
-const INCOMING: &str = "at most a 32nd of the server's memory; 5 MiB with up to 256 MiB";
-const OUTGOING: &str = "at most a 32nd of the server's memory; 4 MiB with up to 256 MiB";
+const BUFFER: &str = "at most a 64th of the server's memory, but at least 8 MiB";
+const INCOMING: &str = "at most a 64th of the server's memory, but at least 5 MiB";
+const OUTGOING: &str = "at most a 64th of the server's memory, but at least 4 MiB";
 const NUMBER: &str = "number the keys or shorten the idempotency window";
 const ACKNOWLEDGE: &str = "make clients acknowledge them sooner";
 const REUSE: &str = "reuse connections";

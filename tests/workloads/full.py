@@ -114,7 +114,10 @@ def causes(polls):
     for link in polls:
         with link, suppress(ssl.SSLWantReadError):
             link.setblocking(False)
-            found[cause(json.loads(link.recv(4096).partition(b"\r\n\r\n")[2]))] += 1
+            answer = json.loads(link.recv(4096).partition(b"\r\n\r\n")[2])
+            # On a slow machine, the first polls reach the end of their five minutes.
+            if answer.get("changes") != []:
+                found[cause(answer)] += 1
     return found
 
 

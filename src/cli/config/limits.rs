@@ -12,7 +12,10 @@ use std::time::Duration;
 
 /// The default size of a budget of native clients in bytes, if there is enough memory.
 const NATIVE_BYTES: usize = 64 << 20;
-const LEAST_BUFFER: usize = 8 << 20;
+/// The least defaults of the buffers in bytes. The largest request must fit, but responses can wait.
+const LEAST_IN: usize = 5 << 20;
+const LEAST_NATIVE_IN: usize = 8 << 20;
+const LEAST_OUT: usize = 4 << 20;
 
 /// The limits of HTTP requests. The maximum sizes are the largest that the log and the servers'
 /// messages are designed for.
@@ -58,11 +61,11 @@ pub(in crate::cli) struct Requests {
           value_parser = clap::value_parser!(u32).range(1..))]
     connections_per_address: u32,
     /// Memory for the large requests of all clients of a port [default: 128 MiB for HTTP, 64 MiB
-    /// for native clients, or a 32nd of the available memory if less]
+    /// for native clients, or a 64th of the available memory if less]
     #[arg(long, value_name = "BYTES", value_parser = size_in::<u32>(8 << 20..))]
     bytes_in: Option<u32>,
     /// Memory for the answers that the clients of a port have not accepted yet [default: 128 MiB
-    /// for HTTP, 64 MiB for native clients, or a 32nd of the available memory if less]
+    /// for HTTP, 64 MiB for native clients, or a 64th of the available memory if less]
     #[arg(long, value_name = "BYTES", value_parser = size_in::<u32>(1 << 20..))]
     bytes_out: Option<u32>,
     /// Maximum size of an etcd request, after unpacking; at most the cluster's largest entry
@@ -90,7 +93,7 @@ fn interval(text: &str) -> Result<Duration, String> {
 }
 
 impl Requests {
-    /// Applies the limits of HTTP. No default budget exceeds `buffer` bytes.
+    /// Applies the limits of HTTP. The default budgets shrink towards `buffer` bytes.
     pub(in crate::cli) fn apply(&self, config: &mut HttpConfig, buffer: usize) {
         let size = |n: u32| usize::try_from(n).unwrap_or(usize::MAX);
         config.value_bytes = size(self.value_bytes);
@@ -103,8 +106,8 @@ impl Requests {
         config.body_timeout = self.body_timeout;
         config.connections = size(self.connections);
         config.connections_per_address = size(self.connections_per_address);
-        config.bytes_in = self.bytes_in.map_or(config.bytes_in.min(incoming(buffer)), size);
-        config.bytes_out = self.bytes_out.map_or(config.bytes_out.min(outgoing(buffer)), size);
+        config.bytes_in = self.bytes_in.map_or(config.bytes_in.min(buffer.max(LEAST_IN)), size);
+        config.bytes_out = self.bytes_out.map_or(config.bytes_out.min(buffer.max(LEAST_OUT)), size);
     }
 
     /// Applies the limits of native and etcd clients.
@@ -120,8 +123,8 @@ impl Requests {
         let size =
             |given: Option<u32>, most| given.map_or(NATIVE_BYTES.min(most), |it| it as usize);
         server
-            .client_bytes_in(size(self.bytes_in, buffer))
-            .client_bytes_out(size(self.bytes_out, outgoing(buffer)))
+            .client_bytes_in(size(self.bytes_in, buffer.max(LEAST_NATIVE_IN)))
+            .client_bytes_out(size(self.bytes_out, buffer.max(LEAST_OUT)))
     }
 }
 
@@ -133,23 +136,10 @@ pub(in crate::cli) fn memory(text: &str) -> Result<u64, String> {
     }
 }
 
-/// Returns the largest default size of a buffer for a server with this much memory. There are six,
-/// a request is copied on its way into the log, and the largest request must fit.
+/// Returns the share of one buffer on a server with this much memory. There are six, and their
+/// contents are copied on the way into the log, or to and from JSON.
 pub(in crate::cli) fn buffer(memory: Option<u64>) -> usize {
-    memory
-        .and_then(|bytes| usize::try_from(bytes / 32).ok())
-        .unwrap_or(usize::MAX)
-        .max(LEAST_BUFFER)
-}
-
-/// Returns the same for requests over HTTP. On the smallest servers, the largest one just fits.
-fn incoming(buffer: usize) -> usize {
-    if buffer > LEAST_BUFFER { buffer } else { 5 << 20 }
-}
-
-/// Returns the same for responses. They can wait for space, so the smallest servers give them half.
-fn outgoing(buffer: usize) -> usize {
-    if buffer > LEAST_BUFFER { buffer } else { buffer / 2 }
+    memory.and_then(|bytes| usize::try_from(bytes / 64).ok()).unwrap_or(usize::MAX)
 }
 
 /// Raises the limit of open files as far as the system allows. Each waiting client is an open
