@@ -4,7 +4,9 @@ use crate::harness::{Directory, beside, copycat};
 use copycat::client::blocking::wait;
 use copycat::{Tls, TlsFiles};
 use copycat_tls::rustls::pki_types::{CertificateDer, pem::PemObject};
-use copycat_tls::rustls::{ClientConfig, ClientConnection, HandshakeKind, NamedGroup, RootCertStore};
+use copycat_tls::rustls::{
+    ClientConfig, ClientConnection, HandshakeKind, NamedGroup, RootCertStore,
+};
 use futures_lite::future::zip;
 use std::os::unix::net::UnixStream;
 use std::process::Command;
@@ -98,7 +100,8 @@ fn client_gets_the_key_exchange_that_it_begins_with() {
         let config = ClientConfig::builder_with_provider(provider.into());
         let config = config.with_safe_default_protocol_versions().unwrap();
         let config = config.with_root_certificates(roots.clone()).with_no_client_auth();
-        let mut client = ClientConnection::new(config.into(), "kv.test".try_into().unwrap()).unwrap();
+        let mut client =
+            ClientConnection::new(config.into(), "kv.test".try_into().unwrap()).unwrap();
         let (mut near, far) = UnixStream::pair().unwrap();
         let far = async_std::os::unix::net::UnixStream::from(far);
         thread::scope(|scope| {
