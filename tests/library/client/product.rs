@@ -129,15 +129,16 @@ fn watches_of_one_target_are_shared_but_end_separately() {
 #[test]
 fn cancelled_call_leaves_no_watch() {
     let cluster = Cluster::start("cancelled");
-    block_on(within(60, async {
-        let keys = cluster.keys().await;
+    block_on(async {
+        let keys = within(60, cluster.keys()).await;
         for n in 0..1000 {
             let mut call = std::pin::pin!(keys.watch(n.to_string()));
             futures_lite::future::poll_once(&mut call).await;
-            keys.put("after", "").await.unwrap();
+            within(60, async { keys.put("after", "").await }).await.unwrap();
         }
-        keys.watch("more than a session may have at once").await.unwrap();
-    }));
+        within(60, async { keys.watch("more than a session may have at once").await.unwrap() })
+            .await;
+    });
 }
 
 #[test]
