@@ -65,7 +65,8 @@ pub enum Answer {
     IndexAt(Index),
     /// A page of changes.
     Versions {
-        /// The changes. Those of a single key end with the version that it had at `oldest`.
+        /// The changes. Those of a single key end with the version that it had at `oldest`, and
+        /// with the last ones before it.
         versions: Vec<Version>,
         /// The cursor of the next page; `None` on the last page.
         next: Option<u64>,
@@ -162,7 +163,7 @@ pub struct Versions {
 pub struct Version {
     /// The index of the change.
     pub index: Index,
-    /// Its time; `None` if the change is older than the history.
+    /// Its time; `None` if the change is older than the history, and that is not known.
     pub time: Option<u64>,
     /// Its kind.
     pub kind: ChangeKind,

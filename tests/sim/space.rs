@@ -157,6 +157,7 @@ fn default_history_ages_unless_it_is_set_or_not_finalized() {
             pass(&mut lab, seconds * SECOND);
             lab.engine(1).report().unwrap().history / MIB
         });
-        assert_eq!(kept, [80, if ages { 63 } else { 80 }], "level {level}, {budget:?}");
+        // Ten of the values that have left the history stay as old versions.
+        assert_eq!(kept, [80, if ages { 63 + 10 } else { 80 }], "level {level}, {budget:?}");
     }
 }

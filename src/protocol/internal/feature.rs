@@ -89,6 +89,8 @@ features! {
         PausedTimeouts,
         /// Zones of members, and the places that stand-ins have taken.
         Zones,
+        /// The last versions of keys, beyond the history.
+        OldVersions,
     }
 }
 

@@ -61,7 +61,7 @@ impl<'a> Subject<'a> for Command {
                 (store.history.count_after(0) - store.history.count_after(*index)) / 8
             }
             Self::Compact(_) | Self::SetBudget(_) | Self::SetDefaultBudget(_) | Self::Clear => {
-                store.history.count_after(0) / 8
+                (store.history.count_after(0) + store.history.archive.len()) / 8
             }
         }
     }
@@ -80,8 +80,11 @@ impl<'a> Subject<'a> for Command {
             Self::Compact(index) if index > latest => {
                 return Reply::Extended(Output::HistoryError(Error::Future { latest }));
             }
-            Self::Compact(index) => store.compact(index, context.index()),
-            Self::Clear => history.raise_floor(history.kept.last().map_or(0, |last| last.index)),
+            Self::Compact(index) => store.compact(index, context),
+            Self::Clear => {
+                history.erase(history.kept.last().map_or(0, |last| last.index), context);
+                history.archive.erase(latest);
+            }
             Self::Forget(index) => history.raise_floor(index.min(latest)),
             Self::SetBudget(bytes) => history.extent.budget = bytes,
             Self::SetDefaultBudget(bytes) => history.extent.default_budget = bytes,

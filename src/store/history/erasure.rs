@@ -4,7 +4,7 @@
 //! batches that may have a dead value. Then the servers rewrite their files.
 
 use super::History;
-use crate::Store;
+use crate::{Context, Event, Store};
 use copycat_engine::Index;
 
 impl History {
@@ -20,11 +20,11 @@ impl History {
 }
 
 impl Store {
-    /// Forgets the states before `oldest`. `index` is that of the current entry.
-    pub(super) fn compact(&mut self, oldest: Index, index: Index) {
-        self.history.raise_floor(oldest);
+    /// Forgets the states before `oldest`.
+    pub(super) fn compact(&mut self, oldest: Index, context: &mut Context<Event>) {
+        self.history.erase(oldest, context);
         self.history.extent.erasing = Some(self.history.extent.floor);
-        self.try_erasure(index);
+        self.try_erasure(context.index());
     }
 
     /// Returns whether a compact waits although no batch is left to inline.

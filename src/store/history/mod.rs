@@ -7,6 +7,7 @@
 //! - `shed`, `kept` and `touches` have all changes above the floor. Older ones go at the next trim.
 //! - A replaced record whose value is in the log keeps holding its entry, which has no other put.
 
+pub(crate) mod archive;
 pub(crate) mod changes;
 mod chunks;
 pub(crate) mod command;
@@ -142,6 +143,7 @@ struct Extent {
 pub(crate) struct History {
     is_replicated: bool,
     extent: Extent,
+    pub(crate) archive: archive::Archive,
     pub(crate) shed: shed::Shed,
     pub(crate) kept: Log,
     /// The sum of [`Kept::growth`] over `kept`.
@@ -174,6 +176,7 @@ impl PartialEq for History {
                 == (&other.extent, other.totals, other.growth)
                 && self.kept.from(0).eq(other.kept.from(0))
                 && self.touches.from(0).eq(other.touches.from(0))
+                && self.archive == other.archive
     }
 }
 
@@ -185,6 +188,7 @@ impl History {
         Self {
             is_replicated: false,
             extent: Extent { floor, default_budget: CHANGES_BYTES, ..Extent::default() },
+            archive: archive::Archive::default(),
             shed: shed::Shed::default(),
             kept: Log::default(),
             growth: 0,
@@ -209,11 +213,14 @@ impl History {
         self.kept.push(change);
     }
 
-    /// Removes the oldest change from `kept`. It still counts in the totals.
-    fn pop(&mut self) -> Option<shed::Stub> {
+    /// Moves the oldest change from `kept` into an archive of so many bytes. It still counts in the
+    /// totals.
+    fn pop(&mut self, archived: u64) -> Option<shed::Stub> {
         let change = self.kept.pop()?;
         self.growth -= change.growth();
-        Some(change.stub(self.counts_once))
+        let stub = change.stub(self.counts_once);
+        self.archive_change(change, self.extent.dropped + self.shed.count + 1, archived);
+        Some(stub)
     }
 
     /// Puts the rules of feature level 6 in force.

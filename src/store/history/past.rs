@@ -88,15 +88,17 @@ impl Store {
             .sum()
     }
 
-    /// Answers a query at a readable index. Returns `None` unless it is a query of keys.
+    /// Answers a query at a readable index, or for an [old version](Self::old_version). Returns
+    /// `None` unless it is a query of keys.
     pub(super) fn past(&self, query: Query, at: Index, visible: &Visible<'_>) -> Option<Answer> {
+        let record = |key: &[u8]| self.old_version(key, at).or_else(|| self.record_at(key, at));
         Some(match query {
             Query::Get { key } => {
-                let item = self.record_at(&key, at).map(|record| record.item(true));
+                let item = record(&key).map(|record| record.item(true));
                 Answer::Value { changed: item.as_ref().map_or(at, |it| it.version), item }
             }
             Query::Meta { key } => {
-                let record = self.record_at(&key, at);
+                let record = record(&key);
                 let changed_by = record.and_then(Record::author).map(String::from);
                 Answer::Meta { item: record.map(|record| record.item(true)), changed_by }
             }

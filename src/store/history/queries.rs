@@ -28,6 +28,10 @@ impl Store {
             | Query::Summary
             | Query::IndexAt(_) => 1,
             Query::Past(at, query) => search(at).saturating_add(self.of_query(query)),
+            Query::Versions(Versions { limit, only_deleted: true, .. }) => {
+                let archived = self.history.archive.len();
+                search(0) + archived / SEARCHED + limit.min(self.history.count_after(0) + archived)
+            }
             Query::Versions(Versions { limit, .. }) | Query::Diff(Diff { limit, .. }) => {
                 search(0) + limit.min(self.history.count_after(0))
             }
@@ -70,7 +74,12 @@ impl Store {
         }
         Ok(Some(match query {
             Query::Past(at, query) => {
-                history.check(at, latest)?;
+                match &query {
+                    KeyQuery::Get { key } | KeyQuery::Meta { key }
+                        if history.archive_budget(level) > 0
+                            && self.old_version(key, at).is_some() => {}
+                    _ => history.check(at, latest)?,
+                }
                 return Ok(self.past(query, at, visible).map(Answer::Past));
             }
             Query::Summary => Answer::Summary(history.summary()),

@@ -63,15 +63,15 @@ impl History {
         change.into_iter().chain(self.touches.first().map(|it| it.index)).min()
     }
 
-    /// Drops one change or touch of the oldest index.
-    fn drop_oldest(&mut self, oldest: Index, context: &mut Context<Event>) {
+    /// Drops one change or touch of the oldest index. The archive may have so many bytes.
+    fn drop_oldest(&mut self, oldest: Index, archived: u64, context: &mut Context<Event>) {
         if let Some(touch) = self.touches.first().filter(|touch| touch.index == oldest) {
             self.totals.bytes -= touch.bytes();
             self.extent.floor_time = touch.time;
             self.touches.pop();
             return self.raise_floor(oldest);
         }
-        let Some(change) = self.shed.pop().or_else(|| self.pop()) else { return };
+        let Some(change) = self.shed.pop().or_else(|| self.pop(archived)) else { return };
         self.totals.combine(change.totals, u64::strict_sub);
         if let Some(index) = change.held {
             context.release(Held::at(index));
@@ -85,6 +85,15 @@ impl History {
     /// Makes the states before an index unreadable. The next trim drops their changes.
     pub(crate) fn raise_floor(&mut self, index: Index) {
         self.extent.floor = self.extent.floor.max(index);
+    }
+
+    /// Drops the changes through an index, and leaves nothing of them in the archive.
+    pub(super) fn erase(&mut self, through: Index, context: &mut Context<Event>) {
+        self.raise_floor(through);
+        while let Some(oldest) = self.oldest_index().filter(|&it| it <= through) {
+            self.drop_oldest(oldest, 0, context);
+        }
+        self.archive.erase(through);
     }
 
     pub(super) fn set_lag(&mut self, from: Index, ms: i64) {
@@ -111,6 +120,7 @@ impl History {
         let Summary { oldest, oldest_time, bytes, budget, .. } = self.summary();
         let figures = [
             ("history_bytes", bytes),
+            ("history_archive_bytes", self.archive.bytes()),
             ("history_budget_bytes", budget),
             ("history_full", (budget > 0 && self.cut == Some(oldest)).into()),
             ("history_oldest_index", oldest),
@@ -128,7 +138,10 @@ impl History {
             |&ms: &i64| newest >= from && self.lag(newest).abs_diff(ms) > LAG_TOLERANCE;
         let wanted = [
             upkeep.lag_ms.filter(is_misdated).map(|ms| Command::SetLag { from, ms }),
-            (upkeep.lacks_space && self.totals.stored > LITTLE).then_some(Command::Clear),
+            (upkeep.lacks_space && self.totals.stored + self.archive.snapshot_size() > LITTLE)
+                .then_some(Command::Clear),
+            // Any command trims the archive.
+            self.archive.is_due(upkeep.time).then_some(Command::Forget(0)),
         ];
         wanted.into_iter().flatten()
     }
@@ -157,14 +170,16 @@ impl Store {
         let room = self.history_room(Weight::default(), context.level());
         let own_room = self.own_memory.0.history_room(self.memory());
         let history = &mut self.history;
+        let archived = history.archive_budget(context.level());
         while let Some(oldest) = history.oldest_index()
             && (oldest <= history.extent.floor || history.is_over(oldest, room))
         {
             if oldest > history.extent.floor {
                 history.cut = Some(oldest);
             }
-            history.drop_oldest(oldest, context);
+            history.drop_oldest(oldest, archived, context);
         }
-        history.shed_to(own_room);
+        history.shed_to(own_room, archived);
+        history.archive.trim(archived, context.time());
     }
 }

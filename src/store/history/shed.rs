@@ -111,12 +111,12 @@ impl History {
     }
 
     /// Turns the oldest changes into stubs until the others fit into so many bytes.
-    pub(super) fn shed_to(&mut self, room: u64) {
+    pub(super) fn shed_to(&mut self, room: u64, archived: u64) {
         while self.counts_once
             && let Some((first, last)) = self.kept.first().zip(self.kept.last())
             && (first.index == self.shed.last.0
                 || first.index < last.index && self.bytes_kept_and_shed().0 > room)
-            && let Some(stub) = self.pop()
+            && let Some(stub) = self.pop(archived)
         {
             self.shed.push(stub);
         }

@@ -8,18 +8,21 @@ use super::log::{FrozenLog, bulk::Unlinked};
 use super::shed::Shed;
 use super::touches::Touch;
 use super::{Extent, History, Kept};
-use crate::keys::record::Author;
+use crate::keys::record::{Author, Authors};
 use crate::snapshot::records;
 use crate::{ChangeKind, Record, Store};
 use copycat_engine::Index;
 use copycat_engine::machine::{SnapshotError, SnapshotReader, SnapshotWriter};
 use copycat_engine::{DecodeError, internal::Cutter};
+use copycat_protocol::internal::Feature;
 use serde_bytes::Bytes;
 
 /// The approximate size of a change in a snapshot, beside the replaced key and value.
-const FRAMING: u64 = 32;
+pub(super) const FRAMING: u64 = 32;
 /// The version of the snapshot at feature level 6, in which the touches follow the changes.
 const TOUCHES: u8 = 8;
+/// The version at feature level 7, whose numbered fields have the archive.
+const FIELDS: u8 = 9;
 
 /// The history at the time of a snapshot.
 #[derive(Clone)]
@@ -46,7 +49,7 @@ impl History {
     /// Estimates its size there in bytes.
     pub(crate) fn snapshot_size(&self) -> u64 {
         let bytes = self.totals.stored - self.totals.held + self.kept.len() as u64 * FRAMING;
-        if self.is_replicated { bytes } else { 0 }
+        if self.is_replicated { bytes + self.archive.snapshot_size() } else { 0 }
     }
 }
 
@@ -95,11 +98,12 @@ impl Store {
         &mut self,
         reader: &mut SnapshotReader<'a>,
         (index, time): &mut (Index, u64),
-        replaced: impl FnOnce() -> Result<Record, SnapshotError>,
+        replaced: impl FnOnce(&mut Authors) -> Result<Record, SnapshotError>,
     ) -> Result<(Kept, &'a [u8]), SnapshotError> {
         let (step, passed, kind, new_key, remover): Stored<'a> = reader.read()?;
         (*index, *time) = (index.saturating_add(step), time.saturating_add(passed));
-        let before = (kind != ChangeKind::Created).then(replaced).transpose()?;
+        let before =
+            (kind != ChangeKind::Created).then(|| replaced(&mut self.authors.0)).transpose()?;
         let remover = remover.map(|name| self.authors.0.named(name));
         let replaced = before.as_ref().map_or(0, Record::version);
         Ok((
@@ -109,7 +113,7 @@ impl Store {
     }
 
     /// Returns the stubs of the oldest changes that do not fit into this server's memory, and the
-    /// number of their replaced records. It reads one record at a time.
+    /// number of their replaced records, which it archives. It reads one record at a time.
     fn excess(
         &mut self,
         mut records: SnapshotReader<'_>,
@@ -118,21 +122,26 @@ impl Store {
     ) -> Result<(Shed, u64), SnapshotError> {
         let (mut changes, mut all, mut at) = (records.clone(), Shed::default(), (0, 0));
         (0..replaced).try_for_each(|_| records::skip(&mut changes, format).map(drop))?;
-        let mut kinds = changes.clone();
+        let mut again = (records.clone(), changes.clone(), at);
         for _ in 0..count {
-            let record = || records::read_one(&mut records, format);
+            let record = |authors: &mut _| records::read_one(&mut records, format, authors);
             let (mut change, key) = self.read_change(&mut changes, &mut at, record)?;
             change.after = change.before.is_none().then(|| Record::bare(key, &[]));
             all.push(change.stub(true));
         }
         let (room, mut shed, mut replaced) =
             (self.own_memory.0.history_room(self.memory()), Shed::default(), 0);
+        let level = if format >= FIELDS { Feature::OldVersions.level() } else { 0 };
+        let (archived, dropped) = (self.history.archive_budget(level), self.history.extent.dropped);
         for stub in all.stubs() {
             if stub.index > shed.last.0 && (all.bytes - shed.bytes <= room || stub.index == at.0) {
                 break;
             }
             shed.push(stub);
-            replaced += u64::from(kinds.read::<Stored<'_>>()?.2 != ChangeKind::Created);
+            let record = |authors: &mut _| records::read_one(&mut again.0, format, authors);
+            let (change, _) = self.read_change(&mut again.1, &mut again.2, record)?;
+            replaced += u64::from(change.before.is_some());
+            self.history.archive_change(change, dropped + shed.count, archived);
         }
         Ok((shed, replaced))
     }
@@ -144,7 +153,8 @@ impl Store {
         reader: &mut SnapshotReader<'_>,
     ) -> Result<(), SnapshotError> {
         let (extent, replaced, count): (Extent, u64, u64) = reader.read()?;
-        let counts_once = format >= TOUCHES;
+        let (counts_once, history) = (format >= TOUCHES, &mut self.history);
+        (history.is_replicated, history.began, history.extent) = (true, extent.floor, extent);
         // The quota of a voter with about as much memory has kept the history small enough.
         let fits = self.quotas.memory.is_some_and(|all| all - all / 8 <= self.own_memory.0.0);
         let (shed, skipped) = match counts_once && !fits {
@@ -158,7 +168,7 @@ impl Store {
         let (mut rest, mut changes, mut at) = (replaced.iter(), Unlinked::default(), shed.last);
         for _ in shed.count..count {
             let next = rest.as_slice().first();
-            let record = || rest.next().cloned().ok_or_else(missing);
+            let record = |_: &mut _| rest.next().cloned().ok_or_else(missing);
             let (change, new_key) = self.read_change(reader, &mut at, record)?;
             changes.push(
                 next.filter(|_| change.before.is_some()).map_or(new_key, Record::key),
@@ -171,8 +181,7 @@ impl Store {
             history.totals.combine(change.totals(counts_once), u64::strict_add);
         }
         history.prepend(shed);
-        (history.began, history.counts_once) = (extent.floor, counts_once);
-        (history.is_replicated, history.extent) = (true, extent);
+        history.counts_once = counts_once;
         if format >= TOUCHES {
             for _ in 0..reader.read::<u64>()? {
                 self.history.push_touch(reader.read()?);
@@ -189,7 +198,7 @@ impl Store {
 }
 
 /// Replaces an encoded history by the one that is left when all its changes are trimmed.
-/// `cut_shed` removes the stubs that come later in the state, and returns their number.
+/// `cut_shed` removes the stubs and the archive that come later, and returns the number of stubs.
 pub(crate) fn cut(
     state: &mut Cutter<'_, '_>,
     format: u8,
@@ -198,6 +207,11 @@ pub(crate) fn cut(
     let place = state.bytes.split();
     let (mut extent, replaced, count): (Extent, u64, u64) = state.take()?;
     if count == 0 {
+        if format >= FIELDS {
+            (0..state.take::<u64>()?).try_for_each(|_| state.take::<Touch>().map(drop))?;
+            state.take::<Index>()?;
+            cut_shed(state)?;
+        }
         return Ok(());
     }
     state.bytes.cut(true);

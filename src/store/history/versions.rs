@@ -1,6 +1,7 @@
 //! Lists of a key's versions, and the differences between two states.
 
 use super::Kept;
+use super::archive::Old;
 use crate::keys::list::{ITEMS, PAGE_BYTES};
 use crate::{ChangeKind, Item, KeyRange, Record, Store};
 use copycat_engine::Index;
@@ -42,7 +43,63 @@ fn put_of(record: &Record, values: bool) -> Version {
     }
 }
 
+/// A change from before the history's floor.
+enum Earlier<'a> {
+    /// The put of a record, and the version before it.
+    Put(&'a Record, Option<&'a Old>),
+    Removal(&'a Old),
+}
+
+impl Earlier<'_> {
+    /// Returns the number of the change, or the least that it can have.
+    fn number(&self) -> u64 {
+        match self {
+            Self::Put(_, None) => 0,
+            Self::Put(_, Some(old)) => old.number + u64::from(old.kind != ChangeKind::Replaced),
+            Self::Removal(old) => old.number,
+        }
+    }
+
+    fn describe(&self, values: bool) -> Version {
+        match *self {
+            Self::Put(record, before) => {
+                let replaced = before.filter(|old| old.index == record.version());
+                Version { time: replaced.map(|old| old.wall_time), ..put_of(record, values) }
+            }
+            Self::Removal(&Old { ref record, index, kind, ref remover, wall_time, .. }) => {
+                let author = remover.as_ref().and_then(|it| it.name()).map(String::from);
+                Version { index, time: Some(wall_time), kind, author, ..put_of(record, values) }
+            }
+        }
+    }
+}
+
 impl Store {
+    /// Returns the changes of a key that the archive has, and the put of its version at the floor.
+    fn earlier_of(&self, key: &[u8]) -> Vec<Earlier<'_>> {
+        let (mut all, mut before) = (Vec::new(), None);
+        for old in self.history.archive.of(key) {
+            all.push(Earlier::Put(&old.record, before.replace(old)));
+            all.extend((old.kind != ChangeKind::Replaced).then_some(Earlier::Removal(old)));
+        }
+        all.extend(self.record_at(key, self.history.floor()).map(|it| Earlier::Put(it, before)));
+        all
+    }
+
+    /// Returns the archive's removals of keys that are still absent, in order.
+    fn earlier_removals(&self, range: &KeyRange, visible: &Visible<'_>) -> Vec<Earlier<'_>> {
+        let removals = self.history.archive.all().filter(|old| {
+            let key = old.record.key();
+            old.kind != ChangeKind::Replaced
+                && range.contains(key)
+                && visible.has(key)
+                && !self.keys.contains_key(key)
+        });
+        let mut all = Vec::from_iter(removals.map(Earlier::Removal));
+        all.sort_unstable_by_key(Earlier::number);
+        all
+    }
+
     pub(super) fn versions(&self, query: &Versions, visible: &Visible<'_>) -> Answer {
         let &Versions { ref range, cursor, limit, values, only_deleted } = query;
         let history = &self.history;
@@ -61,14 +118,24 @@ impl Store {
             is_wanted.then(|| {
                 let (time, author) = (history.time_of(change), change.author().map(String::from));
                 let (Kept { index, kind, .. }, put) = (change, put_of(change.record(), values));
-                (at + 1, Version { index: *index, time: Some(time), kind: *kind, author, ..put })
+                (
+                    dropped + at as u64 + 1,
+                    Version { index: *index, time: Some(time), kind: *kind, author, ..put },
+                )
             })
         });
-        let base = key.filter(|_| !only_deleted).and_then(|key| self.record_at(key, oldest));
+        let earlier = std::iter::once_with(|| match key {
+            _ if only_deleted => self.earlier_removals(range, visible),
+            Some(key) => self.earlier_of(key),
+            None => Vec::new(),
+        });
+        let earlier =
+            earlier.flatten().rev().filter(|it| it.number() <= cursor.unwrap_or(u64::MAX));
         let (mut versions, mut bytes) = (Vec::new(), 0);
-        for (end, version) in changes.chain(base.into_iter().map(|it| (0, put_of(it, values)))) {
+        for (number, version) in changes.chain(earlier.map(|it| (it.number(), it.describe(values))))
+        {
             if versions.len() as u64 >= limit.clamp(1, ITEMS) || bytes >= PAGE_BYTES {
-                return Answer::Versions { versions, next: Some(dropped + end as u64), oldest };
+                return Answer::Versions { versions, next: Some(number), oldest };
             }
             bytes += size(&version.item);
             versions.push(version);

@@ -16,6 +16,7 @@ use super::Target;
 use super::locks::{Lock, More, Wait, nesting::Nesting, sessions::LockSession};
 use super::{Keys, Part, Store};
 use crate::etcd::{Alarms, Leases};
+use crate::history::archive::Archive;
 use crate::history::removed::{FrozenRemoved, Local, Removed};
 use crate::history::shed::Shed;
 use crate::history::snapshot::FrozenHistory;
@@ -45,6 +46,7 @@ copycat_protocol::numbered_fields! {
         /// Only a server that lacks memory has these, and then writes this version at level 6, too.
         2 => shed: Shed,
         3 => lock_sessions: Vec<(SessionId, LockSession)>,
+        4 => archive: Archive,
     }
 }
 
@@ -84,7 +86,11 @@ impl FrozenStore {
             last_watch: store.last_watch,
             is_extended: store.is_extended,
             has_fields: store.has_fields,
-            fields: StoreFields { shed: store.history.shed.clone(), ..StoreFields::default() },
+            fields: StoreFields {
+                shed: store.history.shed.clone(),
+                archive: store.history.archive.clone(),
+                ..StoreFields::default()
+            },
             history: store.history.freeze(),
             quotas: store.quotas.clone(),
             leases: store.leases.clone(),
@@ -214,10 +220,14 @@ pub(super) fn read(reader: &mut SnapshotReader<'_>, empty: Store) -> Result<Stor
         read_leases(reader, version, &mut store)?;
     }
     if version >= 9 {
-        let StoreFields { alarms, shed, lock_sessions } = reader.read()?;
+        let StoreFields { alarms, shed, lock_sessions, archive } = reader.read()?;
         store.lock_sessions = lock_sessions.into_iter().collect();
         (store.alarms, store.has_fields) = (alarms, shed == Shed::default());
+        store.history.prepend_archive(archive, shed.count);
         store.history.prepend(shed);
+    }
+    if reader.is_restored() {
+        store.history.archive = Archive::default();
     }
     store.freed = Local(Removed::after(reader.index()));
     Ok(store)
@@ -312,6 +322,7 @@ pub fn cut_history(state: &mut Cutter<'_, '_>) -> Result<(), DecodeError> {
         let place = state.bytes.split();
         let mut fields: StoreFields = state.take()?;
         let shed = take(&mut fields.shed);
+        fields.archive = Archive::default();
         shed.held().for_each(|held| state.release(&held));
         state.bytes.split();
         state.bytes.replace(place, copycat_engine::encode(&fields));

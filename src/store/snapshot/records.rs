@@ -1,7 +1,7 @@
 //! The encoding of records in a snapshot.
 
 use crate::keys::puts::{self, single};
-use crate::keys::record::{Author, Contents};
+use crate::keys::record::{Author, Authors, Contents};
 use crate::quotas::Weight;
 use crate::{Batches, Expiry, Keys, Meta, Record, Sizes, Store};
 use copycat_engine::machine::{Held, SnapshotError, SnapshotReader, SnapshotWriter, TimerId};
@@ -134,13 +134,15 @@ pub(crate) fn skip(
     Ok(Stored::read(reader, format)?.0.meta.held())
 }
 
-/// Reads a single record, without its author.
+/// Reads a single record.
 pub(crate) fn read_one(
     reader: &mut SnapshotReader<'_>,
     format: u8,
+    authors: &mut Authors,
 ) -> Result<Record, SnapshotError> {
     let ((stored, value), mut record) = (Stored::read(reader, format)?, None);
-    let known = (&Keys::default(), &BTreeMap::new());
+    let author = BTreeMap::from_iter(stored.author.map(|name| (name, authors.named(name))));
+    let known = (&Keys::default(), &author);
     if stored.meta.in_log {
         fetch(reader, known, vec![(0, stored)], |_, fetched| record = Some(fetched))?;
     }

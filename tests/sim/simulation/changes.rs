@@ -132,7 +132,10 @@ impl History {
             }
             _ => {}
         }
-        let due = (at >= oldest).then_some(past::Answer::Past(due));
+        // Before the floor, only an old version may be read, and only at its own index.
+        let is_version = matches!(&due, Answer::Value { item: Some(it), .. } if it.version == at);
+        let is_readable = at >= oldest || is_version && answer.is_ok();
+        let due = is_readable.then_some(past::Answer::Past(due));
         let due = due.ok_or(past::Error::Trimmed { oldest });
         if answer != due {
             return Err(format!("WRONG PAST: at {at}: {answer:?}, not {due:?}"));

@@ -29,7 +29,10 @@ pub(super) fn all() -> Vec<Operation> {
             .answers(200, "The extent, the versions or the index.", vec![(JSON, any)])
             .fails(&[PAST]),
         read("/v1/history/{key}", "list_versions", "The versions of a key", reads::OF_KEY)
-            .about("They end with the version that the key had at the oldest readable index.")
+            .about(
+                "They end with the version that the key had at the oldest readable index, and up \
+                 to ten before it. Each of those can be read with `at` and its own index.",
+            )
             .answers(200, "The versions, perhaps none.", vec![(JSON, shape("VersionPage"))])
             .fails(&[BY_PATH]),
         read("/v1/deleted", "list_deleted", "Removed keys that are still absent", reads::DELETED)

@@ -3,6 +3,7 @@
 mod compact;
 mod diff;
 mod hint;
+mod restore;
 mod undo;
 mod versions;
 

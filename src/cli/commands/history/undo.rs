@@ -1,6 +1,6 @@
 //! `copycat undo`
 
-use super::{PAGE, items};
+use super::{PAGE, items, restore};
 use crate::cli::commands::keys::{STEP, key};
 use crate::cli::http::answer::{Answer, UNKNOWN};
 use crate::cli::http::client::Client;
@@ -29,7 +29,8 @@ const COUNTS: [&str; 3] = ["restored", "deleted", "skipped"];
 #[command(
     after_help = "An undo is a new, atomic write, which can be undone in turn. If a key has \
     changed since INDEX, nothing is changed and the exit code is 4. --to overwrites all later \
-    changes instead. Ephemeral and leased keys are neither revived nor deleted.\
+    changes instead. Ephemeral and leased keys are neither revived nor deleted. With --key, \
+    --to takes any version that `copycat history KEY` lists.\
     \n\nExamples:\n  copycat undo 1234\n  \
     copycat undo --prefix config/ --to 10m --dry-run\n  copycat undo --key greeting --to 17"
 )]
@@ -208,6 +209,13 @@ impl Undo {
                 }
                 out::note("warning: below feature level 6, the indexes are undone one by one");
                 if self.dry_run { preview } else { self.one_by_one(&client, false)? }
+            }
+            Ok(answer)
+                if answer.code() == "changes_trimmed"
+                    && let (Some(name), Some(_)) = (&self.key, &self.to) =>
+            {
+                let done = restore::version(&client, name.as_encoded_bytes(), &body);
+                done.map_err(|e| self.failed(e, 0))?
             }
             answer => answer.and_then(effect).map_err(|e| self.failed(e, 0))?,
         };

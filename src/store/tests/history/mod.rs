@@ -1,6 +1,7 @@
 //! The replicated history.
 
 mod ageing;
+mod archive;
 mod cases;
 mod etcd;
 mod forecast;

@@ -26,9 +26,10 @@ fn it_knows_exactly_what_it_cannot_read() {
     let history = &m.executor.machine().history;
     assert_eq!(history.bytes_kept_and_shed(), (2 * 1257, 6 * 1257));
     assert_eq!(
-        (m.get("k", 10), history.revisions().lost),
+        (m.get("other", 10), history.revisions().lost),
         (Err(Error::Trimmed { oldest: 11 }), 11)
     );
+    assert!(m.get("k", 10).is_ok(), "the archive has this version");
     assert_eq!(m.summary().oldest_time, 1056);
     for index in 0..14 {
         let lacks = (5..11).contains(&index);

@@ -57,7 +57,13 @@ fn small_server_applies_like_the_others_or_stops() {
             assert_eq!(small.executor.digest(), large.executor.digest(), "seed {seed}");
             shed += u32::from(has_shed(&small));
             if !has_shed(&small) {
-                assert_eq!(small.executor.machine().history, large.executor.machine().history);
+                // A small server archives changes earlier, under the budget of that time.
+                let [small, large] = [&small, large].map(|world| {
+                    let mut history = world.executor.machine().history.clone();
+                    history.archive = Default::default();
+                    history
+                });
+                assert_eq!(small, large);
             }
             if dice.one_in(8) {
                 small = small_copy(if dice.flip() { large } else { &small });

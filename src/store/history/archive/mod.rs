@@ -1,0 +1,148 @@
+//! The last versions of each key that have left the history.
+//!
+//! Only queries read it. So it may differ on a server that has shed changes, which passes them on
+//! earlier than the others.
+
+mod stored;
+mod trie;
+
+use super::{History, Kept, OVERHEAD};
+use crate::keys::record::Author;
+use crate::{ChangeKind, Record, Store};
+use copycat_engine::Index;
+use copycat_protocol::internal::Feature;
+use trie::Trie;
+
+/// The number of versions of one key.
+const VERSIONS: usize = 10;
+const DAY: u64 = 24 * 3600 * 1000;
+/// The time for which a version stays after its end, in milliseconds. It may stay a day longer, so
+/// that a search for expired ones is rare.
+const LIFETIME: u64 = 30 * DAY;
+/// Its budget is this fraction of the history's, up to so many bytes. Each snapshot has all of it.
+const BUDGET: (u64, u64) = (8, 32 << 20);
+
+/// A version, and the change that has replaced or removed it.
+#[derive(Clone, Debug)]
+pub(super) struct Old {
+    /// It holds no entry, whatever it says.
+    pub(super) record: Record,
+    pub(super) index: Index,
+    /// The number of the change among all, which cursors refer to.
+    pub(super) number: u64,
+    pub(super) kind: ChangeKind,
+    pub(super) remover: Option<Author>,
+    /// The log time and the wall-clock time of the change, in milliseconds.
+    time: u64,
+    pub(super) wall_time: u64,
+}
+
+impl Old {
+    fn bytes(&self) -> u64 {
+        OVERHEAD + self.record.bytes() + self.record.content_type().len() as u64
+    }
+}
+
+/// The old versions of all keys. Cloning is cheap.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Archive(Trie);
+
+impl Archive {
+    /// Returns the size that counts towards its budget.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.0.bytes
+    }
+
+    pub(super) fn len(&self) -> u64 {
+        self.0.len
+    }
+
+    /// Returns the approximate size in a snapshot.
+    pub(super) fn snapshot_size(&self) -> u64 {
+        self.bytes() - self.len() * (OVERHEAD - super::snapshot::FRAMING)
+    }
+
+    /// Returns the versions of a key, the oldest first.
+    pub(super) fn of<'a>(&'a self, key: &[u8]) -> impl Iterator<Item = &'a Old> {
+        self.0.near(key).iter().filter(move |old| old.record.key() == key)
+    }
+
+    pub(super) fn all(&self) -> impl Iterator<Item = &Old> {
+        self.0.leaves().flatten()
+    }
+
+    fn add(&mut self, old: Old, budget: u64) {
+        if old.bytes() <= budget {
+            self.0.insert(old, VERSIONS);
+            self.shrink(budget);
+        }
+    }
+
+    fn shrink(&mut self, budget: u64) {
+        if budget == 0 && self.len() > 0 {
+            *self = Self::default();
+        }
+        while self.bytes() > budget {
+            self.0.evict();
+        }
+    }
+
+    /// Returns whether some versions are due to expire at a log time.
+    pub(crate) fn is_due(&self, time: u64) -> bool {
+        self.0.oldest.is_some_and(|oldest| oldest + LIFETIME + DAY <= time)
+    }
+
+    /// Drops what exceeds a budget, and what has expired at a log time.
+    pub(super) fn trim(&mut self, budget: u64, time: u64) {
+        self.shrink(budget);
+        if self.is_due(time) {
+            self.0.retain(&|old| old.time + LIFETIME > time);
+        }
+    }
+
+    /// Drops the versions that have ended through an index.
+    pub(super) fn erase(&mut self, through: Index) {
+        self.0.retain(&|old| old.index > through);
+    }
+}
+
+impl History {
+    /// Returns the budget of the archive at a feature level, in bytes.
+    pub(super) fn archive_budget(&self, level: u32) -> u64 {
+        match self.is_replicated && Feature::OldVersions.is_in(level) {
+            true => (self.budget() / BUDGET.0).min(BUDGET.1),
+            false => 0,
+        }
+    }
+
+    /// Takes over the version that a change has ended, unless that belonged to a session, or no
+    /// index shows it.
+    pub(super) fn archive_change(&mut self, change: Kept, number: u64, budget: u64) {
+        let wall_time = self.time_of(&change);
+        let Kept { index, time, kind, remover, before, .. } = change;
+        if let Some(record) = before.filter(|_| budget > 0 && index > self.began)
+            && record.meta().session == 0
+            && record.version() < index
+        {
+            self.archive.add(Old { record, index, number, kind, remover, time, wall_time }, budget);
+        }
+    }
+
+    /// Puts the archive of a snapshot before the versions that were shed while reading that. Their
+    /// numbers lack the `stubs` that the snapshot had.
+    pub(crate) fn prepend_archive(&mut self, older: Archive, stubs: u64) {
+        let budget = self.archive_budget(Feature::OldVersions.level());
+        for old in std::mem::replace(&mut self.archive, older).all() {
+            self.archive.add(Old { number: old.number + stubs, ..old.clone() }, budget);
+        }
+    }
+}
+
+impl Store {
+    /// Returns the version of a key that was put at an index before the history's floor.
+    pub(super) fn old_version(&self, key: &[u8], index: Index) -> Option<&Record> {
+        let floor = Some(self.history.floor()).filter(|&floor| index < floor)?;
+        let archived = self.history.archive.of(key).map(|old| &old.record);
+        archived.chain(self.record_at(key, floor)).find(|record| record.version() == index)
+    }
+}

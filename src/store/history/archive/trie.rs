@@ -1,0 +1,152 @@
+//! A binary trie of old versions that knows the size of each part of the key space.
+//!
+//! Eviction takes the larger side at each fork. So a flood of keys displaces only itself, until it
+//! is as small as its neighbours.
+//!
+//! Invariant: only the root can be empty.
+
+use super::Old;
+use std::sync::Arc;
+
+/// The number of bytes at the beginning of a key that place it. A checksum of the whole key
+/// follows, which bounds the depth. Keys that agree in both share a leaf.
+const PLACED: usize = 60;
+const BITS: usize = (PLACED + 4) * 8;
+
+struct Path([u8; BITS / 8]);
+
+impl Path {
+    fn of(key: &[u8]) -> Self {
+        let (mut bytes, length) = ([0; BITS / 8], key.len().min(PLACED));
+        bytes[..length].copy_from_slice(&key[..length]);
+        bytes[PLACED..].copy_from_slice(&crc32c::crc32c(key).to_be_bytes());
+        Self(bytes)
+    }
+
+    fn side(&self, bit: usize) -> usize {
+        usize::from((self.0[bit / 8] >> (7 - bit % 8)) & 1)
+    }
+
+    /// Returns the number of bits with which both begin.
+    fn shared(&self, other: &Self) -> usize {
+        let mut differences = self.0.iter().zip(other.0).map(|(a, b)| a ^ b).enumerate();
+        let first = differences.find(|&(_, bits)| bits != 0);
+        first.map_or(BITS, |(at, bits)| at * 8 + bits.leading_zeros() as usize)
+    }
+}
+
+#[derive(Clone, Debug)]
+enum Node {
+    /// The versions with one path, the oldest first.
+    Leaf(Vec<Old>),
+    /// The first bit in which the paths below differ, and those with a 0 and with a 1 there.
+    Fork(usize, [Trie; 2]),
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Trie {
+    node: Arc<Node>,
+    pub(super) bytes: u64,
+    pub(super) len: u64,
+    /// The earliest log time at which one of its versions has ended.
+    pub(super) oldest: Option<u64>,
+}
+
+impl Default for Trie {
+    fn default() -> Self {
+        Self::of(Node::Leaf(Vec::new()))
+    }
+}
+
+impl Trie {
+    fn of(node: Node) -> Self {
+        let mut trie = Self { node: Arc::new(node), bytes: 0, len: 0, oldest: None };
+        trie.settle();
+        trie
+    }
+
+    /// Updates the sums after a change below, and removes a fork that has an empty side.
+    fn settle(&mut self) {
+        match &*self.node {
+            Node::Leaf(all) => {
+                (self.bytes, self.len) = (all.iter().map(Old::bytes).sum(), all.len() as u64);
+                self.oldest = all.first().map(|old| old.time);
+            }
+            Node::Fork(_, [Self { len: 0, .. }, other] | [other, Self { len: 0, .. }]) => {
+                *self = other.clone();
+            }
+            Node::Fork(_, [a, b]) => {
+                (self.bytes, self.len) = (a.bytes + b.bytes, a.len + b.len);
+                self.oldest = a.oldest.min(b.oldest);
+            }
+        }
+    }
+
+    /// Returns the leaf that has the versions of a key, if there are any.
+    pub(super) fn near(&self, key: &[u8]) -> &[Old] {
+        let (path, mut trie) = (Path::of(key), self);
+        loop {
+            match &*trie.node {
+                Node::Leaf(all) => return all,
+                Node::Fork(bit, sides) => trie = &sides[path.side(*bit)],
+            }
+        }
+    }
+
+    pub(super) fn leaves(&self) -> impl Iterator<Item = &[Old]> {
+        let mut rest = vec![self];
+        std::iter::from_fn(move || {
+            loop {
+                match &*rest.pop()?.node {
+                    Node::Leaf(all) => return Some(&all[..]),
+                    Node::Fork(_, [a, b]) => rest.extend([b, a]),
+                }
+            }
+        })
+    }
+
+    /// Adds the newest version of a key, and keeps at `most` so many.
+    pub(super) fn insert(&mut self, old: Old, most: usize) {
+        let (path, near) = (Path::of(old.record.key()), self.near(old.record.key()).first());
+        let shared = near.map_or(BITS, |near| path.shared(&Path::of(near.record.key())));
+        self.insert_at((&path, shared), old, most);
+    }
+
+    fn insert_at(&mut self, place @ (path, shared): (&Path, usize), old: Old, most: usize) {
+        match Arc::make_mut(&mut self.node) {
+            Node::Fork(bit, sides) if *bit < shared => {
+                sides[path.side(*bit)].insert_at(place, old, most);
+            }
+            Node::Leaf(all) if shared == BITS => {
+                all.drain(..(all.len() + 1).saturating_sub(most));
+                all.push(old);
+            }
+            _ => {
+                let mut sides = [Self::of(Node::Leaf(vec![old])), self.clone()];
+                sides.rotate_left(path.side(shared));
+                self.node = Arc::new(Node::Fork(shared, sides));
+            }
+        }
+        self.settle();
+    }
+
+    /// Removes the oldest version of a key in the largest part.
+    pub(super) fn evict(&mut self) {
+        match Arc::make_mut(&mut self.node) {
+            Node::Leaf(all) => {
+                all.remove(0);
+                all.shrink_to(2 * all.len());
+            }
+            Node::Fork(_, sides) => sides[usize::from(sides[1].bytes > sides[0].bytes)].evict(),
+        }
+        self.settle();
+    }
+
+    pub(super) fn retain(&mut self, stays: &impl Fn(&Old) -> bool) {
+        match Arc::make_mut(&mut self.node) {
+            Node::Leaf(all) => all.retain(stays),
+            Node::Fork(_, sides) => sides.iter_mut().for_each(|side| side.retain(stays)),
+        }
+        self.settle();
+    }
+}
