@@ -1,0 +1,101 @@
+//! `.env` files. Unlike the dotenv libraries, this never replaces `$NAME`: that would put the
+//! variables of whoever imports the file into the store.
+
+use crate::{Entry, Error};
+use std::collections::BTreeMap;
+
+/// Variables that a shell runs, expands or evaluates, or with which a program loads code.
+const ACTIVE: &str = "PS0 PS1 PS2 PS3 PS4 PROMPT PROMPT_COMMAND BASH_ENV BASHPID MAILPATH \
+    MAILCHECK RANDOM SRANDOM OPTIND HISTCMD HISTSIZE SECONDS LINENO UID EUID GID EGID PPID SHLVL \
+    COLUMNS LINES TMOUT LD_PRELOAD LD_AUDIT";
+
+/// Reads a value that begins with a quote, as a shell joins its parts. Returns the text after it.
+fn quoted<'a>(text: &'a str, value: &mut String) -> Option<&'a str> {
+    let (mut rest, mut quote) = (text.chars(), None);
+    loop {
+        let before = rest.as_str();
+        match (quote, rest.next()) {
+            (None, None | Some(' ' | '\t' | '\r' | '\n')) => return Some(before),
+            (Some(_), None) => return None,
+            (None, Some(c @ ('"' | '\''))) => quote = Some(c),
+            (Some(open), Some(c)) if c == open => quote = None,
+            (None, Some('\\')) => value.push(rest.next()?),
+            (Some('"'), Some('\\')) => match rest.next()? {
+                'n' => value.push('\n'),
+                'r' => value.push('\r'),
+                't' => value.push('\t'),
+                c @ ('"' | '\\' | '$' | '`') => value.push(c),
+                c => value.extend(['\\', c]),
+            },
+            (_, Some(c)) => value.push(c),
+        }
+    }
+}
+
+fn is_blank(text: &str) -> bool {
+    text.trim().is_empty() || text.trim_start().starts_with('#')
+}
+
+fn first_line(text: &str) -> (&str, &str) {
+    text.split_once('\n').unwrap_or((text, ""))
+}
+
+/// Reads the assignment in the first line. Returns its name, its value and the further lines.
+fn assignment(text: &str) -> Result<(&str, String, &str), &'static str> {
+    let (name, raw) = first_line(text).0.split_once('=').ok_or("expected NAME=VALUE")?;
+    let after = text[name.len() + 1..].trim_start_matches([' ', '\t']);
+    let name = name.trim().strip_prefix("export ").unwrap_or(name).trim();
+    if name.is_empty() || name.contains(|c: char| c.is_whitespace() || "'\"".contains(c)) {
+        return Err("expected NAME=VALUE");
+    }
+    if !after.starts_with(['"', '\'']) {
+        let comment = [" #", "\t#"].into_iter().filter_map(|it| raw.find(it)).min();
+        return Ok((name, raw[..comment.unwrap_or(raw.len())].trim().into(), first_line(text).1));
+    }
+    let mut value = String::new();
+    match first_line(quoted(after, &mut value).ok_or("a quote is not closed")?) {
+        (tail, rest) if is_blank(tail) => Ok((name, value, rest)),
+        _ => Err("text follows the closing quote"),
+    }
+}
+
+pub(crate) fn read(mut text: &str) -> Result<Vec<Entry>, Error> {
+    let (mut entries, mut line) = (Vec::new(), 1);
+    while !text.is_empty() {
+        let (first, mut rest) = first_line(text);
+        if !is_blank(first) {
+            let (name, value, further) = assignment(text).map_err(|why| Error::at(line, why))?;
+            entries.push(Entry { name: name.into(), value, is_json: false, line });
+            rest = further;
+        }
+        line += text[..text.len() - rest.len()].matches('\n').count();
+        text = rest;
+    }
+    Ok(entries)
+}
+
+/// Writes keys as assignments that a shell can read. Each character that a variable's name cannot
+/// have becomes `_`.
+///
+/// # Errors
+/// Returns the reason why a key cannot be written.
+pub fn write(entries: &[Entry]) -> Result<String, String> {
+    let (mut text, mut taken) = (String::new(), BTreeMap::new());
+    for Entry { name: key, value, .. } in entries {
+        let mut name = key.replace(|c: char| !c.is_ascii_alphanumeric(), "_");
+        if name.chars().next().is_none_or(|first| first.is_ascii_digit()) {
+            name.insert(0, '_');
+        }
+        if value.contains('\0') {
+            return Err(format!("the value of {key:?} has a zero byte, which no variable can"));
+        }
+        if ACTIVE.split(' ').any(|it| it == name) && !value.bytes().all(|it| it.is_ascii_digit()) {
+            return Err(format!("the key {key:?} would become {name}, which can run code"));
+        }
+        text += &format!("{name}='{}'\n", value.replace('\'', r"'\''"));
+        if let Some(other) = taken.insert(name.clone(), key) {
+            return Err(format!("the keys {other:?} and {key:?} would both become {name}"));
+        }
+    }
+    Ok(text)
+}

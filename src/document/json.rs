@@ -1,0 +1,38 @@
+//! JSON. `serde_json` checks it and decodes its strings, but would respell numbers.
+
+use crate::Error;
+use crate::tree::{Node, Open, Value};
+use std::rc::Rc;
+
+fn invalid(line: usize, error: &serde_json::Error) -> Error {
+    let place = format!(" at line {} column {}", error.line(), error.column());
+    Error::at(line.max(1), format!("invalid JSON: {}", error.to_string().replace(&place, "")))
+}
+
+pub(crate) fn read(text: &str) -> Result<Rc<Node>, Error> {
+    serde_json::from_str::<serde::de::IgnoredAny>(text).map_err(|e| invalid(e.line(), &e))?;
+    let (mut open, mut rest, mut line) = (Open::default(), text, 1);
+    loop {
+        let (mut length, first) = (1, rest.bytes().next().expect("the text is valid"));
+        let node = match first {
+            b'[' => open.begin(Value::List(Vec::new()), line).map(|()| None)?,
+            b'{' => open.begin(Value::Map(Vec::new()), line).map(|()| None)?,
+            b']' | b'}' => Some(open.end()?),
+            b',' | b':' | b' ' | b'\t' | b'\r' | b'\n' => None,
+            b'"' => {
+                let mut strings = serde_json::Deserializer::from_str(rest).into_iter::<String>();
+                let string = strings.next().transpose().map_err(|e| invalid(line, &e))?;
+                length = strings.byte_offset();
+                Some(Node::new(Value::Text(string.unwrap_or_default()), line)?)
+            }
+            _ => {
+                length = rest.find([',', ']', '}', ' ', '\t', '\r', '\n']).unwrap_or(rest.len());
+                Some(Node::new(Value::Bare(rest[..length].into()), line)?)
+            }
+        };
+        if let Some(root) = node.and_then(|node| open.add(node)) {
+            return Ok(root);
+        }
+        (rest, line) = (&rest[length..], line + usize::from(first == b'\n'));
+    }
+}

@@ -1,0 +1,180 @@
+use crate::Format::{Env, Json, Properties, Toml, Yaml};
+use crate::*;
+use proptest::prelude::*;
+use proptest::sample::select;
+
+fn keys(format: Format, text: &str) -> Vec<String> {
+    let entries = parse(format, text).unwrap();
+    entries.iter().map(|it| format!("{}={}", it.name, it.value)).collect()
+}
+
+fn entry(name: &str, value: &str) -> Entry {
+    Entry { name: name.into(), value: value.into(), is_json: false, line: 0 }
+}
+
+#[test]
+fn names_join_and_values_keep_their_spelling() {
+    let json = r#"{"a": {"v": 1.10, "id": 123456789012345678901234567890, "e": 1E999},
+        "l": [1.10, "\ud83d\ude00", {"b": null}], "none": {}, "s": "1\n"}"#;
+    let list = r#"l=[1.10,"😀",{"b":null}]"#;
+    let wanted =
+        ["a/e=1E999", "a/id=123456789012345678901234567890", "a/v=1.10", list, "none={}", "s=1\n"];
+    assert_eq!(keys(Json, &format!("\u{feff}{json}")), wanted);
+    let yaml =
+        "---\na:\n  v: 1.10\n  no: no\n  id: 007\n  none:\nl:\n- 007\n- 1.10\n- '1'\n- ~\n---\n";
+    assert_eq!(
+        keys(Yaml, yaml),
+        ["a/id=007", "a/no=no", "a/none=", "a/v=1.10", r#"l=["007",1.10,"1",null]"#]
+    );
+    let toml = "v = 1.10\n[a]\nn = 1_000\nd = 2026-05-01T12:00:00Z\n[[l]]\nz = 0x1F\nb = 'x'";
+    assert_eq!(
+        keys(Toml, toml),
+        ["a/d=2026-05-01T12:00:00Z", "a/n=1_000", r#"l=[{"z":"0x1F","b":"x"}]"#, "v=1.10"]
+    );
+    assert_eq!(keys(Yaml, "# nothing\n"), [""; 0]);
+}
+
+#[test]
+fn yaml_merges_and_aliases_are_resolved() {
+    let yaml = "a: &a {x: 1, y: 1}\nb: &b {y: 2, z: 2}\nc: {<<: [*a, *b], x: 3}\nd: *b";
+    assert_eq!(keys(Yaml, yaml)[4..], ["c/x=3", "c/y=1", "c/z=2", "d/y=2", "d/z=2"]);
+}
+
+#[test]
+fn env_files_expand_nothing() {
+    let env = "# c\r\nexport A=$HOME#1 # c\r\nB=\"x\\n\\\"${A}\" # c\n\
+               C='two\nlines'\nD=\nE=1\nE = 007\nF= # c";
+    assert_eq!(keys(Env, env), ["A=$HOME#1", "B=x\n\"${A}", "C=two\nlines", "D=", "E=007", "F="]);
+    assert_eq!(keys(Env, "A=1\rB=2\r"), ["A=1", "B=2"]);
+}
+
+#[test]
+fn properties_have_separators_escapes_and_continued_lines() {
+    let text =
+        "! c\\\na.b = 1.10 \r\nc\\ d:\\u00e9\\ud83d\\ude00\nlist x, \\\n   y\\\\\nflag\nend=\\";
+    assert_eq!(keys(Properties, text), ["a.b=1.10 ", "c d=é😀", "end=", "flag=", "list=x, y\\"]);
+}
+
+#[test]
+fn errors_name_their_line() {
+    let level = |n: usize| format!("a{n}: &a{n} [{}]\n", format!("*a{},", n - 1).repeat(9));
+    let laughs = String::from_iter(["a0: &a0 x\n".into()].into_iter().chain((1..12).map(level)));
+    let chain = (1..99).map(|n| format!("a{n}: &a{n} [*a{}]\n", n - 1));
+    let chain = String::from_iter(["a0: &a0 x\n".into()].into_iter().chain(chain));
+    let deep = "[".repeat(100_000) + &"]".repeat(100_000);
+    for (format, text, line, cause) in [
+        (Json, "{\n\"a\": 1,\n}", 3, "invalid JSON"),
+        (Json, "", 1, "invalid JSON"),
+        (Json, "{\n\"a\": \"\\ud83d\"}", 2, "invalid JSON"),
+        (Json, "{\"a\": 1,\n\"a\": 2}", 2, "twice"),
+        (Json, "{\"a\": {\"b\": 1},\n\"a/b\": 2}", 2, "also in line 1"),
+        (Json, "\n[1]", 2, "top level"),
+        (Json, &deep, 1, "deeper"),
+        (Yaml, &deep, 1, ""),
+        (Yaml, "a: 1\nb: c: d", 2, "invalid YAML"),
+        (Yaml, "a: 1\n---\nb: 2", 3, "second document"),
+        (Yaml, "a: 1\nb: !vault x", 2, "!vault"),
+        (Yaml, "a: &a\n  b: *a", 2, "alias"),
+        (Yaml, "a: 1\n? [b]\n: c", 2, "cannot be a name"),
+        (Yaml, &laughs, 1, "far larger"),
+        (Yaml, &chain, 66, "deeper"),
+        (Toml, "a = 1\nb = ", 2, "invalid TOML"),
+        (Toml, &format!("a = {deep}"), 1, "invalid TOML"),
+        (Env, "A='1\n2'\nB", 3, "NAME=VALUE"),
+        (Env, "\nA=\"1", 2, "not closed"),
+        (Properties, "a=\\\n1\nb=\\u12", 3, "\\u"),
+    ] {
+        let error = parse(format, text).unwrap_err();
+        assert!(error.line == line && error.message.contains(cause), "{text:.40}: {error:?}");
+    }
+    assert_eq!(check(Yaml, "- !Ref a\n---\nb"), Ok(()));
+}
+
+#[test]
+fn exports_keep_types_and_are_easy_to_read() {
+    let yaml = "db:\n  hosts: [\"a\",1]\n  port: 5432\n  tls: \"no\"\nmotd: |\n  a\n  b\nname: x\n";
+    assert_eq!(to_yaml(&parse(Yaml, yaml).unwrap()), yaml);
+    let json = "{\n  \"a\": \"1\",\n  \"a/b\": {\n    \"c\": 1.10\n  }\n}\n";
+    assert_eq!(to_json(&parse(Json, json).unwrap()), json);
+}
+
+#[test]
+fn no_key_becomes_shell_code() {
+    let text = to_env(&[entry("1 $(x);/é", "'$(x)'\n"), entry("UID", "1000")]).unwrap();
+    assert_eq!(text, "_1___x____=''\\''$(x)'\\''\n'\nUID='1000'\n");
+    for (entries, cause) in [
+        (vec![entry("RANDOM", "a[$(x)]")], "can run code"),
+        (vec![entry("PROMPT/COMMAND", "x")], "can run code"),
+        (vec![entry("a/b", ""), entry("a.b", "")], "both"),
+        (vec![entry("a", "\0")], "zero byte"),
+    ] {
+        assert!(to_env(&entries).unwrap_err().contains(cause));
+    }
+}
+
+fn text(parts: &[&'static str]) -> impl Strategy<Value = String> + use<> {
+    prop::collection::vec(select(parts.to_vec()), 0..5).prop_map(|parts| parts.concat())
+}
+
+const ODD: &[&str] = &[
+    "a",
+    "no",
+    "1.10",
+    "007",
+    " ",
+    "\n",
+    "\n",
+    "\r",
+    "\t",
+    "#",
+    ": ",
+    "- ",
+    "'",
+    "\"",
+    "\\",
+    "[1]",
+    "[1, 2]",
+    "{}",
+    "{\"a\":1}",
+    "null",
+    "~",
+    "é😀",
+    "\u{85}",
+    "\u{feff}",
+    "<<",
+    "---",
+    "$a",
+    "=",
+];
+
+proptest! {
+    #[test]
+    fn import_reverses_export(
+        given in prop::collection::btree_map(
+            (text(&["a", "b", "/", "/", "-"]), prop_oneof![Just(String::new()), text(ODD)])
+                .prop_map(|(a, b)| a + &b),
+            (text(ODD), any::<bool>()),
+            0..8,
+        ),
+    ) {
+        let long =
+            [("n".repeat(2000), ("x".into(), false)), ("z/".repeat(99), ("[[1]]".into(), true))];
+        let given = std::collections::BTreeMap::from_iter(given.into_iter().chain(long));
+        let entries = given
+            .iter()
+            .map(|(name, (value, is_json))| Entry { is_json: *is_json, ..entry(name, value) });
+        let entries = Vec::from_iter(entries);
+        let wanted = Vec::from_iter(entries.iter().map(|it| format!("{}={}", it.name, it.value)));
+        prop_assert_eq!(&keys(Json, &to_json(&entries)), &wanted);
+        prop_assert_eq!(&keys(Yaml, &to_yaml(&entries)), &wanted);
+        let value = &entries[0].value;
+        prop_assert_eq!(keys(Env, &to_env(&[entry("A", value)]).unwrap()), [format!("A={value}")]);
+    }
+
+    #[test]
+    fn no_text_makes_a_parser_panic(parts in prop::collection::vec(text(ODD), 0..4)) {
+        for format in [Json, Yaml, Toml, Env, Properties] {
+            let _ = parse(format, &parts.concat());
+        }
+    }
+}
