@@ -18,6 +18,7 @@ mod cli;
 mod cli_sessions;
 mod commands;
 mod compaction;
+mod configuration;
 mod coordination;
 mod copies;
 mod damage;

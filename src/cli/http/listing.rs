@@ -10,7 +10,7 @@ use crate::cli::output::items::shown;
 use crate::cli::output::out;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::io::{BufRead, BufReader, Read};
 use std::time::{Duration, Instant};
 
@@ -25,13 +25,32 @@ const FRUITLESS: u32 = 3;
 
 type Lines = BufReader<ureq::BodyReader<'static>>;
 
-/// Returns the bytes of the key of an item.
-pub(in crate::cli) fn key(item: &Value) -> Vec<u8> {
-    let text = item["key"].as_str().unwrap_or_default();
-    if item["key_encoding"] == "base64" {
+fn decoded(text: &Value, encoding: &Value) -> Vec<u8> {
+    let text = text.as_str().unwrap_or_default();
+    if encoding == "base64" {
         return STANDARD.decode(text).unwrap_or_default();
     }
     text.into()
+}
+
+/// Returns the bytes of the key of an item.
+pub(in crate::cli) fn key(item: &Value) -> Vec<u8> {
+    decoded(&item["key"], &item["key_encoding"])
+}
+
+/// Returns the bytes of the value of an item.
+pub(in crate::cli) fn value(item: &Value) -> Vec<u8> {
+    decoded(&item["value"], &item["encoding"])
+}
+
+/// Returns the fields of a key and its value, which those two functions read.
+pub(in crate::cli) fn item(key: Vec<u8>, value: Vec<u8>) -> Value {
+    let text = |bytes| match String::from_utf8(bytes) {
+        Ok(text) => (text, "utf-8"),
+        Err(e) => (STANDARD.encode(e.as_bytes()), "base64"),
+    };
+    let ((key, key_encoding), (value, encoding)) = (text(key), text(value));
+    json!({ "key": key, "key_encoding": key_encoding, "value": value, "encoding": encoding })
 }
 
 /// The parameters of a list.

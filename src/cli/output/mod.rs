@@ -2,6 +2,7 @@
 
 pub(super) mod ahead;
 pub(super) mod destination;
+pub(super) mod difference;
 pub(super) mod items;
 pub(super) mod logging;
 pub(super) mod out;

@@ -5,8 +5,7 @@ use crate::cli::commands::keys::key;
 use crate::cli::http::client::number;
 use crate::cli::http::moment::Moment;
 use crate::cli::http::range;
-use crate::cli::output::items::{line, shown};
-use crate::cli::output::out;
+use crate::cli::output::{difference, out};
 use crate::cli::{Failure, Format, Target};
 use clap::Args;
 use serde_json::Value;
@@ -14,7 +13,8 @@ use std::ffi::OsString;
 
 #[derive(Args)]
 #[command(after_help = "A line with - has a key and its value at --from, and a line with + at \
-    --to. The media type follows if it differs. Equal states print nothing; the exit code is 0 \
+    --to. The media type follows if it differs. A long text gets a line with ~ and its key \
+    instead, and then only its changed lines. Equal states print nothing; the exit code is 0 \
     either way.\n\nExamples:\n  copycat diff --prefix config/ --from 10m\n  copycat diff --key \
     greeting --from 17 --to 42")]
 pub(in crate::cli) struct Diff {
@@ -40,17 +40,6 @@ pub(in crate::cli) struct Diff {
     target: Target,
 }
 
-fn lines(difference: &Value) -> String {
-    let (from, to) = (&difference["from"], &difference["to"]);
-    let is_retyped = !from.is_null() && !to.is_null() && from["content_type"] != to["content_type"];
-    let sides = [('-', from), ('+', to)].into_iter().filter(|(_, item)| !item.is_null());
-    let lines = sides.map(|(sign, item)| match is_retyped {
-        true => format!("{sign} {}\t{}\n", line(item), shown(&item["content_type"])),
-        false => format!("{sign} {}\n", line(item)),
-    });
-    lines.collect()
-}
-
 impl Diff {
     pub(in crate::cli) fn run(self) -> Result<(), Failure> {
         let client = self.target.client();
@@ -66,6 +55,7 @@ impl Diff {
         if self.target.output == Format::Json {
             return out::line(answer);
         }
+        let lines = |it: &Value| difference::lines(&it["from"], &it["to"]);
         out::raw(items(&answer["differences"]).iter().map(lines).collect::<String>().as_bytes())
     }
 }

@@ -7,7 +7,8 @@ use copycat_protocol::LARGEST_ENTRY;
 use serde_json::{Map, Value};
 use std::io::{BufRead, ErrorKind};
 
-const FORMATS: &str = "give one JSON object per line, or use --from-etcd or --from-consul";
+const FORMATS: &str = "give one JSON object per line, or use --from-etcd or --from-consul, or \
+    --prefix for a configuration file";
 
 /// Passes on the keys behind the first `skip` lines.
 pub(super) fn read(mut from: impl BufRead, skip: u64, sink: Sink<'_>) -> Result<Summary, Failure> {
@@ -31,6 +32,9 @@ pub(super) fn read(mut from: impl BufRead, skip: u64, sink: Sink<'_>) -> Result<
         summary.lines = number;
         if line.trim().is_empty() {
             continue;
+        }
+        if number == 1 && spans_lines(&line) {
+            return Err(Failure::new(format!("this JSON spans several lines: {FORMATS}")));
         }
         let mut put = parse(&line).map_err(|why| Failure::new(format!("line {number}: {why}")))?;
         // No earlier release could store such a value, so it is a mistake unless an export says so.
@@ -62,6 +66,12 @@ pub(super) fn read(mut from: impl BufRead, skip: u64, sink: Sink<'_>) -> Result<
     Ok(summary)
 }
 
+/// Returns whether a first line begins JSON that is laid out for people.
+fn spans_lines(line: &str) -> bool {
+    let is_open = serde_json::from_str::<Value>(line).is_err_and(|e| e.is_eof());
+    is_open && line.trim_end().ends_with(['{', '[', ','])
+}
+
 fn parse(line: &str) -> Result<Map<String, Value>, String> {
     let value = serde_json::from_str(line).map_err(|e| {
         let why = e.to_string().replace(" at line 1 column", " at column");
@@ -75,6 +85,9 @@ fn parse(line: &str) -> Result<Map<String, Value>, String> {
     }
     if fields.contains_key("header") && !fields.contains_key("key") {
         return Err("this looks like an export of etcd: use --from-etcd".into());
+    }
+    if !fields.is_empty() && !["key", "value", "end"].iter().any(|it| fields.contains_key(*it)) {
+        return Err(format!("it has no field `key`; {FORMATS}"));
     }
     Ok(fields)
 }

@@ -1,7 +1,10 @@
 //! `copycat import`
 
+mod compared;
+mod files;
 mod foreign;
 mod lines;
+mod plan;
 mod record;
 mod source;
 
@@ -10,7 +13,7 @@ use crate::cli::http::client::{Call, Client};
 use crate::cli::http::lease::{ATTEMPT, PATIENCE};
 use crate::cli::output::out;
 use crate::cli::{Failure, Target, input};
-use clap::Args;
+use clap::{ArgGroup, Args};
 use copycat_etcd::snapshot::{RECOGNISED, is_snapshot};
 use copycat_http::{HttpConfig, check_put};
 use indicatif::{ProgressBar, ProgressStyle};
@@ -18,6 +21,7 @@ use record::{Record, Sink, Summary};
 use serde_json::{Value, json};
 use source::Source;
 use std::cell::LazyCell;
+use std::ffi::OsString;
 use std::io::Read;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -30,25 +34,44 @@ const FAULTS: usize = 10;
 const BATCH_PATIENCE: Duration = Duration::from_secs(30);
 
 #[derive(Args)]
+#[command(group(ArgGroup::new("emptied").multiple(true).args(["from_etcd", "prune"])))]
 #[command(
-    after_help = "The file is that of `copycat export`: one JSON object per line, with the fields \
+    after_help = "With --prefix, it reads a configuration file or a folder. Nested names join with \
+                  /, and a list is stored as JSON. Only keys whose values differ are written, \
+                  atomically if they fit into one entry.\n\nOtherwise, the file is that of \
+                  `copycat export`: one JSON object per line, with the fields \
                   of the `put` of POST /v1/commands. A list that was fetched with `Accept: \
                   application/x-ndjson` is taken too. All input is validated before the first \
-                  write; that of a pipe waits in TMPDIR.\n\nKeys that exist are replaced, so an \
+                  write; that of a pipe waits in TMPDIR. Keys that exist are replaced, so an \
                   import can be repeated. If it is interrupted, it says how many lines are done; \
-                  --skip leaves them out the next time.\n\nExamples:\n  copycat import \
-                  keys.ndjson\n  copycat import keys.ndjson --create --skip 12000\n  zcat \
-                  keys.ndjson.gz | copycat import -\n  etcdctl get '' --prefix -w json | copycat \
-                  import --from-etcd -\n  consul kv export | copycat import --from-consul -"
+                  --skip leaves them out the next time.\n\nExamples:\n  copycat import app.yaml \
+                  --prefix app/ --dry-run\n  copycat import conf.d --prefix app/ --prune\n  \
+                  copycat import keys.ndjson\n  \
+                  copycat import keys.ndjson --create --skip 12000\n  \
+                  zcat keys.ndjson.gz | copycat import -\n  etcdctl get '' --prefix -w json | \
+                  copycat import --from-etcd -\n  consul kv export | copycat import --from-consul -"
 )]
 pub(in crate::cli) struct Import {
-    /// File to read; `-` is standard input
+    /// File or folder to read; `-` is standard input
     file: PathBuf,
+    /// Prefix for the names in the file; a word gets a / at its end
+    #[arg(long, conflicts_with = "skip")]
+    prefix: Option<OsString>,
+    /// Format of the file [default: by its name]
+    #[arg(long, value_enum, conflicts_with_all = ["from_etcd", "from_consul", "skip"])]
+    format: Option<files::Kind>,
+    /// Only print the difference
+    #[arg(long, conflicts_with = "skip")]
+    dry_run: bool,
+    /// Also delete the keys with the prefix that the file lacks, except ephemeral ones
+    #[arg(long, requires = "prefix")]
+    prune: bool,
     /// Read the output of `etcdctl get -w json`; keys with a lease are left out
     #[arg(long, conflicts_with = "from_consul")]
     from_etcd: bool,
-    /// Accept an etcd export in which every value is empty, as it is with --keys-only
-    #[arg(long, requires = "from_etcd")]
+    /// Accept an etcd export in which every value is empty, as it is with --keys-only, or a file
+    /// without keys for --prune
+    #[arg(long, requires = "emptied")]
     allow_empty: bool,
     /// Read the output of `consul kv export`; flags are dropped
     #[arg(long)]
@@ -227,6 +250,9 @@ impl Import {
     }
 
     pub(in crate::cli) fn run(self) -> Result<(), Failure> {
+        if self.is_compared() {
+            return self.run_compared();
+        }
         let (client, skip, unit) = (self.target.client(), self.skip, self.unit());
         let unread = |e| input::failure(&self.file, e);
         let file = input::open(&self.file, "the list of keys")?;

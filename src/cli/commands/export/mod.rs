@@ -1,10 +1,13 @@
 //! `copycat export`
 
+mod formats;
+
 use super::backup_source::Source;
 use crate::cli::http::client::Client;
 use crate::cli::http::lease::PATIENCE;
-use crate::cli::http::listing::{Listing, Wanted, key};
+use crate::cli::http::listing::{self, Listing, Wanted, key};
 use crate::cli::http::moment::At;
+use crate::cli::http::range;
 use crate::cli::output::ahead::{self, Sink};
 use crate::cli::output::items::shown;
 use crate::cli::output::{destination, out};
@@ -20,7 +23,7 @@ use serde_json::{Map, Value, json};
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader, BufWriter, Seek, Write};
-use std::os::unix::ffi::OsStrExt;
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
@@ -35,13 +38,17 @@ const LONG: usize = 4096;
                   use `copycat snapshot save`.\n\nThe keys are written to FILE.part, which is \
                   renamed at the end. If the export is interrupted, --resume continues after the \
                   last key in it, or starts over if its state has left the history.\n\n\
-                  Examples:\n  copycat export before.ndjson --at 10m\n  \
+                  With --format, the keys become a configuration file or a folder, as `copycat \
+                  import --prefix` reads them: without their prefix and their TTLs.\n\n\
+                  Examples:\n  copycat export --prefix app/ --format yaml\n  \
+                  copycat export before.ndjson --at 10m\n  \
                   copycat export keys.ndjson\n  copycat export keys.ndjson --prefix app/ \
                   --resume\n  copycat export - | gzip >keys.ndjson.gz\n  \
                   copycat export --from-backup copycat.backup --prefix app/ | copycat import -")]
 pub(in crate::cli) struct Export {
-    /// File to write; `-` is standard output, which is the default with --from-backup
-    #[arg(required_unless_present = "from_backup", default_value = "-", hide_default_value = true)]
+    /// File to write; `-` is standard output, which is the default with --from-backup or --format
+    #[arg(required_unless_present_any = ["from_backup", "format"])]
+    #[arg(default_value = "-", hide_default_value = true)]
     file: PathBuf,
     /// Read a backup instead of a cluster: a file, or the newest in a directory or at
     /// s3://BUCKET/PREFIX
@@ -50,6 +57,9 @@ pub(in crate::cli) struct Export {
     /// Export only keys with this prefix
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: OsString,
+    /// Write a configuration file, or a new folder with a file for each key
+    #[arg(long, value_enum, conflicts_with = "resume")]
+    format: Option<formats::Kind>,
     /// Continue an interrupted export; give the same --prefix and --at
     #[arg(long)]
     resume: bool,
@@ -106,20 +116,11 @@ fn line(item: &Value) -> Option<String> {
 
 /// Returns the fields of a key that an export needs, as the HTTP API lists them.
 fn listed(item: Item) -> Value {
-    let text = |bytes| match String::from_utf8(bytes) {
-        Ok(text) => (text, "utf-8"),
-        Err(e) => (STANDARD.encode(e.as_bytes()), "base64"),
-    };
-    let ((key, key_encoding), (value, encoding)) = (text(item.key), text(item.value));
-    json!({
-        "key": key,
-        "key_encoding": key_encoding,
-        "value": value,
-        "encoding": encoding,
-        "content_type": item.content_type,
-        "ttl_ms": (item.ttl_ms > 0).then_some(item.ttl_ms),
-        "session": (item.session != 0).then_some(item.session),
-    })
+    let mut listed = listing::item(item.key, item.value);
+    listed["content_type"] = item.content_type.into();
+    listed["ttl_ms"] = (item.ttl_ms > 0).then_some(item.ttl_ms).into();
+    listed["session"] = (item.session != 0).then_some(item.session).into();
+    listed
 }
 
 /// Opens the file of an interrupted export, behind its last complete line. Returns that line's key.
@@ -207,19 +208,23 @@ impl Export {
             return Err(Failure::new(format!("{}: {}", source.name, super::from_etcd::ADVICE)));
         }
         let (name, place) = (source.name.clone(), self.file.display());
-        let part = (self.file != Path::new("-")).then(|| {
-            let input = fs::canonicalize(&name).ok();
-            if input.is_some() && input == self.file.canonicalize().ok() {
-                return Err(Failure::with_code(format!("{place} is the backup itself"), 2));
-            }
-            destination::part_of(&self.file, self.force)
-        });
+        let part =
+            (self.file != Path::new("-") && self.format != Some(formats::Kind::Dir)).then(|| {
+                let input = fs::canonicalize(&name).ok();
+                if input.is_some() && input == self.file.canonicalize().ok() {
+                    return Err(Failure::with_code(format!("{place} is the backup itself"), 2));
+                }
+                destination::part_of(&self.file, self.force)
+            });
         let part = part.transpose()?;
         let saved = source.read(|mut bytes| {
             SavedKeys::load(&mut bytes).map_err(|e| Failure::new(format!("{name}: {e}")))
         })?;
         let mut items = saved.items(self.prefix.as_bytes());
         let next = || Ok(items.next().map(listed));
+        if let Some(kind) = self.format {
+            return self.write_as(kind, saved.index(), next);
+        }
         let Some(part) = part else {
             let (keys, left_out) = ahead::write(|to| write(next, to))?;
             out::note(counted(keys, left_out));
@@ -236,11 +241,18 @@ impl Export {
         self.report(saved.index(), keys, left_out)
     }
 
-    pub(in crate::cli) fn run(self) -> Result<(), Failure> {
+    pub(in crate::cli) fn run(mut self) -> Result<(), Failure> {
+        if self.format.is_some() {
+            self.prefix = OsString::from_vec(range::folder(&self.prefix));
+        }
         if let Some(backup) = &self.from_backup {
             return self.run_offline(backup);
         }
         let (client, prefix) = (self.target.client(), self.prefix.as_bytes());
+        if let Some(kind) = self.format {
+            let mut listing = self.start(&client, self.at.index(&client)?)?;
+            return self.write_as(kind, listing.index, || listing.next());
+        }
         if self.file == Path::new("-") {
             if self.resume {
                 return Err(Failure::with_code("--resume needs a file that it can continue", 2));

@@ -1,0 +1,140 @@
+//! Exports as a configuration file, or as a folder of files.
+
+use super::{Export, counted, create};
+use crate::cli::Failure;
+use crate::cli::http::listing;
+use crate::cli::output::items::{name, shown};
+use crate::cli::output::{destination, out};
+use clap::ValueEnum;
+use copycat_document::Entry;
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
+use std::fs::{self, DirBuilder};
+use std::io::Write;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
+
+/// The maximum length of a file's name in bytes.
+const FILE_NAME: usize = 255;
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum Kind {
+    /// A nested JSON object
+    Json,
+    /// Nested YAML
+    Yaml,
+    /// Lines of NAME='VALUE', with _ for / in names
+    Env,
+    /// A folder, with a file for each key
+    Dir,
+}
+
+fn refused(item: &Value, why: &str) -> Failure {
+    Failure::new(format!("the key {} {why}; nothing was exported", name(item)))
+}
+
+/// Returns the text of a file with the keys. `skip` is the length of their prefix.
+fn document(kind: Kind, items: &[Value], skip: usize) -> Result<String, Failure> {
+    let entry = |item: &Value| {
+        let [name, value] =
+            [listing::key(item).split_off(skip), listing::value(item)].map(String::from_utf8);
+        let (name, value) = name
+            .ok()
+            .zip(value.ok())
+            .ok_or_else(|| refused(item, "is not text: use --format dir, or no --format"))?;
+        Ok(Entry { name, value, is_json: item["content_type"] == "application/json", line: 0 })
+    };
+    let entries = items.iter().map(entry).collect::<Result<Vec<_>, Failure>>()?;
+    match kind {
+        Kind::Yaml => Ok(copycat_document::to_yaml(&entries)),
+        Kind::Env => copycat_document::to_env(&entries)
+            .map_err(|why| Failure::new(format!("{why}; nothing was exported"))),
+        Kind::Json | Kind::Dir => Ok(copycat_document::to_json(&entries)),
+    }
+}
+
+/// Returns the relative path of each key, which cannot lead out of a folder. Consul marks a folder
+/// by an empty key that ends with a slash, and such a key gets no file.
+fn paths(items: &[Value], skip: usize) -> Result<Vec<(Vec<u8>, &Value)>, Failure> {
+    let (mut all, mut files) = (Vec::new(), BTreeSet::new());
+    for item in items {
+        let mut path = listing::key(item);
+        if path.ends_with(b"/") && item["value"] == "" {
+            continue;
+        }
+        path.drain(..skip);
+        let is_name = |part: &[u8]| {
+            !matches!(part, b"" | b"." | b"..") && part.len() <= FILE_NAME && !part.contains(&0)
+        };
+        if !path.split(|&byte| byte == b'/').all(is_name) {
+            return Err(refused(item, "cannot be a path in a folder"));
+        }
+        // Git runs commands that its folder names.
+        if path.split(|&byte| byte == b'/').any(|part| part.eq_ignore_ascii_case(b".git")) {
+            return Err(refused(item, "would become a part of a Git repository"));
+        }
+        if (0..path.len()).any(|at| path[at] == b'/' && files.contains(&path[..at])) {
+            return Err(refused(item, "needs a folder where another key needs a file"));
+        }
+        files.insert(path.clone());
+        all.push((path, item));
+    }
+    Ok(all)
+}
+
+/// Writes a file for each key. The folder is new or empty, so it has no link that leads elsewhere.
+fn write_folder(root: &Path, items: &[Value], skip: usize) -> Result<(), Failure> {
+    if root == Path::new("-") {
+        return Err(Failure::with_code("--format dir needs the name of a folder", 2));
+    }
+    if fs::read_dir(root).is_ok_and(|mut entries| entries.next().is_some()) {
+        return Err(Failure::new(format!("{} is not empty: name a new folder", root.display())));
+    }
+    let (paths, mut folders) = (paths(items, skip)?, DirBuilder::new());
+    folders.recursive(true).mode(0o700);
+    folders.create(root).map_err(|e| Failure::new(format!("{}: {e}", root.display())))?;
+    for (path, item) in paths {
+        let path = root.join(OsStr::from_bytes(&path));
+        let file = folders.create(path.parent().unwrap_or(root)).and_then(|()| create(&path));
+        file.and_then(|mut file| file.write_all(&listing::value(item))).map_err(|e| {
+            let place = shown(&path.to_string_lossy().into());
+            Failure::new(format!("{place}: {e}; the folder is incomplete"))
+        })?;
+    }
+    Ok(())
+}
+
+impl Export {
+    fn write_file(&self, text: &str) -> Result<(), Failure> {
+        let part = destination::part_of(&self.file, self.force)?;
+        let failed = |e: std::io::Error| Failure::new(format!("{}: {e}", part.display()));
+        let mut file = create(&part).map_err(failed)?;
+        let written = file.write_all(text.as_bytes()).and_then(|()| file.sync_all());
+        written.inspect_err(|_| drop(fs::remove_file(&part))).map_err(failed)?;
+        destination::publish(&part, &self.file, self.force).map_err(failed)
+    }
+
+    /// Exports the items of the state at an index.
+    pub(super) fn write_as(
+        &self,
+        kind: Kind,
+        index: u64,
+        mut next: impl FnMut() -> Result<Option<Value>, Failure>,
+    ) -> Result<(), Failure> {
+        let mut items = std::iter::from_fn(|| next().transpose()).collect::<Result<Vec<_>, _>>()?;
+        let left_out = items.extract_if(.., |item| !item["session"].is_null()).count() as u64;
+        let (keys, skip) = (items.len() as u64, self.prefix.len());
+        if kind == Kind::Dir {
+            write_folder(&self.file, &items, skip)?;
+        } else if self.file == Path::new("-") {
+            out::raw(document(kind, &items, skip)?.as_bytes())?;
+            out::note(counted(keys, left_out));
+            return Ok(());
+        } else {
+            self.write_file(&document(kind, &items, skip)?)?;
+        }
+        self.report(index, keys, left_out)
+    }
+}

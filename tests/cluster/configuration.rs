@@ -1,0 +1,173 @@
+//! Configuration files and folders in and out, their differences, and their old versions.
+
+use crate::commands::Alone;
+use crate::harness::{Cluster, Directory, beside, put};
+use serde_json::json;
+use std::fs;
+use std::process::Command;
+
+struct Desk(Alone, Directory);
+
+impl Desk {
+    fn new(flags: &[&str]) -> Self {
+        Self(Alone(Cluster::start_some(1, flags, |_, _, _| {})), Directory::new())
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.1.join(name).display().to_string()
+    }
+
+    fn file(&self, name: &str, contents: impl AsRef<[u8]>) -> String {
+        fs::create_dir_all(self.1.join(name).parent().unwrap()).unwrap();
+        fs::write(self.1.join(name), contents).unwrap();
+        self.path(name)
+    }
+
+    fn keys(&self, prefix: &str) -> String {
+        self.0.fine(&["list", prefix, "--values"]).replace(prefix, "").replace('\t', "=")
+    }
+}
+
+#[test]
+fn each_format_is_imported_with_its_spelling() {
+    let (_turn, desk) = (beside(), Desk::new(&[]));
+    let nested = "db/hosts=[\"a\",1]\ndb/v=1.10\n";
+    for (name, text, keys) in [
+        ("a.json", "\u{feff}{\r\n \"db\": {\"v\": 1.10, \"hosts\": [\"a\", 1]}\r\n}", nested),
+        ("a.yml", "db:\n  v: 1.10\n  hosts: [a, 1]\n", nested),
+        ("a.toml", "[db]\nv = 1.10\nhosts = ['a', 1]\n", nested),
+        (".env.test", "export ID=007\nON=no\n", "ID=007\nON=no\n"),
+        ("a.properties", "db.v: 1.10\n", "db.v=1.10\n"),
+    ] {
+        desk.0.fine(&["import", &desk.file(name, text), "--prefix", name]);
+        assert_eq!(desk.keys(&format!("{name}/")), keys);
+    }
+    let broken = desk.file("b.yaml", "a: 1\nb: c: d\n");
+    let error = desk.0.fails(1, &["import", &broken, "--prefix", "b/"]);
+    assert!(error.contains("b.yaml: line 2: invalid YAML"), "{error}");
+    desk.0.fails(2, &["import", &desk.file("unknown", "a: 1"), "--prefix", "b/"]);
+    let error = desk.0.fails(1, &["import", &desk.path("a.json")]);
+    assert!(error.contains("--prefix") && !error.contains("invalid"), "{error}");
+    // An export keeps its meaning under any name.
+    desk.0.fine(&["import", &desk.file("old.yaml", r#"{"key":"b/k","value":"v"}"#)]);
+    assert_eq!(desk.keys("b/"), "k=v\n");
+}
+
+#[test]
+fn import_writes_only_the_difference_in_one_entry_and_is_undone() {
+    let (_turn, desk) = (beside(), Desk::new(&[]));
+    let many = String::from_iter((0..3000).map(|n| format!("k{n}={n}\n")));
+    let file = desk.file("a.env", format!("{many}changed=1\npruned=1\n"));
+    let first = desk.0.parsed(&["import", &file, "--prefix", "app"]);
+    assert_eq!((&first["created"], first["indexes"].as_array().unwrap().len()), (&json!(3002), 1));
+    let session = desk.0.fine(&["session", "create"]);
+    desk.0.fine(&["put", "app/owner", "me", "--session", session.trim(), "--ephemeral"]);
+    desk.0.fine(&["put", "apple", "stays"]);
+    let before = desk.keys("app");
+
+    desk.file("a.env", format!("{many}changed=2\nnew=\x1b\n"));
+    let line = ["import", &file, "--prefix", "app", "--prune"];
+    assert_eq!(
+        desk.0.fine(&[&line[..], &["--dry-run"]].concat()),
+        "- app/changed\t1\n+ app/changed\t2\n+ app/new\t\\u{1b}\n- app/pruned\t1\n\
+         would create keys: 1, change: 1, delete: 1, leave unchanged: 3000\n"
+    );
+    assert_eq!(desk.keys("app"), before);
+    let said = desk.0.run(&line);
+    assert_eq!(
+        said.out, "created keys: 1, changed: 1, deleted: 1, unchanged: 3000\n",
+        "{}",
+        said.err
+    );
+    assert_eq!(desk.0.parsed(&["get", "app/k7"])["version"], first["indexes"][0]);
+    assert_eq!(desk.0.parsed(&line)["indexes"], json!([]));
+    let undo = said.err.split_once("to undo: copycat undo ").expect(&said.err).1;
+    desk.0.fine(&["undo", undo.split(' ').next().unwrap()]);
+    assert_eq!(desk.keys("app"), before);
+
+    desk.0.fails(2, &["import", &file, "--prefix", "", "--prune"]);
+    desk.file("a.env", "");
+    assert!(desk.0.fails(1, &line).contains("--allow-empty"));
+    assert_eq!(desk.keys("app"), before);
+}
+
+#[test]
+fn import_that_needs_several_entries_says_so_first() {
+    let (_turn, desk) = (beside(), Desk::new(&["--operations", "4"]));
+    (0..5).for_each(|n| _ = desk.file(&format!("large/{n}"), vec![b'x'; 1_000_000]));
+    let small = desk.file("small.env", "a=1\nb=1\nc=1\nd=1\ne=1\n");
+    for (path, prefix) in [(desk.path("large"), "l/"), (small, "s/")] {
+        let said = desk.0.run(&["import", &path, "--prefix", prefix]);
+        assert!(said.err.starts_with("warning: this import is not atomic"), "{}", said.err);
+        assert_eq!(desk.0.fine(&["list", prefix, "--count"]), "5\n");
+    }
+}
+
+#[test]
+fn exports_are_imported_unchanged_and_stay_data() {
+    let (_turn, desk) = (beside(), Desk::new(&[]));
+    let value = "'; touch pwned; $(touch pwned)\n";
+    desk.file("in/a b/$(touch pwned)", value);
+    desk.file("in/.git/config", "left out");
+    desk.file("in/app.json", "[1, 2]");
+    std::os::unix::fs::symlink(desk.file("outside", "secret"), desk.1.join("in/link")).unwrap();
+    assert_eq!(desk.0.parsed(&["import", &desk.path("in"), "--prefix", "c/"])["created"], 2);
+    for format in ["json", "yaml", "dir"] {
+        let (path, how) = (desk.path(format), ["--prefix", "c", "--format", format]);
+        desk.0.fine(&[&["export", &path], &how[..]].concat());
+        let again = desk.0.parsed(&[&["import", &path, "--prune"], &how[..]].concat());
+        assert_eq!((&again["unchanged"], &again["indexes"]), (&json!(2), &json!([])), "{format}");
+    }
+    let env = desk.0.fine(&["export", "--prefix", "c/", "--format", "env"]);
+    let script = format!("{env}printf %s \"$a_b___touch_pwned_\"");
+    let ran = Command::new("sh").args(["-c", &script]).current_dir(desk.path("")).output().unwrap();
+    assert!(ran.stdout == value.as_bytes() && !desk.1.join("pwned").exists(), "{ran:?}");
+
+    let export = ["export", &desk.path("out/deep"), "--prefix", "c/", "--format", "dir"];
+    for key in ["c/../escaped", "c//escaped", "c/app.json/below", "c/.git/config"] {
+        desk.0.fine(&["put", key, "x"]);
+        assert!(desk.0.fails(1, &export).contains(key) && !desk.1.join("out").exists());
+        desk.0.fine(&["delete", key]);
+    }
+    desk.0.fails(1, &["export", &desk.path("in"), "--format", "dir", "--force"]);
+}
+
+#[test]
+fn diff_of_a_long_text_has_only_the_changed_lines() {
+    let (_turn, server) = (beside(), Alone::start());
+    let text = |last| String::from_iter((0..126).map(|n| format!("s{n}: {n}\n"))) + last;
+    let first = server.parsed(&["put", "a.yaml", &text("level: old\n")])["index"].to_string();
+    server.fine(&["put", "a.yaml", &text("level: \x1bnew\n")]);
+    assert_eq!(
+        server.fine(&["diff", "--from", &first]),
+        "~ a.yaml\n  @@ -124,4 +124,4 @@\n   s123: 123\n   s124: 124\n   s125: 125\n  \
+         -level: old\n  +level: \\u{1b}new\n"
+    );
+}
+
+#[test]
+fn old_version_outlasts_a_counter_a_restart_and_a_delete() {
+    let (_turn, mut server) = (beside(), Alone::start());
+    server.fine(&["cluster", "settings", "--history-bytes", "256KiB"]);
+    let http = server.0.servers[0].http;
+    let old = put(http, "config", "yesterday").to_string();
+    put(http, "config", "today");
+    server.fine(&["delete", "config"]);
+    (0..40).for_each(|_| _ = put(http, "counter", &"9".repeat(10_000)));
+    server.fine(&["snapshot", "take"]);
+    server.0.servers[0].kill();
+    server.0.servers[0].start();
+    server.0.wait_until_ready();
+    assert!(server.fails(1, &["list", "", "--at", &old]).contains("changes_trimmed"));
+    assert_eq!(server.fine(&["history", "config"]).lines().count(), 4);
+    assert!(server.fine(&["history", "--deleted"]).contains("config"));
+    assert_eq!(server.fine(&["get", "config", "--at", &old]), "yesterday");
+    let undo = ["undo", "--key", "config", "--to", &old];
+    assert!(server.fine(&[&undo[..], &["--dry-run"]].concat()).starts_with("restore config\n"));
+    server.fails(3, &["get", "config"]);
+    let index = server.parsed(&undo)["index"].to_string();
+    assert_eq!(server.fine(&["get", "config"]), "yesterday");
+    assert_eq!(server.parsed(&undo)["restored"], 0);
+    server.fine(&["compact", &index]);
+    assert!(server.fails(1, &undo).contains("changes_trimmed"));
+}
