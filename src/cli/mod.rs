@@ -90,6 +90,8 @@ enum Command {
     Session(commands::sessions::Session),
     /// Prints the members, the leader and the progress of each member, as `cluster status` does
     Status(commands::cluster::Status),
+    /// Shows the busiest keys, prefixes, tokens and addresses, and the largest prefixes
+    Top(commands::top::Top),
     /// Shows the cluster and changes its members
     Cluster(commands::cluster::Cluster),
     /// Manages authentication: tokens and roles
@@ -335,6 +337,7 @@ fn carry_out(command: Command) -> ExitCode {
         Command::LockSupervise(c) => c.run(),
         Command::Session(c) => c.run(),
         Command::Status(c) => c.run(),
+        Command::Top(c) => c.run(),
         Command::Cluster(c) => c.run(),
         Command::Snapshot(c) => c.run(),
         Command::Log(c) => c.run(),

@@ -15,6 +15,8 @@ pub mod names;
 pub mod platform;
 #[doc(hidden)]
 pub mod requests;
+#[doc(hidden)]
+pub mod samples;
 mod socket;
 mod task;
 #[cfg(test)]

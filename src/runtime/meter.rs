@@ -2,6 +2,7 @@
 
 use crate::crowd::Crowd;
 use crate::requests::Requests;
+use crate::samples::Samples;
 use copycat_protocol::Refusal;
 use copycat_protocol::internal::Refused;
 use copycat_protocol::limits::{Limit, Usage};
@@ -37,6 +38,8 @@ struct Gauge {
 pub struct Meter {
     /// The finished requests.
     pub requests: Arc<Requests>,
+    /// The keys and callers of recent requests.
+    pub samples: Arc<Samples>,
     /// The memory of the connections.
     pub crowd: Arc<Crowd>,
     gauges: Arc<[Mutex<Gauge>]>,
@@ -45,7 +48,8 @@ pub struct Meter {
 impl Default for Meter {
     fn default() -> Self {
         let gauges = Limit::ALL.iter().map(|_| Mutex::default()).collect();
-        let meter = Self { requests: Arc::default(), crowd: Arc::default(), gauges };
+        let (requests, samples, crowd) = Default::default();
+        let meter = Self { requests, samples, crowd, gauges };
         meter.add(Limit::ConnectionBytes, &meter.crowd);
         meter
     }

@@ -80,6 +80,7 @@ mod space;
 mod status;
 mod templates;
 mod tls;
+mod top;
 mod tour;
 mod transfer;
 mod ttl;

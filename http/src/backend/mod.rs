@@ -41,7 +41,7 @@ use copycat_extension::{self as extension, Failure};
 use copycat_protocol::access::{Access, AccessChange, ClusterRight, Hash, Token, TokenId};
 use copycat_protocol::audit::Record;
 use copycat_protocol::internal::Feature;
-use copycat_protocol::internal::Layout;
+use copycat_protocol::internal::{FolderSize, Layout, Traffic};
 use copycat_protocol::limits::Usage;
 use copycat_runtime::meter::Meter;
 use serde_json::Value;
@@ -85,6 +85,10 @@ pub trait KeyView: Send + Sync {
     fn index(&self) -> u64;
     /// Returns a page with the caller's current rights, or `None` once the view has expired.
     fn scan(&self, scan: Scan) -> Option<Result<Answer, Refusal>>;
+    /// Returns the largest folders, by the keys that the caller may read. This reads all keys.
+    fn largest(&self, _limit: usize) -> Option<Result<Vec<FolderSize>, Refusal>> {
+        None
+    }
 }
 
 /// The interface to keys and locks. The rules of [`Backend`] apply here too.
@@ -418,6 +422,15 @@ pub trait Backend: Send + Sync + 'static {
     /// Asks members for their own reports. Returns one result for each: the report, or the reason
     /// why there is none.
     async fn reports(&self, members: &[u64], timeout: Duration) -> Vec<Result<Report, String>>;
+    /// Asks members for their recent traffic, like [`reports`](Self::reports). It lacks the keys
+    /// that the caller may not read.
+    async fn traffic(
+        &self,
+        members: &[u64],
+        _timeout: Duration,
+    ) -> Vec<Result<Vec<Traffic>, String>> {
+        vec![Ok(Vec::new()); members.len()]
+    }
     /// Returns the times of an entry at each follower, as its leader saw them. `server` has
     /// answered the command. Waits a little for followers that are about to have the entry.
     async fn followers(&self, index: u64, server: u64) -> Vec<FollowerStages>;

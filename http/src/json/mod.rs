@@ -10,6 +10,7 @@ mod command;
 mod cond;
 mod dashboard;
 pub(crate) mod decode;
+pub(crate) mod documents;
 mod encode;
 pub(crate) mod etcd;
 mod events;
@@ -31,6 +32,7 @@ mod settings;
 mod slow;
 mod snapshots;
 mod text;
+pub(crate) mod top;
 pub(crate) mod undo;
 mod view;
 

@@ -25,8 +25,8 @@ fn need(method: &Method, path: &str) -> ClusterRight {
             | "history" | "deleted" | "diff" | "undo" | "undoable" | "import" | "acknowledgements",
             _,
         )
-        | (_, "auth/self") => ClusterRight::None,
-        ("cluster" | "quotas", _)
+        | (_, "auth/self" | "documents") => ClusterRight::None,
+        ("cluster" | "quotas" | "top", _)
         | (_, "server" | "server/history" | "server/limits" | "dashboard" | "/metrics")
             if method.is_safe() =>
         {

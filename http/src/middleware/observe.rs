@@ -5,19 +5,19 @@ use super::classify::{self, is_failure};
 use super::visit::{Visit, trace_id};
 use crate::app::App;
 use crate::backend::Consistency;
-use crate::backend::DiskUsage;
+use crate::backend::{DiskUsage, KeyRange};
 use crate::extract::key::{self, decoded};
-use crate::extract::name;
+use crate::extract::{name, params};
 use crate::json::{SlowRequest, StageTimes};
 use crate::problem::{Failure, FullDisk, Problem};
-use crate::routes::{CONSISTENCY, INDEX, SERVED_BY, queries};
+use crate::routes::{CONSISTENCY, INDEX, SERVED_BY, changes, queries};
 use crate::slow::is_refusal;
 use crate::timing::{Timing, micros};
 use axum::extract::Request;
 use axum::http::header::CONTENT_LENGTH;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, Uri};
 use axum::response::Response;
-use copycat_protocol::access::without_secrets;
+use copycat_protocol::access::{Need, Right, without_secrets};
 use copycat_runtime::requests::{Finished, Kind, Protocol};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -108,6 +108,7 @@ impl App {
             let mut finished = Finished::new(kind, classify::ending(response), took);
             finished.has_failed = is_failure(response.status());
             self.meter.requests.record(Protocol::Http, [finished]);
+            self.sample(request);
         }
         let failure = response.extensions().get::<Failure>().copied();
         if let Some(failure) = failure {
@@ -140,6 +141,25 @@ impl App {
             stages: StageTimes::from(&timing),
         };
         self.slow.add(listed.about(subject(&request.uri).as_deref()));
+    }
+
+    /// Counts a request for its caller, and a read for the keys in its URL. Handlers count others.
+    fn sample(&self, request: &Visit<'_>) {
+        let (samples, token) = (&self.meter.samples, request.token.get().map(|it| &**it));
+        samples.count_caller(token, &request.visitor.address, request.is_command());
+        let (uri, path) = (&request.uri, request.uri.path());
+        if !(request.method.is_safe() && (path.starts_with(key::ALL) || path == changes::PATH)) {
+            return;
+        }
+        samples.count_keys(|need| {
+            let given =
+                |name| decoded(name, params::raw(uri, name)?.replace('+', " ").as_bytes()).ok();
+            if let Some(key) = subject(uri).or_else(|| given("key")) {
+                need(Need::Key(&key, Right::Read));
+            } else if let Some(prefix) = given("prefix") {
+                need(Need::Part(&KeyRange::of_prefix(prefix)));
+            }
+        });
     }
 
     /// Says in a refusal for a full disk what takes the space there.

@@ -5,7 +5,7 @@ use super::classify;
 use crate::app::Shared;
 use crate::budget::Shares;
 use crate::listener::watch::Watched;
-use crate::routes::{is_api, queries};
+use crate::routes::{documents, is_api, queries};
 use crate::timing::Arrival;
 use axum::extract::Request;
 use axum::http::{HeaderName, HeaderValue};
@@ -105,7 +105,7 @@ impl<'a> Visit<'a> {
 
     /// Returns whether the request may change something.
     pub(super) fn is_command(&self) -> bool {
-        !self.method.is_safe() && self.uri.path() != queries::PATH
+        !self.method.is_safe() && ![queries::PATH, documents::PATH].contains(&self.uri.path())
     }
 }
 

@@ -203,6 +203,9 @@ fn of_pages(name: &str, operation: &str) -> Option<Meaning> {
         ("limit", "get_history" | "get_frames") => {
             ("At most this many points; 1,000 if left out.", between(1, 1000))
         }
+        ("limit", "get_top" | "get_top_sizes") => {
+            ("At most this many items in each list; 10 if left out.", between(1, 100))
+        }
         ("limit", "get_slow") => {
             ("At most this many requests; all that there are if left out.", between(1, 1000))
         }

@@ -47,6 +47,10 @@ pub(super) fn all(has_keys: bool) -> Value {
     add::<json::HistoryPage>(&mut schemas);
     add::<json::FramePage>(&mut schemas);
     add::<json::limits::Limits>(&mut schemas);
+    add::<json::top::Top>(&mut schemas);
+    add::<json::top::TopSizes>(&mut schemas);
+    add::<json::documents::Document>(&mut schemas);
+    add::<json::documents::ParsedDocument>(&mut schemas);
     add::<json::SlowRequests>(&mut schemas);
     add::<json::ClusterReport>(&mut schemas);
     add::<json::Dashboard>(&mut schemas);

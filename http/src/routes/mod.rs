@@ -10,6 +10,7 @@ pub(crate) mod commands;
 mod compress;
 mod count;
 mod dashboard;
+pub(crate) mod documents;
 pub(crate) mod events;
 pub(crate) mod feed;
 pub(crate) mod health;
@@ -38,6 +39,7 @@ pub(crate) mod snapshots;
 pub(crate) mod sse;
 mod stream;
 mod submit;
+pub(crate) mod top;
 mod wait;
 pub(crate) mod watches;
 
@@ -109,6 +111,8 @@ fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
         ("/v1/server/history", get(history::history)),
         ("/v1/server/limits", get(monitoring::limits)),
         ("/v1/server/slow", get(monitoring::slow)),
+        ("/v1/top", get(top::traffic)),
+        ("/v1/top/sizes", get(top::sizes)),
         ("/v1/dashboard", get(dashboard::dashboard)),
         ("/v1/log", get(log::log)),
         ("/v1/log/entries", get(log::entries)),
@@ -129,6 +133,7 @@ fn routes() -> Vec<(&'static str, MethodRouter<Shared>)> {
         ("/v1/compact", post(past::writes::compact)),
         ("/v1/transactions", post(commands::transactions)),
         (import::PATH, post(import::import)),
+        (documents::PATH, post(documents::parse)),
         ("/v1/commands", post(commands::commands)),
         (acknowledgements::PATH, post(acknowledgements::acknowledge)),
         (queries::PATH, post(queries::queries)),
@@ -160,6 +165,8 @@ pub(crate) fn is_of_keys(path: &str) -> bool {
         "/v1/diff",
         "/v1/undo",
         import::PATH,
+        documents::PATH,
+        "/v1/top",
         "/v1/undoable",
         "/v1/compact",
         quotas::PATH,

@@ -11,6 +11,7 @@ use crate::problem::Problem;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
+use copycat_protocol::access::{Need, Right};
 
 pub(crate) const PATH: &str = "/v1/queries";
 pub(crate) const PARAMS: &[&str] = &["consistency", "index", "timeout"];
@@ -30,6 +31,7 @@ pub(super) async fn queries(Acting(app): Acting, request: Request) -> Result<Res
         json::Query::Get(name) => {
             let key = decode::key_of(name).map_err(|fault| fault.within("query.get"))?;
             app.note(|subjects| subjects.add("key", &key));
+            app.meter.samples.count_keys(|need| need(Need::Key(&key, Right::Read)));
             let answer =
                 past::query(&app, Query::Get { key: key.clone() }, at.index(), read).await?;
             let Answer::Value { item, .. } = &answer.output else {
@@ -42,6 +44,7 @@ pub(super) async fn queries(Acting(app): Acting, request: Request) -> Result<Res
             let at = at.with_cursor(list.take_pin())?;
             let scan = decode::list(list).map_err(|fault| fault.within("query.list"))?;
             app.note_range(&scan.range);
+            app.meter.samples.count_keys(|need| need(Need::Part(&scan.range)));
             let listing = Listing(scan, at);
             let found = listing.read(&app, read).await?;
             let body =

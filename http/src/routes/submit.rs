@@ -32,6 +32,7 @@ pub(super) async fn submit_as(
     timeout: Duration,
 ) -> Result<Reply<Output>, Problem> {
     app.note_command(&command);
+    app.meter.samples.count_keys(|need| command.needs(need));
     // The response cannot be made again, so its space is reserved first.
     let mut reserved = app.budget.answers.share();
     if reads(&command) {

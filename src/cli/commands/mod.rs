@@ -30,6 +30,7 @@ pub(super) mod sessions;
 pub(super) mod shell;
 pub(super) mod snapshot;
 pub(super) mod template;
+pub(super) mod top;
 pub(super) mod txn;
 pub(super) mod update;
 pub(super) mod watch;

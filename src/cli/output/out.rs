@@ -128,6 +128,12 @@ pub(super) fn drain() {
     STDOUT.drain();
 }
 
+/// Returns the height of standard output, if that is a terminal.
+pub(in crate::cli) fn terminal_rows() -> Option<u64> {
+    let rows = rustix::termios::tcgetwinsize(io::stdout()).ok()?.ws_row;
+    Some(if rows == 0 { 24 } else { rows.into() })
+}
+
 /// Returns whether somebody types commands and reads what they print.
 pub(in crate::cli) fn is_interactive() -> bool {
     io::stdin().is_terminal() && io::stdout().is_terminal()

@@ -14,6 +14,7 @@ mod registration;
 mod report;
 mod settings;
 pub mod skim;
+mod traffic;
 
 pub use entries::AccessEntry;
 pub use feature::Feature;
@@ -24,3 +25,4 @@ pub use refused::Refused;
 pub use registration::{Registration, SessionFields};
 pub use report::Report;
 pub use settings::{AddedSetting, AddedSettings};
+pub use traffic::{FolderSize, Traffic, Used, folders};

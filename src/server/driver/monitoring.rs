@@ -196,6 +196,7 @@ impl Driver {
         let monitor = &self.door.monitor;
         let answer = match question {
             Question::Report => monitor.report(),
+            Question::Traffic => encode(&monitor.meter.samples.traffic()),
             Question::Followers(index) => encode(&monitor.timeline.followers(index)),
             Question::Traced { trace, index, is_asked } => {
                 let trace_id = format!("{trace:032x}");

@@ -38,6 +38,22 @@ impl EtcdBackend {
         }
     }
 
+    /// Counts a call for its caller, and for the keys of its operation.
+    fn sample(&self, operation: Option<&etcd::Operation>, is_write: bool) {
+        let samples = &self.port.monitor().meter.samples;
+        samples.count_caller(self.token.as_deref(), &self.address, is_write);
+        operation.inspect(|it| samples.count_keys(|need| it.needs(need)));
+    }
+
+    /// Counts a query, unless it is a step of another call.
+    fn sample_read(&self, query: &etcd::Query) {
+        match query {
+            etcd::Query::Kv(operation) => self.sample(Some(operation), false),
+            etcd::Query::TimeToLive { .. } | etcd::Query::Leases => self.sample(None, false),
+            etcd::Query::Events { .. } | etcd::Query::Status => {}
+        }
+    }
+
     /// Audits a read that was denied.
     fn audit_read(&self, query: &Query, refusal: Refusal) {
         if let Query::Etcd(query) = query
@@ -78,6 +94,11 @@ impl Backend for EtcdBackend {
         timeout: Duration,
     ) -> Result<Reply<etcd::Reply>, Failure> {
         let mutates = !matches!(command, etcd::Command::KeepAlive(_));
+        match &command {
+            etcd::Command::Kv(operation) => self.sample(Some(operation), true),
+            _ if mutates => self.sample(None, true),
+            _ => {}
+        }
         let record = self.audit(mutates, |subjects| describe_command(&command, subjects));
         let result = self.submit(command, timeout).await;
         if let Some(record) = record {
@@ -91,6 +112,7 @@ impl Backend for EtcdBackend {
     }
 
     async fn renew(&self, id: i64, timeout: Duration) -> Result<Reply<etcd::Reply>, Failure> {
+        self.sample(None, true);
         self.throttle(timeout).await?;
         if self
             .views
@@ -105,6 +127,7 @@ impl Backend for EtcdBackend {
     }
 
     async fn query(&self, query: etcd::Query, read: Read) -> Result<Reply<etcd::Reply>, Refusal> {
+        self.sample_read(&query);
         let query = Query::Etcd(query);
         let reply = self.ask(&query, read).await.inspect_err(|&it| self.audit_read(&query, it))?;
         let (Query::Etcd(query), Err(etcd::Error::ResponseTooLarge)) =
@@ -118,6 +141,7 @@ impl Backend for EtcdBackend {
     }
 
     async fn read(&self, query: etcd::Query, read: Read) -> Result<Shared, Refusal> {
+        self.sample_read(&query);
         let query = Query::Etcd(query);
         self.read_shared(&query, read).await.inspect_err(|&it| self.audit_read(&query, it))
     }

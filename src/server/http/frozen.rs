@@ -8,6 +8,7 @@ use crate::store::{RangeView, Store};
 use async_channel::Sender;
 use copycat_http::{Answer, KeyRange, KeyView, Read, Refusal, Scan};
 use copycat_protocol::access::Access;
+use copycat_protocol::internal::FolderSize;
 use copycat_runtime as runtime;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -37,6 +38,11 @@ impl KeyView for Frozen {
     fn scan(&self, scan: Scan) -> Option<Result<Answer, Refusal>> {
         let view = self.view.upgrade()?;
         Some(self.port.with_rights(&self.access, |rights| view.scan(scan, rights)))
+    }
+
+    fn largest(&self, limit: usize) -> Option<Result<Vec<FolderSize>, Refusal>> {
+        let view = self.view.upgrade()?;
+        Some(self.port.with_rights(&self.access, |rights| Ok(view.largest(limit, rights))))
     }
 }
 

@@ -38,7 +38,7 @@ use copycat_http::{
     Keys, NamedSettings, Poll, Read, Refusal, Registered, Reply, Report, SegmentView, ServerView,
     SessionPage, SessionView, SettingsView, SnapshotTaken, Stages, Told, Unanswered,
 };
-use copycat_protocol::internal::Layout;
+use copycat_protocol::internal::{Layout, Traffic};
 use copycat_protocol::limits::Usage;
 use copycat_runtime::meter::Meter;
 use keys::StoreKeys;
@@ -318,6 +318,14 @@ impl Backend for ServerBackend {
 
     async fn reports(&self, members: &[u64], timeout: Duration) -> Vec<Result<Report, String>> {
         self.reports_of(members, timeout).await
+    }
+
+    async fn traffic(
+        &self,
+        members: &[u64],
+        timeout: Duration,
+    ) -> Vec<Result<Vec<Traffic>, String>> {
+        self.traffic_of(members, timeout).await
     }
 
     async fn followers(&self, index: u64, server: u64) -> Vec<FollowerStages> {

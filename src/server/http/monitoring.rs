@@ -13,6 +13,8 @@ use crate::server::port::Port;
 use copycat_http::{
     BackupStatus, BudgetUse, Distribution, Figures, FollowerStages, Report, ServerView, Stages,
 };
+use copycat_protocol::access::{Right, Space};
+use copycat_protocol::internal::{Traffic, Used};
 use copycat_runtime as runtime;
 use serde_json::{Value, to_string};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -79,32 +81,67 @@ impl ServerBackend {
         }
     }
 
+    /// Asks members a question, and reads each answer as it arrives. `own` answers for this server.
+    async fn ask_all<T>(
+        &self,
+        (members, timeout): (&[u64], Duration),
+        question: Question,
+        own: impl Fn() -> Result<T, String>,
+        read: impl Fn(&[u8]) -> Result<T, String>,
+    ) -> Vec<Result<T, String>> {
+        let begun = Instant::now();
+        let ask =
+            |&member: &u64| (member != self.port.id()).then(|| self.port.inquire(member, question));
+        // All are asked before the first answer is awaited.
+        let asked: Vec<_> = members.iter().map(ask).collect();
+        let mut answers = Vec::new();
+        for (&member, asked) in members.iter().zip(asked) {
+            let left = timeout.saturating_sub(begun.elapsed());
+            let answer = match asked {
+                None => own(),
+                Some(Err(refusal)) => Err(refusal.to_string()),
+                Some(Ok(answer)) => match runtime::timeout(left, answer.recv()).await {
+                    Ok(Ok(Some(answer))) => read(&answer),
+                    Ok(Ok(None)) => Err("it runs an older release, which cannot be asked".into()),
+                    Ok(Err(_)) => Err(self.unconnected(member)),
+                    Err(_) => Err(format!("no answer within {} ms", timeout.as_millis())),
+                },
+            };
+            answers.push(answer);
+        }
+        answers
+    }
+
     pub(super) async fn reports_of(
         &self,
         members: &[u64],
         timeout: Duration,
     ) -> Vec<Result<Report, String>> {
         let begun = Instant::now();
-        let ask = |&member: &u64| {
-            (member != self.port.id()).then(|| self.port.inquire(member, Question::Report))
-        };
-        // All are asked before the first answer is awaited.
-        let asked: Vec<_> = members.iter().map(ask).collect();
-        let mut reports = Vec::new();
-        for (&member, asked) in members.iter().zip(asked) {
-            let left = timeout.saturating_sub(begun.elapsed());
-            reports.push(match asked {
-                None => read(&self.port.monitor().report(), begun),
-                Some(Err(refusal)) => Err(refusal.to_string()),
-                Some(Ok(answer)) => match runtime::timeout(left, answer.recv()).await {
-                    Ok(Ok(Some(report))) => read(&report, begun),
-                    Ok(Ok(None)) => Err("it runs an older release, which cannot be asked".into()),
-                    Ok(Err(_)) => Err(self.unconnected(member)),
-                    Err(_) => Err(format!("no answer within {} ms", timeout.as_millis())),
-                },
+        let own = || read(&self.port.monitor().report(), begun);
+        self.ask_all((members, timeout), Question::Report, own, |it| read(it, begun)).await
+    }
+
+    /// Returns the traffic of members, without the keys that this port's token may not read.
+    pub(super) async fn traffic_of(
+        &self,
+        members: &[u64],
+        timeout: Duration,
+    ) -> Vec<Result<Vec<Traffic>, String>> {
+        let own = || Ok(self.port.monitor().meter.samples.traffic());
+        let read = |bytes: &[u8]| decode(bytes).map_err(|_| "its answer cannot be read".into());
+        let mut all = self.ask_all((members, timeout), Question::Traffic, own, read).await;
+        let (access, time) = self.port.gate.table();
+        let rights = access.rights(self.port.token(), time);
+        for traffic in all.iter_mut().flatten() {
+            traffic.retain(|it: &Traffic| match it.used {
+                Used::Key | Used::Range | Used::Picked => {
+                    rights.is_ok_and(|may| may.check(Space::Keys, &it.name, Right::Read).is_ok())
+                }
+                Used::Token | Used::Address => true,
             });
         }
-        reports
+        all
     }
 
     /// Returns the times of an entry at the followers of the server that logged it.

@@ -9,6 +9,7 @@
 mod gauge;
 mod pace;
 mod push;
+mod sampling;
 mod trail;
 mod unsent;
 
@@ -325,6 +326,8 @@ impl Client<'_> {
                     let (asked, is_command) =
                         (Asked { id, kind, at: Instant::now() }, kind == Kind::Command);
                     let begun = (is_command && bytes.len() >= pace::TIMED).then(clock::monotonic);
+                    let Trail { token, address, .. } = &self.trail;
+                    sampling::count(self.port, token.as_deref(), address, &request);
                     let checked = (self.trail.describe(id, &request), self.way(request));
                     let took = begun.map(|begun| clock::monotonic().saturating_sub(begun));
                     answered += self.request(asked, checked, (bytes.len(), share))?;

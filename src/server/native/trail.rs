@@ -13,7 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 pub(super) struct Trail<'a> {
     port: &'a Port,
     pub(super) token: Option<Arc<Token>>,
-    address: &'a str,
+    pub(super) address: &'a str,
     open: Mutex<HashMap<u64, Begun>>,
 }
 

@@ -82,6 +82,8 @@ pub(crate) enum Question {
     /// Requests a line in the log for a request that the server has served at this index: at the
     /// level INFO if its client has asked for that, else at DEBUG. There is no answer.
     Traced { trace: u128, index: Index, is_asked: bool },
+    /// Requests the server's recent [`Traffic`](copycat_protocol::internal::Traffic).
+    Traffic,
 }
 
 impl Frame {
@@ -90,6 +92,7 @@ impl Frame {
     pub(crate) fn is_known_to(&self, version: u16) -> bool {
         match self {
             Self::Consensus(_) | Self::Request { .. } | Self::Reply { .. } | Self::Ping => true,
+            Self::Question { question: Question::Traffic, .. } => version >= 11,
             Self::Question { .. } | Self::Answer { .. } | Self::Stages { .. } => version >= 7,
             Self::Last => version >= 7,
             Self::Memory(_) | Self::EtcdUrl(_) | Self::BackupNote(_) => version >= 9,

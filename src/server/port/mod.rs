@@ -111,6 +111,12 @@ impl Port {
         self.id
     }
 
+    /// Returns the token with which this port acts.
+    #[cfg(feature = "http")]
+    pub(crate) fn token(&self) -> TokenId {
+        self.token
+    }
+
     /// Returns the type of the state machine.
     pub(crate) fn machine(&self) -> &MachineType {
         &self.machine

@@ -2,11 +2,12 @@
 //!
 //! At an index, a key had the record that its next change has replaced, or else its current one.
 
-use crate::keys::list;
+use crate::keys::{folders, list};
 use crate::{Answer, KeyRange, Keys, Query, Record, Scan, Store};
 use copycat_engine::Index;
 use copycat_extension::history::Error;
 use copycat_protocol::access::{AccessError, Rights, Space, Visible};
+use copycat_protocol::internal::FolderSize;
 use copycat_protocol::ranges::Span;
 
 /// A range of keys as it was at one index. It stays readable whatever the store does later, and
@@ -23,6 +24,15 @@ impl RangeView {
         let visible = rights.visible(Space::Keys, &scan.range)?;
         let (items, next) = list::page(&self.0, &list::bounded(scan), &visible);
         Ok(Answer::Page { items, next })
+    }
+
+    /// Returns the largest folders of a view of all keys, by the keys that the caller may read.
+    #[must_use]
+    pub fn largest(&self, limit: usize, rights: Rights<'_>) -> Vec<FolderSize> {
+        let Ok(visible) = rights.visible(Space::Keys, &KeyRange::default()) else {
+            return Vec::new();
+        };
+        folders::largest(self.0.iter().filter(|it| visible.has(it.key())), limit)
     }
 }
 

@@ -3,6 +3,7 @@
 pub(super) mod batches;
 pub(super) mod command;
 pub(super) mod defrag;
+pub(super) mod folders;
 pub(super) mod list;
 pub(super) mod puts;
 mod queues;

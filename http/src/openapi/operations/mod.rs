@@ -8,6 +8,7 @@ mod past;
 mod posted;
 mod quotas;
 mod sessions;
+mod tools;
 mod views;
 
 use super::errors::{API, PLAIN};
@@ -137,6 +138,7 @@ pub(super) fn all(has_keys: bool) -> Vec<Operation> {
     all.extend(sessions::all());
     all.extend(locks::all());
     all.extend(views::all());
+    all.extend(tools::all());
     all.extend(quotas::all());
     all.extend(auth::all());
     all.extend(views::pages());

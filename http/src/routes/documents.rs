@@ -1,0 +1,48 @@
+//! `POST /v1/documents`: the parsers of `copycat import`, for the dashboard.
+
+use super::{Acting, cluster, of_server};
+use crate::extract::params::Params;
+use crate::extract::value::read_json;
+use crate::json::documents::{Document, ParsedDocument};
+use crate::json::{self, Object};
+use crate::problem::Problem;
+use axum::extract::Request;
+use axum::http::StatusCode;
+use axum::response::Response;
+use copycat_document::Format;
+use copycat_protocol::Code;
+
+pub(crate) const PATH: &str = "/v1/documents";
+
+/// The maximum size of a text in bytes. A parser takes up to a hundred times as much memory.
+const TEXT_BYTES: usize = 128 * 1024;
+/// The same for a check of YAML, which builds nothing.
+const CHECKED_BYTES: usize = 1024 * 1024;
+
+fn read(Document { format, text, check }: Document) -> Result<ParsedDocument, Problem> {
+    let format = format.into();
+    let most = if check && format == Format::Yaml { CHECKED_BYTES } else { TEXT_BYTES };
+    if text.len() > most {
+        let detail = format!("a text has at most {most} bytes here: use `copycat import`");
+        return Err(Problem::new(Code::BodyTooLarge, detail));
+    }
+    let parsed = match check {
+        true => copycat_document::check(format, &text).map(|()| Vec::new()),
+        false => copycat_document::parse(format, &text),
+    };
+    Ok(parsed.into())
+}
+
+pub(super) async fn parse(Acting(app): Acting, request: Request) -> Result<Response, Problem> {
+    let (parts, body) = request.into_parts();
+    Params::parse(parts.uri.query(), cluster::READ)?.timeout()?;
+    let body = read_json(&app.config, &parts.headers, body).await?;
+    // One at a time, even if its client leaves: each takes memory outside the budget.
+    static TURN: async_lock::Mutex<()> = async_lock::Mutex::new(());
+    let (turn, depth) = (TURN.lock().await, app.config.json_depth);
+    let respond = move || {
+        let (_turn, Object(document)) = (turn, json::parse(&body, depth)?);
+        Ok::<_, Problem>(json::response(StatusCode::OK, &read(document)?))
+    };
+    Ok(of_server(copycat_runtime::spawn_blocking(respond).await?, &app.backend.server()))
+}

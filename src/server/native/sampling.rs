@@ -1,0 +1,32 @@
+//! The counting of native requests for `top`.
+
+use crate::server::port::Port;
+use crate::wire::Request;
+use copycat_protocol::access::{Need, Right, Token};
+use copycat_protocol::audit::Subjects;
+use copycat_protocol::ranges::KeyRange;
+
+pub(super) fn count(port: &Port, token: Option<&Token>, address: &str, request: &Request) {
+    let (samples, is_write) =
+        (&port.monitor().meter.samples, !matches!(request, Request::Query { .. }));
+    samples.count_caller(token, &address, is_write);
+    let (Request::Command { operation, .. } | Request::Query { operation, .. }) = request else {
+        return;
+    };
+    samples.count_keys(|need| {
+        let (mut subjects, right) =
+            (Subjects::default(), if is_write { Right::Write } else { Right::Read });
+        match is_write {
+            true => port.machine().add_subjects(operation, &mut subjects),
+            false => port.machine().add_query_subjects(operation, &mut subjects),
+        }
+        for (kind, name) in subjects.named {
+            match kind {
+                "key" => need(Need::Key(&name, right)),
+                "read" => need(Need::Key(&name, Right::Read)),
+                "prefix" => need(Need::Range(&KeyRange::of_prefix(name), right)),
+                _ => {}
+            }
+        }
+    });
+}
