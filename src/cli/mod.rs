@@ -7,6 +7,7 @@ mod config;
 mod http;
 mod input;
 mod output;
+mod overview;
 mod platform;
 mod reload;
 mod service;
@@ -70,9 +71,9 @@ enum Command {
     Compact(commands::history::Compact),
     /// Runs an atomic if/then/else transaction
     Txn(commands::txn::Txn),
-    /// Writes keys to a file
+    /// Writes keys to a file or a folder
     Export(commands::export::Export),
-    /// Imports keys from a file
+    /// Imports keys from a configuration file, a folder or an export
     Import(commands::import::Import),
     /// Prints changes of keys as they happen
     Watch(commands::watch::Watch),
@@ -88,7 +89,7 @@ enum Command {
     LockSupervise(commands::lock::Supervise),
     /// Shows, creates and closes sessions (similar to etcd leases)
     Session(commands::sessions::Session),
-    /// Prints the members, the leader and the progress of each member, as `cluster status` does
+    /// Prints the members, the leader and each member's progress (also `cluster status`)
     Status(commands::cluster::Status),
     /// Shows the busiest keys, prefixes, tokens and addresses, and the largest prefixes
     Top(commands::top::Top),
@@ -98,7 +99,7 @@ enum Command {
     Auth(commands::auth::Auth),
     /// Shows and sets limits on stored bytes, keys and sessions
     Quota(commands::quota::Quota),
-    /// Takes snapshots, saves them to files, and makes new clusters from these
+    /// Saves, verifies and restores backups
     Snapshot(commands::snapshot::Snapshot),
     /// Compacts a server's log
     Log(commands::log::Log),
@@ -110,13 +111,13 @@ enum Command {
     Cert(commands::cert::Cert),
     /// Checks the configuration file of a server
     Config(config::Config),
-    /// Looks at a running cluster and at this machine, and says what to change
+    /// Checks a running cluster and this machine, and says what to change
     Doctor(commands::doctor::Doctor),
     /// Verifies a data directory that no server is using, without changing it
     Check(commands::check::Check),
-    /// Makes a new cluster from the best remaining data directory when a majority is lost for good
+    /// Makes a new cluster from one data directory after a majority is lost for good
     Recover(commands::recover::Recover),
-    /// Prints a script with which a shell completes these commands
+    /// Prints a completion script for a shell
     Completions(commands::completions::Completions),
     /// Prints the manual page of a command
     Man(commands::man::Man),

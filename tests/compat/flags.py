@@ -60,7 +60,7 @@ def command(program: Path, words: list[str]) -> Facts:
         settings = ask(program, [*words, "--print-config"])
         for key in re.findall(r"^#?([\w-]+) =", settings, re.MULTILINE):
             yield f"{name} --{key}", "configuration key"
-    listed = text.partition("\nCommands:\n")[2].partition("\n\n")[0]
+    listed = "".join(re.findall(r"^[\w ]*[Cc]ommands:\n((?:.+\n)+)", text, re.MULTILINE))
     for word in re.findall(r"^  (?!help\b)(\S+)", listed, re.MULTILINE):
         yield from command(program, [*words, word])
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// The default size of a budget of native clients in bytes, if there is enough memory.
 const NATIVE_BYTES: usize = 64 << 20;
-/// The least defaults of the buffers in bytes. The largest request must fit, but responses can wait.
+/// The least defaults of the buffers in bytes. The largest request must fit; responses can wait.
 const LEAST_IN: usize = 5 << 20;
 const LEAST_NATIVE_IN: usize = 8 << 20;
 const LEAST_OUT: usize = 4 << 20;

@@ -46,7 +46,8 @@ const RESET: &str = "reset";
 
 /// Returns the program's commands, with the flags of the file.
 pub(super) fn command() -> Command {
-    SERVERS.iter().fold(values::expanding(Cli::command()), |command, name| {
+    let root = super::overview::grouped(Cli::command());
+    SERVERS.iter().fold(values::expanding(root), |command, name| {
         command.mut_subcommand(name, |server| {
             server
                 .mut_args(everywhere)
